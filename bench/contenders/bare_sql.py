@@ -36,7 +36,7 @@ CLAIM: Final = """
     )
     insert into held select * from taken returning id, work, payload, attempt
     """
-COMPLETE: Final = "delete from held where id = any (%s)"
+COMPLETE: Final = "delete from held where id = any (%b)"
 FAIL: Final = f"""
     with back as (
       delete from held h using unnest(%s::bigint[], %s::text[]) f (id, stack) where h.id = f.id

@@ -57,7 +57,7 @@ class Pgmq:
             for message_id in ids:
                 connection.execute("select pgmq.delete('bench', %s::bigint)", [message_id])
         elif ids:
-            connection.execute("select count(*) from pgmq.delete('bench', %s::bigint[])", [ids])
+            connection.execute("select count(*) from pgmq.delete('bench', %b::bigint[])", [ids])
         return len(ids)
 
     def executions(self, connection: Connection) -> int:

@@ -81,7 +81,7 @@ class Rdq:
         held: list[tuple[UUID, UUID, Any]] = connection.execute(
             """
             select task_id, claim_token, payload
-            from rdq.exchange(%s::uuid[], %s::uuid[], null, array[%s], 'bench', %s)
+            from rdq.exchange(%b::uuid[], %b::uuid[], null, array[%s], 'bench', %s)
             """,
             [[task_id for task_id, _, _ in done], [token for _, token, _ in done], queue, batch],
             binary=True,

@@ -74,7 +74,7 @@ CLAIM: Final = """
     """
 COMPLETE: Final = """
     with ended as (
-      delete from rdq.lease where task_id = any (%s) returning *
+      delete from rdq.lease where task_id = any (%b) returning *
     )
     insert into rdq.attempt (
       task_id, attempt_no, life, queue, outcome, runner, started_at, finished_at
