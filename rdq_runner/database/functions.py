@@ -1,5 +1,6 @@
 """The SQL that a runner sends: one method for each function of the schema ``rdq``."""
 
+import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import timedelta
@@ -22,6 +23,7 @@ from rdq_runner.database.rows import (
     Tick,
     tuple_of,
 )
+from rdq_runner.database.uuid_arrays import UuidArray, UuidArrayDumper
 from rdq_runner.text.storable import Json
 
 SUBMIT: Final = """
@@ -102,6 +104,8 @@ class Functions:
 
     def __init__(self, connection: psycopg.Connection) -> None:
         self._connection = connection
+        self._cursors: dict[str, psycopg.Cursor[Any]] = {}
+        connection.adapters.register_dumper(UuidArray, UuidArrayDumper)
 
     def _rows(
         self,
@@ -109,10 +113,17 @@ class Functions:
         arguments: Sequence[object] | None = None,
         row_factory: BaseRowFactory[Any] = tuple_row,
     ) -> list[Any]:
-        # Results are binary, because text depends on settings: intervals on IntervalStyle, and
-        # numbers on extra_float_digits, which can make a clock wrong by seconds.
-        cursor = self._connection.cursor(row_factory=row_factory, binary=True)
-        return cursor.execute(query, arguments).fetchall()
+        cursor = self._cursors.get(query)
+        if cursor is None:
+            # Results are binary, because text depends on settings: intervals on IntervalStyle, and
+            # numbers on extra_float_digits, which can make a clock wrong by seconds.
+            cursor = self._connection.cursor(row_factory=row_factory, binary=True)
+            self._cursors[query] = cursor
+        # A cursor keeps its converters for as long as it is given the same string object.
+        rows = cursor.execute(sys.intern(query), arguments).fetchall()
+        if cursor.pgresult:
+            cursor.pgresult.clear()  # or the payloads would stay in memory until the next claim
+        return rows
 
     def version(self) -> str:
         """Return the version of the schema."""
@@ -145,7 +156,7 @@ class Functions:
               created_at,
               case when give_up_at < '10000-01-01 00:00Z' then give_up_at end as give_up_at,
               date_part('epoch', lease_expires_at - claimed_at) as lease_seconds,
-              date_part('epoch', claimed_at - due_at) as waited_seconds
+              greatest(date_part('epoch', claimed_at - due_at), 0) as waited_seconds
             from rdq.exchange(
               task_ids => '{{}}', claim_tokens => '{{}}', failures => null,
               queues => %b::text[], runner => %s, max_tasks => %s, lease => %s::interval,
@@ -188,7 +199,7 @@ class Functions:
               task_ids => %b::uuid[], claim_tokens => %b::uuid[], lease => %s::interval
             )
             """,
-            [task_ids, claim_tokens, lease],
+            [UuidArray(task_ids), UuidArray(claim_tokens), lease],
         )
         return {task_id for (task_id,) in rows}
 
@@ -197,13 +208,13 @@ class Functions:
         task_ids: list[UUID],
         claim_tokens: list[UUID],
         failures: Sequence[Mapping[str, Json] | None],
-    ) -> dict[UUID, ReportResult]:
+    ) -> list[ReportResult]:
         """Report the outcomes of attempts; return what became of each that did not just succeed.
 
         :param task_ids: different tasks, since the answer names only the task.
         :param failures: for each attempt a JSON object, or None if it succeeded.
         """
-        results: list[ReportResult] = self._rows(
+        return self._rows(
             """
             select task_id, status,
               case when next_attempt_at < '10000-01-01 00:00Z' then next_attempt_at end
@@ -221,13 +232,12 @@ class Functions:
             # as long. None becomes JSON's null, because psycopg would send an array of SQL nulls
             # alone as text, whose meaning depends on the setting array_nulls.
             [
-                task_ids,
-                claim_tokens,
+                UuidArray(task_ids),
+                UuidArray(claim_tokens),
                 [Jsonb(f, dumps=orjson.dumps) for f in failures] if any(failures) else None,
             ],
             tuple_of(ReportResult),
         )
-        return {result.task_id: result for result in results}
 
     def release(
         self, task_ids: list[UUID], claim_tokens: list[UUID], reason: str, delay: timedelta
@@ -240,7 +250,7 @@ class Functions:
               delay => %s::interval
             )
             """,
-            [task_ids, claim_tokens, reason, delay],
+            [UuidArray(task_ids), UuidArray(claim_tokens), reason, delay],
         )
         return {task_id for (task_id,) in rows}
 

@@ -25,7 +25,7 @@ class Policies:
 
     def of(self, queue: str) -> Policy:
         """Return the settings of a queue, or the defaults if they have not been read yet."""
-        return self._by_queue.get(queue, Policy())
+        return self._by_queue.get(queue) or Policy()
 
     def queues(self) -> list[str]:
         """Return the names of all queues."""

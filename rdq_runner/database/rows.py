@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from functools import cache
+from functools import cache, partial
 from typing import Any, NamedTuple, TypeVar
 from uuid import UUID
 
@@ -61,17 +61,18 @@ def tuple_of(kind: type[R]) -> BaseRowFactory[R]:
 
     :raises TypeError: when a result is read whose columns are not the fields, by name and order.
     """
+    make: RowMaker[R] = partial(tuple.__new__, kind)  # what _make does, without a call in Python
     is_checked = False  # once is enough, and psycopg takes long to describe the columns
 
     def factory(cursor: Any) -> RowMaker[R]:
         nonlocal is_checked
         if is_checked:
-            return kind._make
+            return make
         columns = tuple(column.name for column in cursor.description or ())
         if columns != kind._fields:
             raise TypeError(f"the columns are {columns}, the fields of the row {kind._fields}")
         is_checked = True
-        return kind._make
+        return make
 
     return factory
 

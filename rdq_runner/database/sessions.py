@@ -251,6 +251,7 @@ class Session:
         self.patience = database.tuning.answer_seconds
         """The time limit in seconds for each answer; after it the connection is given up."""
         self._connection: Connection | None = None
+        self._functions: Functions
         self._outages = 0
         self._failures = 0
 
@@ -265,7 +266,7 @@ class Session:
             connection = self._connection_now()
             if connection.watch:
                 connection.watch.waited = 0.0
-            yield Functions(connection)
+            yield self._functions
         except psycopg.Error as error:
             self._failures += 1
             if not is_conflict(error):
@@ -299,7 +300,7 @@ class Session:
             self._outages = self._database.outages
             self._connection = self._database.connect(self.patience)
             self._database.backends[self._connection.info.backend_pid] = self.purpose
-            rdq = Functions(self._connection)
+            rdq = self._functions = Functions(self._connection)
             if rdq.is_direct():
                 self._connection.prepare_threshold = PREPARE_AFTER
                 rdq.read_committed()

@@ -36,6 +36,7 @@ class EventLoop:
         self._loop = asyncio.new_event_loop()
         self._closing = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
+        self._sweep_at = 0
         self._main = self._loop.create_task(self._serve())
         self._thread = threading.Thread(target=self._run, name="rdq-async", daemon=True)
         self._thread.start()
@@ -63,11 +64,16 @@ class EventLoop:
         self._thread.join(seconds)
 
     def _start(self, coroutines: Iterable[Coroutine[Any, Any, None]]) -> None:
+        # Finished tasks are dropped in bulk. A callback for each would double the loop's work.
+        if len(self._tasks) >= self._sweep_at:
+            self._sweep()
         for coroutine in coroutines:
             # Each attempt has its own context, so it does not see variables that another has set.
-            task = self._loop.create_task(coroutine, context=Context())
-            self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
+            self._tasks.add(self._loop.create_task(coroutine, context=Context()))
+
+    def _sweep(self) -> None:
+        self._tasks = {task for task in self._tasks if not task.done()}
+        self._sweep_at = 2 * len(self._tasks)
 
     def _cancel(self) -> None:
         for task in self._tasks:
@@ -77,6 +83,7 @@ class EventLoop:
         await self._closing.wait()
         while self._tasks:
             await asyncio.wait(self._tasks)
+            self._sweep()
         await self.transactions.close()
 
     def _run(self) -> None:
@@ -266,7 +273,7 @@ class Coroutines:
 
 async def _call(handler: Registration, lease: Lease) -> Outcome:
     try:
-        await cast(Awaitable[object], handler.function(lease.task))
+        await cast("Awaitable[object]", handler.function(lease.task))
     except BaseException as error:
         return outcome_of(error, handler, lease.task)
     return Success()

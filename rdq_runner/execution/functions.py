@@ -74,8 +74,9 @@ class FunctionExecutor:
             handler = self._handlers.registration(lease.claim.handler)
             policy = self._policies.of(lease.claim.queue)
             timeout = policy.handler_timeout if handler.timeout is None else handler.timeout
-            mismatch = version_mismatch(handler, lease.task)
-            if mismatch and policy.on_version_mismatch == "dead":
+            if policy.on_version_mismatch == "dead" and (
+                mismatch := version_mismatch(handler, lease.task)
+            ):
                 self._finish(lease, mismatch)
             elif handler.is_async:
                 coroutines.append(Attempt(handler, lease, timeout))

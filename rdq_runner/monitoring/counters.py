@@ -11,6 +11,7 @@ from collections import Counter as Tally
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, get_args
 
 from prometheus_client import CollectorRegistry, Counter, Histogram
@@ -137,7 +138,7 @@ class Metrics:
         waits: dict[tuple[str, str], list[float]] = defaultdict(list)
         for lease in leases:
             claim = lease.claim
-            waits[claim.queue, claim.handler].append(max(claim.waited_seconds, 0.0))
+            waits[claim.queue, claim.handler].append(claim.waited_seconds)
         for (queue, handler), seconds in waits.items():
             self._pair(queue, handler).claim_latency.observe_all(seconds)
 
@@ -284,6 +285,6 @@ class BatchHistogram(Histogram):
     def observe_all(self, amounts: Sequence[float]) -> None:
         """Observe amounts, as `observe` does with each."""
         self._sum.inc(sum(amounts))
-        buckets = Tally(bisect_left(self._upper_bounds, amount) for amount in amounts)
+        buckets = Tally(map(partial(bisect_left, self._upper_bounds), amounts))
         for bucket, count in buckets.items():
             self._buckets[bucket].inc(count)

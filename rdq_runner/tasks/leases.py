@@ -24,6 +24,8 @@ class Lease:
 
     claim: Claim
     task: Task
+    key: int
+    """The task's id as a number. Hashing a UUID takes a call in Python."""
     claimed_at: float
     renewed_at: float
     renew_at: float
@@ -42,7 +44,7 @@ class Lease:
     @property
     def seconds(self) -> float:
         """How long the handler has run; 0 until it has ended."""
-        return max((self.ended_at or self.claimed_at) - self.claimed_at, 0.0)
+        return self.ended_at - self.claimed_at if self.ended_at else 0.0
 
     @property
     def labels(self) -> dict[str, object]:
@@ -79,8 +81,8 @@ class Leases:
         # Dictionaries serve as ordered sets; their values mean nothing.
         self._running: dict[Lease, None] = {}
         self._finished: dict[Lease, None] = {}
-        self._latest: dict[UUID, Lease] = {}
-        """By task id. A task can have two leases here: see `take`."""
+        self._latest: dict[int, Lease] = {}
+        """By `Lease.key`. A task can have two leases here: see `take`."""
         self._lock = threading.RLock()
         self._changed = threading.Condition(self._lock)
         self._waiting = 0
@@ -95,9 +97,9 @@ class Leases:
         with self._lock:
             for lease in leases:
                 # This runner may claim a task whose earlier lease has expired without its notice.
-                if earlier := self._latest.get(lease.claim.task_id):
+                if earlier := self._latest.get(lease.key):
                     earlier.cancel()
-                self._latest[lease.claim.task_id] = lease
+                self._latest[lease.key] = lease
                 self._running[lease] = None
         return leases
 
@@ -119,8 +121,8 @@ class Leases:
         with self._lock:
             for lease in leases:
                 del self._finished[lease]
-                if self._latest.get(lease.claim.task_id) is lease:
-                    del self._latest[lease.claim.task_id]
+                if self._latest.get(lease.key) is lease:
+                    del self._latest[lease.key]
             self._notify()
 
     def postpone(self, lease: Lease) -> None:
@@ -176,7 +178,6 @@ class Leases:
 
 
 def _lease(claim: Claim, asked_at: float, now: float) -> Lease:
-    task = Task.of(claim)
-    lease = Lease(claim, task, claimed_at=now, renewed_at=asked_at, renew_at=asked_at)
+    lease = Lease(claim, Task.of(claim), claim.task_id.int, now, asked_at, asked_at)
     lease.plan_renewal(asked_at)
     return lease

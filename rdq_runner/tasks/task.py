@@ -98,21 +98,22 @@ class Task:
         task = cls.__new__(cls)
         # The constructor of a frozen dataclass sets each field by itself, which takes three times
         # as long.
-        vars(task).update(
-            id=claim.task_id,
-            queue=claim.queue,
-            handler=claim.handler,
-            payload=claim.payload,
-            content_type=claim.content_type,
-            headers=claim.headers or {},
-            handler_version=claim.handler_version,
-            attempt_no=claim.attempt_no,
-            attempt_count=claim.attempt_count,
-            redrive_count=claim.redrive_count,
-            created_at=claim.created_at,
-            give_up_at=claim.give_up_at,
-            cancellation=Cancellation(),
-        )
+        fields = {
+            "id": claim.task_id,
+            "queue": claim.queue,
+            "handler": claim.handler,
+            "payload": claim.payload,
+            "content_type": claim.content_type,
+            "headers": claim.headers or {},
+            "handler_version": claim.handler_version,
+            "attempt_no": claim.attempt_no,
+            "attempt_count": claim.attempt_count,
+            "redrive_count": claim.redrive_count,
+            "created_at": claim.created_at,
+            "give_up_at": claim.give_up_at,
+            "cancellation": Cancellation(),
+        }
+        object.__setattr__(task, "__dict__", fields)
         return task
 
     @property

@@ -11,7 +11,7 @@ tried again after a pause, and delays the others by no more than one such wait.
 
 import logging
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
@@ -162,29 +162,29 @@ class Reports(Loop):
     def _report(self, rdq: Functions, leases: list[Lease]) -> psycopg.Error | None:
         """Report attempts; return the error if the database will never accept one of them."""
         # A task that this runner has claimed again may have two. The other is reported next time.
-        leases = list({lease.claim.task_id: lease for lease in leases}.values())
+        leases = list({lease.key: lease for lease in leases}.values())
         failures = [
             lease.outcome.document() if isinstance(lease.outcome, Failure) else None
             for lease in leases
         ]
         try:
-            results = rdq.report(*ids_and_tokens(leases), failures)
+            answer = rdq.report(*ids_and_tokens(leases), failures)
         except psycopg.Error as error:
             if is_outage(error):  # includes a locked lease, which `_separating` handles
                 raise
             return self._find_refused(rdq, leases, error)
-        settled = self._succeeded(lease for lease in leases if lease.claim.task_id not in results)
+        results = {result.task_id.int: result for result in answer}
+        settled = self._succeeded([lease for lease in leases if lease.key not in results])
         for lease in leases:
-            if result := results.get(lease.claim.task_id):
+            if result := results.get(lease.key):
                 settled.append((lease, self._ended(lease, result)))
         self._settle(settled)
-        retries = [result.retry_in for result in results.values() if result.retry_in is not None]
+        retries = [result.retry_in for result in answer if result.retry_in is not None]
         if retries:
             self._schedule.due_in(min(retries))
         return None
 
-    def _succeeded(self, leases: Iterable[Lease]) -> list[_Settled]:
-        leases = list(leases)
+    def _succeeded(self, leases: Sequence[Lease]) -> list[_Settled]:
         self._metrics.succeeded(leases)
         return [(lease, _SUCCEEDED) for lease in leases]
 
