@@ -8,7 +8,8 @@ These five work with the database, each on a connection of its own:
 thread         what it does                        what wakes it
 =============  ==================================  ==========================================
 rdq-claims     claims tasks and starts their       a notification, the time of the next due
-               attempts; calls ``rdq.tick``        task, a free slot, the poll interval
+               attempts; calls ``rdq.tick``        task, a free slot, a report that makes
+                                                   room in a lane, the poll interval
 rdq-reports    reports how attempts ended          the end of an attempt
 rdq-heartbeat  renews the leases                   a third of the shortest lease; a new lease
                                                    that is shorter; a report that failed

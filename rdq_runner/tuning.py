@@ -27,7 +27,7 @@ class Tuning:
 
     least_pause_seconds: float = 0.1
     """Wait at least this long for a task that is due but that the last claim did not return, for
-    example because another session is claiming it."""
+    example because another session is claiming it. After work in lanes the wait is shorter."""
 
     handlers_first_seconds: float = 0.002
     """Wait this long after a claim before asking when the next task is due. Otherwise the question

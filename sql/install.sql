@@ -30,12 +30,16 @@
 --   what is kept of long texts                         base/storable.sql
 --   who may do what in which queue                     base/access.sql, base/identity.sql
 --   what each setting of a queue may be                engine/queue.sql, _setting_rules()
+--   how many tasks a lane may start                    lanes/gate.sql, _room()
+--   which lane is next                                 lanes/turn.sql, lanes/serve.sql
+--   when a circuit breaker opens and closes            lanes/breaker.sql, _judged()
 --   which dead letters a filter matches                operate/dead_letter.sql, _matches()
 --   what the audit records                             base/audit.sql
 --
 -- Lock order. Whoever moves a task locks its ticket first and its dedupe key afterwards. Leases and dead letters are
 -- locked in the order of their task ids, and keys in the order of their hashes, so that two bulk calls do not deadlock.
--- Periodic and bulk work skips tickets that another transaction has locked.
+-- Periodic and bulk work skips tickets that another transaction has locked. Turns and gates of lanes are skipped too, so
+-- they have no place in the order.
 --
 -- Planner profiles. Tickets come and go so fast that the statistics of their tables are often wrong. A plan that reads a
 -- whole table instead of an index would then slow down every worker. So a function that depends on its plan has the
@@ -77,9 +81,11 @@ set local client_encoding = 'UTF8';
 \ir ../migrations/0006.roles.sql
 \ir ../migrations/0007.redrives.sql
 \ir ../migrations/0008.leases.sql
+\ir ../migrations/0009.lanes.sql
 
 -- What everything else uses: callers and their rights, the audit, limits of texts, decisions about failures.
-\ir base/turn.sql
+\ir base/mutex.sql
+\ir base/reshape.sql
 \ir base/storable.sql
 \ir base/identity.sql
 \ir base/audit.sql
@@ -100,6 +106,14 @@ set local client_encoding = 'UTF8';
 \ir engine/endpoint.sql
 \ir engine/tick.sql
 
+-- Flow control: which lane may start how many tasks, and when.
+\ir lanes/lane.sql
+\ir lanes/turn.sql
+\ir lanes/gate.sql
+\ir lanes/breaker.sql
+\ir lanes/order.sql
+\ir lanes/serve.sql
+
 -- What operators do: look at dead letters, redrive, cancel and purge.
 \ir operate/dead_letter.sql
 \ir operate/cause.sql
@@ -110,8 +124,10 @@ set local client_encoding = 'UTF8';
 -- What people and monitoring look at: runners, views, statistics, and the doctor.
 \ir watch/runner.sql
 \ir watch/views.sql
+\ir watch/lanes.sql
 \ir watch/recent_stats.sql
 \ir watch/doctor.sql
+\ir watch/doctor_lanes.sql
 \ir watch/doctor_server.sql
 
 -- Last, drop what earlier versions had, and grant privileges on what is there now.

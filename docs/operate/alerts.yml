@@ -1,7 +1,7 @@
 # Prometheus alert rules for rdq. monitoring.md explains each metric, and what to do.
 #
-# All runners report the same rdq_queue_… gauges, because these come from the database. The rules take
-# their maximum. The counters belong to each runner, so the rules add them up.
+# All runners report the same rdq_queue_… and rdq_lanes_… gauges, because these come from the database.
+# The rules take their maximum. The counters belong to each runner, so the rules add them up.
 groups:
   - name: rdq
     rules:
@@ -32,7 +32,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Queue {{ $labels.queue }}: the oldest due task has been waiting for {{ $value | humanizeDuration }}.'
-          action: Start more runners, raise --concurrency, or find out why the present runners are slow.
+          action: Start more runners, raise --concurrency, or find out why the present runners are slow. If the queue has lanes, first look for blocked ones in rdq.lanes.
 
       - alert: RdqPausedWithWork
         expr: >-
@@ -43,6 +43,30 @@ groups:
         annotations:
           summary: 'Queue {{ $labels.queue }} is paused, and {{ $value }} tasks are due.'
           action: To see why it is paused, select * from rdq.doctor(). To resume it, call rdq.resume_queue.
+
+      - alert: RdqBreakerOpen
+        expr: max by (queue) (rdq_lanes_open_breakers) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Queue {{ $labels.queue }}: the circuit breakers of {{ $value }} lanes are open.'
+          action: To see which, select * from rdq.lanes. Check the services that they use. The lanes continue by themselves when these are back.
+
+      - alert: RdqDeadLetterStopsLane
+        expr: max by (queue) (rdq_lanes_dead_heads) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Queue {{ $labels.queue }}: {{ $value }} strict lanes are stopped by a dead letter.'
+          action: To see which, select * from rdq.lanes. Fix the cause and call rdq.redrive_lane, or go on without the task with rdq.skip.
+
+      - alert: RdqLanePaused
+        expr: max by (queue) (rdq_lanes_paused) > 0
+        for: 1h
+        labels: {severity: info}
+        annotations:
+          summary: 'Queue {{ $labels.queue }}: {{ $value }} lanes are paused.'
+          action: To see which and why, select * from rdq.lanes. To resume one, call rdq.resume_lane.
 
       # Compared with the lowest value of the last 15 minutes, so that a redrive does not hide new dead
       # letters. The counters cannot be used, because they miss tasks that died outside of a runner.

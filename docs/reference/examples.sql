@@ -253,5 +253,44 @@ select rdq.drop_queue('trial');
 select at, actor, action, queue, affected, reason
 from rdq.audit_log where reason is not null limit 5;
 
+-- not shown
+select rdq.create_queue('ledger', '{"lane_order": "strict"}');
+select rdq.submit('ledger', 'book', '{}'::json, lane => 'account 7');
+select rdq.submit('ledger', 'book', '{}'::json, lane => 'account 7') as second_id \gset
+select task_id as head_id, claim_token from rdq.claim('{ledger}', 'worker 1') \gset
+select rdq.fail(:'head_id', :'claim_token', 'Overdrawn', error_class => 'PERMANENT');
+select rdq.submit('ledger', 'book', '{}'::json, lane => 'account 9');
+
+-- rdq.set_lane
+select rdq.set_lane('ledger', 'account 9', '{"per_second": 20, "weight": 3}', 'a large customer');
+
+-- rdq.pause_lane
+select rdq.pause_lane('ledger', 'account 9', 'an audit', until => now() + interval '1 hour');
+
+-- view rdq.lanes
+select queue, lane, running, waiting, dead, blocked_by from rdq.lanes;
+
+-- rdq.lane_status
+select waiting, blocked_by, pause_reason, per_second, burst, weight
+from rdq.lane_status('ledger', 'account 9');
+
+-- rdq.lane_stats
+select * from rdq.lane_stats();
+
+-- rdq.why_waiting
+select * from rdq.why_waiting(:'second_id');
+
+-- rdq.resume_lane
+select rdq.resume_lane('ledger', 'account 9', 'the audit is over');
+
+-- rdq.redrive_lane
+select rdq.redrive_lane('ledger', 'account 7', 'the account has money again');
+
+-- not shown
+select rdq.cancel(:'head_id');
+
+-- rdq.skip
+select rdq.skip(:'head_id', 'booked by hand');
+
 -- rdq.purge_audit
 select rdq.purge_audit('1 year', 'our policy');

@@ -50,10 +50,12 @@ select pg_temp.can('producer', '{version,uuid_v7,submit,submit_many}');
 select pg_temp.can('worker', '{version,exchange,claim,heartbeat,complete,fail,report,release,reclaim,next_due_at,tick,
   policies,callbacks,runner_seen,runner_gone}');
 select pg_temp.can('viewer', '{version,tasks,queues,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,
-  dead_letter_timeline,history,envelope,fingerprint,redrive_status,redrives,audit_log,endpoints,runners,doctor}');
+  dead_letter_timeline,history,envelope,fingerprint,redrive_status,redrives,audit_log,endpoints,runners,doctor,
+  lanes,lane_status,lane_stats,why_waiting}');
 select pg_temp.can('operator', '{version,tasks,queues,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,
   dead_letter_timeline,history,envelope,fingerprint,redrive_status,redrives,audit_log,endpoints,runners,doctor,redrive,redrive_where,pause_redrive,resume_redrive,cancel_redrive,purge,
-  purge_where,cancel,cancel_where,pause_queue,resume_queue,reclaim,tick}');
+  purge_where,cancel,cancel_where,pause_queue,resume_queue,reclaim,tick,
+  lanes,lane_status,lane_stats,why_waiting,pause_lane,resume_lane,skip,redrive_lane}');
 select is(pg_temp.forbidden('rdq_test_admin'), null, 'an admin may do everything');
 select is(pg_temp.allowed('rdq_test_nobody'), null, 'who was granted nothing may do nothing');
 
@@ -71,7 +73,7 @@ select is(
    cross join unnest('{producer,worker,viewer,operator,admin}'::text[]) c (name)
    where p.pronamespace = 'rdq'::regnamespace and p.proname like E'\\_%'
      and has_function_privilege('rdq_test_' || c.name, p.oid, 'execute')),
-  '{_doctor,_may_see_redrive,_queue_patterns,_spent,_word_characters}',
+  '{_doctor,_held_up_by,_lane_names,_may_see_redrive,_queue_patterns,_spent,_word_characters}',
   'of the private functions only those that views and fingerprint() call');
 
 select * from finish();

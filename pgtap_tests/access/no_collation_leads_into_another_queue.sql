@@ -16,6 +16,7 @@ select rdq.submit(o.queue, 'h', 'SECRET') from other o cross join generate_serie
 select rdq.submit(o.queue, 'h', 'SECRET', error => '{"class": "PERMANENT"}') from other o;
 select rdq.set_endpoint(o.queue, 'h', 'https://example.org/', headers => '{"authorization": "SECRET"}') from other o;
 select count(*) from other o cross join lateral rdq.claim(array[o.queue], 'theirs', 1);
+select rdq.submit(o.queue, 'h', 'SECRET', error => '{"class": "PERMANENT"}', lane => 'l'), rdq.pause_lane(o.queue, 'l') from other o;
 update rdq.lease set expires_at = now() - interval '1 minute';
 select pg_temp.stored() as before \gset
 
@@ -34,6 +35,12 @@ insert into attack values
   ($$ select rdq.submit('tenant-1.2' collate tap.evil, 'h', 'x')::text $$),
   ($$ select rdq.pause_queue('tenant-1.2' collate tap.evil)::text $$),
   ($$ select rdq.alter_queue('tenant-1.2' collate tap.evil, '{"lease": 1}')::text $$),
+  ($$ select count(*)::text from rdq.lanes where queue = 'tenant-12' collate tap.evil $$),
+  ($$ select count(*)::text from rdq._lane_names('tenant-12' collate tap.evil) $$),
+  ($$ select dead::text from rdq.lane_status('tenant-12' collate tap.evil, 'l') $$),
+  ($$ select rdq.redrive_lane('tenant-12' collate tap.evil, 'l')::text $$),
+  ($$ select rdq.resume_lane('tenant-1.2', 'l' collate tap.evil)::text $$),
+  ($$ select rdq.set_lane('tenant-1.2' collate tap.evil, 'l', '{"weight": 2}')::text $$),
   ($$ select rdq.runner_gone('theirs' collate tap.evil)::text $$),
   ($$ select rdq.grant_access('rdq_test_worker' collate tap.evil, 'admin', '{*}')::text $$);
 grant usage on schema tap to public;

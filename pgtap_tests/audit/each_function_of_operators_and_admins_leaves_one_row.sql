@@ -4,12 +4,12 @@ begin isolation level read committed;  -- as rdq.drop_queue asks for
 \ir ../helpers/common.psql
 
 create role rdq_test_ada;
-select rdq.create_queue('q', '{"lease": 10}');
+select rdq.create_queue('q', '{"lease": 10, "lane_order": "strict"}');
 select rdq.submit('q', 'stays', 'x', run_at => '2999-01-01');
 
-create function pg_temp.dead() returns uuid
+create function pg_temp.dead(lane text default null) returns uuid
 language sql
-return rdq.submit('q', 'h', 'x', error => '{"class": "PERMANENT"}');
+return rdq.submit('q', 'h', 'x', error => '{"class": "PERMANENT"}', lane => lane);
 create function pg_temp.run() returns uuid
 language sql
 begin atomic
@@ -61,6 +61,12 @@ insert into sample (name, prepare, act, idle) values
     '{rdq.resume_redrive(pg_temp.run()), rdq.resume_redrive(gen_random_uuid())}'),
   ('cancel_redrive', null, 'rdq.cancel_redrive(pg_temp.run(), reason => ''why'')',
     '{rdq.cancel_redrive((select r.redrive_id from rdq.redrives r limit 1)), rdq.cancel_redrive(gen_random_uuid())}'),
+  ('set_lane', null, $$rdq.set_lane('q', 'l', '{"weight": 2}', 'why')$$,
+    array[$$rdq.set_lane('q', 'l', '{"weight": 2}')$$, $$rdq.set_lane('q', 'l', '{"weight": 0}')$$, $$rdq.set_lane('q', 'm', null)$$]),
+  ('pause_lane', null, $$rdq.pause_lane('q', 'l', 'why')$$, array[$$rdq.pause_lane('q', 'l', 'why')$$, $$rdq.pause_lane('none', 'l')$$]),
+  ('resume_lane', null, $$rdq.resume_lane('q', 'l', 'why')$$, array[$$rdq.resume_lane('q', 'l')$$]),
+  ('skip', null, $$rdq.skip(pg_temp.dead('l'), 'why')$$, '{rdq.skip(pg_temp.dead()), rdq.skip(gen_random_uuid())}'),
+  ('redrive_lane', $$pg_temp.dead('l')$$, $$rdq.redrive_lane('q', 'l', 'why')$$, array[$$rdq.redrive_lane('q', 'l')$$]),
   ('purge_audit', 'count(*) from pg_temp.age_audit()', 'rdq.purge_audit(''1 year'', reason => ''why'')',
     '{rdq.purge_audit(''1 year''), rdq.purge_audit(''1 hour'')}');
 -- These are no changes of an operator: whoever calls them does what any worker does.

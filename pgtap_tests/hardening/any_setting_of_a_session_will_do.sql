@@ -26,7 +26,7 @@ create function rdq_test_shadow.submit(text) returns text language sql return 's
 create function rdq_test_shadow.sha256(bytea) returns bytea language sql return ''::bytea;
 create function rdq_test_shadow.format(text, text) returns text language sql return 'shadow';
 
--- A whole life and another; answers the states that it went through.
+-- A whole life and another, then a failure in a lane; answers the states that it went through.
 create function pg_temp.live() returns text
 language plpgsql
 as $$
@@ -57,6 +57,11 @@ begin
   states := pg_catalog.concat_ws(' ', states, rdq.envelope(id) ->> 'status', rdq.envelope(id) ->> 'payload');
   states := pg_catalog.concat_ws(' ', states, (select pg_catalog.count(*) from rdq.history(id)));
   perform rdq.tick();
+  perform rdq.alter_queue(name, '{"lane_order": "strict", "breaker": {"sample": 1, "cooldown": "90 seconds"}}');
+  perform rdq.set_lane(name, 'l', '{"per_second": 12.5}'), rdq.pause_lane(name, 'l', until => '2999-01-02'), rdq.resume_lane(name, 'l');
+  id := rdq.submit(name, 'h', 'x', lane => 'l');
+  perform rdq.fail(c.task_id, c.claim_token, 'E') from rdq.claim(array[name], 'tester') c;
+  states := pg_catalog.concat_ws(' ', states, (select w.cause from rdq.why_waiting(id) w), (rdq.lane_status(name, 'l')).own_settings);
   return states;
 end
 $$;
@@ -80,7 +85,7 @@ end
 $$;
 
 select is(
-  pg_temp.live_with(s.name, s.value), 'DEAD DONE 3 t t SUCCEEDED eyJhIjogIsOpIn0= 3',
+  pg_temp.live_with(s.name, s.value), 'DEAD DONE 3 t t SUCCEEDED eyJhIjogIsOpIn0= 3 breaker {"per_second": 12.5}',
   pg_catalog.concat_ws(' ', s.name, '=', s.value))
 from sample s;
 

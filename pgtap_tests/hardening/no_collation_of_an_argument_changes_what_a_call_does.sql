@@ -23,7 +23,7 @@ begin
     (select jsonb_agg(jsonb_build_array(queue, n) order by queue) from (select queue, count(*) n from rdq.due group by 1) t),
     (select jsonb_agg(jsonb_build_array(queue, n) order by queue) from (select queue, count(*) n from rdq.dead group by 1) t),
     (select count(*) from rdq.lease), (select count(*) from rdq.runner), (select count(*) from rdq.endpoint),
-    (select count(*) from rdq.access), (select count(*) from rdq.audit));
+    (select count(*) from rdq.lane), (select count(*) from rdq.turn), (select count(*) from rdq.access), (select count(*) from rdq.audit));
 exception when sqlstate 'ZZ000' then
   return sqlerrm;
 when others then

@@ -21,7 +21,7 @@ select set_eq(
   $$
     values
       ('attempt.message'), ('attempt.stack'), ('audit.actor'), ('audit.reason'), ('dead.message'), ('queue.pause_reason'),
-      ('redrive_run.actor'), ('redrive_run.reason'), ('redrive_run.state_reason')
+      ('lane.pause_reason'), ('redrive_run.actor'), ('redrive_run.reason'), ('redrive_run.state_reason')
   $$,
   'and so does each column, but for what people write');
 

@@ -9,7 +9,7 @@ insert into promised values
   ('drop_queue', 1, '{queue}'),
   ('pause_queue', 1, '{queue,reason}'),
   ('resume_queue', 1, '{queue}'),
-  ('submit', 3, '{queue,handler,payload,headers,run_at,give_up_at,max_attempts,dedupe_key,handler_version,error,task_id}'),
+  ('submit', 3, '{queue,handler,payload,headers,run_at,give_up_at,max_attempts,dedupe_key,handler_version,error,task_id,content_type,lane}'),
   ('submit_many', 2, '{queue,tasks}'),
   ('submit_many', 3, '{queue,handlers,payloads,content_types,options}'),
   ('claim', 2, '{queues,runner,max_tasks,lease,code_version}'),
@@ -35,6 +35,14 @@ insert into promised values
   ('purge_where', 0, '{queue,handler,error_type,error_class,dead_reason,fingerprint,since,until,dry_run,reason}'),
   ('cancel', 1, '{task_id,reason}'),
   ('purge_audit', 1, '{older_than,reason,max_rows}'),
+  ('set_lane', 3, '{queue,lane,settings,reason}'),
+  ('pause_lane', 2, '{queue,lane,reason,until}'),
+  ('resume_lane', 2, '{queue,lane,reason}'),
+  ('redrive_lane', 2, '{queue,lane,reason,out_of_order}'),
+  ('skip', 1, '{task_id,reason}'),
+  ('lane_status', 2, '{queue,lane}'),
+  ('lane_stats', 0, '{}'),
+  ('why_waiting', 1, '{task_id}'),
   ('doctor', 0, '{}'),
   ('tick', 0, '{}'),
   ('grant_access', 2, '{role,capability,queues}'),
@@ -84,7 +92,7 @@ select set_eq(
   '{text,json,jsonb,bytea}'::text[],
   'so does redrive');
 select is(
-  bool_and(e.parameters = '{task_id,payload,run_at,give_up_at,reason,content_type,headers,to_queue,to_handler,to_handler_version,expected_redrive_count}'), true, 'redrive has its parameters')
+  bool_and(e.parameters = '{task_id,payload,run_at,give_up_at,reason,content_type,headers,to_queue,to_handler,to_handler_version,expected_redrive_count,out_of_order}'), true, 'redrive has its parameters')
 from existing e where e.name = 'redrive';
 
 select * from finish();

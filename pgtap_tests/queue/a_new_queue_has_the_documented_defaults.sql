@@ -1,5 +1,5 @@
 begin;
-select plan(18);
+select plan(20);
 
 select rdq.create_queue('q');
 
@@ -20,6 +20,8 @@ select is(q.keep_succeeded, interval '1 day', 'keep_succeeded') from rdq.queues 
 select is(q.keep_dead, null, 'keep_dead: for ever') from rdq.queues q where q.queue = 'q';
 select is(q.max_payload_bytes, 1048576, 'max_payload_bytes') from rdq.queues q where q.queue = 'q';
 select is(q.notify, true, 'notify') from rdq.queues q where q.queue = 'q';
+select is(num_nonnulls(q.max_running, q.lane_max_running, q.lane_per_second, q.lane_burst, q.breaker), 0, 'no limits') from rdq.queues q;
+select is(row(q.lane_by, q.lane_quantum, q.lane_weight, q.lane_order, q.lane_on_dead)::text, '(key,1,1,free,block)', 'lanes') from rdq.queues q;
 select is(q.paused_at, null, 'it is not paused') from rdq.queues q where q.queue = 'q';
 
 select * from finish();

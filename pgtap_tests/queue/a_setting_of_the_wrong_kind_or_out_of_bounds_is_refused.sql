@@ -33,6 +33,10 @@ insert into sample values
   ('keep_succeeded', '-1'), ('keep_succeeded', '"never"'), ('keep_succeeded', 'false'),
   ('keep_dead', '"-1 day"'), ('keep_dead', '["forever"]'),
   ('max_payload_bytes', '-1'), ('max_payload_bytes', '"1 MB"'), ('max_payload_bytes', '268435457'),
+  ('max_running', '0'), ('lane_max_running', '0'), ('lane_per_second', '0'), ('lane_burst', '0'), ('lane_quantum', '0'),
+  ('lane_weight', '1.5'), ('lane_by', '"key|handler"'), ('lane_order', '"STRICT"'), ('lane_on_dead', 'true'),
+  ('breaker', 'true'), ('breaker', '{"samples": 1}'), ('breaker', '{"cooldown": 60, "cap": 59}'), ('breaker', '{"share": 0}'),
+  ('breaker', '{"share": 1.1}'), ('breaker', '{"sample": 0}'), ('breaker', '{"cooldown": "soon"}'), ('breaker', '{"probes": 0}'),
   ('notify', '"yes"'), ('notify', '1'), ('notify', '"true"');
 
 select plan(3 * count(*)::integer + 1) from sample;
@@ -48,7 +52,7 @@ cross join pg_temp.error_of(
 
 select is(r.code, 'RD002', format('%s must not be %s', r.key, r.given)) from refused r;
 select ok(r.message like '%' || r.key || '%', 'the message names ' || r.key) from refused r;
-select ok(r.hint like '%' || r.key || ' is %', format('the hint says what %s is: %s', r.key, r.hint)) from refused r;
+select ok(r.hint ~ (r.key || '([.][a-z]+)? is '), format('the hint says what %s is: %s', r.key, r.hint)) from refused r;
 select is(pg_temp.stored(), :'before', 'nothing changed');
 
 select * from finish();

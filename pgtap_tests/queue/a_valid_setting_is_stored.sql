@@ -34,6 +34,16 @@ insert into sample values
   ('max_payload_bytes', '268435456', '268435456'),
   ('on_version_mismatch', '"dead"', '"dead"'),
   ('on_version_mismatch', '"run"', '"run"'),
+  ('max_running', '1', '1'),
+  ('lane_by', '"handler"', '"handler"'),
+  ('lane_max_running', '5', '5'),
+  ('lane_per_second', '0.25', '0.25'),
+  ('lane_burst', '5', '5'),
+  ('lane_quantum', '10000', '10000'),
+  ('lane_weight', '10000', '10000'),
+  ('lane_order', '"strict"', '"strict"'),
+  ('lane_on_dead', '"park"', '"park"'),
+  ('breaker', '{}', '{"share": 0.5, "sample": 20, "cooldown": "00:00:30", "cap": "00:10:00", "probes": 1}'),
   ('notify', 'false', 'false');
 
 select plan(2 * count(*)::integer + 1) from sample;

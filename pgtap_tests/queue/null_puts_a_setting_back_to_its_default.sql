@@ -20,7 +20,9 @@ select rdq.create_queue('q', '{
   "max_attempts": 2, "ambiguous_attempts": 1, "vanish_limit": 9, "max_releases": 0, "backoff_base": 1,
   "backoff_factor": 3, "backoff_cap": 2, "ladder": [1, 2], "jitter": 0, "lease": 5, "handler_timeout": 4,
   "give_up_after": 100, "error_rules": [{"match": "*", "class": "PERMANENT"}], "keep_succeeded": "forever",
-  "keep_dead": 1, "max_payload_bytes": 10, "notify": false
+  "keep_dead": 1, "max_payload_bytes": 10, "notify": false, "max_running": 1, "lane_by": "handler",
+  "lane_max_running": 1, "lane_per_second": 1, "lane_burst": 1, "lane_quantum": 2, "lane_weight": 2,
+  "lane_order": "strict", "lane_on_dead": "park", "breaker": {}
 }');
 
 select is(
@@ -29,7 +31,7 @@ select is(
    cross join jsonb_each(to_jsonb(q)) changed
    join (select f.* from rdq.queues q cross join jsonb_each(to_jsonb(q)) f where q.queue = 'fresh') f using (key)
    where q.queue = 'q' and changed.value <> f.value and changed.key not in ('queue', 'created_at')),
-  17::bigint,
+  27::bigint,
   'every setting was changed');
 
 select rdq.alter_queue('q', (

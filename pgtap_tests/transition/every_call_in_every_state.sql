@@ -11,8 +11,18 @@
 --   dead       claimed again and failed as PERMANENT       with the token that failed
 --   cancelled  claimed again and cancelled meanwhile       with the token that was lost
 --   unknown    never submitted
+--
+-- All of it holds for a task in a lane too. That has more states, in which calls do the same as for a task that is
+-- waiting or dead, with the exceptions below the table.
+--
+--   full       due, in a lane that has reached its limit
+--   paused     due, in a paused lane
+--   open       due, in a lane whose breaker is open
+--   behind     due, after another task of a strict lane
+--   dead head  dead, and its strict lane waits for it
+--   skipped    the same, after rdq.skip
+--   parked     dead, redriven, and parked behind a dead head
 begin;
-select plan(180);
 \ir ../helpers/common.psql
 \ir ../helpers/time.psql
 \ir ../helpers/attempts.psql
@@ -24,7 +34,8 @@ create temp table contract (
   answer text,
   status text,
   changes text,
-  history text
+  history text,
+  lane text
 );
 
 insert into contract (call, state, answer, status, changes, history) values
@@ -226,27 +237,75 @@ insert into contract (call, state, answer, status, changes, history) values
   ('submit again',      'cancelled', 'same id',         'DEAD',      '',                                     '1 TRANSIENT, 2 RELEASED'),
   ('submit again',      'unknown',   'same id',         'PENDING',   'task+ due+ dedupe+',                   '');
 
+-- The calls of lanes change nothing of a task without a lane.
+insert into contract (call, state, answer, status, changes, history)
+select k.call, c.state, case when c.state = 'unknown' then k.if_unknown else k.answer end, c.status, '', c.history
+from contract c
+cross join (
+  values ('skip', 'RD004', 'RD003'), ('redrive_lane', '0', '0'), ('change the lane', 'done', 'done'), ('why_waiting', '', 'RD003')
+) k (call, answer, if_unknown)
+where c.call = 'heartbeat';
+
+insert into contract (call, state, answer, status, changes, history, lane)
+select c.call, s.state, c.answer, c.status, c.changes, c.history, 'l'
+from contract c
+cross join unnest(c.state || case c.state
+  when 'waiting' then '{full, paused, open, behind}'::text[]
+  when 'dead' then '{dead head, skipped, parked}'
+end) s (state);
+
+update contract c
+set (answer, status, changes) = (e.answer, e.status, e.changes)
+from (
+  values
+    ('skip',         '{dead head, parked}',          'done',        'DEAD',    'dead~ audit+'),
+    ('redrive',      '{skipped}',                    'RD004',       'DEAD',    ''),
+    ('redrive_lane', '{dead, cancelled, dead head}', '1',           'PENDING', 'due+ dead- dedupe+'),
+    ('redrive_lane', '{parked}',                     '2',           'PENDING', 'due+ dead- dedupe+ others~'),
+    ('why_waiting',  '{waiting, vanished}',          'backoff',     'PENDING', ''),
+    ('why_waiting',  '{due}',                        'ready',       'PENDING', ''),
+    ('why_waiting',  '{full}',                       'max_running', 'PENDING', ''),
+    ('why_waiting',  '{paused}',                     'paused',      'PENDING', ''),
+    ('why_waiting',  '{open}',                       'breaker',     'PENDING', ''),
+    ('why_waiting',  '{behind}',                     'order',       'PENDING', '')
+) e (call, states, answer, status, changes)
+where c.call = e.call and c.state = any (e.states::text[]) and (c.lane is not null or c.call = 'why_waiting');
+
+select plan(count(*)::integer) from contract;
+
 -- Brings a new task of a new queue into a state.
-create function pg_temp.arrange(queue text, state text, out task_id uuid, out claim_token uuid)
+create function pg_temp.arrange(queue text, state text, lane text, out task_id uuid, out claim_token uuid)
 language plpgsql
 as $$
 declare
+  in_order constant jsonb := '{"lane_order": "strict", "lane_on_dead": "park"}';
+  ahead uuid;
   next_token uuid;
 begin
-  perform rdq.create_queue(queue, '{"keep_succeeded": "forever"}');
+  perform rdq.create_queue(queue, '{"keep_succeeded": "forever", "lane_max_running": 1}');
   task_id := rdq.uuid_v7();
   claim_token := rdq.uuid_v7();
   if state = 'unknown' then
     return;
   end if;
-  perform rdq.submit(queue, 'h', 'x', dedupe_key => 'k', task_id => task_id);
+  if state in ('behind', 'parked') then
+    ahead := rdq.submit(queue, 'other', 'x', run_at => '2999-01-01', lane => lane);
+  end if;
+  perform rdq.submit(queue, 'h', 'x', dedupe_key => 'k', task_id => task_id, lane => lane);
   claim_token := (pg_temp.claim_one(queue)).claim_token;
   perform rdq.fail(task_id, claim_token, 'Down', error_class => 'TRANSIENT');
-  if state = 'waiting' then
-    return;
-  end if;
-  perform pg_temp.pass('1 day');
-  if state = 'due' then
+  case state
+    when 'waiting' then return;
+    when 'full' then
+      perform rdq.submit(queue, 'other', 'x', lane => lane);
+      perform rdq.claim(array[queue], 'tester', lease => '1 day');
+    when 'paused' then perform rdq.pause_lane(queue, lane);
+    when 'open' then perform rdq.alter_queue(queue, '{"breaker": {"sample": 1, "cooldown": "1 day"}}'), pg_temp.claim_one(queue);
+    when 'behind', 'dead head', 'skipped' then perform rdq.alter_queue(queue, in_order);
+    else null;
+  end case;
+  perform pg_temp.pass('1 hour');
+  if state in ('due', 'full', 'paused', 'open', 'behind') then
     return;
   end if;
   next_token := (pg_temp.claim_one(queue)).claim_token;
@@ -261,9 +320,15 @@ begin
       perform pg_temp.pass('1 day');
       perform rdq.reclaim(queues => array[queue]);
     when 'succeeded' then perform rdq.complete(task_id, claim_token);
-    when 'dead' then perform rdq.fail(task_id, claim_token, 'Bad', error_class => 'PERMANENT');
+    when 'dead', 'dead head', 'skipped', 'parked' then perform rdq.fail(task_id, claim_token, 'Bad', error_class => 'PERMANENT');
     when 'cancelled' then perform rdq.cancel(task_id);
   end case;
+  if state = 'skipped' then
+    perform rdq.skip(task_id);
+  elsif state = 'parked' then
+    perform rdq.redrive(task_id);
+    perform rdq.alter_queue(queue, in_order), rdq.cancel(ahead), pg_temp.claim_one(queue);
+  end if;
 end
 $$;
 
@@ -314,9 +379,14 @@ begin
       from rdq.tick(10, array[queue]) t
     )
     when 'cancel' then 'done' || rdq.cancel(task, 'no longer needed')::text
-    when 'cancel_where' then (select c.cancelled || ', ' || c.remaining || ' left' from rdq.cancel_where(queue) c)
+    when 'cancel_where' then (select c.cancelled || ', ' || c.remaining || ' left' from rdq.cancel_where(queue, 'h') c)
     when 'redrive' then (select r.status from rdq.redrive(task, reason => 'repaired') r)
     when 'purge' then 'done' || rdq.purge(task, 'not needed')::text
+    when 'skip' then 'done' || rdq.skip(task)::text
+    when 'redrive_lane' then rdq.redrive_lane(queue, 'l')::text
+    when 'change the lane' then
+      concat('done', rdq.set_lane(queue, 'l', '{"weight": 2}'), rdq.pause_lane(queue, 'l'), rdq.resume_lane(queue, 'l'))
+    when 'why_waiting' then (select coalesce(string_agg(w.cause, ', '), '') from rdq.why_waiting(task) w)
     when 'submit again' then
       case when rdq.submit(queue, 'h', 'x', dedupe_key => 'k', task_id => task) = task then 'same id' end
     else pg_temp.failed(substring(call from 'fail as (.*)'), task, token)
@@ -367,19 +437,17 @@ $$;
 
 create temp table before (place integer, name text, count bigint, content text);
 
--- Plays a row of the contract, says what was seen, and clears it away.
-create function pg_temp.played(row_no integer, call text, state text, out seen contract)
+-- Neighbours in every state, which no call may touch. Half of them are in a lane of the same name.
+select pg_temp.arrange('neighbour-' || place, state, case when place % 2 = 0 then 'l' end)
+from unnest('{waiting, held, not mine, vanished, succeeded, dead, cancelled, due, expired}'::text[]) with ordinality
+  as n (state, place);
+
+-- Plays a row of the contract, says what was seen, and undoes it.
+create function pg_temp.played(inout seen contract, home text, task uuid, token uuid)
 language plpgsql
 as $$
-declare
-  home constant text := 'q' || row_no;
-  task uuid;
-  token uuid;
 begin
-  select a.task_id, a.claim_token into task, token from pg_temp.arrange(home, state) a;
-  truncate before;
-  insert into before select * from pg_temp.rows_of(task);
-  seen := row(row_no, call, state, pg_temp.answer(call, home, task, token));
+  seen.answer := pg_temp.answer(seen.call, home, task, token);
   seen.status := pg_temp.status_of(task);
   seen.history := pg_temp.history_of(task);
   select coalesce(string_agg(
@@ -397,26 +465,33 @@ begin
   ) then
     seen.changes := seen.changes || ' (and its tickets are not one)';
   end if;
-  delete from rdq.task t where t.id = task;
-  delete from rdq.due d where d.task_id = task;
-  delete from rdq.lease l where l.task_id = task;
-  delete from rdq.dead d where d.task_id = task;
-  delete from rdq.attempt a where a.task_id = task;
-  delete from rdq.dedupe d where d.task_id = task;
-  delete from rdq.queue q where q.queue = home;
+  raise sqlstate 'ZZ000';
+exception when sqlstate 'ZZ000' then
+  return;
 end
 $$;
 
--- Neighbours in every state, which no call may touch.
-select pg_temp.arrange('neighbour-' || place, state)
-from unnest('{waiting, held, not mine, vanished, succeeded, dead, cancelled, due, expired}'::text[]) with ordinality
-  as n (state, place);
+create function pg_temp.check_state(home text, state text, lane text, calls contract[]) returns setof text
+language plpgsql
+as $$
+declare
+  task constant record := pg_temp.arrange(home, state, lane);
+begin
+  truncate before;
+  insert into before select * from pg_temp.rows_of(task.task_id);
+  return query
+  select is(
+    pg_temp.played(c, home, task.task_id, task.claim_token)::text, c::text,
+    concat(c.call, ', when the task is ', c.state, ' in lane ' || c.lane)
+  )
+  from unnest(calls) c;
+end
+$$;
 
-select is(
-  pg_temp.played(c.place, c.call, c.state)::text, c::text, format('%s, when the task is %s', c.call, c.state)
-)
+select pg_temp.check_state('q' || min(c.place), c.state, c.lane, array_agg(c order by c.place))
 from contract c
-order by c.place;
+group by c.state, c.lane
+order by min(c.place);
 
 select * from finish();
 rollback;

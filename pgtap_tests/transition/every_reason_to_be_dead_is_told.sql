@@ -1,7 +1,7 @@
 -- Each dead_reason, reached as it is in life; what the dead letter shows of the last error; and how many
 -- attempts there were.
 begin;
-select plan(9);
+select plan(10);
 \ir ../helpers/common.psql
 \ir ../helpers/time.psql
 \ir ../helpers/attempts.psql
@@ -12,7 +12,7 @@ create function pg_temp.die(reason text) returns uuid
 language plpgsql
 as $$
 declare
-  task constant uuid := rdq.submit(
+  task uuid := rdq.submit(
     'q', 'h', 'x', give_up_at => case reason when 'DEADLINE' then clock_timestamp() + interval '30 s' end
   );
   held record;
@@ -37,6 +37,11 @@ begin
       perform pg_temp.pass('1 day');
       perform pg_temp.claim_one('q');
       perform rdq.cancel(task, 'not needed');
+    when 'BEHIND' then
+      perform rdq.alter_queue('q', '{"lane_order": "strict", "lane_on_dead": "park"}');
+      perform rdq.cancel(rdq.submit('q', 'h', 'x', lane => 'l'));
+      task := rdq.submit('q', 'h', 'x', lane => 'l');
+      perform rdq.claim('{q}', 'tester', 10);
   end case;
   return task;
 end
@@ -44,7 +49,7 @@ $$;
 
 create temp table story as
 select place, reason, pg_temp.die(reason) as task_id
-from unnest('{EXHAUSTED, PERMANENT, AMBIGUOUS, DEADLINE, VANISHED, UNROUTABLE, CANCELLED}'::text[]) with ordinality
+from unnest('{EXHAUSTED, PERMANENT, AMBIGUOUS, DEADLINE, VANISHED, UNROUTABLE, CANCELLED, BEHIND}'::text[]) with ordinality
   as r (reason, place);
 
 select is(row(d.dead_reason, d.error_type, d.error_class, d.attempts)::text, v.seen, s.reason)
@@ -58,7 +63,8 @@ join (
     (4, '(DEADLINE,Down,TRANSIENT,1)'),
     (5, '(VANISHED,LEASE_EXPIRED,,1)'),
     (6, '(UNROUTABLE,RELEASED,,2)'),
-    (7, '(CANCELLED,Down,TRANSIENT,2)')
+    (7, '(CANCELLED,Down,TRANSIENT,2)'),
+    (8, '(BEHIND,,,0)')
 ) as v (place, seen) using (place)
 order by s.place;
 select pg_temp.rows_are(

@@ -19,6 +19,7 @@ COLUMNS: Final = (
     "actor",
     "action",
     "queue",
+    "lane",
     "task_id",
     "redrive_id",
     "affected",
@@ -84,4 +85,6 @@ def audit(
             "To list the queues: rdq-runner queue list",
         )
     rows = session.rows(statements.audit_log(conditions, limit))
+    if output.is_table:
+        rows = [{**row, "lane": (row["filter"] or {}).get("lane")} for row in rows]
     output.table(rows, COLUMNS, session.now)

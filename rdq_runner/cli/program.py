@@ -14,6 +14,7 @@ COMMANDS = OnDemand(
     apply="rdq_runner.cli.apply:apply",
     doctor="rdq_runner.cli.doctor:doctor",
     queue="rdq_runner.cli.queues:queue",
+    lane="rdq_runner.cli.lanes:lane",
     dlq="rdq_runner.cli.dead_letters.browse:dlq",
     redrive="rdq_runner.cli.redrives:redrive",
     task="rdq_runner.cli.tasks:task",
@@ -30,7 +31,7 @@ def main() -> None:
     """Durable retries and dead letters in PostgreSQL.
 
     'rdq-runner run' works on tasks. The other commands install rdq, and show and manage queues,
-    dead letters and redrives.
+    lanes, dead letters and redrives.
     """
     warn_of_misspelt_variables(_leaves(main))
 

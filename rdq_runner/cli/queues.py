@@ -26,7 +26,7 @@ COLUMNS: Final = (
 )
 
 _queue = click.argument("queue")
-_settings = click.argument("settings", nargs=-1, metavar="[SETTING=VALUE]...")
+settings_argument = click.argument("settings", nargs=-1, metavar="[SETTING=VALUE]...")
 
 
 @click.group()
@@ -59,7 +59,7 @@ def _show(session: CommandSession, output: Output, queue: str) -> None:
 
 @command(queue, "create", changes=True)
 @_queue
-@_settings
+@settings_argument
 def _create(session: CommandSession, output: Output, queue: str, settings: tuple[str, ...]) -> None:
     """Create a queue, or change the settings of an existing one.
 
@@ -69,13 +69,13 @@ def _create(session: CommandSession, output: Output, queue: str, settings: tuple
     Example:
       rdq-runner queue create payments max_attempts=6 backoff_base='30 seconds'
     """
-    session.rows(statements.create_queue(queue, _read(settings)))
+    session.rows(statements.create_queue(queue, read_settings(settings)))
     show_queue(session, output, queue)
 
 
 @command(queue, "alter", changes=True)
 @_queue
-@_settings
+@settings_argument
 def _alter(session: CommandSession, output: Output, queue: str, settings: tuple[str, ...]) -> None:
     """Change settings of a queue.
 
@@ -85,10 +85,11 @@ def _alter(session: CommandSession, output: Output, queue: str, settings: tuple[
     \b
     Example:
       rdq-runner queue alter payments lease='5 minutes' max_attempts=null
+      rdq-runner queue alter payments lane_max_running=5 breaker='{"sample": 50}'
     """
     if not settings:
         raise click.UsageError("give at least one setting, such as max_attempts=6")
-    session.rows(statements.alter_queue(queue, _read(settings)))
+    session.rows(statements.alter_queue(queue, read_settings(settings)))
     show_queue(session, output, queue)
 
 
@@ -148,14 +149,19 @@ def show_queue(session: CommandSession, output: Output, queue: str) -> None:
     for row in session.rows(statements.queue(queue)):
         output.record(row, session.now)
         return
-    raise CommandError(
+    raise missing_queue(queue)
+
+
+def missing_queue(queue: str) -> CommandError:
+    """Return the error for a queue that does not exist."""
+    return CommandError(
         f"queue {queue!r} does not exist",
         Exit.NOTHING,
         "To list the queues that you may see: rdq-runner queue list",
     )
 
 
-def _read(settings: tuple[str, ...]) -> dict[str, Json]:
+def read_settings(settings: tuple[str, ...]) -> dict[str, Json]:
     """Read settings: ``max_attempts=6``, ``lease='5 minutes'``, ``ladder='[10, 60]'``."""
     read: dict[str, Json] = {}
     for setting in settings:

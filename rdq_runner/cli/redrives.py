@@ -16,6 +16,7 @@ from rdq_runner.database.enumerations import REDRIVE_STATES
 COLUMNS: Final = (
     "redrive_id",
     "state",
+    "held_up_by",
     "matched",
     "sent",
     "succeeded",
@@ -128,7 +129,7 @@ def _resume(
       rdq-runner redrive resume 01980000-0000-7000-8000-000000000000 --yes
     """
     row = session.row(statements.redrive_status(redrive_id))
-    output.show([row], (*COLUMNS[:8], "state_reason"), session.now, err=True)
+    output.show([row], (*COLUMNS[:9], "state_reason"), session.now, err=True)
     remaining = row["matched"] - row["sent"] - row["skipped"]
     if not ask(f"Continue this redrive, with {remaining} tasks still to send?", yes=yes):
         return Exit.REFUSED

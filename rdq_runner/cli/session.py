@@ -159,7 +159,8 @@ def explained(error: psycopg.Error) -> CommandError:
     """Turn an error of the database into one with its message, its hint and an exit status."""
     status = Exit.NOTHING if error.sqlstate in _NOT_FOUND else Exit.ERROR
     message = error.diag.message_primary or str(error) or type(error).__name__
-    return CommandError(message.strip(), status, error.diag.message_hint)
+    hint = (error.diag.message_hint or "").replace("out_of_order => true", "--out-of-order")
+    return CommandError(message.strip(), status, hint)
 
 
 class _Timestamps(TimestamptzBinaryLoader):

@@ -6,6 +6,7 @@ An argument that is None is left out of the SQL. The function then applies its o
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from datetime import datetime
 from enum import Enum
 from typing import Final
 from uuid import UUID
@@ -92,6 +93,48 @@ def resume_queue(queue: str) -> Statement:
 def drop_queue(queue: str) -> Statement:
     """Remove an empty queue."""
     return _do("drop_queue", {"queue": queue})
+
+
+def lanes(queue: str | None, blocked: bool, max_rows: int) -> Statement:
+    """Return lanes in the order of their view, the worst first."""
+    conditions = [] if queue is None else ["queue = %(queue)s"]
+    if blocked:
+        conditions.append("blocked_by is not null")
+    return _look("lanes", conditions, {"queue": queue, "max_rows": max_rows})
+
+
+def lane_status(queue: str, lane: str) -> Statement:
+    """Return the state and the settings of one lane."""
+    return _rows("lane_status", {"queue": queue, "lane": lane})
+
+
+def set_lane(
+    queue: str, lane: str, settings: Mapping[str, Json] | None, reason: str | None
+) -> Statement:
+    """Change a lane's own settings; None removes one of them, or all."""
+    given = NULL if settings is None else Jsonb(dict(settings))
+    return _do("set_lane", {"queue": queue, "lane": lane, "settings": given, "reason": reason})
+
+
+def pause_lane(queue: str, lane: str, reason: str | None, until: datetime | None) -> Statement:
+    """Stop claims from a lane."""
+    return _do("pause_lane", {"queue": queue, "lane": lane, "reason": reason, "until": until})
+
+
+def resume_lane(queue: str, lane: str, reason: str | None) -> Statement:
+    """End the pause of a lane, and close its breaker."""
+    return _do("resume_lane", {"queue": queue, "lane": lane, "reason": reason})
+
+
+def redrive_lane(queue: str, lane: str, reason: str | None, out_of_order: bool | None) -> Statement:
+    """Redrive the dead letters of a lane, and return how many."""
+    how = {"reason": reason, "out_of_order": out_of_order}
+    return _do("redrive_lane", {"queue": queue, "lane": lane, **how})
+
+
+def skip(task_id: UUID, reason: str | None) -> Statement:
+    """Let a strict lane go on without a dead letter."""
+    return _do("skip", {"task_id": task_id, "reason": reason})
 
 
 def dead_letters(filters: Arguments, max_rows: int, after: str | None) -> Statement:
@@ -181,6 +224,11 @@ def task(task_id: UUID) -> Statement:
     return Statement("select * from rdq.tasks where task_id = %(id)s", {"id": task_id})
 
 
+def why_waiting(task_id: UUID) -> Statement:
+    """Return the causes that keep a task from running."""
+    return _rows("why_waiting", {"task_id": task_id})
+
+
 def cancel(task_id: UUID, reason: str | None) -> Statement:
     """Cancel a task that waits or is running."""
     return _do("cancel", {"task_id": task_id, "reason": reason})
@@ -254,6 +302,7 @@ def _call(beginning: str, arguments: Arguments) -> Statement:
     return Statement(f"{beginning}({listed})", given)
 
 
-def _look(view: str, conditions: list[str], values: Arguments, order: str) -> Statement:
+def _look(view: str, conditions: list[str], values: Arguments, order: str = "") -> Statement:
     where = " where " + " and ".join(conditions) if conditions else ""
-    return Statement(f"select * from rdq.{view}{where} order by {order} limit %(max_rows)s", values)
+    order_by = f" order by {order}" if order else ""
+    return Statement(f"select * from rdq.{view}{where}{order_by} limit %(max_rows)s", values)

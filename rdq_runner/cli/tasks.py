@@ -1,4 +1,4 @@
-"""``rdq-runner task``: shows a task in any state, and cancels tasks."""
+"""``rdq-runner task``: shows a task in any state, says why it waits, and cancels tasks."""
 
 from uuid import UUID
 
@@ -11,12 +11,13 @@ from rdq_runner.cli.dead_letters.filters import resolve_time
 from rdq_runner.cli.exits import CommandError, Exit
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.output.times import Moment, past
-from rdq_runner.cli.session import CommandSession
+from rdq_runner.cli.session import CommandSession, Row
+from rdq_runner.cli.waiting import explanation
 
 
 @click.group()
 def task() -> None:
-    """Show a task, or cancel tasks."""
+    """Show a task, ask why it waits, or cancel tasks."""
 
 
 @command(task, "show")
@@ -29,6 +30,26 @@ def _show(session: CommandSession, output: Output, task_id: UUID) -> None:
       rdq-runner task show 01980000-0000-7000-8000-000000000000
     """
     show_task(session, output, task_id)
+
+
+@command(task, "why")
+@click.argument("task_id", type=click.UUID)
+def _why(session: CommandSession, output: Output, task_id: UUID) -> None:
+    """Say why a task is not running, and what you can do.
+
+    With --json, it prints a row for each cause, and none if the task does not wait.
+
+    \b
+    Example:
+      rdq-runner task why 01980000-0000-7000-8000-000000000000
+    """
+    row = _find(session, task_id)
+    causes = session.rows(statements.why_waiting(task_id))
+    if output.is_table:
+        output.record({name: row[name] for name in ("status", "queue", "lane")}, session.now)
+        click.echo(f"\n{explanation(row, causes, session.now)}")
+    else:
+        output.table(causes, (), session.now)
 
 
 @command(task, "cancel", changes=True)
@@ -108,9 +129,12 @@ def show_task(session: CommandSession, output: Output, task_id: UUID) -> None:
 
     :raises CommandError: if it does not exist, or the role may not see it.
     """
+    output.record(_find(session, task_id), session.now)
+
+
+def _find(session: CommandSession, task_id: UUID) -> Row:
     for row in session.rows(statements.task(task_id)):
-        output.record(row, session.now)
-        return
+        return row
     raise CommandError(
         f"task {task_id} does not exist",
         Exit.NOTHING,

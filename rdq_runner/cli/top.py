@@ -11,7 +11,7 @@ import click
 from rdq_runner.cli import queues, redrives, statements
 from rdq_runner.cli.command import command
 from rdq_runner.cli.output.results import Format, Output
-from rdq_runner.cli.output.tables import console, is_screen, screen_table
+from rdq_runner.cli.output.tables import console, is_screen, present, screen_table
 from rdq_runner.cli.output.times import absolute
 from rdq_runner.cli.session import CommandSession, Row
 from rdq_runner.database.enumerations import OPEN_REDRIVE_STATES
@@ -34,7 +34,7 @@ _COLUMNS: Final = {
         "started_at",
         "seen_at",
     ),
-    "redrives": redrives.COLUMNS[:9],
+    "redrives": redrives.COLUMNS[:10],
 }
 _MOST_REDRIVES: Final = 20
 
@@ -110,6 +110,6 @@ def _view(snapshot: Snapshot, now: datetime, screen_width: int) -> "RenderableTy
     parts: list[RenderableType] = [Text(f"rdq  {absolute(now)}  (Ctrl-C to quit)", "dim")]
     for name, rows in snapshot.items():
         parts.append(Text(f"\n{name}", "bold"))
-        chosen = [column for column in _COLUMNS[name] if rows and column in rows[0]]
+        chosen = present(rows, _COLUMNS[name])
         parts.append(screen_table(rows, chosen, now, screen_width) if rows else Text("none", "dim"))
     return Group(*parts)

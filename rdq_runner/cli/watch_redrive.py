@@ -12,10 +12,11 @@ from rdq_runner.cli.exits import Exit
 from rdq_runner.cli.output.progress import Progress
 from rdq_runner.cli.output.results import Format, Output
 from rdq_runner.cli.session import CommandSession, Row
+from rdq_runner.cli.waiting import obstacle
 from rdq_runner.text.terminal import visible
 
 NO_PROGRESS_SECONDS: Final = 30.0
-"""After so long without a change, a message says that there may be no runner."""
+"""After so long without a change, a message says what the cause may be."""
 
 _STOPPED: Final = frozenset({"HALTED", "PAUSED", "CANCELLED"})
 
@@ -65,11 +66,19 @@ def _follow(
                 output.record(row, session.now)
         elif time.monotonic() - changed_at >= NO_PROGRESS_SECONDS:
             changed_at = time.monotonic()
-            click.echo(
-                f"no progress for {NO_PROGRESS_SECONDS:.0f} s. Runners send these tasks and work on"
-                " them; 'rdq-runner top' shows whether any runner is alive.",
-                err=True,
-            )
+            click.echo(f"no progress for {NO_PROGRESS_SECONDS:.0f} s. {_advice(row)}", err=True)
+
+
+def _advice(row: Row) -> str:
+    if row["held_up_by"]:
+        return (
+            f"The tasks are held up by {obstacle(row['held_up_by'])}; 'rdq-runner lane list"
+            " --blocked' and 'rdq-runner queue list' show where."
+        )
+    return (
+        "Runners send these tasks and work on them; 'rdq-runner top' shows whether any runner is"
+        " alive."
+    )
 
 
 def _finished(row: Row) -> int:
@@ -81,7 +90,9 @@ def _summary(row: Row) -> str:
     parts = [f"{row[name]} {name}" for name in ("sent", "succeeded", "died", "skipped")]
     if row["canary_out"]:
         parts.append("waiting for the canary")
-    return f"{row['state']}: {', '.join(parts)}"
+    # Near the front, because a narrow terminal cuts the end off.
+    held_up = f", held up by {obstacle(row['held_up_by'])}" if row["held_up_by"] else ""
+    return f"{row['state']}{held_up}: {', '.join(parts)}"
 
 
 def _conclude(row: Row) -> Exit:

@@ -10,6 +10,7 @@ DEAD_REASONS: Final = (
     "VANISHED",
     "UNROUTABLE",
     "CANCELLED",
+    "BEHIND",
 )
 
 OPEN_REDRIVE_STATES: Final = ("RUNNING", "PAUSED", "HALTED")
@@ -22,6 +23,7 @@ AUDIT_ACTIONS: Final = (
     "cancel",
     "cancel_redrive",
     "cancel_where",
+    "close_breaker",
     "create_queue",
     "drop_endpoint",
     "drop_queue",
@@ -29,18 +31,24 @@ AUDIT_ACTIONS: Final = (
     "finish_redrive",
     "grant_access",
     "halt_redrive",
+    "open_breaker",
+    "pause_lane",
     "pause_queue",
     "pause_redrive",
     "purge",
     "purge_audit",
     "purge_where",
     "redrive",
+    "redrive_lane",
     "redrive_where",
+    "resume_lane",
     "resume_queue",
     "resume_redrive",
     "retention",
     "revoke_access",
     "set_endpoint",
+    "set_lane",
+    "skip",
     "skip_redrive",
 )
 """Everything that the audit records: what people did, and what rdq did by itself."""

@@ -18,6 +18,7 @@ from rdq_runner.database.rows import (
     Claim,
     Endpoint,
     Finding,
+    LaneStats,
     QueueStats,
     ReportResult,
     Tick,
@@ -32,7 +33,8 @@ SUBMIT: Final = """
       headers => %(headers)s::jsonb, run_at => %(run_at)s::timestamptz,
       give_up_at => %(give_up_at)s::timestamptz, max_attempts => %(max_attempts)s::integer,
       dedupe_key => %(dedupe_key)s, handler_version => %(handler_version)s,
-      error => %(error)s::jsonb, task_id => %(task_id)s::uuid, content_type => %(content_type)s
+      error => %(error)s::jsonb, task_id => %(task_id)s::uuid, content_type => %(content_type)s,
+      lane => %(lane)s
     )
     """
 """Sent by producers, on their own connections."""
@@ -77,6 +79,11 @@ OPEN_REDRIVES: Final = """
     group by state
     """
 """Sent for a scrape: the bulk redrives that have not ended."""
+
+LANE_STATS: Final = """
+    select queue, open_breakers, paused, dead_heads, waiting, blocked from rdq.lane_stats()
+    """
+"""Sent for a scrape: the lanes of each queue."""
 
 SPARE: Final = f"""
     greatest(
@@ -156,7 +163,7 @@ class Functions:
               created_at,
               case when give_up_at < '10000-01-01 00:00Z' then give_up_at end as give_up_at,
               date_part('epoch', lease_expires_at - claimed_at) as lease_seconds,
-              greatest(date_part('epoch', claimed_at - due_at), 0) as waited_seconds
+              greatest(date_part('epoch', claimed_at - due_at), 0) as waited_seconds, lane
             from rdq.exchange(
               task_ids => '{{}}', claim_tokens => '{{}}', failures => null,
               queues => %b::text[], runner => %s, max_tasks => %s, lease => %s::interval,
@@ -329,6 +336,11 @@ class Functions:
         """Refresh the counts of `recent_queue_stats` for the queues where counting takes long."""
         self._connection.execute("select rdq.refresh_queue_stats()")
 
+    def lane_stats(self, queues: Sequence[str]) -> list[LaneStats]:
+        """Return the numbers of lanes for each of the queues."""
+        rows = {row.queue: row for row in self._rows(LANE_STATS, row_factory=class_row(LaneStats))}
+        return [rows.get(queue) or LaneStats(queue) for queue in queues]
+
     def open_redrives(self) -> dict[str, int]:
         """Return how many bulk redrives are running, paused or halted, by state."""
         return dict(self._rows(OPEN_REDRIVES))
@@ -366,7 +378,8 @@ class Functions:
         self._connection.execute("select pg_notify('rdq_probe', %s)", [token])
 
     def listen(self) -> None:
-        """Subscribe to the notifications of tasks that become due or dead letters."""
+        """Subscribe to the notifications of circuit breakers, dead letters and due tasks."""
+        self._connection.execute("listen rdq_lane")
         self._connection.execute("listen rdq_dead")
         self._connection.execute("listen rdq_due")
 

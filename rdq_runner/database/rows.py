@@ -37,6 +37,7 @@ class Claim(NamedTuple):
     give_up_at: datetime | None
     lease_seconds: float
     waited_seconds: float = 0.0
+    lane: str | None = None
 
 
 class ReportResult(NamedTuple):
@@ -140,6 +141,21 @@ class QueueStats:
     runners: int
     stats_age_seconds: float
     recount_due: bool
+
+
+@dataclass(frozen=True, slots=True)
+class LaneStats:
+    """How many lanes of a queue are in each state.
+
+    :param blocked: how many of the `waiting` lanes can start no task now, by cause.
+    """
+
+    queue: str
+    open_breakers: int = 0
+    paused: int = 0
+    dead_heads: int = 0
+    waiting: int = 0
+    blocked: dict[str, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 import psycopg
@@ -17,8 +17,9 @@ from prometheus_client.registry import Collector
 
 from rdq_runner.database.enumerations import OPEN_REDRIVE_STATES
 from rdq_runner.database.functions import Functions
-from rdq_runner.database.rows import QueueStats
+from rdq_runner.database.rows import LaneStats, QueueStats
 from rdq_runner.database.sessions import Database
+from rdq_runner.monitoring.lane_gauges import lane_gauges
 from rdq_runner.monitoring.queue_counts import Recounts
 from rdq_runner.monitoring.registry import Entry
 from rdq_runner.tasks.leases import Leases
@@ -127,6 +128,7 @@ _GAUGES: Final = {
 class _Answer:
     queues: list[QueueStats]
     redrives: dict[str, int]
+    lanes: list[LaneStats] | None = None
 
 
 class QueueGauges(Collector):
@@ -151,6 +153,7 @@ class QueueGauges(Collector):
     def describe(self) -> Iterable[Metric]:
         """Return the metrics without values; this does not query the database."""
         yield from self._families().values()
+        yield from lane_gauges([])
         yield self._redrives()
         yield self._success()
 
@@ -166,9 +169,11 @@ class QueueGauges(Collector):
             for state in OPEN_REDRIVE_STATES:
                 redrives.add_metric([state], answer.redrives.get(state, 0))
         yield from families.values()
+        lanes = answer.lanes if answer else None
+        yield from lane_gauges(lanes or [])
         yield redrives
         success = self._success()
-        success.add_metric([], answer is not None)
+        success.add_metric([], lanes is not None)
         yield success
 
     def close(self) -> None:
@@ -192,7 +197,7 @@ class QueueGauges(Collector):
     def _success(self) -> GaugeMetricFamily:
         return GaugeMetricFamily(
             "rdq_database_scrape_success",
-            "0 if the database did not answer in time, and the rdq_queue_… gauges are missing.",
+            "0 if the database did not answer in time, and gauges of queues or lanes are missing.",
             labels=[],
         )
 
@@ -223,6 +228,9 @@ class QueueGauges(Collector):
                     rdq = Functions(connection)
                     with rdq.within(STATEMENT_SECONDS):
                         answer = _Answer(rdq.recent_queue_stats(), rdq.open_redrives())
+                        # If the lanes take too long, the scrape still has the queues.
+                        lanes = rdq.lane_stats([stats.queue for stats in answer.queues])
+                        answer = replace(answer, lanes=lanes)
                 except psycopg.Error as error:
                     self._say(error)
                     too_much = isinstance(error, psycopg.errors.QueryCanceled)

@@ -43,6 +43,8 @@ class TaskOptions(TypedDict, total=False):
     - `task_id`: your own id. A second submit with the same id and queue changes nothing and returns
       the id, so you can repeat a submit if you do not know whether it was committed.
     - `content_type`: overrides the type that follows from the payload.
+    - `lane`: a name such as a tenant or a destination. Tasks of one lane share its limits, its
+      circuit breaker and its order.
     """
 
     headers: Mapping[str, str] | None
@@ -54,6 +56,7 @@ class TaskOptions(TypedDict, total=False):
     error: BaseException | Mapping[str, Any] | None
     task_id: UUID | str | None
     content_type: str | None
+    lane: str | None
 
 
 class NewCall(TaskOptions):
@@ -220,6 +223,7 @@ def _fields(
     error: BaseException | Mapping[str, Any] | None = None,
     task_id: UUID | str | None = None,
     content_type: str | None = None,
+    lane: str | None = None,
 ) -> dict[str, Any]:
     """Return the parameters of ``rdq.submit``: the payload as bytes, the others as JSON values.
 
@@ -238,6 +242,7 @@ def _fields(
         "handler_version": handler_version,
         "error": _failure(error),
         "task_id": None if task_id is None else str(task_id),
+        "lane": lane,
     }
 
 

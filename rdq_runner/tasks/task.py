@@ -78,6 +78,8 @@ class Task:
     """The bytes that were submitted; see `text` and `json`."""
     content_type: str = "text/plain; charset=utf-8"
     headers: dict[str, str] = field(default_factory=dict, repr=False)
+    lane: str | None = None
+    """The lane of the task, such as a tenant or a destination; None if it has none."""
     handler_version: str | None = None
     """The version of the handler that the task was submitted for, if any."""
     attempt_no: int = 1
@@ -105,6 +107,7 @@ class Task:
             "payload": claim.payload,
             "content_type": claim.content_type,
             "headers": claim.headers or {},
+            "lane": claim.lane,
             "handler_version": claim.handler_version,
             "attempt_no": claim.attempt_no,
             "attempt_count": claim.attempt_count,

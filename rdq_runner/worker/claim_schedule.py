@@ -11,6 +11,12 @@ for more than twice the duration of a claim.
 All runners hear the same announcement, but only one gets the task. After a claim that an
 announcement caused and that found nothing, the next announcement has to wait a little; after
 several such claims in a row it waits longer.
+
+Lanes and a queue's ``max_running`` hold back tasks that are due, and nothing announces that a
+report has made room for them. So a claim follows each report of a task with a lane, and any report
+while tasks are held back. A lane may also be ready again within milliseconds, because of its rate
+or because another claim was serving it. So after work in lanes the least pause is very short, and
+it doubles with each claim that finds no such work, until it has its usual length.
 """
 
 import math
@@ -26,6 +32,8 @@ LINGER_SECONDS: Final = 0.01
 # The wait after one claim in vain. It doubles with each further one.
 IN_VAIN_SECONDS: Final = 0.005
 LONGEST_IN_VAIN_SECONDS: Final = 0.1
+# The least pause after a task with a lane was claimed or reported.
+LANE_PAUSE_SECONDS: Final = 0.002
 
 
 class ClaimSchedule:
@@ -36,7 +44,8 @@ class ClaimSchedule:
     :param slots: how many handlers the runner runs at once.
     :param free: returns the number of free slots. It may be negative.
     :param is_backlog_full: returns whether too many outcomes are unreported to claim more.
-    :param least_pause_seconds: the shortest wait for a task that is due in the future.
+    :param least_pause_seconds: the shortest wait for a task that is due in the future, except after
+        work in lanes.
     """
 
     def __init__(
@@ -51,12 +60,15 @@ class ClaimSchedule:
         self._enough = (slots + 1) // 2
         self._free = free
         self._is_backlog_full = is_backlog_full
-        self._least_pause = least_pause_seconds
+        self._least_pause = self._usual_pause = least_pause_seconds
         self._lock = threading.Lock()
         self._due_at = 0.0
         self._announced = False
+        self._found = False  # the last claim returned tasks
         self._more_is_due = False  # the last claim has probably left tasks behind
         self._held_up = False  # the backlog of unreported outcomes was full at the last look
+        self._is_task_held_back = False  # a task is due, but the last claim found nothing
+        self._has_reported = False  # since the last claim began
         self._freed_at: float | None = None
         self._linger = 0.0
         self._in_vain = 0  # claims in a row that an announcement caused and that found nothing
@@ -87,10 +99,26 @@ class ClaimSchedule:
             return True
         return False
 
-    def reported(self) -> None:
-        """Continue to claim if the backlog of unreported outcomes was full."""
-        if self._held_up:
+    def reported(self, *, in_lanes: bool = False) -> None:
+        """Claim if a report may have made room: in a lane, in a queue, or in the backlog.
+
+        :param in_lanes: one of the reported tasks has a lane.
+        """
+        self._has_reported = True
+        if in_lanes:
+            self._least_pause = LANE_PAUSE_SECONDS
+        if in_lanes or self._is_task_held_back:
+            self.plan(0.0)
             self.wake()
+        elif self._held_up:
+            self.wake()
+
+    def next_due_in(self, seconds: float) -> None:
+        """Plan a claim for the next due task, after a claim that took all it could get."""
+        # Set before `_has_reported` is read, so that a report right now is not missed.
+        self._is_task_held_back = seconds <= 0 and not self._found
+        at_once = seconds <= 0 and (self._found or self._has_reported)
+        self.plan(0.0 if at_once else max(seconds, self._least_pause))
 
     def plan(self, seconds: float) -> None:
         """Plan a claim in `seconds`, unless one is planned earlier."""
@@ -122,10 +150,17 @@ class ClaimSchedule:
             self._due_at = math.inf
             announced, self._announced = self._announced, False
         self._freed_at = None
+        self._is_task_held_back = self._has_reported = False
         return announced
 
     def end(
-        self, *, more_is_due: bool, seconds: float, announced: bool = False, found: bool = True
+        self,
+        *,
+        more_is_due: bool,
+        seconds: float,
+        announced: bool = False,
+        found: bool = True,
+        in_lanes: bool = False,
     ) -> None:
         """Record that the claim has ended.
 
@@ -133,7 +168,11 @@ class ClaimSchedule:
         :param seconds: how long the claim took.
         :param announced: what `begin` returned.
         :param found: whether the claim returned any task.
+        :param in_lanes: whether it returned a task with a lane.
         """
+        self._found = found
+        least = LANE_PAUSE_SECONDS if in_lanes else 2 * self._least_pause
+        self._least_pause = min(least, self._usual_pause)
         self._more_is_due = more_is_due
         self._linger = min(seconds, LINGER_SECONDS)
         if found:

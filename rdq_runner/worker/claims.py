@@ -11,6 +11,7 @@ from typing import Final
 import psycopg
 
 from rdq_runner.database.functions import Functions
+from rdq_runner.database.rows import Claim
 from rdq_runner.database.session_loop import Loop
 from rdq_runner.database.sessions import Database, Session, is_outage
 from rdq_runner.database.version import check_schema
@@ -76,7 +77,6 @@ class Claims(Loop):
         self._claimed = claimed
         self._refresh = refresh
         self._has_claimed = False  # without an error; there may have been no task
-        self._found = False  # the last claim returned tasks
         self._exhausted: list[Sequence[str] | None] = []
         """The queues in which the last claim took everything that was due."""
         self._look_again = plan.poll_seconds
@@ -138,14 +138,15 @@ class Claims(Loop):
         began_at = time.monotonic()
         announced = self._schedule.begin()
         free = plan.concurrency - self._leases.running_count
-        claimed, more_is_due = 0, False
+        claimed, more_is_due, in_lanes = 0, False, False
         exhausted: list[Sequence[str] | None] = []
         for queues, room in plan.rooms(self._leases.running()):
             for part in self._limits.split(queues):
                 most = min(room, free - claimed, self._limits.room(part, self._leases.running))
-                count = self._claim_from(rdq, part, int(most)) if most > 0 else 0
-                claimed += count
-                if count < most:
+                claims = self._claim_from(rdq, part, int(most)) if most > 0 else []
+                claimed += len(claims)
+                in_lanes |= any(claim.lane for claim in claims)
+                if len(claims) < most:
                     exhausted.append(part)
                 else:
                     more_is_due = True
@@ -154,8 +155,8 @@ class Claims(Loop):
             seconds=time.monotonic() - began_at,
             announced=announced,
             found=claimed > 0,
+            in_lanes=in_lanes,
         )
-        self._found = claimed > 0
         # Without a free slot there is no need to know when the next task is due: the next slot that
         # becomes free causes a claim anyway.
         self._exhausted = exhausted if claimed < free else []
@@ -168,13 +169,11 @@ class Claims(Loop):
 
     def _plan_next(self, rdq: Functions) -> None:
         """Plan a claim for the next due task of the queues that the last claim has emptied."""
-        due_in = min(map(rdq.seconds_until_due, self._exhausted))
+        self._schedule.next_due_in(min(map(rdq.seconds_until_due, self._exhausted)))
         self._exhausted = []
-        least = self._tuning.least_pause_seconds if due_in > 0 or not self._found else 0.0
-        self._schedule.plan(max(due_in, least))
 
-    def _claim_from(self, rdq: Functions, queues: Sequence[str] | None, most: int) -> int:
-        """Claim and start up to `most` due tasks; return how many there were."""
+    def _claim_from(self, rdq: Functions, queues: Sequence[str] | None, most: int) -> list[Claim]:
+        """Claim and start up to `most` due tasks, and return them."""
         plan = self._plan
         asked_at = time.monotonic()
         not_after = self._clock_ahead + asked_at + self.session.patience * UNTIL_CANCEL
@@ -194,7 +193,7 @@ class Claims(Loop):
             self._start(leases)
             self._claimed(leases)
             self._metrics.claimed(leases)
-        return len(claims)
+        return claims
 
     def _refresh_for_unknown(self, rdq: Functions, leases: list[Lease]) -> None:
         """Refresh if a handler is unknown: it may be an endpoint that was just registered."""

@@ -1,4 +1,4 @@
-"""Listens for PostgreSQL's notifications that a task is due or has died.
+"""Listens for PostgreSQL's notifications that a task is due or has died, and those of breakers.
 
 Some poolers lend a server session for one transaction only, as PgBouncer does in transaction mode.
 They may accept LISTEN, but no notification ever arrives. A probe detects this. The runner then logs
@@ -12,6 +12,7 @@ from contextlib import closing
 from typing import Final
 from uuid import uuid4
 
+import orjson
 import psycopg
 
 from rdq_runner.database.functions import Functions
@@ -68,9 +69,29 @@ class Listener(Loop):
             if notice.channel == "rdq_dead":
                 if session := self._database.backends.get(notice.pid):
                     self._died(notice.payload, session)
-            elif self._queues is None or notice.payload in self._queues:
+            elif notice.channel == "rdq_lane":
+                self._breaker_switched(notice.payload)
+            elif self._works_on(notice.payload):
                 self._due()
         return 0
+
+    def _works_on(self, queue: str) -> bool:
+        return self._queues is None or queue in self._queues
+
+    def _breaker_switched(self, payload: str) -> None:
+        """Log that a breaker has opened or closed. Ignore other payloads: any role can notify."""
+        try:
+            notice = orjson.loads(payload)
+        except orjson.JSONDecodeError:
+            return
+        match notice:
+            case {"queue": str(queue)} if not self._works_on(queue):
+                pass
+            case {"queue": str(queue), "lane": str(lane), "state": "OPEN", "open_until": str(end)}:
+                say(logging.WARNING, "breaker opened", queue=queue, lane=lane, open_until=end)
+            case {"queue": str(queue), "lane": str(lane), "state": "CLOSED"}:
+                say(logging.INFO, "breaker closed", queue=queue, lane=lane)
+                self._due()
 
     def _opened(self, rdq: Functions) -> None:
         self._deaf = not hears(rdq, self._database, self.stopping.is_set)

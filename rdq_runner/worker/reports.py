@@ -60,8 +60,8 @@ class Reports(Loop):
     """Reports the outcomes of attempts, and hands released tasks back.
 
     :param wake: wakes this thread when an attempt has ended.
-    :param schedule: learns when tasks are due again, since no notification tells it, and that the
-        backlog of outcomes has become shorter.
+    :param schedule: learns when tasks are due again and when a lane has room, since no notification
+        tells it, and that the backlog of outcomes has become shorter.
     :param heartbeat: renews leases that a failed report had locked.
     """
 
@@ -86,7 +86,7 @@ class Reports(Loop):
         """Report one batch, and then the leases that are reported by themselves."""
         if not self._leases.finished_count:
             return None
-        if self._leases.finished_count < BATCH:
+        if self._leases.finished_count < BATCH and not self._is_lane_waiting():
             time.sleep(LINGER_SECONDS)
         leases = self._leases.finished(limit=BATCH + len(self._alone))
         refused = self._deliver(rdq, [lease for lease in leases if lease not in self._alone])
@@ -101,6 +101,11 @@ class Reports(Loop):
             return 0
         times = [retry.at for retry in self._alone.values()]
         return max(min(times) - time.monotonic(), 0.0) if times else None
+
+    def _is_lane_waiting(self) -> bool:
+        """Whether a lane may be waiting for this report, which no other outcome can join."""
+        leases = self._leases
+        return not leases.running_count and any(lease.claim.lane for lease in leases.finished())
 
     def _deliver(self, rdq: Functions, leases: Sequence[Lease]) -> psycopg.Error | None:
         """Report leases; return the error if the database will never accept one of the reports."""
@@ -230,7 +235,7 @@ class Reports(Loop):
         self._leases.settle([lease for lease, _ in settled])
         for lease, _ in settled:
             self._alone.pop(lease, None)
-        self._schedule.reported()
+        self._schedule.reported(in_lanes=any(lease.claim.lane for lease, _ in settled))
         for level, is_stale in ((logging.INFO, False), (logging.WARNING, True)):
             say_each(
                 level,

@@ -21,7 +21,7 @@ begin
     perform rdq._refuse('RD002', 'a glob in queues is empty or longer than 240 bytes', 'Give globs such as {payments.*}; {*} is every queue.');
   end if;
   -- Two sessions would change the same rows of the catalogue. PostgreSQL raises an error then, instead of waiting.
-  perform rdq._take_turn('rdq.access', 'who may do what');
+  perform rdq._take_mutex('rdq.access', 'who may do what');
   perform rdq._forget_lost_roles();
   select to_jsonb(a) into before
   from rdq.access a
@@ -45,8 +45,8 @@ comment on function rdq.grant_access(text, text, text[]) is
 - `producer`: submit tasks
 - `worker`: claim tasks and report how they ended
 - `viewer`: look at queues, tasks with their payloads, dead letters and the audit
-- `operator`: everything a viewer may do; also redrive, cancel, purge, and pause queues
-- `admin`: all of these, and configure queues and endpoints. An admin of every queue (`{*}`) may also give access
+- `operator`: everything a viewer may do; also redrive, skip, cancel, purge, and pause queues and lanes
+- `admin`: all of these, and configure queues, lanes and endpoints. An admin of every queue (`{*}`) may also give access
   and delete old rows of the audit.
 
 A second call for the same role and capability replaces the queues. A role keeps its access when it is renamed.
@@ -62,7 +62,7 @@ declare
   was rdq.access;
 begin
   perform rdq._require_all_queues('admin');
-  perform rdq._take_turn('rdq.access', 'who may do what');
+  perform rdq._take_mutex('rdq.access', 'who may do what');
   perform rdq._forget_lost_roles();
   delete from rdq.access a
   where a.role = rdq._role(revoke_access.role) and a.capability = revoke_access.capability collate "C"
@@ -95,12 +95,14 @@ as $$
         policies, callbacks, runner_seen, runner_gone}'),
     ('viewer', '{viewer}',
       '{version, tasks, queues, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
-        dead_letter_timeline, history, envelope, fingerprint, redrive_status, redrives, audit_log, endpoints, runners, doctor, _doctor, _queue_patterns, _spent, _may_see_redrive, _word_characters}'),
+        dead_letter_timeline, history, envelope, fingerprint, redrive_status, redrives, audit_log, endpoints, runners, doctor,
+        lanes, lane_status, lane_stats, why_waiting,
+        _lane_names, _held_up_by, _doctor, _queue_patterns, _spent, _may_see_redrive, _word_characters}'),
     ('operator', '{operator, viewer, upkeep}',
       '{redrive, redrive_where, pause_redrive, resume_redrive, cancel_redrive, cancel, cancel_where, purge, purge_where,
-        pause_queue, resume_queue, reclaim, tick}'),
+        pause_queue, resume_queue, pause_lane, resume_lane, skip, redrive_lane, reclaim, tick}'),
     ('admin', '{admin, operator, viewer, worker, producer, upkeep}',
-      '{create_queue, alter_queue, drop_queue, set_endpoint, drop_endpoint, grant_access, revoke_access,
+      '{create_queue, alter_queue, drop_queue, set_lane, set_endpoint, drop_endpoint, grant_access, revoke_access,
         purge_audit}')
 $$;
 

@@ -6,10 +6,11 @@
 
 do $$
 declare
-  stale regprocedure;
+  stale text;
 begin
-  for stale in
-    select p.oid
+  -- All in one statement, because they may depend on each other.
+  stale := (
+    select string_agg(p.oid::regprocedure::text, ', ')
     from pg_proc p
     where p.pronamespace = 'rdq'::regnamespace
       -- Written before this transaction got its number, so neither by it nor by one of its savepoints.
@@ -19,8 +20,9 @@ begin
         from pg_proc n
         where n.pronamespace = p.pronamespace and n.proname = p.proname and age(n.xmin) <= age(pg_current_xact_id()::xid)
       ))
-  loop
+  );
+  if stale is not null then
     execute format('drop function %s', stale);
-  end loop;
+  end if;
 end
 $$;

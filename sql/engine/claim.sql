@@ -29,7 +29,8 @@ create or replace function rdq.claim(
   lease_expires_at timestamptz,
   give_up_at timestamptz,
   created_at timestamptz,
-  due_at timestamptz
+  due_at timestamptz,
+  lane text
 )
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -38,7 +39,7 @@ begin
   return query
   select
     e.task_id, e.claim_token, e.queue, e.handler, e.handler_version, e.payload, e.content_type, e.headers, e.attempt_no,
-    e.attempt_count, e.redrive_count, e.claimed_at, e.lease_expires_at, e.give_up_at, e.created_at, e.due_at
+    e.attempt_count, e.redrive_count, e.claimed_at, e.lease_expires_at, e.give_up_at, e.created_at, e.due_at, e.lane
   from rdq.exchange('{}', '{}', null, queues, runner, max_tasks, lease, code_version, not_after, spare) e;
 end
 $$;
@@ -60,6 +61,10 @@ passed, or whose budget is used up, becomes a dead letter instead.
 In the result, `attempt_no` is the number of the attempt in the history, and `attempt_count` says how much of the
 budget is used up since the last redrive, including this attempt. The task could have been claimed since `due_at`.
 
+Lanes are served in turn, within their limits. A claim skips a lane that another claim is serving, so it may return
+nothing although tasks are due; `rdq.next_due_at` says when to try again. Claim again after you have reported a task
+of a lane, because no notification says that its place is free.
+
 Errors: RD001, RD002, RD007, RD009, 55P03.';
 
 create or replace function rdq.next_due_at(queues text[]) returns timestamptz
@@ -78,7 +83,9 @@ begin
     select min(d.due_at)
     from rdq._low_water_marks(chosen) w
     cross join lateral (
-      select due.due_at from rdq.due where due.queue = w.queue and due.due_at >= w.due_from order by due.due_at limit 1
+      (select d.due_at from rdq.due d where d.queue = w.queue and d.lane_id is null and d.due_at >= w.due_from order by d.due_at limit 1)
+      union all
+      (select t.at from rdq.turn t where t.queue = w.queue and t.at >= w.turns_from order by t.at limit 1)
     ) d
     where w.paused_at is null
   );
@@ -87,7 +94,13 @@ $$;
 
 comment on function rdq.next_due_at(text[]) is
 'Returns when the next task of the queues is due, which may be in the past, or null if no task is waiting. Paused
-queues are ignored. Null `queues` means every queue in which the caller may work. Errors: RD001, RD002, RD007.';
+queues are ignored. Null `queues` means every queue in which the caller may work.
+
+For a lane, it is the time at which a claim should look at it; that claim may find nothing to start. A lane that is
+full or stopped has no such time. If a claim has found nothing and the time is in the past, wait a little before the
+next one: another session has locked the task, or the queue has reached its `max_running`.
+
+Errors: RD001, RD002, RD007.';
 
 create or replace function rdq._chosen_queues(queues text[], capability text default 'worker') returns text[]
 language plpgsql
@@ -150,7 +163,7 @@ begin
         cross join lateral (
           select due.ctid as ticket
           from rdq.due
-          where due.queue = w.queue and due.due_at between w.due_from and moment
+          where due.queue = w.queue and due.lane_id is null and due.due_at between w.due_from and moment
           order by due.due_at
           limit share
           for update skip locked
@@ -171,7 +184,7 @@ end
 $$;
 
 comment on function rdq._take_due(text[], timestamptz[], integer) is
-'Deletes and returns at most max_tasks due tickets of the queues. Starts the search in each queue at its due_from.';
+'Deletes and returns at most max_tasks due tickets that have no lane. Starts the search in each queue at its due_from.';
 
 create or replace function rdq._bury_unfit(tickets rdq.due[], moment timestamptz) returns void
 language plpgsql
@@ -186,6 +199,8 @@ begin
     from unnest(tickets) d
     where (select l.task_id from rdq.lease l where l.task_id = d.task_id) is null
   ));
+  -- The claim has counted them as running. _bury() cannot give a turn for a task that was deleted by hand.
+  perform rdq._give_turns(array_agg(d.queue), array_agg(d.lane_id)) from unnest(tickets) d having count(d.lane_id) > 0;
 end
 $$;
 

@@ -31,6 +31,7 @@ create or replace function rdq.exchange(
   give_up_at timestamptz,
   created_at timestamptz,
   due_at timestamptz,
+  lane text,
   status text,
   next_attempt_at timestamptz,
   dead_reason text,
@@ -55,7 +56,11 @@ declare
   known bigint;
   open_queues text[] collate "C";
   due_froms timestamptz[];
+  lease_spans interval[];
+  budgets integer[];
+  free_releases integer[];
   overdue boolean;
+  is_controlled boolean;
   tickets rdq.due[];
   moment timestamptz := clock_timestamp();
   leased bigint := 0;
@@ -76,7 +81,7 @@ begin
       select
         r.task_id, null::uuid, null::text, null::text, null::text, null::bytea, null::text, null::jsonb, null::integer,
         null::integer, null::integer, null::timestamptz, null::timestamptz, null::timestamptz, null::timestamptz,
-        null::timestamptz, r.status, r.next_attempt_at, r.dead_reason, r.error_class, r.stale, null::text
+        null::timestamptz, null::text, r.status, r.next_attempt_at, r.dead_reason, r.error_class, r.stale, null::text
       from rdq._report_each(task_ids, claim_tokens, failures, leases, moment) r
       where r.stale or r.status <> 'SUCCEEDED';
     end if;
@@ -102,6 +107,12 @@ begin
     select
       count(*),
       array_agg(w.queue) filter (where w.paused_at is null), array_agg(w.due_from) filter (where w.paused_at is null),
+      array_agg((w.settings).lease) filter (where w.paused_at is null),
+      array_agg((w.settings).max_attempts) filter (where w.paused_at is null),
+      array_agg((w.settings).max_releases) filter (where w.paused_at is null),
+      bool_or((w.settings).max_running is not null or (
+        select t.at from rdq.turn t where t.queue = w.queue and t.at between w.turns_from and moment order by t.at limit 1
+      ) is not null),
       bool_or((
         select l.task_id
         from rdq.lease l
@@ -109,7 +120,7 @@ begin
         order by l.expires_at
         limit 1
       ) is not null)
-    into known, open_queues, due_froms, overdue
+    into known, open_queues, due_froms, lease_spans, budgets, free_releases, is_controlled, overdue
     from rdq._low_water_marks(chosen) w
     where rdq._permitted(w.queue, patterns);
     if known < cardinality(chosen) then
@@ -122,7 +133,12 @@ begin
     -- If none of a batch can run, all are buried, and the next batch is tried: an empty answer would mean that nothing is
     -- due.
     while open_queues is not null loop
-      tickets := rdq._take_due(open_queues, due_froms, max_tasks);
+      -- A reclaim may just have given a lane a turn.
+      if is_controlled or overdue then
+        tickets := rdq._take_fairly(open_queues, max_tasks);
+      else
+        tickets := rdq._take_due(open_queues, due_froms, max_tasks);
+      end if;
       exit when tickets = '{}';
       moment := clock_timestamp();
       leased := null;
@@ -133,37 +149,37 @@ begin
         select
           d.task_id, gen_random_uuid() as claim_token, d.queue, t.handler, t.handler_version, t.payload,
           rdq._content_type(t.content_type) as content_type, coalesce(t.headers, '{}') as headers, h.next_no, s.spent,
-          d.life, moment + coalesce(exchange.lease, q.lease) as expires_at, d.give_up_at, t.created_at, d.due_at,
-          t.dedupe_key is not null as has_key
+          d.life, moment + coalesce(exchange.lease, lease_spans[q.place]) as expires_at, d.give_up_at, t.created_at, d.due_at,
+          t.dedupe_key is not null as has_key, t.lane, d.lane_id, d.seq
         from unnest(tickets) d
         cross join lateral (
           -- With "t.*", a claim of a single task takes 4 % longer.
           select
-            t.handler, t.handler_version, t.payload, t.content_type, t.headers, t.max_attempts, t.created_at, t.dedupe_key
+            t.handler, t.handler_version, t.payload, t.content_type, t.headers, t.max_attempts, t.created_at, t.dedupe_key,
+            t.lane
           from rdq.task t
           where t.id = d.task_id
           limit 1
         ) t
-        cross join lateral (
-          select q.lease, q.max_attempts, q.max_releases from rdq.queue q where q.queue = d.queue limit 1
-        ) q
+        cross join lateral (select array_position(open_queues, d.queue) as place offset 0) q
         cross join lateral rdq._tally(d.task_id, d.life, d.has_history) h
-        cross join lateral (select rdq._spent(h.runs, h.releases, q.max_releases) as spent) s
-        where s.spent < coalesce(t.max_attempts, q.max_attempts)
+        cross join lateral (select rdq._spent(h.runs, h.releases, free_releases[q.place]) as spent) s
+        where s.spent < coalesce(t.max_attempts, budgets[q.place])
           and (d.give_up_at is null or d.give_up_at > moment)
       ),
       written as (
         insert into rdq.lease (
-          task_id, claim_token, queue, life, give_up_at, runner, code_version, claimed_at, expires_at, attempt_no, has_key
+          task_id, claim_token, queue, life, give_up_at, runner, code_version, claimed_at, expires_at, attempt_no, has_key,
+          lane_id, seq
         )
         select
           j.task_id, j.claim_token, j.queue, j.life, j.give_up_at, exchange.runner, exchange.code_version, moment,
-          j.expires_at, j.next_no, j.has_key
+          j.expires_at, j.next_no, j.has_key, j.lane_id, j.seq
         from judged j
       )
       select
         j.task_id, j.claim_token, j.queue, j.handler, j.handler_version, j.payload, j.content_type, j.headers, j.next_no,
-        j.spent::integer + 1, j.life, moment, j.expires_at, j.give_up_at, j.created_at, j.due_at,
+        j.spent::integer + 1, j.life, moment, j.expires_at, j.give_up_at, j.created_at, j.due_at, j.lane,
         null::text, null::timestamptz, null::text, null::text, null::boolean, null::text
       from judged j;
       get diagnostics leased = row_count;

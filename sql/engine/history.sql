@@ -56,7 +56,7 @@ begin
         from rdq.history(task.id) h
       ),
       'dead', (
-        select to_jsonb(d) - '{task_id,queue,handler}'::text[]
+        select to_jsonb(d) - '{task_id,queue,handler,lane_id,seq}'::text[]
         from rdq.dead d
         where d.task_id = task.id
       )

@@ -11,14 +11,24 @@
 -- make a mark wrong, so a mark is valid for a minute, and every minute one search starts from the beginning.
 
 create or replace function rdq._low_water_marks(queues text[])
-returns table (queue text, paused_at timestamptz, due_from timestamptz, expires_from timestamptz)
+returns table (
+  queue text,
+  paused_at timestamptz,
+  settings rdq.queue,
+  due_from timestamptz,
+  expires_from timestamptz,
+  laned_from timestamptz,
+  turns_from timestamptz
+)
 language sql stable
 -- Inlined into its callers.
 as $$
-  select q.queue, q.paused_at, coalesce(w.due_from, '-infinity'), coalesce(w.expires_from, '-infinity')
+  select
+    q.queue, q.paused_at, q, coalesce(w.due_from, '-infinity'), coalesce(w.expires_from, '-infinity'),
+    coalesce(w.laned_from, '-infinity'), coalesce(w.turns_from, '-infinity')
   from rdq.queue q
   left join lateral (
-    select w.due_from, w.expires_from
+    select w.due_from, w.expires_from, w.laned_from, w.turns_from
     from rdq.low_water w
     where w.queue = q.queue
       and w.looked_at between clock_timestamp() - interval '1 minute' and clock_timestamp()
@@ -28,8 +38,8 @@ as $$
 $$;
 
 comment on function rdq._low_water_marks(text[]) is
-'Returns for each queue whether it is paused, and the times from which a search for tickets and for leases may
-start: -infinity if no mark is known.';
+'Returns for each queue its settings, and the times from which a search may start for tickets without a lane, for
+leases, for tickets in lanes and for turns: -infinity if no mark is known.';
 
 create or replace function rdq._raise_low_water(queues text[], worth interval default '1 millisecond') returns void
 language plpgsql
@@ -42,16 +52,15 @@ as $$
 declare
   -- The start of the transaction, because it comes before the snapshot at every isolation level.
   moment constant timestamptz := now();
-  running constant xid8[] := array(select pg_snapshot_xip(pg_current_snapshot()));
+  oldest_running constant xid8 := pg_snapshot_xmin(pg_current_snapshot());
   name text;
   mark rdq.low_water;
   settled_at timestamptz;
   began_at timestamptz;
-  oldest_due timestamptz;
-  oldest_lease timestamptz;
+  oldest record;
 begin
   -- One session at a time searches. The others do not wait, since it might hang.
-  if not rdq._try_turn('rdq.low_water') then
+  if not rdq._try_mutex('rdq.low_water') then
     return;
   end if;
   -- All queues that have a mark, and up to a hundred others, chosen at random: a search takes 17 us, and there may be
@@ -72,38 +81,42 @@ begin
     if not found then
       mark.due_from := '-infinity';
       mark.expires_from := '-infinity';
+      mark.laned_from := '-infinity';
+      mark.turns_from := '-infinity';
       mark.bottom_at := '-infinity';
     end if;
     -- A ticket that the last search could not see is due later than this, or was written by a transaction that was
-    -- running then.
-    settled_at := case when not mark.running && running then mark.looked_at - interval '1 second' end;
+    -- running then, and so has a lower number than that of the search. A snapshot's list would lack the newest ones.
+    settled_at := case when oldest_running >= all (mark.running) then mark.looked_at - interval '1 second' end;
     began_at := clock_timestamp();
     if mark.bottom_at < moment - interval '1 minute' then
       mark.bottom_at := moment;
     end if;
-    select d.due_at into oldest_due
-    from rdq.due d
-    where d.queue = name and d.due_at >= case when mark.bottom_at = moment then '-infinity' else mark.due_from end
-    order by d.due_at
-    limit 1;
-    select l.expires_at into oldest_lease
-    from rdq.lease l
-    where l.queue = name and l.expires_at >= case when mark.bottom_at = moment then '-infinity' else mark.expires_from end
-    order by l.expires_at
-    limit 1;
+    select o.* into oldest from rdq._oldest(name, case when mark.bottom_at <> moment then mark end) o;
+    if oldest.laned_at < mark.laned_from then
+      -- The mark was wrong, so claims may have taken lanes for empty.
+      perform rdq._plan_sweep(name);
+    end if;
     if mark.bottom_at = moment and clock_timestamp() < began_at + worth then
       if mark.looked_at is not null then
         delete from rdq.low_water w where w.queue = name;
       end if;
       continue;
     end if;
-    mark.due_from := least(oldest_due, coalesce(settled_at, mark.due_from));
-    mark.expires_from := least(oldest_lease, coalesce(settled_at, mark.expires_from));
-    insert into rdq.low_water (queue, due_from, expires_from, looked_at, bottom_at, running)
-    values (name, mark.due_from, mark.expires_from, moment, mark.bottom_at, running)
+    mark.due_from := least(oldest.due_at, coalesce(settled_at, mark.due_from));
+    mark.expires_from := least(oldest.expires_at, coalesce(settled_at, mark.expires_from));
+    mark.laned_from := least(oldest.laned_at, coalesce(settled_at, mark.laned_from));
+    mark.turns_from := least(oldest.turn_at, coalesce(settled_at, mark.turns_from));
+    insert into rdq.low_water (queue, due_from, expires_from, laned_from, turns_from, looked_at, bottom_at, running)
+    values (
+      name, mark.due_from, mark.expires_from, mark.laned_from, mark.turns_from, moment, mark.bottom_at,
+      array[pg_current_xact_id()]
+    )
     on conflict on constraint low_water_pkey do update
     set due_from = excluded.due_from,
         expires_from = excluded.expires_from,
+        laned_from = excluded.laned_from,
+        turns_from = excluded.turns_from,
         looked_at = excluded.looked_at,
         bottom_at = excluded.bottom_at,
         running = excluded.running;
@@ -112,5 +125,45 @@ end
 $$;
 
 comment on function rdq._raise_low_water(text[], interval) is
-'Finds the oldest ticket and the oldest lease of each queue, and stores where the next searches may start. Stores
+'Finds the oldest ticket, lease and turn of each queue, and stores where the next searches may start. Stores
 no mark for a queue in which the search takes less time than worth.';
+
+create or replace function rdq._oldest(queue text, mark rdq.low_water default null)
+returns table (due_at timestamptz, expires_at timestamptz, laned_at timestamptz, turn_at timestamptz)
+language sql stable
+-- Inlined into its callers, which pay only for the columns that they use.
+as $$
+  select
+    (
+      select d.due_at
+      from rdq.due d
+      where d.queue = _oldest.queue and d.lane_id is null and d.due_at >= coalesce(mark.due_from, '-infinity')
+      order by d.due_at
+      limit 1
+    ),
+    (
+      select l.expires_at
+      from rdq.lease l
+      where l.queue = _oldest.queue and l.expires_at >= coalesce(mark.expires_from, '-infinity')
+      order by l.expires_at
+      limit 1
+    ),
+    (
+      select d.due_at
+      from rdq.due d
+      where d.queue = _oldest.queue and d.lane_id is not null and d.due_at >= coalesce(mark.laned_from, '-infinity')
+      order by d.due_at
+      limit 1
+    ),
+    (
+      select t.at
+      from rdq.turn t
+      where t.queue = _oldest.queue and t.at >= coalesce(mark.turns_from, '-infinity')
+      order by t.at
+      limit 1
+    )
+$$;
+
+comment on function rdq._oldest(text, rdq.low_water) is
+'Returns one row with the earliest times of a queue: of its tickets without a lane, its leases, its tickets in lanes
+and its turns. It searches from the marks on, if they are given.';

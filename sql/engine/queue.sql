@@ -69,6 +69,9 @@ begin
         'and then call rdq.tick() until it purges none.', queue));
   end if;
   perform rdq.drop_endpoint(e.queue, e.handler) from rdq.endpoint e where e.queue = drop_queue.queue collate "C";
+  delete from rdq.lane l where l.queue = drop_queue.queue collate "C";
+  delete from rdq.turn t where t.queue = drop_queue.queue collate "C";
+  delete from rdq.gate g where g.queue = drop_queue.queue collate "C";
   delete from rdq.low_water w where w.queue = drop_queue.queue collate "C";
   delete from rdq.queue q where q.queue = drop_queue.queue collate "C";
   perform rdq._audit('drop_queue', queue => queue, before => before);
@@ -102,13 +105,21 @@ as $$
 begin
   perform rdq._require('operator', queue);
   perform rdq._set_pause(queue, false, null);
-  perform rdq._notify('rdq_due', q.queue) from rdq.queue q where q.queue = resume_queue.queue collate "C" and q.notify;
+  perform rdq._wake_workers(array[queue]);
 end
 $$;
 
 comment on function rdq.resume_queue(text) is
 'Lets workers claim tasks of a paused queue again, and wakes them, unless the queue''s `notify` is false. Errors:
 RD001, RD007, RD010.';
+
+create or replace function rdq._wake_workers(queues text[]) returns void
+language sql
+as $$
+  select count(rdq._notify('rdq_due', q.queue)) from rdq.queue q where q.queue = any (queues collate "C") and q.notify
+$$;
+
+comment on function rdq._wake_workers(text[]) is 'Wakes the workers of those queues whose notify is on.';
 
 create or replace function rdq._set_pause(queue text, pause boolean, reason text) returns void
 language plpgsql
@@ -223,6 +234,7 @@ begin
       after.created_at := clock_timestamp();
       insert into rdq.queue select after.* on conflict do nothing;
       if found then
+        perform rdq._check_together(after);
         perform rdq._audit(action, queue => queue, after => to_jsonb(after));
         return;
       end if;
@@ -238,6 +250,7 @@ begin
   if after is not distinct from before then
     return;
   end if;
+  perform rdq._check_together(after);
   update rdq.queue q set
     max_attempts = after.max_attempts,
     ambiguous_attempts = after.ambiguous_attempts,
@@ -256,8 +269,24 @@ begin
     keep_dead = after.keep_dead,
     max_payload_bytes = after.max_payload_bytes,
     on_version_mismatch = after.on_version_mismatch,
-    notify = after.notify
+    notify = after.notify,
+    max_running = after.max_running,
+    lane_by = after.lane_by,
+    lane_max_running = after.lane_max_running,
+    lane_per_second = after.lane_per_second,
+    lane_burst = after.lane_burst,
+    lane_quantum = after.lane_quantum,
+    lane_weight = after.lane_weight,
+    lane_order = after.lane_order,
+    lane_on_dead = after.lane_on_dead,
+    breaker = after.breaker
   where q.queue = _configure.queue collate "C";
+  if rdq._waits_for_dead(before) and not rdq._waits_for_dead(after) then
+    perform rdq._pass_dead(after.queue);
+  end if;
+  if rdq._flow_settings(after) <> rdq._flow_settings(before) then
+    perform rdq._plan_sweep(after.queue), rdq._wake_workers(array[after.queue]);
+  end if;
   perform rdq._audit(action, queue => queue, before => to_jsonb(before), after => to_jsonb(after));
 exception when lock_not_available then
   perform rdq._refuse_busy(format('queue "%s"', queue));
@@ -267,10 +296,34 @@ $$;
 comment on function rdq._configure(text, jsonb, text) is
 'Creates a queue or changes its settings. Every change of settings goes through this function.';
 
+create or replace function rdq._flow_settings(settings rdq.queue) returns jsonb
+language sql stable
+return jsonb_build_array(
+  settings.max_running, settings.lane_max_running, settings.lane_per_second, settings.lane_burst, settings.lane_order,
+  settings.lane_on_dead, settings.breaker
+);
+
+comment on function rdq._flow_settings(rdq.queue) is 'Returns the settings of a queue that can hold tasks back.';
+
+create or replace function rdq._check_together(settings rdq.queue) returns void
+language plpgsql immutable
+as $$
+begin
+  if settings.breaker is not null and settings.keep_succeeded < interval '1 minute' then
+    perform rdq._refuse('RD002',
+      'a queue with a breaker must keep succeeded tasks for at least a minute',
+      'The breaker reads the history, and would see only failures. Raise keep_succeeded, or set breaker to null.');
+  end if;
+end
+$$;
+
+comment on function rdq._check_together(rdq.queue) is 'Refuses (RD002) settings that are valid one by one, but not together.';
+
 create or replace function rdq._setting_rules()
 returns table (key text, kind text, initial jsonb, minimum double precision, maximum double precision)
 language sql immutable
--- The bounds of intervals are in seconds. "forever" is stored as null. For other settings, null means "none".
+-- The bounds of intervals are in seconds. "forever" is stored as null. For other settings, null means "none". A kind
+-- with bars is a choice of words.
 as $$
   values
     ('max_attempts', 'integer', '8'::jsonb, 1, 10000),
@@ -289,8 +342,18 @@ as $$
     ('keep_succeeded', 'retention', '"24:00:00"', 0, 3155760000),
     ('keep_dead', 'retention', '"forever"', 0, 3155760000),
     ('max_payload_bytes', 'integer', '1048576', 0, 268435456),
-    ('on_version_mismatch', 'mismatch', '"run"', null, null),
-    ('notify', 'boolean', 'true', null, null)
+    ('on_version_mismatch', 'run|dead', '"run"', null, null),
+    ('notify', 'boolean', 'true', null, null),
+    ('max_running', 'integer', 'null', 1, 1000000),
+    ('lane_by', 'key|handler', '"key"', null, null),
+    ('lane_max_running', 'integer', 'null', 1, 1000000),
+    ('lane_per_second', 'number', 'null', 0.0001, 100000),
+    ('lane_burst', 'integer', 'null', 1, 100000),
+    ('lane_quantum', 'integer', '1', 1, 10000),
+    ('lane_weight', 'integer', '1', 1, 10000),
+    ('lane_order', 'free|strict', '"free"', null, null),
+    ('lane_on_dead', 'block|skip|park', '"block"', null, null),
+    ('breaker', 'breaker', 'null', null, null)
 $$;
 
 comment on function rdq._setting_rules() is
@@ -357,17 +420,20 @@ begin
   if jsonb_typeof(value) = 'null' then
     return value;
   end if;
-  case kind
-    when 'boolean' then
+  case
+    when kind = 'boolean' then
       wanted := 'true or false';
       if jsonb_typeof(value) = 'boolean' then return value; end if;
-    when 'mismatch' then
-      wanted := '"run" or "dead"';
-      if value in ('"run"', '"dead"') then return value; end if;
-    when 'rules' then
+    when kind like '%|%' then
+      wanted := '"' || replace(kind, '|', '" or "') || '"';
+      if content = any (string_to_array(kind, '|')) then return value; end if;
+    when kind = 'breaker' then
+      wanted := 'an object with any of share, sample, cooldown, cap and probes, whose cap is not below its cooldown';
+      if jsonb_typeof(value) = 'object' and rdq._checked_breaker(value) is not null then return rdq._checked_breaker(value); end if;
+    when kind = 'rules' then
       wanted := 'an array of {"match": glob on error_type, "class": "TRANSIENT", "PERMANENT" or "AMBIGUOUS"}, at most 256 KiB';
       if rdq._are_error_rules(value) then return value; end if;
-    when 'ladder' then
+    when kind = 'ladder' then
       wanted := format('an array of 1 to 1000 intervals from %s to %s seconds', minimum, maximum);
       if jsonb_typeof(value) = 'array' and jsonb_array_length(value) between 1 and 1000 and not value @> '[null]' then
         return (

@@ -70,7 +70,8 @@ comment on function rdq.fail(uuid, uuid, text, text, text, jsonb, text, interval
 
 - `error_class`: `TRANSIENT`, `PERMANENT` or `AMBIGUOUS`; by default the queue''s `error_rules` decide
 - `retry_after`: wait at least this long before the next attempt. At most one day counts, or the queue''s
-  `backoff_cap` if that is longer. The queue''s jitter is added.
+  `backoff_cap` if that is longer. The queue''s jitter is added. If `error_type` is `http.429` or `http.503`, the whole
+  lane of the task waits.
 - `message`, `stack` and `detail` are cut at 4, 64 and 16 KiB.
 
 `stale` is true if the caller had lost the claim; nothing changed then.
@@ -296,7 +297,7 @@ returns rdq.attempt
 language sql immutable
 return row(
   lease.task_id, null, lease.life, lease.queue, outcome, null, null, message, null, null, lease.runner, lease.code_version,
-  lease.claimed_at, finished_at, null, null, null
+  lease.claimed_at, finished_at, null, null, null, null
 )::rdq.attempt;
 
 comment on function rdq._attempt(rdq.lease, text, timestamptz, text) is
@@ -314,6 +315,7 @@ declare
   endings rdq.attempt[];
   give_up_ats timestamptz[];
   not_befores timestamptz[];
+  may_hold_lanes boolean;
 begin
   select
     array_agg(rdq._failed_attempt(
@@ -325,10 +327,14 @@ begin
       from rdq.queue q
       where q.queue = l.queue
       limit 1
-    ) end)
-  into endings, give_up_ats, not_befores
+    ) end),
+    bool_or(l.lane_id is not null and l.failure ? 'retry_after')
+  into endings, give_up_ats, not_befores, may_hold_lanes
   from unnest(failures, leases) as l (failure)
   where l.task_id is not null;
+  if may_hold_lanes then
+    perform rdq._hold_lanes(leases, failures);
+  end if;
   if endings is not null then
     return query select c.* from rdq._conclude(endings, give_up_ats, not_befores) c;
   end if;
@@ -353,7 +359,7 @@ return row(
   task_id, null, life, queue, 'FAILED', failure ->> 'class', rdq._clip_type(failure ->> 'type'),
   rdq._clip_message(failure ->> 'message'), rdq._clip_stack(failure ->> 'stack'),
   rdq._clip_detail(nullif(failure -> 'detail', 'null')), runner, code_version, started_at,
-  finished_at, null, null, null
+  finished_at, null, null, null, null
 )::rdq.attempt;
 
 comment on function rdq._failed_attempt(uuid, text, integer, jsonb, timestamptz, text, text, timestamptz) is

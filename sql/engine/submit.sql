@@ -19,7 +19,8 @@ create or replace function rdq.submit(
   handler_version text default null,
   error jsonb default null,
   task_id uuid default null,
-  content_type text default null
+  content_type text default null,
+  lane text default null
 ) returns uuid
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -32,6 +33,8 @@ declare
   max_bytes integer;
   deadline timestamptz;
   announced boolean;
+  its_lane text;
+  place bigint;
   given rdq.task;
 begin
   -- Half of the time of this call is spent on preparing plans and expressions, again in each transaction. So there are
@@ -40,10 +43,12 @@ begin
   while rdq._hold_queue(queue) loop
     select
       coalesce(submit.give_up_at, rdq._default_deadline(greatest(run_at, moment), q.give_up_after)), q.max_payload_bytes,
-      q.notify and coalesce(run_at <= moment + interval '1 minute', true) and not b.busy
-    into deadline, max_bytes, announced
+      q.notify and coalesce(run_at <= moment + interval '1 minute', true) and not b.busy,
+      l.lane, rdq._last_seq(q.queue, l.lane, q.lane_order, moment) + 1
+    into deadline, max_bytes, announced, its_lane, place
     from rdq.queue q
     cross join lateral rdq._is_busy(q.queue, moment, transaction_timestamp()) b (busy)
+    cross join lateral (select rdq._lane_of(submit.lane, handler, q.lane_by) as lane) l
     where q.queue = submit.queue collate "C" and rdq._permitted(q.queue, patterns);
     exit when found;
     -- Refuses the call, unless the queue was created, or the caller permitted, just now.
@@ -51,7 +56,7 @@ begin
     patterns := rdq._queue_patterns('producer');
   end loop;
   if rdq._is_plain(handler, payload, content_type, max_bytes, num_nonnulls(
-    run_at, give_up_at, max_attempts, dedupe_key, handler_version, error, task_id
+    run_at, give_up_at, max_attempts, dedupe_key, handler_version, error, task_id, lane
   )) is not true then
     given := rdq._new_task(
       id => coalesce(task_id, rdq.uuid_v7()),
@@ -65,7 +70,9 @@ begin
       give_up_at => deadline,
       dedupe_key => dedupe_key,
       created_at => moment,
-      run_at => run_at
+      run_at => run_at,
+      lane => its_lane,
+      seq => place
     );
     error := rdq._clip_failure(error);
     perform rdq._check_task(given, run_at, error, max_bytes);
@@ -81,19 +88,24 @@ begin
   with known as (
     insert into rdq.task (
       id, queue, handler, handler_version, payload, content_type, headers, max_attempts, give_up_at, dedupe_key,
-      created_at, run_at
+      created_at, run_at, lane, seq
     )
     values (
       rdq.uuid_v7(), queue, handler, handler_version, payload,
       rdq._stored_type(coalesce(content_type, 'application/octet-stream')), nullif(headers, '{}'), max_attempts, deadline,
-      dedupe_key, moment, rdq._later(run_at, moment)
+      dedupe_key, moment, rdq._later(run_at, moment), its_lane, place
     )
     returning task.id
   )
-  insert into rdq.due (task_id, queue, due_at, life, give_up_at, has_history)
-  select k.id, submit.queue, rdq._not_past(greatest(run_at, moment)), 0, deadline, false
+  insert into rdq.due (task_id, queue, due_at, life, give_up_at, has_history, lane_id, seq)
+  select k.id, submit.queue, rdq._not_past(greatest(run_at, moment)), 0, deadline, false, rdq._lane_id(queue, its_lane), place
   from known k
   returning due.task_id into task_id;
+  if its_lane is not null then
+    if not rdq._give_turns(array[queue], array[rdq._lane_id(queue, its_lane)], array[run_at]) then
+      announced := false;
+    end if;
+  end if;
   if announced then
     perform rdq._notify('rdq_due', queue);
   end if;
@@ -101,7 +113,7 @@ begin
 end
 $$;
 
-comment on function rdq.submit(text, text, bytea, jsonb, timestamptz, timestamptz, integer, text, text, jsonb, uuid, text) is
+comment on function rdq.submit(text, text, bytea, jsonb, timestamptz, timestamptz, integer, text, text, jsonb, uuid, text, text) is
 'Submits one task and returns its id. The task is stored in the caller''s transaction: it exists once that commits.
 A task may run more than once, so its handler must be idempotent.
 
@@ -116,6 +128,8 @@ A task may run more than once, so its handler must be idempotent.
 - `task_id`: an id of your own. If a task of the queue has it already, the call returns the id and changes
   nothing, so you can safely repeat a submit.
 - `content_type`: the media type of the payload; `application/octet-stream` for bytes
+- `lane`: a name such as a tenant or a destination. Tasks of one lane share its limits, its circuit breaker and its
+  order. By default a task has none, or its handler if the queue''s `lane_by` is `handler`.
 
 Errors: RD001, RD002, RD005, RD006, RD007, RD010.';
 
@@ -131,15 +145,16 @@ create or replace function rdq.submit(
   handler_version text default null,
   error jsonb default null,
   task_id uuid default null,
-  content_type text default null
+  content_type text default null,
+  lane text default null
 ) returns uuid
 language sql
 return rdq.submit(
   queue, handler, convert_to(payload, 'UTF8'), headers, run_at, give_up_at, max_attempts, dedupe_key,
-  handler_version, error, task_id, coalesce(content_type, 'text/plain; charset=utf-8')
+  handler_version, error, task_id, coalesce(content_type, 'text/plain; charset=utf-8'), lane
 );
 
-comment on function rdq.submit(text, text, text, jsonb, timestamptz, timestamptz, integer, text, text, jsonb, uuid, text) is
+comment on function rdq.submit(text, text, text, jsonb, timestamptz, timestamptz, integer, text, text, jsonb, uuid, text, text) is
 'Submits a text payload, which is stored as UTF-8, unchanged. Its content type is `text/plain; charset=utf-8` by
 default.';
 
@@ -155,15 +170,16 @@ create or replace function rdq.submit(
   handler_version text default null,
   error jsonb default null,
   task_id uuid default null,
-  content_type text default null
+  content_type text default null,
+  lane text default null
 ) returns uuid
 language sql
 return rdq.submit(
   queue, handler, convert_to(payload::text, 'UTF8'), headers, run_at, give_up_at, max_attempts, dedupe_key,
-  handler_version, error, task_id, coalesce(content_type, 'application/json')
+  handler_version, error, task_id, coalesce(content_type, 'application/json'), lane
 );
 
-comment on function rdq.submit(text, text, json, jsonb, timestamptz, timestamptz, integer, text, text, jsonb, uuid, text) is
+comment on function rdq.submit(text, text, json, jsonb, timestamptz, timestamptz, integer, text, text, jsonb, uuid, text, text) is
 'Submits a JSON payload, which is stored exactly as it was written. Its content type is `application/json` by
 default.';
 
@@ -179,15 +195,16 @@ create or replace function rdq.submit(
   handler_version text default null,
   error jsonb default null,
   task_id uuid default null,
-  content_type text default null
+  content_type text default null,
+  lane text default null
 ) returns uuid
 language sql
 return rdq.submit(
   queue, handler, convert_to(payload::text, 'UTF8'), headers, run_at, give_up_at, max_attempts, dedupe_key,
-  handler_version, error, task_id, coalesce(content_type, 'application/json')
+  handler_version, error, task_id, coalesce(content_type, 'application/json'), lane
 );
 
-comment on function rdq.submit(text, text, jsonb, jsonb, timestamptz, timestamptz, integer, text, text, jsonb, uuid, text) is
+comment on function rdq.submit(text, text, jsonb, jsonb, timestamptz, timestamptz, integer, text, text, jsonb, uuid, text, text) is
 'Submits a JSON payload. `jsonb` reorders keys and drops duplicate ones: use `json` or `text` if the exact bytes
 matter.';
 
@@ -275,6 +292,9 @@ begin
     perform rdq._refuse('RD002', problem[1], problem[2]);
   end if;
   perform rdq._check_headers(task.headers);
+  if task.lane is not null then
+    perform rdq._check_lane(task.lane);
+  end if;
   if error is not null then
     perform rdq._check_failure('error', error);
     perform rdq._failed_at(error, clock_timestamp());
@@ -348,16 +368,18 @@ create or replace function rdq._new_task(
   give_up_at timestamptz,
   dedupe_key text,
   created_at timestamptz,
-  run_at timestamptz
+  run_at timestamptz,
+  lane text default null,
+  seq bigint default null
 ) returns rdq.task
 language sql immutable
 return row(
   id, queue, handler, handler_version, payload, content_type, coalesce(headers, '{}'), max_attempts, give_up_at, dedupe_key,
-  created_at, rdq._later(run_at, created_at)
+  created_at, rdq._later(run_at, created_at), lane, seq
 )::rdq.task;
 
 comment on function rdq._new_task(
-  uuid, text, text, text, bytea, text, jsonb, integer, timestamptz, text, timestamptz, timestamptz
+  uuid, text, text, text, bytea, text, jsonb, integer, timestamptz, text, timestamptz, timestamptz, text, bigint
 ) is 'Returns a task as it was submitted, which is not stored yet.';
 
 create or replace function rdq._failed_at(error jsonb, moment timestamptz) returns timestamptz
@@ -377,19 +399,30 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   queue constant text := tasks[1].queue;
+  lane_ids uuid[];
+  due_ats timestamptz[];
 begin
   -- With _schedule(), which needs an array of tickets, a bulk submit took 1.06 times as long.
   insert into rdq.task (
     id, queue, handler, handler_version, payload, content_type, headers, max_attempts, give_up_at, dedupe_key, created_at,
-    run_at
+    run_at, lane, seq
   )
   select
     t.id, t.queue, t.handler, t.handler_version, t.payload, rdq._stored_type(t.content_type), nullif(t.headers, '{}'),
-    t.max_attempts, t.give_up_at, t.dedupe_key, t.created_at, t.run_at
+    t.max_attempts, t.give_up_at, t.dedupe_key, t.created_at, t.run_at, t.lane, t.seq
   from unnest(tasks) t;
-  insert into rdq.due (task_id, queue, due_at, life, give_up_at, has_history)
-  select t.id, t.queue, rdq._not_past(greatest(t.start_at, t.created_at)), 0, t.give_up_at, false
-  from unnest(run_ats, tasks) as t (start_at);
+  with written as (
+    insert into rdq.due (task_id, queue, due_at, life, give_up_at, has_history, lane_id, seq)
+    select
+      t.id, t.queue, rdq._not_past(greatest(t.start_at, t.created_at)), 0, t.give_up_at, false, rdq._lane_id(t.queue, t.lane),
+      t.seq
+    from unnest(run_ats, tasks) as t (start_at)
+    returning due.lane_id, due.due_at
+  )
+  select array_agg(w.lane_id), array_agg(w.due_at) into lane_ids, due_ats from written w where w.lane_id is not null;
+  if lane_ids is not null then
+    perform rdq._give_turns(array_fill(queue, array[cardinality(lane_ids)]), lane_ids, due_ats);
+  end if;
   perform rdq._notify('rdq_due', queue)
   from rdq._is_busy(queue, moment, transaction_timestamp()) b (busy)
   where notify and not b.busy
@@ -429,11 +462,11 @@ begin
     inserted as (
       insert into rdq.task (
         id, queue, handler, handler_version, payload, content_type, headers, max_attempts, give_up_at, dedupe_key, created_at,
-        run_at
+        run_at, lane, seq
       )
       select
         g.id, g.queue, g.handler, g.handler_version, g.payload, rdq._stored_type(g.content_type),
-        nullif(g.headers, '{}'), g.max_attempts, g.give_up_at, g.dedupe_key, g.created_at, g.run_at
+        nullif(g.headers, '{}'), g.max_attempts, g.give_up_at, g.dedupe_key, g.created_at, g.run_at, g.lane, g.seq
       from given g
       order by g.id, g.ordinality
       on conflict on constraint task_pkey do nothing
@@ -447,7 +480,9 @@ begin
       order by g.id, g.ordinality
     ) f;
 
-    perform rdq._schedule(array_agg(rdq._ticket(t.id, t.queue, greatest(t.start_at, moment), 0, t.give_up_at)))
+    perform rdq._schedule(array_agg(
+      rdq._ticket(t.id, t.queue, greatest(t.start_at, moment), 0, t.give_up_at, rdq._lane_id(t.queue, t.lane), t.seq)
+    ))
     from unnest(run_ats, errors, tasks) with ordinality as t (start_at, error)
     join unnest(fresh) f (ordinality) on f.ordinality = t.ordinality
     where t.error is null

@@ -27,7 +27,7 @@ begin
   perform rdq._require('producer', queue), rdq._hold_queue(queue);
   settings := rdq._queue(queue);
   perform rdq._check_arrays(handlers, payloads, content_types, options);
-  if options is not null then
+  if options is not null or settings.lane_by = 'handler' then
     return query select * from rdq._submit_many(queue, rdq._as_json(handlers, payloads, content_types, options), null);
     return;
   end if;
@@ -275,7 +275,7 @@ language plpgsql
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  fields constant text[] := '{handler,payload,payload_base64,content_type,headers,run_at,give_up_at,max_attempts,dedupe_key,handler_version,error,task_id}';
+  fields constant text[] := '{handler,payload,payload_base64,content_type,headers,run_at,give_up_at,max_attempts,dedupe_key,handler_version,error,task_id,lane}';
   unknown text;
 begin
   if jsonb_path_exists(items, 'strict $[*] ? (@.type() != "object")') then
@@ -306,7 +306,7 @@ begin
       case when rdq._is_plain(
           (n.task).handler, (n.task).payload, (n.task).content_type, settings.max_payload_bytes, num_nonnulls(
             nullif((n.task).headers, '{}'), n.run_at, (n.task).give_up_at, (n.task).max_attempts, (n.task).dedupe_key,
-            (n.task).handler_version, n.error
+            (n.task).handler_version, n.error, nullif(rdq._is_lane(i.lane), true)
           )
         ) is not true
         then rdq._check_task(n.task, n.run_at, n.error, settings.max_payload_bytes)
@@ -314,16 +314,17 @@ begin
     from rows from (
       jsonb_to_recordset(items) as (
         handler text, payload jsonb, payload_base64 text, content_type text, headers jsonb, run_at text,
-        give_up_at text, max_attempts integer, dedupe_key text, handler_version text, error jsonb, task_id uuid
+        give_up_at text, max_attempts integer, dedupe_key text, handler_version text, error jsonb, task_id uuid, lane text
       ),
       unnest(payloads)
     ) with ordinality as i (
       handler, payload, payload_base64, content_type, headers, run_at, give_up_at, max_attempts, dedupe_key,
-      handler_version, error, task_id, payload_text, place
+      handler_version, error, task_id, lane, payload_text, place
     )
     cross join lateral (
       select rdq._zoned_time('run_at', i.run_at) as run_at, rdq._zoned_time('give_up_at', i.give_up_at) as give_up_at offset 0
     ) at
+    cross join lateral (select rdq._lane_of(i.lane, i.handler, settings.lane_by) as lane) l
     cross join lateral (
       select at.run_at, rdq._clip_failure(nullif(i.error, 'null')) as error, rdq._new_task(
         id => coalesce(i.task_id, rdq.uuid_v7()),
@@ -347,7 +348,9 @@ begin
         ),
         dedupe_key => i.dedupe_key,
         created_at => moment,
-        run_at => at.run_at
+        run_at => at.run_at,
+        lane => l.lane,
+        seq => rdq._last_seq(settings.queue, l.lane, settings.lane_order, moment) + i.place
       ) as task
       offset 0
     ) n

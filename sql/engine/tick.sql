@@ -165,6 +165,22 @@ comment on function rdq._serves_redrive(text[], jsonb, text[]) is
 'Tells whether a bulk redrive takes from a queue that matches patterns. queues are the patterns of the operator who
 started it.';
 
+create or replace function rdq._redriving_until(queue text) returns timestamptz
+language plpgsql stable
+as $$
+begin
+  return (
+    select coalesce(max(r.began_at), '-infinity')
+    from rdq.redrive_run r
+    where r.settled_at is null and r.state in ('RUNNING', 'PAUSED', 'HALTED')
+      and coalesce(r.filter ->> 'queue' = queue, rdq._permitted(queue, r.queues))
+  );
+end
+$$;
+
+comment on function rdq._redriving_until(text) is
+'Returns the time of death up to which an unfinished bulk redrive may still send dead letters of a queue.';
+
 create or replace function rdq._retain(max_tasks integer, queues text[]) returns bigint
 language plpgsql
 set enable_seqscan = off
@@ -205,12 +221,7 @@ begin
         from rdq.dead d
         where d.queue = q.queue and d.dead_at < moment - q.keep_dead
           -- A bulk redrive that is not finished may still send older ones.
-          and d.dead_at > coalesce((
-            select max(r.began_at)
-            from rdq.redrive_run r
-            where r.settled_at is null and r.state in ('RUNNING', 'PAUSED', 'HALTED')
-              and coalesce(r.filter ->> 'queue' = q.queue, rdq._permitted(q.queue, r.queues))
-          ), '-infinity')
+          and d.dead_at > (select rdq._redriving_until(q.queue))
         order by d.dead_at
         limit max_tasks
         for update skip locked

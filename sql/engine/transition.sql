@@ -9,6 +9,8 @@
 --   _conclude          records attempts, and calls _schedule or _bury
 --   _bury              writes dead letters
 --
+-- _take, _schedule and _bury give the lanes of their tasks a turn, because each may let a lane go on.
+--
 -- A submit of new tasks writes their first tickets itself, which is faster; a claim moves tickets from rdq.due to
 -- rdq.lease.
 --
@@ -56,6 +58,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   leases rdq.lease[];
+  laned bigint;
 begin
   -- Reads lease_pkey once, in the order of the ids, whatever their order in the array. So two reports of the same
   -- leases wait for each other and do not deadlock. A lease that a heartbeat has renewed while we waited is still
@@ -68,9 +71,12 @@ begin
       and ((l.task_id, l.claim_token) in (
         select g.task_id, g.claim_token from unnest(task_ids, claim_tokens) as g (task_id, claim_token)
       )) is true
-    returning l as lease
+    returning l as lease, l.lane_id
   )
-  select array_agg(t.lease) into leases from taken t;
+  select array_agg(t.lease), count(t.lane_id) into leases, laned from taken t;
+  if laned > 0 then
+    perform rdq._give_turns(array_agg(l.queue), array_agg(l.lane_id)) from unnest(leases) l;
+  end if;
   return coalesce(leases, '{}');
 end
 $$;
@@ -87,6 +93,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   keyed uuid[];
+  lane_ids uuid[];
   redriven rdq.redriven[];
 begin
   -- There is nothing to decide, so this reads nothing, except for leases from before an upgrade, which have no number. If
@@ -94,20 +101,24 @@ begin
   -- 6 % of an exchange of 100.
   with recorded as (
     insert into rdq.attempt (
-      task_id, attempt_no, life, queue, outcome, runner, code_version, started_at, finished_at
+      task_id, attempt_no, life, queue, outcome, runner, code_version, started_at, finished_at, lane_id
     )
     select
       l.task_id, coalesce(l.attempt_no, (
         select coalesce(max(a.attempt_no), 0) + 1 from rdq.attempt a where a.task_id = l.task_id
       )),
-      l.life, l.queue, 'SUCCEEDED', l.runner, l.code_version, l.claimed_at, _record_successes.finished_at
+      l.life, l.queue, 'SUCCEEDED', l.runner, l.code_version, l.claimed_at, _record_successes.finished_at, l.lane_id
     from unnest(leases) l
   )
   select
     array_agg(l.task_id) filter (where l.has_key is not false),
-    array_agg(row(l.task_id, l.life, null, 'SUCCEEDED')::rdq.redriven) filter (where l.life > 0)
-  into keyed, redriven
+    array_agg(row(l.task_id, l.life, null, 'SUCCEEDED')::rdq.redriven) filter (where l.life > 0),
+    array_agg(l.lane_id) filter (where l.lane_id is not null)
+  into keyed, redriven, lane_ids
   from unnest(leases) l;
+  if lane_ids is not null then
+    perform rdq._review_breakers(lane_ids, has_failed => false);
+  end if;
   if keyed is not null then
     perform rdq._free_keys(keyed);
   end if;
@@ -140,11 +151,13 @@ declare
   death_classes text[];
   long_lives uuid[];
   their_eleventh integer[];
+  guarded_lanes uuid[];
 begin
   with judged as materialized (
     select
       e.task_id, h.next_no, h.first_no, e.life, e.queue, e.outcome, c.error_class, e.error_type, e.message, e.stack,
       e.detail, e.runner, e.code_version, e.started_at, e.finished_at, e.claim_token, e.give_up_at, n.next_at,
+      rdq._lane_id(e.queue, t.lane) as lane_id, t.seq, q.breaker is not null as has_breaker,
       coalesce(forced_reason, rdq._verdict(
         e.outcome, c.error_class,
         rdq._spent(
@@ -159,7 +172,7 @@ begin
       )) as verdict
     from unnest(give_up_ats, not_befores, endings) as e (give_up_at, not_before)
     cross join lateral (select q.* from rdq.queue q where q.queue = e.queue limit 1) q
-    cross join lateral (select t.max_attempts from rdq.task t where t.id = e.task_id limit 1) t
+    cross join lateral (select t.max_attempts, t.lane, t.seq from rdq.task t where t.id = e.task_id limit 1) t
     cross join lateral rdq._tally(e.task_id, e.life, true) h
     cross join lateral (
       select case when e.outcome = 'FAILED'
@@ -191,22 +204,24 @@ begin
   recorded as (
     insert into rdq.attempt (
       task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, runner,
-      code_version, started_at, finished_at, claim_token
+      code_version, started_at, finished_at, claim_token, lane_id
     )
     select
       j.task_id, j.next_no, j.life, j.queue, j.outcome, j.error_class, j.error_type, j.message, j.stack, j.detail,
-      j.runner, j.code_version, j.started_at, j.finished_at, j.claim_token
+      j.runner, j.code_version, j.started_at, j.finished_at, j.claim_token,
+      case when j.outcome <> 'RELEASED' and j.started_at is not null then j.lane_id end
     from judged j
   )
   select
-    array_agg(rdq._ticket(j.task_id, j.queue, j.next_at, j.life, j.give_up_at))
+    array_agg(rdq._ticket(j.task_id, j.queue, j.next_at, j.life, j.give_up_at, j.lane_id, j.seq))
       filter (where j.verdict is null),
     array_agg(j.error_class) filter (where j.verdict is null),
     array_agg(rdq._death(j.task_id, j.queue, j.life, j.verdict)) filter (where j.verdict is not null),
     array_agg(j.error_class) filter (where j.verdict is not null),
     array_agg(j.task_id) filter (where j.next_no - j.first_no > 10),
-    array_agg(j.next_no - 10) filter (where j.next_no - j.first_no > 10)
-  into retries, retry_classes, deaths, death_classes, long_lives, their_eleventh
+    array_agg(j.next_no - 10) filter (where j.next_no - j.first_no > 10),
+    array_agg(j.lane_id) filter (where j.has_breaker and j.started_at is not null)
+  into retries, retry_classes, deaths, death_classes, long_lives, their_eleventh, guarded_lanes
   from judged j;
 
   if coalesce(cardinality(retries), 0) + coalesce(cardinality(deaths), 0) < cardinality(endings) then
@@ -225,6 +240,9 @@ begin
   end if;
   if deaths is not null then
     perform rdq._bury(deaths);
+  end if;
+  if guarded_lanes is not null then
+    perform rdq._review_breakers(guarded_lanes, has_failed => true);
   end if;
   return query
     select r.task_id, 'PENDING', r.due_at, null::text, r.class from unnest(retry_classes, retries) as r (class)
@@ -263,12 +281,19 @@ $$;
 
 comment on function rdq._drop_stacks(uuid[], integer[]) is 'Deletes the stacks of these attempts.';
 
-create or replace function rdq._ticket(task_id uuid, queue text, due_at timestamptz, life integer, give_up_at timestamptz)
-returns rdq.due
+create or replace function rdq._ticket(
+  task_id uuid,
+  queue text,
+  due_at timestamptz,
+  life integer,
+  give_up_at timestamptz,
+  lane_id uuid,
+  seq bigint
+) returns rdq.due
 language sql immutable
-return row(task_id, queue, due_at, life, give_up_at, true)::rdq.due;
+return row(task_id, queue, due_at, life, give_up_at, true, lane_id, seq)::rdq.due;
 
-comment on function rdq._ticket(uuid, text, timestamptz, integer, timestamptz) is
+comment on function rdq._ticket(uuid, text, timestamptz, integer, timestamptz, uuid, bigint) is
 'Returns the ticket of a task that waits, for _schedule().';
 
 create or replace function rdq._schedule(tickets rdq.due[], ahead interval default '1 minute') returns void
@@ -278,10 +303,18 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
+  laned bigint;
 begin
-  insert into rdq.due (task_id, queue, due_at, life, give_up_at)
-  select t.task_id, t.queue, rdq._not_past(t.due_at), t.life, t.give_up_at
-  from unnest(tickets) t;
+  with written as (
+    insert into rdq.due (task_id, queue, due_at, life, give_up_at, lane_id, seq)
+    select t.task_id, t.queue, rdq._not_past(t.due_at), t.life, t.give_up_at, t.lane_id, t.seq
+    from unnest(tickets) t
+    returning due.lane_id
+  )
+  select count(w.lane_id) into laned from written w;
+  if laned > 0 then
+    perform rdq._give_turns(array_agg(t.queue), array_agg(t.lane_id), array_agg(t.due_at)) from unnest(tickets) t;
+  end if;
   -- Notifies each queue once, if a task is due so soon that runners may sleep for longer. PostgreSQL sends equal
   -- notifications of a transaction only once.
   perform rdq._notify('rdq_due', d.queue)
@@ -325,7 +358,7 @@ as $$
   select moment - began_at < interval '20 ms' and (
     select d.task_id
     from rdq.due d
-    where d.queue = _is_busy.queue
+    where d.queue = _is_busy.queue and d.lane_id is null
       and d.due_at >= greatest(moment - interval '50 ms', date_bin('500 ms', moment, 'epoch'))
       and d.due_at <= moment - interval '20 ms'
     order by d.due_at
@@ -339,7 +372,7 @@ about tasks that are scheduled at this moment, by a transaction that began at be
 
 create or replace function rdq._death(task_id uuid, queue text, life integer, reason text) returns rdq.dead
 language sql immutable
-return row(task_id, queue, null, life, null, reason, null, null, null, null, null, null)::rdq.dead;
+return row(task_id, queue, null, life, null, reason, null, null, null, null, null, null, null, null, null)::rdq.dead;
 
 comment on function rdq._death(uuid, text, integer, text) is
 'Returns the ticket of a new dead letter. _bury() adds the rest.';
@@ -355,11 +388,13 @@ declare
   moment constant timestamptz := clock_timestamp();
   buried bigint;
   notices text[];
+  lane_queues text[];
+  lane_ids uuid[];
 begin
   with buried as (
     insert into rdq.dead (
       task_id, queue, handler, life, dead_at, reason, error_class, error_type, message, fingerprint, code_version,
-      redrive_id
+      redrive_id, lane_id, seq, blocks
     )
     select
       d.task_id, d.queue, t.handler, d.life, moment, d.reason, a.error_class, e.error_type, left(a.message, 200),
@@ -369,9 +404,11 @@ begin
         from rdq.redriven r
         where r.task_id = d.task_id and r.life = d.life and r.outcome is null
         limit 1
-      ) end
+      ) end,
+      rdq._lane_id(d.queue, t.lane), t.seq,
+      case when t.lane is not null then (select rdq._waits_for_dead(q) from rdq.queue q where q.queue = d.queue) end
     from unnest(deaths) d
-    cross join lateral (select t.handler from rdq.task t where t.id = d.task_id limit 1) t
+    cross join lateral (select t.handler, t.lane, t.seq from rdq.task t where t.id = d.task_id limit 1) t
     -- The last attempt that says something about the cause. A release counts only if releases were the cause.
     left join lateral (
       select a.*
@@ -382,7 +419,7 @@ begin
       limit 1
     ) a on true
     cross join lateral (select coalesce(a.error_type, nullif(a.outcome, 'FAILED')) as error_type) e
-    returning dead.task_id, dead.queue, dead.handler, dead.reason
+    returning dead.task_id, dead.queue, dead.handler, dead.reason, dead.lane_id
   ),
   -- One notification for each queue, handler and reason, so that many deaths at once need only a few.
   kind as (
@@ -394,8 +431,10 @@ begin
     coalesce(sum(k.size), 0),
     array_agg(jsonb_build_object(
       'queue', k.queue, 'handler', k.handler, 'reason', k.reason, 'count', k.size, 'task_id', k.sample
-    )::text) filter (where q.notify)
-  into buried, notices
+    )::text) filter (where q.notify),
+    (select array_agg(b.queue) from buried b where b.lane_id is not null),
+    (select array_agg(b.lane_id) from buried b where b.lane_id is not null)
+  into buried, notices, lane_queues, lane_ids
   from kind k
   left join lateral (select q.notify from rdq.queue q where q.queue = k.queue limit 1) q on true;
   perform rdq._check_conserved(array(select d.task_id from unnest(deaths) d), buried);
@@ -406,6 +445,9 @@ begin
   from unnest(deaths) d
   where d.life > 0
   having count(*) > 0;
+  if lane_ids is not null then
+    perform rdq._wake_lanes(lane_queues, lane_ids);
+  end if;
   perform rdq._notify('rdq_dead', n.notice) from unnest(notices) n (notice);
 end
 $$;

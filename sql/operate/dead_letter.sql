@@ -43,7 +43,8 @@ create or replace function rdq.dead_letters(
   redrive_count integer,
   created_at timestamptz,
   page text,
-  redrive_id uuid
+  redrive_id uuid,
+  lane text
 )
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -174,10 +175,10 @@ select
   d.fingerprint, d.code_version,
   (select count(*) from rdq.attempt a where a.task_id = d.task_id) as attempts,
   d.life as redrive_count, t.created_at,
-  (to_jsonb(d.dead_at) #>> '{}') || ' ' || d.task_id as page, d.redrive_id
+  (to_jsonb(d.dead_at) #>> '{}') || ' ' || d.task_id as page, d.redrive_id, t.lane
 from rdq.dead d
 -- The limit keeps this an index probe for each row, whatever the statistics say.
-cross join lateral (select t.created_at from rdq.task t where t.id = d.task_id limit 1) t;
+cross join lateral (select t.created_at, t.lane from rdq.task t where t.id = d.task_id limit 1) t;
 
 comment on view rdq._dead_letter is 'Shows dead letters as people see them, but in all queues.';
 

@@ -259,7 +259,7 @@ set plan_cache_mode = force_generic_plan
 as $$
   select l.task_id, l.queue, l.status
   from (
-    select d.task_id, d.queue, 'PENDING' as status from rdq.due d where d.queue = any (queues)
+    select d.task_id, d.queue, 'PENDING' as status from rdq._waiting d where d.queue = any (queues)
     union all
     select l.task_id, l.queue, 'IN_FLIGHT' from rdq.lease l where l.queue = any (queues)
   ) l
@@ -419,6 +419,12 @@ begin
         for update skip locked
       ) a
     );
+    if dead <> '{}' then
+      perform rdq._wake_lanes(array_agg(d.queue), array_agg(d.lane_id))
+      from rdq.dead d
+      where d.task_id = any (dead) and coalesce(d.blocks, false)
+      having count(*) > 0;
+    end if;
     return query
     delete from rdq.dead d where d.task_id = any (dead) returning d.task_id, d.queue, 'DEAD', d.reason;
     return query

@@ -14,7 +14,8 @@ create or replace function rdq.redrive(
   to_queue text default null,
   to_handler text default null,
   to_handler_version text default null,
-  expected_redrive_count integer default null
+  expected_redrive_count integer default null,
+  out_of_order boolean default false
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -25,12 +26,12 @@ begin
   select r.*
   from rdq._redrive_one(
     task_id, convert_to(payload, 'UTF8'), run_at, give_up_at, reason, content_type, headers, to_queue, to_handler, to_handler_version,
-    expected_redrive_count
+    expected_redrive_count, out_of_order
   ) r;
 end
 $$;
 
-comment on function rdq.redrive(uuid, text, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer) is
+comment on function rdq.redrive(uuid, text, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean) is
 'Puts one dead letter back into its queue, with a new budget. Its id and its history stay.
 
 - `payload`, `content_type`, `headers`: replace those of the task. What you leave out stays the same, so give the
@@ -41,9 +42,10 @@ comment on function rdq.redrive(uuid, text, timestamptz, timestamptz, text, text
 - `to_queue`, `to_handler`, `to_handler_version`: send the task to another place, permanently
 - `expected_redrive_count`: the `redrive_count` that you have seen. The call is refused if somebody else has
   redriven the task since, even if it has died again.
+- `out_of_order`: allows a redrive into a strict lane that has not waited for the task
 
-Errors: RD001, RD002, RD003, RD004 (the task is not dead, or was redriven since you looked), RD006, RD007, RD008
-(a live task has its dedupe key), RD010.';
+Errors: RD001, RD002, RD003, RD004 (the task is not dead, was redriven since you looked, or would run out of order),
+RD006, RD007, RD008 (a live task has its dedupe key), RD010.';
 
 create or replace function rdq.redrive(
   task_id uuid,
@@ -56,7 +58,8 @@ create or replace function rdq.redrive(
   to_queue text default null,
   to_handler text default null,
   to_handler_version text default null,
-  expected_redrive_count integer default null
+  expected_redrive_count integer default null,
+  out_of_order boolean default false
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -67,12 +70,12 @@ begin
   select r.*
   from rdq._redrive_one(
     task_id, payload, run_at, give_up_at, reason, content_type, headers, to_queue, to_handler, to_handler_version,
-    expected_redrive_count
+    expected_redrive_count, out_of_order
   ) r;
 end
 $$;
 
-comment on function rdq.redrive(uuid, bytea, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer) is
+comment on function rdq.redrive(uuid, bytea, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean) is
 'Takes a new payload of bytes.';
 
 create or replace function rdq.redrive(
@@ -86,7 +89,8 @@ create or replace function rdq.redrive(
   to_queue text default null,
   to_handler text default null,
   to_handler_version text default null,
-  expected_redrive_count integer default null
+  expected_redrive_count integer default null,
+  out_of_order boolean default false
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -97,12 +101,12 @@ begin
   select r.*
   from rdq._redrive_one(
     task_id, convert_to(payload::text, 'UTF8'), run_at, give_up_at, reason, content_type, headers, to_queue, to_handler, to_handler_version,
-    expected_redrive_count
+    expected_redrive_count, out_of_order
   ) r;
 end
 $$;
 
-comment on function rdq.redrive(uuid, json, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer) is
+comment on function rdq.redrive(uuid, json, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean) is
 'Takes a new JSON payload, which is stored exactly as it was written.';
 
 create or replace function rdq.redrive(
@@ -116,7 +120,8 @@ create or replace function rdq.redrive(
   to_queue text default null,
   to_handler text default null,
   to_handler_version text default null,
-  expected_redrive_count integer default null
+  expected_redrive_count integer default null,
+  out_of_order boolean default false
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -127,12 +132,12 @@ begin
   select r.*
   from rdq._redrive_one(
     task_id, convert_to(payload::text, 'UTF8'), run_at, give_up_at, reason, content_type, headers, to_queue, to_handler, to_handler_version,
-    expected_redrive_count
+    expected_redrive_count, out_of_order
   ) r;
 end
 $$;
 
-comment on function rdq.redrive(uuid, jsonb, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer) is
+comment on function rdq.redrive(uuid, jsonb, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean) is
 'Takes a new JSON payload.';
 
 create or replace function rdq._redrive_one(
@@ -146,7 +151,8 @@ create or replace function rdq._redrive_one(
   to_queue text,
   to_handler text,
   to_handler_version text,
-  expected_redrive_count integer
+  expected_redrive_count integer,
+  out_of_order boolean
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language plpgsql
 as $$
@@ -169,9 +175,11 @@ begin
   select r.* into answer
   from rdq._redrive(
     array[task.id], array[run_at], give_up_at,
-    to_queue => to_queue, to_handler => to_handler, to_handler_version => to_handler_version
+    to_queue => to_queue, to_handler => to_handler, to_handler_version => to_handler_version, out_of_order => out_of_order
   ) r;
-  if answer.skipped = 'key_held' then
+  if answer.skipped = 'out_of_order' then
+    perform rdq._refuse_out_of_order(format('task %s', task.id));
+  elsif answer.skipped = 'key_held' then
     perform rdq._refuse('RD008',
       format('task %s stays dead: a live task in queue "%s" has its dedupe key', task.id, coalesce(to_queue, task.queue)),
       'Wait until that task has ended, or purge this one if the other does the same work.');
@@ -187,7 +195,7 @@ begin
 end
 $$;
 
-comment on function rdq._redrive_one(uuid, bytea, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer) is
+comment on function rdq._redrive_one(uuid, bytea, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean) is
 'Does the work of redrive(), with the payload as bytes.';
 
 create or replace function rdq._check_target(to_queue text, to_handler text, to_handler_version text) returns void
@@ -286,17 +294,18 @@ $$;
 
 comment on function rdq._edit(rdq.task, bytea, text, jsonb) is
 'Replaces the payload, content type or headers of a task whose ticket the caller has taken. Returns what is
-different now. Only this function and _redrive() change tasks.';
+different now. Only this function and _reroute() change tasks.';
 
 create or replace function rdq._editable(task rdq.task) returns jsonb
-language sql immutable
+language sql stable
 return jsonb_build_object(
   'payload', translate(encode(task.payload, 'base64'), E'\n', ''),
   'content_type', task.content_type,
   'headers', task.headers,
   'queue', task.queue,
   'handler', task.handler,
-  'handler_version', task.handler_version
+  'handler_version', task.handler_version,
+  'lane', rdq._clip(task.lane, 1024)
 );
 
 comment on function rdq._editable(rdq.task) is
@@ -310,7 +319,8 @@ create or replace function rdq._redrive(
   redrive_id uuid default null,
   to_queue text default null,
   to_handler text default null,
-  to_handler_version text default null
+  to_handler_version text default null,
+  out_of_order boolean default false
 ) returns table (task_id uuid, due_at timestamptz, life integer, skipped text)
 language plpgsql
 set enable_seqscan = off
@@ -327,7 +337,11 @@ declare
   keyed uuid[];
   spent uuid[];
   blocked uuid[] := '{}';
+  late uuid[] := '{}';
   due_again rdq.due[];
+  targets text[] collate "C";
+  any_strict boolean;
+  any_by_handler boolean;
 begin
   if to_queue is not null then
     perform rdq._hold_queue(to_queue), rdq._queue(to_queue);
@@ -338,13 +352,14 @@ begin
   -- have to be taken before it is known who has the ticket.
   select
     array_agg(d.ticket), array_agg(g.task_id), array_agg(greatest(g.run_at, moment)), array_agg(t.span),
-    array_agg(g.task_id) filter (where t.has_key), array_agg(g.task_id) filter (where t.span <= interval '0')
-  into tickets, locked, starts, spans, keyed, spent
+    array_agg(g.task_id) filter (where t.has_key), array_agg(g.task_id) filter (where t.span <= interval '0'),
+    array_agg(distinct coalesce(to_queue collate "C", d.queue))
+  into tickets, locked, starts, spans, keyed, spent, targets
   from (
     select g.task_id, g.run_at from unnest(task_ids, run_ats) as g (task_id, run_at) order by g.task_id
   ) g
   cross join lateral (
-    select d.ctid as ticket
+    select d.ctid as ticket, d.queue
     from rdq.dead d
     -- Somebody else may have redriven it since it was chosen, and it may have died again.
     where d.task_id = g.task_id and (died_until is null or d.dead_at <= died_until)
@@ -360,26 +375,28 @@ begin
   if spent is null or give_up_at is not null then
     spent := '{}';
   end if;
+  select bool_or(q.lane_order = 'strict'), bool_or(q.lane_by = 'handler') into any_strict, any_by_handler
+  from rdq.queue q
+  where q.queue = any (targets);
+  if any_strict and out_of_order is not true then
+    late := array(select l.id from unnest(locked) l (id) where l.id <> all (spent) and rdq._is_out_of_order(l.id, to_queue, to_handler));
+  end if;
   if keyed is not null then
-    blocked := rdq._blocked_by_key(array(select unnest(keyed) except select unnest(spent)), to_queue);
+    blocked := rdq._blocked_by_key(array(select unnest(keyed) except select unnest(spent || late)), to_queue);
   end if;
   with moved as (
     delete from rdq.dead d
     using unnest(tickets, locked, starts, spans) as h (ticket, task_id, start_at, span)
-    where d.ctid = h.ticket and h.task_id <> all (blocked) and h.task_id <> all (spent)
-    returning d.task_id, d.queue, d.life, h.start_at, h.span
+    where d.ctid = h.ticket and h.task_id <> all (blocked) and h.task_id <> all (spent) and h.task_id <> all (late)
+    returning d.task_id, d.queue, d.life, d.lane_id, d.seq, h.start_at, h.span
   )
   select array_agg(rdq._ticket(
-    m.task_id, coalesce(to_queue, m.queue), m.start_at, m.life + 1, coalesce(_redrive.give_up_at, m.start_at + m.span)
+    m.task_id, m.queue, m.start_at, m.life + 1, coalesce(_redrive.give_up_at, m.start_at + m.span), m.lane_id, m.seq
   ))
   into due_again
   from moved m;
-  if num_nonnulls(to_queue, to_handler, to_handler_version) > 0 then
-    update rdq.task t
-    set queue = coalesce(to_queue, t.queue),
-      handler = coalesce(to_handler, t.handler),
-      handler_version = coalesce(to_handler_version, t.handler_version)
-    where t.id = any (array(select d.task_id from unnest(due_again) d));
+  if num_nonnulls(to_queue, to_handler, to_handler_version) > 0 or any_by_handler then
+    due_again := rdq._reroute(due_again, to_queue, to_handler, to_handler_version);
   end if;
   if due_again is not null then
     perform rdq._schedule(due_again);
@@ -395,21 +412,55 @@ begin
     union all
     select s.task_id, null, null, 'no_span' from unnest(spent) s (task_id)
     union all
+    select l.task_id, null, null, 'out_of_order' from unnest(late) l (task_id)
+    union all
     select o.task_id, null, null, 'locked'
     from (
       select unnest(task_ids) as task_id except select unnest(locked)
     ) o
-    where (
+    where cardinality(task_ids) is distinct from cardinality(locked) and (
       select d.task_id from rdq.dead d where d.task_id = o.task_id and (died_until is null or d.dead_at <= died_until)
     ) is not null;
 end
 $$;
 
-comment on function rdq._redrive(uuid[], timestamptz[], timestamptz, timestamptz, uuid, text, text, text) is
+comment on function rdq._redrive(uuid[], timestamptz[], timestamptz, timestamptz, uuid, text, text, text, boolean) is
 'Moves dead letters back to rdq.due, to another queue or handler if one is given. Every redrive goes through this
 function. The result says why a dead letter was skipped: key_held, a live task has its dedupe key; no_span, it was
-submitted after its own deadline and no other is given; locked, by another transaction. Tasks that are not dead
-are not returned.';
+submitted after its own deadline and no other is given; out_of_order, its strict lane has not waited for it;
+locked, by another transaction. Tasks that are not dead are not returned.';
+
+create or replace function rdq._reroute(tickets rdq.due[], to_queue text, to_handler text, to_handler_version text)
+returns rdq.due[]
+language plpgsql
+-- Runs with the settings of _redrive().
+as $$
+begin
+  -- A strict lane goes on when its dead head leaves.
+  perform rdq._wake_lanes(array_agg(d.queue), array_agg(d.lane_id)) from unnest(tickets) d having count(d.lane_id) > 0;
+  update rdq.task t
+  set queue = coalesce(to_queue, t.queue),
+    handler = coalesce(to_handler, t.handler),
+    handler_version = coalesce(to_handler_version, t.handler_version),
+    (lane, seq) = (
+      select n.lane, case when n.lane is not null then coalesce(t.seq, rdq._seq_at(t.created_at)) end
+      from rdq.queue q
+      cross join lateral (select rdq._lane_after_redrive(t.lane, t.handler, to_handler, q.lane_by) as lane) n
+      where q.queue = coalesce(to_queue, t.queue) collate "C"
+    )
+  where t.id = any (array(
+    select d.task_id from unnest(tickets) d where d.lane_id is null or num_nonnulls(to_queue, to_handler, to_handler_version) > 0
+  ));
+  return (
+    select array_agg(rdq._ticket(d.task_id, t.queue, d.due_at, d.life, d.give_up_at, rdq._lane_id(t.queue, t.lane), t.seq))
+    from unnest(tickets) d
+    cross join lateral (select t.queue, t.lane, t.seq from rdq.task t where t.id = d.task_id limit 1) t
+  );
+end
+$$;
+
+comment on function rdq._reroute(rdq.due[], text, text, text) is
+'Gives tasks that are being redriven their new queue, handler and lane, and returns their tickets for that place.';
 
 create or replace function rdq._span(give_up_at timestamptz, run_at timestamptz, created_at timestamptz) returns interval
 language sql immutable parallel safe

@@ -32,7 +32,8 @@ create or replace function rdq.redrive_where(
   halt_min integer default 20,
   to_queue text default null,
   to_handler text default null,
-  to_handler_version text default null
+  to_handler_version text default null,
+  out_of_order boolean default false
 ) returns table (
   redrive_id uuid,
   state text,
@@ -65,6 +66,8 @@ begin
   run.to_queue := to_queue;
   run.to_handler := to_handler;
   run.to_handler_version := to_handler_version;
+  run.out_of_order := coalesce(out_of_order, false);
+  perform rdq._check_order(run);
   if dry_run then
     return query
     select
@@ -83,7 +86,8 @@ begin
   loop
     perform rdq._audit('redrive_where', queue => matched_in.queue, redrive_id => run.redrive_id, filter => run.filter,
       affected => matched_in.matched, reason => reason, after => jsonb_strip_nulls(jsonb_build_object(
-        'to_queue', to_queue, 'to_handler', to_handler, 'to_handler_version', to_handler_version
+        'to_queue', to_queue, 'to_handler', to_handler, 'to_handler_version', to_handler_version,
+        'out_of_order', nullif(out_of_order, false)
       )));
   end loop;
   run := rdq._advance_redrive(run, 10000);
@@ -93,7 +97,7 @@ begin
 end
 $$;
 
-comment on function rdq.redrive_where(text, text, text, text, text, text, timestamptz, timestamptz, interval, double precision, boolean, text, integer, double precision, integer, text, text, text) is
+comment on function rdq.redrive_where(text, text, text, text, text, text, timestamptz, timestamptz, interval, double precision, boolean, text, integer, double precision, integer, text, text, text, boolean) is
 'Starts a bulk redrive: puts back every dead letter that matches the filter now, and none that dies later. The
 filter is that of `rdq.dead_letters`; an empty one is refused. The call itself sends the first batch, at most
 10,000 tasks, and `rdq.tick` the others. `rdq.redrive_status` shows the progress.
@@ -105,13 +109,14 @@ filter is that of `rdq.dead_letters`; an empty one is refused. The call itself s
 - `halt_at`, `halt_min`: halts the redrive when this share of the finished tasks has died again, but only after at
   least `halt_min` have finished. A null `halt_at` never halts.
 - `to_queue`, `to_handler`, `to_handler_version`: send the tasks to another place, permanently
+- `out_of_order`: allows a redrive into strict lanes that have not waited for these tasks
 
 The redrive halts too if a task of the canary dies. It waits while a queue that its next tasks go to is paused. It
 skips a dead letter if a live task has its dedupe key, or if it was submitted after its own deadline. If another
 transaction has locked a dead letter, it is sent after that transaction has ended. `NOTIFY rdq_redrive` announces
-every change of state.
+every change of state. The tasks run within the limits, the breaker and the order of their lanes.
 
-Errors: RD001, RD002, RD007, RD010 (`to_queue` is being dropped).';
+Errors: RD001, RD002, RD004 (a task would run out of order), RD007, RD010 (`to_queue` is being dropped).';
 
 create or replace function rdq._may_see_redrive(queues text[], filter jsonb, patterns text[]) returns boolean
 language sql immutable
@@ -121,6 +126,42 @@ return patterns is null or '%' = any (patterns) or coalesce(queues <@ patterns, 
 
 comment on function rdq._may_see_redrive(text[], jsonb, text[]) is
 'Tells whether a caller with these queues may see a bulk redrive.';
+
+create or replace function rdq._held_up_by(redrive_id uuid) returns jsonb
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  run constant rdq.redrive_run := rdq._redrive_run(redrive_id, 'viewer');
+  is_any_queue_held constant boolean := exists (select from rdq.queue q where rdq._queue_block(q) is not null);
+begin
+  return (
+    select jsonb_object_agg(c.cause, c.tasks)
+    from (
+      select w.cause, count(*) as tasks
+      from (
+        select (select w.cause from rdq._causes_of_waiting(o.task_id) w limit 1)
+        from (select o.task_id from rdq.redriven o where o.redrive_id = run.redrive_id and o.outcome is null limit 200) o
+        where is_any_queue_held or (select d.lane_id from rdq.due d where d.task_id = o.task_id) is not null
+        union all
+        -- A canary that cannot be sent.
+        select case when d.queue = any (rdq._closed_queues(run)) then 'queue_paused' when rdq._is_behind(d) then 'dead_head' end
+        from (
+          select d.* from rdq._dead_matching(run.filter, run.queues) d
+          where run.state = 'RUNNING' and run.sent = 0 and d.dead_at <= run.began_at
+          limit 200
+        ) d
+        offset 0
+      ) w (cause)
+      where w.cause not in ('ready', 'scheduled', 'backoff')
+      group by w.cause
+    ) c
+  );
+end
+$$;
+
+comment on function rdq._held_up_by(uuid) is
+'Counts the tasks of a bulk redrive that their lane or queue holds back, by cause. It looks at 200 tasks at most.';
 
 create or replace view rdq.redrives with (security_barrier) as
 select
@@ -134,7 +175,8 @@ select
   r.finished_at,
   r.cancelled + u.cancelled as cancelled,
   (select count(*) from rdq.redrive_passed p where p.redrive_id = r.redrive_id) as locked,
-  r.to_queue, r.to_handler, r.to_handler_version
+  r.to_queue, r.to_handler, r.to_handler_version,
+  case when r.settled_at is null then rdq._held_up_by(r.redrive_id) end as held_up_by
 from rdq.redrive_run r
 cross join lateral (
   select
@@ -154,10 +196,11 @@ the tasks that were `sent`, some have `succeeded`, `died` again or been `cancell
 
 - `key_held`: a live task has the dedupe key
 - `no_span`: the task was submitted after its own deadline
-- `no_longer_dead`: somebody else redrove or purged it
+- `no_longer_dead`: somebody else redrove or purged it, or let its lane go on with `rdq.skip`
 
 `canary_out` is true while only the canary has been sent. `locked` counts the dead letters that another
-transaction has locked; they are sent when it has ended.';
+transaction has locked; they are sent when it has ended. `held_up_by` says what keeps its tasks from starting, with
+the causes of `rdq.lanes`, such as `{"breaker": 20}`; it looks at 200 tasks, and is null if none of them is held up.';
 
 create or replace function rdq.redrive_status(redrive_id uuid) returns setof rdq.redrives
 language plpgsql stable security definer
@@ -239,6 +282,27 @@ $$;
 
 comment on function rdq._check_pace(interval, double precision, integer, double precision, integer) is
 'Refuses (RD002) an invalid pace, canary or halting rule of a bulk redrive.';
+
+create or replace function rdq._check_order(run rdq.redrive_run) returns void
+language plpgsql
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  strict_queues constant text[] := array(select q.queue from rdq.queue q where q.lane_order = 'strict');
+begin
+  if strict_queues <> '{}' and not run.out_of_order then
+    perform rdq._refuse_out_of_order(format('%s of the dead letters that match', count(*)))
+    from rdq._dead_matching(run.filter, run.queues) d
+    where coalesce(run.to_queue, d.queue) = any (strict_queues) and rdq._is_out_of_order(d.task_id, run.to_queue, run.to_handler)
+    having count(*) > 0;
+  end if;
+end
+$$;
+
+comment on function rdq._check_order(rdq.redrive_run) is
+'Refuses (RD004) a bulk redrive that would break a strict order, unless that was allowed.';
 
 create or replace function rdq._new_redrive(filter jsonb, reason text) returns rdq.redrive_run
 language plpgsql
@@ -561,14 +625,13 @@ language plpgsql
 as $$
 declare
   canaries constant uuid[] := rdq._canaries(run);
-  closed constant text[] := rdq._closed_queues(run);
 begin
   if canaries is null and exists (
     select
     from rdq._dead_matching(run.filter, run.queues) d
-    where d.dead_at <= run.began_at and d.queue = any (closed) and rdq._has_span(d.task_id)
+    where d.dead_at <= run.began_at and rdq._has_span(d.task_id)
   ) then
-    -- They wait for a queue, whatever can go on before them.
+    -- They wait for a paused queue, or behind another dead letter of their lane.
     return run;
   elsif canaries is null then
     -- Somebody else redrove or purged all of them, or none can get a new deadline. The others only have to be counted.
@@ -593,7 +656,8 @@ set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
   -- Takes the newest of each group, then the second newest, and so on, because the latest failures are most like those
-  -- to come. Larger groups come first. Tasks that cannot get a new deadline are left out.
+  -- to come. Larger groups come first. Tasks that cannot get a new deadline are left out, and so are those that
+  -- could not run before another dead letter of their lane.
   select array_agg(c.task_id)
   from (select rdq._closed_queues(run) as queues) closed
   cross join lateral (
@@ -612,7 +676,7 @@ as $$
         select
         from rdq._dead_matching(run.filter, run.queues) d
         where d.fingerprint = g.fingerprint and d.dead_at <= run.began_at and d.queue <> all (closed.queues)
-          and rdq._has_span(d.task_id)
+          and rdq._has_span(d.task_id) and (d.lane_id is null or not rdq._is_behind(d))
       )
       limit run.canary
     ) g
@@ -620,7 +684,7 @@ as $$
       select d.task_id, row_number() over (order by d.dead_at desc, d.task_id desc) as rank
       from rdq._dead_matching(run.filter, run.queues) d
       where d.fingerprint = g.fingerprint and d.dead_at <= run.began_at and d.queue <> all (closed.queues)
-        and rdq._has_span(d.task_id)
+        and rdq._has_span(d.task_id) and (d.lane_id is null or not rdq._is_behind(d))
       order by d.dead_at desc, d.task_id desc
       limit run.canary
     ) m
@@ -754,7 +818,8 @@ begin
   from rdq._redrive(
     task_ids, array(select start_at + step * (t.place - 1) from unnest(task_ids) with ordinality t (id, place)),
     died_until => run.began_at, redrive_id => run.redrive_id,
-    to_queue => run.to_queue, to_handler => run.to_handler, to_handler_version => run.to_handler_version
+    to_queue => run.to_queue, to_handler => run.to_handler, to_handler_version => run.to_handler_version,
+    out_of_order => run.out_of_order
   ) r;
   run.sent := run.sent + moved;
   run.next_due_at := start_at + step * cardinality(task_ids);

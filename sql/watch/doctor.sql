@@ -30,7 +30,7 @@ row means that nothing was found. The severities are:
 - `info`: good to know
 
 The check is cheap. With `deep`, it also reads every task, and finds those whose rows somebody has changed by
-hand.';
+hand, and it checks that no lane has lost its turn.';
 
 create or replace function rdq._doctor(deep boolean, sessions jsonb)
 returns table (severity text, subject text, finding text, advice text)
@@ -44,6 +44,7 @@ as $$
   from viewer v
   cross join lateral (
     select * from rdq._doctor_waiting(v.patterns)
+    union all select * from rdq._doctor_lanes(v.patterns, deep)
     union all select * from rdq._doctor_ended(v.patterns)
     union all select * from rdq._doctor_unroutable(v.patterns)
     union all select * from rdq._doctor_lost_queues(v.patterns)
@@ -78,33 +79,48 @@ set enable_sort = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
-  -- Reads due_by_time and lease_by_expiry, one ticket for each queue.
+  -- An old task in a lane is no sign of missing workers, because the lane may hold it back. An old turn is.
   with queue as materialized (
     select
       q.queue, q.paused_at, statement_timestamp() - q.paused_at as paused_for,
       coalesce(' (' || rdq._one_line(q.pause_reason) || ')', '') as why,
-      statement_timestamp() - d.due_at as due_for, statement_timestamp() - l.expires_at as expired_for
+      statement_timestamp() - least(o.due_at, o.laned_at) as due_for, statement_timestamp() - o.expires_at as expired_for,
+      statement_timestamp() - o.due_at as unlaned_for,
+      statement_timestamp() - case when o.laned_at is not null then rdq._lanes_ready_since(q) end as lanes_for,
+      q.max_running, rdq._queue_block(q) as blocked_by
     from rdq.queue q
-    left join lateral (select t.due_at from rdq.due t where t.queue = q.queue order by t.due_at limit 1) d on true
-    left join lateral (select t.expires_at from rdq.lease t where t.queue = q.queue order by t.expires_at limit 1) l on true
+    cross join lateral (select o.due_at, o.laned_at, o.expires_at from rdq._oldest(q.queue) o offset 0) o
     where rdq._permitted(q.queue, patterns)
   )
   select
     'warning', q.queue,
-    format('%s due, the oldest for %s, %s', rdq._due_tasks(q.queue), rdq._in_words(q.due_for), w.finding),
+    case ready.span
+      when q.unlaned_for
+        then format('%s due, the oldest for %s, %s', rdq._due_tasks(q.queue, false), rdq._in_words(ready.span), w.finding)
+      else format('a lane has been waiting for a worker for %s, %s', rdq._in_words(ready.span), w.finding)
+    end,
     case when w.alive > 0
       then format('select * from rdq.runners where queues is null or %L = any (queues);  -- if all are busy, start another or raise its --concurrency', q.queue)
       else format('rdq-runner run --queue %s --handlers myapp.handlers  # the module with your handlers', q.queue)
     end
   from queue q
   cross join lateral rdq._workers_of(q.queue) w
-  where q.paused_at is null and q.due_for > interval '1 minute'
-    and (q.due_for > interval '5 minutes' or not (w.alive > 0 or w.held))
+  cross join lateral (select greatest(q.unlaned_for, q.lanes_for) as span) ready
+  where q.blocked_by is null and ready.span > interval '1 minute'
+    and (ready.span > interval '5 minutes' or not (w.alive > 0 or w.held))
+  union all
+  select
+    'info', q.queue,
+    format('%s due, the oldest for %s, while the queue has reached its max_running of %s',
+      rdq._due_tasks(q.queue, true), rdq._in_words(q.due_for), q.max_running),
+    format('select rdq.alter_queue(%L, ''{"max_running": %s}'');  -- only if what the tasks call can take more', q.queue, 2 * q.max_running)
+  from queue q
+  where q.blocked_by = 'queue_max_running' and q.due_for > interval '5 minutes'
   union all
   select
     'warning', q.queue,
     format('paused for %s%s while %s due, the oldest for %s',
-      rdq._in_words(q.paused_for), q.why, rdq._due_tasks(q.queue), rdq._in_words(q.due_for)),
+      rdq._in_words(q.paused_for), q.why, rdq._due_tasks(q.queue, true), rdq._in_words(q.due_for)),
     format('select rdq.resume_queue(%L);', q.queue)
   from queue q
   where least(q.paused_for, q.due_for) > interval '1 minute' and q.due_for is not null and q.paused_at is not null
@@ -161,7 +177,7 @@ comment on function rdq._workers_of(text) is
 'Returns whether anybody works on a queue: how many runners were seen, and whether a worker holds a lease. finding
 says the same in words.';
 
-create or replace function rdq._due_tasks(queue text) returns text
+create or replace function rdq._due_tasks(queue text, with_lanes boolean) returns text
 language sql stable
 set enable_seqscan = off
 set enable_bitmapscan = off
@@ -171,11 +187,14 @@ set plan_cache_mode = force_generic_plan
 as $$
   select rdq._counted(count(*), 'task is', 'tasks are')
   from (
-    select from rdq.due d where d.queue = _due_tasks.queue and d.due_at <= statement_timestamp() limit 1001
+    select from rdq.due d where d.queue = _due_tasks.queue and d.lane_id is null and d.due_at <= statement_timestamp()
+    union all
+    select from rdq.due d where d.queue = _due_tasks.queue and d.lane_id is not null and d.due_at <= statement_timestamp() and with_lanes
+    limit 1001
   ) d
 $$;
 
-comment on function rdq._due_tasks(text) is 'Says how many tasks of a queue are due.';
+comment on function rdq._due_tasks(text, boolean) is 'Says how many tasks of a queue are due, with or without those in lanes.';
 
 create or replace function rdq._expired_leases(queue text) returns text
 language sql stable
@@ -257,7 +276,8 @@ set enable_sort = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
-  -- Looks at the next fifty tickets of each queue, and at the last attempts of each.
+  -- Looks at the next fifty tickets of each queue, and at the last attempts of each. In lanes it passes over old
+  -- tickets: a blocked lane may have any number of them, and a task that was just handed back has a new one.
   select
     'warning', n.queue,
     format('tasks of handler %s are handed back again and again, the last time %s ago: %s', n.handler,
@@ -267,7 +287,14 @@ as $$
     select q.queue, t.handler, r.message, r.finished_at
     from rdq.queue q
     cross join lateral (
-      select d.task_id, d.life from rdq.due d where d.queue = q.queue and d.has_history order by d.due_at limit 50
+      (select d.task_id, d.life from rdq.due d where d.queue = q.queue and d.lane_id is null and d.has_history order by d.due_at limit 50)
+      union all (
+        select d.task_id, d.life
+        from rdq.due d
+        where d.queue = q.queue and d.lane_id is not null and d.due_at > statement_timestamp() - interval '1 minute'
+        order by d.due_at
+        limit 50
+      )
     ) d
     cross join lateral (select t.handler from rdq.task t where t.id = d.task_id limit 1) t
     cross join lateral (
@@ -322,14 +349,21 @@ set enable_sort = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
-  -- Jumps from queue to queue in due_by_time, lease_by_expiry and dead_by_queue.
+  -- Jumps from queue to queue in due_by_time, due_in_lanes, lease_by_expiry and dead_by_queue.
   with recursive
   waiting as (
-    (select d.queue from rdq.due d order by d.queue limit 1)
+    (select d.queue from rdq.due d where d.lane_id is null order by d.queue limit 1)
     union all
     select n.queue
     from waiting w
-    cross join lateral (select d.queue from rdq.due d where d.queue > w.queue order by d.queue limit 1) n
+    cross join lateral (select d.queue from rdq.due d where d.lane_id is null and d.queue > w.queue order by d.queue limit 1) n
+  ),
+  in_lanes as (
+    (select d.queue from rdq.due d where d.lane_id is not null order by d.queue limit 1)
+    union all
+    select n.queue
+    from in_lanes i
+    cross join lateral (select d.queue from rdq.due d where d.lane_id is not null and d.queue > i.queue order by d.queue limit 1) n
   ),
   held as (
     (select l.queue from rdq.lease l order by l.queue limit 1)
@@ -347,6 +381,7 @@ as $$
   ),
   named as (
     select w.queue, 'tasks that wait' as what from waiting w
+    union select i.queue, 'tasks that wait' from in_lanes i
     union all select h.queue, 'tasks that are held' from held h
     union all select x.queue, 'dead letters' from dead x
     union all select distinct e.queue, 'endpoints' from rdq.endpoint e

@@ -275,8 +275,13 @@ as $$
   from relation r
   where r.bytes > least_bytes
     and r.bytes > 4 * r.live_rows * (
-      -- Adds row headers, and the space that a B-tree leaves free.
-      select case r.kind when 'table' then 36 + sum(w.bytes) else 24 + 1.4 * sum(w.bytes) end
+      -- Adds row headers, and the space that a B-tree or the fillfactor of a table leaves free.
+      select case r.kind when 'index' then 24 + 1.4 * sum(w.bytes) else (36 + sum(w.bytes)) * 100 / coalesce((
+        select o.option_value::integer
+        from pg_class c
+        cross join lateral pg_options_to_table(c.reloptions) o
+        where c.oid = r.table and o.option_name = 'fillfactor'
+      ), 100) end
       from width w
       where w.attrelid = r.table and (r.columns is null or w.attnum = any (r.columns))
     )

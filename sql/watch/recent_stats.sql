@@ -51,17 +51,24 @@ begin
   return query
   select
     m.queue, m.paused_at is not null, c.due, c.scheduled, l.in_flight, l.expired, c.dead,
-    moment - d.due_at, moment - c.oldest_dead_at, c.counted_at, recount
+    moment - least(d.due_at, laned.due_at), moment - c.oldest_dead_at, c.counted_at, recount
   from unnest(counts) c
   -- While somebody holds an old snapshot, this takes 3 ms after 40,000 tasks, and 40 ms without the marks.
   cross join lateral rdq._low_water_marks(array[c.queue]) m
   left join lateral (
     select d.due_at
     from rdq.due d
-    where d.queue = c.queue and d.due_at between m.due_from and moment
+    where d.queue = c.queue and d.lane_id is null and d.due_at between m.due_from and moment
     order by d.due_at
     limit 1
   ) d on true
+  left join lateral (
+    select d.due_at
+    from rdq.due d
+    where d.queue = c.queue and d.lane_id is not null and d.due_at between m.laned_from and moment
+    order by d.due_at
+    limit 1
+  ) laned on true
   cross join lateral (
     select count(*) as in_flight, count(*) filter (where l.expires_at <= moment) as expired
     from rdq.lease l
@@ -93,7 +100,7 @@ declare
 begin
   -- One session at a time counts, and nobody waits for it.
   if current_setting('transaction_read_only')::boolean
-    or not rdq._try_turn('rdq.queue_count')
+    or not rdq._try_mutex('rdq.queue_count')
     or exists (select from rdq.queue_count c where c.counted_at between moment - 100 * c.took and moment)
   then
     return;

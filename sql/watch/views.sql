@@ -11,7 +11,8 @@ where (select rdq._queue_patterns('viewer')) is null
 
 comment on view rdq.queues is
 'The queues and their settings. A null `ladder`, `handler_timeout` or `give_up_after` means none; a null
-`keep_succeeded` or `keep_dead` means for ever.';
+`keep_succeeded` or `keep_dead` means for ever. A null `max_running`, `lane_max_running`, `lane_per_second` or
+`breaker` means no such limit; a null `lane_burst` is a tenth of the rate, rounded up.';
 
 create or replace view rdq.tasks with (security_barrier) as
 select
@@ -48,7 +49,8 @@ select
   f.error_type as last_error_type,
   left(f.message, 200) as last_message,
   t.dedupe_key,
-  t.created_at
+  t.created_at,
+  t.lane
 from rdq.task t
 left join rdq.queue q on q.queue = t.queue
 left join rdq.due d on d.task_id = t.id
@@ -69,12 +71,20 @@ comment on view rdq.tasks is
 budget is used up since the last redrive, including an attempt that is running. `status` is null only if somebody
 has deleted rows by hand; `rdq.doctor(deep => true)` reports such tasks.';
 
+create or replace view rdq._waiting as
+select d.task_id, d.queue, d.due_at from rdq.due d where d.lane_id is null
+union all
+select d.task_id, d.queue, d.due_at from rdq.due d where d.lane_id is not null;
+
+comment on view rdq._waiting is
+'All tickets of rdq.due, for a search by queue. Those with and without a lane are in different indexes.';
+
 create or replace view rdq._queue_counts as
 select
   q.queue,
   -- Counting a million rows takes 60 ms. Reading the clock for each row would double that.
-  (select count(*) from rdq.due d where d.queue = q.queue and d.due_at <= statement_timestamp()) as due,
-  (select count(*) from rdq.due d where d.queue = q.queue and d.due_at > statement_timestamp()) as scheduled,
+  (select count(*) from rdq._waiting d where d.queue = q.queue and d.due_at <= statement_timestamp()) as due,
+  (select count(*) from rdq._waiting d where d.queue = q.queue and d.due_at > statement_timestamp()) as scheduled,
   (select count(*) from rdq.dead x where x.queue = q.queue) as dead,
   (
     -- Reads dead_by_queue from its lower end. No other index has this order, so the planner cannot choose one.
@@ -109,7 +119,10 @@ select
 from rdq.queue q
 join rdq._queue_counts c on c.queue = q.queue
 cross join lateral (
-  select min(d.due_at) as oldest_due_at from rdq.due d where d.queue = q.queue and d.due_at <= statement_timestamp()
+  select least(
+    (select min(d.due_at) from rdq.due d where d.queue = q.queue and d.lane_id is null and d.due_at <= statement_timestamp()),
+    (select min(d.due_at) from rdq.due d where d.queue = q.queue and d.lane_id is not null and d.due_at <= statement_timestamp())
+  ) as oldest_due_at
 ) d
 cross join lateral (
   select count(*) as in_flight, count(*) filter (where l.expires_at <= statement_timestamp()) as expired

@@ -23,6 +23,7 @@ from tools.template import drop
 Scene = dict[str, object]
 
 EDIT = ["--payload", "a\n\x1b[1m%s'\\", "--content-type", "text/plain", "--header", "a=b"]
+LANE = "o'hara\x1b[1m%s"
 # The arguments and the exit status for each command.
 CALLS: dict[str, tuple[list[str], int]] = {
     "queue list": ([], 0),
@@ -32,6 +33,13 @@ CALLS: dict[str, tuple[list[str], int]] = {
     "queue pause": (["payments", "--reason", "it's down"], 0),
     "queue resume": (["payments", "--actor", "o'hara"], 0),
     "queue drop": (["empty"], 0),
+    "lane list": (["--queue", "orders", "--blocked"], 0),
+    "lane show": (["orders", LANE], 0),
+    "lane set": (["orders", LANE, "--reset"], 0),
+    "lane pause": (["orders", LANE, "--until", "2h"], 0),
+    "lane resume": (["orders", LANE], 0),
+    "lane redrive": (["orders", LANE, "--yes", "--out-of-order"], 0),
+    "dlq skip": (["{head}"], 0),
     "dlq list": (["--queue", "payments", "--error-type", "Time*", "--since", "2h"], 0),
     "dlq groups": (["--error-class", "PERMANENT", "--dead-reason", "PERMANENT"], 0),
     "dlq timeline": (["--bucket", "5m"], 0),
@@ -48,6 +56,7 @@ CALLS: dict[str, tuple[list[str], int]] = {
     "redrive resume": (["{redrive}", "--yes"], 0),
     "redrive cancel": (["{redrive}", "--reason", "why"], 0),
     "task show": (["{live}"], 0),
+    "task why": (["{live}"], 0),
     "task cancel": (["{live}", "--reason", "why"], 0),
     "audit": (["--queue", "payments", "--since", "2h", "--who", "x", "--task", "{dead}"], 0),
     "top": (["--once"], 0),
@@ -72,7 +81,17 @@ def scene(dead: Dead, db: Connection, monkeypatch: pytest.MonkeyPatch) -> Scene:
     db.execute("select rdq.pause_redrive(%s)", [paused])
     [(running,)] = db.execute(begin)
     [(live,)] = db.execute("select rdq.submit('payments', 'charge', 'x')")
-    return {"dead": first, "edited": edited, "redrive": paused, "running": running, "live": live}
+    db.execute("""select rdq.create_queue('orders', '{"lane_order": "strict"}')""")
+    [(head,)] = db.execute("select rdq.submit('orders', 'ship', 'x', lane => %s)", [LANE])
+    db.execute("select rdq.cancel(%s)", [head])
+    return {
+        "dead": first,
+        "head": head,
+        "edited": edited,
+        "redrive": paused,
+        "running": running,
+        "live": live,
+    }
 
 
 @pytest.fixture

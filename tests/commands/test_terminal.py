@@ -50,7 +50,7 @@ def test_a_narrow_terminal_shows_fewer_columns_and_cuts_none(
         assert max(map(len, shown)) <= columns
         known = [*LIST_COLUMNS]
         assert header == [name for name in known if name in header]
-        left_out = [name for name in known if name not in header]
+        left_out = [name for name in known if name != "lane" and name not in header]
         assert ("use --wide to also see" in terminal.output) == bool(left_out)
     if columns == 80:
         assert header[:3] == ["task_id", "dead_at", "error_type"]

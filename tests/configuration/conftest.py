@@ -47,7 +47,7 @@ class Contents:
             self._db.execute(
                 f"select to_jsonb(t) from rdq.{table} t order by 1".encode()
             ).fetchall()
-            for table in ("queue", "endpoint", "audit")
+            for table in ("queue", "lane", "turn", "endpoint", "audit")
         ]
 
     def queue(self, name: str, *settings: str) -> tuple[Any, ...] | None:

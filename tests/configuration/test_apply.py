@@ -12,7 +12,7 @@ import pytest
 from psycopg.types.json import Jsonb
 
 from rdq_runner.cli.configuration import changes, config_file
-from rdq_runner.cli.configuration.definitions import Definitions
+from rdq_runner.cli.configuration.definitions import LANE_SETTINGS, Definitions
 from tests.configuration.conftest import Apply, Contents
 from tests.conftest import Connect
 from tests.support.commands import ROOT, rdq_runner
@@ -68,10 +68,27 @@ def test_apply_creates_queues_and_endpoints_and_a_second_run_changes_nothing(
     assert contents() == before
 
 
+def test_the_file_decides_the_breaker_and_the_settings_of_its_lanes(
+    apply: Apply, contents: Contents, db: psycopg.Connection[Any]
+) -> None:
+    lane = '[queues.p.breaker]\nshare = 0.3\ncooldown = 5\n[lanes.p."a.b\\u001b"]\n'
+    limited = f"{lane}per_second = 0.1"
+    assert "~ lane p a.b\\x1b\n    per_second: none -> 0.1\n2 changed" in apply(limited).stdout
+    assert contents.queue("p", "breaker ->> 'cooldown'") == ("00:00:05",)
+    db.execute("select rdq.pause_lane('p', %s)", ["a.b\x1b"])
+    db.execute("""select rdq.set_lane('p', 'other', '{"weight": 2}')""")
+    before = contents()
+    assert apply(limited).stdout == "nothing to change\n"
+    assert contents() == before
+    assert "per_second: 0.1 -> none\n1 changed" in apply(lane).stdout
+    lanes = db.execute("select blocked_by, own_settings from rdq.lanes").fetchall()
+    assert lanes == [("paused", {}), (None, {"weight": 2})]
+
+
 def test_the_file_in_the_documentation_is_valid(apply: Apply, contents: Contents) -> None:
     page = (ROOT / "docs/reference/configuration.md").read_text(encoding="utf-8")
     [example] = re.findall(r"```toml\n(.*?)```", page, re.DOTALL)
-    assert "\n3 changed\n" in apply(example).stdout
+    assert "\n4 changed\n" in apply(example).stdout
     assert contents.queue("payments", "max_attempts", "backoff_base") == ("6", "00:00:30")
 
 
@@ -155,6 +172,9 @@ def test_a_paused_queue_stays_paused(apply: Apply, contents: Contents, db: Any) 
         ("[queues.p]\nmax_attempts = 0", ["queues.p.max_attempts: setting max_attempts is not v"]),
         ("[queues.p]\nmax_attempts = 0", ["max_attempts is a whole number from 1 to 10000."]),
         ("[queues.p]\nlease = 'soon'", ["queues.p.lease: ", 'is not valid: "soon"']),
+        ("[queues.p.breaker]\nshare = 2", ["queues.p.breaker: setting breaker.share is not valid"]),
+        ("[lanes.p.a]\nwieght = 2", ['lanes.p.a: queue "p" does not', "did you mean weight?"]),
+        ("[queues.p]\n[lanes.p]\na.burst = 0\n'' = {}", ["lanes.p.a.burst: ", 'lanes.p."": lane']),
         ("[queues.P]", ["queues.P: queue is not a valid name: 'P'"]),
         ('[queues."mails.EU"]', ['queues."mails.EU": queue is not a valid name']),
         ("[endpoints.p.h]\nurl = 'https://x'", ['endpoints.p.h: queue "p" does not exist']),
@@ -205,6 +225,8 @@ def test_every_setting_of_a_queue_can_be_given(db: psycopg.Connection[Any]) -> N
     rules = {key for (key,) in db.execute("select key from rdq._setting_rules()")}
     definitions = Definitions(db)
     assert set(definitions.setting_names()) == rules
+    [(of_lanes,)] = db.execute("select rdq._checked_lane_settings(null)")
+    assert set(LANE_SETTINGS) == set(of_lanes)
     assert definitions.endpoint_names() == ["url", "timeout", "headers", "secret", "response_rules"]
 
 

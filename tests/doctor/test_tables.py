@@ -142,6 +142,42 @@ def test_the_doctor_reads_little_beside_full_tables(unkept: Connection, connect:
     assert size > PAGES / 2, "reading one of the tables would be noticed"
 
 
+def submit_to_lanes(db: Connection, lanes: range, each: int) -> None:
+    """Submit tasks to numbered lanes of the queue q."""
+    tasks = [{"handler": "h", "payload": "x", "lane": str(lane)} for lane in lanes] * each
+    db.execute("select count(*) from rdq.submit_many('q', %s)", [Jsonb(tasks)])
+
+
+def test_the_doctor_reads_no_more_beside_more_lanes(unkept: Connection, connect: Connect) -> None:
+    db = unkept
+    db.execute("""select rdq.create_queue('q', '{"lane_order": "strict", "breaker": {}}')""")
+    costs = []
+    for lanes in (range(1000), range(1000, 10_000)):
+        submit_to_lanes(db, range(1), len(lanes))
+        submit_to_lanes(db, lanes, 1)
+        db.execute("update rdq.due set due_at = due_at - interval '1 hour'")
+        db.execute("update rdq.turn set at = at - interval '1 hour'")
+        for statistics in ("false", "true"):
+            db.execute(f"vacuum (analyze {statistics}) rdq.due, rdq.turn".encode())
+            costs.append(touched(connect()))
+    assert max(costs) < 1.3 * min(costs), costs
+
+
+def test_turns_and_gates_are_bloated_only_beyond_their_fillfactor(db: Connection) -> None:
+    db.execute(
+        "insert into rdq.gate (lane_id, queue)"
+        " select md5(n::text)::uuid, 'q' from generate_series(1, 10000) n"
+    )
+    db.execute("insert into rdq.turn (lane_id, at, queue) select lane_id, now(), 'q' from rdq.gate")
+    tables = {"table rdq.turn", "table rdq.gate"}
+    for sixteenths_left, expected in (("6", set()), ("1", tables)):
+        db.execute("delete from rdq.turn where lane_id::text >= %s", [sixteenths_left])
+        db.execute("delete from rdq.gate where lane_id::text >= %s", [sixteenths_left])
+        flush(db)
+        db.execute("vacuum (analyze) rdq.turn, rdq.gate")
+        assert bloated(db, 100_000) & tables == expected
+
+
 def touched(session: Connection) -> int:
     """Return how many pages of rdq's tables the doctor touches."""
     before = pages.so_far(session)

@@ -349,3 +349,21 @@ def test_a_function_of_the_wrong_kind_is_refused_at_the_decoration(opener: Opene
         guarded_async(lambda: psycopg.AsyncConnection.connect(), "p", "h", task=payload)(
             refused  # type: ignore[arg-type]
         )
+
+
+def test_work_is_handed_over_into_its_lane(database: str, opener: Opener, tasks: Tasks) -> None:
+    async def refused_async() -> None:
+        refused()
+
+    async def hand_over() -> None:
+        async with await psycopg.AsyncConnection.connect(database) as own:
+            async with guard_async(own, "mails", "send", "x", lane="acme"):
+                refused()
+            await guarded_async(own, "mails", "send", **options)(refused_async)()
+
+    options: Any = {"task": lambda: {"payload": "x", "lane": "acme"}, "attempts": 1}
+    with guard(opener, "mails", "send", "x", lane="acme"):
+        refused()
+    guarded(opener, "mails", "send", **options)(refused)()
+    asyncio.run(hand_over())
+    assert [task.lane for task in tasks.all()] == ["acme"] * 4

@@ -54,6 +54,7 @@ def test_every_option_reaches_the_task(db: psycopg.Connection, tasks: Tasks) -> 
         "max_attempts": 3,
         "handler_version": "v2-é",
         "content_type": "application/xml",
+        "lane": "café",
     }
     one, two = uuid4(), uuid4()
     assert submit(db, "payments", "charge", "<a/>", task_id=one, dedupe_key="a", **options) == one
@@ -64,7 +65,7 @@ def test_every_option_reaches_the_task(db: psycopg.Connection, tasks: Tasks) -> 
         assert (task.queue, task.handler, task.payload) == ("payments", "charge", b"<a/>")
         assert task.headers == options["headers"]
         assert task.give_up_at == options["give_up_at"]
-        assert (task.max_attempts, task.handler_version) == (3, "v2-é")
+        assert (task.max_attempts, task.handler_version, task.lane) == (3, "v2-é", "café")
         assert (task.content_type, task.dedupe_key) == ("application/xml", key)
     due = {row.due_at for row in tasks.rows("select due_at from rdq.due")}
     assert due == {moment}

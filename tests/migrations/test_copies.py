@@ -15,7 +15,9 @@ from tools.postgres import Server, embedded_binaries, system_binaries
 Connection = psycopg.Connection[Any]
 
 DIE = """
-select rdq.submit('q', 'h', 'x'::text, dedupe_key => n::text, error => '{"class": "PERMANENT"}')
+select rdq.submit(
+  'q', 'h', 'x'::text, dedupe_key => n::text, error => '{"class": "PERMANENT"}', lane => 'a'
+)
 from generate_series(1, 9) n
 """
 STORED = """
@@ -48,6 +50,7 @@ def value(db: Connection, query: LiteralString) -> Any:
 def work(db: Connection) -> None:
     """Leave rows in most tables."""
     db.execute("select rdq.create_queue('q', '{\"jitter\": 0}')")
+    db.execute("select rdq.set_lane('q', 'a', '{\"max_running\": 9}')")
     db.execute(DIE)
     db.execute("select rdq.redrive_where('q', per_second => 0.001)")
     db.execute("select rdq.claim('{q}', 'tester')")
@@ -88,6 +91,7 @@ def test_after_a_switch_over_by_logical_replication_work_goes_on(publisher: Serv
         # Inserts, updates and deletes, once the tables have been copied.
         old.execute("select rdq.resume_queue('q')")
         old.execute("select rdq.cancel(task_id) from rdq.lease")
+        old.execute("select rdq.claim('{q}', 'tester')")
         old.execute("select rdq.pause_queue('q')")
         wait_until(lambda: value(new, STORED) == value(old, STORED))
         new.execute("drop subscription everything")

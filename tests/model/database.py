@@ -15,7 +15,7 @@ from tests.support.passing import let_pass
 FORGET = """
 set session_replication_role = replica;
 truncate rdq.attempt, rdq.audit, rdq.dead, rdq.dedupe, rdq.due, rdq.lease, rdq.low_water, rdq.queue,
-  rdq.redrive_passed, rdq.redrive_run, rdq.redriven, rdq.task;
+  rdq.redrive_passed, rdq.redrive_run, rdq.redriven, rdq.task, rdq.lane, rdq.turn, rdq.gate;
 reset session_replication_role
 """
 
@@ -24,6 +24,7 @@ select
   t.task_id, t.status, t.attempt_count::int, t.redrive_count, t.next_attempt_at,
   t.lease_expires_at, t.give_up_at, t.finished_at,
   (select coalesce(k.run_at, k.created_at) from rdq.task k where k.id = t.task_id), t.dead_reason,
+  t.lane,
   coalesce(
     array(
       select array[a.life::text, a.outcome, a.error_class, a.late_outcome]
@@ -49,6 +50,7 @@ class Seen(NamedTuple):
     ended_at: datetime | None
     first_start: datetime
     dead_reason: str | None
+    lane: str | None
     attempts: Sequence[Sequence[str | None]]
 
 

@@ -4,15 +4,19 @@ Where the database's clock or its dice decide, the model knows a window: the ear
 moment that would be right. What the database then shows is checked against it and taken over.
 """
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
+from math import ceil
 from uuid import UUID
 
 DAY = timedelta(days=1)
 BATCH_WAIT = timedelta(hours=1)
 """So long retention lets what has succeeded gather, where it is kept for a day."""
 LIVE = ("PENDING", "IN_FLIGHT")
+UNLIMITED = 10**6
+BURST = 2
 
 
 @dataclass(frozen=True)
@@ -59,6 +63,19 @@ class Settings:
     keep_succeeded: timedelta | None = DAY
     keep_dead: timedelta | None = None
     paused: bool = False
+    max_running: int | None = None
+    lane_max_running: int | None = None
+    lane_quantum: int = 1
+    lane_order: str = "free"
+    lane_on_dead: str = "block"
+
+    @property
+    def strict(self) -> bool:
+        return self.lane_order == "strict"
+
+    @property
+    def waits_for_dead(self) -> bool:
+        return self.strict and self.lane_on_dead != "skip"
 
     def delay(self, rung: int) -> tuple[timedelta, timedelta]:
         """Return the shortest and the longest delay of a rung, counted from 1."""
@@ -79,6 +96,30 @@ class Attempt:
 
 
 @dataclass
+class Lane:
+    """What was set for one lane, and how much of its rate it has used."""
+
+    max_running: int | None = None
+    paused_until: Window | None = None
+    period: timedelta | None = None
+    """The time in which its rate earns one start."""
+    refilled: Window | None = None
+    """When it has a whole burst again."""
+
+    def paused(self, now: Window) -> bool:
+        return self.paused_until is not None and self.paused_until.low > now.high
+
+    def tokens(self, now: Window) -> int:
+        if not self.period:
+            return UNLIMITED
+        return BURST - ceil((now.or_later(self.refilled).high - now.high) / self.period)
+
+    def spend(self, now: Window) -> None:
+        if self.period:
+            self.refilled = now.or_later(self.refilled) + self.period
+
+
+@dataclass
 class Task:
     """A task, where it is, and its history."""
 
@@ -89,6 +130,9 @@ class Task:
     give_up: Window | None = None
     span: timedelta | None = None
     """From the first start to the deadline: a redrive extends the deadline by so much."""
+    lane: str | None = None
+    passed: bool = False
+    """Whether it is a dead letter that its lane will never wait for again."""
     status: str = "PENDING"
     life: int = 0
     attempts: list[Attempt] = field(default_factory=list)
@@ -207,6 +251,7 @@ class Task:
     def _let_go(self) -> None:
         self.due = self.token = self.expires = self.ended = self.dead_reason = None
         self.perhaps_too_late = None
+        self.passed = False
 
 
 class Model:
@@ -214,7 +259,9 @@ class Model:
 
     def __init__(self, queues: dict[str, Settings]) -> None:
         self.queues = queues
+        # In the order in which they were submitted.
         self.tasks: dict[UUID, Task] = {}
+        self.lanes: defaultdict[tuple[str, str | None], Lane] = defaultdict(Lane)
         # What bulk redrives have yet to send: tasks, and the life in which each died.
         self.redrives: list[dict[UUID, int]] = []
 
@@ -247,6 +294,47 @@ class Model:
         due = ((t.due.low, t) for t in self.with_status("PENDING", [queue]) if t.due)
         return [t for due_at, t in sorted(due, key=lambda d: d[0]) if due_at <= now.high]
 
+    def in_lane(self, queue: str, lane: str | None) -> list[Task]:
+        return [t for t in self.tasks.values() if (t.queue, t.lane) == (queue, lane)]
+
+    def blocks(self, task: Task) -> bool:
+        """Whether it is a dead letter that the later tasks of its lane wait for."""
+        waits = task.lane is not None and self.settings(task).waits_for_dead
+        return waits and task.status == "DEAD" and not task.passed
+
+    def out_of_order(self, task: Task, target: str) -> bool:
+        """Whether a redrive to this queue would break the order of a lane."""
+        awaited = target == task.queue and self.blocks(task)
+        return task.lane is not None and self.queues[target].strict and not awaited
+
+    def head(self, task: Task) -> Task:
+        """Return the task whose turn it is in the strict lane of a live task."""
+        line = [t for t in self.in_lane(task.queue, task.lane) if t.live or self.blocks(t)]
+        return next((t for t in line if t.status == "IN_FLIGHT"), line[0])
+
+    def in_turn(self, task: Task) -> bool:
+        return task.lane is None or not self.settings(task).strict or self.head(task) is task
+
+    def to_be_parked(self, task: Task, now: Window) -> bool:
+        parks = self.settings(task).lane_on_dead == "park"
+        paused = self.lanes[task.queue, task.lane].paused(now)
+        return parks and not paused and self.head(task).status == "DEAD"
+
+    def room_in_queue(self, queue: str) -> int:
+        """Count the tasks that the pause and the limit of a queue let start."""
+        settings = self.queues[queue]
+        running = len(self.with_status("IN_FLIGHT", [queue]))
+        return 0 if settings.paused else max((settings.max_running or UNLIMITED) - running, 0)
+
+    def room_in_lane(self, queue: str, name: str | None, now: Window) -> int:
+        """Count the tasks that the pause, the limit and the rate of a lane let start."""
+        if name is None:
+            return UNLIMITED
+        lane = self.lanes[queue, name]
+        limit = lane.max_running or self.queues[queue].lane_max_running or UNLIMITED
+        running = sum(t.status == "IN_FLIGHT" for t in self.in_lane(queue, name))
+        return 0 if lane.paused(now) else max(min(limit - running, lane.tokens(now)), 0)
+
     def held(self, task_id: UUID, token: UUID) -> Task | None:
         """Return a task if this claim of it is the one that holds it."""
         task = self.tasks.get(task_id)
@@ -266,6 +354,11 @@ class Model:
                 if task.ended and keep is not None:
                     yield task.ended.high + keep
                     yield task.ended.high + keep + BATCH_WAIT
+        for lane in self.lanes.values():
+            if lane.paused_until:
+                yield lane.paused_until.high
+            if lane.refilled and lane.period:
+                yield from (lane.refilled.high - n * lane.period for n in range(BURST))
 
     def shift(self, by: timedelta) -> None:
         """Let time pass."""
@@ -273,3 +366,6 @@ class Model:
             for name in ("due", "give_up", "expires", "ended"):
                 if window := getattr(task, name):
                     setattr(task, name, window + -by)
+        for lane in self.lanes.values():
+            lane.paused_until = lane.paused_until and lane.paused_until + -by
+            lane.refilled = lane.refilled and lane.refilled + -by

@@ -24,10 +24,14 @@ CHANGES = st.fixed_dictionaries(
         "paused": st.sampled_from([False, False, True]),
     },
 )
-REDRIVE = "select * from rdq.redrive(%s, give_up_at => %s, to_queue => %s, to_handler => %s)"
+REDRIVE = """
+select * from rdq.redrive(%s, give_up_at => %s, to_queue => %s, to_handler => %s,
+  out_of_order => %s)
+"""
 REDRIVE_WHERE = """
 select matched, sent, skipped
-from rdq.redrive_where(%s, dead_reason => %s, canary => %s, dry_run => %s, to_queue => %s)
+from rdq.redrive_where(%s, dead_reason => %s, canary => %s, dry_run => %s, to_queue => %s,
+  out_of_order => %s)
 """
 CANCEL_WHERE = "select * from rdq.cancel_where(%s, status => %s, max_tasks => %s, dry_run => %s)"
 PURGE_WHERE = "select * from rdq.purge_where(%s, dead_reason => %s, max_tasks => %s, dry_run => %s)"
@@ -88,7 +92,7 @@ class Operators(World):
         start = self.database.now()
         give_up = Window(start, start) + give_up_in if give_up_in else None
         to_handler = to_queue and "sent"
-        parameters = (task_id, give_up and give_up.low, to_queue, to_handler)
+        parameters = (task_id, give_up and give_up.low, to_queue, to_handler, False)
         if task is None or task.status != "DEAD":
             refusal = self.database.refusal(REDRIVE, *parameters)
             assert refusal == ("RD004" if task else "RD003")
@@ -97,6 +101,9 @@ class Operators(World):
             assert self.database.refusal(REDRIVE, *parameters) == "RD002"
             return
         target = to_queue or task.queue
+        if self.model.out_of_order(task, target):
+            assert self.database.refusal(REDRIVE, *parameters) == "RD004"
+            parameters = (*parameters[:-1], True)
         # Nothing else happens until then, so it says when the call frees the key.
         self.model.free(target, task.key, Window(start, start + QUIET_AFTER))
         if self.model.holder(target, task.key):
@@ -151,37 +158,40 @@ class Operators(World):
     ) -> None:
         # After a canary, and for a paused queue, ticks send the rest, to where it came from.
         later = bool(canary) or self.model.queues[queue].paused
-        to_queue = None if later else to_queue
+        to_queue = None if later or self.model.queues[to_queue or queue].paused else to_queue
         target = to_queue or queue
-        [counts], now = self.database.timed(REDRIVE_WHERE, queue, reason, canary, dry_run, to_queue)
+        parameters = (queue, reason, canary, dry_run, to_queue)
+        if out_of_order := any(self.model.out_of_order(task, target) for task in matching):
+            assert self.database.refusal(REDRIVE_WHERE, *parameters, False) == "RD004"
+        [counts], now = self.database.timed(REDRIVE_WHERE, *parameters, out_of_order)
         if dry_run:
             assert counts == (len(matching), 0, 0)
             return
-        seen = self.database.seen()
-        sent = [task for task in matching if seen[task.id].status == "PENDING"]
-        for task in sent if later else matching:
-            if not task.without_span:
-                self.model.free(target, task.key, now)
         if later:
+            sent = self.send_back(self.pending(matching), queue, now)
             assert len(sent) <= canary
-            for task in sent:
-                assert not self.model.holder(queue, task.key)
-                self.live_again(task, now)
-            rest = {task.id: task.life for task in matching if task not in sent}
-            self.model.redrives.append(rest)
+            self.model.redrives.append({t.id: t.life for t in matching if t not in sent})
             assert counts == (len(matching), len(sent), 0)
-            return
-        for task in matching:
-            if task not in sent and not task.without_span:
-                # A live task has its key, or another one of them had it first.
-                twins = [t for t in sent if t.key == task.key]
-                assert task.key
-                assert twins or self.model.holder(target, task.key)
+        else:
+            sent = self.send_back(matching, target, now)
+            assert counts == (len(matching), len(sent), len(matching) - len(sent))
+
+    def pending(self, tasks: list[Task]) -> list[Task]:
+        seen = self.database.seen()
+        return [task for task in tasks if seen[task.id].status == "PENDING"]
+
+    def send_back(self, letters: list[Task], target: str, now: Window) -> list[Task]:
+        """Check that a redrive sent all of these that it could, and return those."""
+        possible = [task for task in letters if not task.without_span]
+        for task in possible:
+            self.model.free(target, task.key, now)
+        sent = self.pending(possible)
         for task in sent:
-            assert not task.without_span
             assert not self.model.holder(target, task.key)
-            self.live_again(task, now, to_queue=to_queue)
-        assert counts == (len(matching), len(sent), len(matching) - len(sent))
+            self.live_again(task, now, to_queue=target)
+        # A live task has the key of each of the others, perhaps one that was sent just now.
+        assert all(task in sent or self.model.holder(target, task.key) for task in possible)
+        return sent
 
     def purge_where(
         self, matching: list[Task], queue: str, reason: str | None, limit: int, dry_run: bool
@@ -202,4 +212,6 @@ class Operators(World):
         if "paused" in changes:
             call = "pause" if changes["paused"] else "resume"
             self.database.rows(f"select rdq.{call}_queue(%s)", queue)
+        for task in self.model.with_status("DEAD", [queue]):
+            task.passed = not self.model.blocks(task)
         self.model.queues[queue] = replace(self.model.queues[queue], **changes)

@@ -13,7 +13,7 @@ from tests.model.world import MINUTE, PICK, QUEUES, World, asked_for
 
 SUBMIT = """
 select rdq.submit(%s, 'h', 'payload'::text, task_id => %s, dedupe_key => %s, error => %s,
-  give_up_at => %s, run_at => %s, max_attempts => %s)
+  give_up_at => %s, run_at => %s, max_attempts => %s, lane => %s)
 """
 KNOWN = "select rdq.submit(%s, 'h', 'other'::text, dedupe_key => 'a', task_id => %s)"
 
@@ -30,6 +30,7 @@ ORDERS = st.fixed_dictionaries(
         "give_up_in": st.sampled_from([None, None, None, 3 * MINUTE, DAY, -MINUTE]),
         "run_in": st.sampled_from([None, None, None, 2 * MINUTE]),
         "max_attempts": st.sampled_from([None, None, None, 1, 2]),
+        "pick": PICK,
     }
 )
 
@@ -51,12 +52,14 @@ class Producers(World):
     def submit(
         self,
         queue: str,
-        key: str | None,
-        error: dict[str, Any] | None,
-        give_up_in: timedelta | None,
-        run_in: timedelta | None,
-        max_attempts: int | None,
+        pick: int,
+        key: str | None = None,
+        error: dict[str, Any] | None = None,
+        give_up_in: timedelta | None = None,
+        run_in: timedelta | None = None,
+        max_attempts: int | None = None,
     ) -> None:
+        lane = self.lanes[pick % len(self.lanes)]
         new_id = UUID(int=len(self.ids) + 1)
         self.ids.append(new_id)
         start = Window(*[self.database.now()] * 2)
@@ -72,6 +75,7 @@ class Producers(World):
             give_up and give_up.low,
             run_at and run_at.low,
             max_attempts,
+            lane,
         )
         self.model.free(queue, key, now)
         if holder := self.model.holder(queue, key):
@@ -81,7 +85,8 @@ class Producers(World):
         settings = self.model.queues[queue]
         if give_up is None and settings.give_up_after:
             give_up = now.or_later(run_at) + settings.give_up_after
-        task = self.model.tasks[task_id] = Task(task_id, queue, key, max_attempts, give_up)
+        task = Task(task_id, queue, key, max_attempts, give_up, lane=lane)
+        self.model.tasks[task_id] = task
         if error is None:
             task.wait(now.or_later(run_at))
         else:

@@ -10,6 +10,7 @@ from psycopg.types.json import Jsonb
 
 from tests.model.profile import run
 
+MAKE_DUE = "update rdq.due set due_at = now(); update rdq.turn set at = now()"
 TEXT = st.text(st.characters(exclude_characters="\0", exclude_categories=["Cs"]))
 NUMBERS = (
     st.integers()
@@ -44,6 +45,7 @@ RULES = st.lists(st.fixed_dictionaries({"match": TEXT, "class": CLASSES}), max_s
 COUNTS = st.integers(1, 10_000)
 SPAN = st.floats(1, 3e8) | st.sampled_from(["1 second", "1 month", "P1Y", "0.2 seconds", "9 years"])
 WAIT = SPAN | st.sampled_from([0, 1e-9, "0.3 microseconds"])
+LANE_COUNTS = ("max_running", "lane_max_running", "lane_burst", "lane_quantum", "lane_weight")
 VALID_SETTINGS = st.fixed_dictionaries(
     {},
     optional={
@@ -59,6 +61,13 @@ VALID_SETTINGS = st.fixed_dictionaries(
         **dict.fromkeys(("keep_succeeded", "keep_dead"), WAIT | st.just("forever")),
         "error_rules": RULES,
         "notify": st.booleans(),
+        **dict.fromkeys(LANE_COUNTS, COUNTS),
+        "lane_by": st.just("handler"),
+        "lane_per_second": st.floats(0.0001, 100_000),
+        "lane_order": st.just("strict"),
+        "breaker": st.fixed_dictionaries(
+            {}, optional={"sample": st.just(1), "share": st.floats(0.01, 1), "cooldown": SPANS}
+        ),
     },
 )
 SETTINGS = [
@@ -79,6 +88,10 @@ SETTINGS = [
     "keep_dead",
     "error_rules",
     "notify",
+    *LANE_COUNTS,
+    "lane_per_second",
+    "lane_order",
+    "breaker",
     "queue",
     "paused_at",
 ]
@@ -123,6 +136,7 @@ VALID_TASK = st.fixed_dictionaries(
         "handler_version": TEXT,
         "task_id": st.uuids().map(str),
         "error": FAILURE,
+        "lane": TEXT.map("x".__add__),
     },
 ).flatmap(
     lambda task: st.one_of(
@@ -143,6 +157,7 @@ FIELDS = [
     "handler_version",
     "task_id",
     "error",
+    "lane",
     "unknown",
 ]
 
@@ -164,6 +179,7 @@ def test_settings_are_taken_or_refused_and_a_failure_in_the_queue_is_recorded(
     db: psycopg.Connection[Any], settings: Any
 ) -> None:
     db.execute("truncate rdq.queue, rdq.task, rdq.due, rdq.lease, rdq.dead, rdq.attempt")
+    db.execute("delete from rdq.turn; delete from rdq.gate")
     refusal = refused(db, "select rdq.create_queue('q', %s)", Jsonb(settings))
     if refusal:
         assert refusal.sqlstate == "RD002", refusal
@@ -181,7 +197,7 @@ def test_settings_are_taken_or_refused_and_a_failure_in_the_queue_is_recorded(
             [error_class],
         ).fetchall()
         assert set(rows) <= {("PENDING",), ("DEAD",)}
-        db.execute("update rdq.due set due_at = now()")
+        db.execute(MAKE_DUE)
     db.execute("select rdq.tick()")
 
 
@@ -216,7 +232,7 @@ def refused(db: psycopg.Connection[Any], query: str, *parameters: object) -> psy
 
 def live_again(db: psycopg.Connection[Any]) -> None:
     """Fail what is there for good, let time pass, and redrive it."""
-    db.execute("update rdq.due set due_at = now()")
+    db.execute(MAKE_DUE)
     db.execute("""
         select rdq.fail(c.task_id, c.claim_token, 'E', error_class => 'PERMANENT')
         from rdq.claim('{q}', 'w', 10) c

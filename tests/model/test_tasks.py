@@ -6,6 +6,7 @@ import psycopg
 import pytest
 from hypothesis.stateful import run_state_machine_as_test
 
+from tests.model.lanes import Lanes
 from tests.model.operators import Operators
 from tests.model.producers import Producers
 from tests.model.profile import ASKED, run
@@ -19,3 +20,12 @@ def test_any_calls_in_any_order_do_what_the_model_says(db: psycopg.Connection[An
         connection = db
 
     run_state_machine_as_test(Tasks, settings=run(80, steps=60))
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600 + ASKED)
+def test_lanes_start_all_that_may_start_and_nothing_else(db: psycopg.Connection[Any]) -> None:
+    class Tasks(Lanes):
+        connection = db
+
+    run_state_machine_as_test(Tasks, settings=run(20, steps=60))

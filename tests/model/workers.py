@@ -86,21 +86,30 @@ class Workers(World):
         seen = self.database.seen()
         self.check_reclaimed(queues, max_tasks, now, seen)
         opened = [queue for queue in queues if not self.model.queues[queue].paused]
-        ready = {queue: self.model.ready(queue, now) for queue in opened}
-        lost = [t for q in opened for t in ready[q] if not t.runnable(self.model.queues[q], now)]
+        gone = [t for t in self.model.with_status("PENDING", opened) if seen[t.id].status == "DEAD"]
+        parked = [task for task in gone if seen[task.id].dead_reason == "BEHIND"]
+        lost = [task for task in gone if task not in parked]
         for task in lost:
-            if seen[task.id].status == "DEAD":
-                too_late = task.give_up is not None and task.give_up.low <= now.high
-                task.bury("DEADLINE" if too_late else "EXHAUSTED", now)
+            assert task in self.model.ready(task.queue, now)
+            assert not task.runnable(self.model.settings(task), now)
+            too_late = task.give_up is not None and task.give_up.low <= now.high
+            task.bury("DEADLINE" if too_late else "EXHAUSTED", now)
+            # The claim had taken it before it found that out.
+            self.model.lanes[task.queue, task.lane].spend(now)
+        for task in parked:
+            assert self.model.to_be_parked(task, now)
+            task.bury("BEHIND", now)
         taken = [row[0] for row in rows]
         assert len(set(taken)) == len(taken) <= max_tasks
-        self.check_choice(ready, lost, taken, max_tasks)
+        self.check_choice(opened, lost, [self.model.tasks[t] for t in taken], max_tasks, now)
         for task_id, token, attempt_no, attempt_count, redrive_count in rows:
             task = self.model.tasks[task_id]
             assert attempt_no == len(task.attempts) + 1
             assert attempt_count == task.spent(self.model.settings(task)) + 1
             assert redrive_count == task.life
+            assert task.runnable(self.model.settings(task), now)
             task.hold(token, now + self.model.settings(task).lease)
+            self.model.lanes[task.queue, task.lane].spend(now)
         claims = [Claim(row[0], row[1]) for row in rows]
         self.claims += claims
         return claims
@@ -127,26 +136,33 @@ class Workers(World):
             self.pass_time_until(min(due))
 
     def check_choice(
-        self,
-        ready: dict[str, list[Task]],
-        lost: Sequence[Task],
-        taken: Sequence[UUID],
-        max_tasks: int,
+        self, queues: list[str], lost: list[Task], taken: list[Task], max_tasks: int, now: Window
     ) -> None:
-        """Check that a claim took what it should of the tasks that were ready."""
-        runnable = {q: [t for t in tasks if t not in lost] for q, tasks in ready.items()}
-        count = sum(len(tasks) for tasks in runnable.values())
+        """Check that a claim took only what may start, and as much of that as it had room for."""
+        assert all(task.queue in queues for task in taken)
+        count = 0
+        for queue in queues:
+            ours = [task for task in taken if task.queue == queue]
+            in_lanes = sum(self.check_lane(queue, lane, ours, now) for lane in set(self.lanes))
+            possible = min(in_lanes, self.model.room_in_queue(queue))
+            assert len(ours) <= possible
+            if not lost and not any(self.lanes):
+                assert len(ours) >= min(possible, max_tasks // len(queues)), queue
+            count += possible
         if lost:
             # Those that it buries are in its way, but it goes on until it has one to hand out.
             assert bool(taken) == bool(count)
         else:
             assert len(taken) == min(max_tasks, count)
-        for queue, tasks in runnable.items():
-            chosen = [task.due for task in tasks if task.id in taken]
-            assert chosen == [task.due for task in tasks[: len(chosen)]]
-            if not lost:
-                assert len(chosen) >= min(len(tasks), max_tasks // len(ready)), queue
-        assert {task.id for tasks in runnable.values() for task in tasks} >= set(taken)
+
+    def check_lane(self, queue: str, lane: str | None, taken: list[Task], now: Window) -> int:
+        """Check that a lane started its first tasks; return how many it could have started."""
+        line = [t for t in self.model.ready(queue, now) if t.lane == lane and self.model.in_turn(t)]
+        allowed = line[: self.model.room_in_lane(queue, lane, now)]
+        started = [task.due for task in line if task in taken]
+        assert len(started) == sum(task.lane == lane for task in taken)
+        assert started == [task.due for task in allowed[: len(started)]]
+        return len(allowed)
 
     @rule(batch=st.lists(st.tuples(PICK, REPORT), min_size=1, max_size=6))
     def report_any(self, batch: list[tuple[int, dict[str, Any] | None]]) -> None:
@@ -240,6 +256,8 @@ class Workers(World):
         assert counts[4] is None
         # Where the walks over tickets are short, as here, it leaves that out.
         self.database.rows("select rdq._raise_low_water(%s, worth => '0')", list(QUEUES))
+        # How often it rolled the dice depends on the time that those walks took.
+        self.database.rows("select setseed(%s)", 1 / (1 + len(self.claims)))
         seen = self.database.seen()
         redriven = [
             task

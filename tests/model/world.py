@@ -38,6 +38,8 @@ class World(RuleBasedStateMachine):
     """Where the rules play."""
 
     connection: psycopg.Connection[Any]
+    lanes: Sequence[str | None] = (None,)
+    """The lanes that producers choose from."""
 
     def begin(self) -> None:
         self.database = Database(self.connection)
@@ -73,7 +75,7 @@ class World(RuleBasedStateMachine):
     def compare(self, task: Task, seen: Seen) -> None:
         """Check a task, and take over the moments that the database chose."""
         assert (seen.status, seen.dead_reason) == (task.status, task.dead_reason), task
-        assert seen.redrive_count == task.life
+        assert (seen.redrive_count, seen.lane) == (task.life, task.lane)
         spent = task.spent(self.model.settings(task))
         assert seen.attempt_count == spent + (task.status == "IN_FLIGHT"), task
         assert [(a.life, a.outcome, a.error_class, a.late) for a in task.attempts] == [
@@ -125,7 +127,8 @@ class World(RuleBasedStateMachine):
         for task in reclaimed:
             attempt = Attempt(task.life, "LEASE_EXPIRED", token=task.token)
             task.conclude(attempt, self.model.settings(task), now)
-            self.settle(task, seen[task.id].status)
+            parked = seen[task.id].dead_reason == "BEHIND"
+            self.settle(task, "PENDING" if parked else seen[task.id].status)
         return {task.id for task in reclaimed}
 
     def end(

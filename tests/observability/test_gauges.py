@@ -1,15 +1,17 @@
 """The gauges of the queues are the same in every runner, and cost one short query."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
+from rdq_runner import submit
 from rdq_runner.database.sessions import Database
 from rdq_runner.monitoring import gauges
 from rdq_runner.monitoring.gauges import QueueGauges
+from rdq_runner.monitoring.lane_gauges import CAUSES
 from tests.observability.conftest import Watch
 from tests.support.queues import Queue
 from tests.support.runners import Hold
@@ -161,3 +163,32 @@ def role(queue: Queue, capability: str, queues: str) -> Iterator[str]:
         )
         queue.db.execute(f"drop owned by {name}")
         queue.db.execute(f"drop role {name}")
+
+
+def test_lanes_are_counted_by_what_blocks_them(queue: Queue, watch: Watch) -> None:
+    queue.alter(lane_order="strict", breaker={"sample": 1, "cooldown": "1 hour"})
+    queue.db.execute("select rdq.create_queue('empty')")
+    queue.db.execute("select rdq.pause_lane('q', 'a'), rdq.pause_lane('q', 'b')")
+    for lane in "abcd" * 2:
+        error_class = "PERMANENT" if lane == "c" else "TRANSIENT"
+        submit(queue.db, "q", "fail", {"class": error_class}, lane=lane)
+    site = watch().site
+    site.wait_for(1, "rdq_lanes_open_breakers", queue="q")
+    scrape = site.wait_for(1, "rdq_lanes_dead_heads", queue="q")
+    assert (scrape.value("rdq_lanes_paused"), scrape.value("rdq_lanes_waiting")) == (2, 4)
+    shares = {"paused": 0.5, "dead_head": 0.25, "breaker": 0.25}
+    for cause in CAUSES:
+        found = scrape.values_of("rdq_lanes_blocked_ratio", queue="q", cause=cause)
+        assert found == [shares.get(cause, 0)]
+    assert scrape.values_of("rdq_lanes_blocked_ratio", queue="empty") == [0] * len(CAUSES)
+
+
+def test_a_scrape_has_the_queues_even_if_the_lanes_take_too_long(
+    queue: Queue, database: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(gauges, "STATEMENT_SECONDS", 1.0)
+    with queue.db.transaction(), closing(QueueGauges(Database(database, "test"))) as collector:
+        queue.db.execute("lock table rdq.gate")
+        found = {s.name: s.value for family in collector.collect() for s in family.samples}
+    assert (found["rdq_queue_due"], found["rdq_database_scrape_success"]) == (0, 0)
+    assert "rdq_lanes_waiting" not in found

@@ -171,3 +171,21 @@ def test_apply_works_through_the_pooler(
         done = rdq_runner("apply", "--config", file, "--dsn", pooler.dsn)
         assert done.returncode == 0, done.stderr
         assert expected in done.stdout
+
+
+def test_strict_lanes_keep_their_order_and_need_no_notifications(
+    pooler: Pooler, queue: str, db: psycopg.Connection[Any]
+) -> None:
+    db.execute("""select rdq.alter_queue('q', '{"lane_order": "strict"}')""")
+    seen: dict[str | None, list[int]] = {"a": [], "b": [], "c": []}
+    handlers = Handlers()
+    handlers.handler("note")(lambda task: seen[task.lane].append(task.json()))
+    with psycopg.connect(pooler.dsn, prepare_threshold=None) as producer:
+        for n in range(20):
+            submit_many(
+                producer, queue, [{"handler": "note", "payload": n, "lane": x} for x in seen]
+            )
+    options: dict[str, Any] = {"queues": [queue], "handlers": handlers, "poll_interval": 3600}
+    with Runner(pooler.dsn, name="one", **options), Runner(pooler.dsn, name="two", **options):
+        wait_until(lambda: statuses(db) == {"SUCCEEDED": 60})
+    assert list(seen.values()) == [list(range(20))] * 3

@@ -155,9 +155,10 @@ class Session:
         task_id: UUID | None = None,
         queue: str = "q",
         handler: str = "h",
+        lane: str | None = None,
     ) -> UUID:
-        query = "select rdq.submit(%s, %s, 'x'::text, dedupe_key => %s, task_id => %s)"
-        return UUID(str(self.value(query, queue, handler, key, task_id)))
+        query = "select rdq.submit(%s, %s, 'x'::text, dedupe_key => %s, task_id => %s, lane => %s)"
+        return UUID(str(self.value(query, queue, handler, key, task_id, lane)))
 
     def submit_many(self, tasks: Sequence[Mapping[str, object]]) -> list[UUID]:
         items = [{"handler": "h", "payload": "x", **task} for task in tasks]
@@ -218,6 +219,9 @@ class Session:
 
     # Operators
 
+    def alter(self, **settings: object) -> None:
+        self.execute("select rdq.alter_queue('q', %s)", Jsonb(settings))
+
     def cancel(self, task_id: UUID) -> None:
         self.execute("select rdq.cancel(%s)", task_id)
 
@@ -253,7 +257,7 @@ class Session:
               rdq._filter('q', %s, null, null, null, null, null, null), 'test'
             ) n
             cross join lateral jsonb_populate_record(
-              n, '{"phase": "REST", "canary": 0, "halt_min": 20}'
+              n, '{"phase": "REST", "canary": 0, "halt_min": 20, "out_of_order": false}'
             ) r
             """,
             handler,

@@ -72,6 +72,16 @@ def test_a_ticket_is_found_however_late_it_is_committed(first: Session, second: 
     assert second.claim_one().task_id == task
 
 
+def test_no_mark_passes_the_newest_transaction(first: Session, second: Session) -> None:
+    # A snapshot does not list it as running until a later one has ended.
+    with first.transaction():
+        tasks = {first.submit(), first.submit(lane="a")}
+        wait_until(lambda: first.value("select clock_timestamp() - at from rdq.turn") > SECOND)
+        look(second)
+        look(second)
+    assert {claim.task_id for claim in second.claim(2)} == tasks
+
+
 def test_a_lease_is_found_however_late_it_is_committed(first: Session, second: Session) -> None:
     task = first.submit()
     with first.transaction():
@@ -131,10 +141,11 @@ def test_a_mark_of_another_time_does_not_count(first: Session, when: str) -> Non
     assert first.reclaim() == [(task, "PENDING")]
 
 
-def test_what_a_mark_hides_is_found_within_a_minute(first: Session) -> None:
+@pytest.mark.parametrize("mark", ["due_from", "laned_from", "turns_from"])
+def test_what_a_mark_hides_is_found_within_a_minute(first: Session, mark: str) -> None:
     look(first)
-    task = first.submit()
-    first.execute("update rdq.low_water set due_from = 'infinity'")
+    task = first.submit(lane=None if mark == "due_from" else "a")
+    first.execute(f"update rdq.low_water set {mark} = 'infinity'")
     assert first.claim() == []
     first.execute("update rdq.low_water set bottom_at = now() - interval '61 seconds'")
     look(first)

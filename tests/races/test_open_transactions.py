@@ -24,7 +24,7 @@ BUSY = {"RD010", "55P03", "RD004"}
 OF_ANY_QUEUE = {"grant_access", "revoke_access", "pause_redrive", "cancel_redrive"}
 """Rights are granted one at a time, and a tick carries on whichever redrive it comes upon."""
 
-SETTINGS = '{"backoff_base": 0, "jitter": 0, "lease": "1 hour"}'
+SETTINGS = '{"backoff_base": 0, "jitter": 0, "lease": "1 hour", "lane_order": "strict"}'
 SETUP = """
 select rdq.create_queue(%(q)s, %(settings)s::jsonb);
 select rdq.create_queue('empty-' || %(q)s);
@@ -37,6 +37,8 @@ select rdq.submit(%(q)s, 'h', 'x') from generate_series(1, 8);
 select count(*) from rdq.claim(array[%(q)s], 'tester', 4);
 select rdq.redrive_where(%(q)s, per_second => 0.001);
 select rdq.pause_redrive(r.redrive_id) from rdq.redrive_where(%(q)s, per_second => 0.001) r;
+select rdq.cancel(rdq.submit(%(q)s, 'h', 'x', lane => 'blocked'));
+select rdq.submit(%(q)s, 'h', 'x', lane => 'a');
 -- Written by nobody who lives, so that anybody may change it.
 select rdq.runner_seen('old runner of ' || %(q)s, 'host', '1', 'v', array[%(q)s]);
 update rdq.runner set seen_at = seen_at - interval '1 hour';
@@ -99,6 +101,10 @@ CALLS = {
         "endpoints": "",
         "runners": "",
         "doctor": "()",
+        "lanes": "",
+        "lane_status": "(%(q)s, 'a')",
+        "lane_stats": "()",
+        "why_waiting": "(%(due)s)",
     },
     "operator": {
         "redrive": "(%(dead)s, 'edited'::text)",
@@ -112,11 +118,16 @@ CALLS = {
         "purge_where": "(%(q)s)",
         "pause_queue": "(%(q)s)",
         "resume_queue": "('paused-' || %(q)s)",
+        "pause_lane": "(%(q)s, 'a')",
+        "resume_lane": "(%(q)s, 'a')",
+        "skip": "(%(dead)s)",
+        "redrive_lane": "(%(q)s, 'blocked')",
     },
     "admin": {
         "create_queue": "(%(q)s)",
         "alter_queue": """(%(q)s, '{"max_attempts": 9}')""",
         "drop_queue": "('empty-' || %(q)s)",
+        "set_lane": """(%(q)s, 'a', '{"weight": 2}')""",
         "set_endpoint": "(%(q)s, 'h', 'https://example.com/')",
         "drop_endpoint": "(%(q)s, 'h')",
         "grant_access": "(%(role)s, 'viewer', array[%(q)s])",

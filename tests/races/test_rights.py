@@ -30,6 +30,9 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
     "audit_log": ("select * from rdq.audit_log",),
     "endpoints": ("select * from rdq.endpoints",),
     "runners": ("select * from rdq.runners",),
+    "lanes": ("select * from rdq.lanes",),
+    "lane_stats": ("select * from rdq.lane_stats()",),
+    "_lane_names": ("select rdq._lane_names(q) from unnest('{payments.eu,mails}'::text[]) q",),
     "doctor": ("select * from rdq.doctor()", "select * from rdq.doctor(deep => true)"),
     "_doctor": ("select * from rdq._doctor(true, null)",),
 }
@@ -71,6 +74,13 @@ ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
     ),
     "pause_queue": (("RD007", "select rdq.pause_queue(%(queue)s, 'another reason')"),),
     "resume_queue": (("RD007", "select rdq.resume_queue(%(queue)s)"),),
+    "pause_lane": (("RD007", "select rdq.pause_lane(%(queue)s, %(queue)s)"),),
+    "resume_lane": (("RD007", "select rdq.resume_lane(%(queue)s, %(queue)s)"),),
+    "redrive_lane": (("RD007", "select rdq.redrive_lane(%(queue)s, %(queue)s)"),),
+    "lane_status": (("RD007", "select rdq.lane_status(%(queue)s, %(queue)s)"),),
+    "skip": (("RD003", "select rdq.skip(%(dead)s)"),),
+    "why_waiting": (("RD003", "select rdq.why_waiting(%(waiting)s)"),),
+    "_held_up_by": (("RD003", "select rdq._held_up_by(%(running)s)"),),
     "reclaim": (("RD007", "select rdq.reclaim(10, array[%(queue)s])"),),
     "tick": (("RD007", "select rdq.tick(10, array[%(queue)s])"),),
 }
@@ -138,7 +148,8 @@ class Place:
 
     def stored_of(self, holdings: Holdings) -> list[str]:
         """Return everything that is stored of a queue."""
-        tables = ("queue", "task", "due", "lease", "dead", "attempt", "endpoint", "audit")
+        tables = ["queue", "task", "due", "lease", "dead", "attempt", "endpoint", "audit"]
+        tables += ["lane", "turn", "gate"]
         parts = [f"select to_jsonb(t) from rdq.{table} t where t.queue = %(q)s" for table in tables]
         parts.append("select to_jsonb(t) from rdq.redrive_run t where t.filter ->> 'queue' = %(q)s")
         rows = self.roles.owner.execute(" union all ".join(parts).encode(), {"q": holdings.queue})
@@ -250,7 +261,7 @@ def test_who_only_looks_is_told_that_acting_is_not_permitted(place: Place) -> No
     role = place.roles.grant(place.roles.create("viewer"), "viewer", "payments.*")
     # It may call the functions, but acts in another queue.
     client = Client(place.roles.connect(place.roles.grant(role, "operator", "archive")))
-    acting = [query for name in ("redrive", "cancel", "purge") for _, query in ACTS[name]]
+    acting = [query for name in ("redrive", "cancel", "purge", "skip") for _, query in ACTS[name]]
     for query in acting:
         assert refusal(client, query, asdict(place.ours))[0] == "RD007", query
         assert refusal(client, query, asdict(place.theirs))[0] == "RD003", query
@@ -353,8 +364,9 @@ def furnish(owner: psycopg.Connection[Any], queue: str) -> Holdings:
         query = f"select rdq.submit(%s, %s, %s::text{given})"
         return UUID(str(value(query, queue, handler, queue, *options.values())))
 
-    def dead(handler: str = "h") -> UUID:
-        return submit(handler, error=Jsonb({"type": "E", "message": "m", "class": "PERMANENT"}))
+    def dead(handler: str = "h", lane: str | None = None) -> UUID:
+        error = Jsonb({"type": "E", "message": "m", "class": "PERMANENT"})
+        return submit(handler, error=error, lane=lane)
 
     def redrive(handler: str) -> UUID:
         """Begin a bulk redrive that will not come to its end here."""
@@ -365,7 +377,7 @@ def furnish(owner: psycopg.Connection[Any], queue: str) -> Holdings:
         )
         return UUID(str(value(query, queue, handler, queue)))
 
-    value("select rdq.create_queue(%s)", queue)
+    value("select rdq.create_queue(%s, %s)", queue, Jsonb({"lane_order": "strict"}))
     done = submit()
     claim = "from rdq.claim(array[%s], 'runner of ' || %s)"
     value(f"select rdq.complete(task_id, claim_token) {claim}", queue, queue)
@@ -381,9 +393,9 @@ def furnish(owner: psycopg.Connection[Any], queue: str) -> Holdings:
     )
     value("select rdq.runner_seen(%s, %s, '1', queues => array[%s])", queue, queue, queue)
     value("select rdq.pause_queue(%s, %s)", queue, queue)
-    waiting = submit(run_at="2999-01-01", dedupe_key=queue)
+    waiting = submit(run_at="2999-01-01", dedupe_key=queue, lane=queue)
     # The last one is of one cause with that of the other queue.
-    return Holdings(queue, dead(), waiting, held, done, running, paused)
+    return Holdings(queue, dead(lane=queue), waiting, held, done, running, paused)
 
 
 def refusal(client: Client, query: str, values: Mapping[str, object]) -> tuple[str, str, str]:

@@ -7,12 +7,14 @@ import pytest
 from rdq_runner.worker import claim_schedule
 from rdq_runner.worker.claim_schedule import (
     IN_VAIN_SECONDS,
+    LANE_PAUSE_SECONDS,
     LINGER_SECONDS,
     LONGEST_IN_VAIN_SECONDS,
     ClaimSchedule,
 )
 
 SLOTS = 8
+USUAL = 0.1
 SOON = 1.01 * LINGER_SECONDS
 
 
@@ -31,7 +33,7 @@ class Case:
 
     def __init__(self) -> None:
         self.free = SLOTS
-        self.schedule = ClaimSchedule(SLOTS, lambda: self.free)
+        self.schedule = ClaimSchedule(SLOTS, lambda: self.free, least_pause_seconds=USUAL)
 
     def claim(self, *, left: bool, seconds: float = 1.0) -> None:
         """Claim.
@@ -179,3 +181,28 @@ def test_after_claims_in_vain_announcements_have_to_wait_longer_each_time(
     case.schedule.begin()
     case.schedule.announced()
     assert case.schedule.pause() == 0
+
+
+@pytest.mark.parametrize(("in_lanes", "pause"), [(True, 0), (False, 60)])
+def test_a_report_causes_a_claim_only_in_lanes(case: Case, in_lanes: bool, pause: float) -> None:
+    case.claim(left=False)
+    case.schedule.next_due_in(60)
+    case.schedule.reported(in_lanes=in_lanes)
+    assert case.schedule.pause() == pause
+
+
+def test_a_report_during_a_claim_in_vain_is_not_missed(case: Case) -> None:
+    case.schedule.begin()
+    case.schedule.reported()
+    case.schedule.end(more_is_due=False, seconds=0, found=False)
+    case.schedule.next_due_in(-1)
+    assert case.schedule.pause() == 0
+
+
+def test_after_work_in_lanes_the_least_pause_is_short_and_doubles(case: Case) -> None:
+    case.schedule.reported(in_lanes=True)
+    for claims in range(1, 10):
+        case.schedule.begin()
+        case.schedule.end(more_is_due=False, seconds=0, found=False)
+        case.schedule.next_due_in(-1)
+        assert case.schedule.pause() == pytest.approx(min(LANE_PAUSE_SECONDS * 2**claims, USUAL))

@@ -6,11 +6,11 @@ import psycopg
 
 BROKEN = """
 with ticket as (
-  select d.task_id, d.life, 'PENDING' as status from rdq.due d
+  select d.task_id, d.life, d.lane_id, d.seq, 'PENDING' as status from rdq.due d
   union all
-  select l.task_id, l.life, 'IN_FLIGHT' from rdq.lease l
+  select l.task_id, l.life, l.lane_id, l.seq, 'IN_FLIGHT' from rdq.lease l
   union all
-  select x.task_id, x.life, 'DEAD' from rdq.dead x
+  select x.task_id, x.life, x.lane_id, x.seq, 'DEAD' from rdq.dead x
 ),
 holding as (
   select task_id, count(*) as tickets, min(life) as life, min(status) as status
@@ -30,7 +30,36 @@ union all
 select 'a mark hides a ticket', d.task_id
 from rdq.due d
 cross join lateral rdq._low_water_marks(array[d.queue]) w
-where d.due_at < w.due_from
+where d.due_at < case when d.lane_id is null then w.due_from else w.laned_from end
+union all
+select 'a mark hides a turn', t.lane_id
+from rdq.turn t
+cross join lateral rdq._low_water_marks(array[t.queue]) w
+where t.at < w.turns_from
+union all
+select 'a ticket has another lane or place than its task', k.task_id
+from ticket k
+join rdq.task t on t.id = k.task_id
+where (k.lane_id, k.seq) is distinct from (rdq._lane_id(t.queue, t.lane), t.seq)
+  or (t.lane is null) <> (t.seq is null)
+union all
+select 'a lane is stranded', d.lane_id
+from (
+  select queue, lane_id, min(due_at) as due_at from rdq.due where lane_id is not null group by 1, 2
+) d
+join rdq.queue q on q.queue = d.queue
+cross join lateral rdq._lane_block(q, d.lane_id) b
+where (
+  (select min(t.at) from rdq.turn t where t.lane_id = d.lane_id)
+    <= greatest(d.due_at, b.until, clock_timestamp() + rdq._locked_delay())
+  or exists (
+    select from rdq.turn t where t.lane_id = rdq._lane_id(d.queue, '') and t.sweep_after < d.lane_id
+  )
+  -- An operator, or the end of an attempt, will give it a turn.
+  or b.until is null and b.blocked_by in ('paused', 'dead_head')
+  or b.until is null and b.blocked_by is not null
+    and exists (select from rdq.lease l where l.lane_id = d.lane_id)
+) is not true
 union all
 select 'a mark hides a lease', l.task_id
 from rdq.lease l
@@ -115,9 +144,10 @@ def assert_conserved(db: psycopg.Connection[Any]) -> None:
 
     The tickets are conserved, attempts are numbered without holes and never overlap, and the
     dedupe keys that are taken are exactly those of the live tasks that have one. What a redrive has
-    sent is what succeeded, what died again and what is still live.
+    sent is what succeeded, what died again and what is still live. A lane in which tasks wait
+    has a turn in time, or will get one from a sweep or from the event that ends its block.
 
-    :raises AssertionError: names what is broken, and the tasks.
+    :raises AssertionError: names what is broken, and the tasks or lanes.
     """
     broken = db.execute(BROKEN).fetchall()
     assert not broken, broken[:10]

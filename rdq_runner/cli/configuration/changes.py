@@ -1,7 +1,7 @@
 """Applies a configuration file to the database, and tells what it has changed.
 
-A queue or endpoint in the file gets exactly the settings of the file. Settings that the file leaves
-out get their defaults. Queues and endpoints that the file does not name are left alone.
+A queue, lane or endpoint in the file gets exactly the settings of the file. Settings that the file
+leaves out get their defaults. Whatever the file does not name is left alone.
 
 Everything happens in one transaction. A dry run makes the same changes and rolls them back, so that
 the database checks the values, and shows them as it would store them.
@@ -22,7 +22,7 @@ from rdq_runner.cli.configuration.config_file import (
     Table,
     unknown_key,
 )
-from rdq_runner.cli.configuration.definitions import Definitions, Row
+from rdq_runner.cli.configuration.definitions import LANE_SETTINGS, Definitions, Row
 from rdq_runner.text.storable import Json
 
 # Headers of a request may contain secrets, so only their names are printed.
@@ -31,7 +31,7 @@ _HIDDEN: Final = "headers"
 
 @dataclass(frozen=True)
 class Change:
-    """A queue or an endpoint that was created or changed.
+    """A queue, lane or endpoint that was created or changed.
 
     :param before: its old settings; None if it was created.
     :param given: the settings that the file names.
@@ -82,7 +82,7 @@ def apply(
     show: Callable[[str], object] = lambda line: None,
     wait_seconds: float = 60.0,
 ) -> Changes:
-    """Apply the queues and endpoints of a file; a second run changes nothing.
+    """Apply the queues, lanes and endpoints of a file; a second run changes nothing.
 
     :param connection: a connection in autocommit mode.
     :param dry_run: determine the changes, and roll them back.
@@ -125,6 +125,11 @@ class _Application:
             settings = self._known(("queues", queue), table, names)
             do = partial(rdq.set_queue, queue, {**dict.fromkeys(names), **settings})
             self._set(("queues", queue), settings, do, partial(rdq.queue, queue))
+        for (queue, lane), table in sorted(file.lanes.items()):
+            place = ("lanes", queue, lane)
+            settings = self._known(place, table, [*LANE_SETTINGS])
+            do = partial(rdq.set_lane, queue, lane, settings)
+            self._set(place, settings, do, partial(rdq.lane, queue, lane))
         names = rdq.endpoint_names()
         for (queue, handler), table in sorted(file.endpoints.items()):
             place = ("endpoints", queue, handler)
@@ -146,9 +151,9 @@ class _Application:
         do: Callable[[], None],
         look: Callable[[], Row | None],
     ) -> None:
-        before = look()
         try:
             with self._connection.transaction() as savepoint:
+                before = look()
                 do()
                 after = look()
                 if after == before:

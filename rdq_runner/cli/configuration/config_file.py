@@ -1,7 +1,7 @@
-"""Reads the configuration file: options of the runner, settings of queues, and endpoints.
+"""Reads the configuration file: options of the runner, settings of queues and lanes, endpoints.
 
 This module checks only the structure of the file. The command line checks the values of the
-runner's options, and the database checks those of queues and endpoints.
+runner's options, and the database checks those of queues, lanes and endpoints.
 """
 
 from collections.abc import Iterable, Mapping
@@ -20,7 +20,7 @@ from rdq_runner.database.conninfo import parameters
 Value = str | int | float | bool | list["Value"] | dict[str, "Value"]
 Table = Mapping[str, Value]
 
-_KEYS: Final = ("dsn", "runner", "queues", "endpoints")
+_KEYS: Final = ("dsn", "runner", "queues", "lanes", "endpoints")
 # How similar a known key must be to be suggested, from 0 to 1.
 _SIMILARITY: Final = 0.5
 
@@ -33,6 +33,7 @@ class ConfigurationError(Exception):
 class Configuration:
     """The content of a configuration file.
 
+    :param lanes: the settings of each lane, by queue and lane.
     :param endpoints: the settings of each endpoint, by queue and handler.
     """
 
@@ -40,6 +41,7 @@ class Configuration:
     dsn: str | None = None
     runner: Table = field(default_factory=dict)
     queues: Mapping[str, Table] = field(default_factory=dict)
+    lanes: Mapping[tuple[str, str], Table] = field(default_factory=dict)
     endpoints: Mapping[tuple[str, str], Table] = field(default_factory=dict)
 
     def error(self, keys: Iterable[str], problem: str) -> str:
@@ -69,11 +71,8 @@ def load(path: Path) -> Configuration:
         dsn=document.get("dsn"),
         runner=document.get("runner", {}),
         queues=document.get("queues", {}),
-        endpoints={
-            (queue, handler): endpoint
-            for queue, handlers in document.get("endpoints", {}).items()
-            for handler, endpoint in handlers.items()
-        },
+        lanes=_by_queue_and_name(document.get("lanes", {})),
+        endpoints=_by_queue_and_name(document.get("endpoints", {})),
     )
 
 
@@ -112,6 +111,10 @@ def has_password(dsn: str) -> bool:
         raise ConfigurationError(str(error)) from None
 
 
+def _by_queue_and_name(queues: Mapping[str, Mapping[str, Table]]) -> dict[tuple[str, str], Table]:
+    return {(queue, name): table for queue in queues for name, table in queues[queue].items()}
+
+
 def _problems(document: Mapping[str, Any]) -> Iterable[tuple[tuple[str, ...], str]]:
     for name, value in document.items():
         if name not in _KEYS:
@@ -119,7 +122,7 @@ def _problems(document: Mapping[str, Any]) -> Iterable[tuple[tuple[str, ...], st
         elif name == "dsn":
             yield from ((("dsn",), text) for text in _dsn_problems(value))
         else:
-            depth = {"runner": 1, "queues": 2, "endpoints": 3}[name]
+            depth = {"runner": 1, "queues": 2, "lanes": 3, "endpoints": 3}[name]
             yield from _table_problems((name,), value, depth)
 
 

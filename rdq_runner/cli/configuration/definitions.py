@@ -1,4 +1,4 @@
-"""Queues and endpoints in the database: the SQL of ``rdq-runner apply``."""
+"""Queues, lanes and endpoints in the database: the SQL of ``rdq-runner apply``."""
 
 import json
 from collections.abc import Mapping
@@ -11,6 +11,8 @@ from psycopg.types.json import Jsonb
 from rdq_runner.database import locks
 from rdq_runner.text.storable import Json
 
+LANE_SETTINGS: Final = ("max_running", "per_second", "burst", "quantum", "weight")
+
 # The columns of rdq.queues that are not settings.
 _NO_SETTINGS: Final = frozenset({"queue", "paused_at", "pause_reason", "created_at"})
 _ENDPOINT_KEY: Final = frozenset({"queue", "handler"})
@@ -19,7 +21,7 @@ Row = dict[str, Json]
 
 
 class Definitions:
-    """Reads and changes queues and endpoints in the caller's transaction.
+    """Reads and changes queues, lanes and endpoints in the caller's transaction.
 
     Every method raises `psycopg.Error`. If rdq refuses a value, the SQLSTATE begins with RD.
     """
@@ -81,6 +83,13 @@ class Definitions:
         ).fetchone()
         return row and _without(row[0], _NO_SETTINGS)
 
+    def lane(self, queue: str, lane: str) -> Row:
+        """Return a lane's own settings, with None for each that it takes from its queue."""
+        [(own,)] = self._connection.execute(
+            "select own_settings from rdq.lane_status(%s, %s)", [queue, lane]
+        )
+        return {name: own.get(name) for name in LANE_SETTINGS}
+
     def endpoint(self, queue: str, handler: str) -> Row | None:
         """Return the settings of an endpoint; None if it does not exist.
 
@@ -101,6 +110,11 @@ class Definitions:
         self._connection.execute(
             "select rdq.create_queue(queue => %s, settings => %s)", [queue, Jsonb(dict(settings))]
         )
+
+    def set_lane(self, queue: str, lane: str, settings: Mapping[str, object]) -> None:
+        """Replace a lane's own settings; it takes those that are left out from its queue."""
+        settings = {name: settings.get(name) for name in LANE_SETTINGS}
+        self._connection.execute("select rdq.set_lane(%s, %s, %s)", [queue, lane, Jsonb(settings)])
 
     def set_endpoint(self, queue: str, handler: str, settings: Mapping[str, object]) -> None:
         """Create or replace an endpoint; settings that are left out get their defaults."""

@@ -23,6 +23,7 @@ LIST_COLUMNS: Final = (
     "dead_at",
     "error_type",
     "queue",
+    "lane",
     "dead_reason",
     "handler",
     "attempts",
@@ -82,11 +83,12 @@ _limit = click.option(
         redrive="rdq_runner.cli.dead_letters.redrive:redrive_dead_letters",
         edit="rdq_runner.cli.dead_letters.edit:edit_dead_letter",
         revert="rdq_runner.cli.dead_letters.edit:revert_dead_letter",
+        skip="rdq_runner.cli.dead_letters.skip:skip",
         purge="rdq_runner.cli.dead_letters.purge:purge",
     )
 )
 def dlq() -> None:
-    """List, inspect, redrive, edit and purge dead letters."""
+    """List, inspect, redrive, edit, skip and purge dead letters."""
 
 
 @command(dlq, "list")

@@ -66,6 +66,7 @@ class Target:
     to_queue: str | None
     to_handler: str | None
     to_handler_version: str | None
+    out_of_order: bool | None
 
     @property
     def arguments(self) -> Mapping[str, object]:
@@ -75,10 +76,10 @@ class Target:
     def __str__(self) -> str:
         """Return how a question names it: ", to queue slow, handler charge"."""
         words = {"to_queue": "queue", "to_handler": "handler", "to_handler_version": "version"}
-        given = [
-            f"{words[name]} {value}" for name, value in vars(self).items() if value is not None
-        ]
-        return f", to {', '.join(given)}" if given else ""
+        values = self.arguments
+        given = [f"{words[name]} {values[name]}" for name in words if values[name] is not None]
+        place = f", to {', '.join(given)}" if given else ""
+        return f"{place}, even out of order" if self.out_of_order else place
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -217,6 +218,13 @@ editor_options = option_group("edit", _edit, *_type_options, *_time_options)
 revert_options = option_group("edit", _edit, *_time_options)
 """Adds the options of an `Edit` that restores the payload, content type and headers."""
 
+out_of_order_option = click.option(
+    "--out-of-order",
+    is_flag=True,
+    default=None,
+    help="Redrive even if later tasks of a strict lane may have run already.",
+)
+
 target_options = option_group(
     "target",
     Target,
@@ -228,6 +236,7 @@ target_options = option_group(
         metavar="TEXT",
         help="Run with this version of the handler.",
     ),
+    out_of_order_option,
 )
 """Adds the options of a `Target`."""
 

@@ -12,7 +12,14 @@ from enum import Enum
 import click
 
 from rdq_runner.cli.output.json_text import json_text
-from rdq_runner.cli.output.tables import console, is_screen, plain_table, record, screen_table
+from rdq_runner.cli.output.tables import (
+    console,
+    is_screen,
+    plain_table,
+    present,
+    record,
+    screen_table,
+)
 from rdq_runner.cli.session import Row
 
 
@@ -72,7 +79,7 @@ class Output:
     ) -> None:
         """Print rows for people, even if the result of the command is JSON."""
         screen = console(err=err)
-        known = [name for name in columns if name in rows[0]]
+        known = present(rows, columns)
         if self.wide:
             for row in rows:
                 screen.print(record(row, now), end="\n\n", soft_wrap=True)

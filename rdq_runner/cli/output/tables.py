@@ -28,6 +28,9 @@ STYLES: Final = {
     "CANCELLED": "yellow",
     "AMBIGUOUS": "yellow",
     "HALTED": "bold red",
+    "OPEN": "red",
+    "PROBING": "yellow",
+    "RAMPING": "yellow",
     "DEAD": "red",
     "FAILED": "red",
     "PERMANENT": "red",
@@ -43,6 +46,8 @@ _FREE_TEXT_WIDTH: Final = 14
 # People copy these, so they are never cut.
 _KEYS: Final = frozenset({"task_id", "redrive_id", "sample_task_id"})
 _NAME_WIDTH: Final = 40
+# Only those who use lanes need these, so a table has them only if some row has a value.
+_OPTIONAL: Final = frozenset({"lane", "held_up_by", "blocked_until", "breaker"})
 _PERCENTAGES: Final = frozenset({"share", "halt_at"})
 # The time axis of a timeline is easier to read in absolute times.
 _ABSOLUTE_TIMES: Final = frozenset({"bucket_at"})
@@ -63,6 +68,15 @@ def is_screen(console: "Console") -> bool:
     The file is asked too, because FORCE_COLOR makes rich treat any file as a terminal.
     """
     return console.is_terminal and console.file.isatty()
+
+
+def present(rows: Sequence[Row], columns: Sequence[str]) -> list[str]:
+    """Return the columns that the rows have, without optional ones that are empty."""
+    return [
+        name
+        for name in columns
+        if any(row.get(name) if name in _OPTIONAL else name in row for row in rows)
+    ]
 
 
 def plain_table(rows: Sequence[Row], columns: Sequence[str], now: datetime) -> str:
@@ -127,6 +141,8 @@ def cell_text(name: str, value: Any, now: datetime, *, whole: bool = False) -> s
             return "-"
         case dict() | list() if not value:
             return "-"
+        case dict() if name == "held_up_by":
+            return ", ".join(f"{cause} ({tasks})" for cause, tasks in value.items())
         case bool():
             return "yes" if value else "no"
         case datetime() if name in _ABSOLUTE_TIMES:

@@ -1,0 +1,218 @@
+"""``rdq-runner lane``: shows, configures, pauses and redrives lanes."""
+
+from typing import Final
+
+import click
+
+from rdq_runner.cli import statements
+from rdq_runner.cli.command import ask, command
+from rdq_runner.cli.dead_letters.filters import resolve_time
+from rdq_runner.cli.dead_letters.previews import counted
+from rdq_runner.cli.dead_letters.redrive_options import out_of_order_option
+from rdq_runner.cli.exits import Exit
+from rdq_runner.cli.output.results import Output
+from rdq_runner.cli.output.times import Moment, future
+from rdq_runner.cli.queues import missing_queue, read_settings, settings_argument
+from rdq_runner.cli.session import CommandSession
+
+COLUMNS: Final = (
+    "queue",
+    "lane",
+    "blocked_by",
+    "waiting",
+    "running",
+    "dead",
+    "blocked_until",
+    "oldest_due_at",
+    "breaker",
+)
+# rdq.lane_status counts no further.
+_MOST_COUNTED: Final = 1000
+
+_queue = click.argument("queue")
+_lane = click.argument("lane")
+_reason = click.option("--reason", help="Reason to record in the audit.")
+
+
+@click.group()
+def lane() -> None:
+    """Show, configure, pause and redrive lanes.
+
+    A lane consists of the tasks of a queue that share a name, such as a tenant or a destination.
+    """
+
+
+@command(lane, "list")
+@click.option("--queue", metavar="TEXT", help="Queue name.")
+@click.option("--blocked", is_flag=True, help="Only lanes that can start no task now.")
+@click.option(
+    "--limit",
+    type=click.IntRange(min=1),
+    default=100,
+    show_default=True,
+    help="Maximum number of rows.",
+)
+def _list(
+    session: CommandSession, output: Output, queue: str | None, blocked: bool, limit: int
+) -> None:
+    """List lanes, the worst first.
+
+    Lanes that are stopped come first, then those in which most tasks wait. Waiting tasks and dead
+    letters are counted up to 1000.
+
+    \b
+    Example:
+      rdq-runner lane list --queue payments --blocked
+    """
+    # An empty list for a misspelt queue would read as "no lane is blocked".
+    if queue is not None and not session.rows(statements.known_queue(queue)):
+        raise missing_queue(queue)
+    rows = session.rows(statements.lanes(queue, blocked, limit))
+    output.table(rows, COLUMNS, session.now)
+    if output.is_table and len(rows) == limit:
+        click.echo("there may be more; to see them, raise --limit", err=True)
+
+
+@command(lane, "show")
+@_queue
+@_lane
+def _show(session: CommandSession, output: Output, queue: str, lane: str) -> None:
+    """Show the state of a lane, and the limits that apply to it.
+
+    \b
+    Example:
+      rdq-runner lane show payments acme
+    """
+    show_lane(session, output, queue, lane)
+
+
+@command(lane, "set", changes=True)
+@_queue
+@_lane
+@settings_argument
+@click.option("--reset", is_flag=True, help="Return to the settings of the queue.")
+@_reason
+def _set(
+    session: CommandSession,
+    output: Output,
+    queue: str,
+    lane: str,
+    settings: tuple[str, ...],
+    reset: bool,
+    reason: str | None,
+) -> None:
+    """Give a lane settings of its own.
+
+    The settings are max_running, per_second, burst, quantum and weight. Those that you leave out
+    stay as they are. The value null returns to the setting of the queue.
+
+    \b
+    Example:
+      rdq-runner lane set payments acme max_running=20 per_second=null
+      rdq-runner lane set payments acme --reset
+    """
+    if bool(settings) == reset:
+        raise click.UsageError("give either settings, such as max_running=5, or --reset")
+    session.rows(
+        statements.set_lane(queue, lane, None if reset else read_settings(settings), reason)
+    )
+    show_lane(session, output, queue, lane)
+
+
+@command(lane, "pause", changes=True)
+@_queue
+@_lane
+@click.option("--until", type=future, metavar="TIME", help="End the pause at this time: 'in 2h'.")
+@click.option("--reason", help="Reason to show while the lane is paused.")
+def _pause(
+    session: CommandSession,
+    output: Output,
+    queue: str,
+    lane: str,
+    until: Moment | None,
+    reason: str | None,
+) -> None:
+    """Pause a lane, so that no worker claims its tasks.
+
+    Running tasks are completed, and new tasks can still be submitted.
+
+    \b
+    Example:
+      rdq-runner lane pause payments acme --until 2h --reason maintenance
+    """
+    session.rows(statements.pause_lane(queue, lane, reason, resolve_time(until, session)))
+    show_lane(session, output, queue, lane)
+
+
+@command(lane, "resume", changes=True)
+@_queue
+@_lane
+@_reason
+def _resume(
+    session: CommandSession, output: Output, queue: str, lane: str, reason: str | None
+) -> None:
+    """Resume a paused lane, and close its circuit breaker.
+
+    The lane then runs at full speed at once, without probes.
+
+    \b
+    Example:
+      rdq-runner lane resume payments acme
+    """
+    session.rows(statements.resume_lane(queue, lane, reason))
+    show_lane(session, output, queue, lane)
+
+
+@command(lane, "redrive", changes=True)
+@_queue
+@_lane
+@out_of_order_option
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@_reason
+def _redrive(
+    session: CommandSession,
+    output: Output,
+    queue: str,
+    lane: str,
+    out_of_order: bool | None,
+    yes: bool,
+    reason: str | None,
+) -> Exit:
+    """Run all dead letters of a lane again.
+
+    It says how many there are, and asks for confirmation. Tasks that die in the meantime are
+    redriven too. A strict lane goes on exactly where it stopped.
+
+    \b
+    Example:
+      rdq-runner lane redrive payments acme --reason 'the account is open again'
+    """
+    dead = session.row(statements.lane_status(queue, lane))["dead"]
+    if not dead:
+        click.echo("the lane has no dead letters", err=True)
+        return Exit.NOTHING
+    order = ", even out of order" if out_of_order else ""
+    if not ask(f"Redrive {_counted(dead)} of lane {lane!r}{order}?", yes=yes):
+        return Exit.REFUSED
+    # In one transaction, so that tasks that die again at once do not count as remaining.
+    with session.transaction():
+        [sent] = session.row(statements.redrive_lane(queue, lane, reason, out_of_order)).values()
+        remaining = session.row(statements.lane_status(queue, lane))["dead"]
+    output.record({"redriven": sent, "remaining": remaining}, session.now)
+    if remaining:
+        click.echo(
+            f"{_counted(remaining)} could not be redriven; 'rdq-runner dlq redrive TASK_ID' says"
+            " why. Those that a strict lane has already passed need --out-of-order.",
+            err=True,
+        )
+    return Exit.DONE if sent else Exit.NOTHING
+
+
+def show_lane(session: CommandSession, output: Output, queue: str, lane: str) -> None:
+    """Print a lane, even if it has no tasks."""
+    row = session.row(statements.lane_status(queue, lane))
+    output.record({"queue": queue, "lane": lane, **row}, session.now)
+
+
+def _counted(dead: int) -> str:
+    return counted(dead) if dead < _MOST_COUNTED else f"at least {counted(dead)}"

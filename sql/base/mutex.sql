@@ -1,0 +1,38 @@
+-- Mutex: lets only one session in the whole database do a certain thing at a time.
+--
+-- Whoever takes a mutex locks a table until the transaction ends, in a mode that does not block readers and writers.
+-- Only functions of rdq can do that, whereas any role that can connect can take an advisory lock and keep it. A mutex is
+-- not a row in a table, which a restore or a replica could lose or duplicate.
+
+-- A concurrent grant or revoke would change the same rows of the catalogue as the files that are loaded from here on.
+lock table rdq.access in share update exclusive mode;
+
+create or replace function rdq._try_mutex(place regclass) returns boolean
+language plpgsql
+as $$
+begin
+  execute format('lock table %s in share update exclusive mode nowait', place);
+  return true;
+exception when lock_not_available then
+  return false;
+end
+$$;
+
+comment on function rdq._try_mutex(regclass) is
+'Takes the mutex that a table stands for, until the transaction ends. Returns false if another session, or a vacuum
+of the table, has it.';
+
+create or replace function rdq._take_mutex(place regclass, what text) returns void
+language plpgsql
+set lock_timeout = '5s'
+as $$
+begin
+  execute format('lock table %s in share update exclusive mode', place);
+exception when lock_not_available then
+  perform rdq._refuse_busy(what);
+end
+$$;
+
+comment on function rdq._take_mutex(regclass, text) is
+'Takes the mutex that a table stands for, until the transaction ends. Waits up to five seconds for another session,
+then refuses (RD010).';

@@ -1,0 +1,21 @@
+-- Reshape: drops functions of an earlier version whose result has gained a column, since these cannot be replaced.
+--
+-- It is not a migration step, because plain yoyo commits a step before it loads the functions. Workers would find no
+-- rdq.claim in between.
+
+do $$
+declare
+  stale regprocedure;
+begin
+  for stale in
+    select p.oid
+    from (
+      values ('claim', 'lane'), ('exchange', 'lane'), ('dead_letters', 'lane'), ('_low_water_marks', 'turns_from')
+    ) f (name, newest_column)
+    join pg_proc p on p.pronamespace = 'rdq'::regnamespace and p.proname = f.name
+    where f.newest_column <> all (p.proargnames)
+  loop
+    execute format('drop function %s', stale);
+  end loop;
+end
+$$;

@@ -1,0 +1,276 @@
+-- Circuit breaker: stops a lane while most of its attempts fail, so that an outage uses up no budgets.
+--
+--   state     open_until      cooldown   what may run
+--   closed    null            null       everything
+--   open      in the future              nothing
+--   probing   in the past     set        as many tasks as the setting "probes" says
+--   ramping   null            set        one more for each healthy attempt: 1, 2, 4 and so on, until there is a whole sample
+--
+-- Nothing is counted: the breaker reads the lane's last attempts that began after judged_from. TRANSIENT and AMBIGUOUS
+-- failures and expired leases speak against the dependency. A PERMANENT failure is healthy, because it is an answer.
+--
+-- A report switches the breaker at once if the gate is free. If not, nothing is lost: each claim judges too, before it
+-- starts anything. Retry-After stops a lane in the same way, also in a queue without a breaker.
+
+create or replace function rdq._judged(settings rdq.queue, gate rdq.gate, moment timestamptz, hold_until timestamptz)
+returns rdq.gate
+language plpgsql stable
+as $$
+declare
+  breaker constant jsonb := settings.breaker;
+  sample constant integer := breaker ->> 'sample';
+  first_cooldown constant interval := breaker ->> 'cooldown';
+  health record;
+begin
+  if hold_until > moment then
+    gate.open_until := greatest(gate.open_until, hold_until);
+    gate.cooldown := case when breaker is not null then coalesce(gate.cooldown, first_cooldown) end;
+  elsif breaker is null then
+    -- Only a Retry-After that has not passed still stops the lane.
+    gate.open_until := case when gate.cooldown is null then rdq._later(gate.open_until, moment) end;
+    gate.cooldown := null;
+  elsif gate.open_until is null or gate.open_until <= moment then
+    health := rdq._health(settings, gate, moment);
+    if health.failed >= (breaker ->> 'share')::numeric * health.attempts
+      and health.attempts >= (case when gate.cooldown is null then sample else 1 end)
+    then
+      gate.cooldown := least(coalesce(2 * gate.cooldown, first_cooldown), (breaker ->> 'cap')::interval);
+      gate.open_until := moment + gate.cooldown;
+    elsif health.attempts > 0 then
+      gate.open_until := null;
+      gate.cooldown := case when health.attempts < sample then gate.cooldown end;
+    end if;
+  end if;
+  gate.judged_from := coalesce(gate.open_until, case when gate.judged_from > moment then moment else gate.judged_from end);
+  return gate;
+end
+$$;
+
+comment on function rdq._judged(rdq.queue, rdq.gate, timestamptz, timestamptz) is
+'Returns a gate with its breaker in the state that the last attempts, or a Retry-After, call for. Writes nothing.';
+
+create or replace function rdq._health(settings rdq.queue, gate rdq.gate, moment timestamptz, out attempts bigint, out failed bigint)
+language plpgsql stable
+as $$
+declare
+  -- Before keep_succeeded, retention has deleted the successes and left the failures.
+  since constant timestamptz := greatest(gate.judged_from, moment - least(settings.keep_succeeded, rdq._breaker_memory()));
+begin
+  -- Reads attempt_by_lane backwards. A batch of reports has one time, and counts as a whole: its failures are written
+  -- last, and would otherwise fill the sample.
+  select count(*), count(*) filter (where a.outcome = 'LEASE_EXPIRED' or a.error_class <> 'PERMANENT')
+  into attempts, failed
+  from (
+    select a.outcome, a.error_class
+    from rdq.attempt a
+    where a.lane_id = gate.lane_id and a.finished_at >= since and a.started_at >= coalesce(gate.judged_from, '-infinity')
+    order by a.finished_at desc
+    fetch first (coalesce((settings.breaker ->> 'sample')::integer, 0)) rows with ties
+  ) a;
+end
+$$;
+
+comment on function rdq._health(rdq.queue, rdq.gate, timestamptz) is
+'Counts the attempts in the sample of a lane''s breaker, and those that speak against the dependency.';
+
+create or replace function rdq._breaker_memory() returns interval
+language sql immutable
+return interval '1 hour';
+
+comment on function rdq._breaker_memory() is 'Returns the age from which an attempt no longer counts for a breaker.';
+
+create or replace function rdq._ramp_slots(settings rdq.queue, gate rdq.gate, moment timestamptz) returns integer
+language plpgsql stable
+as $$
+begin
+  return (
+    select (settings.breaker ->> 'probes')::integer + h.attempts - h.failed
+      - (select count(*) from rdq.lease l where l.lane_id = gate.lane_id and l.claimed_at >= gate.judged_from)
+    from rdq._health(settings, gate, moment) h
+  );
+end
+$$;
+
+comment on function rdq._ramp_slots(rdq.queue, rdq.gate, timestamptz) is
+'Returns how many more tasks a lane may start while it is probing or ramping up.';
+
+create or replace function rdq._switch_breaker(settings rdq.queue, gate rdq.gate, moment timestamptz, hold_until timestamptz)
+returns rdq.gate
+language plpgsql
+as $$
+declare
+  after rdq.gate := rdq._judged(settings, gate, moment, hold_until);
+begin
+  if after is distinct from gate then
+    after.lane := coalesce(gate.lane, rdq._lane_name(gate.lane_id));
+    perform rdq._write_gate(after);
+    perform rdq._announce_breaker(gate, after, moment, case
+      when hold_until > moment then 'the endpoint answered with Retry-After'
+      when settings.breaker is not null then format('%s of the last %s attempts failed', h.failed, h.attempts)
+      when gate.cooldown is null then 'the time of Retry-After has passed'
+      else 'the queue has no breaker any more'
+    end)
+    from rdq._health(settings, gate, moment) h;
+  end if;
+  return after;
+end
+$$;
+
+comment on function rdq._switch_breaker(rdq.queue, rdq.gate, timestamptz, timestamptz) is
+'Opens or closes the breaker of a gate that the caller has locked, if that is called for. Returns the gate.';
+
+create or replace function rdq._review_breakers(lane_ids uuid[], has_failed boolean) returns void
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  lane record;
+  gate rdq.gate;
+begin
+  -- Locks a gate only if its breaker has to switch, so that a report in a long transaction holds up no healthy lane.
+  for lane in
+    select i.lane_id, q.settings
+    from (select distinct i.lane_id from unnest(lane_ids) i (lane_id)) i
+    cross join lateral (
+      select g as stored from rdq.gate g where g.lane_id = i.lane_id and (has_failed or g.open_until is not null) limit 1
+    ) g
+    cross join lateral (select q as settings from rdq.queue q where q.queue = (g.stored).queue and q.breaker is not null limit 1) q
+    where (rdq._judged(q.settings, g.stored, clock_timestamp(), null)).open_until is distinct from (g.stored).open_until
+  loop
+    gate := rdq._lock_gate(lane.lane_id);
+    if gate.lane_id is not null then
+      perform rdq._switch_breaker(lane.settings, gate, clock_timestamp(), null);
+    end if;
+  end loop;
+end
+$$;
+
+comment on function rdq._review_breakers(uuid[], boolean) is
+'Opens or closes the breakers of lanes in which attempts have just ended. Skips gates that are locked.';
+
+create or replace function rdq._hold_lanes(leases rdq.lease[], failures jsonb[]) returns void
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  lane record;
+  settings rdq.queue;
+  hold_until timestamptz;
+  gate rdq.gate;
+begin
+  for lane in
+    select l.queue, l.lane_id, (array_agg(l.task_id))[1] as task_id, max(rdq._parse_retry_after(l.failure -> 'retry_after')) as wait
+    from unnest(failures, leases) as l (failure)
+    where l.lane_id is not null and l.failure ->> 'type' in ('http.429', 'http.503')
+    group by l.queue, l.lane_id
+  loop
+    continue when (lane.wait > interval '0') is not true;
+    settings := rdq._queue(lane.queue);
+    hold_until := moment + rdq._capped_retry_after(lane.wait, settings.backoff_cap);
+    gate := rdq._lock_gate(lane.lane_id, create_in => lane.queue);
+    if gate.lane_id is null then
+      insert into rdq.turn (lane_id, at, queue, hold_until) values (lane.lane_id, clock_timestamp(), lane.queue, hold_until);
+    else
+      -- The task has no ticket at this moment, so _lane_name() would not find it.
+      gate.lane := (select t.lane from rdq.task t where t.id = lane.task_id);
+      perform rdq._switch_breaker(settings, gate, moment, hold_until);
+    end if;
+  end loop;
+end
+$$;
+
+comment on function rdq._hold_lanes(rdq.lease[], jsonb[]) is
+'Stops the lanes whose failures are HTTP 429 or 503 with a Retry-After, until that time. These answers speak of the
+service and not of one request (RFC 6585, section 4; RFC 9110, section 15.6.4).';
+
+create or replace function rdq._close_breaker(queue text, lane text, reason text) returns void
+language plpgsql
+set lock_timeout = '5s'
+as $$
+declare
+  before rdq.gate;
+  after rdq.gate;
+begin
+  select g.* into before
+  from rdq.gate g
+  where g.lane_id = rdq._lane_id(_close_breaker.queue, _close_breaker.lane) and num_nonnulls(g.open_until, g.cooldown) > 0
+  for update;
+  if found then
+    after := before;
+    after.open_until := null;
+    after.cooldown := null;
+    after.judged_from := clock_timestamp();
+    perform rdq._write_gate(after), rdq._announce_breaker(before, after, after.judged_from, reason);
+  end if;
+exception when lock_not_available then
+  perform rdq._refuse_busy(format('lane "%s"', left(lane, 60)));
+end
+$$;
+
+comment on function rdq._close_breaker(text, text, text) is
+'Closes a breaker for an operator, and makes it forget the attempts so far. Waits up to five seconds for a claim.';
+
+create or replace function rdq._announce_breaker(before rdq.gate, after rdq.gate, moment timestamptz, reason text) returns void
+language plpgsql
+as $$
+declare
+  opens constant boolean := after.open_until > moment and (before.open_until > moment) is not true;
+  lane jsonb;
+begin
+  if opens or (after.open_until is null and before.open_until is not null) then
+    lane := rdq._lane_filter(coalesce(before.lane, after.lane));
+    perform rdq._audit(case when opens then 'open_breaker' else 'close_breaker' end,
+      queue => before.queue, filter => lane, reason => reason,
+      before => jsonb_build_object('open_until', before.open_until), after => jsonb_build_object('open_until', after.open_until));
+    perform rdq._notify('rdq_lane', (lane || jsonb_build_object(
+      'queue', q.queue, 'state', case when opens then 'OPEN' else 'CLOSED' end, 'open_until', after.open_until
+    ))::text)
+    from rdq.queue q
+    where q.queue = before.queue and q.notify;
+  end if;
+end
+$$;
+
+comment on function rdq._announce_breaker(rdq.gate, rdq.gate, timestamptz, text) is
+'Writes a row of the audit if a breaker has opened or closed, and announces it if the queue''s notify is on (NOTIFY
+rdq_lane, with queue, lane, state and open_until as JSON).';
+
+create or replace function rdq._checked_breaker(value jsonb) returns jsonb
+language plpgsql immutable
+as $$
+declare
+  checked constant jsonb := (
+    select jsonb_object_agg(r.key, rdq._checked_setting(
+      'breaker.' || r.key, r.kind, coalesce(nullif(value -> r.key, 'null'), r.initial), r.minimum, r.maximum
+    ))
+    from (
+      values
+        ('share', 'number', '0.5'::jsonb, 0.01, 1),
+        ('sample', 'integer', '20', 1, 1000),
+        ('cooldown', 'interval', '"30 seconds"', 0.001, 86400),
+        ('cap', 'interval', '"10 minutes"', 0.001, 86400),
+        ('probes', 'integer', '1', 1, 1000)
+    ) r (key, kind, initial, minimum, maximum)
+  );
+begin
+  if value - array(select jsonb_object_keys(checked)) <> '{}' then
+    return null;
+  elsif (checked ->> 'cap')::interval >= (checked ->> 'cooldown')::interval then
+    return checked;
+  end if;
+  return case when value ->> 'cap' is null then checked || jsonb_build_object('cap', checked -> 'cooldown') end;
+end
+$$;
+
+comment on function rdq._checked_breaker(jsonb) is
+'Returns the setting "breaker" with its defaults, or null if it has an unknown key or a cap below its cooldown.
+Refuses (RD002) invalid values.';

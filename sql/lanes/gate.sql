@@ -1,0 +1,210 @@
+-- Gates: decide how many tasks of a lane may start now.
+--
+-- A limit is exact because only the claim that has locked the gate of a lane starts tasks there, and it counts the
+-- leases after it has the lock. No count is stored, so none can drift. A gate is a row, so only rdq's functions can lock
+-- it. A lane has one while it has work and something restricts it; a queue with max_running has one too.
+--
+-- Each claim that starts tasks writes the gate, even if nothing in it changes. So a claim at REPEATABLE READ whose
+-- snapshot misses a lease fails with 40001 when it locks the gate.
+
+create or replace function rdq._room(
+  settings rdq.queue,
+  rules rdq.lane,
+  gate rdq.gate,
+  moment timestamptz,
+  starting integer,
+  out slots integer,
+  out tokens integer,
+  out head_id uuid,
+  out blocked_by text,
+  out until timestamptz
+)
+language plpgsql stable
+-- Stable, so that all its statements have one snapshot, and a task that moves meanwhile is seen exactly once. Runs with
+-- the settings of its callers.
+as $$
+declare
+  head record;
+begin
+  if rules.paused_until > moment then
+    blocked_by := 'paused';
+    until := nullif(rules.paused_until, 'infinity');
+  elsif gate.open_until > moment then
+    blocked_by := 'breaker';
+    until := gate.open_until;
+  elsif settings.lane_order = 'strict' then
+    head := rdq._head(settings, rules.lane_id);
+    head_id := head.task_id;
+    slots := 1;
+    if head.status = 'DEAD' then
+      blocked_by := 'dead_head';
+    elsif head.status = 'IN_FLIGHT' or starting > 0 then
+      blocked_by := 'order';
+    elsif head.due_at > moment then
+      blocked_by := 'order';
+      until := head.due_at;
+    end if;
+  elsif rules.max_running is not null then
+    slots := rules.max_running - starting - (select count(*) from rdq.lease l where l.lane_id = rules.lane_id);
+    blocked_by := case when slots <= 0 then 'max_running' end;
+  end if;
+  if blocked_by is null and gate.cooldown is not null then
+    slots := least(slots, rdq._ramp_slots(settings, gate, moment) - starting);
+    blocked_by := case when slots <= 0 then 'breaker' end;
+  end if;
+  if blocked_by is null and rules.per_second is not null then
+    tokens := rdq._tokens(gate.tat, rules.per_second, rules.burst, moment);
+    if tokens = 0 then
+      blocked_by := 'rate';
+      until := rdq._next_token_at(rdq._tat(gate.tat, rules.per_second, rules.burst, moment), rules.per_second, rules.burst);
+    end if;
+  end if;
+end
+$$;
+
+comment on function rdq._room(rdq.queue, rdq.lane, rdq.gate, timestamptz, integer) is
+'Decides what a lane may start, for claims and for the views. Either blocked_by says why it may start nothing, and
+until says when that ends by itself. Or it may start as many tasks as it has slots, which come back when attempts
+end, and tokens, which come back with time; null means no limit. starting counts the tasks that the caller has taken
+and not leased yet. head_id is the first task of a strict lane.';
+
+-- The rate follows the generic cell rate algorithm (ITU-T I.371, annex A). Each start moves the theoretical arrival time
+-- (tat) on by one period, and a task may start if that leaves it at most burst periods ahead.
+
+create or replace function rdq._periods(count integer, per_second double precision) returns interval
+language sql immutable parallel safe
+-- A period is rounded up to whole microseconds, so that rounding never exceeds the rate.
+return make_interval(secs => count * ceil(1e6 / per_second) / 1e6);
+
+comment on function rdq._periods(integer, double precision) is 'Returns how long this many starts take at a rate.';
+
+create or replace function rdq._tat(stored timestamptz, per_second double precision, burst integer, moment timestamptz)
+returns timestamptz
+language sql stable parallel safe
+-- It is further ahead than a burst only if the rate was raised, or the clock was set back.
+return least(greatest(stored, moment), moment + rdq._periods(burst, per_second));
+
+comment on function rdq._tat(timestamptz, double precision, integer, timestamptz) is
+'Returns the theoretical arrival time that applies at a moment.';
+
+create or replace function rdq._tokens(tat timestamptz, per_second double precision, burst integer, moment timestamptz)
+returns integer
+language sql stable parallel safe
+return greatest(0, burst - ceil(
+  extract(epoch from greatest(tat, moment) - moment) / extract(epoch from rdq._periods(1, per_second))
+));
+
+comment on function rdq._tokens(timestamptz, double precision, integer, timestamptz) is
+'Returns how many tasks a rate lets start at a moment.';
+
+create or replace function rdq._next_token_at(tat timestamptz, per_second double precision, burst integer) returns timestamptz
+language sql stable parallel safe
+return tat - rdq._periods(burst - 1, per_second);
+
+comment on function rdq._next_token_at(timestamptz, double precision, integer) is
+'Returns from when a rate lets the next task start; null without a rate.';
+
+create or replace function rdq._queue_slots(queue text, max_running integer) returns integer
+language plpgsql stable strict
+as $$
+begin
+  -- Does not start at the low water, because a limit must hold even if the clock is set back.
+  return max_running - (select count(*) from rdq.lease l where l.queue = _queue_slots.queue);
+end
+$$;
+
+comment on function rdq._queue_slots(text, integer) is
+'Returns how many more leases the max_running of a queue allows; null if it has none.';
+
+create or replace function rdq._create_gates(queue text, lane_ids uuid[]) returns uuid[]
+language plpgsql
+-- An insert cannot skip a row that another transaction is inserting. This is the only wait of a claim for a lane.
+set lock_timeout = '5ms'
+as $$
+declare
+  one uuid;
+  created uuid[];
+begin
+  -- All at once, because a savepoint for each would use a transaction number each.
+  with written as (
+    insert into rdq.gate (lane_id, queue)
+    select g.id, queue from unnest(lane_ids) g (id) order by g.id
+    on conflict do nothing
+    returning gate.lane_id
+  )
+  select array_agg(w.lane_id) into created from written w;
+  return created;
+exception when lock_not_available or deadlock_detected then
+  created := '{}';
+  -- In random order, so that the lane that is in the way does not always hold up the same others.
+  for one in select g.id from unnest(lane_ids) g (id) where cardinality(lane_ids) > 1 order by random() loop
+    exit when rdq._create_gates(queue, array[one]) is distinct from array[one];
+    created := created || one;
+  end loop;
+  return created;
+end
+$$;
+
+comment on function rdq._create_gates(text, uuid[]) is
+'Creates the gates of lanes, and returns those that it has created. They are as good as locked. Others may be
+missing afterwards, if another transaction is creating one of them.';
+
+create or replace function rdq._new_gate(lane_id uuid, queue text) returns rdq.gate
+language sql immutable
+return row(lane_id, queue, null, null, null, null, null)::rdq.gate;
+
+comment on function rdq._new_gate(uuid, text) is 'Returns a gate as _create_gates() has written it.';
+
+create or replace function rdq._lock_gate(lane_id uuid, create_in text default null) returns rdq.gate
+language plpgsql
+as $$
+declare
+  gate rdq.gate;
+begin
+  if create_in is not null then
+    perform rdq._create_gates(create_in, array[lane_id])
+    where not exists (select from rdq.gate g where g.lane_id = _lock_gate.lane_id);
+  end if;
+  select g.* into gate from rdq.gate g where g.lane_id = _lock_gate.lane_id for update skip locked;
+  return gate;
+end
+$$;
+
+comment on function rdq._lock_gate(uuid, text) is
+'Locks a gate and returns it; all its columns are null if another transaction has it. A gate that is missing is
+created if create_in names its queue.';
+
+create or replace function rdq._write_gate(gate rdq.gate) returns void
+language plpgsql
+as $$
+begin
+  update rdq.gate g
+  set (tat, open_until, cooldown, judged_from, lane) = (gate.tat, gate.open_until, gate.cooldown, gate.judged_from, gate.lane)
+  where g.lane_id = gate.lane_id;
+end
+$$;
+
+comment on function rdq._write_gate(rdq.gate) is 'Stores a gate that the caller has locked.';
+
+create or replace function rdq._retire_gate(gate rdq.gate, moment timestamptz) returns timestamptz
+language plpgsql
+as $$
+declare
+  needed_until constant timestamptz := greatest(gate.tat, gate.judged_from + rdq._breaker_memory());
+begin
+  if exists (select from rdq.lease l where l.lane_id = gate.lane_id) then
+    return null;
+  elsif needed_until > moment then
+    return needed_until;
+  end if;
+  delete from rdq.gate g where g.lane_id = gate.lane_id;
+  if gate.open_until is not null then
+    perform rdq._announce_breaker(gate, null, moment, 'the lane has no tasks any more');
+  end if;
+  return null;
+end
+$$;
+
+comment on function rdq._retire_gate(rdq.gate, timestamptz) is
+'Deletes the gate of a lane in which no task waits, unless one runs. If the rate or the breaker still needs the gate,
+returns when to try again.';

@@ -1,0 +1,263 @@
+-- Lanes: the tasks of a queue that share a name, such as a tenant or a destination.
+--
+-- Nobody creates a lane: it exists while it has tasks, and has the settings of its queue. rdq.lane has a row only if
+-- somebody has paused the lane or given it settings of its own. Claims never wait for that row, so an operator
+-- who leaves a transaction open delays no task.
+
+create or replace function rdq.set_lane(queue text, lane text, settings jsonb, reason text default null) returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  perform rdq._require('admin', queue);
+  perform rdq._change_lane('set_lane', queue, lane, rdq._checked_lane_settings(settings), reason);
+end
+$$;
+
+comment on function rdq.set_lane(text, text, jsonb, text) is
+'Gives one lane settings of its own: `max_running`, `per_second`, `burst`, `quantum` and `weight`. They take the place
+of the queue''s `lane_max_running`, `lane_per_second` and so on, and you may use those names too.
+
+Settings that you leave out stay as they are. A null value returns to the setting of the queue, and null `settings`
+does that for all of them. The change applies at once; tasks that are running continue.
+
+Errors: RD001, RD002, RD007, RD010.';
+
+create or replace function rdq.pause_lane(queue text, lane text, reason text default null, until timestamptz default null)
+returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  perform rdq._require('operator', queue);
+  if until <= clock_timestamp() or not rdq._is_usable_time(until) then
+    perform rdq._refuse('RD002',
+      format('until is %s', until), 'Give a time in the future, or null to pause the lane until it is resumed.');
+  end if;
+  perform rdq._change_lane('pause_lane', queue, lane, jsonb_build_object(
+    'paused_until', coalesce(until, 'infinity'), 'pause_reason', rdq._clip_message(reason)
+  ), reason);
+end
+$$;
+
+comment on function rdq.pause_lane(text, text, text, timestamptz) is
+'Stops workers from claiming tasks of one lane, until it is resumed or the time `until` has come. Running tasks
+continue, new tasks are accepted, and deadlines still apply. Errors: RD001, RD002, RD007, RD010.';
+
+create or replace function rdq.resume_lane(queue text, lane text, reason text default null) returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  perform rdq._require('operator', queue);
+  perform rdq._change_lane('resume_lane', queue, lane, '{"paused_until": null, "pause_reason": null}', reason);
+  perform rdq._close_breaker(queue, lane, reason);
+end
+$$;
+
+comment on function rdq.resume_lane(text, text, text) is
+'Ends the pause of a lane, and closes its circuit breaker if that is open. The lane then runs at full speed at once,
+without probes. Errors: RD001, RD002, RD007, RD010.';
+
+create or replace function rdq._change_lane(action text, queue text, lane text, changes jsonb, reason text) returns void
+language plpgsql
+set lock_timeout = '5s'
+set extra_float_digits = 1
+as $$
+declare
+  before rdq.lane;
+  after rdq.lane;
+begin
+  perform rdq._hold_queue(queue);
+  perform rdq._queue(queue), rdq._check_lane(lane);
+  -- The update changes nothing. It locks the row, whether or not that was there before.
+  insert into rdq.lane as l (lane_id, queue, lane)
+  values (rdq._lane_id(queue, lane), queue, lane)
+  on conflict on constraint lane_pkey do update set weight = l.weight
+  returning l.* into before;
+  after := jsonb_populate_record(before, changes);
+  delete from rdq.lane l where l.lane_id = before.lane_id;
+  insert into rdq.lane select after.* where rdq._own_settings(after) <> '{}';
+  if after is distinct from before then
+    perform rdq._audit(action, queue => queue, filter => rdq._lane_filter(lane), reason => reason,
+      before => rdq._own_settings(before), after => rdq._own_settings(after));
+  end if;
+  perform rdq._wake_lanes(array[before.queue], array[before.lane_id]);
+exception when lock_not_available then
+  perform rdq._refuse_busy(format('lane "%s"', left(lane, 60)));
+end
+$$;
+
+comment on function rdq._change_lane(text, text, text, jsonb, text) is
+'Changes columns of a lane''s row, and gives the lane a turn. Writes a row of the audit if anything has changed.';
+
+create or replace function rdq._own_settings(own rdq.lane) returns jsonb
+language sql stable
+return jsonb_strip_nulls(to_jsonb(own)) - '{lane_id,queue,lane}'::text[];
+
+comment on function rdq._own_settings(rdq.lane) is 'Returns what people have set for a lane, as the audit keeps it.';
+
+create or replace function rdq._lane_filter(lane text) returns jsonb
+language sql stable
+return jsonb_build_object('lane', rdq._clip(lane, 1024));
+
+comment on function rdq._lane_filter(text) is 'Returns how the audit and notifications name a lane.';
+
+create or replace function rdq._checked_lane_settings(settings jsonb) returns jsonb
+language plpgsql immutable
+as $$
+declare
+  names constant text[] := '{max_running,per_second,burst,quantum,weight}';
+  checked jsonb := '{}';
+  given record;
+begin
+  if nullif(settings, 'null') is null then
+    return (select jsonb_object_agg(n.name, null::jsonb) from unnest(names) n (name));
+  elsif jsonb_typeof(settings) <> 'object' then
+    perform rdq._refuse('RD002',
+      format('settings is not an object: %s', left(settings::text, 60)), 'Give an object such as {"max_running": 5}.');
+  end if;
+  for given in
+    select s.key, s.value, n.name, r.kind, r.minimum, r.maximum
+    from jsonb_each(settings) s
+    left join unnest(names) n (name) on s.key in (n.name, 'lane_' || n.name)
+    left join rdq._setting_rules() r on r.key = 'lane_' || n.name
+  loop
+    if given.name is null then
+      perform rdq._refuse('RD002',
+        format('a lane has no setting "%s"', left(given.key, 60)),
+        'The settings of a lane are: ' || array_to_string(names, ', ') || '. All others belong to the queue.');
+    end if;
+    checked := checked || jsonb_build_object(
+      given.name, rdq._checked_setting(given.key, given.kind, given.value, given.minimum, given.maximum)
+    );
+  end loop;
+  return checked;
+end
+$$;
+
+comment on function rdq._checked_lane_settings(jsonb) is
+'Returns the settings of set_lane() by the columns of rdq.lane. Refuses (RD002) unknown settings and invalid values.';
+
+create or replace function rdq._check_lane(lane text) returns void
+language plpgsql immutable
+as $$
+begin
+  if rdq._is_lane(lane) is not true then
+    perform rdq._refuse('RD002',
+      coalesce('lane has ' || octet_length(lane) || ' bytes', 'lane is null'), 'The name of a lane has 1 to 65536 bytes.');
+  end if;
+end
+$$;
+
+comment on function rdq._check_lane(text) is 'Refuses (RD002) an invalid name of a lane.';
+
+create or replace function rdq._is_lane(lane text) returns boolean
+language sql immutable parallel safe
+return octet_length(lane) between 1 and 65536;
+
+comment on function rdq._is_lane(text) is 'Tells whether a text is a valid name of a lane; null for null.';
+
+create or replace function rdq._lane_of(lane text, handler text, lane_by text) returns text
+language sql immutable parallel safe
+return case when lane is null and lane_by collate "C" = 'handler' then handler else lane end;
+
+comment on function rdq._lane_of(text, text, text) is
+'Returns the lane of a new task: the one that was given, otherwise its handler if the queue says so.';
+
+create or replace function rdq._lane_id(queue text, lane text) returns uuid
+language plpgsql stable strict parallel safe
+-- Strict and not inlined, so that it costs nothing for a task without a lane.
+as $$
+begin
+  return rdq._lane_prefix(queue) || left(encode(sha256(convert_to(queue || '/' || lane, 'UTF8')), 'hex'), 24);
+end
+$$;
+
+comment on function rdq._lane_id(text, text) is
+'Returns the id of a lane; null for none. The empty name, which no lane has, stands for the whole queue.';
+
+create or replace function rdq._lane_prefix(queue text) returns text
+language sql stable parallel safe
+return left(encode(sha256(convert_to(queue, 'UTF8')), 'hex'), 8);
+
+comment on function rdq._lane_prefix(text) is
+'Returns how the ids of a queue''s lanes begin, so that they are neighbours in an index. Two queues may share it.';
+
+create or replace function rdq._lane_rules(settings rdq.queue, lane_id uuid) returns setof rdq.lane
+language sql stable
+-- Inlined into its callers. By default the burst is a tenth of a second's worth, so that a worker that comes a little
+-- late does not lower the rate.
+as $$
+  select
+    _lane_rules.lane_id, settings.queue, l.lane,
+    coalesce(l.max_running, settings.lane_max_running),
+    coalesce(l.per_second, settings.lane_per_second),
+    coalesce(l.burst, settings.lane_burst, ceil(coalesce(l.per_second, settings.lane_per_second) / 10)::integer),
+    coalesce(l.quantum, settings.lane_quantum),
+    coalesce(l.weight, settings.lane_weight),
+    l.paused_until, l.pause_reason
+  from (select) one
+  left join (select l.* from rdq.lane l where l.lane_id = _lane_rules.lane_id limit 1) l on true
+$$;
+
+comment on function rdq._lane_rules(rdq.queue, uuid) is
+'Returns one row with the settings that apply to a lane: its own, otherwise those of its queue.';
+
+create or replace function rdq._lane_name(lane_id uuid) returns text
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return (
+    select t.lane
+    from (
+      (select d.task_id from rdq.due d where d.lane_id = _lane_name.lane_id limit 1)
+      union all (select l.task_id from rdq.lease l where l.lane_id = _lane_name.lane_id limit 1)
+      union all (select x.task_id from rdq.dead x where x.lane_id = _lane_name.lane_id limit 1)
+      union all (select a.task_id from rdq.attempt a where a.lane_id = _lane_name.lane_id limit 100)
+    ) k
+    cross join lateral (select t.queue, t.lane from rdq.task t where t.id = k.task_id limit 1) t
+    -- A redrive may have moved the task of an attempt to another lane.
+    where rdq._lane_id(t.queue, t.lane) = _lane_name.lane_id
+    limit 1
+  );
+end
+$$;
+
+comment on function rdq._lane_name(uuid) is 'Returns the name of a lane, from one of its tasks; null if none is left.';
+
+create or replace function rdq._waiting_lanes(queue text, after uuid default null, most integer default null) returns uuid[]
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  first_id constant uuid := greatest(after, rpad(rdq._lane_prefix(queue), 32, '0')::uuid);
+  last_id constant uuid := rpad(rdq._lane_prefix(queue), 32, 'f');
+begin
+  -- Jumps from lane to lane in the index, and reads one ticket of each.
+  return array(
+    with recursive hop (lane_id, is_ours) as (
+      select first_id, false
+      union all
+      select n.lane_id, n.queue = _waiting_lanes.queue collate "C"
+      from hop h
+      cross join lateral (
+        select d.lane_id, d.queue from rdq.due d where d.lane_id > h.lane_id and d.lane_id <= last_id order by d.lane_id limit 1
+      ) n
+    )
+    select h.lane_id from hop h where h.is_ours limit most
+  );
+end
+$$;
+
+comment on function rdq._waiting_lanes(text, uuid, integer) is
+'Returns the lanes of a queue in which tasks wait, in the order of their ids: all, or the next ones after an id.';

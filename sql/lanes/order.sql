@@ -1,0 +1,248 @@
+-- Strict order: if the submit of A committed before that of B began, A's last attempt ends before B's first starts.
+--
+-- Each task of a lane has a number, seq, which it keeps through retries and redrives. Only the head, the task with the
+-- lowest number, may start, and only while no other runs. Gaps in the numbers mean nothing.
+--
+-- A dead letter stays the head until it is redriven, skipped or purged, unless the queue's lane_on_dead is "skip". So
+-- a redrive can send dead letters in any order and at any pace: none overtakes an earlier one.
+
+create or replace function rdq.skip(task_id uuid, reason text default null) returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  task constant rdq.task := rdq._task(skip.task_id, 'operator');
+  letter rdq.dead;
+begin
+  if not rdq._lock_ticket('rdq.dead', (
+    select d.ctid from rdq.dead d where d.task_id = task.id and d.queue = task.queue and d.blocks
+  ), task.id) then
+    perform rdq._task(task.id);
+    perform rdq._refuse('RD004',
+      format('task %s is %s and does not block a lane as a dead letter; nothing was changed', task.id, rdq._status(task.id)),
+      'Only a dead letter of a strict lane can be skipped, and only once. Cancel a live task first, with rdq.cancel.');
+  end if;
+  update rdq.dead d set blocks = false where d.task_id = task.id returning d.* into letter;
+  perform rdq._audit('skip', queue => task.queue, task_id => task.id, filter => rdq._lane_filter(task.lane), reason => reason);
+  perform rdq._wake_lanes(array[letter.queue], array[letter.lane_id]);
+end
+$$;
+
+comment on function rdq.skip(uuid, text) is
+'Lets a strict lane go on without this dead letter. The task stays dead. If you redrive it later, it runs out of
+order, so the redrive needs `out_of_order => true`. Errors: RD003, RD004, RD007, RD010.';
+
+create or replace function rdq.redrive_lane(queue text, lane text, reason text default null, out_of_order boolean default false)
+returns bigint
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+as $$
+declare
+  id constant uuid := rdq._lane_id(queue, lane);
+  settings rdq.queue;
+  sent bigint;
+begin
+  perform rdq._require('operator', queue);
+  settings := rdq._queue(queue);
+  perform rdq._check_lane(lane);
+  if settings.lane_order = 'strict' and not rdq._waits_for_dead(settings) and out_of_order is not true then
+    perform rdq._refuse_out_of_order(format('the dead letters of lane "%s"', left(lane, 60)));
+  end if;
+  -- Waits for a claim that is parking tasks, so that the next statement sees those too.
+  perform from rdq.dead d where d.lane_id = id order by d.task_id for update;
+  select count(*) into sent
+  from rdq._redrive(array(select d.task_id from rdq.dead d where d.lane_id = id), null, out_of_order => out_of_order) r
+  where r.skipped is null;
+  if sent > 0 then
+    perform rdq._audit('redrive_lane', queue => queue, filter => rdq._lane_filter(lane), affected => sent, reason => reason);
+  end if;
+  return sent;
+exception when lock_not_available then
+  perform rdq._refuse_busy(format('a dead letter of lane "%s"', left(lane, 60)));
+end
+$$;
+
+comment on function rdq.redrive_lane(text, text, text, boolean) is
+'Puts the dead letters of one lane back, and returns how many. They run within the limits of the lane, and a strict
+lane goes on exactly where it stopped.
+
+Dead letters that a strict lane has already passed stay dead, unless `out_of_order` is true. If the queue''s
+`lane_on_dead` is `skip`, that holds for all of them, and the call is refused without it. As in `rdq.redrive_where`,
+a task also stays dead if a live task has its dedupe key, or if it was submitted after its own deadline.
+
+Errors: RD001, RD002, RD004, RD007, RD010.';
+
+create or replace function rdq._seq_at(moment timestamptz) returns bigint
+language sql stable parallel safe
+return extract(epoch from moment) * 1000000;
+
+comment on function rdq._seq_at(timestamptz) is 'Returns a time in microseconds since 1970.';
+
+create or replace function rdq._last_seq(queue text, lane text, lane_order text, moment timestamptz) returns bigint
+language plpgsql stable strict
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  clock constant bigint := rdq._seq_at(moment);
+  id uuid;
+begin
+  -- The number comes from the clock, because logical replication does not copy a sequence, and a counter would make
+  -- producers wait for each other. A strict lane must also survive a clock that was set back.
+  if lane_order <> 'strict' then
+    return clock;
+  end if;
+  id := rdq._lane_id(queue, lane);
+  return greatest(
+    clock,
+    (select d.seq from rdq.due d where d.lane_id = id and d.seq > clock order by d.seq desc limit 1),
+    (select l.seq from rdq.lease l where l.lane_id = id and l.seq > clock order by l.seq desc limit 1),
+    (select x.seq from rdq.dead x where x.lane_id = id and x.blocks and x.seq > clock order by x.seq desc limit 1)
+  );
+end
+$$;
+
+comment on function rdq._last_seq(text, text, text, timestamptz) is
+'Returns the number after which a submit numbers its tasks in a lane; null for no lane.';
+
+create or replace function rdq._waits_for_dead(settings rdq.queue) returns boolean
+language sql immutable parallel safe
+return settings.lane_order = 'strict' and settings.lane_on_dead <> 'skip';
+
+comment on function rdq._waits_for_dead(rdq.queue) is 'Tells whether a dead letter stops its lane in this queue.';
+
+create or replace function rdq._pass_dead(queue text) returns void
+language sql
+-- Locks in the order of the ids, as a redrive does.
+as $$
+  update rdq.dead d
+  set blocks = false
+  where d.task_id = any (array(
+    select x.task_id from rdq.dead x where x.queue = _pass_dead.queue and x.blocks order by x.task_id for update
+  ))
+$$;
+
+comment on function rdq._pass_dead(text) is
+'Skips all dead letters of a queue whose lanes no longer wait for them, so that they do not block again if the setting
+is changed back.';
+
+create or replace function rdq._head(settings rdq.queue, lane_id uuid, out task_id uuid, out status text, out due_at timestamptz)
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  select h.task_id, h.status, h.due_at into task_id, status, due_at
+  from (
+    (select l.task_id, 'IN_FLIGHT', null::timestamptz, 0::bigint from rdq.lease l where l.lane_id = _head.lane_id order by l.seq limit 1)
+    union all
+    (select d.task_id, 'PENDING', d.due_at, d.seq from rdq.due d where d.lane_id = _head.lane_id order by d.seq limit 1)
+    union all (
+      select x.task_id, 'DEAD', null, x.seq
+      from rdq.dead x
+      where x.lane_id = _head.lane_id and x.blocks and rdq._waits_for_dead(settings)
+      order by x.seq
+      limit 1
+    )
+  ) h (task_id, status, due_at, seq)
+  order by h.seq
+  limit 1;
+end
+$$;
+
+comment on function rdq._head(rdq.queue, uuid) is
+'Returns the task that the others of a strict lane wait for: the one that runs, otherwise the one with the lowest seq.';
+
+create or replace function rdq._park(head_id uuid) returns integer
+language plpgsql
+-- Runs with the settings of exchange().
+as $$
+declare
+  head rdq.dead;
+  deaths rdq.dead[];
+begin
+  -- Parks nothing if somebody may be about to send the head back. Tasks that are not parked wait, as with "block".
+  select x.* into head
+  from rdq.dead x
+  where x.task_id = head_id and x.blocks and (x.dead_at > rdq._redriving_until(x.queue)) is true
+  for update skip locked;
+  with parked as (
+    delete from rdq.due d
+    where d.ctid = any (array(
+      select f.ctid from rdq.due f where f.lane_id = head.lane_id and f.seq >= head.seq order by f.seq limit 100 for update skip locked
+    ))
+    returning d.*
+  )
+  select array_agg(rdq._death(p.task_id, p.queue, p.life, 'BEHIND')) into deaths from parked p;
+  if deaths is not null then
+    perform rdq._bury(deaths);
+  end if;
+  return coalesce(cardinality(deaths), 0);
+end
+$$;
+
+comment on function rdq._park(uuid) is
+'Makes dead letters of up to a hundred tasks that wait behind a dead head, and returns how many.';
+
+create or replace function rdq._is_behind(letter rdq.dead) returns boolean
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return rdq._waits_for_dead(rdq._queue(letter.queue))
+    and (letter.seq > (select x.seq from rdq.dead x where x.lane_id = letter.lane_id and x.blocks order by x.seq limit 1)) is true;
+end
+$$;
+
+comment on function rdq._is_behind(rdq.dead) is
+'Tells whether a dead letter would have to wait for an earlier one of its lane if it were redriven.';
+
+create or replace function rdq._lane_after_redrive(lane text, handler text, to_handler text, lane_by text) returns text
+language sql immutable parallel safe
+return case
+  when lane_by collate "C" = 'handler' and coalesce(lane, handler) collate "C" = handler then coalesce(to_handler, handler)
+  else lane
+end;
+
+comment on function rdq._lane_after_redrive(text, text, text, text) is
+'Returns the lane of a task that is redriven. It keeps its lane, unless that follows from the handler.';
+
+create or replace function rdq._is_out_of_order(task_id uuid, to_queue text, to_handler text) returns boolean
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return exists (
+    select
+    from rdq.dead x
+    cross join lateral (select q as settings from rdq.queue q where q.queue = coalesce(to_queue, x.queue) collate "C" limit 1) q
+    cross join lateral (
+      select rdq._lane_id((q.settings).queue, rdq._lane_after_redrive(t.lane, t.handler, to_handler, (q.settings).lane_by)) as lane_id
+      from rdq.task t
+      where t.id = x.task_id
+      limit 1
+    ) target
+    where x.task_id = _is_out_of_order.task_id and (q.settings).lane_order = 'strict' and target.lane_id is not null
+      and (target.lane_id = x.lane_id and x.blocks and rdq._waits_for_dead(q.settings)) is not true
+  );
+end
+$$;
+
+comment on function rdq._is_out_of_order(uuid, text, text) is
+'Tells whether a redrive would send a dead letter into a strict lane that has not waited for it.';
+
+create or replace function rdq._refuse_out_of_order(what text) returns void
+language sql
+return rdq._refuse('RD004',
+  format('%s would run out of order, because later tasks of a strict lane may have run already; nothing was changed', what),
+  'If the handler can cope with that, redrive with out_of_order => true.');
+
+comment on function rdq._refuse_out_of_order(text) is 'Refuses (RD004) a redrive that would break a strict order.';

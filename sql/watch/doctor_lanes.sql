@@ -1,0 +1,157 @@
+-- Doctor, the lanes: finds lanes that have stopped.
+--
+-- A queue may have a million lanes. So each check looks at a hundred or so, and makes one finding for the queue: it
+-- names one lane, and counts the others. The name of a lane may come from a stranger, and be long. So advice never
+-- contains it, and finds the lane by one of its tasks instead.
+
+create or replace function rdq._doctor_lanes(patterns text[], deep boolean)
+returns table (severity text, subject text, finding text, advice text)
+language sql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+  select
+    f.severity, q.queue,
+    format('lane "%s" %s%s', rdq._one_line(left(f.lane, 60)), f.finding,
+      '; at least ' || rdq._counted(nullif(f.lanes - 1, 0), 'other lane has', 'other lanes have', null) || ' this problem too'),
+    f.advice
+  from rdq.queue q
+  cross join lateral (select o.laned_at < statement_timestamp() as has_work from rdq._oldest(q.queue) o offset 0) o
+  cross join lateral (
+    select 'warning' as severity, l.* from rdq._doctor_dead_heads(q) l
+    union all select 'warning', l.* from rdq._doctor_breakers(q) l
+    union all select 'warning', l.* from rdq._doctor_paused_lanes(q) l where o.has_work
+    union all select 'error', l.* from rdq._doctor_stranded_lanes(q, deep) l where o.has_work
+  ) f
+  where rdq._permitted(q.queue, patterns)
+$$;
+
+comment on function rdq._doctor_lanes(text[], boolean) is
+'Finds lanes that have stopped. Its checks run with its settings, and each returns one lane and how many it found.';
+
+create or replace function rdq._doctor_dead_heads(settings rdq.queue)
+returns table (lane text, lanes bigint, finding text, advice text)
+language sql stable
+as $$
+  select
+    rdq._lane_name(l.id), count(*) over (),
+    format('keeps a strict order, and has stopped at the dead letter %s', h.task_id),
+    format('select rdq.redrive_lane(queue, lane) from rdq.tasks where task_id = %1$L;'
+      '  -- fix the cause first; or go on without it: select rdq.skip(%1$L);', h.task_id)
+  from unnest(rdq._lanes_with_dead(settings.queue, 100)) l (id)
+  cross join lateral rdq._head(settings, l.id) h
+  where rdq._waits_for_dead(settings) and h.status = 'DEAD'
+  order by h.task_id
+  limit 1
+$$;
+
+comment on function rdq._doctor_dead_heads(rdq.queue) is 'Finds strict lanes whose first task is a dead letter.';
+
+create or replace function rdq._doctor_breakers(settings rdq.queue)
+returns table (lane text, lanes bigint, finding text, advice text)
+language sql stable
+as $$
+  select
+    g.lane, count(*) over (),
+    'has an open circuit breaker, and ' || case when g.open_until > statement_timestamp()
+      then 'sends its next probe in ' || rdq._in_words(g.open_until - statement_timestamp())
+      else 'waits for a probe to succeed'
+    end,
+    format('select * from rdq.lanes where queue = %L and open_until is not null;'
+      '  -- check the service that these tasks call; the breaker closes by itself', settings.queue)
+  from (select g.* from rdq.gate g where g.queue = settings.queue and g.open_until is not null limit 100) g
+  where settings.breaker is not null
+  order by g.open_until desc
+  limit 1
+$$;
+
+comment on function rdq._doctor_breakers(rdq.queue) is 'Finds lanes whose breaker is open or probing.';
+
+create or replace function rdq._doctor_paused_lanes(settings rdq.queue)
+returns table (lane text, lanes bigint, finding text, advice text)
+language sql stable
+as $$
+  select
+    l.lane, count(*) over (),
+    format('is paused until somebody resumes it%s, and a task in it has been due for %s',
+      ' (' || rdq._one_line(l.pause_reason) || ')', rdq._in_words(statement_timestamp() - d.due_at)),
+    format('select rdq.resume_lane(queue, lane) from rdq.tasks where task_id = %L;', d.task_id)
+  from (select l.* from rdq.lane l where l.queue = settings.queue and l.paused_until = 'infinity' limit 100) l
+  cross join lateral rdq._overdue_in_lane(l.lane_id) d
+  order by d.due_at
+  limit 1
+$$;
+
+comment on function rdq._doctor_paused_lanes(rdq.queue) is 'Finds lanes whose pause has no end while tasks are due.';
+
+create or replace function rdq._doctor_stranded_lanes(settings rdq.queue, deep boolean)
+returns table (lane text, lanes bigint, finding text, advice text)
+language sql stable
+as $$
+  select
+    rdq._lane_name(l.id), count(*) over (),
+    format('has no turn, so workers do not see it, though nothing blocks it and a task has been due for %s',
+      rdq._in_words(statement_timestamp() - d.due_at)),
+    format('select rdq.resume_lane(queue, lane) from rdq.tasks where task_id = %L;'
+      '  -- gives it a turn; unless rows were changed by hand, please report this as a bug', d.task_id)
+  from (
+    -- The tasks of such a lane soon are the oldest, unless those of a blocked lane are older still.
+    (select d.lane_id from rdq.due d where d.queue = settings.queue and d.lane_id is not null order by d.due_at limit 50)
+    union
+    select unnest(rdq._waiting_lanes(settings.queue, most => case when deep then null else 50 end))
+  ) l (id)
+  cross join lateral rdq._overdue_in_lane(l.id) d
+  -- A sweep gives the lane a turn, and so does the end of an attempt.
+  where (select t.id from rdq.turn t where t.lane_id = rdq._lane_id(settings.queue, '') limit 1) is null
+    and coalesce(
+      (select false from rdq.turn t where t.lane_id = l.id limit 1),
+      (select false from rdq.lease e where e.lane_id = l.id limit 1),
+      (rdq._lane_block(settings, l.id)).blocked_by is null
+    )
+  order by d.due_at
+  limit 1
+$$;
+
+comment on function rdq._doctor_stranded_lanes(rdq.queue, boolean) is
+'Finds lanes that could start a task, but that no claim will look at. With deep, it looks at every lane.';
+
+create or replace function rdq._lanes_ready_since(settings rdq.queue) returns timestamptz
+language sql stable
+-- Runs with the settings of its caller.
+as $$
+  -- While nobody claims, empty and blocked lanes keep their turns too, and those do not count. But a sweep, or the last
+  -- turn that is read here, may stand for any lane.
+  select min(greatest(t.at, d.due_at))
+  from (
+    select t.lane_id, t.at, t.sweep_after is not null or row_number() over (order by t.at rows current row) = 50 as is_for_any
+    from rdq.turn t
+    where t.queue = settings.queue and t.at < statement_timestamp() - interval '1 minute'
+    order by t.at
+    limit 50
+  ) t
+  cross join lateral (
+    select o.laned_at from rdq._oldest(settings.queue) o where t.is_for_any
+    union all
+    select o.due_at from rdq._overdue_in_lane(t.lane_id) o where (rdq._lane_block(settings, t.lane_id)).blocked_by is null
+  ) d (due_at)
+  where d.due_at is not null
+$$;
+
+comment on function rdq._lanes_ready_since(rdq.queue) is
+'Returns since when a lane of a queue has waited for nothing but a worker. It ignores the last minute.';
+
+create or replace function rdq._overdue_in_lane(lane_id uuid) returns table (task_id uuid, due_at timestamptz)
+language sql stable
+-- Inlined into its callers.
+as $$
+  select d.task_id, d.due_at
+  from rdq.due d
+  where d.lane_id = _overdue_in_lane.lane_id and d.due_at < statement_timestamp() - interval '1 minute'
+  order by d.due_at
+  limit 1
+$$;
+
+comment on function rdq._overdue_in_lane(uuid) is 'Returns the oldest ticket of a lane, if it has been due for a minute.';

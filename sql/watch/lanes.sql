@@ -1,0 +1,311 @@
+-- What people see of lanes: their state, and why a task waits.
+--
+-- All of it asks _room(), the function by which claims decide, so it cannot tell another story than they do. It locks
+-- nothing, and counts at most a thousand tasks of a lane.
+
+create or replace function rdq.lane_status(queue text, lane text)
+returns table (
+  running bigint,
+  waiting bigint,
+  head_task_id uuid,
+  next_turn_at timestamptz,
+  blocked_by text,
+  open_until timestamptz,
+  blocked_until timestamptz,
+  breaker text,
+  oldest_due_at timestamptz,
+  dead bigint,
+  max_running integer,
+  per_second double precision,
+  burst integer,
+  quantum integer,
+  weight integer,
+  pause_reason text,
+  own_settings jsonb
+)
+language plpgsql stable security definer rows 1
+set search_path = pg_catalog, pg_temp
+set extra_float_digits = 1
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  its_id constant uuid := rdq._lane_id(queue, lane);
+  settings rdq.queue;
+begin
+  perform rdq._require('viewer', queue), rdq._check_lane(lane);
+  settings := rdq._queue(queue);
+  return query
+  select
+    (select count(*) from rdq.lease l where l.lane_id = its_id),
+    (select count(*) from (select from rdq.due d where d.lane_id = its_id limit 1000) d),
+    case settings.lane_order when 'strict' then (rdq._head(settings, its_id)).task_id else oldest.task_id end,
+    (select t.at from rdq.turn t where t.lane_id = its_id order by t.at limit 1),
+    coalesce(b.blocked_by, rdq._queue_block(settings)), g.open_until, b.until,
+    case
+      when g.open_until > moment then 'OPEN'
+      when g.cooldown is not null then case when g.open_until is null then 'RAMPING' else 'PROBING' end
+      when settings.breaker is not null then 'CLOSED'
+    end,
+    oldest.due_at,
+    (select count(*) from (select from rdq.dead x where x.lane_id = its_id limit 1000) x),
+    r.max_running, r.per_second, r.burst, r.quantum, r.weight, case when b.blocked_by = 'paused' then r.pause_reason end,
+    coalesce((select rdq._own_settings(o) - '{paused_until,pause_reason}'::text[] from rdq.lane o where o.lane_id = its_id), '{}')
+  from rdq._lane_rules(settings, its_id) r
+  cross join rdq._lane_block(settings, its_id) b
+  left join rdq.gate g on g.lane_id = its_id
+  left join (select d.task_id, d.due_at from rdq.due d where d.lane_id = its_id order by d.due_at limit 1) oldest on true;
+end
+$$;
+
+comment on function rdq.lane_status(text, text) is
+'Returns the state of one lane, as the view `rdq.lanes` shows it, without looking at the others. It also answers for
+a lane that has no task. Errors: RD001, RD002, RD007.';
+
+create or replace function rdq._lane_names(queue text) returns setof text
+language plpgsql stable security definer rows 10
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  name constant text collate "C" := queue;
+begin
+  if not rdq._permitted(name, rdq._queue_patterns('viewer')) then
+    return;
+  end if;
+  return query
+  select o.lane from rdq.lane o where o.queue = name
+  union
+  select g.lane from rdq.gate g where g.queue = name and g.open_until is not null and g.lane is not null
+  union
+  select n.lane
+  from (
+    select unnest(rdq._waiting_lanes(name))
+    union select l.lane_id from rdq.lease l where l.queue = name and l.lane_id is not null
+    union select unnest(rdq._lanes_with_dead(name)) where rdq._waits_for_dead(rdq._queue(name))
+  ) i (lane_id)
+  cross join lateral rdq._lane_name(i.lane_id) n (lane)
+  where n.lane is not null;
+end
+$$;
+
+comment on function rdq._lane_names(text) is 'Returns the lanes that rdq.lanes shows of a queue, if the caller may see it.';
+
+create or replace view rdq.lanes with (security_barrier) as
+select q.queue, n.lane collate "C" as lane, s.*
+from rdq.queue q
+cross join lateral rdq._lane_names(q.queue) n (lane)
+cross join lateral rdq.lane_status(q.queue, n.lane) s
+order by array_position('{dead_head,breaker,paused}', s.blocked_by), s.waiting desc, s.oldest_due_at, 1, 2;
+
+comment on view rdq.lanes is
+'The lanes that have live tasks, are stopped, or have settings of their own. The worst come first: those that are
+stopped, then those in which most tasks wait. `waiting` and `dead` count up to 1000. `head_task_id` is the task that
+comes next, or that a strict lane waits for. `breaker` is `CLOSED`, `OPEN`, `PROBING` or `RAMPING`.
+
+`blocked_by` says why the lane can start no task now, and `blocked_until` when that ends by itself:
+
+- `paused`: somebody has paused the lane
+- `breaker`: its breaker is open, or it waits for probes to end
+- `dead_head`: it is strict, and its first task is a dead letter
+- `order`: it is strict, and its first task runs or waits for its time
+- `max_running`, `rate`: it has reached this limit
+- `queue_paused`, `queue_max_running`: the whole queue is paused or full
+
+The view looks at every lane of the queues that you select. For one lane among very many, use `rdq.lane_status`.';
+
+create or replace function rdq.why_waiting(task_id uuid) returns table (cause text, until timestamptz, detail jsonb)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  task constant rdq.task := rdq._task(task_id, 'viewer');
+  settings constant rdq.queue := rdq._queue(task.queue);
+begin
+  return query
+  select w.cause, w.until, jsonb_strip_nulls(jsonb_build_object('lane', task.lane) || case
+    when w.cause = 'queue_paused' then jsonb_build_object('reason', settings.pause_reason)
+    when w.cause = 'queue_max_running' then jsonb_build_object('max_running', settings.max_running)
+    when w.cause = 'paused' then jsonb_build_object('reason', s.pause_reason)
+    when w.cause = 'breaker' then jsonb_build_object('breaker', s.breaker)
+    when w.cause in ('dead_head', 'order') then jsonb_build_object('head_task_id', s.head_task_id)
+    when w.cause = 'max_running' then jsonb_build_object('max_running', s.max_running, 'running', s.running)
+    when w.cause = 'rate' then jsonb_build_object('per_second', s.per_second, 'burst', s.burst)
+    else '{}'
+  end)
+  from rdq._causes_of_waiting(task.id) with ordinality w
+  left join (select s.* from rdq.lane_status(task.queue, task.lane) s where task.lane is not null offset 0) s on true
+  order by w.ordinality;
+end
+$$;
+
+comment on function rdq.why_waiting(uuid) is
+'Says why a task is not running: a row for each cause, and none if the task is not `PENDING`. `until` is the time at
+which the cause ends by itself, if that is known. The causes are those of `blocked_by` in the view `rdq.lanes`, and:
+
+- `scheduled`: its `run_at` has not come
+- `backoff`: it waits for its next attempt
+- `ready`: nothing holds it back, and it waits for a worker
+
+Errors: RD003.';
+
+create or replace function rdq._causes_of_waiting(task_id uuid) returns table (cause text, until timestamptz)
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  ticket constant rdq.due := (select d from rdq.due d where d.task_id = _causes_of_waiting.task_id);
+  settings rdq.queue;
+begin
+  if ticket.task_id is null then
+    return;
+  end if;
+  settings := rdq._queue(ticket.queue);
+  return query
+  select c.cause, c.until
+  from (
+    select rdq._queue_block(settings), null::timestamptz
+    union all
+    select case when b.head_id <> ticket.task_id then coalesce(b.blocked_by, 'order') else nullif(b.blocked_by, 'order') end, b.until
+    from rdq._lane_block(settings, ticket.lane_id) b
+    union all
+    select case when h.first_no is null then 'scheduled' else 'backoff' end, ticket.due_at
+    from rdq._tally(ticket.task_id, ticket.life, true) h
+    where ticket.due_at > clock_timestamp()
+  ) c (cause, until)
+  where c.cause is not null;
+  if not found then
+    return query select 'ready', null::timestamptz;
+  end if;
+end
+$$;
+
+comment on function rdq._causes_of_waiting(uuid) is 'Returns the causes of why_waiting(), those of the queue first.';
+
+create or replace function rdq._lane_block(
+  settings rdq.queue,
+  lane_id uuid,
+  out blocked_by text,
+  out until timestamptz,
+  out head_id uuid
+)
+language plpgsql stable strict
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  select o.blocked_by, o.until, o.head_id into blocked_by, until, head_id
+  from rdq._lane_rules(settings, _lane_block.lane_id) r
+  cross join lateral rdq._room(settings, r, (select g from rdq.gate g where g.lane_id = r.lane_id), clock_timestamp(), 0) o;
+end
+$$;
+
+comment on function rdq._lane_block(rdq.queue, uuid) is 'Returns what keeps a lane from starting a task now, if anything.';
+
+create or replace function rdq._queue_block(settings rdq.queue) returns text
+language sql stable
+return case
+  when settings.paused_at is not null then 'queue_paused'
+  when rdq._queue_slots(settings.queue, settings.max_running) <= 0 then 'queue_max_running'
+end;
+
+comment on function rdq._queue_block(rdq.queue) is 'Returns what keeps a whole queue from starting a task now, if anything.';
+
+create or replace function rdq.lane_stats()
+returns table (queue text, open_breakers bigint, paused bigint, dead_heads bigint, waiting bigint, blocked jsonb)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  patterns constant text[] := rdq._queue_patterns('viewer');
+begin
+  return query
+  select s.*
+  from (
+    select
+      q.queue,
+      (select count(*) from rdq.gate g where g.queue = q.queue and g.open_until is not null and (g.open_until > moment or g.cooldown is not null)),
+      (select count(*) from rdq.lane o where o.queue = q.queue and o.paused_until > moment),
+      case when rdq._waits_for_dead(q) then cardinality(rdq._lanes_with_dead(q.queue, 1000)) else 0 end::bigint,
+      w.waiting, w.blocked
+    from rdq.queue q
+    cross join lateral (select rdq._queue_block(q) as blocked_by offset 0) whole
+    cross join lateral (
+      select
+        coalesce(sum(c.lanes), 0)::bigint as waiting,
+        coalesce(jsonb_object_agg(c.cause, c.lanes) filter (where c.cause is not null), '{}') as blocked
+      from (
+        select coalesce((rdq._lane_block(q, l.id)).blocked_by, whole.blocked_by) as cause, count(*) as lanes
+        from unnest(rdq._waiting_lanes(q.queue, most => 200)) l (id)
+        group by 1
+      ) c
+    ) w
+    where rdq._permitted(q.queue, patterns)
+    offset 0
+  ) s (queue, open_breakers, paused, dead_heads, waiting, blocked)
+  where s.open_breakers + s.paused + s.dead_heads + s.waiting > 0;
+end
+$$;
+
+comment on function rdq.lane_stats() is
+'Counts the lanes of each queue that you may see, for monitoring. A queue in which all counts are zero has no row.
+
+- `open_breakers`: lanes whose breaker is open or probing
+- `paused`: lanes that are paused
+- `dead_heads`: strict lanes that a dead letter stops, or will stop when they reach it; counted up to 1000
+- `waiting`: lanes in which tasks wait. If there are more than 200, it looks at a sample of 200.
+- `blocked`: how many of those can start no task now, by the causes of `rdq.lanes`, such as `{"rate": 3}`';
+
+create or replace function rdq._lanes_with_dead(queue text, most integer default null) returns uuid[]
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  last_id constant uuid := rpad(rdq._lane_prefix(queue), 32, 'f');
+begin
+  -- Jumps from lane to lane in dead_blocking.
+  return array(
+    with recursive hop (lane_id, is_ours) as (
+      select rpad(rdq._lane_prefix(queue), 32, '0')::uuid, false
+      union all
+      select n.lane_id, n.queue = _lanes_with_dead.queue collate "C"
+      from hop h
+      cross join lateral (
+        select x.lane_id, x.queue
+        from rdq.dead x
+        where x.blocks and x.lane_id > h.lane_id and x.lane_id <= last_id
+        order by x.lane_id, x.seq
+        limit 1
+      ) n
+    )
+    select h.lane_id from hop h where h.is_ours limit most
+  );
+end
+$$;
+
+comment on function rdq._lanes_with_dead(text, integer) is 'Returns lanes of a queue that have a dead letter that blocks.';

@@ -1,0 +1,108 @@
+"""A claim does not read the tasks of lanes that cannot run, however many there are.
+
+With RDQ_TEST_FULL=1 there are a million tasks and 100,000 lanes, and times are checked too.
+"""
+
+import os
+import statistics
+
+import pytest
+from psycopg.types.json import Jsonb
+
+from bench.explained import Cost, explain
+from tests.conftest import Connect, Connection
+from tests.support.waiting import wait_until
+
+FULL = bool(os.environ.get("RDQ_TEST_FULL"))
+TASKS, LANES = (1_000_000, 100_000) if FULL else (20_000, 2_000)
+
+pytestmark = pytest.mark.timeout(1800)
+
+FAIL = """
+    select rdq.fail(task_id, claim_token, 'E', error_class => '{}') from rdq.claim('{{q}}', 'w')
+    """
+# The settings of the queue, and what blocks the lane "0".
+BLOCKS: dict[str, tuple[dict[str, object], str]] = {
+    "max_running": ({"lane_max_running": 1}, "select rdq.claim('{q}', 'w')"),
+    "rate": ({"lane_per_second": 0.001}, "select rdq.claim('{q}', 'w')"),
+    "paused": ({}, "select rdq.pause_lane('q', '0')"),
+    "breaker": ({"breaker": {"sample": 1, "cooldown": "1 hour"}}, FAIL.format("TRANSIENT")),
+    "dead_head": ({"lane_order": "strict"}, FAIL.format("PERMANENT")),
+}
+
+
+@pytest.mark.parametrize("cause", BLOCKS)
+def test_a_claim_does_not_read_a_blocked_lane(db: Connection, cause: str) -> None:
+    settings, block = BLOCKS[cause]
+    _create(db, settings)
+    _submit(db, TASKS, lanes=1)
+    db.execute(block.encode())
+    assert db.execute("select blocked_by from rdq.lanes").fetchall() == [(cause,)]
+    # Without statistics, and with some that know of no other lane.
+    for statement in ("select", "analyze"):
+        db.execute(statement.encode())
+        cost = _claim_of_a_free_task(db)
+        assert cost.buffers <= (50 if cause == "max_running" else 70)
+        assert cost.milliseconds <= 5 or not FULL
+
+
+def test_a_claim_does_not_look_at_full_lanes(db: Connection) -> None:
+    _create(db, {"lane_max_running": 1})
+    _submit(db, 2 * LANES, lanes=LANES)
+    while db.execute("select from rdq.claim('{q}', 'w', 1000)").rowcount:
+        pass
+    counts = "select (select count(*) from rdq.lease), (select count(*) from rdq.turn)"
+    assert db.execute(counts).fetchone() == (LANES, 0)
+    db.execute("vacuum analyze")
+    cost = _claim_of_a_free_task(db)
+    assert cost.buffers <= 100
+    assert cost.milliseconds <= 10 or not FULL
+
+
+def test_the_low_water_hides_the_turns_that_an_old_snapshot_keeps(
+    db: Connection, connect: Connect
+) -> None:
+    _create(db, {})
+    reader = connect(autocommit=False)
+    reader.execute("set transaction isolation level repeatable read; select from rdq.queue")
+    _submit(db, 10_000, lanes=1_000)
+    while db.execute(
+        "select rdq.complete(task_id, claim_token) from rdq.claim('{q}', 'w', 1000)"
+    ).rowcount:
+        pass
+    assert _claim_of_a_free_task(db).buffers > 300
+
+    def is_cheap() -> bool:
+        db.execute("select rdq._raise_low_water('{q}', worth => '0')")
+        return _claim_of_a_free_task(db, claims=1).buffers <= 100
+
+    wait_until(is_cheap, 120)
+
+
+def _create(db: Connection, settings: dict[str, object]) -> None:
+    db.execute("select rdq.create_queue('q', %s)", [Jsonb({"lease": "1 day", **settings})])
+
+
+def _submit(db: Connection, tasks: int, lanes: int) -> None:
+    for first in range(0, tasks, 2_000):
+        db.execute(
+            """
+            select count(*) from rdq.submit_many('q', (
+              select jsonb_agg(jsonb_build_object('handler', 'h', 'payload', '', 'lane', n %% %s))
+              from generate_series(%s::integer, %s::integer) n
+            ))
+            """,
+            [lanes, first, first + 1_999],
+        )
+
+
+def _claim_of_a_free_task(db: Connection, claims: int = 9) -> Cost:
+    """Return the median cost of claiming the only task of a new lane."""
+    costs = []
+    for _ in range(claims):
+        db.execute("select rdq.submit('q', 'h', '', lane => gen_random_uuid()::text)")
+        costs.append(explain(db, "select * from rdq.claim('{q}', 'w')"))
+    assert all(cost.rows == 1 for cost in costs)
+    median = Cost(*map(statistics.median_low, zip(*costs, strict=True)))
+    print(median)
+    return median
