@@ -91,7 +91,7 @@ def run_workers(
 ) -> Figures:
     """Measure workers, each a process, until the last success; with payloads of 200 bytes."""
     if isinstance(contender, Peer):
-        return _run_peer(contender, stage, work, concurrency, tasks, workers)
+        return run_peer(contender, stage, work, concurrency, tasks, workers)
     return run_worker(contender, stage, work, concurrency, payloads(tasks), workers=workers)
 
 
@@ -132,23 +132,26 @@ def run_worker(
         return figures
 
 
-def _run_peer(
-    peer: Peer, stage: Stage, work: Work, concurrency: int, tasks: int, workers: int
+def run_peer(
+    peer: Peer, stage: Stage, work: Work, concurrency: int, tasks: int, workers: int, lanes: int = 0
 ) -> Figures:
     """Measure another project's workers.
 
     Their processes have started, and have what connections they can have; the tasks are there.
     Then they are told to work. The time counts from the moment at which the first handler begins:
     what it takes to start is no part of it, though its processor time is.
+
+    :param lanes: spreads the tasks over this many groups, of which each runs one at a time.
     """
     tasks = peer.count(tasks)
+    grouped = {"lanes": lanes} if lanes else {}
     with ExitStack() as stack:
         with peer.process(stage, 1) as producer:
-            producer.ask("submit_many", work=kind(work), count=tasks, batch=LOAD_BATCH)
+            producer.ask("submit_many", work=kind(work), count=tasks, batch=LOAD_BATCH, **grouped)
         processes = [stack.enter_context(peer.process(stage, 4)) for _ in range(workers)]
         stage.meter.begin(stage.name)
         for process in processes:
-            process.tell("work", work=kind(work), concurrency=concurrency)
+            process.tell("work", work=kind(work), concurrency=concurrency, **grouped)
         for process in processes:
             process.hear()
         wait_for(stage, peer.drained)

@@ -66,6 +66,22 @@ class Drains(Submits, Protocol):
 
 
 @runtime_checkable
+class Groups(Submits, Protocol):
+    """Has lanes or groups, which can be drained through SQL."""
+
+    def keep_order(self, connection: Connection) -> None:
+        """Let each lane run one task at a time, in order."""
+
+    def submit_to_lanes(
+        self, connection: Connection, payloads: Sequence[str], lanes: Sequence[str]
+    ) -> None:
+        """Submit tasks that do nothing, each to its lane."""
+
+    def drain_lanes(self, connection: Connection, batch: int) -> int:
+        """Claim up to `batch` tasks of any lanes and complete them; return how many there were."""
+
+
+@runtime_checkable
 class Works(Submits, Protocol):
     """Has a worker, a process of its own."""
 

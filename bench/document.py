@@ -63,6 +63,10 @@ are.
 Retries come at once. Where a library has a delay that cannot be set, a function or a trigger in its
 schema is put in its place, and its module says so. Where one does few tasks a second it gets fewer
 than the others: procrastinate a twentieth, oban a tenth, chancy and awa a fifth, 500 at least.
+
+In the workloads *lanes*, "one at a time" is a strict lane of rdq, a group of pgmq that is read by
+`read_grouped_head`, a group of pg-boss with `groupConcurrency` 1, and a named queue of
+graphile-worker. Only rdq takes part in the other variants; compare them with "no lanes".
 """
 REPRODUCE: Final = """\
 ## Do it again

@@ -48,6 +48,9 @@ function stamp(payload) {
 const payloads = (count, size) =>
   Array.from({ length: count }, (_, n) => `${String(n).padStart(12, "0")} `.padEnd(size, "x"));
 
+/** Return the lane of a payload, which begins with its number; undefined without lanes. */
+export const laneOf = (payload, lanes) => lanes && `lane-${parseInt(payload, 10) % lanes}`;
+
 /** Submit with so many sessions at once. */
 async function submit(queue, work, texts, sessions) {
   const session = async (first) => {
@@ -70,10 +73,10 @@ async function pace(queue, work, rate, seconds, sessions) {
 }
 
 async function answer(queue, command) {
-  const { do: what, work, sessions } = command;
+  const { do: what, work, sessions, lanes } = command;
   if (what === "install") await queue.install();
   if (what === "connect") await queue.connect(sessions);
-  if (what === "work") await queue.run(work, command.concurrency);
+  if (what === "work") await queue.run(work, command.concurrency, lanes);
   if (what === "submit") await submit(queue, work, payloads(command.count, 200), sessions);
   if (what === "pace") await pace(queue, work, command.rate, command.seconds, sessions);
   if (what === "executed") return executions;
@@ -85,7 +88,7 @@ async function answer(queue, command) {
   if (what === "submit_many") {
     const texts = payloads(command.count, 200);
     for (let n = 0; n < texts.length; n += command.batch)
-      await queue.submitMany(work, texts.slice(n, n + command.batch));
+      await queue.submitMany(work, texts.slice(n, n + command.batch), lanes);
   }
   return {};
 }

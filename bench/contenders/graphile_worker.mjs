@@ -5,7 +5,7 @@
 // The delay of a retry is e^attempts seconds and cannot be set. For the storm, a trigger brings it
 // forward to now, which costs it one call of a function at each failure.
 
-import { KINDS, FAILURES, execute, load, serve } from "../peer_process.mjs";
+import { KINDS, FAILURES, execute, laneOf, load, serve } from "../peer_process.mjs";
 
 const { Logger, run, makeWorkerUtils } = await load("graphile-worker");
 
@@ -37,17 +37,23 @@ class GraphileWorker {
     await this.utils.addJob(work, { payload }, spec);
   }
 
-  async submitMany(work, payloads) {
+  async submitMany(work, payloads, lanes) {
     await this.utils.addJobs(
-      payloads.map((payload) => ({ identifier: work, payload: { payload }, ...spec })),
+      payloads.map((payload) => ({
+        identifier: work,
+        payload: { payload },
+        queueName: laneOf(payload, lanes),
+        ...spec,
+      })),
     );
   }
 
-  async run(work, concurrency) {
+  async run(work, concurrency, lanes) {
     const task = (kind) => (payload, helpers) =>
       execute(kind, payload.payload, helpers.job.attempts);
     if (work === "storm-async") await this.utils.withPgClient((client) => client.query(AT_ONCE));
-    const idle = work === "stamp"; // batches would only add to the latency
+    // Batches would only add to the latency, and a named queue waits for each completion.
+    const singly = work === "stamp" || lanes;
     await run({
       taskList: Object.fromEntries(KINDS.map((kind) => [kind, task(kind)])),
       noHandleSignals: true,
@@ -58,9 +64,9 @@ class GraphileWorker {
           concurrentJobs: concurrency,
           maxPoolSize: 10,
           pollInterval: work === "storm-async" ? 20 : 2000,
-          localQueue: idle ? undefined : { size: BATCH },
-          completeJobBatchDelay: idle ? -1 : 5,
-          failJobBatchDelay: idle ? -1 : 5,
+          localQueue: singly ? undefined : { size: BATCH },
+          completeJobBatchDelay: singly ? -1 : 5,
+          failJobBatchDelay: singly ? -1 : 5,
         },
       },
     });

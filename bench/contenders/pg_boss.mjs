@@ -2,7 +2,7 @@
 // results, without which one failure fails its batch. Completed jobs stay, as by default; of a
 // job's failures the last one stays.
 
-import { QUEUE, KINDS, FAILURES, execute, load, serve } from "../peer_process.mjs";
+import { QUEUE, KINDS, FAILURES, execute, laneOf, load, serve } from "../peer_process.mjs";
 
 const { PgBoss } = await load("pg-boss");
 
@@ -30,15 +30,19 @@ class PgBossJobs {
     await this.boss.send(QUEUE, { work, payload });
   }
 
-  async submitMany(work, payloads) {
+  async submitMany(work, payloads, lanes) {
     await this.boss.insert(
       QUEUE,
-      payloads.map((payload) => ({ data: { work, payload } })),
+      payloads.map((payload) => ({
+        data: { work, payload },
+        group: lanes && { id: laneOf(payload, lanes) },
+      })),
     );
   }
 
-  async run(work, concurrency) {
+  async run(work, concurrency, lanes) {
     const boss = await this.#start({ max: 10 });
+    if (lanes) return void workInGroups(boss, concurrency);
     const options = {
       batchSize: work === "stamp" || work === "sleep" ? 1 : BATCH,
       // A batch ends with its slowest job: where some are slow, many workers take one job each.
@@ -50,6 +54,15 @@ class PgBossJobs {
       notifyPollingIntervalSeconds: 0.5,
     };
     await boss.work(QUEUE, options, (jobs) => Promise.all(jobs.map(settle)));
+  }
+}
+
+// Its worker sleeps for half a second after a batch that is not full, which a limit makes the rule.
+async function workInGroups(boss, batchSize) {
+  for (;;) {
+    const jobs = await boss.fetch(QUEUE, { batchSize, groupConcurrency: 1 });
+    await Promise.all(jobs.map((job) => execute(job.data.work, job.data.payload, 1)));
+    if (jobs.length) await boss.complete(QUEUE, jobs.map((job) => job.id));
   }
 }
 

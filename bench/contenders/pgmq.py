@@ -52,7 +52,25 @@ class Pgmq:
         rows = connection.execute(
             "select msg_id, message from pgmq.read('bench', 60, %s)", [batch], binary=True
         ).fetchall()
-        ids = [row[0] for row in rows]
+        return self._delete(connection, [row[0] for row in rows], batch)
+
+    def keep_order(self, connection: Connection) -> None:
+        connection.execute("select pgmq.create_fifo_index('bench')")
+
+    def submit_to_lanes(
+        self, connection: Connection, payloads: Sequence[str], lanes: Sequence[str]
+    ) -> None:
+        connection.execute(
+            "select count(*) from pgmq.send_batch('bench', %b::jsonb[], %b::jsonb[])",
+            [[Jsonb(p) for p in payloads], [Jsonb({"x-pgmq-group": lane}) for lane in lanes]],
+        )
+
+    def drain_lanes(self, connection: Connection, batch: int) -> int:
+        query = "select msg_id, message from pgmq.read_grouped_head('bench', 60, %s)"
+        rows = connection.execute(query, [batch], binary=True).fetchall()
+        return self._delete(connection, [row[0] for row in rows], batch)
+
+    def _delete(self, connection: Connection, ids: list[int], batch: int) -> int:
         if batch == 1:
             for message_id in ids:
                 connection.execute("select pgmq.delete('bench', %s::bigint)", [message_id])
@@ -63,7 +81,7 @@ class Pgmq:
     def executions(self, connection: Connection) -> int:
         [(count,)] = connection.execute(
             """
-            select (select last_value from pgmq.q_bench_msg_id_seq)
+            select (select last_value * is_called::integer from pgmq.q_bench_msg_id_seq)
               - (select count(*) from pgmq.q_bench)
             """
         ).fetchall()

@@ -17,7 +17,7 @@ from bench.contender import ATTEMPTS, Connection, Held, Pile, Work
 from bench.payloads import payloads
 from bench.processes import running
 from bench.stage import Stage
-from rdq_runner.database.functions import OPEN_REDRIVES, QUEUE_STATS
+from rdq_runner.database.functions import LANE_STATS, OPEN_REDRIVES, QUEUE_STATS
 from rdq_runner.database.migrate import migrate
 
 QUEUE = "bench"
@@ -88,6 +88,27 @@ class Rdq:
         ).fetchall()
         self._held[connection] = held
         return len(held)
+
+    def keep_order(self, connection: Connection) -> None:
+        self.set_policy(connection, lane_order="strict")
+
+    def submit_to_lanes(
+        self, connection: Connection, payloads: Sequence[str], lanes: Sequence[str]
+    ) -> None:
+        tasks = [
+            {"handler": "no-op-async", "payload": payload, "lane": lane or None}
+            for payload, lane in zip(payloads, lanes, strict=True)
+        ]
+        connection.execute("select count(*) from rdq.submit_many(%s, %s)", [QUEUE, Jsonb(tasks)])
+
+    def drain_lanes(self, connection: Connection, batch: int) -> int:
+        return self.drain(connection, batch)
+
+    def open_breaker(self, connection: Connection, tasks: int) -> None:
+        """Fill a lane, and let its tasks fail until its breaker opens."""
+        self.submit_to_lanes(connection, payloads(tasks), ["down"] * tasks)
+        while held := self.hold(connection, 10):
+            self.settle(connection, [], [(one, STACK) for one in held])
 
     def hold(self, connection: Connection, batch: int) -> list[Held]:
         rows = connection.execute(
@@ -221,7 +242,7 @@ class Rdq:
             """
 
     def stats_queries(self) -> Sequence[str]:
-        return [QUEUE_STATS, OPEN_REDRIVES]
+        return [QUEUE_STATS, OPEN_REDRIVES, LANE_STATS]
 
     def recount_query(self) -> str:
         return "select rdq.refresh_queue_stats()"
