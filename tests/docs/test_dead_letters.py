@@ -38,6 +38,7 @@ ACTIONS = {
     "cancel",
 }
 ACTIONS_OF_COMMANDS = ACTIONS - {"purge"} | {"create_queue", "alter_queue", "cancel_where"}
+ACTIONS_OF_COMMANDS |= {"set_lane", "pause_lane", "resume_lane", "redrive_lane", "skip"}
 
 handlers = Handlers()
 
@@ -83,6 +84,8 @@ class Scene:
     def _subject(self, text: str) -> object:
         if re.search(r"rdq-runner redrive|redrive_status|(pause|resume|cancel)_redrive", text):
             return self._one("redrive_id", "rdq.redrives order by began_at desc")
+        if re.search(r"lane redrive|dlq skip", text):
+            return self._block_a_lane()
         if re.search(r"task cancel|rdq\.cancel", text):
             query = "select rdq.submit('payments', 'charge', 'x', run_at => now() + '1 hour')"
             [(task_id,)] = self._db.execute(query).fetchall()
@@ -90,6 +93,12 @@ class Scene:
         task_id = self._one("task_id", "rdq.dead_letters")
         if re.search(r"dlq revert|before \?\|", text):
             self._edit(task_id)
+        return task_id
+
+    def _block_a_lane(self) -> object:
+        self._db.execute("""select rdq.alter_queue('payments', '{"lane_order": "strict"}')""")
+        query = "select rdq.submit('payments', 'charge', 'x', lane => 'acme', error => %s)"
+        [(task_id,)] = self._db.execute(query, ['{"class": "PERMANENT"}']).fetchall()
         return task_id
 
     def _leave_one_for_a_month(self) -> None:

@@ -42,7 +42,8 @@ def test_a_claim_does_not_read_a_blocked_lane(db: Connection, cause: str) -> Non
     for statement in ("select", "analyze"):
         db.execute(statement.encode())
         cost = _claim_of_a_free_task(db)
-        assert cost.buffers <= (50 if cause == "max_running" else 70)
+        # Other tests on the server can keep deleted rows in the indexes, which adds a few pages.
+        assert cost.buffers <= (50 if FULL and cause == "max_running" else 70)
         assert cost.milliseconds <= 5 or not FULL
 
 
@@ -53,7 +54,8 @@ def test_a_claim_does_not_look_at_full_lanes(db: Connection) -> None:
         pass
     counts = "select (select count(*) from rdq.lease), (select count(*) from rdq.turn)"
     assert db.execute(counts).fetchone() == (LANES, 0)
-    db.execute("vacuum analyze")
+    # Vacuum may have to keep the deleted turns because of the transactions of other tests.
+    db.execute("vacuum analyze" if FULL else "truncate rdq.turn; analyze")
     cost = _claim_of_a_free_task(db)
     assert cost.buffers <= 100
     assert cost.milliseconds <= 10 or not FULL
