@@ -64,6 +64,8 @@ class Scene:
 
     def set_for(self, text: str) -> str:
         """Make true what somebody who types this has before them; return it with real ids."""
+        # Only the lines about a blocked lane speak of a strict queue.
+        self._db.execute("""select rdq.alter_queue('payments', '{"lane_order": "free"}')""")
         if self._dead.count() < 40:
             self._dead.letters(60)
         if "AMBIGUOUS" in text:
