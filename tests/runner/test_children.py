@@ -229,6 +229,8 @@ def test_a_child_that_ends_before_it_gets_its_task_costs_no_attempt(
         [pid] = pids(file)
         os.kill(pid, signal.SIGKILL)
         wait_until(lambda: not is_alive(pid))
+        # Its pipe stays open until its other threads have ended too.
+        wait_until(lambda: len(list(Path(f"/proc/{pid}/task").glob("*"))) <= 1)
         task = queue.submit("process", do="return")
         queue.wait_for_outcomes("RELEASED", task)
     queue.wait_for("SUCCEEDED", task)
