@@ -50,7 +50,7 @@ CLAIM: Final = """
       where ctid = any (array(
         select ctid
         from rdq.due
-        where queue = %s and due_at <= now()
+        where queue = %s and lane_id is null and due_at <= now()
         order by due_at
         limit %s
         for update skip locked

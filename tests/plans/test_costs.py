@@ -15,7 +15,7 @@ import pytest
 from psycopg.rows import dict_row
 
 from bench.contenders.rdq import QUEUE, Rdq
-from bench.contenders.same_writes import SameWrites
+from bench.contenders.same_writes import CLAIM, SameWrites
 from bench.payloads import payloads
 from rdq_runner import Handlers, Runner, Task
 from tests.support.waiting import wait_until
@@ -107,6 +107,11 @@ def test_a_runner_asks_much_less_often_than_once_a_task(
 def test_the_second_floor_writes_the_rows_that_rdq_writes(db: psycopg.Connection[Any]) -> None:
     SameWrites().prepare(db.info.dsn)
     assert _rows(db, SameWrites()) == _rows(db, Rdq())
+
+
+def test_the_second_floor_claims_by_the_index_that_rdq_uses(db: psycopg.Connection[Any]) -> None:
+    db.execute("set enable_seqscan = off")
+    assert "due_by_time" in str(db.execute(f"explain {CLAIM}", [QUEUE, 1]).fetchall())
 
 
 def _rows(db: psycopg.Connection[Any], contender: SameWrites | Rdq) -> list[object]:
