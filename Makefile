@@ -16,10 +16,10 @@ BIN := .venv/bin
 demo: .venv/demo
 	$(BIN)/python -m tools.demo $(ARGS)
 
-test: .venv/dev
+test: .venv/contributing
 	$(BIN)/python -m tools.test $(ARGS)
 
-lint: .venv/dev
+lint: .venv/contributing
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
@@ -34,14 +34,14 @@ docs: .venv/docs
 	$(BIN)/sphinx-build --quiet --fail-on-warning --doctree-dir build/doctrees docs build/site
 	@echo build/site/index.html
 
-reference: .venv/dev
+reference: .venv/contributing
 	$(BIN)/python -m tools.reference
 
 clean:
 	rm -rf .venv build dist .mypy_cache .pytest_cache .ruff_cache .hypothesis
 
 # What is installed, and for whom: the file is as old as the installation.
-.venv/demo .venv/dev .venv/bench .venv/docs: .venv/%: pyproject.toml | .venv
+.venv/demo .venv/contributing .venv/bench .venv/docs: .venv/%: pyproject.toml | .venv
 	$(BIN)/pip install -qq --disable-pip-version-check --editable '.[$*]'
 	touch $@
 

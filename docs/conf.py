@@ -1,5 +1,6 @@
 """How Sphinx builds the site from these pages. The navigation is in index.md."""
 
+import logging
 from importlib import metadata
 from typing import ClassVar
 
@@ -8,6 +9,8 @@ from pygments.lexer import inherit
 from pygments.lexers.sql import PsqlRegexLexer
 from pygments.token import Punctuation
 from sphinx.application import Sphinx
+
+logging.getLogger("alembic").setLevel(logging.WARNING)  # it logs when autodoc imports it
 
 project = "rdq"
 release = metadata.version("rdq-runner")

@@ -26,6 +26,7 @@ from rdq_runner.tasks.outcomes import Ambiguous, Cancelled, MalformedPayload, Pe
 from rdq_runner.tasks.task import Task
 
 if TYPE_CHECKING:
+    from rdq_runner.database.migrate import MigrationError, migrate
     from rdq_runner.runner import Runner
 
 __all__ = [
@@ -36,6 +37,7 @@ __all__ = [
     "Handlers",
     "HandlersError",
     "MalformedPayload",
+    "MigrationError",
     "NewCall",
     "NewTask",
     "Permanent",
@@ -50,6 +52,7 @@ __all__ = [
     "guard_async",
     "guarded",
     "guarded_async",
+    "migrate",
     "submit",
     "submit_async",
     "submit_many",
@@ -79,4 +82,8 @@ def __getattr__(name: str) -> object:
         from rdq_runner.runner import Runner
 
         return Runner
+    if name in ("MigrationError", "migrate"):  # they import yoyo
+        from rdq_runner.database import migrate as module
+
+        return getattr(module, name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -38,6 +38,7 @@ rdq-health       serves ``/metrics``, ``/healthz`` and ``/readyz``, with a threa
 rdq-queuegauges  reads the gauges of the queues for a scrape; ends after 90 seconds without one
 rdq-recount      counts the tasks of large queues, and ends
 rdq-log          writes the log of ``rdq-runner run``; belongs to the process, not to the runner
+rdq-systemd      feeds the watchdog of systemd for ``rdq-runner run``; belongs to the process too
 rdq-stop         runs `Runner.stop` after a signal, while the main thread waits for a second one
 ===============  ===============================================================================
 
@@ -80,7 +81,7 @@ from rdq_runner.monitoring.registry import Entry
 from rdq_runner.tasks.executors import Routes
 from rdq_runner.tasks.handlers import Handlers
 from rdq_runner.tasks.leases import Lease, Leases
-from rdq_runner.tasks.outcomes import Outcome, Release
+from rdq_runner.tasks.outcomes import Failure, Outcome, Release
 from rdq_runner.text import storable
 from rdq_runner.text.logs import Rarely, say
 from rdq_runner.tuning import DEFAULTS, Tuning
@@ -143,6 +144,8 @@ class Runner:
         to, in addition to the public internet.
     :param secret_prefixes: the name of an environment variable with the signing secret of a
         callback must start with one of these. Empty allows every name.
+    :param log_errors: log the message and the stack of each failed attempt. This is meant for
+        development, because they may contain secrets.
     :param tuning: internal times and limits, for tests. They can change in any release.
     :raises HandlersError: a handler with ``isolation="process"`` cannot be imported by a child
         process.
@@ -168,6 +171,7 @@ class Runner:
         registry: CollectorRegistry | None = None,
         allow_destinations: Sequence[str] = (),
         secret_prefixes: Sequence[str] = (),
+        log_errors: bool = False,
         tuning: Tuning = DEFAULTS,
     ) -> None:
         if concurrency < 1:
@@ -179,6 +183,7 @@ class Runner:
         self.interrupted = 0
         """How many handlers were still running when the last grace period ended."""
         self._grace = grace
+        self._log_errors = log_errors
         self._metrics_at = (metrics_address, metrics_port)
         self._events: SimpleQueue[_Event] = SimpleQueue()
         self._hurried = False
@@ -273,7 +278,7 @@ class Runner:
         )
         for loop in (self._reports, self._heartbeat, self._claims):
             database.when_back(loop.wake)
-        self._health = Health(
+        self.health = Health(
             threads=self._threads,
             claims=self._claims,
             leases=leases,
@@ -304,7 +309,7 @@ class Runner:
         """
         if self._threads or self._stopped.is_set():
             raise RuntimeError("a runner starts once")
-        self._monitor.start(self._health, *self._metrics_at)
+        self._monitor.start(self.health, *self._metrics_at)
         say(logging.INFO, "runner starts", runner=self.name)
         for executor in self._executors:
             executor.start()
@@ -353,13 +358,16 @@ class Runner:
         self._hurried = True
         self._leases.look_again()
 
-    def run(self) -> None:
+    def run(self, *, until_idle: bool = False) -> None:
         """Start the runner and return when it has stopped.
 
         It stops when another thread calls `stop`. If `run` is called in the main thread, it also
         stops after SIGTERM or SIGINT, and after SIGHUP unless that is ignored. A second signal ends
         the grace period.
 
+        :param until_idle: also stop when the runner has reported all its tasks, and no other task
+            of its queues can start within a second. It does not wait for later retries, for paused
+            queues, or for lanes that are stopped.
         :raises SchemaError: rdq is not installed in the database, or in a version that this package
             does not know.
         :raises TooManyOverdue: too many handlers run on after their timeout. Start a new process.
@@ -367,6 +375,8 @@ class Runner:
             as a queue that does not exist.
         :raises RuntimeError, OSError: as for `start`.
         """
+        if until_idle:
+            self._claims.when_idle = lambda: self._events.put(_Event.STOP_REQUESTED)
         with signals.taken(signals.to_stop(), lambda: self._events.put(_Event.STOP_REQUESTED)):
             self.start()
             stopper: threading.Thread | None = None
@@ -397,6 +407,9 @@ class Runner:
             return False
         if isinstance(outcome, Release) and outcome.warning and self._rarely.allows(outcome.reason):
             say(logging.WARNING, "runner cannot work", **lease.labels, reason=outcome.reason)
+        if self._log_errors and isinstance(outcome, Failure):
+            error = {"error_type": outcome.type, "message": outcome.message, "stack": outcome.stack}
+            say(logging.WARNING, "attempt failed", **lease.labels, **error)
         self._wake_reports()
         self._schedule.freed()
         return True

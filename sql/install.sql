@@ -82,6 +82,7 @@ set local client_encoding = 'UTF8';
 \ir ../migrations/0007.redrives.sql
 \ir ../migrations/0008.leases.sql
 \ir ../migrations/0009.lanes.sql
+\ir ../migrations/0010.dead_by_redrive.sql
 
 -- What everything else uses: callers and their rights, the audit, limits of texts, decisions about failures.
 \ir base/mutex.sql
@@ -117,6 +118,7 @@ set local client_encoding = 'UTF8';
 -- What operators do: look at dead letters, redrive, cancel and purge.
 \ir operate/dead_letter.sql
 \ir operate/cause.sql
+\ir operate/prefix.sql
 \ir operate/redrive.sql
 \ir operate/redrive_run.sql
 \ir operate/purge.sql

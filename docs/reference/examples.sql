@@ -107,6 +107,10 @@ from rdq.dead_letters('payments', error_type => 'Card*', since => now() - interv
 select fingerprint, handler, error_type, count, sample_message, growing
 from rdq.dead_letter_groups('payments');
 
+-- rdq.dead_letter_totals
+select name, count, causes, handlers, code_versions
+from rdq.dead_letter_totals('error_type', 'payments');
+
 -- rdq.fingerprint
 select rdq.fingerprint('charge', 'CardExpired', 'card 4711 has expired');
 
@@ -128,6 +132,9 @@ from rdq.history(:'task_id');
 
 -- rdq.envelope
 select jsonb_pretty(rdq.envelope(:'task_id') - 'attempts' - 'dead') as envelope;
+
+-- rdq.payload_text
+select rdq.payload_text(:'task_id');
 
 -- rdq.redrive
 select * from rdq.redrive(:'task_id', '{"order": 5, "card": "new"}'::json,
@@ -153,6 +160,9 @@ from rdq.redrive_where('payments', error_type => 'ConnectionError', canary => 5,
 
 -- not shown
 select redrive_id from rdq.redrives \gset
+
+-- rdq.full_id
+select rdq.full_id(left(:'redrive_id', 8), 'redrive');
 
 -- rdq.redrive_status
 select state, matched, sent, succeeded, died, undecided, canary_out
@@ -238,6 +248,9 @@ create role shop;
 
 -- rdq.grant_access
 select rdq.grant_access('shop', 'producer', '{payments,mails*}');
+
+-- view rdq.grants
+select * from rdq.grants;
 
 -- rdq.revoke_access
 select rdq.revoke_access('shop', 'producer');

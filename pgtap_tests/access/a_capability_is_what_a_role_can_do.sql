@@ -40,6 +40,8 @@ insert into sample values
   ('select count(*) from rdq.dead_letters(queue => ''q'')', 'viewer operator admin'),
   ('select count(*) from rdq.dead_letter_groups()', 'viewer operator admin'),
   ('select count(*) from rdq.history(%1$L)', 'viewer operator admin'),
+  ('select rdq.payload_text(%1$L)', 'viewer operator admin'),
+  ('select rdq.full_id(%1$L)', 'viewer operator admin'),
   ('select rdq.envelope(%1$L)', 'viewer operator admin'),
   ('select count(*) from rdq.doctor()', 'viewer operator admin'),
   ('select rdq.redrive(%1$L)', 'operator admin'),

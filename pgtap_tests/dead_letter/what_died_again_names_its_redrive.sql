@@ -19,7 +19,7 @@ select is(d.redrive_id, null, 'one that was redriven by itself has none') from r
 select is(
   array_agg(a.attname::text order by a.attnum),
   (
-    select (array_agg(c.name order by c.place))[11:] from pg_proc p
+    select (array_agg(c.name order by c.place))[12:] from pg_proc p
     cross join unnest(p.proargnames) with ordinality c (name, place)
     where p.oid = 'rdq.dead_letters'::regproc
   ),

@@ -31,7 +31,7 @@ select is_empty(
 
 select count(*) = 1 as has_checker from pg_extension where extname = 'plpgsql_check' \gset
 \if :has_checker
--- 2F005, the end without a return, is not one: after _refuse() there is nothing to return.
+-- 2F005, the end without a return, is not one: after a refusal there is nothing to return.
 select n.nspname as checker
 from pg_extension e
 join pg_namespace n on n.oid = e.extnamespace

@@ -17,7 +17,6 @@ from ipaddress import (
     ip_network,
 )
 from typing import Final
-from urllib.parse import urlsplit
 
 Address = IPv4Address | IPv6Address
 Network = IPv4Network | IPv6Network
@@ -81,18 +80,6 @@ class Destinations:
                 )
         return cls(tuple(networks), frozenset(hosts))
 
-    def refusal_of_url(self, url: str) -> str | None:
-        """Return why a URL is not allowed; None if it is allowed, or if its host is a name.
-
-        A name can be checked only when it is resolved; see `refusal`.
-        """
-        try:
-            host = urlsplit(url).hostname or ""
-            ip_address(host)
-        except ValueError:
-            return None
-        return self.refusal(host, host)
-
     def refusal(self, host: str, address: str) -> str | None:
         """Return why an address is not allowed; None if it is.
 
@@ -106,6 +93,12 @@ class Destinations:
             return None
         spelled = "" if str(target) == address else f" (that is {target})"
         return f"the address {address}{spelled} is {kind}, and this runner does not allow it"
+
+
+def entry_for(host: str, address: str) -> str:
+    """Return the entry for `Destinations.parse` that allows a host at this address."""
+    target, kind = _judged(address)
+    return str(target) if kind in _NETWORK_ONLY else host
 
 
 def effective(address: Address) -> Address:

@@ -9,6 +9,7 @@ import logging
 import os
 import random
 import re
+import socket
 import threading
 import time
 from collections.abc import Iterable, Mapping, Sequence
@@ -17,9 +18,11 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from importlib.metadata import version
 from typing import Final
+from urllib.parse import urlsplit
 
 from rdq_runner.callbacks import requests, signatures, verdicts
-from rdq_runner.callbacks.destinations import Destinations
+from rdq_runner.callbacks.destinations import Destinations, entry_for
+from rdq_runner.callbacks.name_lookup import Resolver
 from rdq_runner.callbacks.verdicts import Exchange, Rule, Trouble
 from rdq_runner.database.rows import Claim, Endpoint
 from rdq_runner.tasks.executors import Executor, Finish
@@ -73,15 +76,13 @@ class Callbacks:
     def register(self, endpoints: Iterable[Endpoint]) -> Mapping[tuple[str, str], Executor]:
         """Replace the endpoints by these, and return the routes to them.
 
-        It logs a warning for each endpoint whose URL contains an address that is not allowed.
+        It logs a warning for each endpoint that is new or changed, and has no allowed address.
         """
         before = self._endpoints
         self._endpoints = {(endpoint.queue, endpoint.handler): endpoint for endpoint in endpoints}
-        for key, endpoint in self._endpoints.items():
-            refused = self._destinations.refusal_of_url(endpoint.url)
-            if refused and endpoint != before.get(key):
-                labels = {"queue": endpoint.queue, "handler": endpoint.handler}
-                say(logging.WARNING, "endpoint is out of reach", **labels, reason=refused)
+        if new := [one for key, one in self._endpoints.items() if one != before.get(key)]:
+            with suppress(RuntimeError):  # the event loop has ended already
+                self._loop.call_soon_threadsafe(lambda: self._group.create_task(self._check(new)))
         return dict.fromkeys(self._endpoints, self)
 
     def start(self) -> None:
@@ -119,6 +120,27 @@ class Callbacks:
         async with self._client, asyncio.TaskGroup() as self._group:
             self._ready.set()
             await asyncio.Event().wait()
+
+    async def _check(self, endpoints: Iterable[Endpoint]) -> None:
+        """Warn of endpoints that this runner may not reach, before a task has to find that out."""
+        resolver = Resolver()
+        for endpoint in endpoints:
+            try:
+                host = urlsplit(endpoint.url).hostname or ""
+                addresses = await resolver.resolve(host, family=socket.AF_UNSPEC)
+                refusals = [self._destinations.refusal(host, one["host"]) for one in addresses]
+            except (OSError, ValueError):
+                continue  # each attempt will record this as its failure
+            if refusals and all(refusals):
+                entry = entry_for(host, addresses[0]["host"])
+                say(
+                    logging.WARNING,
+                    "endpoint is out of reach",
+                    queue=endpoint.queue,
+                    handler=endpoint.handler,
+                    reason=refusals[0],
+                    hint=f"If you trust it, start the runner with --allow-destination {entry}",
+                )
 
     def _begin(self, work: Iterable[_Work]) -> None:
         for one in work:

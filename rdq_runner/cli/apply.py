@@ -1,4 +1,4 @@
-"""``rdq-runner apply``: applies the queues, lanes and endpoints of the configuration file."""
+"""``rdq-runner apply``: applies the configuration file to the database."""
 
 import click
 import psycopg
@@ -17,7 +17,7 @@ from rdq_runner.text.terminal import visible
 @connection_options
 @click.option("--dry-run", is_flag=True, help="Show the changes, and change nothing.")
 def apply(config: Configuration | None, dsn: str, dry_run: bool) -> None:
-    """Apply the queues, lanes and endpoints of a configuration file.
+    """Apply a file of queues, lanes, endpoints and access.
 
     It creates them in the database or changes their settings, and prints what it changes. A second
     run changes nothing. With --dry-run, the exit status is 0 if there is nothing to change, and 3

@@ -6,7 +6,7 @@ from uuid import UUID
 import click
 
 from rdq_runner.cli import statements
-from rdq_runner.cli.command import command
+from rdq_runner.cli.command import command, shortened_id
 from rdq_runner.cli.dead_letters.filters import resolve_time
 from rdq_runner.cli.exits import CommandError, Exit
 from rdq_runner.cli.output.results import Output
@@ -20,17 +20,17 @@ COLUMNS: Final = (
     "action",
     "queue",
     "lane",
+    "affected",
     "task_id",
     "redrive_id",
-    "affected",
     "reason",
 )
 
 
 @command(None, "audit")
 @click.option("--queue", metavar="TEXT", help="Queue name.")
-@click.option("--task", type=click.UUID, help="Task id.")
-@click.option("--redrive", type=click.UUID, help="Id of a bulk redrive.")
+@click.option("--task", type=shortened_id("task"), metavar="ID", help="Task id.")
+@click.option("--redrive", type=shortened_id("redrive"), metavar="ID", help="Id of a bulk redrive.")
 @click.option("--who", metavar="TEXT", help="Name of the actor.")
 @click.option(
     "--action",

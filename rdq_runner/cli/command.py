@@ -2,17 +2,20 @@
 
 import contextlib
 import functools
+import re
 import sys
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, Literal, NamedTuple
+from uuid import UUID
 
 import click
 
+from rdq_runner.cli import statements
 from rdq_runner.cli.configuration.config_file import Configuration
 from rdq_runner.cli.configuration.options import connection_options, option
 from rdq_runner.cli.exits import CommandError, Exit
 from rdq_runner.cli.output.results import Format, Output
-from rdq_runner.cli.session import connected
+from rdq_runner.cli.session import CommandSession, connected
 
 Action = Callable[..., Exit | None]
 
@@ -35,6 +38,35 @@ class _Command(click.Command):
                     formatter.write_dl(records)
 
 
+class _Prefix(NamedTuple):
+    """The beginning of an id. `command` has the database complete it."""
+
+    digits: str
+    kind: str
+
+
+def shortened_id(kind: Literal["task", "redrive"]) -> Callable[[str], object]:
+    """Return the type of a parameter that takes an id or its beginning; the command gets a UUID.
+
+    It is for commands that only read, because a mistyped prefix could name something else.
+    """
+
+    def id_(text: str) -> object:
+        if re.fullmatch(r"[0-9a-fA-F]{8,31}", text.replace("-", "")):
+            return _Prefix(text, kind)
+        with contextlib.suppress(ValueError):
+            return UUID(text)
+        raise click.BadParameter(f"{text!r} is not an id, nor its first 8 or more digits")
+
+    return id_
+
+
+def _completed(session: CommandSession, value: object) -> object:
+    if isinstance(value, _Prefix):
+        return session.row(statements.full_id(value.digits, value.kind))["full_id"]
+    return value
+
+
 def command(
     group: click.Group | None, name: str, *, changes: bool = False
 ) -> Callable[[Action], click.Command]:
@@ -44,7 +76,8 @@ def command(
     becomes the exit status; None is success.
 
     :param group: the group to add the command to; None adds it to none.
-    :param changes: whether the command changes something, and so takes ``--actor``.
+    :param changes: whether the command changes something, and so takes ``--actor``, and never
+        waits in a pager.
     """
 
     def register(action: Action) -> click.Command:
@@ -66,8 +99,11 @@ def command(
                 raise click.UsageError("--json and --jsonl cannot be used together")
             format_ = Format.JSON if as_json else Format.JSONL if as_jsonl else Format.TABLE
             try:
-                with connected(dsn, actor=actor, show_sql=show_sql) as session:
-                    status = action(session, Output(format_, wide), **parameters)
+                with connected(
+                    dsn, actor=actor, show_sql=show_sql, only_looks=not changes
+                ) as session:
+                    given = {name: _completed(session, value) for name, value in parameters.items()}
+                    status = action(session, Output(format_, wide, paged=not changes), **given)
             except CommandError as failure:
                 click.echo(f"Error: {failure}", err=True)
                 status = failure.status

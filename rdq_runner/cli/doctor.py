@@ -2,12 +2,13 @@
 
 import json
 import os
+import re
 import shlex
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from ipaddress import ip_address
 from typing import Final
 
@@ -15,10 +16,13 @@ import click
 import psycopg
 from psycopg.conninfo import conninfo_to_dict
 
+from rdq_runner.cli.advice import for_shell
 from rdq_runner.cli.configuration.config_file import Configuration
 from rdq_runner.cli.configuration.options import connection_options
 from rdq_runner.cli.exits import Exit
+from rdq_runner.cli.output.results import page, wrapped
 from rdq_runner.database.functions import Functions
+from rdq_runner.database.mistakes import Misconfigured
 from rdq_runner.database.rows import Finding
 from rdq_runner.database.sessions import Database
 from rdq_runner.database.version import SchemaError, check_schema
@@ -69,8 +73,7 @@ def doctor(
     if as_json:
         click.echo(json.dumps([asdict(f) for f in findings], indent=2))
     else:
-        for line in _lines(findings):
-            click.echo(line)
+        page("\n".join(_lines(findings)))
     raise SystemExit(status)
 
 
@@ -95,6 +98,7 @@ def examine(
                 *_of_schema(Functions(open_), open_.info.user, deep),
                 *_of_client(open_, database, clock),
             ]
+            findings = [replace(f, advice=for_shell(f.advice, open_)) for f in findings]
     except psycopg.OperationalError as error:
         raise Unreachable(_unreachable(dsn, error)) from error
     finally:
@@ -225,6 +229,8 @@ def encryption_findings(hostaddr: str, encrypted: bool) -> Iterator[Finding]:
 
 
 def _unreachable(dsn: str, error: psycopg.Error) -> Finding:
+    if isinstance(error, Misconfigured):
+        return Finding("error", "connection", error.reason, f"# {error.mistake.hint}")
     parameters = conninfo_to_dict(dsn)
     where = [
         f"{flag} {shlex.quote(str(value))}"
@@ -247,11 +253,28 @@ def _one_line(error: psycopg.Error) -> str:
     return " ".join(str(error).split())
 
 
+def _advice_lines(advice: str) -> Iterator[str]:
+    """Yield what to paste, the remark on it, and a command that the remark ends with."""
+    # A mark within quotes belongs to a name.
+    parts = re.fullmatch(
+        r"""((?:[^'"]|'[^']*'|"[^"]*")*?)  (--|#) (.*?)(: rdq-runner .*)?""", advice
+    )
+    if parts is None:
+        yield advice
+        return
+    action, mark, remark, other = parts.groups("")
+    yield action
+    for line in wrapped(remark + other[:1], 12).splitlines():
+        yield click.style(f"{mark} {line.strip()}", dim=True)
+    if other:
+        yield click.style(f"{mark} {other[2:]}", dim=True)
+
+
 def _lines(findings: Sequence[Finding]) -> Iterator[str]:
     for found in findings:
         severity = click.style(f"{found.severity:8}", fg=_COLOURS[found.severity], bold=True)
-        yield f"{severity} {visible(found.subject)}: {visible(found.finding)}"
-        yield f"{'':8} {click.style(visible(found.advice), dim=True)}"
+        yield f"{severity} {wrapped(visible(f'{found.subject}: {found.finding}'), 9)}"
+        yield from (f"{'':8} {line}" for line in _advice_lines(visible(found.advice)))
     counts = Counter(found.severity for found in findings)
     summary = ", ".join(
         f"{counts[severity]} {severity}{'s' * (counts[severity] > 1)}"

@@ -33,7 +33,7 @@ MEANINGS: Final = {
     Exit.REFUSED: "not confirmed; nothing was changed",
     Exit.STOPPED: "the redrive was halted, paused or cancelled; or a purge or cancel stopped early",
     Exit.DIED_AGAIN: "the watched redrive is done, and some of its tasks died again",
-    Exit.FOUND: "doctor found warnings or errors",
+    Exit.FOUND: "doctor found warnings or errors, or a worker failed certify-worker",
     Exit.INTERRUPTED: "interrupted with Ctrl-C; a redrive that has begun continues",
 }
 
@@ -46,10 +46,15 @@ class CommandError(Exception):
 
     def __init__(self, message: str, status: Exit = Exit.ERROR, hint: str | None = None) -> None:
         text = f"{message}\nHint: {hint}" if hint else message
-        super().__init__(visible(text, keep="\n"))
+        super().__init__(_shown(text))
         self.status = status
 
 
 def refusal(error: BaseException) -> click.ClickException:
     """Return the exception that ends a command with the message of an error."""
-    return click.ClickException(visible(str(error), keep="\n"))
+    return click.ClickException(_shown(str(error)))
+
+
+def _shown(message: str) -> str:
+    # libpq indents its further lines with a tab.
+    return visible(message.replace("\n\t", "\n  "), keep="\n")

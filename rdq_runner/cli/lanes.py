@@ -11,9 +11,10 @@ from rdq_runner.cli.dead_letters.previews import counted
 from rdq_runner.cli.dead_letters.redrive_options import out_of_order_option
 from rdq_runner.cli.exits import Exit
 from rdq_runner.cli.output.results import Output
-from rdq_runner.cli.output.times import Moment, future
+from rdq_runner.cli.output.times import Moment, absolute, future
 from rdq_runner.cli.queues import missing_queue, read_settings, settings_argument
-from rdq_runner.cli.session import CommandSession
+from rdq_runner.cli.session import CommandSession, Row
+from rdq_runner.cli.waiting import OBSTACLES, lane_arguments
 
 COLUMNS: Final = (
     "queue",
@@ -69,6 +70,8 @@ def _list(
         raise missing_queue(queue)
     rows = session.rows(statements.lanes(queue, blocked, limit))
     output.table(rows, COLUMNS, session.now)
+    if output.is_table and any(_MOST_COUNTED in (row["waiting"], row["dead"]) for row in rows):
+        click.echo(f"waiting and dead are counted only up to {_MOST_COUNTED}", err=True)
     if output.is_table and len(rows) == limit:
         click.echo("there may be more; to see them, raise --limit", err=True)
 
@@ -83,7 +86,7 @@ def _show(session: CommandSession, output: Output, queue: str, lane: str) -> Non
     Example:
       rdq-runner lane show payments acme
     """
-    show_lane(session, output, queue, lane)
+    output.record(_find(session, queue, lane), session.now)
 
 
 @command(lane, "set", changes=True)
@@ -116,7 +119,10 @@ def _set(
     session.rows(
         statements.set_lane(queue, lane, None if reset else read_settings(settings), reason)
     )
-    show_lane(session, output, queue, lane)
+    row = _find(session, queue, lane)
+    own = " ".join(f"{name}={value}" for name, value in row["own_settings"].items())
+    has = f"its own {own}" if own else "the settings of its queue"
+    output.answer(row, session.now, f"lane {lane!r} has {has}", _counts(row))
 
 
 @command(lane, "pause", changes=True)
@@ -140,8 +146,13 @@ def _pause(
     Example:
       rdq-runner lane pause payments acme --until 2h --reason maintenance
     """
-    session.rows(statements.pause_lane(queue, lane, reason, resolve_time(until, session)))
-    show_lane(session, output, queue, lane)
+    ends_at = resolve_time(until, session)
+    session.rows(statements.pause_lane(queue, lane, reason, ends_at))
+    row = _find(session, queue, lane)
+    ends = f" until {absolute(ends_at)}" if ends_at else ""
+    why = f": {reason}" if reason else ""
+    undo = f"to resume it: rdq-runner lane resume {lane_arguments(queue, lane)}"
+    output.answer(row, session.now, f"lane {lane!r} is paused{ends}{why}", _counts(row), undo)
 
 
 @command(lane, "resume", changes=True)
@@ -160,7 +171,7 @@ def _resume(
       rdq-runner lane resume payments acme
     """
     session.rows(statements.resume_lane(queue, lane, reason))
-    show_lane(session, output, queue, lane)
+    show_reopened(session, output, queue, lane, f"lane {lane!r} is resumed")
 
 
 @command(lane, "redrive", changes=True)
@@ -208,10 +219,25 @@ def _redrive(
     return Exit.DONE if sent else Exit.NOTHING
 
 
-def show_lane(session: CommandSession, output: Output, queue: str, lane: str) -> None:
-    """Print a lane, even if it has no tasks."""
-    row = session.row(statements.lane_status(queue, lane))
-    output.record({"queue": queue, "lane": lane, **row}, session.now)
+def show_reopened(
+    session: CommandSession, output: Output, queue: str, lane: str, done: str
+) -> None:
+    """Say what was done to let a lane go on, and whether something else holds it up."""
+    row = _find(session, queue, lane)
+    cause = row["blocked_by"]
+    state = f"its tasks are still held up by {OBSTACLES[cause]}" if cause else "nothing holds it up"
+    output.answer(row, session.now, done, _counts(row), state)
+
+
+def _find(session: CommandSession, queue: str, lane: str) -> Row:
+    return {"queue": queue, "lane": lane, **session.row(statements.lane_status(queue, lane))}
+
+
+def _counts(row: Row) -> str:
+    return ", ".join(
+        f"{'at least ' * (row[name] >= _MOST_COUNTED)}{row[name]} {name}"
+        for name in ("running", "waiting", "dead")
+    )
 
 
 def _counted(dead: int) -> str:

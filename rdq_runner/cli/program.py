@@ -10,6 +10,8 @@ from rdq_runner.cli.output.streams import Program
 
 COMMANDS = OnDemand(
     run="rdq_runner.cli.run:run",
+    exporter="rdq_runner.cli.exporter:exporter",
+    dev="rdq_runner.cli.development.command:dev",
     migrate="rdq_runner.cli.schema:migrate",
     apply="rdq_runner.cli.apply:apply",
     doctor="rdq_runner.cli.doctor:doctor",
@@ -22,6 +24,7 @@ COMMANDS = OnDemand(
     top="rdq_runner.cli.top:top",
     uninstall="rdq_runner.cli.schema:uninstall",
     completion="rdq_runner.cli.completion:completion",
+    **{"certify-worker": "rdq_runner.cli.certify:certify_worker"},
 )
 
 

@@ -10,7 +10,7 @@ from rdq_runner.cli import statements
 from rdq_runner.cli.command import command
 from rdq_runner.cli.exits import CommandError, Exit
 from rdq_runner.cli.output.results import Output
-from rdq_runner.cli.session import CommandSession
+from rdq_runner.cli.session import CommandSession, Row
 from rdq_runner.text.storable import Json
 
 COLUMNS: Final = (
@@ -106,7 +106,10 @@ def _pause(session: CommandSession, output: Output, queue: str, reason: str | No
       rdq-runner queue pause payments --reason 'the bank is down'
     """
     session.rows(statements.pause_queue(queue, reason))
-    show_queue(session, output, queue)
+    row = _find(session, queue)
+    why = f": {row['pause_reason']}" if row["pause_reason"] else ""
+    undo = f"to resume it: rdq-runner queue resume {queue}"
+    output.answer(row, session.now, f"queue {queue} is paused{why}", _counts(row), undo)
 
 
 @command(queue, "resume", changes=True)
@@ -119,7 +122,8 @@ def _resume(session: CommandSession, output: Output, queue: str) -> None:
       rdq-runner queue resume payments
     """
     session.rows(statements.resume_queue(queue))
-    show_queue(session, output, queue)
+    row = _find(session, queue)
+    output.answer(row, session.now, f"queue {queue} is resumed", _counts(row))
 
 
 @command(queue, "drop", changes=True)
@@ -146,10 +150,17 @@ def show_queue(session: CommandSession, output: Output, queue: str) -> None:
 
     :raises CommandError: if it does not exist, or the role may not see it.
     """
+    output.record(_find(session, queue), session.now)
+
+
+def _find(session: CommandSession, queue: str) -> Row:
     for row in session.rows(statements.queue(queue)):
-        output.record(row, session.now)
-        return
+        return row
     raise missing_queue(queue)
+
+
+def _counts(row: Row) -> str:
+    return "{in_flight} running, {due} due, {scheduled} scheduled, {dead} dead".format_map(row)
 
 
 def missing_queue(queue: str) -> CommandError:

@@ -6,12 +6,13 @@ from uuid import UUID
 import click
 
 from rdq_runner.cli import statements
-from rdq_runner.cli.command import ask, command
+from rdq_runner.cli.command import ask, command, shortened_id
 from rdq_runner.cli.exits import Exit
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.session import CommandSession
-from rdq_runner.cli.watch_redrive import watch
+from rdq_runner.cli.watch_redrive import show_errors, summary, watch
 from rdq_runner.database.enumerations import REDRIVE_STATES
+from rdq_runner.text.terminal import visible
 
 COLUMNS: Final = (
     "redrive_id",
@@ -26,8 +27,12 @@ COLUMNS: Final = (
     "began_at",
     "actor",
 )
+_IN_SUMMARY: Final = frozenset(
+    {"state", "state_reason", "matched", "sent", "succeeded", "died", "undecided", "skipped"}
+)
 
 _id = click.argument("redrive_id", type=click.UUID)
+_shortened_id = click.argument("redrive_id", type=shortened_id("redrive"))
 _reason = click.option("--reason", help="Reason to record in the audit.")
 
 interval_option = click.option(
@@ -70,19 +75,29 @@ def _list(session: CommandSession, output: Output, states: tuple[str, ...], limi
 
 
 @command(redrive, "show")
-@_id
+@_shortened_id
 def _show(session: CommandSession, output: Output, redrive_id: UUID) -> None:
     """Show a bulk redrive with its filter, state and counts.
+
+    If tasks died again, their errors come first.
 
     \b
     Example:
       rdq-runner redrive show 01980000-0000-7000-8000-000000000000
     """
-    show_redrive(session, output, redrive_id)
+    row = session.row(statements.redrive_status(redrive_id))
+    if output.is_table:
+        show_errors(session, row)
+    if output.is_table and not output.wide:
+        # Says nothing twice and nothing that is empty, so that the errors stay on the screen.
+        output.answer(row, session.now, *summary(row), "")
+        row["skipped_why"] = {why: count for why, count in row["skipped_why"].items() if count}
+        row = {name: value for name, value in row.items() if value and name not in _IN_SUMMARY}
+    output.record(row, session.now)
 
 
 @command(redrive, "watch")
-@_id
+@_shortened_id
 @interval_option
 def _watch(session: CommandSession, output: Output, redrive_id: UUID, interval: float) -> Exit:
     """Show the progress of a bulk redrive until it ends.
@@ -110,7 +125,7 @@ def _pause(session: CommandSession, output: Output, redrive_id: UUID, reason: st
       rdq-runner redrive pause 01980000-0000-7000-8000-000000000000 --reason slow
     """
     session.rows(statements.pause_redrive(redrive_id, reason))
-    show_redrive(session, output, redrive_id)
+    show_redrive(session, output, redrive_id, then="resume")
 
 
 @command(redrive, "resume", changes=True)
@@ -129,12 +144,13 @@ def _resume(
       rdq-runner redrive resume 01980000-0000-7000-8000-000000000000 --yes
     """
     row = session.row(statements.redrive_status(redrive_id))
-    output.show([row], (*COLUMNS[:9], "state_reason"), session.now, err=True)
+    show_errors(session, row)
+    click.echo("\n".join(map(visible, summary(row))), err=True)
     remaining = row["matched"] - row["sent"] - row["skipped"]
     if not ask(f"Continue this redrive, with {remaining} tasks still to send?", yes=yes):
         return Exit.REFUSED
     session.rows(statements.resume_redrive(redrive_id, reason))
-    show_redrive(session, output, redrive_id)
+    show_redrive(session, output, redrive_id, then="watch")
     return None
 
 
@@ -154,6 +170,14 @@ def _cancel(session: CommandSession, output: Output, redrive_id: UUID, reason: s
     show_redrive(session, output, redrive_id)
 
 
-def show_redrive(session: CommandSession, output: Output, redrive_id: UUID) -> None:
-    """Print the status of a redrive."""
-    output.record(session.row(statements.redrive_status(redrive_id)), session.now)
+def show_redrive(
+    session: CommandSession, output: Output, redrive_id: UUID, then: str | None = None
+) -> None:
+    """Say briefly how far a redrive has come.
+
+    :param then: the command that people probably need next, such as ``watch``.
+    """
+    row = session.row(statements.redrive_status(redrive_id))
+    output.answer(row, session.now, *summary(row))
+    if then:
+        click.echo(f"to {then} it: rdq-runner redrive {then} {redrive_id}", err=True)

@@ -31,6 +31,22 @@ higher threshold and gc.freeze() save a tenth of a runner's CPU time.
 EXIT_HOOKS_SECONDS: Final = 5.0
 """How long functions that others have registered with `atexit` may take."""
 
+metrics_address_option = option(
+    "--metrics-address",
+    "RDQ_METRICS_ADDRESS",
+    default="127.0.0.1",
+    show_default=True,
+    help="Address that the metrics port listens on.",
+)
+log_format_option = option(
+    "--log-format",
+    "RDQ_LOG_FORMAT",
+    type=click.Choice(["json", "text"]),
+    default="json",
+    show_default=True,
+    help="Format of the log, which goes to stderr.",
+)
+
 
 @click.command()
 @connection_options
@@ -87,6 +103,12 @@ EXIT_HOOKS_SECONDS: Final = 5.0
     help="Seconds that running handlers have to finish at shutdown.",
 )
 @option(
+    "--until-idle",
+    "RDQ_UNTIL_IDLE",
+    is_flag=True,
+    help="Exit when no task is running here and none can start within a second.",
+)
+@option(
     "--max-unreported",
     "RDQ_MAX_UNREPORTED",
     type=click.IntRange(min=1),
@@ -116,21 +138,8 @@ EXIT_HOOKS_SECONDS: Final = 5.0
     type=click.IntRange(0, 65535),
     help="Port for /metrics, /healthz and /readyz; 0 chooses a free one.  [default: not served]",
 )
-@option(
-    "--metrics-address",
-    "RDQ_METRICS_ADDRESS",
-    default="127.0.0.1",
-    show_default=True,
-    help="Address that the metrics port listens on.",
-)
-@option(
-    "--log-format",
-    "RDQ_LOG_FORMAT",
-    type=click.Choice(["json", "text"]),
-    default="json",
-    show_default=True,
-    help="Format of the log, which goes to stderr.",
-)
+@metrics_address_option
+@log_format_option
 @option(
     "--log-level",
     "RDQ_LOG_LEVEL",
@@ -138,6 +147,12 @@ EXIT_HOOKS_SECONDS: Final = 5.0
     default="info",
     show_default=True,
     help="Lowest level to log. The beginning and end of each attempt have the level info.",
+)
+@option(
+    "--log-errors",
+    "RDQ_LOG_ERRORS",
+    is_flag=True,
+    help="Log the message and stack of each failure. For development: they may contain secrets.",
 )
 def run(
     config: Configuration | None,
@@ -150,6 +165,7 @@ def run(
     lease: float | None,
     poll_interval: float,
     grace: float,
+    until_idle: bool,
     max_unreported: int,
     allow_destinations: tuple[str, ...],
     secret_prefixes: tuple[str, ...],
@@ -157,6 +173,7 @@ def run(
     metrics_address: str,
     log_format: logs.LogFormat,
     log_level: logs.LogLevel,
+    log_errors: bool,
 ) -> None:
     """Claim tasks from the given queues, and run their handlers.
 
@@ -168,6 +185,7 @@ def run(
     # handler. Until the runner replaces these handlers there is no work to finish.
     with signals.taken(signals.to_stop(), lambda: sys.exit(0)):
         from rdq_runner.execution.timeouts import TooManyOverdue
+        from rdq_runner.monitoring import systemd
         from rdq_runner.runner import Runner
 
         logs.configure(log_format, log_level)
@@ -196,21 +214,23 @@ def run(
                 secret_prefixes=secret_prefixes,
                 metrics_port=metrics_port,
                 metrics_address=metrics_address,
+                log_errors=log_errors,
             )
         except (HandlersError, ValueError, psycopg.Error) as error:
             raise refusal(error) from error
         code = 0
         try:
             gc.freeze()
-            runner.run()
+            systemd.keep_informed(runner.health)
+            runner.run(until_idle=until_idle)
         except (SchemaError, TooManyOverdue, psycopg.Error, OSError) as error:
             refused = refusal(error)
             refused.show()
             code = refused.exit_code
-        _end(code)
+        end_process(code)
 
 
-def _end(code: int) -> NoReturn:
+def end_process(code: int) -> NoReturn:
     """End the process, even if threads of handlers are still running.
 
     The interpreter would wait for a thread that a handler has left behind, or for one of

@@ -47,7 +47,7 @@ def migrate(
 @connection_options
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def uninstall(config: Configuration | None, dsn: str, yes: bool) -> None:
-    """Remove the schema rdq with all tasks, histories and the audit.
+    """Remove rdq with all tasks, histories and the audit.
 
     It shows what would be deleted and asks for confirmation. If anything else depends on the
     schema, such as a view of your own, nothing is deleted.

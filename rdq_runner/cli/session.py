@@ -29,6 +29,12 @@ Connect = Callable[[], psycopg.Connection[Any]]
 
 # rdq's SQLSTATEs for a queue, and for a task or redrive, that does not exist.
 _NOT_FOUND: Final = frozenset({"RD001", "RD003"})
+_COMMANDS_IN_HINTS: Final = {
+    "out_of_order => true": "--out-of-order",
+    "with rdq.create_queue": "with 'rdq-runner queue create'",
+    " To list the queues: select queue from rdq.queues;": "\nTo list them: rdq-runner queue list",
+    "select * from rdq.redrives;": "rdq-runner redrive list",
+}
 
 
 class CommandSession:
@@ -129,8 +135,13 @@ class CommandSession:
 
 
 @contextlib.contextmanager
-def connected(dsn: str, *, actor: str | None, show_sql: bool) -> Iterator[CommandSession]:
-    """Open a session for the block, and turn errors of the database into a `CommandError`."""
+def connected(
+    dsn: str, *, actor: str | None, show_sql: bool, only_looks: bool = False
+) -> Iterator[CommandSession]:
+    """Open a session for the block, and turn errors of the database into a `CommandError`.
+
+    :param only_looks: the capability viewer is all that the block needs.
+    """
     try:
         session = CommandSession(partial(_connect, dsn), actor=actor, show_sql=show_sql)
         with contextlib.closing(session):
@@ -140,6 +151,10 @@ def connected(dsn: str, *, actor: str | None, show_sql: bool) -> Iterator[Comman
     except UnicodeEncodeError as error:
         raise CommandError("an argument is not valid text in this system's encoding") from error
     except psycopg.Error as error:
+        if only_looks and isinstance(error, psycopg.errors.InsufficientPrivilege):
+            with contextlib.suppress(psycopg.Error), conninfo.connect(dsn) as connection:
+                hint = Functions(connection).grant_hint("viewer", None)
+                raise CommandError(str(explained(error)), hint=hint) from error
         raise explained(error) from error
 
 
@@ -159,7 +174,9 @@ def explained(error: psycopg.Error) -> CommandError:
     """Turn an error of the database into one with its message, its hint and an exit status."""
     status = Exit.NOTHING if error.sqlstate in _NOT_FOUND else Exit.ERROR
     message = error.diag.message_primary or str(error) or type(error).__name__
-    hint = (error.diag.message_hint or "").replace("out_of_order => true", "--out-of-order")
+    hint = error.diag.message_hint or ""
+    for sql, command in _COMMANDS_IN_HINTS.items():
+        hint = hint.replace(sql, command)
     return CommandError(message.strip(), status, hint)
 
 

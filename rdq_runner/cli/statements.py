@@ -147,6 +147,16 @@ def dead_letter_groups(filters: Arguments, max_rows: int) -> Statement:
     return _rows("dead_letter_groups", {**filters, "max_rows": max_rows})
 
 
+def dead_letter_totals(group_by: str, filters: Arguments, max_rows: int) -> Statement:
+    """Count dead letters by error type, handler or code version."""
+    return _rows("dead_letter_totals", {"group_by": group_by, **filters, "max_rows": max_rows})
+
+
+def full_id(prefix: str, kind: str) -> Statement:
+    """Complete the beginning of a task's or a redrive's id."""
+    return _do("full_id", {"prefix": prefix, "kind": kind})
+
+
 def dead_letter_timeline(filters: Arguments, bucket: object, max_rows: int) -> Statement:
     """Count dead letters by time of death and cause."""
     return _rows("dead_letter_timeline", {**filters, "bucket": bucket, "max_rows": max_rows})
@@ -222,6 +232,12 @@ def cancel_redrive(redrive_id: UUID, reason: str | None) -> Statement:
 def task(task_id: UUID) -> Statement:
     """Return the status of a task."""
     return Statement("select * from rdq.tasks where task_id = %(id)s", {"id": task_id})
+
+
+def lane_of(task_id: UUID) -> Statement:
+    """Return the queue and the lane of a task, if it has a lane."""
+    query = "select queue, lane from rdq.tasks where task_id = %(id)s and lane is not null"
+    return Statement(query, {"id": task_id})
 
 
 def why_waiting(task_id: UUID) -> Statement:

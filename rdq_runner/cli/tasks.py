@@ -6,7 +6,7 @@ import click
 
 from rdq_runner.cli import statements
 from rdq_runner.cli.batches import in_batches
-from rdq_runner.cli.command import ask, command
+from rdq_runner.cli.command import ask, command, shortened_id
 from rdq_runner.cli.dead_letters.filters import resolve_time
 from rdq_runner.cli.exits import CommandError, Exit
 from rdq_runner.cli.output.results import Output
@@ -21,7 +21,7 @@ def task() -> None:
 
 
 @command(task, "show")
-@click.argument("task_id", type=click.UUID)
+@click.argument("task_id", type=shortened_id("task"))
 def _show(session: CommandSession, output: Output, task_id: UUID) -> None:
     """Show a task's status, attempts and last error.
 
@@ -29,11 +29,11 @@ def _show(session: CommandSession, output: Output, task_id: UUID) -> None:
     Example:
       rdq-runner task show 01980000-0000-7000-8000-000000000000
     """
-    show_task(session, output, task_id)
+    output.record(_find(session, task_id), session.now)
 
 
 @command(task, "why")
-@click.argument("task_id", type=click.UUID)
+@click.argument("task_id", type=shortened_id("task"))
 def _why(session: CommandSession, output: Output, task_id: UUID) -> None:
     """Say why a task is not running, and what you can do.
 
@@ -98,7 +98,9 @@ def _cancel(
         if dry_run:
             raise click.UsageError("a TASK_ID cannot be combined with --dry-run")
         session.rows(statements.cancel(task_id, reason))
-        show_task(session, output, task_id)
+        said = f"task {task_id} is cancelled, and is a dead letter"
+        undo = f"to run it again: rdq-runner dlq redrive {task_id}"
+        output.answer(_find(session, task_id), session.now, said, undo)
         return None
     filters = {
         "queue": queue,
@@ -122,14 +124,6 @@ def _cancel(
 
 def _counted(count: int) -> str:
     return "1 task" if count == 1 else f"{count} tasks"
-
-
-def show_task(session: CommandSession, output: Output, task_id: UUID) -> None:
-    """Print a task.
-
-    :raises CommandError: if it does not exist, or the role may not see it.
-    """
-    output.record(_find(session, task_id), session.now)
 
 
 def _find(session: CommandSession, task_id: UUID) -> Row:

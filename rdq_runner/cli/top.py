@@ -26,11 +26,11 @@ _COLUMNS: Final = {
     "runners": (
         "runner",
         "alive",
+        "code_version",
         "queues",
         "in_flight",
         "concurrency",
         "unreported",
-        "code_version",
         "started_at",
         "seen_at",
     ),

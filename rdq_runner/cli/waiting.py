@@ -62,7 +62,7 @@ _EXPLANATIONS: Final = {
 }
 _CHANGED: Final = ("Its status has just changed. To see it:", "task show {task_id}")
 
-_OBSTACLES: Final = {
+OBSTACLES: Final = {
     "queue_paused": "a paused queue",
     "queue_max_running": "a full queue",
     "paused": "a paused lane",
@@ -73,7 +73,7 @@ _OBSTACLES: Final = {
     "rate": "a lane's rate",
 }
 # In a command, a placeholder stands for a longer name.
-_LONGEST_NAME: Final = 200
+LONGEST_NAME: Final = 200
 
 
 def explanation(task: Row, causes: Sequence[Row], now: datetime) -> str:
@@ -88,7 +88,7 @@ def explanation(task: Row, causes: Sequence[Row], now: datetime) -> str:
 
 def obstacle(held_up_by: Mapping[str, int]) -> str:
     """Name what holds up most tasks of a redrive: "a full lane"."""
-    return _OBSTACLES[max(held_up_by, key=lambda cause: held_up_by[cause])]
+    return OBSTACLES[max(held_up_by, key=lambda cause: held_up_by[cause])]
 
 
 def _lines(task: Row, cause: Row, now: datetime) -> Iterator[str]:
@@ -97,7 +97,7 @@ def _lines(task: Row, cause: Row, now: datetime) -> Iterator[str]:
     values = {
         **task,
         **detail,
-        "lane": task["lane"] and _lane_arguments(task["queue"], task["lane"]),
+        "lane": task["lane"] and lane_arguments(task["queue"], task["lane"]),
         "reason": f" ({detail['reason']})" if "reason" in detail else "",
         "breaker": f"is open, and tries again {when}" if when else "lets only a few tasks through",
         "when": when,
@@ -111,9 +111,9 @@ def _lines(task: Row, cause: Row, now: datetime) -> Iterator[str]:
             yield textwrap.fill(text, shutil.get_terminal_size().columns)
 
 
-def _lane_arguments(queue: str, lane: str) -> str:
+def lane_arguments(queue: str, lane: str) -> str:
     """Return the arguments QUEUE and LANE for a shell; a stranger may have chosen the lane."""
-    if len(lane) > _LONGEST_NAME:
+    if len(lane) > LONGEST_NAME:
         word = "LANE"
     elif lane.isprintable() and "\\" not in lane:
         word = shlex.quote(lane)

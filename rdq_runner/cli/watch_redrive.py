@@ -8,6 +8,7 @@ from uuid import UUID
 import click
 
 from rdq_runner.cli import statements
+from rdq_runner.cli.dead_letters.previews import GROUP_COLUMNS
 from rdq_runner.cli.exits import Exit
 from rdq_runner.cli.output.progress import Progress
 from rdq_runner.cli.output.results import Format, Output
@@ -19,6 +20,7 @@ NO_PROGRESS_SECONDS: Final = 30.0
 """After so long without a change, a message says what the cause may be."""
 
 _STOPPED: Final = frozenset({"HALTED", "PAUSED", "CANCELLED"})
+_MOST_CAUSES: Final = 5
 
 
 def watch(
@@ -38,9 +40,30 @@ def watch(
             f"the redrive continues; to watch it: rdq-runner redrive watch {redrive_id}", err=True
         )
         return Exit.INTERRUPTED
+    show_errors(session, row)
     if output.format is not Format.JSONL:
-        output.record(row, session.now)
+        output.answer(row, session.now, *summary(row))
+    if not output.is_table and row["state"] in _STOPPED:
+        click.echo(visible(summary(row)[0]), err=True)
     return _conclude(row)
+
+
+def show_errors(session: CommandSession, row: Row) -> None:
+    """Print to stderr why tasks of a redrive died again, if any of them are still dead."""
+    query = statements.dead_letter_groups({"redrive_id": row["redrive_id"]}, _MOST_CAUSES + 1)
+    if row["died"] and (groups := session.rows(query)):
+        some = f" (the {_MOST_CAUSES} most frequent causes)" if len(groups) > _MOST_CAUSES else ""
+        click.echo(f"why tasks died again{some}:", err=True)
+        Output(Format.TABLE).show(groups[:_MOST_CAUSES], GROUP_COLUMNS, session.now, err=True)
+        click.echo(err=True)
+
+
+def summary(row: Row) -> tuple[str, str]:
+    """Return the state of a redrive and its counts, a line each."""
+    reason = f": {row['state_reason']}" if row["state_reason"] else ""
+    counts = ["{sent} of {matched} sent: {succeeded} succeeded, {died} died again".format_map(row)]
+    counts += [f"{row[name]} {name}" for name in ("undecided", "cancelled", "skipped") if row[name]]
+    return f"the redrive is {row['state']}{reason}", ", ".join(counts)
 
 
 def _follow(
@@ -55,7 +78,7 @@ def _follow(
     if output.format is Format.JSONL:
         output.record(row, session.now)
     while True:
-        progress.update(_finished(row), _summary(row))
+        progress.update(_finished(row), _progress(row))
         if row["state"] in _STOPPED or (row["state"] == "DONE" and row["undecided"] == 0):
             return row
         time.sleep(interval_seconds)
@@ -86,29 +109,25 @@ def _finished(row: Row) -> int:
     return finished
 
 
-def _summary(row: Row) -> str:
+def _progress(row: Row) -> str:
     parts = [f"{row[name]} {name}" for name in ("sent", "succeeded", "died", "skipped")]
-    if row["canary_out"]:
+    if row["canary_out"] and row["state"] == "RUNNING":
         parts.append("waiting for the canary")
-    # Near the front, because a narrow terminal cuts the end off.
     held_up = f", held up by {obstacle(row['held_up_by'])}" if row["held_up_by"] else ""
     return f"{row['state']}{held_up}: {', '.join(parts)}"
 
 
 def _conclude(row: Row) -> Exit:
-    """Say how a redrive ended and what to do next, and return the exit status."""
+    """Say what to do next, and return the exit status."""
     redrive_id = row["redrive_id"]
-    if row["state"] in _STOPPED:
-        reason = f": {visible(row['state_reason'])}" if row["state_reason"] else ""
-        click.echo(f"the redrive is {row['state']}{reason}", err=True)
-        if row["state"] != "CANCELLED":
-            click.echo(
-                f"to continue it: rdq-runner redrive resume {redrive_id}\n"
-                f"to cancel it: rdq-runner redrive cancel {redrive_id}",
-                err=True,
-            )
-        return Exit.STOPPED
     if row["died"]:
-        click.echo(f"{row['died']} died again; to see why: rdq-runner dlq groups", err=True)
-        return Exit.DIED_AGAIN
-    return Exit.DONE
+        click.echo(f"to list them: rdq-runner dlq list --redrive {redrive_id}", err=True)
+    if row["state"] in {"HALTED", "PAUSED"}:
+        click.echo(
+            f"to continue it: rdq-runner redrive resume {redrive_id}\n"
+            f"to cancel it: rdq-runner redrive cancel {redrive_id}",
+            err=True,
+        )
+    if row["state"] in _STOPPED:
+        return Exit.STOPPED
+    return Exit.DIED_AGAIN if row["died"] else Exit.DONE

@@ -11,6 +11,8 @@ from typing import Any, Final
 import psycopg
 from psycopg.conninfo import conninfo_to_dict
 
+from rdq_runner.database.mistakes import diagnosed
+
 # Takes precedence over PGCLIENTENCODING and the encoding of the database. psycopg decodes text by
 # this setting, and would return bytes for SQL_ASCII.
 _PINNED: Final = {"client_encoding": "UTF8"}
@@ -50,7 +52,8 @@ def connect(dsn: str) -> psycopg.Connection[Any]:
 
     :raises psycopg.Error: the connection cannot be opened, or `dsn` is malformed.
     """
-    connection = psycopg.connect(**parameters(dsn), autocommit=True, prepare_threshold=None)
+    with diagnosed(dsn):
+        connection = psycopg.connect(**parameters(dsn), autocommit=True, prepare_threshold=None)
     connection.isolation_level = ISOLATION
     return connection
 

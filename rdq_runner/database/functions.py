@@ -28,25 +28,28 @@ from rdq_runner.database.uuid_arrays import UuidArray, UuidArrayDumper
 from rdq_runner.text.storable import Json
 
 SUBMIT: Final = """
-    select rdq.submit(
+    select uuid_send(rdq.submit(
       queue => %(queue)s, handler => %(handler)s, payload => %(payload)s::bytea,
-      headers => %(headers)s::jsonb, run_at => %(run_at)s::timestamptz,
-      give_up_at => %(give_up_at)s::timestamptz, max_attempts => %(max_attempts)s::integer,
+      headers => %(headers)s::text::jsonb, run_at => %(run_at)s::text::timestamptz,
+      give_up_at => %(give_up_at)s::text::timestamptz, max_attempts => %(max_attempts)s::integer,
       dedupe_key => %(dedupe_key)s, handler_version => %(handler_version)s,
-      error => %(error)s::jsonb, task_id => %(task_id)s::uuid, content_type => %(content_type)s,
-      lane => %(lane)s
-    )
+      error => %(error)s::text::jsonb, task_id => %(task_id)s::text::uuid,
+      content_type => %(content_type)s, lane => %(lane)s
+    ))
     """
-"""Sent by producers, on their own connections."""
+"""Sent by producers, on their own connections. JSON, times and ids travel as text or bytes, because
+applications register their own conversions for those types."""
 
 SUBMIT_PLAIN: Final = """
-    select rdq.submit_many(
+    select uuid_send(rdq.submit_many(
       queue => %(queue)s, handlers => %(handlers)b::text[], payloads => %(payloads)b::bytea[],
       content_types => %(content_types)b::text[]
-    )
+    ))
     """
 """Submits tasks that have no options. It is faster than `SUBMIT_MANY`."""
-SUBMIT_MANY: Final = "select rdq.submit_many(queue => %(queue)s, tasks => %(tasks)s::text)"
+SUBMIT_MANY: Final = """
+    select uuid_send(rdq.submit_many(queue => %(queue)s, tasks => %(tasks)s::text))
+    """
 
 COMPLETE: Final = "select rdq.complete(task_id => %s, claim_token => %s)"
 """Sent at the end of a transactional handler, in its transaction."""
@@ -66,7 +69,7 @@ QUEUE_STATS: Final = """
       coalesce(extract(epoch from s.oldest_dead_age), 0)::float8 as oldest_dead_age_seconds,
       coalesce(w.runners, 0) + (select count(*) from runner r where r.queues is null) as runners,
       extract(epoch from statement_timestamp() - s.counted_at)::float8 as stats_age_seconds,
-      s.recount_due
+      s.recount_due, s.demand
     from rdq.recent_queue_stats() s
     left join worked_on w on w.queue = s.queue
     """
@@ -352,6 +355,14 @@ class Functions:
         """
         query = "select severity, subject, finding, advice from rdq.doctor(deep => %s)"
         return self._rows(query, [deep], class_row(Finding))
+
+    def grant_hint(self, capability: str, queues: Sequence[str] | None) -> str:
+        """Return how the session's role can get a capability; None means in all queues."""
+        [(call,)] = self._rows(
+            "select format('rdq.grant_access(%%L, %%L, %%L)', current_user, %s::text, %s::text[])",
+            [capability, queues or ["*"]],
+        )
+        return f"The owner or an admin of rdq can permit it: select {call};"
 
     def clock(self) -> float:
         """Return the database's clock, in seconds since 1970."""

@@ -22,6 +22,7 @@ from yoyo.connections import DatabaseURI
 from yoyo.migrations import MigrationList, default_migration_table
 
 from rdq_runner.database import conninfo, locks, schema_files
+from rdq_runner.database.mistakes import diagnosed
 
 BOOKKEEPING = "rdq_migrations"
 """The schema with the records of the migration steps, yoyo's and ours."""
@@ -83,7 +84,8 @@ def migrate(
     :raises psycopg.Error: the database cannot be reached, or refuses a statement.
     """
     migrations = read_migrations(str(schema_files.MIGRATIONS))
-    backend = _Backend(dsn)
+    with diagnosed(dsn):
+        backend = _Backend(dsn)
     with closing(backend.connection):
         _take_turn(backend, wait_seconds)
         backend.limit_waiting(lock_timeout_seconds)

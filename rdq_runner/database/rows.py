@@ -141,6 +141,7 @@ class QueueStats:
     runners: int
     stats_age_seconds: float
     recount_due: bool
+    demand: int
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,11 +23,14 @@ import psycopg
 
 from rdq_runner.database import conninfo
 from rdq_runner.database.functions import Functions
+from rdq_runner.database.mistakes import Misconfigured, diagnosed
 from rdq_runner.database.recovery import Recovery
 from rdq_runner.database.timers import Timers
 from rdq_runner.database.watchdog import AsyncConnection, Connection, Watch
 from rdq_runner.text.logs import Rarely, say
 from rdq_runner.tuning import DEFAULTS, Tuning
+
+UNAVAILABLE: Final = "database unavailable"
 
 FIRST_PAUSE_SECONDS: Final = 0.1
 
@@ -92,6 +95,8 @@ class Database:
     """
 
     def __init__(self, dsn: str, application_name: str, tuning: Tuning = DEFAULTS) -> None:
+        self._dsn = dsn
+        self._has_connected = False
         self._parameters = {
             **_PARAMETERS,
             "fallback_application_name": application_name,
@@ -101,6 +106,8 @@ class Database:
         self.tuning = tuning
         self.outages = 0
         """How many outages there have been."""
+        self.problem = UNAVAILABLE
+        """Why the database is `out`, while it is."""
         self.recovery = Recovery(tuning.recovery_seconds)
         self.backends: dict[int, str] = {}
         """The purpose of each session, by the process id of its server process."""
@@ -131,9 +138,11 @@ class Database:
         :raises psycopg.Error: the connection cannot be opened.
         """
         patience = patience or self.tuning.answer_seconds
-        connection = Connection.connect(
-            **self._within(patience), autocommit=True, prepare_threshold=None
-        )
+        with diagnosed(self._dsn, has_worked=self._has_connected):
+            connection = Connection.connect(
+                **self._within(patience), autocommit=True, prepare_threshold=None
+            )
+        self._has_connected = True
         connection.watch = self._watch(patience)
         connection.isolation_level = conninfo.ISOLATION
         return connection
@@ -169,6 +178,7 @@ class Database:
         :param seen: the value of `outages` when the session connected. A thread may learn only now
             that an earlier outage has broken its connection; that is not another outage.
         """
+        mistake = error.mistake if isinstance(error, Misconfigured) else None
         with self._lock:
             first = not self._lost_by
             if first and seen != self.outages:
@@ -180,9 +190,21 @@ class Database:
                 self._absence_reported_by.add(purpose)
                 self.recovery.lost()
             self.outages += first
+            self.problem = mistake.problem if mistake else UNAVAILABLE
             self._lost_by.add(purpose)
-        event = "database unavailable" if is_outage(error) else "database refuses"
-        if self._rarely.allows(event, always=first):
+        event = UNAVAILABLE if is_outage(error) else "database refuses"
+        if not self._rarely.allows(mistake or event, always=first):
+            return
+        if isinstance(error, Misconfigured):
+            problem, hint = error.mistake
+            say(
+                logging.ERROR,
+                "wrong configuration",
+                problem=problem,
+                reason=error.reason,
+                hint=hint,
+            )
+        else:
             _log(event, purpose, error)
 
     def found(self, purpose: str, waited: float | None = None) -> None:

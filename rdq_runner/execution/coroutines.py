@@ -11,17 +11,17 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from rdq_runner.database.sessions import Database
 from rdq_runner.database.timers import Timer
 from rdq_runner.execution.timeouts import HandlerCall, Overdue, TimeLimits
 from rdq_runner.execution.transactions import AsyncTransactions
-from rdq_runner.tasks.attempts import outcome_of
+from rdq_runner.tasks.attempts import attempt_async
 from rdq_runner.tasks.executors import Finish
 from rdq_runner.tasks.handlers import Registration
 from rdq_runner.tasks.leases import Lease
-from rdq_runner.tasks.outcomes import Outcome, Release, Success
+from rdq_runner.tasks.outcomes import Outcome, Release
 from rdq_runner.tasks.shortages import handed_back, shortage
 from rdq_runner.text.logs import say
 
@@ -211,7 +211,7 @@ class Coroutines:
                 return connection
             outcome = loop.transactions.attempt(handler, lease, connection)
         else:
-            outcome = _call(handler, lease)
+            outcome = attempt_async(handler, lease.task)
         if attempt.timeout is None:
             return await outcome
         return await self._in_time(attempt, attempt.timeout, loop, outcome)
@@ -269,11 +269,3 @@ class Coroutines:
         say(logging.WARNING, "an async handler blocks its event loop: others begin on a new one")
         loop.drain()
         self._start_waiting(waiting)
-
-
-async def _call(handler: Registration, lease: Lease) -> Outcome:
-    try:
-        await cast("Awaitable[object]", handler.function(lease.task))
-    except BaseException as error:
-        return outcome_of(error, handler, lease.task)
-    return Success()

@@ -20,6 +20,7 @@ from typing import Any, Final
 from rdq_runner.execution.child_process import Cancel, Message, NotStarted, Order
 from rdq_runner.execution.timeouts import TimeLimits
 from rdq_runner.tasks.handlers import Handlers, HandlersError, Registration
+from rdq_runner.tasks.hooks import name_of
 from rdq_runner.tasks.leases import Lease
 from rdq_runner.tasks.outcomes import Failure, Outcome, Release
 from rdq_runner.tasks.shortages import handed_back
@@ -269,15 +270,22 @@ def _ending(code: int) -> tuple[str, dict[str, Any]]:
 
 
 def _pickled(handler: Registration) -> bytes:
-    if handler.function.__module__ == "__main__":
+    for hook in handler.hooks:
+        _pickle(f"hook {name_of(hook)!r}", hook, hook)
+    return _pickle(f"handler {handler.name!r}", handler.function, handler)
+
+
+def _pickle(what: str, function: object, value: object) -> bytes:
+    """Pickle a value with a function in it, which a child process will have to import."""
+    if function.__module__ == "__main__":
         raise HandlersError(
-            f"handler {handler.name!r} is in the program's main module, which a child process"
-            " cannot import: move it to another module"
+            f"{what} is in the program's main module, which a child process cannot import: move it"
+            " to another module"
         )
     try:
-        return pickle.dumps(handler)
+        return pickle.dumps(value)
     except Exception as error:
         raise HandlersError(
-            f"handler {handler.name!r} cannot be given to a child process: define it at the top"
-            f" level of its module ({type(error).__name__}: {error})"
+            f"{what} cannot be given to a child process: define it at the top level of its module"
+            f" ({type(error).__name__}: {error})"
         ) from error

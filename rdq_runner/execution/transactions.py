@@ -3,12 +3,14 @@
 The completion is the last statement of the handler's transaction. If the lease was lost, it changes
 nothing and the transaction is rolled back; if the commit fails, the task is not completed either.
 So the effects of a task in this database happen once, however often it is attempted.
+Hooks are entered outside the transaction, so they see a commit that fails.
 
 Connections are kept for later attempts, because the first calls of rdq's functions on a new one are
 slow. Before a connection is used again, the session settings of the last handler are reset.
 """
 
 import asyncio
+import logging
 import threading
 from collections.abc import Awaitable
 from contextlib import suppress
@@ -23,12 +25,14 @@ from rdq_runner.database.functions import RESET, complete, complete_async
 from rdq_runner.database.sessions import Database
 from rdq_runner.database.watchdog import AsyncConnection, Connection, shut
 from rdq_runner.execution.timeouts import HandlerCall, Overdue, TimeLimits
+from rdq_runner.tasks import hooks
 from rdq_runner.tasks.attempts import check_answer, outcome_of
 from rdq_runner.tasks.handlers import Registration
 from rdq_runner.tasks.leases import Lease
 from rdq_runner.tasks.outcomes import Committed, Failure, Outcome, Release
 from rdq_runner.tasks.shortages import handed_back
 from rdq_runner.text import storable
+from rdq_runner.text.logs import say
 
 CANCEL_SECONDS: Final = 2.0
 # psycopg limits each try to connect, but not the name lookup before it. The lookup needs a thread
@@ -171,20 +175,7 @@ class AsyncTransactions:
     ) -> Outcome:
         """Run a handler, and commit or roll back its transaction."""
         _allow_long_statements(connection, lease)
-        outcome: Outcome = _LOST
-        try:
-            async with connection.transaction() as transaction:
-                await cast(Awaitable[object], handler.function(lease.task, connection))
-                try:
-                    completed = await complete_async(connection, lease.claim)
-                except psycopg.errors.LockNotAvailable:  # not the handler's fault
-                    outcome = _LOCKED
-                    raise psycopg.Rollback(transaction) from None
-                if not completed:
-                    raise psycopg.Rollback(transaction)
-                outcome = Committed()
-        except BaseException as error:
-            outcome = _failed(error, handler, lease)
+        outcome = await _transact_async(connection, handler, lease)
         if _is_reusable(connection):
             connection.row_factory = tuple_row
             self._idle.append(connection)
@@ -212,20 +203,53 @@ class AsyncTransactions:
 
 
 def _transact(connection: psycopg.Connection[Any], handler: Registration, lease: Lease) -> Outcome:
-    outcome: Outcome = _LOST
+    ended: Outcome | None = None
     try:
-        with connection.transaction() as transaction:
-            check_answer(handler.function(lease.task, connection))
-            try:
-                completed = complete(connection, lease.claim)
-            except psycopg.errors.LockNotAvailable:  # not the handler's fault
-                outcome = _LOCKED
-                raise psycopg.Rollback(transaction) from None
-            if not completed:
-                raise psycopg.Rollback(transaction)
-            outcome = Committed()
+        with hooks.enter(handler.hooks, lease.task):
+            ended = _commit(connection, handler, lease)
     except BaseException as error:
-        return _failed(error, handler, lease)
+        return _failed(error, handler, lease, ended)
+    return ended
+
+
+async def _transact_async(
+    connection: psycopg.AsyncConnection[Any], handler: Registration, lease: Lease
+) -> Outcome:
+    ended: Outcome | None = None
+    try:
+        async with await hooks.enter_async(handler.hooks, lease.task):
+            ended = await _commit_async(connection, handler, lease)
+    except BaseException as error:
+        return _failed(error, handler, lease, ended)
+    return ended
+
+
+def _commit(connection: psycopg.Connection[Any], handler: Registration, lease: Lease) -> Outcome:
+    """Call a handler and complete its task, in one transaction."""
+    outcome = _LOST
+    with connection.transaction() as transaction:
+        check_answer(handler.function(lease.task, connection))
+        try:
+            if complete(connection, lease.claim):
+                return Committed()
+        except psycopg.errors.LockNotAvailable:  # not the handler's fault
+            outcome = _LOCKED
+        raise psycopg.Rollback(transaction)
+    return outcome
+
+
+async def _commit_async(
+    connection: psycopg.AsyncConnection[Any], handler: Registration, lease: Lease
+) -> Outcome:
+    outcome = _LOST
+    async with connection.transaction() as transaction:
+        await cast(Awaitable[object], handler.function(lease.task, connection))
+        try:
+            if await complete_async(connection, lease.claim):
+                return Committed()
+        except psycopg.errors.LockNotAvailable:  # not the handler's fault
+            outcome = _LOCKED
+        raise psycopg.Rollback(transaction)
     return outcome
 
 
@@ -260,15 +284,27 @@ def _is_reusable(connection: psycopg.Connection[Any] | psycopg.AsyncConnection[A
     )
 
 
-def _failed(error: BaseException, handler: Registration, lease: Lease) -> Outcome:
+def _failed(
+    error: BaseException, handler: Registration, lease: Lease, ended: Outcome | None
+) -> Outcome:
+    """Return the outcome of an attempt that raised an exception.
+
+    :param ended: how the transaction had ended before, which a hook can no longer change.
+    """
+    if ended is not None:
+        kind = type(error).__name__
+        say(logging.ERROR, "hook failed after the transaction", **lease.labels, error_type=kind)
+        return ended
     outcome = outcome_of(error, handler, lease.task)
     # A lost connection is TRANSIENT, because its transaction was rolled back. There is one
     # exception: the commit succeeded and only its answer was lost. Then the task is completed, and
     # this report is stale.
-    if (
-        isinstance(outcome, Failure)
-        and outcome.error_class is None
-        and issubclass(type(error), psycopg.OperationalError)
-    ):
+    if isinstance(outcome, Failure) and outcome.error_class is None and _is_operational(error):
         return replace(outcome, error_class="TRANSIENT")
     return outcome
+
+
+def _is_operational(error: BaseException) -> bool:
+    """Whether this is psycopg's OperationalError, by itself or as SQLAlchemy wraps it."""
+    original = error.__cause__ if type(error).__module__ == "sqlalchemy.exc" else error
+    return issubclass(type(original), psycopg.OperationalError)

@@ -7,7 +7,7 @@ import logging
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -17,14 +17,16 @@ from prometheus_client.registry import Collector
 
 from rdq_runner.database.enumerations import OPEN_REDRIVE_STATES
 from rdq_runner.database.functions import Functions
+from rdq_runner.database.mistakes import Misconfigured, needs
 from rdq_runner.database.rows import LaneStats, QueueStats
-from rdq_runner.database.sessions import Database
+from rdq_runner.database.sessions import UNAVAILABLE, Database
+from rdq_runner.database.version import SchemaError, check_schema
 from rdq_runner.monitoring.lane_gauges import lane_gauges
 from rdq_runner.monitoring.queue_counts import Recounts
 from rdq_runner.monitoring.registry import Entry
 from rdq_runner.tasks.leases import Leases
 from rdq_runner.text import logs
-from rdq_runner.text.logs import say
+from rdq_runner.text.logs import Rarely, say
 
 CACHE_SECONDS: Final = 1.0
 """Scrapes within this time share one query."""
@@ -115,6 +117,7 @@ _GAUGES: Final = {
     "scheduled": "Tasks that are due later, such as retries.",
     "in_flight": "Tasks that a worker has claimed, including those with an expired lease.",
     "expired": "Tasks whose lease has expired and that nobody has reclaimed yet.",
+    "demand": "Slots of workers that the queue can use now; 0 if it needs no worker.",
     "dead": "Dead letters.",
     "oldest_due_age_seconds": "How long the oldest due task has been due; 0 if there is none.",
     "oldest_dead_age_seconds": "Age of the oldest dead letter; 0 if there is none.",
@@ -137,9 +140,14 @@ class QueueGauges(Collector):
     A thread with a connection of its own queries the database, and a scrape waits for it for at
     most `ANSWER_SECONDS`. Without an answer, the gauges are missing from the scrape, and
     ``rdq_database_scrape_success`` is 0. This does not count as an outage of the database.
+
+    :param queues: the queues to ask for if the role may see none; None means all.
     """
 
-    def __init__(self, database: Database) -> None:
+    def __init__(self, database: Database, queues: Sequence[str] | None = None) -> None:
+        self.problem: str | None = "has not read the queues yet"
+        """Why the last query failed; None if it did not."""
+        self._queues = queues
         self._database = database
         self._recounts = Recounts(database)
         self._changed = threading.Condition()
@@ -148,7 +156,7 @@ class QueueGauges(Collector):
         self._closed = False
         self._answer: _Answer | None = None
         self._answered_at = float("-inf")
-        self._failing = False
+        self._rarely = Rarely()
 
     def describe(self) -> Iterable[Metric]:
         """Return the metrics without values; this does not query the database."""
@@ -159,7 +167,7 @@ class QueueGauges(Collector):
 
     def collect(self) -> Iterator[Metric]:
         """Return the metrics with their values, as far as the database answers in time."""
-        answer = self._ask()
+        answer = self.read(CACHE_SECONDS)
         families = self._families()
         redrives = self._redrives()
         if answer:
@@ -201,12 +209,13 @@ class QueueGauges(Collector):
             labels=[],
         )
 
-    def _ask(self) -> _Answer | None:
+    def read(self, max_age_seconds: float) -> _Answer | None:
+        """Return the last answer of the database, or ask again if it is older than this."""
         asked_at = time.monotonic()
         with self._changed:
             if self._closed:
                 return None
-            if asked_at - self._answered_at > CACHE_SECONDS:
+            if asked_at - self._answered_at > max_age_seconds:
                 self._asked = True
                 self._changed.notify_all()
                 if self._thread is None or not self._thread.is_alive():
@@ -226,19 +235,20 @@ class QueueGauges(Collector):
                 try:
                     connection = connection or self._database.connect(PATIENCE_SECONDS)
                     rdq = Functions(connection)
-                    with rdq.within(STATEMENT_SECONDS):
+                    with needs(rdq, "viewer", self._queues), rdq.within(STATEMENT_SECONDS):
+                        check_schema(rdq)
                         answer = _Answer(rdq.recent_queue_stats(), rdq.open_redrives())
                         # If the lanes take too long, the scrape still has the queues.
                         lanes = rdq.lane_stats([stats.queue for stats in answer.queues])
                         answer = replace(answer, lanes=lanes)
-                except psycopg.Error as error:
-                    self._say(error)
+                except (psycopg.Error, SchemaError) as error:
+                    self._failed(error)
                     too_much = isinstance(error, psycopg.errors.QueryCanceled)
                     if connection:
                         connection.close()
                         connection = None
                 else:
-                    self._failing = False
+                    self.problem = None
                     too_much = any(stats.recount_due for stats in answer.queues)
                 with self._changed:
                     self._answer, self._answered_at = answer, time.monotonic()
@@ -259,12 +269,16 @@ class QueueGauges(Collector):
                 return False
             return True
 
-    def _say(self, error: psycopg.Error) -> None:
-        if not self._failing:
-            self._failing = True
+    def _failed(self, error: psycopg.Error | SchemaError) -> None:
+        problem = str(error) if isinstance(error, SchemaError) else UNAVAILABLE
+        problem, hint = error.mistake if isinstance(error, Misconfigured) else (problem, None)
+        if self._rarely.allows(problem, always=self.problem is None):
             say(
                 logging.WARNING,
                 "no gauges of the queues",
-                sqlstate=error.sqlstate,
+                sqlstate=getattr(error, "sqlstate", None),
                 error_type=type(error).__name__,
+                reason=str(error).partition("\n")[0],
+                hint=hint,
             )
+        self.problem = problem

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
 from socketserver import TCPServer, ThreadingMixIn
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 
 from prometheus_client import CollectorRegistry, make_wsgi_app
@@ -43,6 +43,16 @@ _ANSWERED: Final = "rdq.answered"
 LONGEST_SILENCE_SECONDS: Final = 15.0
 
 
+class Checks(Protocol):
+    """What ``/healthz`` and ``/readyz`` ask."""
+
+    def liveness_problems(self) -> list[str]:
+        """Return why the process should be restarted."""
+
+    def readiness_problems(self) -> list[str]:
+        """Return why the process cannot do its work now."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class Health:
     """Decides whether the runner is alive, and whether it is ready.
@@ -61,7 +71,10 @@ class Health:
         """Return why the process should be restarted: its threads that have ended."""
         if not self.threads:
             return ["not started"]
-        return [f"{t.name} has ended" for t in self.threads.values() if not t.is_alive()]
+        # A copy, because a runner that starts is still adding its threads.
+        ended = [f"{t.name} has ended" for t in [*self.threads.values()] if not t.is_alive()]
+        # A runner that stops ends them on purpose. To kill it now would interrupt its handlers.
+        return ended if ended and not self.claims.stopping.is_set() else []
 
     def readiness_problems(self) -> list[str]:
         """Return why the runner claims no tasks now. A restart would not always help."""
@@ -69,7 +82,7 @@ class Health:
         if self.claims.stopping.is_set():
             found.append("stopping")
         if self.database.out:
-            found.append("database unavailable")
+            found.append(self.database.problem)
         worked_at = self.claims.worked_at
         if worked_at is None:
             found.append("has not claimed yet")
@@ -88,9 +101,16 @@ class HealthServer:
     """
 
     def __init__(
-        self, address: str, port: int, registry: CollectorRegistry, health: Health
+        self, address: str, port: int, registry: CollectorRegistry, health: Checks
     ) -> None:
-        self._server = _server_class(address, port)((address, port), _Request)
+        try:
+            self._server = _server_class(address, port)((address, port), _Request)
+        except OSError as error:
+            raise OSError(
+                f"the metrics cannot be served on port {port} of {address}: {error.strerror}\n"
+                "Hint: Choose another --metrics-port or --metrics-address. To see whether another"
+                f" process has the port: ss -ltnp 'sport = {port}'"
+            ) from error
         self._server.set_app(_application(registry, health))
         self.port: int = self._server.server_address[1]
         self._thread = threading.Thread(
@@ -109,7 +129,7 @@ class HealthServer:
         self._server.server_close()
 
 
-def _application(registry: CollectorRegistry, health: Health) -> "WSGIApplication":
+def _application(registry: CollectorRegistry, health: Checks) -> "WSGIApplication":
     metrics: WSGIApplication = make_wsgi_app(registry)
     scrapes = threading.BoundedSemaphore(MOST_SCRAPES)
     checks: dict[str, Callable[[], list[str]]] = {

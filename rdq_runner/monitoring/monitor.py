@@ -52,7 +52,7 @@ class Monitor:
                 f" {os.environ.get('PROMETHEUS_MULTIPROC_DIR')!r} ({error.strerror}); create the"
                 " folder, or unset the variable, because a runner does not need it"
             ) from error
-        self._queues = QueueGauges(database)
+        self._queues = QueueGauges(database, entry.queues)
         self.metrics.show(
             RunnerGauges(
                 entry=entry,

@@ -21,9 +21,7 @@ from functools import wraps
 from typing import Any, Final, ParamSpec, TypeVar, Unpack, cast
 from uuid import UUID
 
-import psycopg
-
-from rdq_runner.producers.connections import AsyncSource, Source, check, opened, opened_async
+from rdq_runner.producers.connections import async_sender, sender
 from rdq_runner.producers.submit import NewCall, Payload, Submission, TaskOptions
 from rdq_runner.tasks.outcomes import Failure, describe
 from rdq_runner.text.logs import say
@@ -33,6 +31,8 @@ R = TypeVar("R")
 
 LONGEST_PAUSE_SECONDS: Final = 2.0
 """The longest pause between two calls in the process. Longer waits belong in the database."""
+
+_ABORTED: Final = "25P02"
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class Guard:
 
 @contextmanager
 def guard(
-    connection: Source,
+    connection: object,
     queue: str,
     handler: str,
     payload: Payload,
@@ -62,22 +62,22 @@ def guard(
 ) -> Iterator[Guard]:
     """Run a ``with`` block; if it fails, submit a task and continue after the block::
 
-        with guard(pool.connection, "payments", "charge", payload=message.value):
+        with guard(pool, "payments", "charge", payload=message.value):
             charge(message.value)
         consumer.commit()
 
     The block runs only once. Use `guarded` to try a few times before the task is submitted.
 
-    :param connection: a connection, or a function that opens one, such as ``pool.connection``. With
-        a connection, the task becomes part of its open transaction.
+    :param connection: as for `submit`. With a connection or session, the task becomes part of its
+        open transaction. With a pool, it is committed at once.
     :param payload: the payload of the task; it is encoded before the block can change it.
     :param reraise: raise the exception of the block again after the task was submitted.
     :param options: options of the task, as for `submit`; its `error` is the exception.
     :raises TypeError, ValueError: as `submit`, before the block runs.
-    :raises psycopg.Error: if the task could not be submitted. The exception of the block is its
+    :raises Exception: if the task could not be submitted. The exception of the block is its
         ``__context__``.
     """
-    check(connection, psycopg.Connection)
+    sender(connection)  # refuses a wrong one before anything has failed
     submission = Submission(queue, handler, payload, options)
     state = Guard()
     try:
@@ -90,7 +90,7 @@ def guard(
 
 @asynccontextmanager
 async def guard_async(
-    connection: AsyncSource,
+    connection: object,
     queue: str,
     handler: str,
     payload: Payload,
@@ -99,7 +99,7 @@ async def guard_async(
     **options: Unpack[TaskOptions],
 ) -> AsyncIterator[Guard]:
     """Guard an ``async with`` block like `guard`, on an asynchronous connection."""
-    check(connection, psycopg.AsyncConnection)
+    async_sender(connection)
     submission = Submission(queue, handler, payload, options)
     state = Guard()
     try:
@@ -111,7 +111,7 @@ async def guard_async(
 
 
 def guarded(
-    connection: Source,
+    connection: object,
     queue: str,
     handler: str,
     *,
@@ -122,7 +122,7 @@ def guarded(
 ) -> Callable[[Callable[P, R]], Callable[P, R | Handed]]:
     """Decorate a function: call it a few times, and if it still fails, submit a task::
 
-        @guarded(pool.connection, "payments", "charge", task=lambda order: {"payload": order})
+        @guarded(pool, "payments", "charge", task=lambda order: {"payload": order})
         def charge(order: Order) -> Receipt: ...
 
     If you need only retries within the process, and no task after them, use tenacity instead.
@@ -132,8 +132,8 @@ def guarded(
     a `Permanent` failure, and after one whose ``retry_after`` is longer than
     `LONGEST_PAUSE_SECONDS`.
 
-    :param connection: a connection, or a function that opens one, such as ``pool.connection``. With
-        a connection, the task becomes part of its open transaction.
+    :param connection: as for `submit`. With a connection or session, the task becomes part of its
+        open transaction. With a pool, it is committed at once.
     :param task: is called with the arguments of the call, and returns a dictionary with the
         ``payload`` and any of `TaskOptions`. It runs before the function can change its arguments.
     :param attempts: how often to call the function, at most.
@@ -142,10 +142,10 @@ def guarded(
     :param reraise: raise the last exception after the task was submitted, instead of returning
         `Handed`.
     :raises ValueError: if `attempts` or `delay` is out of range.
-    :raises psycopg.Error: if the task could not be submitted. The exception of the function is its
+    :raises Exception: if the task could not be submitted. The exception of the function is its
         ``__context__``.
     """
-    check(connection, psycopg.Connection)
+    sender(connection)  # refuses a wrong one before anything has failed
     _Retries(attempts, delay)
 
     def decorate(function: Callable[P, R]) -> Callable[P, R | Handed]:
@@ -174,7 +174,7 @@ def guarded(
 
 
 def guarded_async(
-    connection: AsyncSource,
+    connection: object,
     queue: str,
     handler: str,
     *,
@@ -184,7 +184,7 @@ def guarded_async(
     reraise: bool = False,
 ) -> Callable[[Callable[P, Awaitable[R]]], Callable[P, Coroutine[Any, Any, R | Handed]]]:
     """Decorate a coroutine function like `guarded`, with an asynchronous connection."""
-    check(connection, psycopg.AsyncConnection)
+    async_sender(connection)
     _Retries(attempts, delay)
 
     def decorate(
@@ -241,22 +241,36 @@ def _submission(queue: str, handler: str, call: NewCall) -> Submission:
     return Submission(queue, handler, call["payload"], cast(TaskOptions, options))
 
 
-def _hand_over(connection: Source, submission: Submission, error: Exception) -> Handed:
+def _hand_over(connection: object, submission: Submission, error: Exception) -> Handed:
     failure = submission.brought_by(error)
-    with opened(connection) as own:
-        task_id = submission.send(own)
+    with _explained():
+        task_id = submission.send(connection)
     _log_handed(submission, task_id, failure)
     return Handed(task_id, error)
 
 
-async def _hand_over_async(
-    connection: AsyncSource, submission: Submission, error: Exception
-) -> Handed:
+async def _hand_over_async(connection: object, submission: Submission, error: Exception) -> Handed:
     failure = submission.brought_by(error)
-    async with opened_async(connection) as own:
-        task_id = await submission.send_async(own)
+    with _explained():
+        task_id = await submission.send_async(connection)
     _log_handed(submission, task_id, failure)
     return Handed(task_id, error)
+
+
+@contextmanager
+def _explained() -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        # SQLAlchemy and Django wrap the driver's error, and psycopg2 calls the SQLSTATE pgcode.
+        original = error.__cause__ or error
+        if _ABORTED in (getattr(original, name, None) for name in ("sqlstate", "pgcode")):
+            error.add_note(
+                "The failure has aborted the transaction in which rdq should store the task. Run"
+                " the code that may fail in a savepoint, such as connection.transaction(),"
+                " session.begin_nested() or transaction.atomic(), or give rdq a pool."
+            )
+        raise
 
 
 def _log_handed(submission: Submission, task_id: UUID, failure: Failure) -> None:

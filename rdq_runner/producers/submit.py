@@ -1,22 +1,21 @@
 """Submits tasks in the application's own transaction.
 
-These functions never commit. A task exists when the caller's transaction commits, together with
-everything else that the transaction did. The options have the names of the parameters of
-``rdq.submit``. Errors are those of psycopg. If rdq refuses a task, the SQLSTATE begins with RD, and
-the message says what to do.
+On a connection or session, these functions never commit. A task exists when the caller's
+transaction commits, together with everything else that the transaction did. The options have the
+names of the parameters of ``rdq.submit``. Errors are those of the connection's library. If rdq
+refuses a task, the SQLSTATE begins with RD, and the message says what to do.
 """
 
 import json
 from base64 import b64encode
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
-from typing import Any, Final, LiteralString, Required, TypedDict, Unpack
+from typing import Any, Final, Required, TypedDict, Unpack
 from uuid import UUID
 
-import psycopg
-from psycopg.rows import tuple_row
-
 from rdq_runner.database.functions import SUBMIT, SUBMIT_MANY, SUBMIT_PLAIN
+from rdq_runner.producers import tracing
+from rdq_runner.producers.connections import Rows, Statement, send, send_async
 from rdq_runner.tasks.outcomes import Failure, describe
 from rdq_runner.text import storable
 
@@ -72,7 +71,7 @@ class NewTask(NewCall):
 
 
 def submit(
-    connection: psycopg.Connection[Any],
+    connection: object,
     queue: str,
     handler: str,
     payload: Payload,
@@ -80,46 +79,57 @@ def submit(
 ) -> UUID:
     """Submit a task in the connection's transaction, and return its id.
 
+    :param connection: a connection of psycopg, psycopg2 or Django, or a ``Session``,
+        ``scoped_session`` or ``Connection`` of SQLAlchemy. It may also be a pool of psycopg, an
+        ``Engine``, or a function that opens a connection or session. Then the task has a
+        transaction of its own, which is committed at once.
     :param payload: bytes, text, or any value that `json.dumps` accepts.
     :param options: see `TaskOptions`.
-    :raises TypeError: if an option does not exist, or JSON cannot represent the payload.
+    :raises TypeError: if the connection is of another kind, an option does not exist, or JSON
+        cannot represent the payload.
     :raises ValueError: if a time has no time zone, or the payload contains NaN or an infinity.
-    :raises psycopg.Error: if the database refuses the task or cannot be reached.
+    :raises Exception: an error of the connection's library, such as `psycopg.Error`, if the
+        database refuses the task or cannot be reached.
     """
     return Submission(queue, handler, payload, options).send(connection)
 
 
 async def submit_async(
-    connection: psycopg.AsyncConnection[Any],
+    connection: object,
     queue: str,
     handler: str,
     payload: Payload,
     **options: Unpack[TaskOptions],
 ) -> UUID:
-    """Submit a task like `submit`, on an asynchronous connection."""
+    """Submit a task like `submit`, on an asynchronous connection.
+
+    :param connection: a connection or pool of asyncpg, or the asynchronous form of what `submit`
+        takes from psycopg and SQLAlchemy.
+    """
     return await Submission(queue, handler, payload, options).send_async(connection)
 
 
-def submit_many(
-    connection: psycopg.Connection[Any], queue: str, tasks: Iterable[NewTask]
-) -> list[UUID]:
+def submit_many(connection: object, queue: str, tasks: Iterable[NewTask]) -> list[UUID]:
     """Submit several tasks to one queue in one round trip, and return their ids in order.
 
     Either all tasks are submitted or none.
 
     :param tasks: dictionaries with the keys `handler` and `payload`, and those of `TaskOptions`.
     :raises TypeError, ValueError: as `submit`; the message names the task, such as ``tasks[3]``.
-    :raises psycopg.Error: as `submit`; the message names the task.
+    :raises Exception: as `submit`; the message names the task.
     """
-    return _all(_cursor(connection).execute(*_many(queue, tasks)).fetchall())
+    items = _items(tasks)
+    with tracing.sending(queue, items) as ids:
+        ids += _ids(send(connection, _many(queue, items)))
+    return ids
 
 
-async def submit_many_async(
-    connection: psycopg.AsyncConnection[Any], queue: str, tasks: Iterable[NewTask]
-) -> list[UUID]:
+async def submit_many_async(connection: object, queue: str, tasks: Iterable[NewTask]) -> list[UUID]:
     """Submit several tasks like `submit_many`, on an asynchronous connection."""
-    cursor = await _async_cursor(connection).execute(*_many(queue, tasks))
-    return _all(await cursor.fetchall())
+    items = _items(tasks)
+    with tracing.sending(queue, items) as ids:
+        ids += _ids(await send_async(connection, _many(queue, items)))
+    return ids
 
 
 class Submission:
@@ -131,7 +141,7 @@ class Submission:
     def __init__(self, queue: str, handler: str, payload: Payload, options: TaskOptions) -> None:
         self.queue = queue
         self.handler = handler
-        fields = _fields(handler=handler, payload=payload, **options)
+        self._fields = fields = _fields(handler=handler, payload=payload, **options)
         self._parameters = {
             "queue": queue,
             **fields,
@@ -145,45 +155,29 @@ class Submission:
         self._parameters["error"] = _written(failure.document())
         return failure
 
-    def send(self, connection: psycopg.Connection[Any]) -> UUID:
+    def send(self, connection: object) -> UUID:
         """Submit in the connection's transaction; return the task's id."""
-        return _one(_cursor(connection).execute(SUBMIT, self._parameters).fetchall())
+        with tracing.sending(self.queue, [self._fields]) as ids:
+            ids += _ids(send(connection, self._statement()))
+        return ids[0]
 
-    async def send_async(self, connection: psycopg.AsyncConnection[Any]) -> UUID:
+    async def send_async(self, connection: object) -> UUID:
         """Submit in the connection's transaction; return the task's id."""
-        cursor = await _async_cursor(connection).execute(SUBMIT, self._parameters)
-        return _one(await cursor.fetchall())
+        with tracing.sending(self.queue, [self._fields]) as ids:
+            ids += _ids(await send_async(connection, self._statement()))
+        return ids[0]
+
+    def _statement(self) -> Statement:
+        # The headers are written again, because tracing may have added some.
+        return Statement(SUBMIT, {**self._parameters, "headers": _written(self._fields["headers"])})
 
 
-# The application's connection may have its own cursor class and row factory.
-def _cursor(connection: psycopg.Connection[Any]) -> psycopg.Cursor[tuple[Any, ...]]:
-    if not isinstance(connection, psycopg.Connection):
-        name = type(connection).__name__
-        raise TypeError(f"connection must be a psycopg.Connection; got {name}")
-    return psycopg.Cursor(connection, row_factory=tuple_row)
+def _ids(rows: Rows) -> list[UUID]:
+    return [UUID(bytes=bytes(task_id)) for (task_id,) in rows]
 
 
-def _async_cursor(
-    connection: psycopg.AsyncConnection[Any],
-) -> psycopg.AsyncCursor[tuple[Any, ...]]:
-    if not isinstance(connection, psycopg.AsyncConnection):
-        name = type(connection).__name__
-        raise TypeError(f"connection must be a psycopg.AsyncConnection; got {name}")
-    return psycopg.AsyncCursor(connection, row_factory=tuple_row)
-
-
-def _one(rows: list[tuple[Any, ...]]) -> UUID:
-    [task_id] = _all(rows)
-    return task_id
-
-
-def _all(rows: list[tuple[Any, ...]]) -> list[UUID]:
-    # The application may have registered another loader for uuid.
-    return [UUID(str(task_id)) for (task_id,) in rows]
-
-
-def _many(queue: str, tasks: Iterable[NewTask]) -> tuple[LiteralString, dict[str, object]]:
-    """Return a statement that submits tasks, and its parameters."""
+def _items(tasks: Iterable[NewTask]) -> list[dict[str, Any]]:
+    """Return the `_fields` of each task."""
     items = []
     for index, task in enumerate(tasks):
         try:
@@ -191,14 +185,19 @@ def _many(queue: str, tasks: Iterable[NewTask]) -> tuple[LiteralString, dict[str
         except (TypeError, ValueError) as error:
             kind = TypeError if isinstance(error, TypeError) else ValueError
             raise kind(f"tasks[{index}]: {error}") from error
+    return items
+
+
+def _many(queue: str, items: list[dict[str, Any]]) -> Statement:
+    """Return a statement that submits tasks."""
     if all(map(_is_plain, items)):
         names = {"handlers": "handler", "payloads": "payload", "content_types": "content_type"}
         arrays = {array: [item[name] for item in items] for array, name in names.items()}
-        return SUBMIT_PLAIN, {"queue": queue, **arrays}
+        return Statement(SUBMIT_PLAIN, {"queue": queue, **arrays})
     for item in items:
         item["payload_base64"] = b64encode(item.pop("payload")).decode()
     written = [{name: value for name, value in i.items() if value is not None} for i in items]
-    return SUBMIT_MANY, {"queue": queue, "tasks": json.dumps(written)}
+    return Statement(SUBMIT_MANY, {"queue": queue, "tasks": json.dumps(written)})
 
 
 def _is_plain(fields: Mapping[str, Any]) -> bool:
@@ -229,7 +228,7 @@ def _fields(
 
     `json.dumps` escapes everything beyond ASCII, so the connection may have any encoding.
     """
-    content, natural_type = _encoded(payload)
+    content, natural_type = encoded(payload)
     return {
         "handler": handler,
         "payload": content,
@@ -246,7 +245,7 @@ def _fields(
     }
 
 
-def _encoded(payload: Payload) -> tuple[bytes, str]:
+def encoded(payload: Payload) -> tuple[bytes, str]:
     """Return the bytes of a payload and their content type.
 
     :raises TypeError: if JSON cannot represent it, or if it is None, which is probably a mistake.

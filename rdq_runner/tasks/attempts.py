@@ -1,8 +1,10 @@
 """Runs a handler once, and turns whatever it does into an outcome."""
 
 import inspect
-from collections.abc import Mapping
+from collections.abc import Awaitable, Mapping
+from typing import cast
 
+from rdq_runner.tasks import hooks
 from rdq_runner.tasks.handlers import Registration
 from rdq_runner.tasks.outcomes import (
     Ambiguous,
@@ -46,7 +48,18 @@ class VersionMismatch(Exception):
 def attempt(handler: Registration, task: Task) -> Outcome:
     """Run a plain handler once. Any exception is a failure, even SystemExit."""
     try:
-        check_answer(handler.function(task))
+        with hooks.enter(handler.hooks, task):
+            check_answer(handler.function(task))
+    except BaseException as error:
+        return outcome_of(error, handler, task)
+    return Success()
+
+
+async def attempt_async(handler: Registration, task: Task) -> Outcome:
+    """Run an async handler once. Any exception is a failure, even CancelledError."""
+    try:
+        async with await hooks.enter_async(handler.hooks, task):
+            await cast("Awaitable[object]", handler.function(task))
     except BaseException as error:
         return outcome_of(error, handler, task)
     return Success()
@@ -63,7 +76,7 @@ def check_answer(answer: object) -> None:
 
 def outcome_of(error: BaseException, handler: Registration, task: Task) -> Outcome:
     """Return the outcome of an attempt in which the handler raised an exception."""
-    if task.cancelled and all(issubclass(type(leaf), Cancelled) for leaf in leaves(error)):
+    if stopped_when_cancelled(error, task):
         return Release("the handler stopped because it was cancelled")
     # If the handler says that the effect may have happened, the task must not be repeated as if
     # nothing had been done, whatever the reason of the failure was.
@@ -72,6 +85,11 @@ def outcome_of(error: BaseException, handler: Registration, task: Task) -> Outco
     ):
         return handed_back(short)
     return describe(error, handler.errors)
+
+
+def stopped_when_cancelled(error: BaseException, task: Task) -> bool:
+    """Whether an exception only says that the handler stopped as it was asked to."""
+    return task.cancelled and all(issubclass(type(leaf), Cancelled) for leaf in leaves(error))
 
 
 def timed_out(seconds: float) -> Failure:

@@ -4,10 +4,11 @@ import importlib
 import inspect
 import re
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Final, Literal, TypeVar, get_args, overload
 
+from rdq_runner.tasks.hooks import Hook, name_of
 from rdq_runner.tasks.outcomes import ErrorClass
 from rdq_runner.tasks.task import Task
 
@@ -17,6 +18,7 @@ Handler = Callable[..., object]
 Isolation = Literal["thread", "process"]
 F = TypeVar("F", bound=Callable[[Task], object])
 H = TypeVar("H", bound=Handler)
+K = TypeVar("K", bound=Hook)
 
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9._-]{0,239}")
 # Ten years, as in SQL. Python limits how long a thread can wait for a lock.
@@ -45,6 +47,7 @@ class Registration:
     errors: Mapping[type[BaseException], ErrorClass] = field(default_factory=dict)
     version: str | None = None
     memory_limit: int | None = None
+    hooks: tuple[Hook, ...] = ()
 
 
 class Handlers(Mapping[str, Handler]):
@@ -61,6 +64,7 @@ class Handlers(Mapping[str, Handler]):
 
     def __init__(self) -> None:
         self._registrations: dict[str, Registration] = {}
+        self._hooks: tuple[Hook, ...] = ()
 
     @overload
     def handler(
@@ -85,6 +89,7 @@ class Handlers(Mapping[str, Handler]):
         timeout: float | timedelta | None = None,
         isolation: Isolation = "thread",
         transactional: bool,
+        session: Callable[..., object] | None = None,
         errors: Mapping[type[BaseException], ErrorClass] | None = None,
         version: str | None = None,
         memory_limit: int | None = None,
@@ -98,6 +103,7 @@ class Handlers(Mapping[str, Handler]):
         timeout: float | timedelta | None = None,
         isolation: Isolation = "thread",
         transactional: bool = False,
+        session: Callable[..., object] | None = None,
         errors: Mapping[type[BaseException], ErrorClass] | None = None,
         version: str | None = None,
         memory_limit: int | None = None,
@@ -112,19 +118,25 @@ class Handlers(Mapping[str, Handler]):
             one attempt, and a handler that exceeds its timeout is killed.
         :param transactional: call the function with a psycopg connection as its second argument.
             What it does there is committed together with the completion of the task, or not at all.
+        :param session: call a transactional function with a SQLAlchemy session instead of the
+            connection. Give ``Session`` or a ``sessionmaker``; for an async function,
+            ``AsyncSession`` or an ``async_sessionmaker``.
         :param errors: the error class, such as "PERMANENT", of exceptions that the handler raises.
             For an exception that is not listed, its nearest listed base class counts.
         :param version: the version of the handler. The queue's ``on_version_mismatch`` decides
             about a task that was submitted with another ``handler_version``.
         :param memory_limit: how many bytes of address space the child process may use.
         :raises ValueError: the name is invalid or taken, or an option has an impossible value.
-        :raises TypeError: the function cannot be called with these arguments, or is a generator.
+        :raises TypeError: the function cannot be called with these arguments, or is a generator;
+            or `session` or a hook does not fit it.
         """
         if not _NAME.fullmatch(name):
             raise ValueError(
                 f"{name!r} is not the name of a handler: 1 to 240 of a-z, 0-9, dot, underscore and"
                 " hyphen, beginning with a letter or a digit"
             )
+        if session is not None and not transactional:
+            raise ValueError(f"handler {name!r}: a session needs transactional=True too")
         seconds = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
 
         def register(function: H) -> H:
@@ -141,14 +153,52 @@ class Handlers(Mapping[str, Handler]):
                 errors=dict(errors or {}),
                 version=version,
                 memory_limit=memory_limit,
+                hooks=self._hooks,
             )
             _check_function(registration)
             for complaint in _complaints(registration):
                 raise ValueError(f"handler {name!r}: {complaint}")
+            for hook in self._hooks:
+                _check_fit(hook, registration)
+            if session is not None:
+                from rdq_runner.tasks.orm_sessions import with_session
+
+                adapted = with_session(function, session, registration.is_async)
+                registration = replace(registration, function=adapted)
             self._registrations[name] = registration
             return function
 
         return register
+
+    def around(self, hook: K) -> K:
+        """Register a hook: a function that takes a `Task` and returns a context manager::
+
+            @handlers.around
+            @contextmanager
+            def tidy(task: Task) -> Iterator[None]:
+                try:
+                    yield
+                finally:
+                    ...
+
+        It is entered around each attempt of every handler, in the thread, event loop or child
+        process in which the handler runs. The first hook is the outermost. Register hooks before
+        you create the runner. Registering a hook again changes nothing.
+
+        An exception that a hook raises fails the attempt, unless a transactional handler has
+        already committed. A hook cannot suppress an exception.
+
+        :param hook: for an async handler, it may also return an async context manager.
+        :raises TypeError: `hook` is not such a function, or it is async and a handler is not.
+        """
+        _check_hook(hook)
+        for handler in self.registrations():
+            _check_fit(hook, handler)
+        if hook not in self._hooks:
+            self._hooks += (hook,)
+        for handler in self.registrations():
+            self._registrations[handler.name] = replace(handler, hooks=self._hooks)
+        return hook
 
     def registration(self, name: str) -> Registration:
         """Return a handler with its options.
@@ -233,6 +283,27 @@ def _check_function(handler: Registration) -> None:
     except TypeError as error:
         what = "one task and a connection" if handler.transactional else "one task"
         raise TypeError(f"handler {handler.name!r} cannot be called with {what}: {error}") from None
+
+
+def _check_hook(hook: Hook) -> None:
+    name = name_of(hook)
+    try:
+        inspect.signature(hook).bind("task")
+    except TypeError as error:
+        raise TypeError(f"hook {name!r} cannot be called with one task: {error}") from None
+    if _is_async(hook) or inspect.isgeneratorfunction(hook) or inspect.isasyncgenfunction(hook):
+        raise TypeError(
+            f"hook {name!r} does not return a context manager: let it yield once, and put"
+            " @contextmanager or @asynccontextmanager below @handlers.around"
+        )
+
+
+def _check_fit(hook: Hook, handler: Registration) -> None:
+    if not handler.is_async and inspect.isasyncgenfunction(inspect.unwrap(hook)):
+        raise TypeError(
+            f"hook {name_of(hook)!r} is async, but handler {handler.name!r} has no event loop:"
+            " write the hook with @contextmanager, which fits all handlers"
+        )
 
 
 def _complaints(handler: Registration) -> Iterator[str]:

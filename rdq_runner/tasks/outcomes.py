@@ -172,7 +172,7 @@ def describe(error: BaseException, errors: Classes = MappingProxyType({})) -> Fa
     """
     raised = [cast(HandlerError, e) for e in leaves(error) if issubclass(type(e), HandlerError)]
     return Failure(
-        type=_or("unknown", lambda: _type_name(type(error))),
+        type=_or("unknown", lambda: type_name(type(error))),
         message=_or(_UNAVAILABLE, lambda: storable.text(str(error))),
         stack=_or(None, lambda: tracebacks.stack(error)),
         detail=next(_each(_detail, raised), None) if raised else None,
@@ -226,7 +226,8 @@ def _or(otherwise: T, read: Callable[[], T]) -> T:
         return otherwise
 
 
-def _type_name(kind: type) -> str:
+def type_name(kind: type) -> str:
+    """Return the name under which the history records a type of exception."""
     name = (
         kind.__qualname__
         if kind.__module__ == "builtins"

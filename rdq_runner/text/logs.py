@@ -1,7 +1,7 @@
 """The log of a runner: one line an event, with fields that are safe to keep.
 
-A line never contains a payload, headers or the message of an error, which may hold secrets. The
-history of the task has them.
+A line never contains a payload or headers, which may hold secrets. The same goes for the message
+of an error, except with ``--log-errors``. The history of the task has them.
 
 An application that embeds a runner gets ordinary log records. ``rdq-runner run`` has no handlers
 but ours, and then the lines of a batch are formatted and written together without any records. That
@@ -21,6 +21,7 @@ from datetime import UTC, datetime
 from typing import Any, Final, Literal
 
 from rdq_runner.text.log_writer import LogWriter
+from rdq_runner.text.terminal import visible
 
 LOGGER: Final = logging.getLogger("rdq_runner")
 
@@ -159,6 +160,9 @@ class TextFormatter(logging.Formatter):
 
     def line(self, beginning: str, fields: Fields) -> str:
         """Return a whole line."""
+        if stack := fields.get("stack"):
+            below = [f"    {visible(line)}" for line in str(stack).splitlines()]
+            return "\n".join([self.line(beginning, {**fields, "stack": None}), *below])
         rest = " ".join(
             [f"{name}={_quoted(value)}" for name, value in fields.items() if value is not None]
         )

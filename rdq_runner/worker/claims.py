@@ -11,6 +11,7 @@ from typing import Final
 import psycopg
 
 from rdq_runner.database.functions import Functions
+from rdq_runner.database.mistakes import Misconfigured, needs
 from rdq_runner.database.rows import Claim
 from rdq_runner.database.session_loop import Loop
 from rdq_runner.database.sessions import Database, Session, is_outage
@@ -35,6 +36,9 @@ REFRESH_SECONDS: Final = 1.0
 UNROUTABLE_DELAY_SECONDS: Final = 60.0
 # How often to check, after an outage, whether all outcomes from before it are reported.
 DELIVERY_SECONDS: Final = 0.02
+# A runner is not idle while a task can start this soon. Without this margin it would be idle
+# between any two tasks of a lane or a redrive that has a rate.
+IDLE_SECONDS: Final = 1.0
 
 
 class Claims(Loop):
@@ -84,9 +88,12 @@ class Claims(Loop):
         self._refresh_at = 0.0
         self._unroutable = Rarely()
         self._upkeep = Upkeep(metrics)
+        self.when_idle: Callable[[], None] | None = None
+        """If it is set, the loop calls it and ends as soon as the runner is idle."""
 
     def _opened(self, rdq: Functions) -> None:
-        check_schema(rdq)
+        with needs(rdq, "worker", self._plan.queues):
+            check_schema(rdq)
         self._clock_ahead = rdq.clock() - time.monotonic()
 
     def step(self, rdq: Functions) -> float:
@@ -94,7 +101,8 @@ class Claims(Loop):
         if self._has_to_deliver():
             return DELIVERY_SECONDS
         if not self._has_claimed:
-            self._refresh(rdq)
+            with needs(rdq, "worker", self._plan.queues):
+                self._refresh(rdq)
         if self._schedule.pause() <= 0:
             self._claim(rdq)
         elif self._exhausted:
@@ -106,7 +114,25 @@ class Claims(Loop):
             self._tick_at -= self._tick(rdq)
             self._refresh(rdq)
         longest = self._tuning.handlers_first_seconds if self._exhausted else math.inf
+        if self.when_idle:
+            longest = min(longest, self._tuning.least_pause_seconds)
+            if self._is_idle(rdq):
+                self.stop()
+                self.when_idle()
         return min(self._schedule.pause(), max(self._tick_at - now, 0.0), longest)
+
+    def _is_idle(self, rdq: Functions) -> bool:
+        """Whether the runner holds no task, and the database has none that can start soon.
+
+        No other thread claims, so no task can be on its way from the database to the runner.
+        """
+        queues = self._plan.queues
+        if self._leases.held() or rdq.seconds_until_due(queues) <= IDLE_SECONDS:
+            return False
+        self._tick(rdq)  # an expired lease or a bulk redrive may bring more work
+        seconds = rdq.seconds_until_due(queues)
+        self._schedule.plan(seconds)
+        return seconds > IDLE_SECONDS
 
     def _has_to_deliver(self) -> bool:
         """Whether outcomes from an outage are still to be reported, or leases to be renewed."""
@@ -128,7 +154,9 @@ class Claims(Loop):
 
     def failed(self, error: psycopg.Error) -> float:
         """Return the pause before the next try, or raise if the runner was started wrongly."""
-        if not self._has_claimed and _is_permanent(error):
+        # Runners that cron starts would pile up while they wait for a correction.
+        gives_up = self.when_idle is not None and isinstance(error, Misconfigured)
+        if not self._has_claimed and (gives_up or _is_permanent(error)):
             raise error
         self._schedule.plan(0.0)
         return super().failed(error)

@@ -15,10 +15,14 @@ begin
   perform rdq._require_all_queues('admin');
   perform rdq._check_access(role, capability);
   if queues is null or cardinality(queues) not between 1 and 1000 or array_position(queues, null) is not null then
-    perform rdq._refuse('RD002', 'queues is empty, contains null, or has more than 1000 elements', 'Give globs such as {payments.*}; {*} is every queue.');
+    raise sqlstate 'RD002' using
+      message = 'queues is empty, contains null, or has more than 1000 elements',
+      hint = 'Give globs such as {payments.*}; {*} is every queue.';
   end if;
   if exists (select from unnest(queues) q (glob) where octet_length(q.glob) not between 1 and 240) then
-    perform rdq._refuse('RD002', 'a glob in queues is empty or longer than 240 bytes', 'Give globs such as {payments.*}; {*} is every queue.');
+    raise sqlstate 'RD002' using
+      message = 'a glob in queues is empty or longer than 240 bytes',
+      hint = 'Give globs such as {payments.*}; {*} is every queue.';
   end if;
   -- Two sessions would change the same rows of the catalogue. PostgreSQL raises an error then, instead of waiting.
   perform rdq._take_mutex('rdq.access', 'who may do what');
@@ -69,8 +73,9 @@ begin
   returning a.* into was;
   if not found then
     perform rdq._check_access(role, capability);
-    perform rdq._refuse('RD003',
-      format('role "%s" has no access as %s', role, capability), 'To see what was granted: select * from rdq.audit_log;');
+    raise sqlstate 'RD003' using
+      message = format('role "%s" has no access as %s', role, capability),
+      hint = 'To see what was granted: select * from rdq.grants;';
   end if;
   -- Other capabilities may need the same functions. So revoke everything, and grant again what is left.
   execute format('revoke all on all functions in schema rdq from %s', was.role);
@@ -84,6 +89,17 @@ $$;
 comment on function rdq.revoke_access(text, text) is
 'Takes a capability away from a role. Errors: RD002, RD003, RD007, RD010.';
 
+create or replace view rdq.grants with (security_barrier) as
+select r.rolname::text as role, a.capability, a.queues
+from rdq.access a
+join pg_catalog.pg_roles r on r.oid = a.role
+where coalesce('%' = any ((select rdq._queue_patterns('viewer'))::text[]), true) or pg_catalog.pg_has_role(r.oid, 'usage')
+order by r.rolname, a.capability;
+
+comment on view rdq.grants is
+'Who may do what: a row for each role and capability, with the globs of its queues. If you may see every queue, you
+see all grants; otherwise you see those that apply to you. The owner of the schema needs no grant, and has no row.';
+
 create or replace function rdq._capabilities()
 returns table (capability text, includes text[], names text[])
 language sql immutable
@@ -96,7 +112,7 @@ as $$
     ('viewer', '{viewer}',
       '{version, tasks, queues, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_timeline, history, envelope, fingerprint, redrive_status, redrives, audit_log, endpoints, runners, doctor,
-        lanes, lane_status, lane_stats, why_waiting,
+        lanes, lane_status, lane_stats, why_waiting, dead_letter_totals, payload_text, full_id, grants,
         _lane_names, _held_up_by, _doctor, _queue_patterns, _spent, _may_see_redrive, _word_characters}'),
     ('operator', '{operator, viewer, upkeep}',
       '{redrive, redrive_where, pause_redrive, resume_redrive, cancel_redrive, cancel, cancel_where, purge, purge_where,
@@ -207,17 +223,19 @@ language plpgsql stable
 as $$
 begin
   if rdq._capability_names(capability collate "C") is null then
-    perform rdq._refuse('RD002',
-      format('capability is unknown: %s', coalesce(left(capability, 60), 'null')),
-      'The capabilities are producer, worker, viewer, operator and admin.');
+    raise sqlstate 'RD002' using
+      message = format('capability is unknown: %s', coalesce(left(capability, 60), 'null')),
+      hint = 'The capabilities are producer, worker, viewer, operator and admin.';
   end if;
   if rdq._role(role) is null then
-    perform rdq._refuse('RD003',
-      format('role %s does not exist', coalesce('"' || left(role, 60) || '"', 'null')), 'Create it first, with CREATE ROLE.');
+    raise sqlstate 'RD003' using
+      message = format('role %s does not exist', coalesce('"' || left(role, 60) || '"', 'null')),
+      hint = 'Create it first, with CREATE ROLE.';
   end if;
   if role collate "C" = current_user then
-    perform rdq._refuse('RD002',
-      format('role "%s" owns the schema rdq', role), 'The owner may do everything already. Name another role.');
+    raise sqlstate 'RD002' using
+      message = format('role "%s" owns the schema rdq', role),
+      hint = 'The owner may do everything already. Name another role.';
   end if;
 end
 $$;
@@ -229,9 +247,9 @@ language plpgsql stable
 as $$
 begin
   if not coalesce('%' = any (rdq._queue_patterns(capability)), true) then
-    perform rdq._refuse('RD007',
-      format('role "%s" is not permitted to act as %s in every queue', rdq._caller(), capability),
-      format('The owner or an admin of rdq can permit it: select rdq.grant_access(%L, %L, ''{*}'');', rdq._caller(), capability));
+    raise sqlstate 'RD007' using
+      message = format('role "%s" is not permitted to act as %s in every queue', rdq._caller(), capability),
+      hint = format('The owner or an admin of rdq can permit it: select rdq.grant_access(%L, %L, ''{*}'');', rdq._caller(), capability);
   end if;
 end
 $$;

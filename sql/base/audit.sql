@@ -18,9 +18,9 @@ begin
   perform rdq._require_all_queues('admin');
   perform rdq._check_count('max_rows', max_rows);
   if older_than is null or extract(epoch from older_than) not between 86400 and 3155760000 then
-    perform rdq._refuse('RD002',
-      format('older_than is %s', coalesce(older_than::text, 'null')),
-      'Give an interval from 1 day to 100 years, such as ''1 year''.');
+    raise sqlstate 'RD002' using
+      message = format('older_than is %s', coalesce(older_than::text, 'null')),
+      hint = 'Give an interval from 1 day to 100 years, such as ''1 year''.';
   end if;
   -- Reads audit_by_time from its lower end.
   old := array(
@@ -86,9 +86,9 @@ create or replace function rdq._refuse_audit_change() returns trigger
 language plpgsql
 as $$
 begin
-  perform rdq._refuse('RD007',
-    format('rdq.audit is append only; %s is not permitted', lower(tg_op collate "C")),
-    'The audit cannot be changed. To delete old rows, call rdq.purge_audit.');
+  raise sqlstate 'RD007' using
+    message = format('rdq.audit is append only; %s is not permitted', lower(tg_op collate "C")),
+    hint = 'The audit cannot be changed. To delete old rows, call rdq.purge_audit.';
   return null;
 end
 $$;
@@ -108,9 +108,9 @@ begin
         and a.before @> jsonb_build_object('first_id', g.first_id, 'last_id', g.last_id)
     where a.action = 'purge_audit' and a.before ->> 'transaction' = pg_current_xact_id()::text
   ) then
-    perform rdq._refuse('RD007',
-      'rdq.audit is append only; delete is not permitted',
-      'To delete old rows, call rdq.purge_audit, which records that it did so.');
+    raise sqlstate 'RD007' using
+      message = 'rdq.audit is append only; delete is not permitted',
+      hint = 'To delete old rows, call rdq.purge_audit, which records that it did so.';
   end if;
   return null;
 end

@@ -1,10 +1,13 @@
 -- Identity: the version of rdq, the ids of tasks, who is calling, and how a call is refused.
 --
 -- The public functions run with the owner's rights (security definer). So each pins its search_path and checks with
--- _permitted() whether the caller may act in a queue. A call is refused by _refuse(), with one of these codes:
+-- _permitted() whether the caller may act in a queue. A call is refused with one of these codes:
 --
 --   RD001 unknown queue     RD002 invalid argument   RD003 not found          RD004 wrong state   RD005 id conflict
 --   RD006 payload too large RD007 not permitted      RD008 dedupe key conflict RD009 too late     RD010 busy
+--
+-- The message says what happened, and the hint says what to do. A check raises its error itself, because PostgreSQL adds
+-- each function and statement on the way to the error's context, which many drivers put into the application's log.
 --
 -- Names are compared byte by byte. The collation of an argument must not decide what "=" means in a function that has
 -- the owner's rights. So columns with names are collate "C", and so is every comparison with an argument.
@@ -38,25 +41,14 @@ return encode(
 comment on function rdq.uuid_v7() is
 'Returns a new UUID of version 7 (RFC 9562, section 5.7), which sorts by time with a precision of one millisecond.';
 
-create or replace function rdq._refuse(code text, message text, hint text) returns void
-language plpgsql
-as $$
-begin
-  raise exception using errcode = code, message = message, hint = hint;
-end
-$$;
-
-comment on function rdq._refuse(text, text, text) is
-'Raises an error of class RD. The message says what happened, and the hint says what to do.';
-
 create or replace function rdq._refuse_busy(what text) returns void
 language plpgsql
 as $$
 begin
-  perform rdq._refuse('RD010',
-    format('%s is locked by another transaction that has not ended; nothing was changed', what),
-    'Try again. If it stays locked, end the transaction that locks it: select pid, usename, state, xact_start, query from pg_stat_activity '
-    'where xact_start is not null order by xact_start;');
+  raise sqlstate 'RD010' using
+    message = format('%s is locked by another transaction that has not ended; nothing was changed', what),
+    hint = 'Try again. If it stays locked, end the transaction that locks it: select pid, usename, state, xact_start, query from pg_stat_activity '
+      'where xact_start is not null order by xact_start;';
 end
 $$;
 
@@ -67,9 +59,9 @@ create or replace function rdq._refuse_lost_role() returns name
 language plpgsql stable
 as $$
 begin
-  perform rdq._refuse('RD007',
-    format('role "%s", which this session has set, is no longer available to "%s"', current_setting('role'), session_user),
-    'The role was renamed, or the membership was revoked. Run SET ROLE again, or reconnect.');
+  raise sqlstate 'RD007' using
+    message = format('role "%s", which this session has set, is no longer available to "%s"', current_setting('role'), session_user),
+    hint = 'The role was renamed, or the membership was revoked. Run SET ROLE again, or reconnect.';
   return null;
 end
 $$;
@@ -155,10 +147,10 @@ declare
   patterns constant text[] := rdq._queue_patterns(capability);
 begin
   if not rdq._permitted(queue, patterns) then
-    perform rdq._refuse('RD007',
-      format('role "%s" is not permitted to act as %s in queue "%s"', rdq._caller(), capability, left(queue, 240)),
-      format('The owner or an admin of rdq can permit it: select rdq.grant_access(%L, %L, array[%L]);',
-        rdq._caller(), capability, left(queue, 240)));
+    raise sqlstate 'RD007' using
+      message = format('role "%s" is not permitted to act as %s in queue "%s"', rdq._caller(), capability, left(queue, 240)),
+      hint = format('The owner or an admin of rdq can permit it: select rdq.grant_access(%L, %L, array[%L]);',
+        rdq._caller(), capability, left(queue, 240));
   end if;
 end
 $$;
@@ -181,7 +173,9 @@ language plpgsql immutable
 as $$
 begin
   if rdq._is_count(count) is not true then
-    perform rdq._refuse('RD002', format('%s is %s', argument, coalesce(count::text, 'null')), 'Give 1 to 10000.');
+    raise sqlstate 'RD002' using
+      message = format('%s is %s', argument, coalesce(count::text, 'null')),
+      hint = 'Give 1 to 10000.';
   end if;
 end
 $$;
@@ -201,9 +195,9 @@ language plpgsql immutable
 as $$
 begin
   if rdq._is_name(name) is not true then
-    perform rdq._refuse('RD002',
-      format('%s is not a valid name: %s', argument, coalesce(quote_literal(left(name, 60)), 'null')),
-      'A name has 1 to 240 of the characters a-z, 0-9, dot, underscore and hyphen, and begins with a letter or a digit.');
+    raise sqlstate 'RD002' using
+      message = format('%s is not a valid name: %s', argument, coalesce(quote_literal(left(name, 60)), 'null')),
+      hint = 'A name has 1 to 240 of the characters a-z, 0-9, dot, underscore and hyphen, and begins with a letter or a digit.';
   end if;
 end
 $$;

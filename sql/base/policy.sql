@@ -29,9 +29,9 @@ language plpgsql immutable
 as $$
 begin
   if not rdq._is_class(class) then
-    perform rdq._refuse('RD002',
-      format('%s is unknown: %s', argument, left(class, 60)),
-      'The classes are TRANSIENT, PERMANENT and AMBIGUOUS. Without a class, the queue''s error_rules decide.');
+    raise sqlstate 'RD002' using
+      message = format('%s is unknown: %s', argument, left(class, 60)),
+      hint = 'The classes are TRANSIENT, PERMANENT and AMBIGUOUS. Without a class, the queue''s error_rules decide.';
   end if;
 end
 $$;

@@ -10,7 +10,9 @@ begin
   for stale in
     select p.oid
     from (
-      values ('claim', 'lane'), ('exchange', 'lane'), ('dead_letters', 'lane'), ('_low_water_marks', 'turns_from')
+      values
+        ('claim', 'lane'), ('exchange', 'lane'), ('dead_letters', 'lane'), ('_low_water_marks', 'turns_from'),
+        ('recent_queue_stats', 'demand')
     ) f (name, newest_column)
     join pg_proc p on p.pronamespace = 'rdq'::regnamespace and p.proname = f.name
     where f.newest_column <> all (p.proargnames)

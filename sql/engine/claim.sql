@@ -113,16 +113,16 @@ declare
 begin
   if queues is null then
     if patterns = '{}' then
-      perform rdq._refuse('RD007',
-        format('role "%s" is not permitted to act as %s in any queue', rdq._caller(), capability),
-        format('The owner or an admin of rdq can permit it: select rdq.grant_access(%L, ''worker'', ''{...}'');', rdq._caller()));
+      raise sqlstate 'RD007' using
+        message = format('role "%s" is not permitted to act as %s in any queue', rdq._caller(), capability),
+        hint = format('The owner or an admin of rdq can permit it: select rdq.grant_access(%L, ''worker'', ''{...}'');', rdq._caller());
     end if;
     return array(select q.queue from rdq.queue q where rdq._permitted(q.queue, patterns));
   end if;
   if cardinality(queues) not between 1 and 10000 then
-    perform rdq._refuse('RD002',
-      case cardinality(queues) when 0 then 'queues is empty' else format('queues has %s elements', cardinality(queues)) end,
-      'Name 1 to 10000 queues, or give null for all.');
+    raise sqlstate 'RD002' using
+      message = case cardinality(queues) when 0 then 'queues is empty' else format('queues has %s elements', cardinality(queues)) end,
+      hint = 'Name 1 to 10000 queues, or give null for all.';
   end if;
   chosen := array(select q.queue from rdq.queue q where q.queue = any (queues collate "C") and rdq._permitted(q.queue, patterns));
   -- A queue is unknown or forbidden, or a name was given twice.
@@ -212,13 +212,14 @@ language plpgsql immutable
 as $$
 begin
   if length(code_version) > 240 then
-    perform rdq._refuse('RD002',
-      'code_version is longer than 240 characters', 'Give a short version, such as a release or a commit.');
+    raise sqlstate 'RD002' using
+      message = 'code_version is longer than 240 characters',
+      hint = 'Give a short version, such as a release or a commit.';
   end if;
   if rdq._is_worker(runner, code_version) is not true then
-    perform rdq._refuse('RD002',
-      format('runner is %s', coalesce(length(runner) || ' characters long', 'null')),
-      'Give the worker a name of 1 to 240 characters; the history shows it.');
+    raise sqlstate 'RD002' using
+      message = format('runner is %s', coalesce(length(runner) || ' characters long', 'null')),
+      hint = 'Give the worker a name of 1 to 240 characters; the history shows it.';
   end if;
 end
 $$;

@@ -37,8 +37,9 @@ begin
     if found then
       -- Each runner of the queue reads all its endpoints every few seconds.
       if (select count(*) from rdq.endpoint e where e.queue = set_endpoint.queue collate "C") > 1000 then
-        perform rdq._refuse('RD004',
-          format('queue "%s" has 1000 endpoints already', queue), 'Drop some with rdq.drop_endpoint, or use one endpoint for several kinds of tasks.');
+        raise sqlstate 'RD004' using
+          message = format('queue "%s" has 1000 endpoints already', queue),
+          hint = 'Drop some with rdq.drop_endpoint, or use one endpoint for several kinds of tasks.';
       end if;
       exit;
     end if;
@@ -94,8 +95,9 @@ begin
   where e.queue = drop_endpoint.queue collate "C" and e.handler = drop_endpoint.handler collate "C"
   returning e.* into before;
   if not found then
-    perform rdq._refuse('RD003',
-      format('queue "%s" has no endpoint for handler "%s"', left(queue, 60), left(handler, 60)), 'To list them: select * from rdq.endpoints;');
+    raise sqlstate 'RD003' using
+      message = format('queue "%s" has no endpoint for handler "%s"', left(queue, 60), left(handler, 60)),
+      hint = 'To list them: select * from rdq.endpoints;';
   end if;
   perform rdq._audit('drop_endpoint', queue => queue, before => rdq._audited_endpoint(before));
 exception when lock_not_available then
@@ -172,7 +174,7 @@ begin
         'Give an array of {"status": "409" or "4xx", "class": "SUCCEEDED", "TRANSIENT", "PERMANENT" or "AMBIGUOUS"}, at most 16 KiB.']
   end;
   if problem is not null then
-    perform rdq._refuse('RD002', problem[1], problem[2]);
+    raise sqlstate 'RD002' using message = problem[1], hint = problem[2];
   end if;
 end
 $$;

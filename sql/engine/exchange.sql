@@ -233,9 +233,9 @@ language plpgsql
 as $$
 begin
   if clock_timestamp() > not_after then
-    perform rdq._refuse('RD009',
-      format('the claim arrived at %s, after its not_after (%s)', clock_timestamp(), not_after),
-      'Nothing was claimed. The request was delayed, or the clock that not_after comes from differs from the database''s.');
+    raise sqlstate 'RD009' using
+      message = format('the claim arrived at %s, after its not_after (%s)', clock_timestamp(), not_after),
+      hint = 'Nothing was claimed. The request was delayed, or the clock that not_after comes from differs from the database''s.';
   end if;
   perform rdq._check_worker(runner, code_version);
   perform rdq._check_count('max_tasks', max_tasks);

@@ -68,6 +68,23 @@ comment on function rdq.envelope(uuid) is
 'Returns the whole task as one JSON object: what was submitted (with the payload in base64), its status, every
 attempt, and its dead letter, if it has one. Errors: RD003.';
 
+create or replace function rdq.payload_text(task_id uuid) returns text
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  return convert_from((rdq._task(task_id, 'viewer')).payload, 'UTF8');
+exception when character_not_in_repertoire then
+  raise sqlstate 'RD002' using
+    message = format('the payload of task %s is not UTF-8 text', task_id),
+    hint = format('To get its bytes: select decode(rdq.envelope(%L) ->> ''payload'', ''base64'');', task_id);
+end
+$$;
+
+comment on function rdq.payload_text(uuid) is
+'Returns the payload of a task as text. To look into a JSON payload, cast the result to `jsonb`. Errors: RD002 (the
+payload is not UTF-8, or contains a NUL byte), RD003.';
+
 create or replace function rdq._task(task_id uuid) returns rdq.task
 language plpgsql stable
 as $$
@@ -110,9 +127,9 @@ create or replace function rdq._refuse_unknown_task(task_id uuid) returns void
 language plpgsql
 as $$
 begin
-  perform rdq._refuse('RD003',
-    format('task %s does not exist', coalesce(task_id::text, 'null')),
-    'It was never submitted here, it was purged (see rdq.audit_log), or it is in a queue that you may not see.');
+  raise sqlstate 'RD003' using
+    message = format('task %s does not exist', coalesce(task_id::text, 'null')),
+    hint = 'It was never submitted here, it was purged (see rdq.audit_log), or it is in a queue that you may not see.';
 end
 $$;
 

@@ -48,25 +48,25 @@ begin
   perform rdq._require('admin', queue);
   before := to_jsonb(rdq._queue(queue));
   if current_setting('transaction_isolation') not in ('read committed', 'read uncommitted') then
-    perform rdq._refuse('RD004',
-      format('queue "%s" cannot be dropped in a %s transaction', queue, current_setting('transaction_isolation')),
-      'Such a transaction does not see tasks that were submitted after it began. Use a read committed transaction.');
+    raise sqlstate 'RD004' using
+      message = format('queue "%s" cannot be dropped in a %s transaction', queue, current_setting('transaction_isolation')),
+      hint = 'Such a transaction does not see tasks that were submitted after it began. Use a read committed transaction.';
   end if;
   -- A submit holds one of these two locks. So no submit to this queue is running, and none can start before we commit.
   if not pg_try_advisory_xact_lock(rdq._queue_lock_class(), rdq._queue_lock(queue))
     or (select q.queue from rdq.queue q where q.queue = drop_queue.queue collate "C" for update skip locked) is null
   then
-    perform rdq._refuse('RD004',
-      format('queue "%s" is in use by a transaction that has not ended', queue),
-      'Stop the producers of the queue, and try again. To see who uses it: select * from rdq.doctor();');
+    raise sqlstate 'RD004' using
+      message = format('queue "%s" is in use by a transaction that has not ended', queue),
+      hint = 'Stop the producers of the queue, and try again. To see who uses it: select * from rdq.doctor();';
   end if;
   if exists (select from rdq.task t where t.queue = drop_queue.queue collate "C") then
-    perform rdq._refuse('RD004',
-      format('queue "%s" is not empty', queue),
-      format('Only an empty queue can be dropped. To see what is left: select status, count(*) from rdq.tasks where '
+    raise sqlstate 'RD004' using
+      message = format('queue "%s" is not empty', queue),
+      hint = format('Only an empty queue can be dropped. To see what is left: select status, count(*) from rdq.tasks where '
         'queue = %1$L group by status. Cancel live tasks with rdq.cancel_where, and delete dead letters with '
         'rdq.purge_where. To delete the succeeded tasks: select rdq.alter_queue(%1$L, ''{"keep_succeeded": 0}''), '
-        'and then call rdq.tick() until it purges none.', queue));
+        'and then call rdq.tick() until it purges none.', queue);
   end if;
   perform rdq.drop_endpoint(e.queue, e.handler) from rdq.endpoint e where e.queue = drop_queue.queue collate "C";
   delete from rdq.lane l where l.queue = drop_queue.queue collate "C";
@@ -158,9 +158,9 @@ declare
   found_queue constant rdq.queue := (select q from rdq.queue q where q.queue = _queue.queue collate "C");
 begin
   if found_queue.queue is null then
-    perform rdq._refuse('RD001',
-      format('queue %s does not exist', coalesce('"' || left(queue, 60) || '"', 'null')),
-      'Correct the name, or create the queue with rdq.create_queue. To list the queues: select queue from rdq.queues;');
+    raise sqlstate 'RD001' using
+      message = format('queue %s does not exist', coalesce('"' || left(queue, 60) || '"', 'null')),
+      hint = 'Correct the name, or create the queue with rdq.create_queue. To list the queues: select queue from rdq.queues;';
   end if;
   return found_queue;
 end
@@ -310,9 +310,9 @@ language plpgsql immutable
 as $$
 begin
   if settings.breaker is not null and settings.keep_succeeded < interval '1 minute' then
-    perform rdq._refuse('RD002',
-      'a queue with a breaker must keep succeeded tasks for at least a minute',
-      'The breaker reads the history, and would see only failures. Raise keep_succeeded, or set breaker to null.');
+    raise sqlstate 'RD002' using
+      message = 'a queue with a breaker must keep succeeded tasks for at least a minute',
+      hint = 'The breaker reads the history, and would see only failures. Raise keep_succeeded, or set breaker to null.';
   end if;
 end
 $$;
@@ -373,12 +373,14 @@ declare
   unknown text;
 begin
   if settings is null or jsonb_typeof(settings) <> 'object' then
-    perform rdq._refuse('RD002',
-      format('settings is not an object: %s', coalesce(left(settings::text, 60), 'null')),
-      'Give an object such as {"max_attempts": 3, "backoff_base": "10 seconds"}.');
+    raise sqlstate 'RD002' using
+      message = format('settings is not an object: %s', coalesce(left(settings::text, 60), 'null')),
+      hint = 'Give an object such as {"max_attempts": 3, "backoff_base": "10 seconds"}.';
   end if;
   if pg_column_size(settings) > 1048576 then
-    perform rdq._refuse('RD002', 'settings is larger than 1 MiB', 'Give only the settings that you want to change.');
+    raise sqlstate 'RD002' using
+      message = 'settings is larger than 1 MiB',
+      hint = 'Give only the settings that you want to change.';
   end if;
   select given.key into unknown
   from jsonb_object_keys(settings) as given (key)
@@ -386,9 +388,9 @@ begin
   order by given.key
   limit 1;
   if found then
-    perform rdq._refuse('RD002',
-      format('setting "%s" does not exist', left(unknown, 60)),
-      'The settings are: ' || (select string_agg(r.key, ', ' order by r.key) from rdq._setting_rules() r) || '.');
+    raise sqlstate 'RD002' using
+      message = format('setting "%s" does not exist', left(unknown, 60)),
+      hint = 'The settings are: ' || (select string_agg(r.key, ', ' order by r.key) from rdq._setting_rules() r) || '.';
   end if;
   return (
     select coalesce(jsonb_object_agg(r.key, rdq._checked_setting(r.key, r.kind, given.value, r.minimum, r.maximum)), '{}')
@@ -464,9 +466,9 @@ begin
   end case;
   raise data_exception;
 exception when data_exception then
-  perform rdq._refuse('RD002',
-    format('setting %s is not valid: %s', key, left(value::text, 60)),
-    format('%s is %s.', key, wanted));
+  raise sqlstate 'RD002' using
+    message = format('setting %s is not valid: %s', key, left(value::text, 60)),
+    hint = format('%s is %s.', key, wanted);
 end
 $$;
 

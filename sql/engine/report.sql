@@ -371,9 +371,9 @@ language plpgsql
 as $$
 begin
   if cardinality(failures) <> tasks then
-    perform rdq._refuse('RD002',
-      format('failures has %s elements, task_ids %s', cardinality(failures), tasks),
-      'Give one failure for each task, null for a success.');
+    raise sqlstate 'RD002' using
+      message = format('failures has %s elements, task_ids %s', cardinality(failures), tasks),
+      hint = 'Give one failure for each task, null for a success.';
   end if;
   -- A large array is not copied before its texts are cut.
   if pg_column_size(failures) > 262144 then
@@ -398,9 +398,9 @@ language plpgsql
 as $$
 begin
   if jsonb_typeof(failure) <> 'object' then
-    perform rdq._refuse('RD002',
-      format('%s is not an object: %s', argument, jsonb_typeof(failure)),
-      'Give {"type": "...", "message": "...", "stack": "...", "class": "..."}, or null.');
+    raise sqlstate 'RD002' using
+      message = format('%s is not an object: %s', argument, jsonb_typeof(failure)),
+      hint = 'Give {"type": "...", "message": "...", "stack": "...", "class": "..."}, or null.';
   end if;
   perform rdq._check_class(argument || '.class', failure ->> 'class');
 end
@@ -415,16 +415,16 @@ language plpgsql immutable
 as $$
 begin
   if task_ids is null or claim_tokens is null or cardinality(task_ids) <> cardinality(claim_tokens) then
-    perform rdq._refuse('RD002',
-      format('task_ids has %s elements, claim_tokens %s',
+    raise sqlstate 'RD002' using
+      message = format('task_ids has %s elements, claim_tokens %s',
         coalesce(cardinality(task_ids)::text, 'no'), coalesce(cardinality(claim_tokens)::text, 'no')),
-      'Give each task with the token that rdq.claim returned for it.');
+      hint = 'Give each task with the token that rdq.claim returned for it.';
   end if;
   if array_position(task_ids, null) is not null or array_position(claim_tokens, null) is not null then
-    perform rdq._refuse('RD002',
-      format('element %s of task_ids or claim_tokens is null',
+    raise sqlstate 'RD002' using
+      message = format('element %s of task_ids or claim_tokens is null',
         least(array_position(task_ids, null), array_position(claim_tokens, null))),
-      'Give each task with the token that rdq.claim returned for it.');
+      hint = 'Give each task with the token that rdq.claim returned for it.';
   end if;
 end
 $$;
@@ -437,8 +437,9 @@ language plpgsql immutable
 as $$
 begin
   if not rdq._is_lease(lease) then
-    perform rdq._refuse('RD002',
-      format('lease is %s', lease), 'Give an interval from 100 milliseconds to 30 days, or null for the queue''s setting.');
+    raise sqlstate 'RD002' using
+      message = format('lease is %s', lease),
+      hint = 'Give an interval from 100 milliseconds to 30 days, or null for the queue''s setting.';
   end if;
 end
 $$;

@@ -267,9 +267,9 @@ declare
 begin
   perform rdq._check_name('handler', task.handler);
   if octet_length(task.payload) > max_payload_bytes then
-    perform rdq._refuse('RD006',
-      format('the payload has %s bytes; queue "%s" accepts at most %s', octet_length(task.payload), task.queue, max_payload_bytes),
-      'Store the data elsewhere and submit a reference to it, or raise max_payload_bytes with rdq.alter_queue.');
+    raise sqlstate 'RD006' using
+      message = format('the payload has %s bytes; queue "%s" accepts at most %s', octet_length(task.payload), task.queue, max_payload_bytes),
+      hint = 'Store the data elsewhere and submit a reference to it, or raise max_payload_bytes with rdq.alter_queue.';
   end if;
   problem := case
     when task.payload is null then
@@ -289,7 +289,7 @@ begin
         'The task could never run. Correct one of the two.']
   end;
   if problem is not null then
-    perform rdq._refuse('RD002', problem[1], problem[2]);
+    raise sqlstate 'RD002' using message = problem[1], hint = problem[2];
   end if;
   perform rdq._check_headers(task.headers);
   if task.lane is not null then
@@ -310,18 +310,20 @@ language plpgsql immutable
 as $$
 begin
   if pg_column_size(headers) > 65536 then
-    perform rdq._refuse('RD002', 'headers are larger than 16 KiB', 'Move the data into the payload.');
+    raise sqlstate 'RD002' using message = 'headers are larger than 16 KiB', hint = 'Move the data into the payload.';
   end if;
   if jsonb_typeof(headers) <> 'object' or jsonb_path_exists(headers, 'strict $.* ? (@.type() != "string")') then
-    perform rdq._refuse('RD002',
-      'headers is not a flat object of strings', 'Give an object such as {"traceparent": "00-..."}.');
+    raise sqlstate 'RD002' using
+      message = 'headers is not a flat object of strings',
+      hint = 'Give an object such as {"traceparent": "00-..."}.';
   end if;
   if octet_length(headers::text) > 16384 then
-    perform rdq._refuse('RD002', 'headers are larger than 16 KiB', 'Move the data into the payload.');
+    raise sqlstate 'RD002' using message = 'headers are larger than 16 KiB', hint = 'Move the data into the payload.';
   end if;
   if jsonb_path_exists(headers, '$.keyvalue() ? (@.key starts with "rdq.")') then
-    perform rdq._refuse('RD002',
-      'headers has a key that begins with "rdq."', 'These keys are reserved. Choose another name.');
+    raise sqlstate 'RD002' using
+      message = 'headers has a key that begins with "rdq."',
+      hint = 'These keys are reserved. Choose another name.';
   end if;
 end
 $$;
@@ -340,9 +342,9 @@ begin
   end if;
   return value::timestamptz;
 exception when data_exception then
-  perform rdq._refuse('RD002',
-    format('%s is not a time with its offset from UTC: %s', argument, left(value, 60)),
-    'Give a timestamp such as 2026-01-31T12:00:00Z or 2026-01-31 12:00:00+01 (ISO 8601).');
+  raise sqlstate 'RD002' using
+    message = format('%s is not a time with its offset from UTC: %s', argument, left(value, 60)),
+    hint = 'Give a timestamp such as 2026-01-31T12:00:00Z or 2026-01-31 12:00:00+01 (ISO 8601).';
 end
 $$;
 
@@ -536,12 +538,12 @@ begin
   where k.queue <> t.queue
   limit 1;
   if found then
-    perform rdq._refuse('RD005',
-      format('task_id %s already exists in %s', stranger.id, case
+    raise sqlstate 'RD005' using
+      message = format('task_id %s already exists in %s', stranger.id, case
         when rdq._permitted(stranger.queue, rdq._queue_patterns('producer')) then format('queue "%s"', stranger.queue)
         else 'another queue'
       end),
-      'An id belongs to one task for as long as that task is kept. Use another id, or submit to that queue.');
+      hint = 'An id belongs to one task for as long as that task is kept. Use another id, or submit to that queue.';
   end if;
   -- Releases keys that were taken for tasks that another transaction has stored first, without a key.
   perform rdq._free_keys(array(

@@ -128,7 +128,10 @@ begin
   return payload;
 exception when others then
   get stacked diagnostics complaint = message_text, advice = pg_exception_hint;
-  perform rdq._refuse(sqlstate, format('tasks[%s]: %s', index, complaint), advice);
+  raise using
+    errcode = sqlstate,
+    message = format('tasks[%s]: %s', index, complaint),
+    hint = advice;
 end
 $$;
 
@@ -145,15 +148,16 @@ begin
     and cardinality(handlers) = coalesce(cardinality(content_types), cardinality(handlers))
     and cardinality(handlers) = coalesce(cardinality(options), cardinality(handlers))
   ) is not true then
-    perform rdq._refuse('RD002',
-      format('handlers has %s elements, payloads %s, content_types %s, options %s',
+    raise sqlstate 'RD002' using
+      message = format('handlers has %s elements, payloads %s, content_types %s, options %s',
         coalesce(cardinality(handlers)::text, 'no'), coalesce(cardinality(payloads)::text, 'no'),
         coalesce(cardinality(content_types)::text, 'no'), coalesce(cardinality(options)::text, 'no')),
-      'Give an element for each task in every array; content_types and options can be null.');
+      hint = 'Give an element for each task in every array; content_types and options can be null.';
   end if;
   if exists (select from unnest(options) o where o ?| array['handler', 'payload', 'payload_base64', 'content_type']) then
-    perform rdq._refuse('RD002',
-      'options has a key that has an array of its own', 'Give handlers, payloads and content_types in their arrays.');
+    raise sqlstate 'RD002' using
+      message = 'options has a key that has an array of its own',
+      hint = 'Give handlers, payloads and content_types in their arrays.';
   end if;
 end
 $$;
@@ -241,9 +245,9 @@ begin
   perform rdq._require('producer', queue), rdq._hold_queue(queue);
   settings := rdq._queue(queue);
   if tasks is null or jsonb_typeof(tasks) <> 'array' then
-    perform rdq._refuse('RD002',
-      format('tasks is not an array: %s', coalesce(jsonb_typeof(tasks), 'null')),
-      'Give an array of objects such as {"handler": "charge", "payload": {"order": 42}}.');
+    raise sqlstate 'RD002' using
+      message = format('tasks is not an array: %s', coalesce(jsonb_typeof(tasks), 'null')),
+      hint = 'Give an array of objects such as {"handler": "charge", "payload": {"order": 42}}.';
   end if;
   begin
     select * into parsed from rdq._parse_tasks(tasks, payloads, settings);
@@ -279,7 +283,9 @@ declare
   unknown text;
 begin
   if jsonb_path_exists(items, 'strict $[*] ? (@.type() != "object")') then
-    perform rdq._refuse('RD002', 'the task is not an object', 'A task is an object such as {"handler": "charge", "payload": {}}.');
+    raise sqlstate 'RD002' using
+      message = 'the task is not an object',
+      hint = 'A task is an object such as {"handler": "charge", "payload": {}}.';
   end if;
   select k.key into unknown
   from jsonb_array_elements(items) i (item)
@@ -287,13 +293,14 @@ begin
   where k.key <> all (fields)
   limit 1;
   if found then
-    perform rdq._refuse('RD002',
-      format('key "%s" does not exist in a task', left(unknown, 60)),
-      'The keys are: ' || array_to_string(fields, ', ') || '.');
+    raise sqlstate 'RD002' using
+      message = format('key "%s" does not exist in a task', left(unknown, 60)),
+      hint = 'The keys are: ' || array_to_string(fields, ', ') || '.';
   end if;
   if jsonb_path_exists(items, 'strict $[*] ? (@.payload != null && @.payload_base64 != null)') then
-    perform rdq._refuse('RD002',
-      'payload and payload_base64 are both given', 'Give payload for text or JSON, payload_base64 for bytes.');
+    raise sqlstate 'RD002' using
+      message = 'payload and payload_base64 are both given',
+      hint = 'Give payload for text or JSON, payload_base64 for bytes.';
   end if;
   select
     array_agg(checked.task order by checked.place),
@@ -375,10 +382,10 @@ begin
       perform rdq._parse_tasks(jsonb_build_array(item.value), null, settings);
     exception when others then
       get stacked diagnostics complaint = message_text, advice = pg_exception_hint;
-      perform rdq._refuse(
-        case when sqlstate like 'RD%' then sqlstate else 'RD002' end,
-        format('tasks[%s]: %s', item.index, complaint),
-        coalesce(nullif(advice, ''), 'Nothing was submitted. Correct or remove the item, and call again.'));
+      raise using
+        errcode = case when sqlstate like 'RD%' then sqlstate else 'RD002' end,
+        message = format('tasks[%s]: %s', item.index, complaint),
+        hint = coalesce(nullif(advice, ''), 'Nothing was submitted. Correct or remove the item, and call again.');
     end;
   end loop;
 end
@@ -398,9 +405,9 @@ begin
       begin
         perform item.value::jsonb;
       exception when data_exception then
-        perform rdq._refuse('RD002',
-          format('tasks[%s]: %s', item.index, sqlerrm),
-          'Nothing was submitted. PostgreSQL cannot store NUL characters in text: send such a payload as payload_base64.');
+        raise sqlstate 'RD002' using
+          message = format('tasks[%s]: %s', item.index, sqlerrm),
+          hint = 'Nothing was submitted. PostgreSQL cannot store NUL characters in text: send such a payload as payload_base64.';
       end;
     end loop;
   end if;

@@ -31,8 +31,9 @@ as $$
 begin
   perform rdq._require('operator', queue);
   if until <= clock_timestamp() or not rdq._is_usable_time(until) then
-    perform rdq._refuse('RD002',
-      format('until is %s', until), 'Give a time in the future, or null to pause the lane until it is resumed.');
+    raise sqlstate 'RD002' using
+      message = format('until is %s', until),
+      hint = 'Give a time in the future, or null to pause the lane until it is resumed.';
   end if;
   perform rdq._change_lane('pause_lane', queue, lane, jsonb_build_object(
     'paused_until', coalesce(until, 'infinity'), 'pause_reason', rdq._clip_message(reason)
@@ -114,8 +115,9 @@ begin
   if nullif(settings, 'null') is null then
     return (select jsonb_object_agg(n.name, null::jsonb) from unnest(names) n (name));
   elsif jsonb_typeof(settings) <> 'object' then
-    perform rdq._refuse('RD002',
-      format('settings is not an object: %s', left(settings::text, 60)), 'Give an object such as {"max_running": 5}.');
+    raise sqlstate 'RD002' using
+      message = format('settings is not an object: %s', left(settings::text, 60)),
+      hint = 'Give an object such as {"max_running": 5}.';
   end if;
   for given in
     select s.key, s.value, n.name, r.kind, r.minimum, r.maximum
@@ -124,9 +126,9 @@ begin
     left join rdq._setting_rules() r on r.key = 'lane_' || n.name
   loop
     if given.name is null then
-      perform rdq._refuse('RD002',
-        format('a lane has no setting "%s"', left(given.key, 60)),
-        'The settings of a lane are: ' || array_to_string(names, ', ') || '. All others belong to the queue.');
+      raise sqlstate 'RD002' using
+        message = format('a lane has no setting "%s"', left(given.key, 60)),
+        hint = 'The settings of a lane are: ' || array_to_string(names, ', ') || '. All others belong to the queue.';
     end if;
     checked := checked || jsonb_build_object(
       given.name, rdq._checked_setting(given.key, given.kind, given.value, given.minimum, given.maximum)
@@ -144,8 +146,9 @@ language plpgsql immutable
 as $$
 begin
   if rdq._is_lane(lane) is not true then
-    perform rdq._refuse('RD002',
-      coalesce('lane has ' || octet_length(lane) || ' bytes', 'lane is null'), 'The name of a lane has 1 to 65536 bytes.');
+    raise sqlstate 'RD002' using
+      message = coalesce('lane has ' || octet_length(lane) || ' bytes', 'lane is null'),
+      hint = 'The name of a lane has 1 to 65536 bytes.';
   end if;
 end
 $$;

@@ -18,9 +18,9 @@ begin
     select d.ctid from rdq.dead d where d.task_id = task.id and d.queue = task.queue and d.blocks
   ), task.id) then
     perform rdq._task(task.id);
-    perform rdq._refuse('RD004',
-      format('task %s is %s and does not block a lane as a dead letter; nothing was changed', task.id, rdq._status(task.id)),
-      'Only a dead letter of a strict lane can be skipped, and only once. Cancel a live task first, with rdq.cancel.');
+    raise sqlstate 'RD004' using
+      message = format('task %s is %s and does not block a lane as a dead letter; nothing was changed', task.id, rdq._status(task.id)),
+      hint = 'Only a dead letter of a strict lane can be skipped, and only once. Cancel a live task first, with rdq.cancel.';
   end if;
   update rdq.dead d set blocks = false where d.task_id = task.id returning d.* into letter;
   perform rdq._audit('skip', queue => task.queue, task_id => task.id, filter => rdq._lane_filter(task.lane), reason => reason);
@@ -240,9 +240,13 @@ comment on function rdq._is_out_of_order(uuid, text, text) is
 'Tells whether a redrive would send a dead letter into a strict lane that has not waited for it.';
 
 create or replace function rdq._refuse_out_of_order(what text) returns void
-language sql
-return rdq._refuse('RD004',
-  format('%s would run out of order, because later tasks of a strict lane may have run already; nothing was changed', what),
-  'If the handler can cope with that, redrive with out_of_order => true.');
+language plpgsql
+as $$
+begin
+  raise sqlstate 'RD004' using
+    message = format('%s would run out of order, because later tasks of a strict lane may have run already; nothing was changed', what),
+    hint = 'If the handler can cope with that, redrive with out_of_order => true.';
+end
+$$;
 
 comment on function rdq._refuse_out_of_order(text) is 'Refuses (RD004) a redrive that would break a strict order.';

@@ -16,7 +16,8 @@ create or replace function rdq.dead_letter_groups(
   fingerprint text default null,
   since timestamptz default null,
   until timestamptz default null,
-  max_rows integer default 100
+  max_rows integer default 100,
+  redrive_id uuid default null
 ) returns table (
   fingerprint text,
   handler text,
@@ -38,19 +39,77 @@ set search_path = pg_catalog, pg_temp
 as $$
   select *
   from rdq._dead_letter_groups(
-    rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)),
+    rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until), redrive_id),
     rdq._queue_patterns('viewer'), max_rows
   )
 $$;
 
-comment on function rdq.dead_letter_groups(text, text, text, text, text, text, timestamptz, timestamptz, integer) is
+comment on function rdq.dead_letter_groups(text, text, text, text, text, text, timestamptz, timestamptz, integer, uuid) is
 'Groups the matching dead letters by their cause (`fingerprint`), with the largest group first. The filter is that
 of `rdq.dead_letters`.
 
 `share` is the group''s part of all matching dead letters, from 0 to 1. `growing` is true if one of the group died
 in the last five minutes. The sample is the one that died last.
 
-Errors: RD001, RD002, RD007.';
+Errors: RD001, RD002, RD003, RD007.';
+
+create or replace function rdq.dead_letter_totals(
+  group_by text,
+  queue text default null,
+  handler text default null,
+  error_type text default null,
+  error_class text default null,
+  dead_reason text default null,
+  fingerprint text default null,
+  since timestamptz default null,
+  until timestamptz default null,
+  max_rows integer default 100,
+  redrive_id uuid default null
+) returns table (
+  name text,
+  count bigint,
+  share double precision,
+  causes bigint,
+  error_types text[],
+  handlers text[],
+  code_versions text[],
+  queues text[]
+)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  filter constant jsonb :=
+    rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until), redrive_id);
+begin
+  perform rdq._check_count('max_rows', max_rows);
+  if (group_by collate "C" in ('error_type', 'handler', 'code_version')) is not true then
+    raise sqlstate 'RD002' using
+      message = format('group_by is unknown: %s', coalesce(left(group_by, 60), 'null')),
+      hint = 'Give error_type, handler or code_version.';
+  end if;
+  return query
+  select
+    (to_jsonb(c) ->> group_by) collate "C", sum(c.size)::bigint, (sum(c.size) / sum(sum(c.size)) over ())::double precision,
+    count(distinct c.fingerprint),
+    array_remove(array_agg(distinct c.error_type), null), array_agg(distinct c.handler),
+    array_remove(array_agg(distinct c.code_version), null), array_agg(distinct c.queue)
+  from rdq._causes(rdq._without_idle_bounds(filter), rdq._queue_patterns('viewer')) c
+  group by 1
+  order by 2 desc, 1
+  limit max_rows;
+end
+$$;
+
+comment on function rdq.dead_letter_totals(text, text, text, text, text, text, text, timestamptz, timestamptz, integer, uuid) is
+'Counts the matching dead letters by `error_type`, `handler` or `code_version`, with the largest count first. An outage
+that hits ten handlers is ten groups in `rdq.dead_letter_groups`, and one error type here. The filter is that of
+`rdq.dead_letters`.
+
+`name` is the error type, handler or code version; it is null for dead letters that have none. `causes` counts their
+fingerprints, and `share` is their part of all matching dead letters, from 0 to 1.
+
+Errors: RD001, RD002, RD003, RD007.';
 
 create or replace function rdq.dead_letter_timeline(
   queue text default null,
@@ -90,7 +149,7 @@ comment on function rdq.dead_letter_timeline(text, text, text, text, text, text,
   midnight UTC, and `bucket_at` is the start of one.
 - `since`: by default the last 24 hours, or the last 7 days if a bucket is longer than an hour
 
-Errors: RD001, RD002, RD007.';
+Errors: RD001, RD002, RD003, RD007.';
 
 create or replace function rdq._word_characters() returns text
 language sql immutable parallel safe
@@ -161,12 +220,26 @@ begin
     from biggest b
     join cause c on c.fingerprint = b.fingerprint
     group by b.fingerprint, b.size, b.share
+  ),
+  ends as materialized (
+    select g.fingerprint, e.first_at, e.last_at, e.last_id, e.last_message
+    from grouped g
+    cross join lateral rdq._ends(g.fingerprint, g.queues, g.reasons, g.size, filter, patterns) e
+    where not filter ? 'redrive_id'
+    union all (
+      -- A canary of twenty may share its fingerprint with a million others, which _ends() would read.
+      select distinct on (d.fingerprint)
+        d.fingerprint, min(d.dead_at) over (partition by d.fingerprint), d.dead_at, d.task_id, d.message
+      from rdq._dead_of_redrive(filter, patterns) d
+      where filter ? 'redrive_id'
+      order by d.fingerprint, d.dead_at desc, d.task_id desc
+    )
   )
   select
     g.fingerprint, g.handler, g.error_type, g.size, e.first_at, e.last_at, g.queues, g.reasons, g.classes, g.versions,
     e.last_id, e.last_message, g.share::double precision, e.last_at > clock_timestamp() - interval '5 minutes'
   from grouped g
-  cross join lateral rdq._ends(g.fingerprint, g.queues, g.reasons, g.size, filter, patterns) e
+  join ends e on e.fingerprint = g.fingerprint
   order by g.size desc, g.fingerprint;
 end
 $$;
@@ -223,11 +296,16 @@ as $$
       and c.relallvisible < 0.9 * pg_relation_size(c.oid) / current_setting('block_size')::integer
     ) as walk
     from pg_class c
-    where c.oid = 'rdq.dead'::regclass
+    where c.oid = 'rdq.dead'::regclass and not filter ? 'redrive_id'
   )
   select c.* from choice cross join lateral rdq._causes_walked(filter, patterns) c where choice.walk
   union all
   select c.* from choice cross join lateral rdq._causes_counted(filter, patterns) c where not choice.walk
+  union all
+  select d.queue, d.fingerprint, d.reason, d.error_class, d.code_version, d.handler, d.error_type, count(*)
+  from rdq._dead_of_redrive(filter, patterns) d
+  where filter ? 'redrive_id'
+  group by 1, 2, 3, 4, 5, 6, 7
 $$;
 
 comment on function rdq._causes(jsonb, text[]) is
@@ -427,9 +505,9 @@ declare
     '{1 min,2 min,5 min,10 min,15 min,20 min,30 min,1 hour,2 hours,3 hours,4 hours,6 hours,8 hours,12 hours,1 day}';
 begin
   if bucket is null or bucket <> all (known) then
-    perform rdq._refuse('RD002',
-      format('bucket is %s', coalesce(left(bucket::text, 60), 'null')),
-      'Give 1, 2, 5, 10, 15, 20 or 30 minutes, 1, 2, 3, 4, 6, 8 or 12 hours, or 1 day.');
+    raise sqlstate 'RD002' using
+      message = format('bucket is %s', coalesce(left(bucket::text, 60), 'null')),
+      hint = 'Give 1, 2, 5, 10, 15, 20 or 30 minutes, 1, 2, 3, 4, 6, 8 or 12 hours, or 1 day.';
   end if;
 end
 $$;

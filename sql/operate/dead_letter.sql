@@ -8,6 +8,7 @@
 --
 --   a queue, or no filter   reads dead_by_queue or dead_by_time, newest first
 --   a fingerprint           reads dead_by_fingerprint
+--   a bulk redrive          reads dead_by_redrive, whatever else the filter says
 --   any other filter        reads the newest; if these do not fill the page, asks dead_by_cause what matches, and reads
 --                           either all of it, if it is little, or the newest of each matching fingerprint
 --
@@ -27,7 +28,8 @@ create or replace function rdq.dead_letters(
   since timestamptz default null,
   until timestamptz default null,
   max_rows integer default 100,
-  after text default null
+  after text default null,
+  redrive_id uuid default null
 ) returns table (
   task_id uuid,
   queue text,
@@ -51,21 +53,23 @@ set search_path = pg_catalog, pg_temp
 as $$
   select *
   from rdq._dead_letter_page(
-    rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)),
+    rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until), redrive_id),
     rdq._queue_patterns('viewer'), max_rows, after collate "C"
   )
 $$;
 
-comment on function rdq.dead_letters(text, text, text, text, text, text, timestamptz, timestamptz, integer, text) is
+comment on function rdq.dead_letters(text, text, text, text, text, text, timestamptz, timestamptz, integer, text, uuid) is
 'Returns a page of the dead letters that match the filter, newest first.
 
-- `queue`, `handler`, `error_class`, `dead_reason` and `fingerprint` must be equal
+- `queue`, `handler`, `error_class`, `dead_reason` and `fingerprint` must be equal. Functions that only read also
+  accept the first 4 or more digits of a fingerprint, if no other begins with them.
 - `error_type` is a glob
 - `since` and `until` limit the time of death; `until` itself is excluded
 - `after`: for the next page, the value of `page` in the last row of this one. Each dead letter is returned once,
   even if new ones arrive in between.
+- `redrive_id`: only tasks that this bulk redrive sent, that died again, and that have not been redriven since
 
-Errors: RD001, RD002, RD007.';
+Errors: RD001, RD002, RD003, RD007.';
 
 create or replace function rdq._filter(
   queue text,
@@ -82,22 +86,24 @@ as $$
 begin
   perform rdq._check_class('error_class', error_class);
   if dead_reason collate "C" <> all (rdq._dead_reasons()) then
-    perform rdq._refuse('RD002',
-      format('dead_reason is unknown: %s', left(dead_reason, 60)),
-      'The reasons are ' || array_to_string(rdq._dead_reasons(), ', ') || '.');
+    raise sqlstate 'RD002' using
+      message = format('dead_reason is unknown: %s', left(dead_reason, 60)),
+      hint = 'The reasons are ' || array_to_string(rdq._dead_reasons(), ', ') || '.';
   end if;
-  if fingerprint collate "C" !~ '^[0-9a-f]{16}$'
+  if fingerprint collate "C" !~ '^[0-9a-f]{16}$' and not rdq._is_shortened(fingerprint)
     and not exists (select from rdq.dead d where d.fingerprint = _filter.fingerprint collate "C")
   then
-    perform rdq._refuse('RD002',
-      format('fingerprint is not valid: %s', left(fingerprint, 60)),
-      'A fingerprint has 16 hexadecimal digits; give all of them. rdq.dead_letter_groups shows the fingerprints.');
+    raise sqlstate 'RD002' using
+      message = format('fingerprint is not valid: %s', left(fingerprint, 60)),
+      hint = 'A fingerprint has 16 hexadecimal digits. To look at dead letters, give at least the first 4.';
   end if;
   if handler is not null then
     perform rdq._check_name('handler', handler);
   end if;
   if length(error_type) > 1000 then
-    perform rdq._refuse('RD002', format('error_type has %s characters', length(error_type)), 'Give a glob of at most 1000.');
+    raise sqlstate 'RD002' using
+      message = format('error_type has %s characters', length(error_type)),
+      hint = 'Give a glob of at most 1000.';
   end if;
   return jsonb_strip_nulls(jsonb_build_object(
     'queue', queue, 'handler', handler, 'error_type', error_type, 'error_class', error_class,
@@ -110,28 +116,40 @@ comment on function rdq._filter(text, text, text, text, text, text, timestamptz,
 'Returns a filter over dead letters as JSON. Refuses (RD002) one that can never match, for example because a class
 is misspelt.';
 
-create or replace function rdq._visible(filter jsonb) returns jsonb
+create or replace function rdq._visible(filter jsonb, redrive_id uuid default null) returns jsonb
 language plpgsql stable
 as $$
 begin
   if filter ? 'queue' then
     perform rdq._require('viewer', filter ->> 'queue'), rdq._queue(filter ->> 'queue');
   end if;
+  if rdq._is_shortened(filter ->> 'fingerprint') then
+    filter := filter || jsonb_build_object('fingerprint', rdq._full_fingerprint(filter, rdq._queue_patterns('viewer')));
+  end if;
+  if redrive_id is not null then
+    filter := filter || jsonb_build_object('redrive_id', (rdq._redrive_run(redrive_id, 'viewer')).redrive_id);
+  end if;
   return filter;
 end
 $$;
 
-comment on function rdq._visible(jsonb) is
-'Returns the filter of a query. Refuses a queue that does not exist (RD001), because an empty result would look
-like good news, and one that the caller may not see (RD007).';
+comment on function rdq._visible(jsonb, uuid) is
+'Completes the filter of a query. Refuses what does not exist (RD001, RD003), because an empty result would look
+like good news, and a queue that the caller may not see (RD007).';
 
 create or replace function rdq._check_action_filter(filter jsonb) returns void
 language plpgsql stable
 as $$
 begin
   if filter = '{}' then
-    perform rdq._refuse('RD002',
-      'the filter is empty', 'Give at least one condition, such as the queue. since => ''-infinity'' matches everything.');
+    raise sqlstate 'RD002' using
+      message = 'the filter is empty',
+      hint = 'Give at least one condition, such as the queue. since => ''-infinity'' matches everything.';
+  end if;
+  if rdq._is_shortened(filter ->> 'fingerprint') then
+    raise sqlstate 'RD002' using
+      message = format('fingerprint is shortened: %s', filter ->> 'fingerprint'),
+      hint = 'To change dead letters, give all 16 digits.';
   end if;
   if filter ? 'queue' then
     perform rdq._require('operator', filter ->> 'queue'), rdq._queue(filter ->> 'queue');
@@ -140,7 +158,7 @@ end
 $$;
 
 comment on function rdq._check_action_filter(jsonb) is
-'Refuses (RD001, RD002, RD007) an empty filter, and a queue in which the caller may not act.';
+'Refuses (RD001, RD002, RD007) an empty filter, a shortened fingerprint, and a queue in which the caller may not act.';
 
 create or replace function rdq._matches(letter rdq.dead, filter jsonb, patterns text[]) returns boolean
 language sql stable
@@ -154,6 +172,7 @@ return (filter ->> 'queue' is null or letter.queue = filter ->> 'queue')
   and (filter ->> 'fingerprint' is null or letter.fingerprint = filter ->> 'fingerprint')
   and (filter ->> 'since' is null or letter.dead_at >= (filter ->> 'since')::timestamptz)
   and (filter ->> 'until' is null or letter.dead_at < (filter ->> 'until')::timestamptz)
+  and (filter ->> 'redrive_id' is null or letter.redrive_id = (filter ->> 'redrive_id')::uuid)
   and (patterns is null or letter.queue like any (patterns));
 
 comment on function rdq._matches(rdq.dead, jsonb, text[]) is
@@ -199,9 +218,9 @@ begin
     after_at := split_part(after collate "C", ' ', 1)::timestamptz;
     after_id := split_part(after collate "C", ' ', 2)::uuid;
   exception when data_exception then
-    perform rdq._refuse('RD002',
-      format('after is not valid: %s', left(after, 80)),
-      'Give the value of the column "page" in the last row of the previous page.');
+    raise sqlstate 'RD002' using
+      message = format('after is not valid: %s', left(after, 80)),
+      hint = 'Give the value of the column "page" in the last row of the previous page.';
   end;
   return query
   select l.*
@@ -237,7 +256,9 @@ declare
   size bigint;
   looks bigint;
 begin
-  if rest = '{}' then
+  if filter ? 'redrive_id' then
+    return array(select d.task_id from rdq._dead_of_redrive(filter, patterns, before_at, before_id, max_rows) d);
+  elsif rest = '{}' then
     return rdq._newest(null, queues, since_at, before_at, before_id, max_rows, filter, patterns, max_rows);
   elsif rest - 'fingerprint' = '{}' and queues is null then
     return rdq._newest(fingerprints, null, since_at, before_at, before_id, max_rows, filter, patterns, max_rows);
@@ -444,6 +465,43 @@ $$;
 
 comment on function rdq._newest_of_queue(text, timestamptz, timestamptz, uuid, integer) is
 'Returns the dead letters of a queue that died within a time range, newest first.';
+
+create or replace function rdq._dead_of_redrive(
+  filter jsonb,
+  patterns text[],
+  before_at timestamptz default 'infinity',
+  before_id uuid default '00000000-0000-0000-0000-000000000000',
+  max_rows integer default null
+) returns setof rdq.dead
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set enable_incremental_sort = off
+set jit = off
+set plan_cache_mode = force_custom_plan
+-- Written like _newest_of_fingerprint(), for dead_by_redrive.
+as $$
+declare
+  id constant uuid := (filter ->> 'redrive_id')::uuid;
+begin
+  return query
+  select d.*
+  from (
+    select d.*
+    from rdq.dead d
+    where (d.redrive_id, d.dead_at, d.task_id) < (id, before_at, before_id) and d.redrive_id >= id
+    order by d.redrive_id desc, d.dead_at desc, d.task_id desc
+    offset 0
+  ) d
+  where rdq._matches(d, filter, patterns)
+  order by d.redrive_id desc, d.dead_at desc, d.task_id desc
+  limit max_rows;
+end
+$$;
+
+comment on function rdq._dead_of_redrive(jsonb, text[], timestamptz, uuid, integer) is
+'Returns the dead letters that match a filter with a bulk redrive, newest first. It reads those of that redrive only.';
 
 create or replace function rdq._newest_of_few(
   causes text[],

@@ -20,8 +20,9 @@ begin
     exit when was = 'PENDING' and rdq._cancel_pending(task.id);
     exit when was = 'IN_FLIGHT' and rdq._cancel_in_flight(task.id, reason);
     if was in ('SUCCEEDED', 'DEAD') then
-      perform rdq._refuse('RD004',
-        format('task %s is %s; nothing was changed', task.id, was), 'Only a task that is PENDING or IN_FLIGHT can be cancelled.');
+      raise sqlstate 'RD004' using
+        message = format('task %s is %s; nothing was changed', task.id, was),
+        hint = 'Only a task that is PENDING or IN_FLIGHT can be cancelled.';
     end if;
     perform rdq._task(task.id);
   end loop;
@@ -116,9 +117,9 @@ begin
   end if;
   if was is null then
     perform rdq._task(task.id);
-    perform rdq._refuse('RD004',
-      format('task %s is %s; nothing was changed', task.id, rdq._status(task.id)),
-      'Only a task that is DEAD or SUCCEEDED can be purged. Cancel a live one first, with rdq.cancel.');
+    raise sqlstate 'RD004' using
+      message = format('task %s is %s; nothing was changed', task.id, rdq._status(task.id)),
+      hint = 'Only a task that is DEAD or SUCCEEDED can be purged. Cancel a live one first, with rdq.cancel.';
   end if;
   perform rdq._audit('purge', queue => task.queue, task_id => task.id, reason => reason,
     before => jsonb_strip_nulls(jsonb_build_object('handler', task.handler, 'created_at', task.created_at,
@@ -235,8 +236,9 @@ as $$
 begin
   perform rdq._check_action_filter(filter);
   if filter ->> 'status' not in ('PENDING', 'IN_FLIGHT') then
-    perform rdq._refuse('RD002',
-      format('status is %s', left(filter ->> 'status', 60)), 'Give PENDING or IN_FLIGHT, or null for both. Other tasks cannot be cancelled.');
+    raise sqlstate 'RD002' using
+      message = format('status is %s', left(filter ->> 'status', 60)),
+      hint = 'Give PENDING or IN_FLIGHT, or null for both. Other tasks cannot be cancelled.';
   end if;
   if filter ? 'handler' then
     perform rdq._check_name('handler', filter ->> 'handler');

@@ -180,13 +180,13 @@ begin
   if answer.skipped = 'out_of_order' then
     perform rdq._refuse_out_of_order(format('task %s', task.id));
   elsif answer.skipped = 'key_held' then
-    perform rdq._refuse('RD008',
-      format('task %s stays dead: a live task in queue "%s" has its dedupe key', task.id, coalesce(to_queue, task.queue)),
-      'Wait until that task has ended, or purge this one if the other does the same work.');
+    raise sqlstate 'RD008' using
+      message = format('task %s stays dead: a live task in queue "%s" has its dedupe key', task.id, coalesce(to_queue, task.queue)),
+      hint = 'Wait until that task has ended, or purge this one if the other does the same work.';
   elsif answer.skipped = 'no_span' then
-    perform rdq._refuse('RD002',
-      format('task %s was submitted after its own deadline (%s), so a new one cannot be derived', task.id, task.give_up_at),
-      'Give the new deadline in give_up_at.');
+    raise sqlstate 'RD002' using
+      message = format('task %s was submitted after its own deadline (%s), so a new one cannot be derived', task.id, task.give_up_at),
+      hint = 'Give the new deadline in give_up_at.';
   end if;
   change := rdq._edit(task, payload, content_type, headers);
   perform rdq._audit('redrive', queue => task.queue, task_id => task.id, reason => reason,
@@ -209,8 +209,9 @@ begin
     perform rdq._check_name('to_handler', to_handler);
   end if;
   if length(to_handler_version) not between 1 and 240 then
-    perform rdq._refuse('RD002',
-      format('to_handler_version has %s characters', length(to_handler_version)), 'Give 1 to 240 characters, or null to keep the version.');
+    raise sqlstate 'RD002' using
+      message = format('to_handler_version has %s characters', length(to_handler_version)),
+      hint = 'Give 1 to 240 characters, or null to keep the version.';
   end if;
 end
 $$;
@@ -230,9 +231,9 @@ language plpgsql
 as $$
 begin
   if greatest(run_at, clock_timestamp()) > give_up_at then
-    perform rdq._refuse('RD002',
-      format('give_up_at (%s) is before the first attempt', give_up_at),
-      'Give a deadline later than run_at and now, or null for as much time as the task had at first.');
+    raise sqlstate 'RD002' using
+      message = format('give_up_at (%s) is before the first attempt', give_up_at),
+      hint = 'Give a deadline later than run_at and now, or null for as much time as the task had at first.';
   end if;
   -- Values that stay the same are not checked again, even if the queue's limits have changed.
   task.payload := coalesce(payload, '');
@@ -254,13 +255,13 @@ declare
 begin
   perform rdq._task(task_id);
   if status = 'DEAD' then
-    perform rdq._refuse('RD004',
-      format('task %s was redriven by somebody else, and is DEAD again; nothing was changed', task_id),
-      'Look at its latest failure with rdq.history, and decide again.');
+    raise sqlstate 'RD004' using
+      message = format('task %s was redriven by somebody else, and is DEAD again; nothing was changed', task_id),
+      hint = 'Look at its latest failure with rdq.history, and decide again.';
   end if;
-  perform rdq._refuse('RD004',
-    format('task %s is %s, not DEAD; nothing was changed', task_id, status),
-    'Only a dead letter can be redriven.');
+  raise sqlstate 'RD004' using
+    message = format('task %s is %s, not DEAD; nothing was changed', task_id, status),
+    hint = 'Only a dead letter can be redriven.';
 end
 $$;
 

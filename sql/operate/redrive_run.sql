@@ -259,23 +259,32 @@ language plpgsql immutable
 as $$
 begin
   if spread is not null and per_second is not null then
-    perform rdq._refuse('RD002', 'both spread and per_second are given', 'Give one of them.');
+    raise sqlstate 'RD002' using message = 'both spread and per_second are given', hint = 'Give one of them.';
   end if;
   if extract(epoch from spread) not between 0 and 31557600 then
-    perform rdq._refuse('RD002', format('spread is %s', spread), 'Give an interval from 0 to one year.');
+    raise sqlstate 'RD002' using
+      message = format('spread is %s', spread),
+      hint = 'Give an interval from 0 to one year.';
   end if;
   if per_second not between 0.001 and 1000000 then
-    perform rdq._refuse('RD002', format('per_second is %s', per_second), 'Give a rate from 0.001 to 1000000.');
+    raise sqlstate 'RD002' using
+      message = format('per_second is %s', per_second),
+      hint = 'Give a rate from 0.001 to 1000000.';
   end if;
   if canary not between 0 and 1000 then
-    perform rdq._refuse('RD002', format('canary is %s', canary), 'Give 1 to 1000 tasks, or null for none.');
+    raise sqlstate 'RD002' using
+      message = format('canary is %s', canary),
+      hint = 'Give 1 to 1000 tasks, or null for none.';
   end if;
   if halt_at is not null and not (halt_at > 0 and halt_at <= 1) then
-    perform rdq._refuse('RD002',
-      format('halt_at is %s', halt_at), 'Give a share above 0, at most 1, such as 0.1; null never halts.');
+    raise sqlstate 'RD002' using
+      message = format('halt_at is %s', halt_at),
+      hint = 'Give a share above 0, at most 1, such as 0.1; null never halts.';
   end if;
   if halt_min is null or halt_min < 1 then
-    perform rdq._refuse('RD002', format('halt_min is %s', coalesce(halt_min::text, 'null')), 'Give at least 1.');
+    raise sqlstate 'RD002' using
+      message = format('halt_min is %s', coalesce(halt_min::text, 'null')),
+      hint = 'Give at least 1.';
   end if;
 end
 $$;
@@ -859,9 +868,9 @@ declare
 begin
   select r.* into run from rdq.redrive_run r where r.redrive_id = _redrive_run.redrive_id;
   if not found or not rdq._may_see_redrive(run.queues, run.filter, rdq._queue_patterns(capability)) then
-    perform rdq._refuse('RD003',
-      format('redrive %s does not exist', coalesce(redrive_id::text, 'null')),
-      'To list the redrives: select * from rdq.redrives;');
+    raise sqlstate 'RD003' using
+      message = format('redrive %s does not exist', coalesce(redrive_id::text, 'null')),
+      hint = 'To list the redrives: select * from rdq.redrives;';
   end if;
   return run;
 end
@@ -881,9 +890,9 @@ declare
 begin
   select r.* into run from rdq.redrive_run r where r.redrive_id = run.redrive_id for update;
   if run.state <> all (from_states) then
-    perform rdq._refuse('RD004',
-      format('redrive %s is %s; nothing was changed', run.redrive_id, run.state),
-      format('%s needs a redrive that is %s.', action, array_to_string(from_states, ' or ')));
+    raise sqlstate 'RD004' using
+      message = format('redrive %s is %s; nothing was changed', run.redrive_id, run.state),
+      hint = format('%s needs a redrive that is %s.', action, array_to_string(from_states, ' or '));
   end if;
   was := run;
   run := rdq._count_redriven(run);

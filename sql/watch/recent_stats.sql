@@ -15,7 +15,7 @@
 create or replace function rdq.recent_queue_stats()
 returns table (
   queue text, paused boolean, due bigint, scheduled bigint, in_flight bigint, expired bigint, dead bigint,
-  oldest_due_age interval, oldest_dead_age interval, counted_at timestamptz, recount_due boolean
+  oldest_due_age interval, oldest_dead_age interval, counted_at timestamptz, recount_due boolean, demand bigint
 )
 -- Writes nothing, so that it works on a standby too.
 language plpgsql stable security definer
@@ -28,6 +28,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := statement_timestamp();
+  soon constant timestamptz := moment + interval '1 minute';
   patterns constant text[] := rdq._queue_patterns('viewer');
   stored rdq.queue_count;
   counts rdq._queue_counts[];
@@ -51,7 +52,22 @@ begin
   return query
   select
     m.queue, m.paused_at is not null, c.due, c.scheduled, l.in_flight, l.expired, c.dead,
-    moment - least(d.due_at, laned.due_at), moment - c.oldest_dead_at, c.counted_at, recount
+    moment - least(d.due_at, laned.due_at), moment - c.oldest_dead_at, c.counted_at, recount,
+    l.in_flight + case
+      -- A lane that is full or stopped has no turn.
+      when m.paused_at is null and coalesce(
+        (select w.due_at from rdq.due w where w.queue = c.queue and w.lane_id is null and w.due_at between m.due_from and soon order by w.due_at limit 1),
+        (select t.at from rdq.turn t where t.queue = c.queue and t.at between m.turns_from and soon order by t.at limit 1)
+      ) is not null then least(greatest(c.due, 1), l.in_flight + 1)
+      when l.in_flight > 0 then 0
+      -- Work for a tick.
+      when (select w.give_up_at from rdq.due w where w.queue = c.queue and w.give_up_at <= moment order by w.give_up_at limit 1) is not null
+        or exists (
+          select from rdq.redrive_run r
+          where r.settled_at is null and r.state = 'RUNNING' and coalesce(r.filter ->> 'queue' = c.queue, rdq._permitted(c.queue, r.queues))
+        ) then 1
+      else 0
+    end
   from unnest(counts) c
   -- While somebody holds an old snapshot, this takes 3 ms after 40,000 tasks, and 40 ms without the marks.
   cross join lateral rdq._low_water_marks(array[c.queue]) m
@@ -80,7 +96,12 @@ $$;
 comment on function rdq.recent_queue_stats() is
 'Returns what the view `rdq.queue_stats` shows, for callers that ask often. If counting takes more than 20 ms,
 `due`, `scheduled`, `dead` and `oldest_dead_age` come from the last count, which was made at `counted_at`.
-`recount_due` is true if it is time to call `rdq.refresh_queue_stats`.';
+`recount_due` is true if it is time to call `rdq.refresh_queue_stats`.
+
+`demand` is for autoscalers: how many slots of workers the queue can use. It counts the tasks in flight, also those
+whose lease has expired. If a task may start within a minute, it adds the due tasks, but at most one more than are in
+flight, because a limit may hold the others back. It is at least 1 while a deadline has passed or a bulk redrive is
+running, since these need `rdq.tick`.';
 
 create or replace function rdq.refresh_queue_stats() returns void
 language plpgsql security definer

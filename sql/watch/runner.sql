@@ -76,9 +76,9 @@ begin
   where rdq._may_change_runner(r)
   returning r.started_at = moment into is_new;
   if not found then
-    perform rdq._refuse('RD007',
-      format('runner "%s" is alive and belongs to another role', left(runner, 60)),
-      'Give each runner its own name. A name is free again when its runner has not been seen for 30 seconds.');
+    raise sqlstate 'RD007' using
+      message = format('runner "%s" is alive and belongs to another role', left(runner, 60)),
+      hint = 'Give each runner its own name. A name is free again when its runner has not been seen for 30 seconds.';
   end if;
   -- Runners that were killed long ago.
   delete from rdq.runner r

@@ -104,6 +104,7 @@ def test_a_runner_that_may_not_call_releases_the_task_for_another_runner(
     with RunnerProcess(database, tmp_path) as without:
         queue.wait_for_outcomes("RELEASED", task)
         for event in ("endpoint is out of reach", "cannot send"):
+            without.wait_for(event)
             [said] = [line for line in without.events if line["event"] == event]
             assert said["level"] == "warning"
             assert (said["queue"], said["handler"]) == ("q", "hook")
@@ -135,9 +136,10 @@ def test_a_name_is_checked_anew_at_each_attempt(
 ) -> None:
     outside = receive(in_turn(answer(503), answer(200)))
     inside = receive(answer(200), host="127.0.0.2", port=outside.port)
-    names.answers["rebinding.example"] = [["127.0.0.1"], ["127.0.0.2"]]
+    names.answers["rebinding.example"] = [["127.0.0.1"], ["127.0.0.1"], ["127.0.0.2"]]
     queue.set_endpoint(f"http://rebinding.example:{outside.port}/")
     start(allow_destinations=["127.0.0.1"])
+    wait_until(lambda: len(names.answers["rebinding.example"]) == 2)  # the check at the start
     task = queue.send()
     wait_until(lambda: queue.outcomes(task) == ["FAILED", "RELEASED"])
     first, second = queue.history(task)

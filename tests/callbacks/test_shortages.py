@@ -98,12 +98,12 @@ def test_a_name_server_that_does_not_answer_delays_only_its_own_endpoints(
     runner = start(concurrency=8, allow_destinations=["127.0.0.0/8", "::1"])
     dead = [queue.send(handler="dead") for _ in range(6)]
     queue.wait_for("IN_FLIGHT", *dead)
-    wait_until(lambda: asked)
+    wait_until(lambda: len(asked) >= 2)
     alive = [queue.send(handler="alive") for _ in range(10)]
     queue.wait_for("SUCCEEDED", *alive)
     assert [queue.outcomes(task) for task in alive] == [["SUCCEEDED"]] * 10
-    # Requests for the same name share one look-up.
-    assert len(asked) == 1
+    # Requests for the same name share one look-up. The other one is the check at the start.
+    assert len(asked) == 2
     began = time.monotonic()
     runner.stop(grace=0)
     assert time.monotonic() - began < 5
@@ -158,7 +158,7 @@ def test_a_look_up_without_a_free_thread_is_tried_again(
     queue: Callbacks, start: Start, receive: Receive, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     begin = threading.Thread.start
-    short = [True]
+    short = ["the check at the start", "the first attempt"]
 
     def lacking(self: threading.Thread) -> None:
         if short and getattr(self, "_target", None) is name_lookup._look_up:

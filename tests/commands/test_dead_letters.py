@@ -213,7 +213,7 @@ def test_the_audit_of_a_queue_includes_bulk_redrives_of_several_queues(
         (["audit", "--action", "redrve"], 2),
         (["redrive", "list", "--state", "PAUSD"], 2),
         (["dlq", "groups", "--queue", "paymnts"], 4),
-        (["dlq", "list", "--fingerprint", "67edb3a"], 1),
+        (["dlq", "list", "--fingerprint", "67edb3a"], 4),
     ],
 )
 def test_a_misspelt_value_is_an_error_and_not_an_empty_result(

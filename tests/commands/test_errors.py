@@ -69,7 +69,7 @@ def test_a_role_sees_only_its_queues_and_other_commands_are_refused(
 def test_json_and_jsonl_cannot_be_combined(path: tuple[str, ...]) -> None:
     context = ASKING[path].make_context(path[-1], [], resilient_parsing=True)
     needed = [
-        {"uuid": str(uuid4())}.get(parameter.type.name, "x")
+        str(uuid4())
         for parameter in context.command.params
         if parameter.param_type_name == "argument" and parameter.required
     ]

@@ -1,7 +1,6 @@
 """The commands that watch, pause, resume and cancel bulk redrives."""
 
 import json
-import re
 from typing import Any
 from uuid import UUID
 
@@ -40,7 +39,7 @@ def test_a_watch_ends_with_0_when_all_have_succeeded(database: str, dead: Dead, 
         assert "\x1b[" in terminal.output
         result = terminal.result()
     assert "\x1b" not in result
-    assert re.search(r"^succeeded +10$", result, re.MULTILINE)
+    assert result == "the redrive is DONE\n10 of 10 sent: 10 succeeded, 0 died again\n"
 
 
 def test_a_watch_ends_with_7_when_some_died_again(rdq: Rdq, dead: Dead, begin: Any) -> None:
@@ -50,7 +49,7 @@ def test_a_watch_ends_with_7_when_some_died_again(rdq: Rdq, dead: Dead, begin: A
     dead.tick()
     done = rdq("redrive", "watch", redrive_id, exits=7)
     assert "10 of 10: DONE: 10 sent, 9 succeeded, 1 died, 0 skipped\n" in done.stderr
-    assert "1 died again" in done.stderr
+    assert f"rdq-runner dlq list --redrive {redrive_id}" in done.stderr
 
 
 def test_a_watch_ends_with_6_when_it_halts_and_says_why(rdq: Rdq, dead: Dead, begin: Any) -> None:

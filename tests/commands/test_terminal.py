@@ -44,7 +44,7 @@ def test_a_narrow_terminal_shows_fewer_columns_and_cuts_none(
     with Terminal(database, "dlq", "list", columns=columns) as terminal:
         assert terminal.ended() == 0
     shown = lines(terminal.output)
-    header = next(line for line in shown if "task_id" in line).split()
+    header = "\n".join(shown).partition("─")[0].split()
     if columns >= 60:
         assert all(any(str(task_id) in line for line in shown) for task_id in ids)
         assert max(map(len, shown)) <= columns
@@ -53,7 +53,8 @@ def test_a_narrow_terminal_shows_fewer_columns_and_cuts_none(
         left_out = [name for name in known if name != "lane" and name not in header]
         assert ("use --wide to also see" in terminal.output) == bool(left_out)
     if columns == 80:
-        assert header[:3] == ["task_id", "dead_at", "error_type"]
+        assert header[:3] == ["task_id", "dead_at", "queue"]
+        assert header[-2:] == ["error_type", "message"]
 
 
 def test_a_pipe_gets_whole_lines_with_aligned_columns(rdq: Rdq, dead: Dead) -> None:

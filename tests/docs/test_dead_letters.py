@@ -75,7 +75,7 @@ class Scene:
         if re.search(r"redrive pause|pause_redrive", text):
             self._begin_a_slow_one()
         text = text.replace(
-            night_page.FINGERPRINT, str(self._one("fingerprint", "rdq.dead_letters"))
+            night_page.FINGERPRINT, str(self._one("fingerprint", "rdq.dead_letters('payments')"))
         )
         text = text.replace(night_page.ID, str(self._subject(text)))
         if re.search(r"dlq revert \S+ 42", text):
@@ -84,6 +84,8 @@ class Scene:
         return text
 
     def _subject(self, text: str) -> object:
+        if re.search(r"--redrive|redrive_id =>", text):
+            return self._kill_a_canary()
         if re.search(r"rdq-runner redrive|redrive_status|(pause|resume|cancel)_redrive", text):
             return self._one("redrive_id", "rdq.redrives order by began_at desc")
         if re.search(r"lane redrive|dlq skip", text):
@@ -92,10 +94,16 @@ class Scene:
             query = "select rdq.submit('payments', 'charge', 'x', run_at => now() + '1 hour')"
             [(task_id,)] = self._db.execute(query).fetchall()
             return task_id
-        task_id = self._one("task_id", "rdq.dead_letters")
+        task_id = self._one("task_id", "rdq.dead_letters('payments')")
         if re.search(r"dlq revert|before \?\|", text):
             self._edit(task_id)
         return task_id
+
+    def _kill_a_canary(self) -> object:
+        self._dead.letters(2, queue="mails")
+        redrive_id = self._one("redrive_id", "rdq.redrive_where('mails', canary => 1)")
+        self._dead.work(succeed=False, queue="mails")
+        return redrive_id
 
     def _block_a_lane(self) -> object:
         self._db.execute("""select rdq.alter_queue('payments', '{"lane_order": "strict"}')""")

@@ -73,6 +73,11 @@ class Reader:
         match words:
             case ["rdq-runner", "run", *_]:
                 self._start_runner(words[1:])
+            case ["rdq-runner", "redrive", "cancel", redrive_id, *_]:
+                # A redrive halts at the first death. While a person reads, the others die too.
+                show = ["redrive", "show", redrive_id]
+                wait_until(lambda: "undecided" not in self._command(show))
+                self._command(words[1:])
             case ["rdq-runner", *arguments]:
                 output = self._command(arguments)
                 # What changes nothing is typed again until it shows what the page does.

@@ -43,7 +43,8 @@ def test_the_statements_of_a_page_can_be_pasted(page: str, database: str, db: Co
     try:
         paste(database, script)
     finally:
-        for role in roles:
+        left = "select rolname from pg_roles where rolname = any (%s)"
+        for (role,) in db.execute(left, [[*roles]]).fetchall():
             db.execute(f"drop owned by {role}; drop role {role}".encode())
 
 
@@ -66,7 +67,8 @@ def test_the_options_of_the_benchmark_are_valid(page: str) -> None:
 
 
 def test_the_guide_to_handlers_runs(monkeypatch: pytest.MonkeyPatch) -> None:
-    module, test, transactional = blocks("docs/guides/handlers.md", "python")
+    # The last two snippets are run in tests/hooks.
+    module, test, transactional = blocks("docs/guides/handlers.md", "python")[:-2]
     handlers: Any = ModuleType("myapp.handlers")
     handlers.psycopg, handlers.bank_is_closed = psycopg, lambda: False
     monkeypatch.setitem(sys.modules, "myapp.handlers", handlers)

@@ -77,24 +77,26 @@ def test_findings_are_printed_with_advice_the_worst_first(
     assert done.exit_code == 8
     assert done.stdout.splitlines() == [
         "error    lost: the queue does not exist, but tasks that wait name it",
-        "         select rdq.create_queue('lost');"
-        "  -- its row was removed by hand; nothing in it can run",
+        "         rdq-runner queue create lost",
+        "         # its row was removed by hand; nothing in it can run",
         "warning  q: 1 task is due, the oldest for 3 hours, and no runner of this queue was seen in"
         " the last 30 seconds; other workers are not seen until they claim",
-        "         rdq-runner run --queue q --handlers myapp.handlers"
-        "  # the module with your handlers",
+        "         rdq-runner run --queue q --handlers myapp.handlers",
+        "         # the module with your handlers",
         "info     q: 1 dead letter, the oldest for 3 hours",
-        "         select * from rdq.dead_letter_groups(queue => 'q');",
+        "         rdq-runner dlq groups --queue q",
         "1 error, 1 warning, 1 info",
     ]
 
 
 def test_in_json_each_finding_is_an_object(database: str, trouble: Connection) -> None:
     done = ask("--json", RDQ_DSN=database)
-    rows = trouble.execute("select severity, subject, finding, advice from rdq.doctor()").fetchall()
-    names = ("severity", "subject", "finding", "advice")
+    rows = trouble.execute("select severity, subject, finding from rdq.doctor()").fetchall()
+    names = ("severity", "subject", "finding")
     assert done.exit_code == 8
-    assert json.loads(done.stdout) == [dict(zip(names, row, strict=True)) for row in rows]
+    findings = json.loads(done.stdout)
+    assert [finding.pop("advice").split()[1] for finding in findings] == ["queue", "run", "dlq"]
+    assert findings == [dict(zip(names, row, strict=True)) for row in rows]
 
 
 def test_infos_alone_give_the_exit_status_0(database: str, trouble: Connection) -> None:

@@ -92,8 +92,8 @@ def test_an_invalid_payload_or_option_is_refused_before_the_block(opener: Opener
         ran.append(True)
     with pytest.raises(TypeError, match="'retries'"):
         guard(opener, "p", "h", "x", retries=1).__enter__()  # type: ignore[call-arg]
-    with pytest.raises(TypeError, match=r"must be a psycopg\.Connection, or a .* got str"):
-        guard("dsn", "p", "h", "x").__enter__()  # type: ignore[arg-type]
+    with pytest.raises(TypeError, match=r"must be a connection, .* got builtins\.str"):
+        guard("dsn", "p", "h", "x").__enter__()
     assert not ran
 
 

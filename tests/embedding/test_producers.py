@@ -249,9 +249,9 @@ def test_submit_many_submits_all_or_none_and_names_the_invalid_task(
         ),
         (lambda db: cast(Any, submit)(db, "payments", "h", "x", runat=1), TypeError, "'runat'"),
         (
-            lambda _: submit(cast(Any, "dsn"), "payments", "h", "x"),
+            lambda _: submit("dsn", "payments", "h", "x"),
             TypeError,
-            "must be a psycopg.Connection",
+            "must be a connection",
         ),
     ],
 )
@@ -277,8 +277,8 @@ def test_an_asynchronous_connection_works_the_same(database: str, tasks: Tasks) 
                 connection, "mails", [{"handler": "send", "payload": b"2", "error": fail()}]
             )
             assert tasks.all() == []
-        with pytest.raises(TypeError, match=r"psycopg\.Connection; got AsyncConnection"):
-            submit(connection, "payments", "charge", "x")  # type: ignore[arg-type]
+        with pytest.raises(TypeError, match=r"psycopg\.AsyncConnection is asynchronous"):
+            submit(connection, "payments", "charge", "x")
         return [one, *two]
 
     ids = asyncio.run(produce())

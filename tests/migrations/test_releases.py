@@ -10,7 +10,8 @@ from typing import Any
 import psycopg
 import pytest
 
-from rdq_runner.database.migrate import migrate
+from rdq_runner import migrate
+from rdq_runner.database.install_statement import install_statement
 from tests.migrations.ways import _binary, dump
 
 RELEASE = Path(__file__).parent / "releases/0.1.0.sql.gz"
@@ -58,6 +59,17 @@ def rows(dsn: str) -> dict[str, list[dict[str, Any]]]:
             ]
             for (table,) in tables
         }
+
+
+def test_the_statement_for_frameworks_upgrades_too_and_migrate_may_follow(old: str) -> None:
+    tasks = len(rows(old)["task"])
+    with psycopg.connect(old) as connection:
+        connection.execute(install_statement().encode())
+    upgraded = dump(old)
+    report = migrate(old)
+    assert report.version_before == report.version_after
+    assert dump(old) == upgraded
+    assert len(rows(old)["task"]) == tasks
 
 
 def test_every_row_of_the_last_release_is_there_as_it_was(old: str) -> None:

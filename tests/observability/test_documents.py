@@ -99,7 +99,7 @@ def test_legends_and_texts_use_labels_of_the_result() -> None:
         expression = promql_parser.parse(rule["expr"]).prettify()
         for label in re.findall(r"\$labels\.(\w+)", " ".join(rule["annotations"].values())):
             assert re.search(rf"by \([^)]*\b{label}\b", expression), (rule["alert"], label)
-        assert set(rule["annotations"]) == {"summary", "action"}
+        assert set(rule["annotations"]) == {"summary", "action", "runbook_url"}
         assert rule["labels"]["severity"] in {"critical", "warning", "info"}
     for panel in dashboard()["panels"]:
         for target in panel["targets"]:
@@ -117,6 +117,19 @@ def test_the_page_explains_every_metric_with_its_labels(scrape: Scrape) -> None:
             family = re.sub(r"_(bucket|sum|count)$", "", name)
             real.setdefault(family, set()).update(labels - {"le"})
     assert {n: set(re.findall(r"\w+", labels)) for n, labels in documented.items()} == real
+
+
+def test_every_alert_links_to_the_section_of_the_runbook_that_names_it() -> None:
+    _, *sections = (DOCS / "operate/runbook.md").read_text().split("\n## ")
+    anchors = {
+        alert: section.partition("\n")[0].lower().replace(" ", "-")
+        for section in sections
+        for alert in re.findall(r"`(Rdq\w+)`", section)
+    }
+    assert anchors == {
+        rule["alert"]: rule["annotations"]["runbook_url"].partition("/operate/runbook.html#")[2]
+        for rule in rules()
+    }
 
 
 def test_panels_do_not_overlap() -> None:

@@ -46,6 +46,7 @@ def test_two_runners_report_the_same_gauges(queue: Queue, watch: Watch, hold: Ho
         "rdq_queue_in_flight": 1,
         "rdq_queue_expired": 0,
         "rdq_queue_dead": 1,
+        "rdq_queue_demand": 1,
         "rdq_queue_paused": 1,
         "rdq_queue_runners": 2,
     }
@@ -107,6 +108,7 @@ def test_a_runner_without_the_capability_viewer_reports_it_and_works(
         assert watched.site.status("/readyz") == 200
         said = [e for e in watched.process.events if e["event"] == "no gauges of the queues"]
         assert [e["sqlstate"] for e in said] == ["42501"]
+        assert said[0]["hint"].endswith(f"select rdq.grant_access('{user}', 'viewer', '{{q}}');")
         watched.process.stop()
 
 

@@ -31,6 +31,7 @@ LISTS = {
     "dead_reason => 'CANCELLED'": 0,
     "fingerprint => 'cafecafecafec1f3'": 100,
     "fingerprint => 'rare'": 5,
+    "queue => 'q1', fingerprint => 'cafecafecafec1f'": 100,
     "fingerprint => '0123456789abcdef'": 0,
     "since => now() - interval '10 days'": 100,
     "since => now() + interval '1 day'": 0,
@@ -88,12 +89,34 @@ def test_a_cause_that_is_too_new_for_the_statistics_is_counted_from_an_index(
     assert not measure(db, "with old statistics", [Look(groups, 1, 1_000)])
 
 
-def die(db: psycopg.Connection[Any], count: int, fingerprint: str) -> None:
+def test_a_look_at_a_redrive_reads_neither_other_dead_letters_nor_later_pages(
+    db: psycopg.Connection[Any],
+) -> None:
+    begin = "select redrive_id from rdq.redrive_where(handler => 'h')"
+    [(small,)], [(large,)] = db.execute(begin), db.execute(begin)
+    for count, redrive_id in ((20_000, large), (20, small), (20_000, large)):
+        die(db, count, "0123456789abcdef", redrive_id)
+    db.execute("select rdq.create_queue('q')")
+    given = f"'q', fingerprint => '0123', redrive_id => '{small}'"
+    # The lists have no rows, because these dead letters have no tasks.
+    queries = [
+        Look(f"select * from rdq.dead_letter_groups({given})", 1, 100),
+        Look(f"select * from rdq.dead_letter_totals('handler', {given})", 1, 100),
+        Look(f"select * from rdq.dead_letters({given})", 0, 200),
+        Look(f"select * from rdq.dead_letters(redrive_id => '{large}', max_rows => 5)", 0, 100),
+    ]
+    assert not measure(db, "beside 40,000 of the same cause", queries)
+
+
+def die(
+    db: psycopg.Connection[Any], count: int, fingerprint: str, redrive_id: object = None
+) -> None:
     """Write dead letters of one cause straight into the table."""
     db.execute(
-        "insert into rdq.dead (task_id, queue, handler, life, dead_at, reason, fingerprint)"
-        " select rdq.uuid_v7(), 'q', 'h', 0, now(), 'VANISHED', %s from generate_series(1, %s)",
-        [fingerprint, count],
+        "insert into rdq.dead"
+        " (task_id, queue, handler, life, dead_at, reason, fingerprint, redrive_id)"
+        " select rdq.uuid_v7(), 'q', 'h', 0, now(), 'VANISHED', %s, %s from generate_series(1, %s)",
+        [fingerprint, redrive_id, count],
     )
 
 
@@ -112,6 +135,8 @@ def looks(pages_for_a_count: int) -> list[Look]:
         Look(f"{groups}(since => '-infinity')", 100, pages_for_a_count),
         Look(f"{groups}(queue => 'q1')", 100, pages_for_a_count),
         Look(f"{groups}(handler => 'rare')", 1, PAGES_FOR_A_COUNT),
+        Look("select * from rdq.dead_letter_totals('code_version')", 4, pages_for_a_count),
+        Look("select rdq.full_id('01890000-0000-7000-8000-0000000f424')", 1, 200),
         # A day has 33,000, which are on so many pages of the table and its index.
         Look(f"{groups}(since => now() - interval '1 day')", 100, 2_500),
         Look("select * from rdq.dead_letter_timeline(max_rows => 100)", 100, 1_500),

@@ -26,6 +26,7 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
     "dead_letters": ("select * from rdq.dead_letters", "select * from rdq.dead_letters()"),
     "dead_letter_groups": ("select * from rdq.dead_letter_groups()",),
     "dead_letter_timeline": ("select * from rdq.dead_letter_timeline()",),
+    "dead_letter_totals": ("select * from rdq.dead_letter_totals('handler')",),
     "redrives": ("select * from rdq.redrives",),
     "audit_log": ("select * from rdq.audit_log",),
     "endpoints": ("select * from rdq.endpoints",),
@@ -41,6 +42,12 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
 ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
     "history": (("RD003", "select * from rdq.history(%(dead)s)"),),
     "envelope": (("RD003", "select rdq.envelope(%(dead)s)"),),
+    "payload_text": (("RD003", "select rdq.payload_text(%(dead)s)"),),
+    "full_id": (
+        ("RD003", "select rdq.full_id(%(dead)s::text)"),
+        ("RD003", "select rdq.full_id(%(running)s::text, 'redrive')"),
+    ),
+    "dead_letters": (("RD003", "select rdq.dead_letters(redrive_id => %(running)s)"),),
     "redrive": (
         ("RD003", "select rdq.redrive(%(dead)s)"),
         ("RD003", "select rdq.redrive(%(dead)s, 'edited')"),
@@ -108,6 +115,7 @@ HARMLESS: Mapping[str, str] = {
     "version": "select rdq.version()",
     "fingerprint": "select rdq.fingerprint('h', 'E', 'm')",
     "refresh_queue_stats": "select rdq.refresh_queue_stats()",
+    "grants": "select * from rdq.grants",
     "_queue_patterns": "select rdq._queue_patterns('operator')",
     "_spent": "select rdq._spent(1, 1, 1)",
     "_word_characters": "select rdq._word_characters()",
@@ -191,6 +199,7 @@ def test_what_is_counted_is_its_own(place: Place, client: Client) -> None:
     for counts in (
         "select sum(count)::bigint as count from rdq.dead_letter_groups()",
         "select sum(count)::bigint as count from rdq.dead_letter_timeline()",
+        "select sum(count)::bigint as count from rdq.dead_letter_totals('error_type')",
         "select dead as count from rdq.queue_stats",
         "select dead as count from rdq.recent_queue_stats()",
         "select count(*) from rdq.dead_letters",

@@ -25,6 +25,7 @@ class RunnerProcess:
 
     :param checkout: where the package is that runs.
     :param path: where its handlers are, if not in the checkout.
+    :param exporter: run ``rdq-runner exporter`` instead.
     """
 
     def __init__(
@@ -35,10 +36,12 @@ class RunnerProcess:
         queue: str = "q",
         checkout: Path = ROOT,
         path: Path | None = None,
+        exporter: bool = False,
     ) -> None:
         self._log = folder / f"runner-{uuid4().hex}.log"
-        command = [sys.executable, "-m", "rdq_runner", "run", "--dsn", dsn, "--queue", queue]
-        if "--handlers" not in options:
+        words = ["exporter"] if exporter else ["run", "--queue", queue]
+        command = [sys.executable, "-m", "rdq_runner", *words, "--dsn", dsn]
+        if not exporter and "--handlers" not in options:
             command += ["--handlers", "tests.support.behaviours"]
         environment = {**os.environ, "PYTHONPATH": str(path)} if path else None
         with self._log.open("w") as log:
@@ -87,6 +90,11 @@ class RunnerProcess:
     def wait_for(self, event: str) -> None:
         """Wait until the event is in the log."""
         wait_until(lambda: self.has_said(event))
+
+    def line(self, event: str) -> dict[str, Any]:
+        """Wait until the event is in the log, and return its first line."""
+        self.wait_for(event)
+        return next(line for line in self.events if line["event"] == event)
 
 
 class Hold(NamedTuple):

@@ -37,7 +37,7 @@ class Terminal:
         self.process = subprocess.Popen(
             [sys.executable, "-m", "rdq_runner", *map(str, arguments)],
             cwd=ROOT,
-            env=inherited | {"RDQ_DSN": dsn, "TERM": "xterm-256color"} | env,
+            env=inherited | {"RDQ_DSN": dsn, "TERM": "xterm-256color", "PAGER": "cat"} | env,
             stdin=secondary,
             stdout=subprocess.PIPE if piped else secondary,
             stderr=secondary,

@@ -55,11 +55,7 @@ from rdq.history('{cast.prices[0]}')"""
 
 def _redrive_one_with_an_edited_payload(stage: Stage, shipment: UUID) -> None:
     heading("6. A payload was wrong: it is edited, and the task redriven")
-    stage.run(
-        f"""\
-select convert_from(decode(envelope ->> 'payload', 'base64'), 'UTF8') as payload
-from rdq.envelope('{shipment}')"""
-    )
+    stage.run(f"select rdq.payload_text('{shipment}')")
     say("A redrive gives the same task a new life: a fresh budget, while its history goes on.")
     stage.run("set rdq.actor = 'ada'")
     stage.run(

@@ -1,7 +1,8 @@
 """Applies a configuration file to the database, and tells what it has changed.
 
 A queue, lane or endpoint in the file gets exactly the settings of the file. Settings that the file
-leaves out get their defaults. Whatever the file does not name is left alone.
+leaves out get their defaults. Whatever the file does not name is left alone. Likewise, a role in
+the file gets exactly the capabilities of the file.
 
 Everything happens in one transaction. A dry run makes the same changes and rolls them back, so that
 the database checks the values, and shows them as it would store them.
@@ -22,7 +23,7 @@ from rdq_runner.cli.configuration.config_file import (
     Table,
     unknown_key,
 )
-from rdq_runner.cli.configuration.definitions import LANE_SETTINGS, Definitions, Row
+from rdq_runner.cli.configuration.definitions import CAPABILITIES, LANE_SETTINGS, Definitions, Row
 from rdq_runner.text.storable import Json
 
 # Headers of a request may contain secrets, so only their names are printed.
@@ -31,7 +32,7 @@ _HIDDEN: Final = "headers"
 
 @dataclass(frozen=True)
 class Change:
-    """A queue, lane or endpoint that was created or changed.
+    """A queue, lane, endpoint or access of a role that was created or changed.
 
     :param before: its old settings; None if it was created.
     :param given: the settings that the file names.
@@ -82,7 +83,7 @@ def apply(
     show: Callable[[str], object] = lambda line: None,
     wait_seconds: float = 60.0,
 ) -> Changes:
-    """Apply the queues, lanes and endpoints of a file; a second run changes nothing.
+    """Apply the queues, lanes, endpoints and access of a file; a second run changes nothing.
 
     :param connection: a connection in autocommit mode.
     :param dry_run: determine the changes, and roll them back.
@@ -136,6 +137,10 @@ class _Application:
             settings = self._known(place, table, names)
             do = partial(rdq.set_endpoint, queue, handler, settings)
             self._set(place, settings, do, partial(rdq.endpoint, queue, handler))
+        for role, table in sorted(file.access.items()):
+            settings = self._known(("access", role), table, [*CAPABILITIES])
+            do = partial(rdq.set_access, role, settings)
+            self._set(("access", role), settings, do, partial(rdq.access, role))
 
     def _known(self, keys: tuple[str, ...], table: Table, names: list[str]) -> Table:
         """Return the known settings of a table, and note a problem for each unknown one."""
@@ -164,7 +169,7 @@ class _Application:
             return
         if after is not None and after != before:
             kind, *names = keys
-            subject = f"{kind.removesuffix('s')} {' '.join(names)}"
+            subject = " ".join(["role" if kind == "access" else kind.removesuffix("s"), *names])
             self.changes.made.append(Change(subject, before, after, frozenset(settings)))
 
     def _note_refusal(self, keys: tuple[str, ...], settings: Table, error: psycopg.Error) -> None:

@@ -1,7 +1,7 @@
-"""Reads the configuration file: options of the runner, settings of queues and lanes, endpoints.
+"""Reads the configuration file: options of the runner, queues, lanes, endpoints and access.
 
 This module checks only the structure of the file. The command line checks the values of the
-runner's options, and the database checks those of queues, lanes and endpoints.
+runner's options, and the database checks all others.
 """
 
 from collections.abc import Iterable, Mapping
@@ -20,7 +20,7 @@ from rdq_runner.database.conninfo import parameters
 Value = str | int | float | bool | list["Value"] | dict[str, "Value"]
 Table = Mapping[str, Value]
 
-_KEYS: Final = ("dsn", "runner", "queues", "lanes", "endpoints")
+_KEYS: Final = ("dsn", "runner", "queues", "lanes", "endpoints", "access")
 # How similar a known key must be to be suggested, from 0 to 1.
 _SIMILARITY: Final = 0.5
 
@@ -35,6 +35,7 @@ class Configuration:
 
     :param lanes: the settings of each lane, by queue and lane.
     :param endpoints: the settings of each endpoint, by queue and handler.
+    :param access: for each role, the queues of each of its capabilities.
     """
 
     path: Path
@@ -43,6 +44,7 @@ class Configuration:
     queues: Mapping[str, Table] = field(default_factory=dict)
     lanes: Mapping[tuple[str, str], Table] = field(default_factory=dict)
     endpoints: Mapping[tuple[str, str], Table] = field(default_factory=dict)
+    access: Mapping[str, Table] = field(default_factory=dict)
 
     def error(self, keys: Iterable[str], problem: str) -> str:
         """Return the line of an error message about one key."""
@@ -73,6 +75,7 @@ def load(path: Path) -> Configuration:
         queues=document.get("queues", {}),
         lanes=_by_queue_and_name(document.get("lanes", {})),
         endpoints=_by_queue_and_name(document.get("endpoints", {})),
+        access=document.get("access", {}),
     )
 
 
@@ -122,7 +125,7 @@ def _problems(document: Mapping[str, Any]) -> Iterable[tuple[tuple[str, ...], st
         elif name == "dsn":
             yield from ((("dsn",), text) for text in _dsn_problems(value))
         else:
-            depth = {"runner": 1, "queues": 2, "lanes": 3, "endpoints": 3}[name]
+            depth = {"runner": 1, "queues": 2, "lanes": 3, "endpoints": 3, "access": 2}[name]
             yield from _table_problems((name,), value, depth)
 
 
@@ -145,7 +148,10 @@ def _table_problems(
 ) -> Iterable[tuple[tuple[str, ...], str]]:
     """Check that tables are nested to a depth, and that JSON can represent the values in them."""
     if depth == 0:
-        if not _is_json_value(value):
+        is_texts = isinstance(value, list) and all(isinstance(item, str) for item in value)
+        if keys[0] == "access" and not is_texts:
+            yield keys, 'expected a list of queues, such as ["payments", "mail.*"]; ["*"] is all'
+        elif not _is_json_value(value):
             yield keys, "no setting accepts dates, times, or numbers that are not finite"
     elif not isinstance(value, dict):
         yield keys, "expected a table"

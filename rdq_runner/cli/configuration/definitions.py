@@ -1,4 +1,4 @@
-"""Queues, lanes and endpoints in the database: the SQL of ``rdq-runner apply``."""
+"""Queues, lanes, endpoints and access in the database: the SQL of ``rdq-runner apply``."""
 
 import json
 from collections.abc import Mapping
@@ -12,6 +12,7 @@ from rdq_runner.database import locks
 from rdq_runner.text.storable import Json
 
 LANE_SETTINGS: Final = ("max_running", "per_second", "burst", "quantum", "weight")
+CAPABILITIES: Final = ("producer", "worker", "viewer", "operator", "admin")
 
 # The columns of rdq.queues that are not settings.
 _NO_SETTINGS: Final = frozenset({"queue", "paused_at", "pause_reason", "created_at"})
@@ -21,7 +22,7 @@ Row = dict[str, Json]
 
 
 class Definitions:
-    """Reads and changes queues, lanes and endpoints in the caller's transaction.
+    """Reads and changes queues, lanes, endpoints and access in the caller's transaction.
 
     Every method raises `psycopg.Error`. If rdq refuses a value, the SQLSTATE begins with RD.
     """
@@ -104,6 +105,25 @@ class Definitions:
             [queue, handler],
         ).fetchone()
         return row and _without(row[0], _ENDPOINT_KEY)
+
+    def access(self, role: str) -> Row:
+        """Return the queues of each capability of a role, with None for each that it lacks."""
+        query = "select capability, queues from rdq.grants where role = %s"
+        return dict.fromkeys(CAPABILITIES) | dict(self._connection.execute(query, [role]))
+
+    def set_access(self, role: str, capabilities: Mapping[str, object]) -> None:
+        """Give a role these capabilities in their queues, and take its others away."""
+        for name, queues in capabilities.items():
+            self._connection.execute("select rdq.grant_access(%s, %s, %s)", [role, name, queues])
+        # Tries all, because a caller that may not revoke may not see what there is to revoke.
+        for name in (name for name in CAPABILITIES if name not in capabilities):
+            try:
+                with self._connection.transaction():
+                    self._connection.execute("select rdq.revoke_access(%s, %s)", [role, name])
+            except psycopg.Error as error:
+                # A misspelt role is RD003 too, and must not look as if it had lost its access.
+                if error.diag.message_primary != f'role "{role}" has no access as {name}':
+                    raise
 
     def set_queue(self, queue: str, settings: Mapping[str, object]) -> None:
         """Create or change a queue; a setting that is None gets its default."""

@@ -10,8 +10,8 @@ from uuid import UUID
 import click
 
 from rdq_runner.cli import statements
-from rdq_runner.cli.command import command
-from rdq_runner.cli.dead_letters.filters import Filter, FilterOptions, filter_options
+from rdq_runner.cli.command import command, shortened_id
+from rdq_runner.cli.dead_letters.filters import FilterOptions, filter_options
 from rdq_runner.cli.on_demand import OnDemand
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.output.times import duration
@@ -21,54 +21,63 @@ from rdq_runner.text.terminal import visible
 LIST_COLUMNS: Final = (
     "task_id",
     "dead_at",
-    "error_type",
     "queue",
-    "lane",
-    "dead_reason",
     "handler",
+    "lane",
     "attempts",
+    "dead_reason",
+    "error_type",
     "message",
 )
 GROUP_COLUMNS: Final = (
     "fingerprint",
     "count",
     "growing",
-    "error_type",
+    "handler",
     "code_versions",
     "first_dead_at",
     "error_classes",
     "last_dead_at",
     "share",
-    "handler",
     "dead_reasons",
+    "error_type",
     "sample_message",
 )
+TOTAL_COLUMNS: Final = ("count", "share", "causes", "handlers", "code_versions", "error_types")
 TIMELINE_COLUMNS: Final = (
     "bucket_at",
     "count",
     "fingerprint",
-    "error_type",
     "code_version",
     "handler",
+    "error_type",
 )
 HISTORY_COLUMNS: Final = (
     "attempt_no",
     "life",
     "outcome",
     "error_class",
-    "error_type",
-    "started_at",
     "finished_at",
     "code_version",
+    "started_at",
     "runner",
+    "error_type",
     "message",
 )
+_SHOWN_FIRST: Final = ("id", "queue", "handler", "status", "reason", "error_type", "message")
 # The most that one call of rdq.dead_letters returns.
 _PAGE_ROWS: Final = 1000
 # A longer payload is cut when it is shown with its task.
 _PAYLOAD_CHARACTERS: Final = 4000
 
 task_id_argument = click.argument("task_id", type=click.UUID)
+_task_id = click.argument("task_id", type=shortened_id("task"))
+_redrive = click.option(
+    "--redrive",
+    type=shortened_id("redrive"),
+    metavar="ID",
+    help="Only tasks that died again after this bulk redrive.",
+)
 _limit = click.option(
     "--limit",
     type=click.IntRange(min=1),
@@ -93,6 +102,7 @@ def dlq() -> None:
 
 @command(dlq, "list")
 @filter_options
+@_redrive
 @_limit
 @click.option(
     "--after", metavar="PAGE", help="Continue a list: the value of 'page' in its last row."
@@ -101,6 +111,7 @@ def _list(
     session: CommandSession,
     output: Output,
     filter_: FilterOptions,
+    redrive: UUID | None,
     limit: int,
     after: str | None,
 ) -> None:
@@ -110,29 +121,54 @@ def _list(
     Example:
       rdq-runner dlq list --queue payments --error-type 'Timeout*' --since 2h
     """
-    rows: Iterable[Row] = _pages(session, filter_.resolve(session), limit, after)
+    filters = {**filter_.resolve(session).arguments, "redrive_id": redrive}
+    rows: Iterable[Row] = _pages(session, filters, limit, after)
     if output.is_table:
         rows = list(rows)
     output.table(rows, LIST_COLUMNS, session.now)
     if isinstance(rows, list) and len(rows) == limit:
-        click.echo(f"there may be more: --after '{visible(rows[-1]['page'])}'", err=True)
+        click.echo(
+            f"there may be more; to see them, add\n--after '{visible(rows[-1]['page'])}'", err=True
+        )
 
 
 @command(dlq, "groups")
 @filter_options
+@_redrive
 @_limit
-def _groups(session: CommandSession, output: Output, filter_: FilterOptions, limit: int) -> None:
+@click.option(
+    "--by",
+    type=click.Choice(["error-type", "handler", "code-version"]),
+    help="Add up the causes that have this in common.",
+)
+def _groups(
+    session: CommandSession,
+    output: Output,
+    filter_: FilterOptions,
+    redrive: UUID | None,
+    limit: int,
+    by: str | None,
+) -> None:
     """Group dead letters by cause, largest group first.
 
     A group shows how many tasks died of one cause, since when, with which code versions, and
-    whether it is still growing.
+    whether it is still growing. Each handler has its own groups; --by error-type joins them.
 
     \b
     Example:
       rdq-runner dlq groups --queue payments
+      rdq-runner dlq groups --since 2h --by error-type
     """
-    rows = session.rows(statements.dead_letter_groups(filter_.resolve(session).arguments, limit))
-    output.table(rows, GROUP_COLUMNS, session.now)
+    filters = {**filter_.resolve(session).arguments, "redrive_id": redrive}
+    if by is None:
+        rows = session.rows(statements.dead_letter_groups(filters, limit))
+        output.table(rows, GROUP_COLUMNS, session.now)
+        return
+    key = by.replace("-", "_")
+    rows = session.rows(statements.dead_letter_totals(key, filters, limit))
+    if output.is_table:
+        rows = [{key: row.pop("name"), **row} for row in rows]
+    output.table(rows, [key, *(name for name in TOTAL_COLUMNS if name != f"{key}s")], session.now)
 
 
 @command(dlq, "timeline")
@@ -172,7 +208,7 @@ def _timeline(
 
 
 @command(dlq, "show")
-@task_id_argument
+@_task_id
 @click.option("--payload", is_flag=True, help="Print only the payload, byte for byte.")
 def _show(session: CommandSession, output: Output, task_id: UUID, payload: bool) -> None:
     """Show a task with its payload, its last error and why it died.
@@ -187,16 +223,18 @@ def _show(session: CommandSession, output: Output, task_id: UUID, payload: bool)
     if payload:
         _write(content)
     elif output.is_table:
-        shown = {name: value for name, value in envelope.items() if name != "attempts"}
+        dead = envelope.pop("dead") or {}
+        shown = dict.fromkeys(_SHOWN_FIRST) | envelope | dead
         shown |= {"attempts": len(envelope["attempts"]), "payload": readable(content)}
-        dead = shown.pop("dead") or {}
-        output.record(shown | dead, session.now)
+        if not output.wide:
+            shown = {name: value for name, value in shown.items() if value not in (None, {})}
+        output.record(shown, session.now)
     else:
         output.record(envelope, session.now)
 
 
 @command(dlq, "history")
-@task_id_argument
+@_task_id
 def _history(session: CommandSession, output: Output, task_id: UUID) -> None:
     """List every attempt of a task, oldest first.
 
@@ -222,12 +260,12 @@ def readable(payload: bytes) -> str:
 
 
 def _pages(
-    session: CommandSession, filters: Filter, limit: int, after: str | None
+    session: CommandSession, filters: statements.Arguments, limit: int, after: str | None
 ) -> Iterator[Row]:
     """Yield dead letters page by page, so that a long list needs little memory."""
     while limit > 0:
         page_rows = min(limit, _PAGE_ROWS)
-        rows = session.rows(statements.dead_letters(filters.arguments, page_rows, after))
+        rows = session.rows(statements.dead_letters(filters, page_rows, after))
         yield from rows
         if len(rows) < page_rows:
             return

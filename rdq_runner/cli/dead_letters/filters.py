@@ -19,7 +19,7 @@ TEXT_FILTERS: Final = {
     "error_type": "Type of the last error; * matches any text, ? one character.",
     "error_class": f"Class of the last error: {', '.join(get_args(ErrorClass))}.",
     "dead_reason": f"Why the task died: {', '.join(DEAD_REASONS)}.",
-    "fingerprint": "Cause, as 'dlq groups' prints it.",
+    "fingerprint": "Cause, as 'dlq groups' prints it. To look, 4 digits may be enough.",
 }
 TIME_FILTERS: Final = {
     "since": "Died at or after this time: 2h, '3 days ago', 2026-01-31T18:00:00Z.",

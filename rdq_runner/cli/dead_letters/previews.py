@@ -12,12 +12,12 @@ from typing import Final
 import click
 
 from rdq_runner.cli.dead_letters.filters import Filter
-from rdq_runner.cli.output.results import Output
+from rdq_runner.cli.output.results import Output, wrapped
 from rdq_runner.cli.output.times import absolute
 from rdq_runner.cli.session import CommandSession, Row
 from rdq_runner.text.terminal import visible
 
-GROUP_COLUMNS: Final = ("fingerprint", "count", "error_type", "handler", "sample_message")
+GROUP_COLUMNS: Final = ("fingerprint", "count", "handler", "error_type", "sample_message")
 
 MOST_PREVIEWS: Final = 5
 """How often a command shows a new preview before it gives up."""
@@ -49,7 +49,8 @@ class Preview:
         if self.groups:
             output.show(self.groups, GROUP_COLUMNS, session.now, err=err)
         for warning in self.warnings:
-            click.echo(f"{click.style('warning:', fg='yellow')} {visible(warning)}", err=err)
+            text = wrapped(visible(warning), len("warning: "), err=err)
+            click.echo(f"{click.style('warning:', fg='yellow')} {text}", err=err)
 
 
 def counted(count: int) -> str:

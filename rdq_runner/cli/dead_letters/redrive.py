@@ -106,8 +106,7 @@ def redrive_dead_letters(
             continue
         if watching:
             return watch(session, output, redrive_id, interval)
-        show_redrive(session, output, redrive_id)
-        click.echo(f"to watch it: rdq-runner redrive watch {redrive_id}", err=True)
+        show_redrive(session, output, redrive_id, then="watch")
         return None
     return Exit.REFUSED
 

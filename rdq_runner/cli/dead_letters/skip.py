@@ -7,7 +7,7 @@ import click
 from rdq_runner.cli import statements
 from rdq_runner.cli.command import command
 from rdq_runner.cli.dead_letters.browse import task_id_argument
-from rdq_runner.cli.lanes import show_lane
+from rdq_runner.cli.lanes import show_reopened
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.session import CommandSession
 
@@ -18,8 +18,8 @@ from rdq_runner.cli.session import CommandSession
 def skip(session: CommandSession, output: Output, task_id: UUID, reason: str | None) -> None:
     """Let a strict lane go on without this dead letter.
 
-    The task stays dead, and can only be redriven out of order from now on. The command prints the
-    lane, so that you see whether anything else blocks it.
+    The task stays dead, and can only be redriven out of order from now on. The command says
+    whether anything else holds the lane up.
 
     \b
     Example:
@@ -28,4 +28,5 @@ def skip(session: CommandSession, output: Output, task_id: UUID, reason: str | N
     with session.transaction():
         session.rows(statements.skip(task_id, reason))
         task = session.row(statements.task(task_id))
-    show_lane(session, output, task["queue"], task["lane"])
+    done = f"the task stays dead, and lane {task['lane']!r} no longer waits for it"
+    show_reopened(session, output, task["queue"], task["lane"], done)

@@ -13,25 +13,21 @@ class Progress:
     """Progress towards a total, printed to stderr."""
 
     def __init__(self, total: int) -> None:
-        from rich.progress import BarColumn, MofNCompleteColumn, TextColumn, TimeElapsedColumn
+        from rich.live import Live
+        from rich.progress import BarColumn, MofNCompleteColumn, TimeElapsedColumn
         from rich.progress import Progress as Bar
 
         self._total = total
         self._shown: tuple[int, str] | None = None
         screen = console(err=True)
-        self._bar = Bar(
-            BarColumn(),
-            MofNCompleteColumn(),
-            TimeElapsedColumn(),
-            TextColumn("{task.description}", markup=False),
-            console=screen,
-            disable=not is_screen(screen),
-            auto_refresh=False,
-        )
+        self._is_screen = is_screen(screen)
+        self._live = Live(console=screen, auto_refresh=False)
+        self._bar = Bar(BarColumn(), MofNCompleteColumn(), TimeElapsedColumn(), console=screen)
         self._task = self._bar.add_task("", total=total)
 
     def __enter__(self) -> Self:
-        self._bar.start()
+        if self._is_screen:
+            self._live.start()
         return self
 
     def __exit__(
@@ -40,14 +36,17 @@ class Progress:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        self._bar.stop()
+        self._live.stop()
 
     def update(self, done: int, description: str) -> None:
         """Show how much is done, and a few words about it."""
+        from rich.console import Group
+
         description = visible(description)
-        if self._bar.disable:
-            if (done, description) != self._shown:
-                click.echo(f"{done} of {self._total}: {description}", err=True)
-        else:
-            self._bar.update(self._task, completed=done, description=description, refresh=True)
+        if self._is_screen:
+            self._bar.update(self._task, completed=done)
+            # The words have a line of their own, because they would leave no room for the bar.
+            self._live.update(Group(self._bar, description), refresh=True)
+        elif (done, description) != self._shown:
+            click.echo(f"{done} of {self._total}: {description}", err=True)
         self._shown = (done, description)

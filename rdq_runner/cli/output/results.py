@@ -4,10 +4,15 @@ Results go to stdout. Questions, previews and progress go to stderr, so that a p
 the result.
 """
 
+import os
+import shutil
+import sys
+import textwrap
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from enum import Enum
+from typing import TYPE_CHECKING
 
 import click
 
@@ -21,6 +26,10 @@ from rdq_runner.cli.output.tables import (
     screen_table,
 )
 from rdq_runner.cli.session import Row
+from rdq_runner.text.terminal import visible
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
 
 
 class Format(Enum):
@@ -36,10 +45,12 @@ class Output:
     """Prints results in the format that the user chose.
 
     :param wide: print every column on a line of its own, with whole texts and absolute times.
+    :param paged: show a result that is longer than the screen in the pager.
     """
 
     format: Format
     wide: bool = False
+    paged: bool = False
 
     @property
     def is_table(self) -> bool:
@@ -72,7 +83,14 @@ class Output:
         elif self.format is Format.JSONL:
             click.echo(json_text(row))
         else:
-            console().print(record(row, now), soft_wrap=True)
+            self._print(record(row, now), soft_wrap=True)
+
+    def answer(self, row: Row, now: datetime, *lines: str) -> None:
+        """Say in a few lines what has happened; programs and ``--wide`` get the whole row."""
+        if self.is_table and not self.wide:
+            click.echo("\n".join(map(visible, lines)))
+        else:
+            self.record(row, now)
 
     def show(
         self, rows: Sequence[Row], columns: Sequence[str], now: datetime, *, err: bool = False
@@ -81,9 +99,39 @@ class Output:
         screen = console(err=err)
         known = present(rows, columns)
         if self.wide:
-            for row in rows:
-                screen.print(record(row, now), end="\n\n", soft_wrap=True)
+            self._print(*(record(row, now) for row in rows), err=err, soft_wrap=True)
         elif is_screen(screen):
-            screen.print(screen_table(rows, known, now, screen.width))
+            self._print(screen_table(rows, known, now, screen.width), err=err)
         else:
             click.echo(plain_table(rows, known, now), err=err)
+
+    def _print(self, *parts: "RenderableType", err: bool = False, soft_wrap: bool = False) -> None:
+        screen = console(err=err)
+        with screen.capture() as capture:
+            screen.print(*parts, sep="\n\n", soft_wrap=soft_wrap)
+        if self.paged and not err and is_screen(screen):
+            page(capture.get().removesuffix("\n"))
+        else:
+            click.echo(capture.get(), nl=False, err=err, color=True)
+
+
+def page(text: str) -> None:
+    """Print a text; if it is longer than the screen, show it in ``PAGER``, by default less."""
+    columns, lines = shutil.get_terminal_size()
+    needed = sum(max(len(line) - 1, 0) // columns + 1 for line in click.unstyle(text).splitlines())
+    if needed < lines or not (sys.stdin and sys.stdout.isatty()):
+        click.echo(text)
+        return
+    # Keeps the colours, and leaves the text on the screen, so that an id can be copied from it.
+    os.environ.setdefault("LESS", "-FRX")
+    click.echo_via_pager(text)
+
+
+def wrapped(text: str, indent: int, *, err: bool = False) -> str:
+    """Break a sentence that begins in the column `indent` between words, for a terminal only."""
+    screen = console(err=err)
+    if not is_screen(screen):
+        return text
+    width = max(screen.width - indent, 1)
+    lines = textwrap.wrap(text, width, break_long_words=False, break_on_hyphens=False)
+    return f"\n{'':{indent}}".join(lines)

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
 
-from rich.cells import cell_len
+from rich.cells import cell_len, set_cell_size
 
 from rdq_runner.cli.output.json_text import json_text
 from rdq_runner.cli.output.times import absolute, length, relative
@@ -39,19 +39,19 @@ STYLES: Final = {
 
 # A longer text is cut in a table.
 CELL_CHARACTERS: Final = 200
-# Only free text shrinks to fit the screen. Other columns are shown whole or left out, because half
-# a number reads as a wrong number.
+# Only free text, a table's last column, shrinks to fit the screen. Other columns are shown whole or
+# left out, because half a number reads as a wrong number.
 _FREE_TEXT: Final = frozenset({"message", "sample_message", "reason", "state_reason"})
-_FREE_TEXT_WIDTH: Final = 14
-# People copy these, so they are never cut.
-_KEYS: Final = frozenset({"task_id", "redrive_id", "sample_task_id"})
+_FREE_TEXT_WIDTH: Final = 30
+# What says why is never left out. On a narrow screen, it gets a second line in each row.
+_WHY: Final = _FREE_TEXT | {"dead_reason", "dead_reasons", "error_type", "error_types"}
 _NAME_WIDTH: Final = 40
-# Only those who use lanes need these, so a table has them only if some row has a value.
-_OPTIONAL: Final = frozenset({"lane", "held_up_by", "blocked_until", "breaker"})
+# These are often empty, so a table has them only if some row has a value.
+_OPTIONAL: Final = frozenset({"lane", "held_up_by", "blocked_until", "breaker", "task_id"})
 _PERCENTAGES: Final = frozenset({"share", "halt_at"})
 # The time axis of a timeline is easier to read in absolute times.
 _ABSOLUTE_TIMES: Final = frozenset({"bucket_at"})
-# Between two columns; the edges of a table take as much.
+# Between two columns.
 _GAP: Final = 2
 
 
@@ -96,25 +96,26 @@ def screen_table(
 
     :param screen_width: in characters.
     """
-    from rich import box
     from rich.console import Group
-    from rich.table import Table
+    from rich.constrain import Constrain
+    from rich.rule import Rule
     from rich.text import Text
 
     texts = _texts(rows, columns, now)
-    widths = _fitting({name: _width(name, texts[name]) for name in columns}, screen_width)
-    shown = list(widths)
-    table = Table(box=box.SIMPLE_HEAD, pad_edge=False, padding=(0, 1, 0, 0), header_style="bold")
-    for name, width in widths.items():
-        right = _is_number(name, rows)
-        table.add_column(name, justify="right" if right else "left", no_wrap=True, width=width)
-    for place in range(len(rows)):
-        cells = (texts[name][place + 1] for name in shown)
-        table.add_row(*(Text(cell, STYLES.get(cell, "")) for cell in cells))
-    left_out = [name for name in columns if name not in shown]
-    if not left_out:
-        return table
-    return Group(table, Text(f"use --wide to also see {', '.join(left_out)}", "dim"))
+    first, second = _layout(texts, screen_width)
+    padded = {name: [*_padded(name, _fitted(name, texts[name]), rows)] for name in first}
+
+    def lines(place: int, style: str = "") -> Iterator[Text]:
+        yield _line([padded[name][place] for name in first], style, screen_width)
+        if why := [texts[name][place] for name in second if texts[name][place] != "-"]:
+            yield _line(["", *why], style, screen_width)
+
+    header = [*lines(0, "bold")]
+    body = [line for place in range(len(rows)) for line in lines(place + 1)]
+    rule = Constrain(Rule(style="none"), max(line.cell_len for line in header + body))
+    if left_out := [name for name in columns if name not in first + second]:
+        body.append(Text(f"use --wide to also see {', '.join(left_out)}", "dim"))
+    return Group(*header, rule, *body)
 
 
 def record(row: Row, now: datetime) -> "Text":
@@ -174,35 +175,43 @@ def _texts(rows: Sequence[Row], columns: Sequence[str], now: datetime) -> dict[s
     return {name: [name, *(cell_text(name, row[name], now) for row in rows)] for name in columns}
 
 
-def _fitting(wanted: Mapping[str, int], screen_width: int) -> dict[str, int]:
-    """Choose the columns that fit, and their widths; free text gets the room that is left.
+def _layout(texts: Mapping[str, Sequence[str]], screen_width: int) -> tuple[list[str], list[str]]:
+    """Choose the columns for the first line of a row, and for its second line if it needs one."""
 
-    :param wanted: the full width of each column.
-    """
-    least = {
-        name: min(width, _FREE_TEXT_WIDTH) for name, width in wanted.items() if name in _FREE_TEXT
-    }
-    left = screen_width - sum(width + _GAP for width in least.values())
-    widths: dict[str, int] = {}
-    full = False
-    for name, width in wanted.items():
-        # The first column is always shown.
-        full = full or (name not in least and left < width + _GAP and bool(widths))
-        if name in least:
-            widths[name] = least[name]
-        elif not full:
-            widths[name] = width
-            left -= width + _GAP
-    for name in least:
-        more = min(max(left, 0), wanted[name] - widths[name])
-        widths[name] += more
-        left -= more
-    return widths
+    def width(name: str) -> int:
+        most = _FREE_TEXT_WIDTH if name in _FREE_TEXT else _NAME_WIDTH
+        return min(max(map(cell_len, texts[name])), most)
+
+    def fit(names: list[str]) -> bool:
+        return sum(width(name) + _GAP for name in names) - _GAP <= screen_width
+
+    key, *others = texts
+    if fit([*texts]):
+        return [*texts], []
+    first = [key]
+    for name in others:
+        if name not in _WHY and fit([*first, name]):
+            first.append(name)
+    return first, [name for name in others if name in _WHY]
 
 
-def _width(name: str, texts: Sequence[str]) -> int:
-    width = max(map(cell_len, texts))
-    return width if name in _FREE_TEXT or name in _KEYS else min(width, _NAME_WIDTH)
+def _fitted(name: str, texts: Sequence[str]) -> list[str]:
+    """Cut very long names, so that they leave room for other columns."""
+    return [
+        text
+        if name in _FREE_TEXT or cell_len(text) <= _NAME_WIDTH
+        else f"{set_cell_size(text, _NAME_WIDTH - 1)}…"
+        for text in texts
+    ]
+
+
+def _line(cells: Sequence[str], style: str, screen_width: int) -> "Text":
+    from rich.text import Text
+
+    line = Text(" " * _GAP).join(Text(cell, STYLES.get(cell.strip(), style)) for cell in cells)
+    line.rstrip()
+    line.truncate(screen_width, overflow="ellipsis")
+    return line
 
 
 def _padded(name: str, texts: Sequence[str], rows: Sequence[Row]) -> Iterator[str]:

@@ -1,0 +1,33 @@
+"""For Alembic: an operation that installs rdq, and a filter that hides it from autogenerate."""
+
+from alembic import op
+from sqlalchemy import DDL
+from sqlalchemy.exc import StatementError
+
+from rdq_runner.database.install_statement import install_statement
+from rdq_runner.database.migrate import BOOKKEEPING
+
+__all__ = ["include_name", "install_schema"]
+
+
+def install_schema() -> None:
+    """Install the schema of this package, or upgrade to it, in the transaction of a revision.
+
+    It changes nothing if the schema has the version of this package already.
+
+    :raises sqlalchemy.exc.DBAPIError: if the schema is newer than this package, another session
+        keeps a lock on it for five seconds, or the role may not change it.
+    """
+    try:
+        op.execute(DDL(install_statement().replace("%", "%%")))  # type: ignore[no-untyped-call]
+    except StatementError as error:
+        error.statement = None  # or its message would quote thousands of lines
+        raise
+
+
+def include_name(name: str | None, type_: str, parent_names: object) -> bool:
+    """Whether autogenerate should look at an object: at all but the schemas of rdq.
+
+    Give it to ``context.configure``, or call it from your own function of this name.
+    """
+    return not (type_ == "schema" and name in ("rdq", BOOKKEEPING))

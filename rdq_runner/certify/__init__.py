@@ -1,0 +1,1 @@
+"""The conformance suite for workers: puts any worker process through trouble, and judges it."""

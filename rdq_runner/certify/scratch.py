@@ -1,0 +1,134 @@
+"""The scratch database of a run, and all SQL that the suite sends to it."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any, Final, LiteralString
+from uuid import UUID, uuid4
+
+import psycopg
+from psycopg.conninfo import make_conninfo
+from psycopg.sql import SQL, Identifier
+from psycopg.types.json import Jsonb
+
+from rdq_runner.database import conninfo
+
+REFUSED_ONCE: Final = "the first report of this failure is refused"
+
+# A lease ends only when a scenario ends it, whatever the worker was told. Otherwise a correct
+# worker would lose its tasks on a busy machine. Its heartbeats are recorded, and judged instead.
+_INSTRUMENTS: Final = SQL("""
+create schema certify;
+
+create function certify.prolong() returns trigger language plpgsql as $$
+begin
+  new.expires_at := new.expires_at + interval '1 day';
+  return new;
+end $$;
+create trigger prolong before insert on rdq.lease for each row execute function certify.prolong();
+
+create table certify.heartbeat (task_id uuid, at timestamptz);
+create function certify.record() returns trigger language plpgsql as $$
+begin
+  insert into certify.heartbeat values (new.task_id, clock_timestamp());
+  return null;
+end $$;
+create trigger record after update on rdq.lease for each row execute function certify.record();
+
+-- A real lock would take five seconds. The sequence counts although the report is rolled back.
+create sequence certify.reports;
+create function certify.refuse() returns trigger language plpgsql as $$
+begin
+  if nextval('certify.reports') = 1 then
+    raise lock_not_available using message = 'canceling statement due to lock timeout';
+  end if;
+  return new;
+end $$;
+create trigger refuse before insert on rdq.attempt
+for each row when (strpos(new.message, {}) > 0) execute function certify.refuse();
+""").format(REFUSED_ONCE)
+
+
+@contextmanager
+def scratch_database(dsn: str) -> Iterator[str]:
+    """Create a database with rdq on the server that `dsn` names, yield its DSN, and drop it."""
+    from rdq_runner.database.migrate import migrate  # --help need not import yoyo
+
+    name = f"rdq_certify_{uuid4().hex[:12]}"
+    create = SQL("create database {} template template0 encoding 'UTF8' locale 'C'")
+    with conninfo.connect(dsn) as server:
+        server.execute(create.format(Identifier(name)))
+        try:
+            scratch = make_conninfo(dsn, dbname=name)
+            migrate(scratch)
+            with conninfo.connect(scratch) as connection:
+                connection.execute(_INSTRUMENTS)
+            yield scratch
+        finally:
+            server.execute(SQL("drop database {} with (force)").format(Identifier(name)))
+
+
+@dataclass(frozen=True)
+class Queue:
+    """The queue of one scenario, on a connection that does not pass through the proxy."""
+
+    connection: psycopg.AsyncConnection[Any]
+    name: str
+
+    async def create(self, settings: Mapping[str, object]) -> None:
+        at_once = {"backoff_base": "0 seconds", **settings}
+        await self._ask("select rdq.create_queue(%s, %s)", self.name, Jsonb(at_once))
+
+    async def submit(self, task: UUID, handler: str, payload: str, delay_seconds: float) -> None:
+        submit = """
+            select rdq.submit(
+              %s, %s, %s::text, task_id => %s, run_at => now() + make_interval(secs => %s)
+            )"""
+        await self._ask(submit, self.name, handler, payload, task, delay_seconds)
+
+    async def notify(self) -> None:
+        await self._ask("select pg_notify('rdq_due', %s)", self.name)
+
+    async def take_back(self, task: UUID) -> bool:
+        """Let the lease of a task expire; return false if it has none, or if that is locked."""
+        expire = """
+            update rdq.lease set expires_at = clock_timestamp()
+            where task_id = (
+              select task_id from rdq.lease where task_id = %s for update skip locked
+            )"""
+        async with self.connection.transaction():
+            await self.connection.execute(expire, [task])
+            return bool(await self._ask("select rdq.reclaim(queues => array[%s])", self.name))
+
+    async def miss_deadline(self, task: UUID) -> None:
+        miss = "update rdq.due set give_up_at = now() where task_id = %s"
+        await self.connection.execute(miss, [task])
+
+    async def outcomes(self, task: UUID) -> list[str]:
+        return await self._ask("select outcome from rdq.history(%s)", task)
+
+    async def messages(self, task: UUID) -> list[str]:
+        return await self._ask("select coalesce(message, '') from rdq.history(%s)", task)
+
+    async def heartbeats(self, task: UUID) -> list[float]:
+        """Return when the lease of a task was renewed, in seconds of the database's clock."""
+        times = "select date_part('epoch', at) from certify.heartbeat where task_id = %s order by 1"
+        return await self._ask(times, task)
+
+    async def leased(self) -> list[UUID]:
+        return await self._ask("select task_id from rdq.lease where queue = %s", self.name)
+
+    async def dead(self) -> list[UUID]:
+        return await self._ask("select task_id from rdq.dead where queue = %s", self.name)
+
+    async def is_put_off(self, task: UUID) -> bool:
+        """Whether a task is due a second or more after its only attempt."""
+        put_off = """
+            select d.due_at >= a.finished_at + interval '1 second'
+            from rdq.due d join rdq.attempt a using (task_id)
+            where task_id = %s"""
+        return await self._ask(put_off, task) == [True]
+
+    async def _ask(self, query: LiteralString, *parameters: object) -> list[Any]:
+        cursor = await self.connection.execute(query, parameters)
+        return [value for (value,) in await cursor.fetchall()]

@@ -1,0 +1,54 @@
+"""Turns the doctor's advice from SQL into commands, where the command line has one."""
+
+import re
+from typing import Final
+from uuid import UUID
+
+from rdq_runner.cli import statements
+from rdq_runner.cli.waiting import LONGEST_NAME, lane_arguments
+from rdq_runner.database.watchdog import Connection
+
+# {} is a name, an id or a number, none of which a shell needs quoted.
+COMMANDS: Final = {
+    "rdq.create_queue('{}')": "queue create {}",
+    "rdq.resume_queue('{}')": "queue resume {}",
+    "rdq.alter_queue('{}', '{\"max_running\": {}}')": "queue alter {} max_running={}",
+    "* from rdq.dead_letter_groups(queue => '{}')": "dlq groups --queue {}",
+    "* from rdq.dead_letter_groups(redrive_id => '{}')": "dlq groups --redrive {}",
+    "* from rdq.history('{}')": "dlq history {}",
+    "rdq.skip('{}')": "dlq skip {}",
+    "rdq.resume_redrive('{}')": "redrive resume {}",
+    "rdq.cancel_redrive('{}')": "redrive cancel {}",
+    "* from rdq.audit_log where action = '{}'": "audit --action {}",
+    "* from rdq.lanes where queue = '{}' and open_until is not null": "lane list --queue {}",
+    "* from rdq.runners where queues is null or '{}' = any (queues)": "top",
+    "* from rdq.runners where alive": "top",
+    "runner, code_version, started_at from rdq.runners where alive": "top",
+}
+_OF_A_LANE: Final = re.compile(
+    r"rdq\.(resume|redrive)_lane\(queue, lane\) from rdq\.tasks where task_id = '([0-9a-f-]+)'"
+)
+
+
+def for_shell(advice: str, connection: Connection) -> str:
+    """Return the advice as a command with its remark; unchanged if only SQL can do it."""
+
+    def command(statement: re.Match[str]) -> str:
+        words = _words(statement[1], connection)
+        return f"rdq-runner {words}" if words else statement[0]
+
+    changed = re.sub(r"select ([^;]*);", command, advice.replace(";  -- ", ";  # "))
+    return changed if changed.startswith("rdq-runner ") else advice
+
+
+def _words(selection: str, connection: Connection) -> str | None:
+    for sql, words in COMMANDS.items():
+        pattern = "([a-z0-9][a-z0-9._-]*)".join(map(re.escape, sql.split("{}")))
+        if match := re.fullmatch(pattern, selection):
+            return words.format(*match.groups())
+    if match := _OF_A_LANE.fullmatch(selection):
+        query = statements.lane_of(UUID(match[2]))
+        for queue, lane in connection.execute(query.text, query.arguments):
+            if len(lane) <= LONGEST_NAME:
+                return f"lane {match[1]} {lane_arguments(queue, lane)}"
+    return None

@@ -1,0 +1,105 @@
+"""``rdq-runner certify-worker``: runs the conformance suite on a worker, and shows its verdicts."""
+
+import asyncio
+import shutil
+import signal
+import sys
+import textwrap
+from collections.abc import Awaitable
+from typing import Final
+
+import click
+import psycopg
+
+from rdq_runner.certify.scenarios import SCENARIOS
+from rdq_runner.certify.suite import Verdict, certify
+from rdq_runner.cli.configuration.config_file import Configuration
+from rdq_runner.cli.configuration.options import connection_options
+from rdq_runner.cli.exits import Exit, refusal
+from rdq_runner.text.terminal import visible
+
+_INDENT: Final = " " * 6
+_WIDTH: Final = 80
+_OUTPUT_LINES: Final = 4
+
+
+@click.command("certify-worker", context_settings={"allow_interspersed_args": False})
+@click.argument("command", nargs=-1, required=True)
+@click.option(
+    "--only",
+    type=click.Choice(list(SCENARIOS)),
+    metavar="SCENARIO",
+    multiple=True,
+    help="Run only this scenario, and show more of the worker's output if it fails; repeatable.",
+)
+@click.option(
+    "--timeout",
+    type=click.FloatRange(min=1, max=3600),
+    default=20.0,
+    show_default=True,
+    help="Seconds to wait for each thing that the worker has to do. Its start may take longer.",
+)
+@connection_options
+def certify_worker(
+    config: Configuration | None,
+    dsn: str,
+    command: tuple[str, ...],
+    only: tuple[str, ...],
+    timeout: float,
+) -> None:
+    """Test a worker that is written in any language.
+
+    COMMAND starts the worker. The suite puts it through crashes, outages, lost leases and a
+    shutdown, and says what it got wrong. It works in a scratch database, which it creates on the
+    given server and drops at the end.
+
+    The worker must read RDQ_DSN, RDQ_QUEUES and RDQ_POLL_INTERVAL, and have a handler named fetch.
+    The page "Workers" of the reference describes them.
+
+    \b
+    Example:
+      rdq-runner certify-worker -- node worker.js
+    """
+    if not shutil.which(command[0]):
+        raise click.UsageError(f"{command[0]!r} was not found, or is not executable")
+    chosen = [scenario for name, scenario in SCENARIOS.items() if name in only or not only]
+    run = certify(dsn, command, chosen, timeout, lambda verdict: _show(verdict, brief=not only))
+    try:
+        verdicts = asyncio.run(_until_signal(run))
+    except asyncio.CancelledError:
+        sys.exit(Exit.INTERRUPTED)
+    except psycopg.errors.InsufficientPrivilege as error:
+        hint = "Hint: The suite works in a scratch database, so it needs a role with CREATEDB."
+        raise click.ClickException(f"{visible(str(error))}\n{hint}") from error
+    except (psycopg.Error, OSError) as error:
+        raise refusal(error) from error
+    passed = sum(not verdict.mistake for verdict in verdicts)
+    click.echo(f"\nScenarios passed: {passed} of {len(chosen)}.")
+    if passed < len(chosen):
+        if not only and verdicts[-1].name in SCENARIOS:
+            click.echo("To repeat one, with more of the worker's output, add --only SCENARIO.")
+        sys.exit(Exit.FOUND)
+
+
+async def _until_signal(run: Awaitable[list[Verdict]]) -> list[Verdict]:
+    """Cancel the run on a signal, so that it kills its workers and drops its database."""
+    task = asyncio.ensure_future(run)
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        asyncio.get_running_loop().add_signal_handler(number, task.cancel)
+    return await task
+
+
+def _show(verdict: Verdict, *, brief: bool) -> None:
+    mark = click.style("FAIL", fg="red") if verdict.mistake else click.style("ok  ", fg="green")
+    click.echo(f"{mark}  {verdict.name:<16} {verdict.rule}")
+    if not verdict.mistake:
+        return
+    width = _WIDTH - len(_INDENT)
+    lines = textwrap.wrap(visible(verdict.mistake), width)
+    lines += textwrap.wrap(f"What to do: {verdict.advice}", width)
+    output = [f"| {visible(line.expandtabs(4))}" for line in verdict.output.strip().splitlines()]
+    if brief and verdict.name in SCENARIOS:
+        # A worker that tries again and again repeats itself.
+        last = list(dict.fromkeys(output))[-_OUTPUT_LINES:]
+        output = [line if len(line) <= width else f"{line[: width - 1]}…" for line in last]
+    click.echo(textwrap.indent("\n".join(lines + output), _INDENT))

@@ -1,0 +1,1 @@
+"""``rdq-runner dev``: a database, and a runner that restarts when the code changes."""

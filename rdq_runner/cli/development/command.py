@@ -1,0 +1,110 @@
+"""``rdq-runner dev``: keeps the database running, and starts a new runner after each change.
+
+This process never imports the handlers, so no mistake in them can end it.
+"""
+
+import importlib.util
+import os
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from typing import Final
+
+import click
+import psycopg
+
+from rdq_runner.cli.configuration.config_file import Configuration
+from rdq_runner.cli.configuration.options import connection_options, option
+from rdq_runner.cli.development import screen
+from rdq_runner.cli.exits import refusal
+from rdq_runner.database.version import SchemaError
+from rdq_runner.execution import signals
+
+LOOK_MILLISECONDS: Final = 200
+"""How often to check whether the runner has ended by itself."""
+KILL_SECONDS: Final = 10.0
+"""A runner that has not stopped after this long is killed."""
+
+
+@click.command()
+@connection_options
+@option(
+    "--handlers",
+    "RDQ_HANDLERS",
+    required=True,
+    help="Module with your handlers: package.module[:attribute].",
+)
+# Never from RDQ_QUEUES or a file, which may be those of production, like the DSN.
+@click.option(
+    "--queue",
+    "names",
+    metavar="QUEUE",
+    multiple=True,
+    help="Queue to create and to work on; repeatable.  [default: all; required with a DSN]",
+)
+def dev(
+    config: Configuration | None,
+    dsn: str,
+    handlers: str,
+    names: tuple[str, ...],
+) -> None:
+    """Run handlers while you write them.
+
+    It reloads them when a Python file in the current folder changes, and shows failures with their
+    stacks. Without a DSN, it starts a PostgreSQL in the folder .rdq, where the first task for a
+    queue creates that queue.
+    """
+    if not importlib.util.find_spec("watchfiles"):
+        raise click.ClickException("this command needs an extra: pip install 'rdq-runner[dev]'")
+    from rdq_runner.cli.development.database import prepared
+    from rdq_runner.database.migrate import MigrationError
+    from rdq_runner.database.private_server import ServerError
+
+    # A signal only sets the event, so Ctrl-C never leaves a database half created or half stopped.
+    stop = threading.Event()
+    try:
+        with signals.taken(signals.to_stop(), stop.set), prepared(dsn, names) as ready_dsn:
+            _reload_until(stop, ready_dsn, [handlers, *names])
+    except (MigrationError, SchemaError, ServerError, psycopg.Error, OSError) as error:
+        raise refusal(error) from error
+
+
+def _reload_until(stop: threading.Event, dsn: str, arguments: Sequence[str]) -> None:
+    from watchfiles import PythonFilter, watch
+
+    looks = watch(
+        ".",
+        watch_filter=PythonFilter(),
+        stop_event=stop,
+        rust_timeout=LOOK_MILLISECONDS,
+        yield_on_timeout=True,
+        ignore_permission_denied=True,
+    )
+    runner = None
+    with ExitStack() as running:
+        # The first runner starts when the files are being watched, so that no change is missed.
+        for changes in looks:
+            if changes:
+                screen.note(f"{os.path.relpath(min(path for _, path in changes))} has changed")
+            if changes or runner is None:
+                running.close()
+                runner = running.enter_context(_runner(dsn, arguments))
+            elif runner.returncode is None and runner.poll() is not None and not stop.is_set():
+                screen.note("the runner has ended; save a Python file to start it again", "red")
+
+
+@contextmanager
+def _runner(dsn: str, arguments: Sequence[str]) -> Iterator[subprocess.Popen[bytes]]:
+    module = "rdq_runner.cli.development.child"
+    command = [sys.executable, "-u", "-m", module, str(os.getpid()), *arguments]
+    with subprocess.Popen(command, env={**os.environ, "RDQ_DSN": dsn}) as process:
+        try:
+            yield process
+        finally:
+            process.terminate()
+            try:
+                process.wait(KILL_SECONDS)
+            except subprocess.TimeoutExpired:
+                process.kill()

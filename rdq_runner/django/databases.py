@@ -1,0 +1,75 @@
+"""Django's databases as a runner needs them: where they are, and when to close a connection."""
+
+import re
+from contextlib import AsyncExitStack
+
+from asgiref.sync import ThreadSensitiveContext, sync_to_async
+from django.core.exceptions import ImproperlyConfigured
+from django.db import DEFAULT_DB_ALIAS, connections
+from django.db.backends.base.base import BaseDatabaseWrapper
+from psycopg import pq
+from psycopg.conninfo import make_conninfo
+
+from rdq_runner.tasks.task import Task
+
+
+def dsn(alias: str = DEFAULT_DB_ALIAS) -> str:
+    """Return the connection string of a database in ``settings.DATABASES``, with its password.
+
+    :raises django.core.exceptions.ImproperlyConfigured: if that database is not PostgreSQL.
+    """
+    connection = connections[alias]
+    if connection.vendor != "postgresql":
+        raise ImproperlyConfigured(
+            f"rdq needs PostgreSQL, but DATABASES[{alias!r}] is {connection.display_name}"
+        )
+    known = {option.keyword.decode() for option in pq.Conninfo.parse(b"")}
+    given = connection.get_connection_params()
+    parameters = {name: value for name, value in given.items() if name in known}
+    if role := connection.settings_dict["OPTIONS"].get("assume_role"):
+        escaped = re.sub(r"[\s\\]", r"\\\g<0>", role)
+        parameters["options"] = f"{parameters.get('options', '')} -c role={escaped}"
+    return make_conninfo(**parameters)
+
+
+class ConnectionCleanup:
+    """A hook that treats the connections of an attempt as Django treats those of a request::
+
+        handlers.around(ConnectionCleanup)
+
+    Before and after each attempt, it closes those that are broken or older than ``CONN_MAX_AGE``.
+    The queries of an async handler get a thread of their own, as those of an async view do, and
+    their connections end with the attempt.
+    """
+
+    def __init__(self, task: Task) -> None:
+        self._stack = AsyncExitStack()
+
+    def __enter__(self) -> None:
+        _close_old()
+
+    def __exit__(self, *_: object) -> None:
+        _close_old()
+
+    async def __aenter__(self) -> None:
+        await self._stack.enter_async_context(ThreadSensitiveContext())
+        self._stack.push_async_callback(sync_to_async(_close_all))
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._stack.aclose()
+
+
+def _close_old() -> None:
+    for connection in _idle():
+        connection.queries_log.clear()
+        connection.close_if_unusable_or_obsolete()
+
+
+def _close_all() -> None:
+    for connection in _idle():
+        connection.close()
+
+
+def _idle() -> list[BaseDatabaseWrapper]:
+    # A transaction around an attempt is that of a TestCase, which must survive it.
+    return [each for each in connections.all(initialized_only=True) if not each.in_atomic_block]

@@ -1,0 +1,42 @@
+"""``manage.py rdq``: the command line of rdq, inside a Django project."""
+
+import os
+from argparse import REMAINDER, ArgumentParser
+from typing import Any
+
+from django.core.exceptions import ImproperlyConfigured
+from django.core.management import BaseCommand, CommandError
+from django.db import DEFAULT_DB_ALIAS, connections
+
+from rdq_runner.cli import main
+from rdq_runner.django.databases import dsn
+
+
+class Command(BaseCommand):
+    help = "Runs a command of rdq-runner, such as 'run' or 'dlq list', on the project's database."
+    requires_system_checks = ()
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        parser.add_argument(
+            "--database",
+            choices=tuple(connections),
+            help="The database that has rdq. By default it is RDQ_DSN if set, otherwise 'default'.",
+        )
+        parser.add_argument("args", nargs=REMAINDER, help="The command and its options.")
+
+    def handle(self, *arguments: str, database: str | None, **_: Any) -> None:
+        before = os.environ.get("RDQ_DSN")
+        try:
+            if database or not before:
+                os.environ["RDQ_DSN"] = dsn(database or DEFAULT_DB_ALIAS)
+            main(arguments, prog_name="manage.py rdq")
+        except ImproperlyConfigured as error:
+            raise CommandError(error) from error
+        except SystemExit as ending:
+            if ending.code:  # after a success, the caller of call_command goes on
+                raise
+        finally:  # the next call_command may mean another database
+            if before is None:
+                os.environ.pop("RDQ_DSN", None)
+            else:
+                os.environ["RDQ_DSN"] = before

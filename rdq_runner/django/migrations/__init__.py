@@ -1,0 +1,27 @@
+"""One migration for each version of the package, so that Django sees when an upgrade is due."""
+
+from typing import Any
+
+from django.db.migrations import RunSQL
+
+from rdq_runner.database.install_statement import install_statement
+
+
+class InstallSchema(RunSQL):
+    """Installs the schema of this package, or upgrades to it. Its reverse leaves the tasks alone.
+
+    :param version: the version of the package that added the migration.
+    """
+
+    def __init__(self, version: str) -> None:
+        super().__init__([install_statement()], reverse_sql=RunSQL.noop)
+        self.version = version
+
+    def describe(self) -> str:
+        return f"Install the schema rdq, version {self.version} or later"
+
+    def database_forwards(
+        self, app_label: str, schema_editor: Any, from_state: Any, to_state: Any
+    ) -> None:
+        if schema_editor.connection.vendor == "postgresql":
+            super().database_forwards(app_label, schema_editor, from_state, to_state)

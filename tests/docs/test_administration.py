@@ -1,0 +1,64 @@
+"""The pages on backups, roles and deploys are typed, on a server of their own."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from tests.docs.test_shell import Shell
+from tests.support.documents import blocks, paste
+from tools.postgres import Server, embedded_binaries
+
+ACCESS = "docs/operate/access.md"
+BACKUP = "docs/operate/backup-and-restore.md"
+GRANTS = "select * from rdq.grants"
+CLAIM = "select queue, handler from rdq.claim(null, 'tester', 10)"
+WORK = """
+select rdq.create_queue('payments'), rdq.create_queue('mails'), rdq.pause_queue('mails');
+select rdq.submit('payments', 'charge', 'x'), rdq.submit('payments', 'look-up', 'x');
+select rdq.submit('mails', 'send', 'x');
+"""
+
+
+@pytest.fixture
+def shop() -> Iterator[str]:
+    """The DSN of the pages' database, with their roles. The server is as new as pg_dump."""
+    binaries = embedded_binaries()
+    assert binaries
+    with Server(binaries, {"fsync": "off"}) as server:
+        roles = "create role checkout; create role runner; create role oncall;"
+        paste(server.dsn(), f"create database shop; {roles}")
+        yield server.dsn("shop")
+
+
+def test_a_database_is_deployed_lost_and_restored_and_its_roles_are_dropped(
+    shop: str, tmp_path: Path
+) -> None:
+    shell = Shell(shop, tmp_path)
+    grant, _, drop_role, _ = blocks(ACCESS, "sql")
+    dump, restore, repair, cancel = blocks(BACKUP, "sh")
+    pause, look, resume = blocks(BACKUP, "sql")
+
+    (tmp_path / "rdq.toml").write_text(blocks(ACCESS, "toml")[0])
+    shell.type("".join(blocks("docs/operate/going-to-production.md", "sh")))
+    grants = paste(shop, GRANTS)
+    paste(shop, grant + WORK)
+    assert paste(shop, GRANTS) == grants
+
+    shell.type(f"{dump}dropdb shop\n{restore.replace('pg_restore', 'pg_restore -x')}")
+    paste(shop, pause)
+    shell.type(repair)
+    assert paste(shop, GRANTS) == grants
+    assert "(3 rows)" in paste(shop, look)
+    with psycopg.connect(shop, autocommit=True, options="-c role=runner") as runner:
+        assert runner.execute(CLAIM).fetchall() == []
+        shell.type(f"{cancel.strip()} --yes")
+        paste(shop, resume)
+        assert runner.execute(CLAIM).fetchall() == [("payments", "look-up")]
+
+    with pytest.raises(AssertionError, match="cannot be dropped because some objects depend on it"):
+        paste(shop, "drop role checkout")
+    paste(shop, drop_role)
+    shell.type(f"{blocks('docs/operate/install.md', 'sh')[-1].strip()} --yes")
+    paste(shop, "drop role runner, oncall")

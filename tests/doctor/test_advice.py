@@ -1,0 +1,67 @@
+"""The doctor advises commands in the shell, and SQL in SQL."""
+
+import re
+
+from click.testing import CliRunner
+
+from rdq_runner.cli.advice import COMMANDS
+from rdq_runner.cli.program import main
+from tests.conftest import Connection
+from tests.support.command_tree import examples
+
+TROUBLE = """
+select rdq.create_queue(name, settings::jsonb), rdq.submit(name, 'h', 'x', lane => lane)
+from (
+  values
+    ('lost', '{}', null), ('paused', '{}', null), ('broken', '{}', null), ('unknown', '{}', null),
+    ('full', '{"max_running": 1}', null), ('open', '{"breaker": {"sample": 1}}', 'a'),
+    ('strict', '{"lane_order": "strict"}', 'a b'), ('held', '{}', '-it''s;  # $(exit)')
+) q (name, settings, lane), generate_series(1, 3);
+select rdq.pause_queue('paused'), rdq.claim('{full}', 'r');
+select rdq.pause_lane(queue, lane) from rdq.task where queue = 'held';
+select rdq.fail(task_id, claim_token, 'E') from rdq.claim('{open}', 'r');
+select rdq.cancel(task_id) from rdq.claim('{strict}', 'r');
+select rdq.release(array[task_id], array[claim_token]) from rdq.claim('{unknown}', 'r', 3);
+update rdq.due set due_at = now() - interval '1 hour';
+select rdq.release(array[task_id], array[claim_token]) from rdq.claim('{unknown}', 'r', 3);
+select rdq.runner_seen(v, 'host', rdq.version(), v) from unnest('{v1,v2}'::text[]) v;
+select rdq.redrive_where('paused', reason => s) from unnest('{HALTED,PAUSED}'::text[]) s;
+update rdq.redrive_run set state = reason, settled_at = null;
+update rdq.queue set paused_at = paused_at - interval '1 hour';
+delete from rdq.queue where queue = 'lost';
+delete from rdq.task where queue = 'broken';
+insert into rdq.due (task_id, queue, due_at, life) select task_id, queue, now(), 0 from rdq.lease;
+alter table rdq.due set (autovacuum_enabled = off);
+"""
+
+
+def test_each_command_that_the_doctor_advises_can_be_run(database: str, db: Connection) -> None:
+    db.execute(TROUBLE)
+    in_sql = "\n".join(advice for (advice,) in db.execute("select advice from rdq.doctor(true)"))
+    for selection in COMMANDS:
+        assert re.search(".+".join(map(re.escape, selection.split("{}"))), in_sql), selection
+    assert not examples(in_sql)
+
+    shell = CliRunner(env={"RDQ_DSN": database})
+    shown = shell.invoke(main, ["doctor", "--deep"]).stdout
+    assert not re.search(r"select .*rdq\.", shown)
+    assert "alter table rdq.due reset (autovacuum_enabled);" in shown
+    for words in examples(shown):
+        asks = words[:2] in (["lane", "redrive"], ["redrive", "resume"])
+        done = shell.invoke(main, words + ["--yes"] * asks)
+        assert done.exit_code == 0, (words, done.output)
+    assert db.execute("select blocked_by from rdq.lanes where queue = 'held'").fetchall() == [
+        (None,)
+    ]
+
+
+def test_the_advice_stays_sql_if_the_name_of_a_lane_is_too_long_for_a_command(
+    database: str, db: Connection
+) -> None:
+    db.execute("""
+        select rdq.create_queue('q'), rdq.submit('q', 'h', 'x', lane => repeat('x', 201));
+        select rdq.pause_lane(queue, lane) from rdq.task;
+        update rdq.due set due_at = now() - interval '1 hour'
+    """)
+    shown = CliRunner().invoke(main, ["doctor", "--dsn", database]).stdout
+    assert "select rdq.resume_lane(queue, lane)" in shown
