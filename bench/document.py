@@ -72,8 +72,8 @@ REPRODUCE: Final = """\
 ## Do it again
 
 ```
-make bench                                                 # all but the long ones: half an hour
-make bench ARGS="--contender rdq --contender 'bare SQL'"   # without the others: half of that
+make bench                                                 # all but the long ones: an hour
+make bench ARGS="--contender rdq --contender 'bare SQL'"   # without the others
 make bench ARGS="--only drain-sql --variant 'batch 100'"   # one case
 make bench ARGS="--only growth --repeats 1 --append"       # growth, kept beside the others
 make bench ARGS="--only growth-tables --repeats 1 --rows 10000000"  # with ten million rows

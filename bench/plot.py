@@ -42,6 +42,6 @@ def write(path: Path, samples: Sequence[Sample]) -> None:
     axes.barh([name for name, _ in bars], medians, xerr=errors, color=colors, capsize=3)
     axes.axvline(1, color="black", linewidth=0.8)
     axes.invert_yaxis()
-    axes.set_xlabel(f"tasks a second, as a multiple of {FLOOR}; median, least and greatest")
+    axes.set_xlabel(f"tasks a second, as a multiple of {FLOOR}\n(median, least and greatest)")
     figure.savefig(path, metadata={"Date": None})
     pyplot.close(figure)
