@@ -27,7 +27,7 @@ def shop() -> Iterator[str]:
     binaries = embedded_binaries()
     assert binaries
     with Server(binaries, {"fsync": "off"}) as server:
-        roles = "create role checkout; create role runner; create role oncall;"
+        roles = "create role checkout; create role runner; create role oncall; create role intern;"
         paste(server.dsn(), f"create database shop; {roles}")
         yield server.dsn("shop")
 
