@@ -83,6 +83,7 @@ set local client_encoding = 'UTF8';
 \ir ../migrations/0008.leases.sql
 \ir ../migrations/0009.lanes.sql
 \ir ../migrations/0010.dead_by_redrive.sql
+\ir ../migrations/0011.root_pages.sql
 
 -- What everything else uses: callers and their rights, the audit, limits of texts, decisions about failures.
 \ir base/mutex.sql

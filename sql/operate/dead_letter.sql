@@ -90,7 +90,7 @@ begin
       message = format('dead_reason is unknown: %s', left(dead_reason, 60)),
       hint = 'The reasons are ' || array_to_string(rdq._dead_reasons(), ', ') || '.';
   end if;
-  if fingerprint collate "C" !~ '^[0-9a-f]{16}$' and not rdq._is_shortened(fingerprint)
+  if fingerprint is not null and fingerprint collate "C" !~ '^[0-9a-f]{16}$' and not rdq._is_shortened(fingerprint)
     and not exists (select from rdq.dead d where d.fingerprint = _filter.fingerprint collate "C")
   then
     raise sqlstate 'RD002' using

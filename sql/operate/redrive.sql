@@ -340,7 +340,6 @@ declare
   blocked uuid[] := '{}';
   late uuid[] := '{}';
   due_again rdq.due[];
-  targets text[] collate "C";
   any_strict boolean;
   any_by_handler boolean;
 begin
@@ -351,34 +350,38 @@ begin
   -- ticket is locked, nobody changes its task. Reading the tasks again after the delete took 1.08 times as long.
   -- Deleting by key without locking first took 0.98 of the time and 35 bytes of WAL less, but then dedupe keys would
   -- have to be taken before it is known who has the ticket.
-  select
-    array_agg(d.ticket), array_agg(g.task_id), array_agg(greatest(g.run_at, moment)), array_agg(t.span),
-    array_agg(g.task_id) filter (where t.has_key), array_agg(g.task_id) filter (where t.span <= interval '0'),
-    array_agg(distinct coalesce(to_queue collate "C", d.queue))
-  into tickets, locked, starts, spans, keyed, spent, targets
-  from (
-    select g.task_id, g.run_at from unnest(task_ids, run_ats) as g (task_id, run_at) order by g.task_id
-  ) g
+  with taken (tickets, locked, starts, spans, keyed, spent, targets) as (
+    select
+      array_agg(d.ticket), array_agg(g.task_id), array_agg(greatest(g.run_at, moment)), array_agg(t.span),
+      array_agg(g.task_id) filter (where t.has_key), array_agg(g.task_id) filter (where t.span <= interval '0'),
+      array_agg(distinct coalesce(to_queue collate "C", d.queue))
+    from (
+      select g.task_id, g.run_at from unnest(task_ids, run_ats) as g (task_id, run_at) order by g.task_id
+    ) g
+    cross join lateral (
+      select d.ctid as ticket, d.queue
+      from rdq.dead d
+      -- Somebody else may have redriven it since it was chosen, and it may have died again.
+      where d.task_id = g.task_id and (died_until is null or d.dead_at <= died_until)
+      limit 1
+      for update skip locked
+    ) d
+    cross join lateral (
+      select rdq._span(t.give_up_at, t.run_at, t.created_at) as span, t.dedupe_key is not null as has_key
+      from rdq.task t
+      where t.id = g.task_id
+      limit 1
+    ) t
+  )
+  select t.tickets, t.locked, t.starts, t.spans, t.keyed, t.spent, q.*
+  into tickets, locked, starts, spans, keyed, spent, any_strict, any_by_handler
+  from taken t
   cross join lateral (
-    select d.ctid as ticket, d.queue
-    from rdq.dead d
-    -- Somebody else may have redriven it since it was chosen, and it may have died again.
-    where d.task_id = g.task_id and (died_until is null or d.dead_at <= died_until)
-    limit 1
-    for update skip locked
-  ) d
-  cross join lateral (
-    select rdq._span(t.give_up_at, t.run_at, t.created_at) as span, t.dedupe_key is not null as has_key
-    from rdq.task t
-    where t.id = g.task_id
-    limit 1
-  ) t;
+    select bool_or(q.lane_order = 'strict'), bool_or(q.lane_by = 'handler') from rdq.queue q where q.queue = any (t.targets)
+  ) q;
   if spent is null or give_up_at is not null then
     spent := '{}';
   end if;
-  select bool_or(q.lane_order = 'strict'), bool_or(q.lane_by = 'handler') into any_strict, any_by_handler
-  from rdq.queue q
-  where q.queue = any (targets);
   if any_strict and out_of_order is not true then
     late := array(select l.id from unnest(locked) l (id) where l.id <> all (spent) and rdq._is_out_of_order(l.id, to_queue, to_handler));
   end if;

@@ -50,8 +50,7 @@ declare
   run rdq.redrive_run;
   matched_in record;
 begin
-  perform rdq._check_pace(spread, per_second, canary, halt_at, halt_min);
-  perform rdq._check_target(to_queue, to_handler, to_handler_version);
+  perform rdq._check_pace(spread, per_second, canary, halt_at, halt_min), rdq._check_target(to_queue, to_handler, to_handler_version);
   run := rdq._new_redrive(
     rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until), reason
   );
@@ -67,7 +66,7 @@ begin
   run.to_handler := to_handler;
   run.to_handler_version := to_handler_version;
   run.out_of_order := coalesce(out_of_order, false);
-  perform rdq._check_order(run);
+  perform rdq._check_order(run, array_agg(q.queue)) from rdq.queue q where q.lane_order = 'strict' having count(*) > 0;
   if dry_run then
     return query
     select
@@ -292,16 +291,14 @@ $$;
 comment on function rdq._check_pace(interval, double precision, integer, double precision, integer) is
 'Refuses (RD002) an invalid pace, canary or halting rule of a bulk redrive.';
 
-create or replace function rdq._check_order(run rdq.redrive_run) returns void
+create or replace function rdq._check_order(run rdq.redrive_run, strict_queues text[]) returns void
 language plpgsql
 set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
-declare
-  strict_queues constant text[] := array(select q.queue from rdq.queue q where q.lane_order = 'strict');
 begin
-  if strict_queues <> '{}' and not run.out_of_order then
+  if not run.out_of_order then
     perform rdq._refuse_out_of_order(format('%s of the dead letters that match', count(*)))
     from rdq._dead_matching(run.filter, run.queues) d
     where coalesce(run.to_queue, d.queue) = any (strict_queues) and rdq._is_out_of_order(d.task_id, run.to_queue, run.to_handler)
@@ -310,7 +307,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_order(rdq.redrive_run) is
+comment on function rdq._check_order(rdq.redrive_run, text[]) is
 'Refuses (RD004) a bulk redrive that would break a strict order, unless that was allowed.';
 
 create or replace function rdq._new_redrive(filter jsonb, reason text) returns rdq.redrive_run

@@ -81,6 +81,12 @@ def test_the_low_water_hides_the_turns_that_an_old_snapshot_keeps(
     wait_until(is_cheap, 120)
 
 
+def test_an_empty_claim_without_lanes_reads_eight_pages_at_most(db: Connection) -> None:
+    _create(db, {})
+    costs = [explain(db, "select * from rdq.claim('{q}', 'w')") for _ in range(9)]
+    assert min(cost.buffers for cost in costs) <= 8
+
+
 def _create(db: Connection, settings: dict[str, object]) -> None:
     db.execute("select rdq.create_queue('q', %s)", [Jsonb({"lease": "1 day", **settings})])
 
