@@ -4,8 +4,8 @@ import re
 from typing import Final
 from uuid import UUID
 
-from rdq_runner.cli import statements
 from rdq_runner.cli.waiting import LONGEST_NAME, lane_arguments
+from rdq_runner.database import statements
 from rdq_runner.database.watchdog import Connection
 
 # {} is a name, an id or a number, none of which a shell needs quoted.

@@ -5,13 +5,13 @@ from uuid import UUID
 
 import click
 
-from rdq_runner.cli import statements
 from rdq_runner.cli.command import command, shortened_id
 from rdq_runner.cli.dead_letters.filters import resolve_time
 from rdq_runner.cli.exits import CommandError, Exit
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.output.times import Moment, past
 from rdq_runner.cli.session import CommandSession
+from rdq_runner.database import statements
 from rdq_runner.database.enumerations import AUDIT_ACTIONS
 
 COLUMNS: Final = (

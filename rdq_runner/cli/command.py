@@ -10,12 +10,12 @@ from uuid import UUID
 
 import click
 
-from rdq_runner.cli import statements
 from rdq_runner.cli.configuration.config_file import Configuration
 from rdq_runner.cli.configuration.options import connection_options, option
 from rdq_runner.cli.exits import CommandError, Exit
 from rdq_runner.cli.output.results import Format, Output
 from rdq_runner.cli.session import CommandSession, connected
+from rdq_runner.database import statements
 
 Action = Callable[..., Exit | None]
 

@@ -4,7 +4,6 @@ from typing import Final
 
 import click
 
-from rdq_runner.cli import statements
 from rdq_runner.cli.command import ask, command
 from rdq_runner.cli.dead_letters.filters import resolve_time
 from rdq_runner.cli.dead_letters.previews import counted
@@ -15,6 +14,7 @@ from rdq_runner.cli.output.times import Moment, absolute, future
 from rdq_runner.cli.queues import missing_queue, read_settings, settings_argument
 from rdq_runner.cli.session import CommandSession, Row
 from rdq_runner.cli.waiting import OBSTACLES, lane_arguments
+from rdq_runner.database import statements
 
 COLUMNS: Final = (
     "queue",

@@ -6,11 +6,11 @@ from typing import Final
 
 import click
 
-from rdq_runner.cli import statements
 from rdq_runner.cli.command import command
 from rdq_runner.cli.exits import CommandError, Exit
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.session import CommandSession, Row
+from rdq_runner.database import statements
 from rdq_runner.text.storable import Json
 
 COLUMNS: Final = (

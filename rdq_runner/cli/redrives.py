@@ -5,12 +5,12 @@ from uuid import UUID
 
 import click
 
-from rdq_runner.cli import statements
 from rdq_runner.cli.command import ask, command, shortened_id
 from rdq_runner.cli.exits import Exit
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.session import CommandSession
 from rdq_runner.cli.watch_redrive import show_errors, summary, watch
+from rdq_runner.database import statements
 from rdq_runner.database.enumerations import REDRIVE_STATES
 from rdq_runner.text.terminal import visible
 

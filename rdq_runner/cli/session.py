@@ -13,12 +13,11 @@ from psycopg.pq import TransactionStatus
 from psycopg.rows import dict_row
 from psycopg.types.datetime import IntervalBinaryLoader, TimestamptzBinaryLoader
 
-from rdq_runner.cli import statements
 from rdq_runner.cli.exits import CommandError, Exit
-from rdq_runner.cli.output.show_sql import pasteable
-from rdq_runner.cli.statements import Null, Statement
-from rdq_runner.database import conninfo
+from rdq_runner.database import conninfo, statements
 from rdq_runner.database.functions import Functions
+from rdq_runner.database.show_sql import pasteable
+from rdq_runner.database.statements import Null, Statement
 from rdq_runner.database.version import SchemaError, check_schema
 from rdq_runner.text.terminal import visible
 

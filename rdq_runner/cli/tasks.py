@@ -4,7 +4,6 @@ from uuid import UUID
 
 import click
 
-from rdq_runner.cli import statements
 from rdq_runner.cli.batches import in_batches
 from rdq_runner.cli.command import ask, command, shortened_id
 from rdq_runner.cli.dead_letters.filters import resolve_time
@@ -13,6 +12,7 @@ from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.output.times import Moment, past
 from rdq_runner.cli.session import CommandSession, Row
 from rdq_runner.cli.waiting import explanation
+from rdq_runner.database import statements
 
 
 @click.group()

@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from rdq_runner.cli import queues, redrives, statements
+from rdq_runner.cli import queues, redrives
 from rdq_runner.cli.command import command
 from rdq_runner.cli.output.results import Format, Output
 from rdq_runner.cli.output.tables import console, is_screen, present, screen_table
 from rdq_runner.cli.output.times import absolute
 from rdq_runner.cli.session import CommandSession, Row
+from rdq_runner.database import statements
 from rdq_runner.database.enumerations import OPEN_REDRIVE_STATES
 
 if TYPE_CHECKING:

@@ -7,13 +7,13 @@ from uuid import UUID
 
 import click
 
-from rdq_runner.cli import statements
 from rdq_runner.cli.dead_letters.previews import GROUP_COLUMNS
 from rdq_runner.cli.exits import Exit
 from rdq_runner.cli.output.progress import Progress
 from rdq_runner.cli.output.results import Format, Output
 from rdq_runner.cli.session import CommandSession, Row
 from rdq_runner.cli.waiting import obstacle
+from rdq_runner.database import statements
 from rdq_runner.text.terminal import visible
 
 NO_PROGRESS_SECONDS: Final = 30.0

@@ -9,13 +9,13 @@ from uuid import UUID
 
 import click
 
-from rdq_runner.cli import statements
 from rdq_runner.cli.command import command, shortened_id
 from rdq_runner.cli.dead_letters.filters import FilterOptions, filter_options
 from rdq_runner.cli.on_demand import OnDemand
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.output.times import duration
 from rdq_runner.cli.session import CommandSession, Row
+from rdq_runner.database import statements
 from rdq_runner.text.terminal import visible
 
 LIST_COLUMNS: Final = (

@@ -11,7 +11,6 @@ from uuid import UUID
 
 import click
 
-from rdq_runner.cli import statements
 from rdq_runner.cli.command import ask, command, confirmed, on_terminal, option_group
 from rdq_runner.cli.dead_letters.browse import task_id_argument
 from rdq_runner.cli.dead_letters.editor import Draft
@@ -29,6 +28,7 @@ from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.output.tables import console
 from rdq_runner.cli.output.times import relative
 from rdq_runner.cli.session import CommandSession, Row
+from rdq_runner.database import statements
 from rdq_runner.text.terminal import visible
 
 if TYPE_CHECKING:

@@ -4,7 +4,6 @@ from uuid import UUID
 
 import click
 
-from rdq_runner.cli import statements
 from rdq_runner.cli.batches import in_batches
 from rdq_runner.cli.command import ask, command
 from rdq_runner.cli.dead_letters.filters import Filter, FilterOptions, filter_options
@@ -19,6 +18,7 @@ from rdq_runner.cli.dead_letters.previews import (
 from rdq_runner.cli.exits import Exit
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.session import CommandSession, Row
+from rdq_runner.database import statements
 
 _MOST_GROUPS = 100
 

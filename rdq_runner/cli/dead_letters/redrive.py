@@ -5,7 +5,6 @@ from uuid import UUID
 
 import click
 
-from rdq_runner.cli import statements
 from rdq_runner.cli.command import ask, command
 from rdq_runner.cli.dead_letters.filters import Filter, FilterOptions, filter_options
 from rdq_runner.cli.dead_letters.previews import (
@@ -30,6 +29,7 @@ from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.redrives import interval_option, show_redrive
 from rdq_runner.cli.session import CommandSession
 from rdq_runner.cli.watch_redrive import watch
+from rdq_runner.database import statements
 
 
 @command(None, "redrive", changes=True)

@@ -16,7 +16,7 @@ from rdq_runner.cli.dead_letters.filters import resolve_time
 from rdq_runner.cli.exits import CommandError
 from rdq_runner.cli.output.times import Moment, duration, future, length
 from rdq_runner.cli.session import CommandSession
-from rdq_runner.cli.statements import NULL, Null
+from rdq_runner.database.statements import NULL, Null
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -1,4 +1,4 @@
-"""The SQL of the commands. It uses only rdq's public functions and views.
+"""The SQL of the command line and the server. It uses only rdq's public functions and views.
 
 An argument that is None is left out of the SQL. The function then applies its own default, and
 ``--show-sql`` prints what a person would type.
