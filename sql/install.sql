@@ -84,6 +84,7 @@ set local client_encoding = 'UTF8';
 \ir ../migrations/0009.lanes.sql
 \ir ../migrations/0010.dead_by_redrive.sql
 \ir ../migrations/0011.root_pages.sql
+\ir ../migrations/0012.rights.sql
 
 -- What everything else uses: callers and their rights, the audit, limits of texts, decisions about failures.
 \ir base/mutex.sql
@@ -91,6 +92,7 @@ set local client_encoding = 'UTF8';
 \ir base/storable.sql
 \ir base/identity.sql
 \ir base/audit.sql
+\ir base/token.sql
 \ir base/compression.sql
 \ir base/policy.sql
 

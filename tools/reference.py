@@ -46,6 +46,7 @@ SECTIONS = {
     "viewer": "Viewers",
     "operator": "Operators",
     "admin": "Admins",
+    "server": "Servers",
 }
 
 FUNCTIONS = """

@@ -252,6 +252,21 @@ select rdq.grant_access('shop', 'producer', '{payments,mails*}');
 -- view rdq.grants
 select * from rdq.grants;
 
+-- rdq.my_access
+select * from rdq.my_access();
+
+-- rdq.create_token
+select rdq.create_token('shop', actor => 'web shop', note => 'ticket 4711') as token \gset
+
+-- view rdq.tokens
+select role, actor, note, expires_at, last_used_at from rdq.tokens;
+
+-- rdq.authenticate
+select * from rdq.authenticate(split_part(:'token', '_', 2), sha256(split_part(:'token', '_', 3)::bytea));
+
+-- rdq.revoke_token
+select rdq.revoke_token(id) from rdq.tokens where role = 'shop';
+
 -- rdq.revoke_access
 select rdq.revoke_access('shop', 'producer');
 

@@ -41,6 +41,9 @@ insert into sample (name, prepare, act, idle) values
     '{"rdq.grant_access(''rdq_test_ada'', ''viewer'')", "rdq.grant_access(''rdq_test_none'', ''viewer'')"}'),
   ('revoke_access', null, 'rdq.revoke_access(''rdq_test_ada'', ''viewer'')',
     '{"rdq.revoke_access(''rdq_test_ada'', ''viewer'')"}'),
+  ('create_token', null, $$rdq.create_token('rdq_test_ada')$$,
+    array[$$rdq.create_token('rdq_test_none')$$, $$rdq.create_token('rdq_test_ada', '')$$, $$rdq.create_token('rdq_test_ada', 'a', now())$$]),
+  ('revoke_token', null, 'rdq.revoke_token((select t.id from rdq.tokens t))', array[$$rdq.revoke_token('none')$$]),
   ('redrive', 'pg_temp.dead()', 'rdq.redrive(pg_temp.dead(), ''edited'', reason => ''why'')',
     '{"rdq.redrive((select d.task_id from rdq.due d limit 1))", rdq.redrive(gen_random_uuid()),
       "rdq.redrive((select d.task_id from rdq.dead d limit 1), headers => ''[]'')"}'),
@@ -133,6 +136,7 @@ select is_empty(
     cross join unnest(c.names) n (name)
     where c.capability in ('operator', 'admin')
       and n.name not like E'\\_%'
+      and n.name <> 'tokens'
       and n.name not in (select s.name from sample s)
   $$,
   'every function of an operator or an admin is looked at here');

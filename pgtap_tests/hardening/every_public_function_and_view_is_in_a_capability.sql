@@ -3,6 +3,7 @@ select plan(2);
 
 create role rdq_test_admin;
 select rdq.grant_access(role => 'rdq_test_admin', capability => 'admin');
+select rdq.grant_access(role => 'rdq_test_admin', capability => 'server');
 
 select is_empty(
   $$

@@ -49,6 +49,10 @@ insert into promised values
   ('doctor', 0, '{}'),
   ('tick', 0, '{}'),
   ('grant_access', 2, '{role,capability,queues}'),
+  ('my_access', 0, '{}'),
+  ('create_token', 1, '{role,actor,expires_at,note}'),
+  ('revoke_token', 1, '{id}'),
+  ('authenticate', 2, '{token_id,secret_hash}'),
   ('revoke_access', 2, '{role,capability}'),
   ('fingerprint', 3, '{handler,error_type,message}');
 

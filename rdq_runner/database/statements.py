@@ -264,6 +264,34 @@ def known_queue(queue: str) -> Statement:
     )
 
 
+def my_access() -> Statement:
+    """Return the caller's capabilities, each with the globs of its queues."""
+    return _rows("my_access", {})
+
+
+def create_token(
+    role: str, actor: str | None, expires_at: datetime | None, note: str | None
+) -> Statement:
+    """Create a token for a role, and return it."""
+    about = {"actor": actor, "expires_at": expires_at, "note": note}
+    return _do("create_token", {"role": role, **about})
+
+
+def tokens() -> Statement:
+    """Return the tokens, without their secrets."""
+    return Statement("select * from rdq.tokens")
+
+
+def revoke_token(token_id: str) -> Statement:
+    """Delete a token."""
+    return _do("revoke_token", {"id": token_id})
+
+
+def authenticate(token_id: str, secret_hash: bytes) -> Statement:
+    """Return the role and the actor of a token."""
+    return _rows("authenticate", {"token_id": token_id, "secret_hash": secret_hash})
+
+
 def runners() -> Statement:
     """Return the runners, those that are alive first."""
     return Statement("select * from rdq.runners order by alive desc, runner")

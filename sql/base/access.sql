@@ -51,7 +51,8 @@ comment on function rdq.grant_access(text, text, text[]) is
 - `viewer`: look at queues, tasks with their payloads, dead letters and the audit
 - `operator`: everything a viewer may do; also redrive, skip, cancel, purge, and pause queues and lanes
 - `admin`: all of these, and configure queues, lanes and endpoints. An admin of every queue (`{*}`) may also give access
-  and delete old rows of the audit.
+  and tokens, and delete old rows of the audit.
+- `server`: for the login of `rdq-server`: look up tokens, ask when a task is due, and do the periodic work
 
 A second call for the same role and capability replaces the queues. A role keeps its access when it is renamed.
 Each call also revokes what PUBLIC may use in the schema, as it may after a restore without privileges.
@@ -100,31 +101,59 @@ comment on view rdq.grants is
 'Who may do what: a row for each role and capability, with the globs of its queues. If you may see every queue, you
 see all grants; otherwise you see those that apply to you. The owner of the schema needs no grant, and has no row.';
 
+create or replace function rdq.my_access() returns table (capability text, queues text[])
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  if rdq._is_owner() then
+    return query select c.capability, '{*}'::text[] from rdq._capabilities() c;
+    return;
+  end if;
+  return query
+  select c.capability, case when bool_or(q.glob = '*') then '{*}' else array_agg(distinct q.glob order by q.glob) end
+  from rdq.access a
+  join rdq._capabilities() granted on granted.capability = a.capability
+  join rdq._capabilities() with ordinality c on c.capability = any (granted.includes)
+  cross join unnest(a.queues) q (glob)
+  where pg_has_role(rdq._caller(), a.role::oid, 'usage')
+  group by c.ordinality, c.capability
+  order by c.ordinality;
+end
+$$;
+
+comment on function rdq.my_access() is
+'Returns what you may do: a row for each of your capabilities, with the globs of its queues. Those that you inherit from
+other roles count, and so do those that another capability includes. The owner of the schema has all, in `{*}`.
+Every capability may call it.';
+
 create or replace function rdq._capabilities()
 returns table (capability text, includes text[], names text[])
 language sql immutable
 as $$
   values
-    ('producer', '{producer}'::text[], '{version, uuid_v7, submit, submit_many}'::text[]),
+    ('producer', '{producer}'::text[], '{version, my_access, uuid_v7, submit, submit_many}'::text[]),
     ('worker', '{worker, upkeep}',
-      '{version, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
+      '{version, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         policies, callbacks, runner_seen, runner_gone}'),
     ('viewer', '{viewer}',
-      '{version, tasks, queues, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
+      '{version, my_access, tasks, queues, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_timeline, history, envelope, fingerprint, redrive_status, redrives, audit_log, endpoints, runners, doctor,
         lanes, lane_status, lane_stats, why_waiting, dead_letter_totals, payload_text, full_id, grants,
         _lane_names, _held_up_by, _doctor, _queue_patterns, _spent, _may_see_redrive, _word_characters}'),
-    ('operator', '{operator, viewer, upkeep}',
+    ('inspector', '{inspector, viewer}', '{}'),
+    ('operator', '{operator, inspector, viewer, upkeep}',
       '{redrive, redrive_where, pause_redrive, resume_redrive, cancel_redrive, cancel, cancel_where, purge, purge_where,
         pause_queue, resume_queue, pause_lane, resume_lane, skip, redrive_lane, reclaim, tick}'),
-    ('admin', '{admin, operator, viewer, worker, producer, upkeep}',
+    ('admin', '{admin, operator, inspector, viewer, worker, producer, upkeep}',
       '{create_queue, alter_queue, drop_queue, set_lane, set_endpoint, drop_endpoint, grant_access, revoke_access,
-        purge_audit}')
+        purge_audit, create_token, revoke_token, tokens}'),
+    ('server', '{server, upkeep}', '{version, my_access, authenticate, next_due_at, tick}')
 $$;
 
 comment on function rdq._capabilities() is
 'Defines the capabilities: which others each includes, and which functions and views it adds. `upkeep` is what
-workers and operators have in common.';
+workers, operators and servers have in common.';
 
 create or replace function rdq._capability_names(capability text) returns text[]
 language sql immutable
@@ -182,10 +211,11 @@ begin
   loop
     perform rdq._audit('revoke_access', reason => 'the role was dropped', before => to_jsonb(lost));
   end loop;
+  perform rdq._forget_lost_tokens();
 end
 $$;
 
-comment on function rdq._forget_lost_roles() is 'Deletes the grants of roles that have been dropped.';
+comment on function rdq._forget_lost_roles() is 'Deletes the grants and tokens of roles that have been dropped.';
 
 create or replace function rdq._open_to_public() returns setof text
 language sql stable
@@ -225,13 +255,9 @@ begin
   if rdq._capability_names(capability collate "C") is null then
     raise sqlstate 'RD002' using
       message = format('capability is unknown: %s', coalesce(left(capability, 60), 'null')),
-      hint = 'The capabilities are producer, worker, viewer, operator and admin.';
+      hint = 'The capabilities are producer, worker, viewer, inspector, operator, admin and server.';
   end if;
-  if rdq._role(role) is null then
-    raise sqlstate 'RD003' using
-      message = format('role %s does not exist', coalesce('"' || left(role, 60) || '"', 'null')),
-      hint = 'Create it first, with CREATE ROLE.';
-  end if;
+  perform rdq._check_role(role);
   if role collate "C" = current_user then
     raise sqlstate 'RD002' using
       message = format('role "%s" owns the schema rdq', role),
@@ -241,6 +267,20 @@ end
 $$;
 
 comment on function rdq._check_access(text, text) is 'Refuses (RD002, RD003) an unknown capability or role.';
+
+create or replace function rdq._check_role(role text) returns void
+language plpgsql stable
+as $$
+begin
+  if rdq._role(role) is null then
+    raise sqlstate 'RD003' using
+      message = format('role %s does not exist', coalesce('"' || left(role, 60) || '"', 'null')),
+      hint = 'Create it first, with CREATE ROLE.';
+  end if;
+end
+$$;
+
+comment on function rdq._check_role(text) is 'Refuses (RD003) an unknown role.';
 
 create or replace function rdq._require_all_queues(capability text) returns void
 language plpgsql stable

@@ -77,7 +77,10 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  chosen constant text[] collate "C" := rdq._chosen_queues(queues);
+  chosen constant text[] collate "C" := rdq._chosen_queues(
+    -- A server asks for the workers that wait at it.
+    queues, case when rdq._queue_patterns('server') <> '{}' then 'upkeep' else 'worker' end
+  );
 begin
   return (
     select min(d.due_at)

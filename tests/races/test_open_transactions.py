@@ -39,6 +39,7 @@ select rdq.redrive_where(%(q)s, per_second => 0.001);
 select rdq.pause_redrive(r.redrive_id) from rdq.redrive_where(%(q)s, per_second => 0.001) r;
 select rdq.cancel(rdq.submit(%(q)s, 'h', 'x', lane => 'blocked'));
 select rdq.submit(%(q)s, 'h', 'x', lane => 'a');
+select rdq.create_token(%(role)s, %(q)s);
 -- Written by nobody who lives, so that anybody may change it.
 select rdq.runner_seen('old runner of ' || %(q)s, 'host', '1', 'v', array[%(q)s]);
 update rdq.runner set seen_at = seen_at - interval '1 hour';
@@ -46,6 +47,8 @@ update rdq.runner set seen_at = seen_at - interval '1 hour';
 IDS = """
 select
   l.task_id as held, l.claim_token as token,
+  (select t.id from rdq.token t where t.actor = %(q)s) as token_id,
+  (select t.secret_hash from rdq.token t where t.actor = %(q)s) as secret_hash,
   (select d.task_id from rdq.due d where d.queue = %(q)s order by d.task_id desc limit 1) as due,
   (select d.task_id from rdq.dead d where d.queue = %(q)s order by d.task_id desc limit 1) as dead,
   (select redrive_id from rdq.redrives where state = 'RUNNING' and filter ->> 'queue' = %(q)s)
@@ -62,6 +65,7 @@ limit 1
 CALLS = {
     "producer": {
         "version": "()",
+        "my_access": "()",
         "uuid_v7": "()",
         "submit": "(%(q)s, 'h', 'x'::text)",
         "submit_many": """(%(q)s, '[{"handler": "h", "payload": 1}]'::text)""",
@@ -137,7 +141,11 @@ CALLS = {
         "grant_access": "(%(role)s, 'viewer', array[%(q)s])",
         "revoke_access": "(%(role)s, 'viewer')",
         "purge_audit": "('1 year')",
+        "create_token": "(%(role)s)",
+        "revoke_token": "(%(token_id)s)",
+        "tokens": "",
     },
+    "server": {"authenticate": "(%(token_id)s, %(secret_hash)s)"},
 }
 STATEMENTS = {
     name: f"select * from rdq.{name}{arguments}"
@@ -198,7 +206,8 @@ def test_every_public_function_is_called(db: psycopg.Connection[Any]) -> None:
 def test_nobody_waits_without_bound_for_a_call_that_is_left_open(
     db: psycopg.Connection[Any], queues: dict[str, Ids], roles: Roles, capability: str
 ) -> None:
-    holder = roles.connect(roles.grant(roles.create(capability), capability, "*"))
+    login = roles.create(capability, member_of=[queues["q"]["role"]], inherit=False)
+    holder = roles.connect(roles.grant(login, capability, "*"))
     db.execute(f"set statement_timeout = '{ENDLESS}'".encode())
     waits = []
     for name in CALLS[capability]:

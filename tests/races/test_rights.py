@@ -115,6 +115,7 @@ HARMLESS: Mapping[str, str] = {
     "version": "select rdq.version()",
     "fingerprint": "select rdq.fingerprint('h', 'E', 'm')",
     "refresh_queue_stats": "select rdq.refresh_queue_stats()",
+    "my_access": "select * from rdq.my_access()",
     "grants": "select * from rdq.grants",
     "_queue_patterns": "select rdq._queue_patterns('operator')",
     "_spent": "select rdq._spent(1, 1, 1)",

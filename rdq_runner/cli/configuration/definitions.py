@@ -12,7 +12,7 @@ from rdq_runner.database import locks
 from rdq_runner.text.storable import Json
 
 LANE_SETTINGS: Final = ("max_running", "per_second", "burst", "quantum", "weight")
-CAPABILITIES: Final = ("producer", "worker", "viewer", "operator", "admin")
+CAPABILITIES: Final = ("producer", "worker", "viewer", "inspector", "operator", "admin", "server")
 
 # The columns of rdq.queues that are not settings.
 _NO_SETTINGS: Final = frozenset({"queue", "paused_at", "pause_reason", "created_at"})
