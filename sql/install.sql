@@ -85,6 +85,7 @@ set local client_encoding = 'UTF8';
 \ir ../migrations/0010.dead_by_redrive.sql
 \ir ../migrations/0011.root_pages.sql
 \ir ../migrations/0012.rights.sql
+\ir ../migrations/0013.repeated_requests.sql
 
 -- What everything else uses: callers and their rights, the audit, limits of texts, decisions about failures.
 \ir base/mutex.sql

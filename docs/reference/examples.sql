@@ -30,6 +30,16 @@ select rdq.submit_many('payments', '[
 
 select rdq.submit_many('payments', array['charge', 'refund'], array['{"order": 4}', '{"order": 5}']);
 
+-- rdq.hand_over
+select * from rdq.hand_over('payments', 'charge', '{"order": 1}', dedupe_key => 'order 1');
+
+-- rdq.hand_over_many
+select * from rdq.hand_over_many('payments', array['charge'], array['{"order": 1}'::bytea],
+  options => array['{"dedupe_key": "order 1"}'::jsonb]);
+
+-- rdq.max_payload_bytes
+select rdq.max_payload_bytes('payments');
+
 -- rdq.uuid_v7
 select rdq.uuid_v7();
 

@@ -46,7 +46,7 @@ return is(
   (select array_agg(n.name order by n.name) from unnest(names) n (name)),
   capability);
 
-select pg_temp.can('producer', '{version,my_access,uuid_v7,submit,submit_many}');
+select pg_temp.can('producer', '{version,my_access,uuid_v7,submit,submit_many,hand_over,hand_over_many,max_payload_bytes}');
 select pg_temp.can('worker', '{version,my_access,exchange,claim,heartbeat,complete,fail,report,release,reclaim,next_due_at,tick,
   policies,callbacks,runner_seen,runner_gone}');
 select pg_temp.can('viewer', '{version,my_access,tasks,queues,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,

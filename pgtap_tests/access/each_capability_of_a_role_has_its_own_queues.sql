@@ -13,6 +13,10 @@ from unnest('{produced,worked,operated,viewed}'::text[]) q (name);
 create temporary table sample (statement text, may text);
 insert into sample values
   ('rdq.submit(%1$L, ''h'', ''x'')', 'produced'),
+  ('rdq.hand_over(%1$L, ''h'', ''x'')', 'produced'),
+  ('rdq.hand_over_many(%1$L, ''{h}'', ''{x}'')', 'produced'),
+  ('rdq.hand_over_many(%1$L, ''{h}'', ''{x}'', null, ''{null}'')', 'produced'),
+  ('rdq.max_payload_bytes(%1$L)', 'produced'),
   ('rdq.submit_many(%1$L, ''[{"handler": "h", "payload": "x"}]'')', 'produced'),
   ('rdq.claim(array[%1$L], ''r'')', 'worked'),
   ('rdq.next_due_at(array[%1$L])', 'worked'),

@@ -15,11 +15,11 @@ declare
 begin
   return next is(rdq.submit('q', 'h', 'x', task_id => id), id, status || ': the same call');
   return next is(
-    rdq.submit('q', 'other', 'y', task_id => id, dedupe_key => 'k', run_at => '2999-01-01', max_attempts => 1,
+    rdq.submit('q', 'h', 'x', task_id => id, dedupe_key => 'k', run_at => '2999-01-01', max_attempts => 1,
       error => '{"class": "PERMANENT", "message": "m"}'),
-    id, status || ': another call with its id');
+    id, status || ': with other options');
   return next is(
-    array(select rdq.submit_many('q', jsonb_build_array(jsonb_build_object('handler', 'h', 'payload', 'z', 'task_id', id)))),
+    array(select rdq.submit_many('q', jsonb_build_array(jsonb_build_object('handler', 'h', 'payload', 'x', 'task_id', id)))),
     array[id], status || ': in submit_many');
   return next is(pg_temp.stored(), before, status || ': changes nothing');
 end

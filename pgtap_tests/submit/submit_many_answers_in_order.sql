@@ -24,7 +24,7 @@ create temporary table again as
 select row_number() over () as place, a.id
 from rdq.submit_many('q', '[
   {"handler": "x", "payload": "seven"}, {"handler": "x", "payload": "six", "dedupe_key": "a"},
-  {"handler": "y", "payload": "two", "task_id": "ffffffff-0000-7000-8000-000000000001"},
+  {"handler": "b", "payload": "two", "task_id": "ffffffff-0000-7000-8000-000000000001"},
   {"handler": "z", "payload": "five", "dedupe_key": "z"}
 ]') a (id);
 select pg_temp.rows_are(

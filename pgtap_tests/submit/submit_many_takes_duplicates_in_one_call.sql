@@ -10,7 +10,7 @@ from rdq.submit_many('q', '[
   {"handler": "first", "payload": "1", "dedupe_key": "k"},
   {"handler": "second", "payload": "2", "task_id": "01890000-0000-7000-8000-000000000001"},
   {"handler": "third", "payload": "3", "dedupe_key": "k"},
-  {"handler": "fourth", "payload": "4", "task_id": "01890000-0000-7000-8000-000000000001"},
+  {"handler": "second", "payload": "2", "task_id": "01890000-0000-7000-8000-000000000001"},
   {"handler": "fifth", "payload": "5", "dedupe_key": "k", "task_id": "01890000-0000-7000-8000-000000000002"},
   {"handler": "sixth", "payload": "6", "dedupe_key": "other"}
 ]') a (id);
@@ -26,7 +26,7 @@ select is(count(*), 2::bigint, 'and one holder a key') from rdq.dedupe;
 select rdq.submit_many('q', '[
   {"handler": "seventh", "payload": "7", "task_id": "01890000-0000-7000-8000-000000000003",
     "error": {"class": "PERMANENT"}},
-  {"handler": "eighth", "payload": "8", "task_id": "01890000-0000-7000-8000-000000000003"}
+  {"handler": "seventh", "payload": "7", "task_id": "01890000-0000-7000-8000-000000000003"}
 ]');
 select is(t.handler, 'seventh', 'of two with one id the first holds')
 from rdq.task t where t.id = '01890000-0000-7000-8000-000000000003';

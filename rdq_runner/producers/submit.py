@@ -40,7 +40,8 @@ class TaskOptions(TypedDict, total=False):
       object as ``rdq.submit`` takes it. It becomes attempt 1 in the history, but does not count
       against `max_attempts`.
     - `task_id`: your own id. A second submit with the same id and queue changes nothing and returns
-      the id, so you can repeat a submit if you do not know whether it was committed.
+      the id, so you can repeat a submit if you do not know whether it was committed. With another
+      handler or payload, the database refuses it (RD011).
     - `content_type`: overrides the type that follows from the payload.
     - `lane`: a name such as a tenant or a destination. Tasks of one lane share its limits, its
       circuit breaker and its order.

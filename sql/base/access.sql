@@ -132,7 +132,7 @@ returns table (capability text, includes text[], names text[])
 language sql immutable
 as $$
   values
-    ('producer', '{producer}'::text[], '{version, my_access, uuid_v7, submit, submit_many}'::text[]),
+    ('producer', '{producer}'::text[], '{version, my_access, uuid_v7, submit, submit_many, hand_over, hand_over_many, max_payload_bytes}'::text[]),
     ('worker', '{worker, upkeep}',
       '{version, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         policies, callbacks, runner_seen, runner_gone}'),

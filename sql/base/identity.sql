@@ -5,6 +5,7 @@
 --
 --   RD001 unknown queue     RD002 invalid argument   RD003 not found          RD004 wrong state   RD005 id conflict
 --   RD006 payload too large RD007 not permitted      RD008 dedupe key conflict RD009 too late     RD010 busy
+--   RD011 id reused
 --
 -- The message says what happened, and the hint says what to do. A check raises its error itself, because PostgreSQL adds
 -- each function and statement on the way to the error's context, which many drivers put into the application's log.

@@ -47,7 +47,7 @@ as $$
 declare
   task constant rdq.task := rdq._task(task_id, 'viewer');
 begin
-  return to_jsonb(task) - 'payload'
+  return to_jsonb(task) - 'payload' - 'first_handler' - 'first_payload_hash'
     || jsonb_build_object(
       'payload', translate(encode(task.payload, 'base64'), E'\n', ''),
       'status', rdq._status(task.id),

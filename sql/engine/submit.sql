@@ -4,10 +4,13 @@
 -- nothing changes.
 --
 -- If a task with the given id exists, the call returns that id, whatever state the task is in. So a producer that does
--- not know whether its commit succeeded can repeat the submit. A dedupe key leads to the live task that has it.
--- Concurrent submits with the same key wait for each other in rdq.dedupe, and all of them return an id.
+-- not know whether its commit succeeded can repeat the submit. The same id with another handler or payload is refused,
+-- because that work would be lost. A dedupe key leads to the live task that has it. Concurrent submits with the same key
+-- wait for each other in rdq.dedupe, and all of them return an id.
+--
+-- rdq.hand_over does the work. rdq.submit returns only its id, and is inlined into the statement that calls it.
 
-create or replace function rdq.submit(
+create or replace function rdq.hand_over(
   queue text,
   handler text,
   payload bytea,
@@ -18,10 +21,11 @@ create or replace function rdq.submit(
   dedupe_key text default null,
   handler_version text default null,
   error jsonb default null,
-  task_id uuid default null,
+  inout task_id uuid default null,
   content_type text default null,
-  lane text default null
-) returns uuid
+  lane text default null,
+  out outcome text
+)
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
@@ -36,20 +40,21 @@ declare
   its_lane text;
   place bigint;
   given rdq.task;
+  admitted record;
 begin
   -- Half of the time of this call is spent on preparing plans and expressions, again in each transaction. So there are
   -- few of them. Of 70 us, a variable of type rdq.task costs 8, a function 2 more, and "perform" 4 more than an
   -- expression.
   while rdq._hold_queue(queue) loop
     select
-      coalesce(submit.give_up_at, rdq._default_deadline(greatest(run_at, moment), q.give_up_after)), q.max_payload_bytes,
+      coalesce(hand_over.give_up_at, rdq._default_deadline(greatest(run_at, moment), q.give_up_after)), q.max_payload_bytes,
       q.notify and coalesce(run_at <= moment + interval '1 minute', true) and not b.busy,
       l.lane, rdq._last_seq(q.queue, l.lane, q.lane_order, moment) + 1
     into deadline, max_bytes, announced, its_lane, place
     from rdq.queue q
     cross join lateral rdq._is_busy(q.queue, moment, transaction_timestamp()) b (busy)
-    cross join lateral (select rdq._lane_of(submit.lane, handler, q.lane_by) as lane) l
-    where q.queue = submit.queue collate "C" and rdq._permitted(q.queue, patterns);
+    cross join lateral (select rdq._lane_of(hand_over.lane, handler, q.lane_by) as lane) l
+    where q.queue = hand_over.queue collate "C" and rdq._permitted(q.queue, patterns);
     exit when found;
     -- Refuses the call, unless the queue was created, or the caller permitted, just now.
     perform rdq._require('producer', queue), rdq._queue(queue);
@@ -77,7 +82,10 @@ begin
     error := rdq._clip_failure(error);
     perform rdq._check_task(given, run_at, error, max_bytes);
     if num_nonnulls(dedupe_key, error, task_id) > 0 then
-      return (rdq._admit(array[given], array[run_at], array[error]))[1];
+      admitted := rdq._admit(array[given], array[run_at], array[error], is_batch => false);
+      task_id := admitted.answers[1];
+      outcome := admitted.outcomes[1];
+      return;
     end if;
   elsif headers is not null then
     perform rdq._check_headers(headers);
@@ -98,7 +106,7 @@ begin
     returning task.id
   )
   insert into rdq.due (task_id, queue, due_at, life, give_up_at, has_history, lane_id, seq)
-  select k.id, submit.queue, rdq._not_past(greatest(run_at, moment)), 0, deadline, false, rdq._lane_id(queue, its_lane), place
+  select k.id, hand_over.queue, rdq._not_past(greatest(run_at, moment)), 0, deadline, false, rdq._lane_id(queue, its_lane), place
   from known k
   returning due.task_id into task_id;
   if its_lane is not null then
@@ -109,9 +117,39 @@ begin
   if announced then
     perform rdq._notify('rdq_due', queue);
   end if;
-  return task_id;
+  outcome := 'new';
 end
 $$;
+
+comment on function rdq.hand_over(text, text, bytea, jsonb, timestamptz, timestamptz, integer, text, text, jsonb, uuid, text, text) is
+'Submits one task as `rdq.submit` does, and returns one row with its `task_id` and the `outcome`:
+
+- `new`: this call has stored the task. Of concurrent calls with one id or one dedupe key, exactly one is told so.
+- `known`: a task with this `task_id` was submitted before, and nothing has changed
+- `joined`: a live task has this `dedupe_key`; the id is that of this task, and nothing has changed
+
+Errors: as for `rdq.submit`.';
+
+create or replace function rdq.submit(
+  queue text,
+  handler text,
+  payload bytea,
+  headers jsonb default null,
+  run_at timestamptz default null,
+  give_up_at timestamptz default null,
+  max_attempts integer default null,
+  dedupe_key text default null,
+  handler_version text default null,
+  error jsonb default null,
+  task_id uuid default null,
+  content_type text default null,
+  lane text default null
+) returns uuid
+language sql
+return (rdq.hand_over(
+  queue, handler, payload, headers, run_at, give_up_at, max_attempts, dedupe_key,
+  handler_version, error, task_id, content_type, lane
+)).task_id;
 
 comment on function rdq.submit(text, text, bytea, jsonb, timestamptz, timestamptz, integer, text, text, jsonb, uuid, text, text) is
 'Submits one task and returns its id. The task is stored in the caller''s transaction: it exists once that commits.
@@ -126,12 +164,13 @@ A task may run more than once, so its handler must be idempotent.
 - `error`: the failure that made you submit this work, as `{"type", "message", "stack", "class", "at", "detail",
   "retry_after"}`. It becomes attempt 1 and does not use up the budget.
 - `task_id`: an id of your own. If a task of the queue has it already, the call returns the id and changes
-  nothing, so you can safely repeat a submit.
+  nothing, so you can safely repeat a submit. If that task was submitted with another handler or payload, the call
+  is refused (RD011). Payloads are compared byte by byte; the other arguments are not compared.
 - `content_type`: the media type of the payload; `application/octet-stream` for bytes
 - `lane`: a name such as a tenant or a destination. Tasks of one lane share its limits, its circuit breaker and its
   order. By default a task has none, or its handler if the queue''s `lane_by` is `handler`.
 
-Errors: RD001, RD002, RD005, RD006, RD007, RD010.';
+Errors: RD001, RD002, RD005, RD006, RD007, RD010, RD011.';
 
 create or replace function rdq.submit(
   queue text,
@@ -149,10 +188,10 @@ create or replace function rdq.submit(
   lane text default null
 ) returns uuid
 language sql
-return rdq.submit(
+return (rdq.hand_over(
   queue, handler, convert_to(payload, 'UTF8'), headers, run_at, give_up_at, max_attempts, dedupe_key,
   handler_version, error, task_id, coalesce(content_type, 'text/plain; charset=utf-8'), lane
-);
+)).task_id;
 
 comment on function rdq.submit(text, text, text, jsonb, timestamptz, timestamptz, integer, text, text, jsonb, uuid, text, text) is
 'Submits a text payload, which is stored as UTF-8, unchanged. Its content type is `text/plain; charset=utf-8` by
@@ -174,10 +213,10 @@ create or replace function rdq.submit(
   lane text default null
 ) returns uuid
 language sql
-return rdq.submit(
+return (rdq.hand_over(
   queue, handler, convert_to(payload::text, 'UTF8'), headers, run_at, give_up_at, max_attempts, dedupe_key,
   handler_version, error, task_id, coalesce(content_type, 'application/json'), lane
-);
+)).task_id;
 
 comment on function rdq.submit(text, text, json, jsonb, timestamptz, timestamptz, integer, text, text, jsonb, uuid, text, text) is
 'Submits a JSON payload, which is stored exactly as it was written. Its content type is `application/json` by
@@ -199,14 +238,28 @@ create or replace function rdq.submit(
   lane text default null
 ) returns uuid
 language sql
-return rdq.submit(
+return (rdq.hand_over(
   queue, handler, convert_to(payload::text, 'UTF8'), headers, run_at, give_up_at, max_attempts, dedupe_key,
   handler_version, error, task_id, coalesce(content_type, 'application/json'), lane
-);
+)).task_id;
 
 comment on function rdq.submit(text, text, jsonb, jsonb, timestamptz, timestamptz, integer, text, text, jsonb, uuid, text, text) is
 'Submits a JSON payload. `jsonb` reorders keys and drops duplicate ones: use `json` or `text` if the exact bytes
 matter.';
+
+create or replace function rdq.max_payload_bytes(queue text) returns integer
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  perform rdq._require('producer', queue);
+  return (rdq._queue(queue)).max_payload_bytes;
+end
+$$;
+
+comment on function rdq.max_payload_bytes(text) is
+'Returns the size of the largest payload that a queue accepts, in bytes, so that a producer can refuse a larger one
+before it has read all of it. Errors: RD001, RD007.';
 
 create or replace function rdq._is_usable_time(at timestamptz) returns boolean
 language sql immutable strict parallel safe
@@ -377,7 +430,7 @@ create or replace function rdq._new_task(
 language sql immutable
 return row(
   id, queue, handler, handler_version, payload, content_type, coalesce(headers, '{}'), max_attempts, give_up_at, dedupe_key,
-  created_at, rdq._later(run_at, created_at), lane, seq
+  created_at, rdq._later(run_at, created_at), lane, seq, null, null
 )::rdq.task;
 
 comment on function rdq._new_task(
@@ -436,7 +489,14 @@ comment on function rdq._admit_new(rdq.task[], timestamptz[], boolean) is
 'Stores tasks of one queue that cannot exist yet, because their ids are new and they have neither a dedupe key nor
 a failure.';
 
-create or replace function rdq._admit(tasks rdq.task[], run_ats timestamptz[], errors jsonb[]) returns uuid[]
+create or replace function rdq._admit(
+  tasks rdq.task[],
+  run_ats timestamptz[],
+  errors jsonb[],
+  is_batch boolean,
+  out answers uuid[],
+  out outcomes text[]
+)
 language plpgsql
 set enable_nestloop = off
 set jit = off
@@ -444,15 +504,16 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  answers uuid[] := array(select t.id from unnest(tasks) t);
   places bigint[] := array(select generate_subscripts(tasks, 1));
   ids uuid[];
   taken_keys uuid[];
   fresh bigint[];
   again bigint[];
+  own_ids uuid[];
 begin
   loop
-    ids := array(select t.id from unnest(tasks) t);
+    own_ids := array(select t.id from unnest(tasks) t);
+    ids := own_ids;
     if exists (select from unnest(tasks) t where t.dedupe_key is not null) then
       select j.ids, j.taken_keys into ids, taken_keys from rdq._join_by_key(tasks, errors) j;
     end if;
@@ -507,9 +568,13 @@ begin
 
     for i in 1 .. cardinality(places) loop
       answers[places[i]] := ids[i];
+      outcomes[places[i]] := case when ids[i] = own_ids[i] then 'known' else 'joined' end;
+    end loop;
+    for i in 1 .. coalesce(cardinality(fresh), 0) loop
+      outcomes[places[fresh[i]]] := 'new';
     end loop;
     exit when cardinality(fresh) = cardinality(tasks);
-    again := rdq._known_no_more(tasks, ids, taken_keys, fresh);
+    again := rdq._known_no_more(tasks, ids, taken_keys, fresh, case when is_batch then places end);
     exit when again = '{}';
     -- Submits the rest again, as if it had arrived a moment later.
     places := array(select places[a] from unnest(again) a);
@@ -517,34 +582,21 @@ begin
     run_ats := array(select run_ats[a] from unnest(again) a);
     errors := array(select errors[a] from unnest(again) a);
   end loop;
-  return answers;
 end
 $$;
 
-comment on function rdq._admit(rdq.task[], timestamptz[], jsonb[]) is
+comment on function rdq._admit(rdq.task[], timestamptz[], jsonb[], boolean) is
 'Stores new tasks, each with its first ticket, or with the submitted failure as attempt 1. Returns for each the id
-of the task that represents it: its own, or that of an existing task.';
+of the task that represents it, which is its own or that of an existing task, and the outcome as hand_over() does.';
 
-create or replace function rdq._known_no_more(tasks rdq.task[], ids uuid[], taken_keys uuid[], fresh bigint[])
+create or replace function rdq._known_no_more(tasks rdq.task[], ids uuid[], taken_keys uuid[], fresh bigint[], places bigint[])
 returns bigint[]
 language plpgsql
 as $$
 declare
-  stranger record;
+  item record;
+  again bigint[] := '{}';
 begin
-  select k.id, k.queue into stranger
-  from unnest(tasks) t
-  cross join lateral (select k.id, k.queue from rdq.task k where k.id = t.id limit 1) k
-  where k.queue <> t.queue
-  limit 1;
-  if found then
-    raise sqlstate 'RD005' using
-      message = format('task_id %s already exists in %s', stranger.id, case
-        when rdq._permitted(stranger.queue, rdq._queue_patterns('producer')) then format('queue "%s"', stranger.queue)
-        else 'another queue'
-      end),
-      hint = 'An id belongs to one task for as long as that task is kept. Use another id, or submit to that queue.';
-  end if;
   -- Releases keys that were taken for tasks that another transaction has stored first, without a key.
   perform rdq._free_keys(array(
     select unnest(taken_keys)
@@ -555,21 +607,64 @@ begin
   perform rdq._free_keys(array(
     select t.id from unnest(ids) t (id) where (select k.id from rdq.task k where k.id = t.id) is null
   ));
-  -- The known task has been purged in the meantime, or the task with the same key has died, perhaps by its own error in
-  -- this very call.
-  return array(
-    select t.ordinality
+  -- One statement, so that a task that counts as known is the very one that was compared.
+  for item in
+    select
+      t.ordinality, t.id, nullif(k.queue, t.queue) as other_queue, case when t.joined_id = t.id then k.difference end as difference,
+      -- The known task has been purged in the meantime, or the task with the same key has died, perhaps by its own error in
+      -- this very call.
+      (select j.id from rdq.task j where j.id = t.joined_id) is null
+        or (t.joined_id <> t.id and (select d.task_id from rdq.dead d where d.task_id = t.joined_id) is not null) as is_gone
     from unnest(ids, tasks) with ordinality as t (joined_id)
-    where (select k.id from rdq.task k where k.id = t.joined_id) is null
-      or (t.joined_id <> t.id and (select d.task_id from rdq.dead d where d.task_id = t.joined_id) is not null)
+    left join lateral (
+      select k.queue, case
+        when coalesce(k.first_handler, k.handler) <> t.handler then 'handler'
+        when k.first_payload_hash is null then case when k.payload <> t.payload then 'payload' end
+        when k.first_payload_hash <> sha256(t.payload) then 'payload'
+      end as difference
+      from rdq.task k
+      where k.id = t.id
+      limit 1
+    ) k on true
     order by t.ordinality
-  );
+  loop
+    if item.other_queue is not null or item.difference is not null then
+      perform rdq._refuse_id(item.id, item.other_queue, item.difference, places[item.ordinality] - 1);
+    elsif item.is_gone then
+      again := again || item.ordinality;
+    end if;
+  end loop;
+  return again;
 end
 $$;
 
-comment on function rdq._known_no_more(rdq.task[], uuid[], uuid[], bigint[]) is
+comment on function rdq._known_no_more(rdq.task[], uuid[], uuid[], bigint[], bigint[]) is
 'After a submit that found existing tasks: returns the places of those whose existing task has gone since, so that
-they are submitted again. Refuses (RD005) an id that another queue has.';
+they are submitted again. Refuses (RD005, RD011) an id that belongs to other work. places are those of the tasks in
+their batch, if they came in one.';
+
+create or replace function rdq._refuse_id(task_id uuid, other_queue text, difference text, index bigint) returns void
+language plpgsql
+as $$
+declare
+  subject constant text := concat('tasks[' || index || ']: ', 'task_id ', task_id);
+begin
+  if other_queue is not null then
+    raise sqlstate 'RD005' using
+      message = format('%s already exists in %s', subject, case
+        when rdq._permitted(other_queue, rdq._queue_patterns('producer')) then format('queue "%s"', other_queue)
+        else 'another queue'
+      end),
+      hint = 'An id belongs to one task for as long as that task is kept. Use another id, or submit to that queue.';
+  end if;
+  raise sqlstate 'RD011' using
+    message = format('%s was already submitted with another %s', subject, difference),
+    hint = 'Nothing was submitted. To repeat a submit, send the same handler and the same bytes. Give other work its own id.';
+end
+$$;
+
+comment on function rdq._refuse_id(uuid, text, text, bigint) is
+'Refuses an id that belongs to a task of another queue (RD005), or to one with another handler or payload (RD011).';
 
 create or replace function rdq._join_by_key(
   tasks rdq.task[],

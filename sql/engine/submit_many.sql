@@ -28,7 +28,7 @@ begin
   settings := rdq._queue(queue);
   perform rdq._check_arrays(handlers, payloads, content_types, options);
   if options is not null or settings.lane_by = 'handler' then
-    return query select * from rdq._submit_many(queue, rdq._as_json(handlers, payloads, content_types, options), null);
+    return query select s.task_id from rdq._submit_many(queue, rdq._as_json(handlers, payloads, content_types, options), null) s;
     return;
   end if;
   deadline := rdq._default_deadline(moment, settings.give_up_after);
@@ -94,6 +94,35 @@ $$;
 comment on function rdq.submit_many(text, text[], text[], text[], jsonb[]) is
 'Submits text payloads, which are stored as UTF-8, unchanged. Their content type is `text/plain; charset=utf-8` by
 default.';
+
+create or replace function rdq.hand_over_many(
+  queue text,
+  handlers text[],
+  payloads bytea[],
+  content_types text[] default null,
+  options jsonb[] default null
+) returns table (task_id uuid, outcome text)
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  if options is null then
+    return query select s.id, 'new' from rdq.submit_many(queue, handlers, payloads, content_types) s (id);
+  else
+    perform rdq._check_arrays(handlers, payloads, content_types, options);
+    return query select s.* from rdq._submit_many(queue, rdq._as_json(handlers, payloads, content_types, options), null) s;
+  end if;
+end
+$$;
+
+comment on function rdq.hand_over_many(text, text[], bytea[], text[], jsonb[]) is
+'Submits many tasks as `rdq.submit_many` does, and returns a row for each in the same order, with the `outcome` of
+`rdq.hand_over`. If one task is wrong, none is submitted, and the message of the error begins with its index, counted
+from 0, as in `tasks[2]: payload is null`.
+
+Errors: as for `rdq.submit`.';
 
 create or replace function rdq._checked_payload(
   index bigint,
@@ -182,7 +211,7 @@ create or replace function rdq.submit_many(queue text, tasks jsonb) returns seto
 language sql security definer
 set search_path = pg_catalog, pg_temp
 as $$
-  select * from rdq._submit_many(queue, tasks, null)
+  select s.task_id from rdq._submit_many(queue, tasks, null) s
 $$;
 
 comment on function rdq.submit_many(text, jsonb) is
@@ -227,7 +256,7 @@ begin
       order by t.place
     );
   end if;
-  return query select * from rdq._submit_many(queue, items, payloads);
+  return query select s.task_id from rdq._submit_many(queue, items, payloads) s;
 end
 $$;
 
@@ -235,7 +264,8 @@ comment on function rdq.submit_many(text, text) is
 'Takes the tasks as text, so that a JSON payload is stored exactly as it was written. If PostgreSQL cannot convert
 an item to `jsonb`, for example because it contains a NUL character, the error names that item.';
 
-create or replace function rdq._submit_many(queue text, tasks jsonb, payloads text[]) returns setof uuid
+create or replace function rdq._submit_many(queue text, tasks jsonb, payloads text[])
+returns table (task_id uuid, outcome text)
 language plpgsql
 as $$
 declare
@@ -256,10 +286,11 @@ begin
     raise;
   end;
   if jsonb_path_exists(tasks, '$[*] ? (@.task_id != null || @.dedupe_key != null || @.error != null)') then
-    return query select unnest(rdq._admit(parsed.tasks, parsed.run_ats, parsed.errors));
+    return query
+    select unnest(a.answers), unnest(a.outcomes) from rdq._admit(parsed.tasks, parsed.run_ats, parsed.errors, is_batch => true) a;
   else
     perform rdq._admit_new(parsed.tasks, parsed.run_ats, settings.notify);
-    return query select t.id from unnest(parsed.tasks) t;
+    return query select t.id, 'new' from unnest(parsed.tasks) t;
   end if;
 end
 $$;

@@ -282,6 +282,7 @@ begin
     edited.headers := coalesce(headers, was.headers);
     update rdq.task t
     set payload = edited.payload,
+      first_payload_hash = coalesce(t.first_payload_hash, sha256(nullif(t.payload, edited.payload))),
       content_type = rdq._stored_type(edited.content_type),
       headers = nullif(edited.headers, '{}')
     where t.id = was.id;
@@ -445,6 +446,7 @@ begin
   update rdq.task t
   set queue = coalesce(to_queue, t.queue),
     handler = coalesce(to_handler, t.handler),
+    first_handler = coalesce(t.first_handler, case when to_handler is not null then t.handler end),
     handler_version = coalesce(to_handler_version, t.handler_version),
     (lane, seq) = (
       select n.lane, case when n.lane is not null then coalesce(t.seq, rdq._seq_at(t.created_at)) end

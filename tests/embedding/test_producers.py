@@ -141,8 +141,10 @@ def test_a_refusal_is_explained_and_the_savepoint_stays_usable(
 
 def test_a_repeated_task_id_returns_the_same_task(db: psycopg.Connection, tasks: Tasks) -> None:
     task_id = uuid4()
-    ids = {submit(db, "payments", "charge", payload, task_id=task_id) for payload in ("a", "b")}
+    ids = {submit(db, "payments", "charge", "a", task_id=task_id) for _ in range(2)}
     assert ids == {task_id}
+    with pytest.raises(psycopg.Error, match="already submitted with another payload"):
+        submit(db, "payments", "charge", "b", task_id=task_id)
     assert [task.payload for task in tasks.all()] == [b"a"]
 
 

@@ -15,7 +15,7 @@ SUBMIT = """
 select rdq.submit(%s, 'h', 'payload'::text, task_id => %s, dedupe_key => %s, error => %s,
   give_up_at => %s, run_at => %s, max_attempts => %s, lane => %s)
 """
-KNOWN = "select rdq.submit(%s, 'h', 'other'::text, dedupe_key => 'a', task_id => %s)"
+KNOWN = "select rdq.submit(%s, 'h', %s::text, dedupe_key => 'a', task_id => %s)"
 
 
 QUEUE = st.sampled_from(list(QUEUES))
@@ -98,6 +98,7 @@ class Producers(World):
         if task := self.model.tasks.get(task_id):
             for queue in QUEUES:
                 if queue == task.queue:
-                    assert self.database.rows(KNOWN, queue, task_id) == [(task_id,)]
+                    assert self.database.rows(KNOWN, queue, "payload", task_id) == [(task_id,)]
+                    assert self.database.refusal(KNOWN, queue, "other", task_id) == "RD011"
                 else:
-                    assert self.database.refusal(KNOWN, queue, task_id) == "RD005"
+                    assert self.database.refusal(KNOWN, queue, "payload", task_id) == "RD005"

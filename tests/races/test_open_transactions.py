@@ -68,6 +68,9 @@ CALLS = {
         "my_access": "()",
         "uuid_v7": "()",
         "submit": "(%(q)s, 'h', 'x'::text)",
+        "hand_over": "(%(q)s, 'h', 'x')",
+        "hand_over_many": "(%(q)s, '{h}', '{x}')",
+        "max_payload_bytes": "(%(q)s)",
         "submit_many": """(%(q)s, '[{"handler": "h", "payload": 1}]'::text)""",
     },
     "worker": {

@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from threading import Event
 from uuid import UUID, uuid4
 
+import pytest
 from psycopg import Rollback
 
 from tests.races.conftest import OpenSession
@@ -28,6 +29,34 @@ def test_a_submit_joins_the_task_of_a_submit_with_its_key_that_was_under_way(
         submit.wait_until_blocked_by(first)
     assert submit.result() == task_id
     assert live_tasks(second) == [task_id]
+
+
+@pytest.mark.parametrize("key", [None, "key"])
+@pytest.mark.parametrize("commits", [True, False])
+def test_of_two_submits_with_one_id_exactly_one_is_new(
+    first: Session, second: Session, key: str | None, commits: bool
+) -> None:
+    query = "select outcome from rdq.hand_over('q', 'h', 'x', task_id => %s, dedupe_key => %s)"
+    task_id = uuid4()
+    with first.transaction():
+        assert first.value(query, task_id, key) == "new"
+        submit = second.start(second.value, query, task_id, key)
+        submit.wait_until_blocked_by(first)
+        if not commits:
+            raise Rollback
+    assert submit.result() == ("known" if commits else "new")
+
+
+@pytest.mark.parametrize("key", [None, "key"])
+def test_other_work_with_the_id_of_a_submit_that_was_under_way_is_refused(
+    first: Session, second: Session, key: str | None
+) -> None:
+    with first.transaction():
+        task_id = first.submit(key)
+        submit = second.start(second.submit, key, task_id=task_id, handler="other")
+        submit.wait_until_blocked_by(first)
+    with refused("RD011"):
+        submit.result()
 
 
 def test_a_submit_takes_the_key_of_one_that_is_rolled_back(first: Session, second: Session) -> None:

@@ -1,0 +1,27 @@
+begin;
+select plan(7);
+
+select rdq.create_queue('q');
+select rdq.submit('q', 'h', 'x') as id, gen_random_uuid() as twice \gset
+prepare again as select rdq.submit('q', $1, $2::text, task_id => :'id');
+
+select throws_ok($$execute again('i', 'x')$$, 'RD011', format('task_id %s was already submitted with another handler', :'id'));
+select throws_ok($$execute again('h', 'y')$$, 'RD011', format('task_id %s was already submitted with another payload', :'id'));
+select throws_ok(
+  format($$ select rdq.submit_many('q', '{h,h}', '{x,y}'::bytea[], null, array[%1$L, %1$L]::jsonb[]) $$,
+    jsonb_build_object('task_id', :'twice')),
+  'RD011', format('tasks[1]: task_id %s was already submitted with another payload', :'twice'));
+
+select rdq.cancel(:'id');
+select rdq.redrive(:'id', 'y', to_handler => 'i');
+select rdq.cancel(:'id');
+select rdq.redrive(:'id', 'z');
+select rdq.cancel(:'id');
+select rdq.redrive_where('q', to_handler => 'j');
+select lives_ok($$execute again('h', 'x')$$, 'the first submit can be repeated after any number of edits');
+select throws_ok($$execute again('h', 'z')$$, 'RD011', null, 'another payload is still refused');
+select throws_ok($$execute again('j', 'x')$$, 'RD011', null, 'and another handler');
+select unalike(rdq.envelope(:'id')::text, '%' || encode(sha256('x'), 'hex') || '%', 'nobody is shown the hash of the payload');
+
+select * from finish();
+rollback;
