@@ -105,6 +105,7 @@ set local client_encoding = 'UTF8';
 \ir engine/submit_many.sql
 \ir engine/low_water.sql
 \ir engine/claim.sql
+\ir engine/claim_request.sql
 \ir engine/report.sql
 \ir engine/exchange.sql
 \ir engine/reclaim.sql

@@ -40,6 +40,16 @@ select * from rdq.hand_over_many('payments', array['charge'], array['{"order": 1
 -- rdq.max_payload_bytes
 select rdq.max_payload_bytes('payments');
 
+-- not shown
+begin;
+select claim_token from rdq.claim('{payments}', 'worker 1', request_id => 'request 1') \gset
+
+-- rdq.abandon_claim
+select rdq.abandon_claim('worker 1', 'request 1', array[:'claim_token']::uuid[]);
+
+-- not shown
+rollback;
+
 -- rdq.uuid_v7
 select rdq.uuid_v7();
 

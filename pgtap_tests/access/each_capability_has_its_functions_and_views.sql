@@ -48,7 +48,7 @@ return is(
 
 select pg_temp.can('producer', '{version,my_access,uuid_v7,submit,submit_many,hand_over,hand_over_many,max_payload_bytes}');
 select pg_temp.can('worker', '{version,my_access,exchange,claim,heartbeat,complete,fail,report,release,reclaim,next_due_at,tick,
-  policies,callbacks,runner_seen,runner_gone}');
+  policies,callbacks,runner_seen,runner_gone,abandon_claim}');
 select pg_temp.can('viewer', '{version,my_access,tasks,queues,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,
   dead_letter_timeline,history,envelope,fingerprint,redrive_status,redrives,audit_log,endpoints,runners,doctor,
   lanes,lane_status,lane_stats,why_waiting,dead_letter_totals,payload_text,full_id,grants}');

@@ -12,7 +12,9 @@ create or replace function rdq.claim(
   lease interval default null,
   code_version text default null,
   not_after timestamptz default null,
-  spare interval default null
+  spare interval default null,
+  request_id text default null,
+  max_bytes integer default null
 ) returns table (
   task_id uuid,
   claim_token uuid,
@@ -40,11 +42,11 @@ begin
   select
     e.task_id, e.claim_token, e.queue, e.handler, e.handler_version, e.payload, e.content_type, e.headers, e.attempt_no,
     e.attempt_count, e.redrive_count, e.claimed_at, e.lease_expires_at, e.give_up_at, e.created_at, e.due_at, e.lane
-  from rdq.exchange('{}', '{}', null, queues, runner, max_tasks, lease, code_version, not_after, spare) e;
+  from rdq.exchange('{}', '{}', null, queues, runner, max_tasks, lease, code_version, not_after, spare, request_id, max_bytes) e;
 end
 $$;
 
-comment on function rdq.claim(text[], text, integer, interval, text, timestamptz, interval) is
+comment on function rdq.claim(text[], text, integer, interval, text, timestamptz, interval, text, integer) is
 'Claims due tasks for a worker: returns at most `max_tasks` of them, and no other worker gets them while their
 leases last. It serves the queues in turn, so that none starves, and skips paused ones. A task whose deadline has
 passed, or whose budget is used up, becomes a dead letter instead.
@@ -57,6 +59,10 @@ passed, or whose budget is used up, becomes a dead letter instead.
   cannot lease tasks that nobody will run
 - `spare`: leases that expired within this time are not reclaimed yet. A worker gives it after it was cut off from
   the database: others were perhaps cut off too, and could neither renew their leases nor report.
+- `request_id`: 1 to 240 characters that let you repeat a claim whose answer was lost. The same role, `runner` and
+  `request_id` get the same tasks and tokens again, except those whose leases have ended or expired. If none is left,
+  the call claims anew. Take a new id once you have received tasks.
+- `max_bytes`: the payloads together are no larger than this, unless there is only one. The other tasks keep their places.
 
 In the result, `attempt_no` is the number of the attempt in the history, and `attempt_count` says how much of the
 budget is used up since the last redrive, including this attempt. The task could have been claimed since `due_at`.
@@ -65,7 +71,7 @@ Lanes are served in turn, within their limits. A claim skips a lane that another
 nothing although tasks are due; `rdq.next_due_at` says when to try again. Claim again after you have reported a task
 of a lane, because no notification says that its place is free.
 
-Errors: RD001, RD002, RD007, RD009, 55P03.';
+Errors: RD001, RD002, RD007, RD009, 55P03; 40001 if a slow concurrent claim has the same `request_id`.';
 
 create or replace function rdq.next_due_at(queues text[]) returns timestamptz
 language plpgsql security definer
@@ -188,6 +194,43 @@ $$;
 
 comment on function rdq._take_due(text[], timestamptz[], integer) is
 'Deletes and returns at most max_tasks due tickets that have no lane. Starts the search in each queue at its due_from.';
+
+create or replace function rdq._take_within(queues text[], max_tasks integer, max_bytes integer) returns rdq.due[]
+language plpgsql
+-- Runs with the settings of exchange().
+as $$
+declare
+  wanted integer := max_tasks;
+  tickets rdq.due[];
+  fitting integer;
+begin
+  -- Tickets do not know the sizes of their payloads. So this takes them, and if they are too large, rolls back and takes
+  -- fewer. That also restores the turns, credits and rates of lanes. octet_length() does not read a payload.
+  loop
+    begin
+      tickets := rdq._take_fairly(queues, wanted);
+      exit when cardinality(tickets) <= 1;
+      select count(*) into fitting
+      from (
+        select sum((select octet_length(t.payload) from rdq.task t where t.id = d.task_id)) over (
+          order by d.due_at rows unbounded preceding
+        ) as bytes
+        from unnest(tickets) d
+      ) s
+      where s.bytes <= max_bytes;
+      exit when fitting = cardinality(tickets);
+      raise too_many_rows;
+    exception when too_many_rows then
+      -- With several queues or lanes, a smaller claim may take other tasks. Halving keeps the rounds few.
+      wanted := greatest(1, case when wanted = max_tasks then fitting else least(fitting, wanted / 2) end);
+    end;
+  end loop;
+  return tickets;
+end
+$$;
+
+comment on function rdq._take_within(text[], integer, integer) is
+'Does what _take_fairly() does, but takes several tickets only if their payloads together have at most max_bytes.';
 
 create or replace function rdq._bury_unfit(tickets rdq.due[], moment timestamptz) returns void
 language plpgsql

@@ -13,7 +13,9 @@ create or replace function rdq.exchange(
   lease interval default null,
   code_version text default null,
   not_after timestamptz default null,
-  spare interval default null
+  spare interval default null,
+  request_id text default null,
+  max_bytes integer default null
 ) returns table (
   task_id uuid,
   claim_token uuid,
@@ -93,14 +95,23 @@ begin
   -- Everything below counts from now on: the reports may have waited for a lock for seconds. The block is a subtransaction,
   -- so that an error in it does not undo the reports.
   begin
+    if request_id is not null then
+      perform rdq._check_claim(queues, runner, max_tasks, lease, code_version, not_after, max_bytes);
+      return query
+      select r.*, null::text, null::timestamptz, null::text, null::text, null::boolean, null::text
+      from rdq._replay_claim(rdq._request_key(runner, request_id)) r;
+      if found then
+        return;
+      end if;
+    end if;
     moment := clock_timestamp();
     if not rdq._is_owner() then
       patterns := rdq._queue_patterns('worker');
     end if;
     if (rdq._is_worker(runner, code_version) and rdq._is_count(max_tasks) and rdq._is_lease(lease)
-      and cardinality(queues) between 1 and 10000) is not true or moment > not_after
+      and cardinality(queues) between 1 and 10000) is not true or moment > not_after or max_bytes < 1
     then
-      chosen := rdq._check_claim(queues, runner, max_tasks, lease, code_version, not_after);
+      chosen := rdq._check_claim(queues, runner, max_tasks, lease, code_version, not_after, max_bytes);
     else
       chosen := queues;
     end if;
@@ -133,8 +144,10 @@ begin
     -- If none of a batch can run, all are buried, and the next batch is tried: an empty answer would mean that nothing is
     -- due.
     while open_queues is not null loop
+      if max_bytes is not null then
+        tickets := rdq._take_within(open_queues, max_tasks, max_bytes);
       -- A reclaim may just have given a lane a turn.
-      if is_controlled or overdue then
+      elsif is_controlled or overdue then
         tickets := rdq._take_fairly(open_queues, max_tasks);
       else
         tickets := rdq._take_due(open_queues, due_froms, max_tasks);
@@ -186,6 +199,9 @@ begin
       if leased < cardinality(tickets) then
         perform rdq._bury_unfit(tickets, moment);
       end if;
+      if request_id is not null and leased > 0 then
+        perform rdq._remember_claim(rdq._request_key(runner, request_id), tickets);
+      end if;
       looked_at := looked_at + cardinality(tickets);
       exit when leased > 0 or looked_at >= 1000;
     end loop;
@@ -200,7 +216,7 @@ begin
 end
 $$;
 
-comment on function rdq.exchange(uuid[], uuid[], jsonb[], text[], text, integer, interval, text, timestamptz, interval) is
+comment on function rdq.exchange(uuid[], uuid[], jsonb[], text[], text, integer, interval, text, timestamptz, interval, text, integer) is
 'Reports how attempts ended, as `rdq.report` does, and then claims due tasks, as `rdq.claim` does: a worker''s turn in
 one round trip and one commit. Call it with the tasks that you have finished, and with room for the next ones.
 
@@ -219,7 +235,7 @@ There are three kinds of rows:
 
 After an error, nothing was reported or claimed. Repeat the reports then with `max_tasks => 0`.
 
-Errors: RD002, 55P03; without reports also RD001, RD007 and RD009.';
+Errors: RD002, 40001, 55P03; without reports also RD001, RD007 and RD009.';
 
 create or replace function rdq._check_claim(
   queues text[],
@@ -227,7 +243,8 @@ create or replace function rdq._check_claim(
   max_tasks integer,
   lease interval,
   code_version text,
-  not_after timestamptz
+  not_after timestamptz,
+  max_bytes integer
 ) returns text[]
 language plpgsql
 as $$
@@ -240,10 +257,13 @@ begin
   perform rdq._check_worker(runner, code_version);
   perform rdq._check_count('max_tasks', max_tasks);
   perform rdq._check_lease(lease);
+  if max_bytes < 1 then
+    raise sqlstate 'RD002' using message = format('max_bytes is %s', max_bytes), hint = 'Give at least 1, or null for no limit.';
+  end if;
   return rdq._chosen_queues(queues);
 end
 $$;
 
-comment on function rdq._check_claim(text[], text, integer, interval, text, timestamptz) is
+comment on function rdq._check_claim(text[], text, integer, interval, text, timestamptz, integer) is
 'Returns the queues to claim from. Refuses (RD001, RD002, RD007, RD009) invalid arguments, unknown or forbidden queues,
 and a claim that arrives too late.';

@@ -72,6 +72,11 @@ begin
   delete from rdq.lane l where l.queue = drop_queue.queue collate "C";
   delete from rdq.turn t where t.queue = drop_queue.queue collate "C";
   delete from rdq.gate g where g.queue = drop_queue.queue collate "C";
+  -- A claim may still hold tasks of other queues.
+  update rdq.claim_request r
+  set queue = coalesce((select min((o.lease).queue) from rdq._leases_of(r) o), r.queue)
+  where r.queue = drop_queue.queue collate "C";
+  delete from rdq.claim_request r where r.queue = drop_queue.queue collate "C";
   delete from rdq.low_water w where w.queue = drop_queue.queue collate "C";
   delete from rdq.queue q where q.queue = drop_queue.queue collate "C";
   perform rdq._audit('drop_queue', queue => queue, before => before);

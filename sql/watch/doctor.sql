@@ -45,6 +45,7 @@ as $$
   cross join lateral (
     select * from rdq._doctor_waiting(v.patterns)
     union all select * from rdq._doctor_lanes(v.patterns, deep)
+    union all select * from rdq._doctor_upkeep(v.patterns)
     union all select * from rdq._doctor_ended(v.patterns)
     union all select * from rdq._doctor_unroutable(v.patterns)
     union all select * from rdq._doctor_lost_queues(v.patterns)
@@ -212,6 +213,41 @@ $$;
 
 comment on function rdq._expired_leases(text) is 'Says how many leases of a queue have expired.';
 
+create or replace function rdq._doctor_upkeep(patterns text[])
+returns table (severity text, subject text, finding text, advice text)
+language sql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+  -- A tick that has nothing to do leaves no trace, and a live worker need not tick. So this looks for work left undone.
+  select
+    'warning', q.queue,
+    format('periodic work has been waiting for %s: nobody calls rdq.tick for this queue, or it does not keep up', rdq._in_words(w.span)),
+    format('select * from rdq.tick(10000, array[%L]);  -- a runner does this, and so does rdq-server --upkeep', q.queue)
+  from rdq.queue q
+  cross join lateral (
+    select statement_timestamp() - least(
+      (select r.checked_at from rdq.claim_request r where r.queue = q.queue order by r.checked_at limit 1),
+      (
+        -- A task may have been submitted long after its deadline.
+        select greatest(d.give_up_at, (select t.created_at from rdq.task t where t.id = d.task_id))
+        from rdq.due d
+        where d.queue = q.queue and d.give_up_at <= statement_timestamp()
+        order by d.give_up_at
+        limit 1
+      )
+    ) as span
+    offset 0
+  ) w
+  where rdq._permitted(q.queue, patterns) and w.span > interval '5 minutes'
+$$;
+
+comment on function rdq._doctor_upkeep(text[]) is
+'Finds queues in which nobody ticks: tasks wait beyond their deadline, or the requests of old claims are still kept.';
+
 create or replace function rdq._doctor_ended(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
@@ -255,7 +291,7 @@ as $$
     'warning', q.queue,
     format('%s are kept for %s, but the oldest ended %s ago: retention does not keep up',
       e.what, rdq._in_words(e.keep), rdq._in_words(e.ended_for)),
-    format('select * from rdq.tick(10000, array[%L]);  -- repeat until it purges none; a running rdq-runner does this', q.queue)
+    format('select * from rdq.tick(10000, array[%L]);  -- repeat until it purges none; a runner does this, and so does rdq-server --upkeep', q.queue)
   from queue q
   cross join lateral (
     values ('tasks that succeeded', q.keep_succeeded, q.succeeded_for), ('dead letters', q.keep_dead, q.dead_for)
@@ -457,7 +493,7 @@ as $$
     'warning', 'redrive ' || r.redrive_id,
     format('%s after %s of %s%s', r.what, r.sent + r.key_held + r.no_span + r.no_longer_dead, r.matched, ': ' || rdq._one_line(r.state_reason)),
     case r.state
-      when 'RUNNING' then 'select * from rdq.tick();  -- a running rdq-runner does this'
+      when 'RUNNING' then 'select * from rdq.tick();  -- a runner does this, and so does rdq-server --upkeep'
       when 'HALTED' then format('select * from rdq.dead_letter_groups(redrive_id => %1$L);'
         '  -- shows why; before you start a new redrive, end this one: select rdq.cancel_redrive(%1$L);', r.redrive_id)
       else format('select rdq.resume_redrive(%1$L);  -- or: select rdq.cancel_redrive(%1$L);', r.redrive_id)

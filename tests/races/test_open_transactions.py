@@ -77,6 +77,7 @@ CALLS = {
         "exchange": """
           (array[%(held)s::uuid], array[%(token)s::uuid], null, array[%(q)s], 'w', 2)""",
         "claim": "(array[%(q)s], 'w', 2)",
+        "abandon_claim": "('w', 'request', array[%(token)s::uuid])",
         "heartbeat": "(array[%(held)s::uuid], array[%(token)s::uuid])",
         "complete": "(%(held)s, %(token)s)",
         "fail": "(%(held)s, %(token)s, 'E')",
