@@ -86,6 +86,7 @@ set local client_encoding = 'UTF8';
 \ir ../migrations/0011.root_pages.sql
 \ir ../migrations/0012.rights.sql
 \ir ../migrations/0013.repeated_requests.sql
+\ir ../migrations/0015.causes.sql
 
 -- What everything else uses: callers and their rights, the audit, limits of texts, decisions about failures.
 \ir base/mutex.sql
@@ -123,6 +124,9 @@ set local client_encoding = 'UTF8';
 -- What operators do: look at dead letters, redrive, cancel and purge.
 \ir operate/dead_letter.sql
 \ir operate/cause.sql
+\ir operate/trend.sql
+\ir operate/cause_note.sql
+\ir operate/code_version.sql
 \ir operate/prefix.sql
 \ir operate/redrive.sql
 \ir operate/redrive_run.sql

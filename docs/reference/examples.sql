@@ -131,6 +131,27 @@ from rdq.dead_letter_groups('payments');
 select name, count, causes, handlers, code_versions
 from rdq.dead_letter_totals('error_type', 'payments');
 
+-- rdq.dead_letter_trends
+select name, count, growing, cardinality(counts) as buckets
+from rdq.dead_letter_trends('payments', group_by => 'code_version');
+
+-- rdq.code_versions
+select code_version, attempts, successes, at_least from rdq.code_versions('payments', 'charge');
+
+-- not shown
+begin;
+select fingerprint from rdq.dead_letter_groups('payments', max_rows => 1) \gset
+
+-- rdq.note_cause
+select rdq.note_cause('payments', :'fingerprint',
+  resolved_in => 'v42', ticket_url => 'https://example.org/PAY-17');
+
+-- rdq.cause_notes
+select fingerprint, state, resolved_in, ticket_url, noted_by from rdq.cause_notes('payments');
+
+-- not shown
+rollback;
+
 -- rdq.fingerprint
 select rdq.fingerprint('charge', 'CardExpired', 'card 4711 has expired');
 

@@ -73,7 +73,7 @@ $$;
 create function pg_temp.groups(filter text) returns text
 language sql
 return format(
-  $q$ select jsonb_agg(to_jsonb(g) || jsonb_build_object('share', round(g.share::numeric, 6))) from rdq.dead_letter_groups(%s) g $q$,
+  $q$ select jsonb_agg(to_jsonb(g) - 'page' || jsonb_build_object('share', round(g.share::numeric, 6))) from rdq.dead_letter_groups(%s) g $q$,
   filter
 );
 

@@ -43,6 +43,7 @@ AUDIT_ACTIONS: Final = (
     "redrive_lane",
     "redrive_where",
     "resume_lane",
+    "note_cause",
     "resume_queue",
     "resume_redrive",
     "retention",

@@ -142,9 +142,9 @@ def dead_letters(filters: Arguments, max_rows: int, after: str | None) -> Statem
     return _rows("dead_letters", {**filters, "max_rows": max_rows, "after": after})
 
 
-def dead_letter_groups(filters: Arguments, max_rows: int) -> Statement:
+def dead_letter_groups(filters: Arguments, max_rows: int, after: str | None = None) -> Statement:
     """Return the dead letters grouped by cause."""
-    return _rows("dead_letter_groups", {**filters, "max_rows": max_rows})
+    return _rows("dead_letter_groups", {**filters, "max_rows": max_rows, "after": after})
 
 
 def dead_letter_totals(group_by: str, filters: Arguments, max_rows: int) -> Statement:
@@ -160,6 +160,35 @@ def full_id(prefix: str, kind: str) -> Statement:
 def dead_letter_timeline(filters: Arguments, bucket: object, max_rows: int) -> Statement:
     """Count dead letters by time of death and cause."""
     return _rows("dead_letter_timeline", {**filters, "bucket": bucket, "max_rows": max_rows})
+
+
+def dead_letter_trends(
+    filters: Arguments,
+    bucket: object = None,
+    group_by: str | None = None,
+    max_rows: int | None = None,
+) -> Statement:
+    """Count deaths over time. The filters may have a list of `fingerprints`."""
+    how = {"bucket": bucket, "group_by": group_by, "max_rows": max_rows}
+    return _rows("dead_letter_trends", {**filters, **how})
+
+
+def code_versions(queue: str, handler: str | None, since: datetime | None) -> Statement:
+    """Count the attempts and successes of each code version."""
+    return _rows("code_versions", {"queue": queue, "handler": handler, "since": since})
+
+
+def note_cause(queue: str, fingerprint: str, changes: Arguments) -> Statement:
+    """Write or change the note on a cause."""
+    return _do("note_cause", {"queue": queue, "fingerprint": fingerprint, **changes})
+
+
+def cause_notes(
+    queue: str | None, fingerprints: list[str] | None = None, max_rows: int | None = None
+) -> Statement:
+    """Return the notes on causes."""
+    which = {"queue": queue, "fingerprints": fingerprints}
+    return _rows("cause_notes", {**which, "max_rows": max_rows})
 
 
 def dead_letter(task_id: UUID) -> Statement:

@@ -11,6 +11,7 @@ begin
     select p.oid
     from (
       values
+        ('_dead_letter_timeline', 'cut'),
         ('_submit_many', 'outcome'),
         ('claim', 'lane'), ('exchange', 'lane'), ('dead_letters', 'lane'), ('_low_water_marks', 'turns_from'),
         ('recent_queue_stats', 'demand')

@@ -69,6 +69,11 @@ begin
         'and then call rdq.tick() until it purges none.', queue);
   end if;
   perform rdq.drop_endpoint(e.queue, e.handler) from rdq.endpoint e where e.queue = drop_queue.queue collate "C";
+  delete from rdq.cause_note n where n.queue = drop_queue.queue collate "C";
+  -- A tick may replace counts by their sum while the delete waits for them.
+  while exists (select from rdq.death_count c where c.queue = drop_queue.queue collate "C") loop
+    delete from rdq.death_count c where c.queue = drop_queue.queue collate "C";
+  end loop;
   delete from rdq.lane l where l.queue = drop_queue.queue collate "C";
   delete from rdq.turn t where t.queue = drop_queue.queue collate "C";
   delete from rdq.gate g where g.queue = drop_queue.queue collate "C";

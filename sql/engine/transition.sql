@@ -419,7 +419,15 @@ begin
       limit 1
     ) a on true
     cross join lateral (select coalesce(a.error_type, nullif(a.outcome, 'FAILED')) as error_type) e
-    returning dead.task_id, dead.queue, dead.handler, dead.reason, dead.lane_id
+    returning dead.*
+  ),
+  counted as (
+    insert into rdq.death_count (
+      first_at, last_at, deaths, folded, queue, fingerprint, handler, reason, error_class, error_type, code_version
+    )
+    select moment, moment, count(*), false, b.queue, b.fingerprint, b.handler, b.reason, b.error_class, b.error_type, b.code_version
+    from buried b
+    group by 5, 6, 7, 8, 9, 10, 11
   ),
   -- One notification for each queue, handler and reason, so that many deaths at once need only a few.
   kind as (
@@ -455,7 +463,7 @@ $$;
 comment on function rdq._bury(rdq.dead[]) is
 'Makes tasks dead letters. The caller has taken their tickets. Releases their dedupe keys, and announces the deaths
 if the queue''s notify is on (NOTIFY rdq_dead, with queue, handler, reason, count and one task_id as JSON). Every
-dead letter is written here.';
+dead letter is written and counted here.';
 
 create or replace function rdq._free_keys(task_ids uuid[]) returns void
 language plpgsql

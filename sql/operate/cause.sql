@@ -17,7 +17,8 @@ create or replace function rdq.dead_letter_groups(
   since timestamptz default null,
   until timestamptz default null,
   max_rows integer default 100,
-  redrive_id uuid default null
+  redrive_id uuid default null,
+  after text default null
 ) returns table (
   fingerprint text,
   handler text,
@@ -32,7 +33,8 @@ create or replace function rdq.dead_letter_groups(
   sample_task_id uuid,
   sample_message text,
   share double precision,
-  growing boolean
+  growing boolean,
+  page text
 )
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -40,16 +42,19 @@ as $$
   select *
   from rdq._dead_letter_groups(
     rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until), redrive_id),
-    rdq._queue_patterns('viewer'), max_rows
+    rdq._queue_patterns('viewer'), max_rows, after collate "C"
   )
 $$;
 
-comment on function rdq.dead_letter_groups(text, text, text, text, text, text, timestamptz, timestamptz, integer, uuid) is
+comment on function rdq.dead_letter_groups(text, text, text, text, text, text, timestamptz, timestamptz, integer, uuid, text) is
 'Groups the matching dead letters by their cause (`fingerprint`), with the largest group first. The filter is that
 of `rdq.dead_letters`.
 
 `share` is the group''s part of all matching dead letters, from 0 to 1. `growing` is true if one of the group died
 in the last five minutes. The sample is the one that died last.
+
+For the next page, give the value of `page` in the last row as `after`. A group whose count changes in between may move
+to another page; the same `until` in each call keeps new deaths from moving it.
 
 Errors: RD001, RD002, RD003, RD007.';
 
@@ -121,26 +126,28 @@ create or replace function rdq.dead_letter_timeline(
   since timestamptz default null,
   until timestamptz default null,
   bucket interval default '1 hour',
-  max_rows integer default 1000
+  max_rows integer default 1000,
+  redrive_id uuid default null
 ) returns table (
   bucket_at timestamptz,
   fingerprint text,
   handler text,
   error_type text,
   code_version text,
-  count bigint
+  count bigint,
+  cut boolean
 )
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
   select *
   from rdq._dead_letter_timeline(
-    rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)),
+    rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until), redrive_id),
     rdq._queue_patterns('viewer'), bucket, max_rows
   )
 $$;
 
-comment on function rdq.dead_letter_timeline(text, text, text, text, text, text, timestamptz, timestamptz, interval, integer) is
+comment on function rdq.dead_letter_timeline(text, text, text, text, text, text, timestamptz, timestamptz, interval, integer, uuid) is
 'Counts the matching dead letters by time, cause and code version: a deploy that broke something shows as a new
 `code_version`. The newest bucket comes first, and within it the largest count. The filter is that of
 `rdq.dead_letters`.
@@ -148,6 +155,9 @@ comment on function rdq.dead_letter_timeline(text, text, text, text, text, text,
 - `bucket`: 1, 2, 5, 10, 15, 20 or 30 minutes, 1, 2, 3, 4, 6, 8 or 12 hours, or 1 day. Buckets are counted from
   midnight UTC, and `bucket_at` is the start of one.
 - `since`: by default the last 24 hours, or the last 7 days if a bucket is longer than an hour
+
+`cut` is true in every row if there are more than `max_rows`: the oldest bucket may then be incomplete, and earlier ones
+are missing. Every dead letter of the time range is read; for whole hours, `rdq.dead_letter_trends` is much faster.
 
 Errors: RD001, RD002, RD003, RD007.';
 
@@ -178,7 +188,7 @@ comment on function rdq.fingerprint(text, text, text) is
 'Returns 16 hexadecimal digits that are equal for failures with the same cause. They are computed from the handler,
 the error type, and the message, in which numbers, ids and quoted values are masked.';
 
-create or replace function rdq._dead_letter_groups(filter jsonb, patterns text[], max_rows integer)
+create or replace function rdq._dead_letter_groups(filter jsonb, patterns text[], max_rows integer, after text)
 returns table (
   fingerprint text,
   handler text,
@@ -193,21 +203,28 @@ returns table (
   sample_task_id uuid,
   sample_message text,
   share double precision,
-  growing boolean
+  growing boolean,
+  page text
 )
 language plpgsql stable
 as $$
 begin
   perform rdq._check_count('max_rows', max_rows);
+  if after !~ '^[0-9]{1,18} [0-9a-f]{16}$' then
+    raise sqlstate 'RD002' using
+      message = format('after is not valid: %s', left(after, 80)),
+      hint = 'Give the value of the column "page" in the last row of the previous page.';
+  end if;
   filter := rdq._without_idle_bounds(filter);
   return query
   with cause as materialized (
     select c.* from rdq._causes(filter, patterns) c
   ),
   biggest as materialized (
-    select c.fingerprint, sum(c.size)::bigint as size, sum(c.size) / sum(sum(c.size)) over () as share
+    select c.fingerprint, sum(c.size)::bigint as size, sum(c.size) / (select sum(a.size) from cause a) as share
     from cause c
     group by c.fingerprint
+    having after is null or (-sum(c.size), c.fingerprint) > (-split_part(after, ' ', 1)::bigint, split_part(after, ' ', 2))
     order by sum(c.size) desc, c.fingerprint
     limit max_rows
   ),
@@ -237,15 +254,21 @@ begin
   )
   select
     g.fingerprint, g.handler, g.error_type, g.size, e.first_at, e.last_at, g.queues, g.reasons, g.classes, g.versions,
-    e.last_id, e.last_message, g.share::double precision, e.last_at > clock_timestamp() - interval '5 minutes'
+    e.last_id, e.last_message, g.share::double precision, rdq._is_growing(e.last_at), g.size || ' ' || g.fingerprint
   from grouped g
   join ends e on e.fingerprint = g.fingerprint
   order by g.size desc, g.fingerprint;
 end
 $$;
 
-comment on function rdq._dead_letter_groups(jsonb, text[], integer) is
+comment on function rdq._dead_letter_groups(jsonb, text[], integer, text) is
 'Does the work of dead_letter_groups() for a filter, in the queues that match patterns.';
+
+create or replace function rdq._is_growing(last_dead_at timestamptz) returns boolean
+language sql volatile
+return last_dead_at > clock_timestamp() - interval '5 minutes';
+
+comment on function rdq._is_growing(timestamptz) is 'Tells whether a cause whose last death was at this time is growing.';
 
 create or replace function rdq._without_idle_bounds(filter jsonb) returns jsonb
 language plpgsql stable
@@ -463,7 +486,8 @@ returns table (
   handler text,
   error_type text,
   code_version text,
-  count bigint
+  count bigint,
+  cut boolean
 )
 language plpgsql stable
 set enable_seqscan = off
@@ -479,14 +503,15 @@ declare
 begin
   perform rdq._check_count('max_rows', max_rows);
   perform rdq._check_bucket(bucket);
-  filter := jsonb_build_object('since', date_bin(
-    bucket, clock_timestamp() - case when bucket > interval '1 hour' then interval '7 days' else interval '1 day' end, midnight
-  )) || filter;
+  filter := jsonb_build_object('since', date_bin(bucket, rdq._default_since(bucket), midnight)) || filter;
   return query
   select
-    date_bin(bucket, d.dead_at, midnight), d.fingerprint, d.handler, d.error_type, d.code_version, count(*)
+    date_bin(bucket, d.dead_at, midnight), d.fingerprint, d.handler, d.error_type, d.code_version, count(*),
+    count(*) over () > max_rows
   from (
-    select d.* from rdq._dead_matching(filter, patterns) d order by d.dead_at, d.task_id offset 0
+    (select d.* from rdq._dead_matching(filter, patterns) d where not filter ? 'redrive_id' order by d.dead_at, d.task_id)
+    union all
+    select d.* from rdq._dead_of_redrive(filter, patterns) d where filter ? 'redrive_id'
   ) d
   group by 1, 2, 3, 4, 5
   order by 1 desc, 6 desc, 2, 3, 4, 5
@@ -496,6 +521,12 @@ $$;
 
 comment on function rdq._dead_letter_timeline(jsonb, text[], interval, integer) is
 'Does the work of dead_letter_timeline() for a filter, in the queues that match patterns.';
+
+create or replace function rdq._default_since(bucket interval) returns timestamptz
+language sql volatile
+return clock_timestamp() - case when bucket > interval '1 hour' then interval '7 days' else interval '1 day' end;
+
+comment on function rdq._default_since(interval) is 'Returns when a timeline or a trend starts if the caller does not say.';
 
 create or replace function rdq._check_bucket(bucket interval) returns void
 language plpgsql immutable

@@ -369,7 +369,7 @@ as $$
   select coalesce(jsonb_agg(to_jsonb(g) order by g.count desc, g.fingerprint), '[]')
   from (
     select g.fingerprint, g.handler, g.error_type, g.count, g.sample_message
-    from rdq._dead_letter_groups(filter, patterns, 100) g
+    from rdq._dead_letter_groups(filter, patterns, 100, null) g
   ) g
 $$;
 

@@ -43,6 +43,10 @@ CALLS: dict[str, tuple[list[str], int]] = {
     "dlq list": (["--queue", "payments", "--error-type", "Time*", "--since", "2h"], 0),
     "dlq groups": (["--error-class", "PERMANENT", "--dead-reason", "PERMANENT"], 0),
     "dlq timeline": (["--bucket", "5m"], 0),
+    "dlq trends": (["--bucket", "2h", "--by", "code-version"], 0),
+    "dlq versions": (["payments", "--since", "2h"], 0),
+    "dlq note": (["payments", "{cause}", "--resolved-in", "v2"], 0),
+    "dlq notes": ([], 0),
     "dlq show": (["{dead}"], 0),
     "dlq history": (["{dead}"], 0),
     "dlq redrive": (["{dead}", *EDIT, "--run-at", "in 2h", "--give-up-at", "3h"], 0),
@@ -73,6 +77,7 @@ def scene(dead: Dead, db: Connection, monkeypatch: pytest.MonkeyPatch) -> Scene:
     monkeypatch.setenv("VISUAL", "sed -i s/42/43/")
     db.execute("select rdq.create_queue('empty')")
     [first, edited, *_] = dead.letters(5)
+    [(cause,)] = db.execute("select fingerprint from rdq.dead_letter_groups()")
     db.execute("select rdq.redrive(%s, 'x')", [edited])
     db.execute("select rdq.cancel(%s)", [edited])
     dead.letters(30, queue="mails")
@@ -86,6 +91,7 @@ def scene(dead: Dead, db: Connection, monkeypatch: pytest.MonkeyPatch) -> Scene:
     db.execute("select rdq.cancel(%s)", [head])
     return {
         "dead": first,
+        "cause": cause,
         "head": head,
         "edited": edited,
         "redrive": paused,

@@ -39,6 +39,7 @@ ACTIONS = {
 }
 ACTIONS_OF_COMMANDS = ACTIONS - {"purge"} | {"create_queue", "alter_queue", "cancel_where"}
 ACTIONS_OF_COMMANDS |= {"set_lane", "pause_lane", "resume_lane", "redrive_lane", "skip"}
+ACTIONS_OF_COMMANDS |= {"note_cause"}
 
 handlers = Handlers()
 

@@ -1,11 +1,13 @@
 """A million dead letters of 500 causes over a month, some with long stacks; and tasks to do."""
 
+from pathlib import Path
 from typing import Any
 
 import psycopg
 
-TABLES = ("task", "due", "dead", "attempt")
+TABLES = ("task", "due", "dead", "attempt", "death_count")
 INDEXES = ("dead_by_time", "dead_by_queue", "dead_by_fingerprint", "dead_by_cause")
+_BACKFILL = Path(__file__).parents[2] / "migrations/0015.causes.sql"
 
 # The rare ones are the oldest, where a walk from the newest comes last.
 _LETTERS = """
@@ -83,3 +85,9 @@ def dig(db: psycopg.Connection[Any]) -> None:
     for (definition,) in indexes:
         db.execute(definition)
     db.execute(_STACKS)
+    count_deaths(db)
+
+
+def count_deaths(db: psycopg.Connection[Any]) -> None:
+    """Count dead letters that were written straight into the table, as an upgrade does."""
+    db.execute(_BACKFILL.read_bytes())

@@ -64,9 +64,12 @@ def test_a_look_at_a_million_dead_letters_touches_a_bounded_number_of_pages(
     db: psycopg.Connection[Any],
 ) -> None:
     graves.dig(db)
+    db.execute(
+        "select rdq.note_cause('q1', name, resolved_in => 'v4') from rdq.dead_letter_trends('q1')"
+    )
     long_values_read(db)
     excess = measure(db, "with the statistics of an empty table", looks(PAGES_FOR_THE_TABLE))
-    db.execute("vacuum analyze rdq.dead")
+    db.execute("vacuum analyze rdq.dead, rdq.death_count")
     # The plan of a view is the caller's, so it depends on the statistics.
     view = "select * from rdq.dead_letters where queue = 'q1' limit 100"
     filtered = Look(view, 100, PAGES_FOR_A_LIST)
@@ -108,6 +111,16 @@ def test_a_look_at_a_redrive_reads_neither_other_dead_letters_nor_later_pages(
     assert not measure(db, "beside 40,000 of the same cause", queries)
 
 
+def test_the_trend_of_a_flood_is_read_from_a_few_pages(db: psycopg.Connection[Any]) -> None:
+    db.execute("select rdq.create_queue('q')")
+    die(db, 20_000, "0123456789abcdef")
+    # A migration may be applied twice.
+    graves.count_deaths(db)
+    graves.count_deaths(db)
+    trend = "select * from rdq.dead_letter_trends() where count = 20000"
+    assert not measure(db, "beside 20,000 of the same cause", [Look(trend, 1, 20)])
+
+
 def die(
     db: psycopg.Connection[Any], count: int, fingerprint: str, redrive_id: object = None
 ) -> None:
@@ -124,6 +137,7 @@ def looks(pages_for_a_count: int) -> list[Look]:
     """All looks; some of them must count."""
     lists = "select * from rdq.dead_letters"
     groups = "select * from rdq.dead_letter_groups"
+    trends = "select * from rdq.dead_letter_trends"
     return [
         Look(f"{lists} limit 100", 100, PAGES_FOR_A_LIST),
         *[Look(f"{lists}({given})", rows, PAGES_FOR_A_LIST) for given, rows in LISTS.items()],
@@ -140,6 +154,14 @@ def looks(pages_for_a_count: int) -> list[Look]:
         # A day has 33,000, which are on so many pages of the table and its index.
         Look(f"{groups}(since => now() - interval '1 day')", 100, 2_500),
         Look("select * from rdq.dead_letter_timeline(max_rows => 100)", 100, 1_500),
+        # 500 causes in each of 25 hours.
+        Look(f"{trends}()", 100, 600),
+        Look(f"{trends}(group_by => 'queue')", 4, 600),
+        Look(f"{trends}(fingerprint => 'cafecafecafec1f3', group_by => 'code_version')", 1, 150),
+        Look("select * from rdq.cause_notes()", 100, 1_200),
+        Look("select * from rdq.code_versions('q1', 'handler-1')", 1, 9_000),
+        Look("select * from rdq.code_versions('rare', since => '-infinity')", 1, 100),
+        Look("select * from rdq.tick()", 1, 300),
         Look("select * from rdq.claim('{ready}', 'worker')", 1, 1_000),
     ]
 

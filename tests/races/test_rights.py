@@ -26,6 +26,8 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
     "dead_letters": ("select * from rdq.dead_letters", "select * from rdq.dead_letters()"),
     "dead_letter_groups": ("select * from rdq.dead_letter_groups()",),
     "dead_letter_timeline": ("select * from rdq.dead_letter_timeline()",),
+    "dead_letter_trends": ("select * from rdq.dead_letter_trends(group_by => 'queue')",),
+    "cause_notes": ("select * from rdq.cause_notes()",),
     "dead_letter_totals": ("select * from rdq.dead_letter_totals('handler')",),
     "redrives": ("select * from rdq.redrives",),
     "audit_log": ("select * from rdq.audit_log",),
@@ -78,6 +80,14 @@ ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
     "purge_where": (
         ("RD007", "select rdq.purge_where(queue => %(queue)s)"),
         ("RD007", "select rdq.purge_where(queue => %(queue)s, dry_run => true)"),
+    ),
+    "code_versions": (("RD007", "select rdq.code_versions(%(queue)s)"),),
+    "note_cause": (
+        (
+            "RD007",
+            "select rdq.note_cause(%(queue)s, min(fingerprint), 'RESOLVED')"
+            " from rdq.dead_letters where queue = %(queue)s",
+        ),
     ),
     "pause_queue": (("RD007", "select rdq.pause_queue(%(queue)s, 'another reason')"),),
     "resume_queue": (("RD007", "select rdq.resume_queue(%(queue)s)"),),
@@ -402,6 +412,11 @@ def furnish(owner: psycopg.Connection[Any], queue: str) -> Holdings:
         Jsonb({"X-Team": queue}),
     )
     value("select rdq.runner_seen(%s, %s, '1', queues => array[%s])", queue, queue, queue)
+    value(
+        "select rdq.note_cause(%s, min(name), 'RESOLVED') from rdq.dead_letter_trends(%s)",
+        queue,
+        queue,
+    )
     value("select rdq.pause_queue(%s, %s)", queue, queue)
     waiting = submit(run_at="2999-01-01", dedupe_key=queue, lane=queue)
     # The last one is of one cause with that of the other queue.

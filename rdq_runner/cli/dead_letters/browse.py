@@ -78,7 +78,7 @@ _redrive = click.option(
     metavar="ID",
     help="Only tasks that died again after this bulk redrive.",
 )
-_limit = click.option(
+limit_option = click.option(
     "--limit",
     type=click.IntRange(min=1),
     default=100,
@@ -89,6 +89,10 @@ _limit = click.option(
 
 @click.group(
     commands=OnDemand(
+        trends="rdq_runner.cli.dead_letters.causes:trends",
+        versions="rdq_runner.cli.dead_letters.causes:versions",
+        note="rdq_runner.cli.dead_letters.causes:note",
+        notes="rdq_runner.cli.dead_letters.causes:notes",
         redrive="rdq_runner.cli.dead_letters.redrive:redrive_dead_letters",
         edit="rdq_runner.cli.dead_letters.edit:edit_dead_letter",
         revert="rdq_runner.cli.dead_letters.edit:revert_dead_letter",
@@ -103,7 +107,7 @@ def dlq() -> None:
 @command(dlq, "list")
 @filter_options
 @_redrive
-@_limit
+@limit_option
 @click.option(
     "--after", metavar="PAGE", help="Continue a list: the value of 'page' in its last row."
 )
@@ -135,7 +139,7 @@ def _list(
 @command(dlq, "groups")
 @filter_options
 @_redrive
-@_limit
+@limit_option
 @click.option(
     "--by",
     type=click.Choice(["error-type", "handler", "code-version"]),
@@ -173,6 +177,7 @@ def _groups(
 
 @command(dlq, "timeline")
 @filter_options
+@_redrive
 @click.option(
     "--bucket",
     type=duration,
@@ -190,6 +195,7 @@ def _timeline(
     session: CommandSession,
     output: Output,
     filter_: FilterOptions,
+    redrive: UUID | None,
     bucket: timedelta | None,
     limit: int,
 ) -> None:
@@ -202,9 +208,10 @@ def _timeline(
     Example:
       rdq-runner dlq timeline --queue payments --bucket 5m --since 3h
     """
-    filters = filter_.resolve(session).arguments
+    filters = {**filter_.resolve(session).arguments, "redrive_id": redrive}
     rows = session.rows(statements.dead_letter_timeline(filters, bucket, limit))
     output.table(rows, TIMELINE_COLUMNS, session.now)
+    say_if_cut(rows)
 
 
 @command(dlq, "show")
@@ -246,6 +253,12 @@ def _history(session: CommandSession, output: Output, task_id: UUID) -> None:
     """
     rows = session.rows(statements.history(task_id))
     output.table(rows, HISTORY_COLUMNS, session.now)
+
+
+def say_if_cut(rows: list[Row]) -> None:
+    """Say so if the database has left rows out."""
+    if rows and rows[0]["cut"]:
+        click.echo("there are more rows; raise --limit, or narrow the filter", err=True)
 
 
 def readable(payload: bytes) -> str:

@@ -1,0 +1,116 @@
+"""``rdq-runner dlq`` trends, versions, note and notes: is a cause growing, known, or fixed."""
+
+from datetime import timedelta
+from math import ceil
+from typing import Final
+
+import click
+
+from rdq_runner.cli.command import command
+from rdq_runner.cli.dead_letters.browse import limit_option, say_if_cut
+from rdq_runner.cli.dead_letters.filters import FilterOptions, filter_options, resolve_time
+from rdq_runner.cli.output.results import Output
+from rdq_runner.cli.output.times import Moment, duration, past
+from rdq_runner.cli.session import CommandSession
+from rdq_runner.database import statements
+
+_TREND_COLUMNS: Final = ("name", "count", "growing", "trend", "last_dead_at")
+_VERSION_COLUMNS: Final = ("code_version", "attempts", "successes", "at_least", "looked_back_to")
+_NOTE_COLUMNS: Final = ("fingerprint", "queue", "state", "resolved_in", "ticket_url", "note")
+_BARS: Final = "·▁▂▃▄▅▆▇█"
+
+
+@command(None, "trends")
+@filter_options
+@click.option("--bucket", type=duration, metavar="DURATION", help="From 1h to 1d.  [default: 1h]")
+@click.option(
+    "--by", type=click.Choice(["queue", "code-version"]), help="A row for each, not for each cause."
+)
+@limit_option
+def trends(
+    session: CommandSession,
+    output: Output,
+    filter_: FilterOptions,
+    bucket: timedelta | None,
+    by: str | None,
+    limit: int,
+) -> None:
+    """Count deaths by the hour, also those that were redriven or purged.
+
+    \b
+    Example:
+      rdq-runner dlq trends --queue payments --by code-version
+    """
+    filters = filter_.resolve(session).arguments
+    group_by = by and by.replace("-", "_")
+    rows = session.rows(statements.dead_letter_trends(filters, bucket, group_by, limit))
+    if output.is_table:
+        rows = [{**row, "trend": _sparkline(row["counts"])} for row in rows]
+    output.table(rows, _TREND_COLUMNS + (() if by else ("handler", "error_type")), session.now)
+    say_if_cut(rows)
+
+
+@command(None, "versions")
+@click.argument("queue")
+@click.option("--handler", help="Handler name.")
+@click.option("--since", type=past, metavar="TIME", help="Count from this time.  [default: 24h]")
+def versions(
+    session: CommandSession, output: Output, queue: str, handler: str | None, since: Moment | None
+) -> None:
+    """Count the attempts and successes of each code version.
+
+    Only the latest tasks are read. If there are more, the figures are marked as 'at least'.
+
+    \b
+    Example:
+      rdq-runner dlq versions payments --handler charge
+    """
+    rows = session.rows(statements.code_versions(queue, handler, resolve_time(since, session)))
+    output.table(rows, _VERSION_COLUMNS, session.now)
+
+
+@command(None, "note", changes=True)
+@click.argument("queue")
+@click.argument("fingerprint")
+@click.option(
+    "--state",
+    type=click.Choice(["OPEN", "ACKNOWLEDGED", "RESOLVED"], case_sensitive=False),
+    help="How far the cause has been dealt with.",
+)
+@click.option("--ticket-url", metavar="URL", help="Link to a ticket.")
+@click.option("--note", help="What others should know.")
+@click.option("--resolved-in", metavar="VERSION", help="Code version that has the fix.")
+def note(
+    session: CommandSession, output: Output, queue: str, fingerprint: str, **changes: str | None
+) -> None:
+    """Acknowledge or resolve a cause, or link it to a ticket.
+
+    What you leave out stays as it is. An empty text removes the link or the note.
+
+    \b
+    Example:
+      rdq-runner dlq note payments 0123456789abcdef --resolved-in v13
+    """
+    with session.transaction():
+        session.rows(statements.note_cause(queue, fingerprint, changes))
+        rows = session.rows(statements.cause_notes(queue, [fingerprint]))
+    output.table(rows, _NOTE_COLUMNS, session.now)
+
+
+@command(None, "notes")
+@click.option("--queue", help="Queue name.")
+@limit_option
+def notes(session: CommandSession, output: Output, queue: str | None, limit: int) -> None:
+    """List the notes on causes, and show which causes have come back.
+
+    \b
+    Example:
+      rdq-runner dlq notes --queue payments
+    """
+    rows = session.rows(statements.cause_notes(queue, max_rows=limit))
+    output.table(rows, _NOTE_COLUMNS, session.now)
+
+
+def _sparkline(counts: list[int]) -> str:
+    most = max(counts)
+    return "".join(_BARS[ceil(count / most * (len(_BARS) - 1))] for count in counts)

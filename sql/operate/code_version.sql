@@ -1,0 +1,128 @@
+-- Code versions: "nothing has died since v13" is good news only if v13 has run.
+--
+-- Attempts have no index by version, and failed ones have none by time: every task would pay for it. So they are found
+-- through the latest tasks in each state, and the answer says whether these were all.
+
+create or replace function rdq.code_versions(
+  queue text,
+  handler text default null,
+  since timestamptz default null,
+  max_tasks integer default 1000
+) returns table (
+  code_version text,
+  attempts bigint,
+  successes bigint,
+  first_at timestamptz,
+  last_at timestamptz,
+  at_least boolean,
+  looked_back_to timestamptz
+)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  settings rdq.queue;
+  latest record;
+begin
+  perform rdq._require('viewer', queue), rdq._check_count('max_tasks', max_tasks);
+  perform rdq._check_name('handler', handler) where handler is not null;
+  settings := rdq._queue(queue);
+  since := coalesce(since, moment - interval '24 hours');
+  latest := rdq._latest_tasks(settings.queue, since, max_tasks);
+  looked_back_to := greatest(since, latest.successes_cut_at, moment - settings.keep_succeeded);
+  at_least := latest.cut or greatest(looked_back_to, moment - settings.keep_dead) > since;
+  return query
+  select
+    a.code_version, count(*), count(*) filter (where a.outcome = 'SUCCEEDED'), min(a.finished_at), max(a.finished_at),
+    at_least, looked_back_to
+  from unnest(latest.task_ids) l (task_id)
+  cross join lateral (select a.* from rdq.attempt a where a.task_id = l.task_id offset 0) a
+  where a.queue = settings.queue and a.finished_at >= since and a.outcome <> 'RELEASED' and a.started_at is not null
+    and (handler is null or handler collate "C" = (select t.handler from rdq.task t where t.id = l.task_id))
+  group by a.code_version
+  order by 5 desc, 1;
+  if not found and at_least then
+    attempts := 0;
+    successes := 0;
+    return next;
+  end if;
+end
+$$;
+
+comment on function rdq.code_versions(text, text, timestamptz, integer) is
+'Counts the attempts and successes of each code version in a queue, or of one of its handlers. The version that ran last
+comes first. `since` is by default 24 hours ago. Releases, failures that a producer handed over, and tasks that were
+purged or redriven to another queue do not count.
+
+It reads the attempts of the queue''s latest `max_tasks` tasks (up to 10,000) in each state. If there are more, or
+retention may have deleted some, `at_least` is true: the figures may be too low, their ratio is not a rate of success,
+and versions may be missing. If no attempt was found then, one row with zeros says so. Every success after
+`looked_back_to` is counted. `first_at` and `last_at` are when the first and the last counted attempt ended.
+
+Errors: RD001, RD002, RD007.';
+
+create or replace function rdq._latest_tasks(
+  queue_name text,
+  since timestamptz,
+  max_tasks integer,
+  out task_ids uuid[],
+  out cut boolean,
+  out successes_cut_at timestamptz
+)
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  -- Reads five indexes from their upper ends. One row more than is needed shows that there are more.
+  select
+    array_agg(t.task_id) filter (where t.place <= max_tasks), coalesce(max(t.place) > max_tasks, false),
+    max(t.succeeded_at) filter (where t.place > max_tasks)
+  into task_ids, cut, successes_cut_at
+  from (
+    (
+      select a.task_id, row_number() over (order by a.finished_at desc rows current row), a.finished_at
+      from rdq.attempt a
+      where a.queue = queue_name and a.outcome = 'SUCCEEDED' and a.finished_at >= since
+      limit max_tasks + 1
+    )
+    union all (
+      -- A range of queues keeps the planner from reading dead_by_time, which has the dead letters of all queues.
+      select d.task_id, row_number() over (order by d.queue desc, d.dead_at desc rows current row), null
+      from rdq.dead d
+      where (d.queue, d.dead_at) >= (queue_name, since) and d.queue between queue_name and queue_name
+      limit max_tasks + 1
+    )
+    union all (
+      select l.task_id, row_number() over (order by l.expires_at desc rows current row), null
+      from rdq.lease l
+      where l.queue = queue_name
+      limit max_tasks + 1
+    )
+    union all (
+      select d.task_id, row_number() over (order by d.due_at desc rows current row), null
+      from rdq.due d
+      where d.queue = queue_name and d.lane_id is null
+      limit max_tasks + 1
+    )
+    union all (
+      select d.task_id, row_number() over (order by d.due_at desc rows current row), null
+      from rdq.due d
+      where d.queue = queue_name and d.lane_id is not null
+      limit max_tasks + 1
+    )
+  ) t (task_id, place, succeeded_at);
+end
+$$;
+
+comment on function rdq._latest_tasks(text, timestamptz, integer) is
+'Returns up to max_tasks tasks in each state that may have had an attempt since a time, whether any were left out, and
+the time of the latest success that was.';

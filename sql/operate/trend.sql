@@ -1,0 +1,314 @@
+-- Trends: how many tasks died in each hour, whatever has become of them since.
+--
+-- _bury() appends a row to rdq.death_count for each cause among its deaths, in their transaction. So workers share no
+-- row, and a death counts exactly when it commits. rdq.tick folds these rows: it replaces those of one hour and cause by
+-- their sum, and skips what is locked. Readers add up all rows, folded or not, so folding changes only what an answer
+-- costs: a row for each hour and cause, however many tasks died.
+
+create or replace function rdq.dead_letter_trends(
+  queue text default null,
+  handler text default null,
+  error_type text default null,
+  error_class text default null,
+  dead_reason text default null,
+  fingerprint text default null,
+  since timestamptz default null,
+  until timestamptz default null,
+  fingerprints text[] default null,
+  bucket interval default '1 hour',
+  group_by text default 'fingerprint',
+  max_rows integer default 100
+) returns table (
+  name text,
+  handler text,
+  error_type text,
+  count bigint,
+  first_dead_at timestamptz,
+  last_dead_at timestamptz,
+  growing boolean,
+  first_bucket_at timestamptz,
+  counts bigint[],
+  cut boolean
+)
+language sql stable security definer
+set search_path = pg_catalog, pg_temp
+set timezone = 'UTC'
+as $$
+  select t.*
+  from rdq._trend_buckets(since, until, bucket) b
+  cross join lateral rdq._dead_letter_trends(
+    rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, null, null)),
+    fingerprints collate "C", b.since_at, b.buckets, bucket, group_by collate "C", max_rows
+  ) t
+$$;
+
+comment on function rdq.dead_letter_trends(
+  text, text, text, text, text, text, timestamptz, timestamptz, text[], interval, text, integer
+) is
+'Counts deaths over time, with a row for each cause, queue or code version. Deaths count for 90 days, even if their dead
+letters are redriven or purged; a task that died twice counts twice. Growing rows come first, then the largest. The
+filter is that of `rdq.dead_letters`.
+
+- `since` and `until` are widened to whole buckets, of which there may be 1,000. The defaults are those of
+  `rdq.dead_letter_timeline`.
+- `fingerprints`: only these causes, each with all 16 digits
+- `bucket`: 1, 2, 3, 4, 6, 8 or 12 hours, or 1 day
+- `group_by`: `fingerprint`, `queue` or `code_version`. Its value is the `name` of a row.
+
+`counts` has a number for each bucket from `first_bucket_at` on, and `count` is their sum. What had no deaths has no row.
+`handler` and `error_type` are null unless the row is a cause. `growing` is true if one died in the last five minutes,
+and `cut` if there are more rows than `max_rows`.
+
+Errors: RD001, RD002, RD003, RD007.';
+
+create or replace function rdq._deaths_kept_since() returns timestamptz
+language sql stable
+return statement_timestamp() - interval '90 days';
+
+comment on function rdq._deaths_kept_since() is 'Returns the time before which counts of deaths are deleted.';
+
+create or replace function rdq._trend_buckets(
+  since timestamptz,
+  until timestamptz,
+  bucket interval,
+  out since_at timestamptz,
+  out buckets integer
+)
+language plpgsql stable
+as $$
+begin
+  if bucket < interval '1 hour' then
+    raise sqlstate 'RD002' using
+      message = format('bucket is %s, but deaths are counted by the hour', bucket),
+      hint = 'Give at least 1 hour. For shorter buckets, call rdq.dead_letter_timeline.';
+  end if;
+  perform rdq._check_bucket(bucket);
+  since := greatest(coalesce(since, rdq._default_since(bucket)), rdq._deaths_kept_since());
+  until := least(until, clock_timestamp());
+  if since >= until then
+    buckets := 0;
+    return;
+  end if;
+  since_at := date_bin(bucket, since, 'epoch');
+  buckets := ceil(extract(epoch from until - since_at) / extract(epoch from bucket));
+  if buckets > 1000 then
+    raise sqlstate 'RD002' using
+      message = format('the time range has %s buckets, and at most 1000 are returned', buckets),
+      hint = 'Give a longer bucket, or a later time as since.';
+  end if;
+end
+$$;
+
+comment on function rdq._trend_buckets(timestamptz, timestamptz, interval) is
+'Returns when the first bucket of a time range starts, and how many it has. Refuses (RD002) too short and too many ones.';
+
+create or replace function rdq._dead_letter_trends(
+  filter jsonb,
+  fingerprints text[],
+  since_at timestamptz,
+  buckets integer,
+  bucket interval,
+  group_by text,
+  max_rows integer
+) returns table (
+  name text,
+  handler text,
+  error_type text,
+  count bigint,
+  first_dead_at timestamptz,
+  last_dead_at timestamptz,
+  growing boolean,
+  first_bucket_at timestamptz,
+  counts bigint[],
+  cut boolean
+)
+language plpgsql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+begin
+  perform rdq._check_count('max_rows', max_rows), rdq._check_fingerprints(fingerprints);
+  if (group_by in ('fingerprint', 'queue', 'code_version')) is not true then
+    raise sqlstate 'RD002' using
+      message = format('group_by is unknown: %s', coalesce(left(group_by, 60), 'null')),
+      hint = 'Give fingerprint, queue or code_version.';
+  end if;
+  return query
+  with point as (
+    select
+      case group_by when 'queue' then c.queue when 'code_version' then c.code_version else c.fingerprint end as name,
+      date_bin(bucket, c.last_at, since_at) as at, sum(c.deaths)::bigint as deaths,
+      min(c.first_at) as first_at, max(c.last_at) as last_at,
+      min(c.handler) filter (where group_by = 'fingerprint') as handler,
+      min(c.error_type) filter (where group_by = 'fingerprint') as error_type
+    from rdq._death_counts(filter, fingerprints, since_at, since_at + buckets * bucket) c
+    group by 1, 2
+  ),
+  line as (
+    select
+      p.name, min(p.handler) as handler, min(p.error_type) as error_type, sum(p.deaths)::bigint as total,
+      min(p.first_at) as first_at, max(p.last_at) as last_at, rdq._is_growing(max(p.last_at)) as growing,
+      array_agg(p.at) as times, array_agg(p.deaths) as deaths, count(*) over () > max_rows as cut
+    from point p
+    group by p.name
+    order by 7 desc, 4 desc, 1
+    limit max_rows
+  )
+  select
+    l.name, l.handler, l.error_type, l.total, l.first_at, l.last_at, l.growing, since_at,
+    array(
+      select coalesce(l.deaths[array_position(l.times, since_at + b.place * bucket)], 0)
+      from generate_series(0, buckets - 1) b (place)
+    ),
+    l.cut
+  from line l
+  order by l.growing desc, l.total desc, l.name;
+end
+$$;
+
+comment on function rdq._dead_letter_trends(jsonb, text[], timestamptz, integer, interval, text, integer) is
+'Does the work of dead_letter_trends() for a filter without time limits.';
+
+create or replace function rdq._death_counts(filter jsonb, fingerprints text[], since_at timestamptz, before_at timestamptz)
+returns setof rdq.death_count
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set enable_incremental_sort = off
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  queues constant text[] :=
+    coalesce(rdq._queues_within(filter, rdq._queue_patterns('viewer')), array(select q.queue from rdq.queue q));
+  cause constant text := filter ->> 'fingerprint';
+begin
+  return query
+  select c.*
+  from unnest(queues) q (queue)
+  cross join lateral (
+    select c.* from rdq._counts_of_cause(q.queue, cause, since_at) c where cause is not null
+    union all (
+      select c.*
+      from rdq.death_count c
+      where cause is null and c.queue = q.queue and c.folded and c.last_at >= since_at and c.last_at < before_at
+      order by c.last_at
+    )
+    union all
+    select c.* from rdq.death_count c where cause is null and c.queue = q.queue and not c.folded and c.last_at >= since_at
+    offset 0
+  ) c
+  where c.last_at < before_at and (fingerprints is null or c.fingerprint = any (fingerprints))
+    and rdq._matches(row(
+      null, c.queue, c.handler, null, null, c.reason, c.error_class, c.error_type, null, c.fingerprint, c.code_version,
+      null, null, null, null
+    )::rdq.dead, filter, null);
+end
+$$;
+
+comment on function rdq._death_counts(jsonb, text[], timestamptz, timestamptz) is
+'Returns the counts of a time range that match a filter, in the queues that the caller may see.';
+
+create or replace function rdq._counts_of_cause(queue text, fingerprint text, since_at timestamptz)
+returns setof rdq.death_count
+language sql stable
+-- Inlined. The planner does not know the value of folded, so it cannot choose death_count_by_time.
+as $$
+  select c.*
+  from unnest('{false,true}'::boolean[]) f (folded)
+  cross join lateral (
+    select c.*
+    from rdq.death_count c
+    where c.queue = _counts_of_cause.queue and c.folded = f.folded and c.fingerprint = _counts_of_cause.fingerprint
+      and c.last_at >= since_at
+    offset 0
+  ) c
+$$;
+
+comment on function rdq._counts_of_cause(text, text, timestamptz) is
+'Returns the counts of one cause in one queue that have a death at or after a time.';
+
+create or replace function rdq._fold_deaths(max_rows integer, queues text[]) returns void
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  -- If another tick has locked the sum of an hour, this one writes a second. The next fold of that hour joins them.
+  with fresh as (
+    delete from rdq.death_count c
+    where c.ctid = any (array(
+      select f.place
+      from unnest(queues) q (queue)
+      cross join lateral (
+        select c.ctid as place from rdq.death_count c where c.queue = q.queue and not c.folded for update skip locked
+      ) f
+      limit max_rows
+    ))
+    returning c.*
+  ),
+  earlier as (
+    delete from rdq.death_count c
+    where c.ctid = any (array(
+      select e.place
+      from (select distinct f.queue, f.fingerprint, date_bin('1 hour', f.last_at, 'epoch') as at from fresh f) h
+      cross join lateral (
+        select c.ctid as place
+        from rdq.death_count c
+        -- The subquery keeps the planner from choosing death_count_by_time, which has all causes of the hour.
+        where c.queue = h.queue and c.folded = (select true) and c.fingerprint = h.fingerprint
+          and c.last_at >= h.at and c.last_at < h.at + interval '1 hour'
+        for update skip locked
+      ) e
+    ))
+    returning c.*
+  )
+  insert into rdq.death_count (
+    first_at, last_at, deaths, folded, queue, fingerprint, handler, reason, error_class, error_type, code_version
+  )
+  select
+    min(c.first_at), max(c.last_at), sum(c.deaths), true,
+    c.queue, c.fingerprint, c.handler, c.reason, c.error_class, c.error_type, c.code_version
+  from (select f.* from fresh f union all select e.* from earlier e) c
+  group by date_bin('1 hour', c.last_at, 'epoch'), 5, 6, 7, 8, 9, 10, 11;
+
+  delete from rdq.death_count c
+  where c.ctid = any (array(
+    select o.place
+    from unnest(queues) q (queue)
+    cross join lateral (
+      select c.ctid as place
+      from rdq.death_count c
+      where c.queue = q.queue and c.folded and c.last_at < rdq._deaths_kept_since()
+      order by c.last_at
+      for update skip locked
+    ) o
+    limit max_rows
+  ));
+end
+$$;
+
+comment on function rdq._fold_deaths(integer, text[]) is
+'Adds up to max_rows new counts of deaths to the sums of their hours, and deletes as many sums that are too old.';
+
+create or replace function rdq._check_fingerprints(fingerprints text[]) returns void
+language plpgsql immutable
+as $$
+declare
+  wrong text;
+begin
+  select f.given into wrong from unnest(fingerprints) f (given) where (f.given collate "C" ~ '^[0-9a-f]{16}$') is not true;
+  if found then
+    raise sqlstate 'RD002' using
+      message = format('fingerprint is not valid: %s', coalesce(left(wrong, 60), 'null')),
+      hint = 'Give all 16 hexadecimal digits.';
+  end if;
+end
+$$;
+
+comment on function rdq._check_fingerprints(text[]) is 'Refuses (RD002) an element that is not a whole fingerprint.';
