@@ -86,6 +86,7 @@ set local client_encoding = 'UTF8';
 \ir ../migrations/0011.root_pages.sql
 \ir ../migrations/0012.rights.sql
 \ir ../migrations/0013.repeated_requests.sql
+\ir ../migrations/0014.bulk_actions.sql
 \ir ../migrations/0015.causes.sql
 
 -- What everything else uses: callers and their rights, the audit, limits of texts, decisions about failures.
@@ -128,13 +129,16 @@ set local client_encoding = 'UTF8';
 \ir operate/cause_note.sql
 \ir operate/code_version.sql
 \ir operate/prefix.sql
+\ir operate/selection.sql
 \ir operate/redrive.sql
 \ir operate/redrive_run.sql
 \ir operate/purge.sql
+\ir operate/purge_run.sql
 
 -- What people and monitoring look at: runners, views, statistics, and the doctor.
 \ir watch/runner.sql
 \ir watch/views.sql
+\ir watch/pages.sql
 \ir watch/lanes.sql
 \ir watch/recent_stats.sql
 \ir watch/doctor.sql

@@ -209,6 +209,9 @@ select rdq.full_id(left(:'redrive_id', 8), 'redrive');
 select state, matched, sent, succeeded, died, undecided, canary_out
 from rdq.redrive_status(:'redrive_id');
 
+-- rdq.alter_redrive
+select rdq.alter_redrive(:'redrive_id', per_second => 50, reason => 'the bank asks for less');
+
 -- rdq.pause_redrive
 select rdq.pause_redrive(:'redrive_id', 'the bank is slow');
 
@@ -221,12 +224,36 @@ select rdq.cancel_redrive(:'redrive_id', 'the bank closes for the weekend');
 -- view rdq.redrives
 select state, state_reason, matched, sent, reason, actor from rdq.redrives;
 
+-- rdq.audit_log
+select action, affected, reason from rdq.audit_log(redrive_id => :'redrive_id', max_rows => 3);
+
+-- rdq.tasks
+select handler, status, last_error_type from rdq.tasks('payments', 'DEAD', max_rows => 2);
+
 -- rdq.cancel_where
 select * from rdq.cancel_where('payments', handler => 'refund', reason => 'refunded by hand');
 
 -- rdq.purge_where
 select * from rdq.purge_where('payments', error_type => 'ConnectionError', dry_run => true);
 select * from rdq.purge_where('payments', error_type => 'ConnectionError', reason => 'paid in cash');
+
+-- not shown
+begin;
+select count(rdq.submit('payments', 'ping', '{}'::json, error => '{"class": "PERMANENT"}'))
+from generate_series(1, 1200);
+
+-- rdq.start_purge
+select state, matched, purged
+from rdq.start_purge('payments', 'ping', expected => 1200, reason => 'a load test');
+
+-- rdq.cancel_purge
+select rdq.cancel_purge(purge_id, 'keep some to look at') from rdq.purges where state = 'RUNNING';
+
+-- view rdq.purges
+select state, filter, matched, purged, reason from rdq.purges;
+
+-- not shown
+rollback;
 
 -- rdq.pause_queue
 select rdq.pause_queue('payments', 'the bank is down');

@@ -50,11 +50,11 @@ select pg_temp.can('producer', '{version,my_access,uuid_v7,submit,submit_many,ha
 select pg_temp.can('worker', '{version,my_access,exchange,claim,heartbeat,complete,fail,report,release,reclaim,next_due_at,tick,
   policies,callbacks,runner_seen,runner_gone,abandon_claim}');
 select pg_temp.can('viewer', '{version,my_access,tasks,queues,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,
-  dead_letter_timeline,dead_letter_trends,code_versions,cause_notes,history,envelope,fingerprint,redrive_status,redrives,audit_log,endpoints,runners,doctor,
+  dead_letter_timeline,dead_letter_trends,code_versions,cause_notes,history,envelope,fingerprint,redrive_status,redrives,purges,audit_log,endpoints,runners,doctor,
   lanes,lane_status,lane_stats,why_waiting,dead_letter_totals,payload_text,full_id,grants}');
 select pg_temp.can('operator', '{version,my_access,tasks,queues,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,
-  dead_letter_timeline,dead_letter_trends,code_versions,cause_notes,history,envelope,fingerprint,redrive_status,redrives,audit_log,endpoints,runners,doctor,redrive,redrive_where,pause_redrive,resume_redrive,cancel_redrive,purge,
-  purge_where,cancel,cancel_where,pause_queue,resume_queue,reclaim,tick,
+  dead_letter_timeline,dead_letter_trends,code_versions,cause_notes,history,envelope,fingerprint,redrive_status,redrives,purges,audit_log,endpoints,runners,doctor,redrive,redrive_where,pause_redrive,resume_redrive,cancel_redrive,purge,
+  alter_redrive,start_purge,cancel_purge,purge_where,cancel,cancel_where,pause_queue,resume_queue,reclaim,tick,
   lanes,lane_status,lane_stats,why_waiting,dead_letter_totals,payload_text,full_id,grants,pause_lane,resume_lane,skip,note_cause,redrive_lane}');
 select is(pg_temp.forbidden('rdq_test_admin'), '{authenticate}', 'an admin may do everything but look up tokens');
 select is(pg_temp.allowed('rdq_test_nobody'), null, 'who was granted nothing may do nothing');

@@ -18,7 +18,7 @@ end;
 
 -- Written by others than operators: the answer of a tick or a bulk redrive about itself.
 create temporary table automatic (action text);
-insert into automatic values ('finish_redrive'), ('skip_redrive'), ('halt_redrive');
+insert into automatic values ('finish_redrive'), ('skip_redrive'), ('halt_redrive'), ('purge_batch');
 
 -- prepare is not looked at; act makes one change; idle is refused, or changes nothing any more.
 create temporary table sample (
@@ -55,9 +55,15 @@ insert into sample (name, prepare, act, idle) values
     '{"rdq.purge((select d.task_id from rdq.due d limit 1))", rdq.purge(gen_random_uuid())}'),
   ('purge_where', 'pg_temp.dead()', 'rdq.purge_where(queue => ''q'', reason => ''why'')',
     '{rdq.purge_where(queue => ''q''), rdq.purge_where(), rdq.purge_where(queue => ''none'')}'),
+  ('start_purge', $$pg_temp.write_dead('q', 1001)$$, $$rdq.start_purge('q', reason => 'why')$$,
+    array[$$rdq.start_purge('q', dry_run => true)$$, $$rdq.start_purge('q', expected => 1001)$$, 'rdq.start_purge()']),
+  ('cancel_purge', null, $$rdq.cancel_purge((select purge_id from rdq.purges), 'why')$$,
+    '{rdq.cancel_purge((select purge_id from rdq.purges)), rdq.cancel_purge(gen_random_uuid())}'),
   ('redrive_where', 'pg_temp.dead() from generate_series(1, 3)',
     'rdq.redrive_where(queue => ''q'', per_second => 0.001, reason => ''why'')',
     '{"rdq.redrive_where(queue => ''q'', dry_run => true)", rdq.redrive_where(), rdq.redrive_where(queue => ''none'')}'),
+  ('alter_redrive', null, $$rdq.alter_redrive(pg_temp.run(), 0.002, 'why')$$,
+    array['rdq.alter_redrive(pg_temp.run(), 0.002)', 'rdq.alter_redrive(pg_temp.run(), 0)']),
   ('pause_redrive', null, 'rdq.pause_redrive(pg_temp.run(), reason => ''why'')',
     '{rdq.pause_redrive(pg_temp.run()), rdq.pause_redrive(gen_random_uuid())}'),
   ('resume_redrive', null, 'rdq.resume_redrive(pg_temp.run(), reason => ''why'')',

@@ -20,7 +20,9 @@ REDRIVE_STATES: Final = (*OPEN_REDRIVE_STATES, "DONE", "CANCELLED")
 
 AUDIT_ACTIONS: Final = (
     "alter_queue",
+    "alter_redrive",
     "cancel",
+    "cancel_purge",
     "cancel_redrive",
     "cancel_where",
     "close_breaker",
@@ -38,6 +40,7 @@ AUDIT_ACTIONS: Final = (
     "pause_redrive",
     "purge",
     "purge_audit",
+    "purge_batch",
     "purge_where",
     "redrive",
     "redrive_lane",
@@ -53,5 +56,6 @@ AUDIT_ACTIONS: Final = (
     "set_lane",
     "skip",
     "skip_redrive",
+    "start_purge",
 )
 """Everything that the audit records: what people did, and what rdq did by itself."""

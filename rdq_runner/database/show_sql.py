@@ -53,6 +53,8 @@ def _literal(value: object) -> str:
             return _quoted(f"{value.total_seconds():.15g} seconds")
         case Jsonb():
             return _quoted(json.dumps(value.obj, ensure_ascii=False))
+        case [UUID(), *_]:
+            return _quoted("{" + ",".join(map(str, value)) + "}")
         case list():
             return f"array[{', '.join(map(_literal, value))}]"
         case str() | UUID():

@@ -231,11 +231,37 @@ def purge_where(
     return _rows("purge_where", {**filters, **how})
 
 
-def redrives(states: list[str], max_rows: int) -> Statement:
-    """Return the bulk redrives, newest first."""
+def start_purge(
+    filters: Arguments, reason: str | None, expected: int | None, dry_run: bool
+) -> Statement:
+    """Begin a bulk purge that goes on by itself, or preview it."""
+    how = {"reason": reason, "expected": expected, "dry_run": dry_run or None}
+    return _rows("start_purge", {**filters, **how})
+
+
+def purges(max_rows: int, after: UUID | None = None) -> Statement:
+    """Return a page of the bulk purges, newest first."""
+    conditions = [] if after is None else ["purge_id < %(after)s"]
+    return _look("purges", conditions, {"max_rows": max_rows, "after": after})
+
+
+def purge_status(purge_id: UUID) -> Statement:
+    """Return one bulk purge, or no row."""
+    return Statement("select * from rdq.purges where purge_id = %(id)s", {"id": purge_id})
+
+
+def cancel_purge(purge_id: UUID, reason: str | None) -> Statement:
+    """Cancel a bulk purge."""
+    return _do("cancel_purge", {"purge_id": purge_id, "reason": reason})
+
+
+def redrives(states: list[str], max_rows: int, after: UUID | None = None) -> Statement:
+    """Return a page of the bulk redrives, newest first."""
     conditions = ["state = any (%(states)s)"] if states else []
-    values: Arguments = {"states": states, "max_rows": max_rows}
-    return _look("redrives", conditions, values, order="began_at desc")
+    if after is not None:
+        key = "began_at, redrive_id"
+        conditions.append(f"({key}) < (select {key} from rdq.redrive_status(%(after)s))")
+    return _look("redrives", conditions, {"states": states, "max_rows": max_rows, "after": after})
 
 
 def redrive_status(redrive_id: UUID) -> Statement:
@@ -253,9 +279,20 @@ def resume_redrive(redrive_id: UUID, reason: str | None) -> Statement:
     return _do("resume_redrive", {"redrive_id": redrive_id, "reason": reason})
 
 
+def alter_redrive(redrive_id: UUID, per_second: float | None, reason: str | None) -> Statement:
+    """Change the pace of a bulk redrive; None is as fast as possible."""
+    pace = NULL if per_second is None else per_second
+    return _do("alter_redrive", {"redrive_id": redrive_id, "per_second": pace, "reason": reason})
+
+
 def cancel_redrive(redrive_id: UUID, reason: str | None) -> Statement:
     """Cancel a bulk redrive."""
     return _do("cancel_redrive", {"redrive_id": redrive_id, "reason": reason})
+
+
+def tasks(queue: str, status: str, max_rows: int, after: str | None) -> Statement:
+    """Return a page of the tasks of a queue that have a status."""
+    return _rows("tasks", {"queue": queue, "status": status, "max_rows": max_rows, "after": after})
 
 
 def task(task_id: UUID) -> Statement:
@@ -326,22 +363,9 @@ def runners() -> Statement:
     return Statement("select * from rdq.runners order by alive desc, runner")
 
 
-def audit_log(conditions: Arguments, max_rows: int) -> Statement:
-    """Return rows of the audit, newest first.
-
-    :param conditions: the value that each column must have; ``since`` and ``until`` bound ``at``.
-        Later events of a bulk redrive of several queues have no queue of their own. They are found
-        under each queue in which the redrive matched something.
-    """
-    bounds = {
-        "since": "at >= %(since)s",
-        "until": "at < %(until)s",
-        "queue": "(queue = %(queue)s or queue is null and redrive_id in ("
-        "select redrive_id from rdq.audit_log where queue = %(queue)s))",
-    }
-    given = {name: value for name, value in conditions.items() if value is not None}
-    texts = [bounds.get(name, f"{name} = %({name})s") for name in given]
-    return _look("audit_log", texts, {**given, "max_rows": max_rows}, order="id desc")
+def audit_log(conditions: Arguments, max_rows: int, after: int | None = None) -> Statement:
+    """Return a page of the audit, newest first."""
+    return _rows("audit_log", {**conditions, "max_rows": max_rows, "after": after})
 
 
 def edits(task_id: UUID, audit_id: int | None, max_rows: int) -> Statement:

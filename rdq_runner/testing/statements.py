@@ -72,11 +72,12 @@ ADVANCE: Final = """
         execute statement using span;
       end loop;
       alter table rdq.audit enable trigger audit_is_append_only;
-      update rdq.redrive_run r
-      set filter = r.filter || jsonb_strip_nulls(jsonb_build_object(
-        'since', (r.filter ->> 'since')::timestamptz - span,
-        'until', (r.filter ->> 'until')::timestamptz - span
-      ));
+      foreach statement in array array['update rdq.redrive_run', 'update rdq.purge_run'] loop
+        execute statement || $set$ set filter = filter || jsonb_strip_nulls(jsonb_build_object(
+          'since', (filter ->> 'since')::timestamptz - $1,
+          'until', (filter ->> 'until')::timestamptz - $1
+        ))$set$ using span;
+      end loop;
     end
     $$
     """

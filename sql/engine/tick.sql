@@ -23,7 +23,7 @@ begin
   purged := 0;
   -- Redrives come first, because they take dedupe keys, and the other parts release some. A submit that waits for a
   -- released key may hold one that a redrive needs.
-  foreach part in array '{redrives,leases,deadlines,retention,claim requests,trends,low water}'::text[] loop
+  foreach part in array '{redrives,leases,deadlines,retention,claim requests,trends,purges,low water}'::text[] loop
     begin
       case part
         when 'redrives' then redriven := rdq._advance_redrives(max_tasks, rdq._queue_patterns('upkeep'));
@@ -34,6 +34,7 @@ begin
         when 'claim requests' then perform rdq._forget_claims(10 * max_tasks, chosen);
         -- A count is much less work than a task, and one tick has to keep up with many workers.
         when 'trends' then perform rdq._fold_deaths(10 * max_tasks, chosen);
+        when 'purges' then purged := purged + rdq._advance_purges(max_tasks, rdq._queue_patterns('upkeep'));
         when 'low water' then perform rdq._raise_low_water(chosen);
       end case;
     exception when others then
@@ -50,7 +51,7 @@ comment on function rdq.tick(integer, text[], interval) is
 
 - takes back tasks whose leases have expired,
 - makes dead letters of waiting tasks whose deadline has passed,
-- continues bulk redrives that take dead letters from the caller''s queues,
+- continues bulk redrives and purges that take dead letters from the caller''s queues,
 - forgets the `request_id` of claims that have ended, up to ten times `max_tasks` of them,
 - adds up the counts of deaths, which keeps `rdq.dead_letter_trends` fast,
 - deletes ended tasks whose retention has passed.

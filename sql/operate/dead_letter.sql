@@ -160,6 +160,12 @@ $$;
 comment on function rdq._check_action_filter(jsonb) is
 'Refuses (RD001, RD002, RD007) an empty filter, a shortened fingerprint, and a queue in which the caller may not act.';
 
+create or replace function rdq._task_ids(filter jsonb) returns uuid[]
+language sql immutable
+return array(select jsonb_array_elements_text(filter -> 'task_ids')::uuid);
+
+comment on function rdq._task_ids(jsonb) is 'Returns the ids that a filter lists.';
+
 create or replace function rdq._matches(letter rdq.dead, filter jsonb, patterns text[]) returns boolean
 language sql stable
 -- Inlined. With a custom plan, the planner drops the conditions that the filter does not have, and chooses the index by
@@ -173,6 +179,7 @@ return (filter ->> 'queue' is null or letter.queue = filter ->> 'queue')
   and (filter ->> 'since' is null or letter.dead_at >= (filter ->> 'since')::timestamptz)
   and (filter ->> 'until' is null or letter.dead_at < (filter ->> 'until')::timestamptz)
   and (filter ->> 'redrive_id' is null or letter.redrive_id = (filter ->> 'redrive_id')::uuid)
+  and (filter -> 'task_ids' is null or letter.task_id = any (rdq._task_ids(filter)))
   and (patterns is null or letter.queue like any (patterns));
 
 comment on function rdq._matches(rdq.dead, jsonb, text[]) is
@@ -201,6 +208,27 @@ cross join lateral (select t.created_at, t.lane from rdq.task t where t.id = d.t
 
 comment on view rdq._dead_letter is 'Shows dead letters as people see them, but in all queues.';
 
+create or replace function rdq._page(at timestamptz, task_id uuid) returns text
+language sql stable
+return (to_jsonb(at) #>> '{}') || ' ' || task_id;
+
+comment on function rdq._page(timestamptz, uuid) is 'Returns the place of a task in a list, as the column page has it.';
+
+create or replace function rdq._page_end(after text, out at timestamptz, out task_id uuid)
+language plpgsql stable
+as $$
+begin
+  at := split_part(after collate "C", ' ', 1)::timestamptz;
+  task_id := split_part(after collate "C", ' ', 2)::uuid;
+exception when data_exception then
+  raise sqlstate 'RD002' using
+    message = format('after is not valid: %s', left(after, 80)),
+    hint = 'Give the value of the column "page" in the last row of the previous page.';
+end
+$$;
+
+comment on function rdq._page_end(text) is 'Reads what _page() has written. Refuses (RD002) any other text.';
+
 create or replace function rdq._dead_letter_page(filter jsonb, patterns text[], max_rows integer, after text)
 returns setof rdq._dead_letter
 language plpgsql stable
@@ -214,14 +242,7 @@ declare
   after_id uuid;
 begin
   perform rdq._check_count('max_rows', max_rows);
-  begin
-    after_at := split_part(after collate "C", ' ', 1)::timestamptz;
-    after_id := split_part(after collate "C", ' ', 2)::uuid;
-  exception when data_exception then
-    raise sqlstate 'RD002' using
-      message = format('after is not valid: %s', left(after, 80)),
-      hint = 'Give the value of the column "page" in the last row of the previous page.';
-  end;
+  select p.at, p.task_id into after_at, after_id from rdq._page_end(after) p;
   return query
   select l.*
   from unnest(rdq._newest_matching(filter, patterns, max_rows, after_at, after_id)) with ordinality p (task_id, place)

@@ -143,7 +143,10 @@ create or replace function rdq.purge_where(
   until timestamptz default null,
   dry_run boolean default false,
   reason text default null,
-  max_tasks integer default 10000
+  max_tasks integer default 10000,
+  redrive_id uuid default null,
+  task_ids uuid[] default null,
+  expected bigint default null
 ) returns table (purged bigint, remaining bigint)
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -154,39 +157,43 @@ set lock_timeout = '5s'
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  filter constant jsonb := rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until);
+  filter constant jsonb := rdq._selection(
+    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until), redrive_id, task_ids
+  );
   patterns constant text[] := rdq._queue_patterns('operator');
+  batch uuid[];
 begin
-  perform rdq._check_action_filter(filter);
   perform rdq._check_count('max_tasks', max_tasks);
-  purged := 0;
-  if not dry_run then
-    purged := rdq._purge_audited('purge_where', array(
-      select d.task_id
-      from rdq._dead_matching(filter, patterns) d
-      where d.dead_at <= moment
-      order by d.dead_at, d.task_id
-      limit max_tasks
-    ), moment, filter, reason, until => statement_timestamp() + nullif(current_setting('statement_timeout')::interval, '0') / 2);
-  end if;
-  select count(*) into remaining
-  from rdq._dead_matching(filter, patterns) d
-  where d.dead_at <= moment;
+  -- One statement, so that the batch is among what was counted.
+  select array(
+    select d.task_id
+    from rdq._dead_matching(filter, patterns) d
+    where d.dead_at <= moment and not dry_run
+    order by d.dead_at, d.task_id
+    limit max_tasks
+  ), case when expected is not null then rdq._count_selected(filter, patterns, moment, expected) end
+  into batch, remaining;
+  purged := rdq._purge_audited('purge_where', batch, moment, filter, reason,
+    until => statement_timestamp() + nullif(current_setting('statement_timeout')::interval, '0') / 2);
+  remaining := rdq._count_selected(filter, patterns, moment);
   return next;
 exception when lock_not_available then
   perform rdq._refuse_busy('the history of a dead letter that matches');
 end
 $$;
 
-comment on function rdq.purge_where(text, text, text, text, text, text, timestamptz, timestamptz, boolean, text, integer) is
+comment on function rdq.purge_where(text, text, text, text, text, text, timestamptz, timestamptz, boolean, text, integer, uuid, uuid[], bigint) is
 'Deletes dead letters that match the filter, oldest first. Returns how many it deleted and how many remain. One
 call deletes at most `max_tasks` (up to 10,000), and stops after half of the `statement_timeout`: call it again,
-each time in a new transaction, until none remains.
+each time in a new transaction, until none remains. `rdq.start_purge` goes on by itself instead.
 
 The filter is that of `rdq.dead_letters`; an empty one is refused. `dry_run` only counts. Dead letters that
 another transaction has locked are skipped. The audit gets one row for each queue.
 
-Errors: RD001, RD002, RD007, RD010.';
+- `task_ids`: only these tasks, at most 1,000. Those that are not dead letters of your queues do not match.
+- `expected`: the number of dead letters that you have seen. The call is refused if more or fewer match.
+
+Errors: RD001, RD002, RD003, RD004 (another number than `expected` matches), RD007, RD010.';
 
 create or replace function rdq._cancel_pending(task_id uuid) returns boolean
 language plpgsql
@@ -360,12 +367,13 @@ declare
   total bigint := 0;
 begin
   for gone in
-    select p.queue, count(*) as tasks
+    select p.queue, count(*) as tasks, array_agg(p.task_id) as ids
     from rdq._purge(task_ids, died_until, until) p
     group by p.queue
     order by p.queue
   loop
-    perform rdq._audit(action, queue => gone.queue, filter => filter, affected => gone.tasks, reason => reason);
+    perform rdq._audit(action, queue => gone.queue, affected => gone.tasks, reason => reason,
+      filter => case when filter ? 'task_ids' then jsonb_set(filter, '{task_ids}', to_jsonb(gone.ids)) else filter end);
     total := total + gone.tasks;
   end loop;
   return total;

@@ -33,7 +33,10 @@ create or replace function rdq.redrive_where(
   to_queue text default null,
   to_handler text default null,
   to_handler_version text default null,
-  out_of_order boolean default false
+  out_of_order boolean default false,
+  redrive_id uuid default null,
+  task_ids uuid[] default null,
+  request_id text default null
 ) returns table (
   redrive_id uuid,
   state text,
@@ -43,79 +46,45 @@ create or replace function rdq.redrive_where(
   groups jsonb,
   warnings text[]
 )
-language plpgsql security definer
+language sql security definer
 set search_path = pg_catalog, pg_temp
 as $$
-declare
-  run rdq.redrive_run;
-  matched_in record;
-begin
-  perform rdq._check_pace(spread, per_second, canary, halt_at, halt_min), rdq._check_target(to_queue, to_handler, to_handler_version);
-  run := rdq._new_redrive(
-    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until), reason
-  );
-  run.per_second := case
-    when per_second is not null then per_second
-    when spread > interval '0' and run.matched > 0 then run.matched / extract(epoch from spread)
-  end;
-  run.canary := coalesce(canary, 0);
-  run.phase := case when run.canary > 0 and run.matched > 0 then 'CANARY' else 'REST' end;
-  run.halt_at := halt_at;
-  run.halt_min := halt_min;
-  run.to_queue := to_queue;
-  run.to_handler := to_handler;
-  run.to_handler_version := to_handler_version;
-  run.out_of_order := coalesce(out_of_order, false);
-  perform rdq._check_order(run, array_agg(q.queue)) from rdq.queue q where q.lane_order = 'strict' having count(*) > 0;
-  if dry_run then
-    return query
-    select
-      null::uuid, 'DRY_RUN', run.matched, 0::bigint, 0::bigint,
-      rdq._redrive_groups(run.filter, run.queues), rdq._redrive_warnings(run);
-    return;
-  end if;
-  insert into rdq.redrive_run select run.*;
-  -- One row for each queue, so that everybody who may see a queue can see what was done to it.
-  for matched_in in
-    select m.queue, m.matched
-    from rdq._matched_by_queue(run) m
-    union all
-    select queue, 0 where run.matched = 0
-    order by 1
-  loop
-    perform rdq._audit('redrive_where', queue => matched_in.queue, redrive_id => run.redrive_id, filter => run.filter,
-      affected => matched_in.matched, reason => reason, after => jsonb_strip_nulls(jsonb_build_object(
-        'to_queue', to_queue, 'to_handler', to_handler, 'to_handler_version', to_handler_version,
-        'out_of_order', nullif(out_of_order, false)
-      )));
-  end loop;
-  run := rdq._advance_redrive(run, 10000);
-  return query
-  select
-    run.redrive_id, run.state, run.matched, run.sent, run.key_held + run.no_span + run.no_longer_dead, null::jsonb, null::text[];
-end
+  select *
+  from rdq._redrive_where(
+    rdq._new_redrive(
+      rdq._selection(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until), redrive_id, task_ids),
+      spread, per_second, reason collate "C", canary, halt_at, halt_min, to_queue collate "C", to_handler collate "C",
+      to_handler_version collate "C", out_of_order, request_id collate "C"
+    ),
+    dry_run
+  )
 $$;
 
-comment on function rdq.redrive_where(text, text, text, text, text, text, timestamptz, timestamptz, interval, double precision, boolean, text, integer, double precision, integer, text, text, text, boolean) is
+comment on function rdq.redrive_where(text, text, text, text, text, text, timestamptz, timestamptz, interval, double precision, boolean, text, integer, double precision, integer, text, text, text, boolean, uuid, uuid[], text) is
 'Starts a bulk redrive: puts back every dead letter that matches the filter now, and none that dies later. The
 filter is that of `rdq.dead_letters`; an empty one is refused. The call itself sends the first batch, at most
 10,000 tasks, and `rdq.tick` the others. `rdq.redrive_status` shows the progress.
 
 - `dry_run`: changes nothing; returns how many dead letters match, their largest groups, and warnings about those
-  that would probably die again
+  that would probably die again, or that an unfinished redrive or purge is about to take
 - `spread` or `per_second`: sends the tasks evenly over this time, or at this rate
 - `canary`: sends this many tasks first, some of each cause, and the rest only when they have succeeded
 - `halt_at`, `halt_min`: halts the redrive when this share of the finished tasks has died again, but only after at
   least `halt_min` have finished. A null `halt_at` never halts.
 - `to_queue`, `to_handler`, `to_handler_version`: send the tasks to another place, permanently
 - `out_of_order`: allows a redrive into strict lanes that have not waited for these tasks
+- `redrive_id`: only tasks that died again after this earlier redrive
+- `task_ids`: only these tasks, at most 1,000. Those that are not dead letters of your queues do not match.
+- `request_id`: any text of up to 240 bytes. If your role has already started a redrive with it, the call returns that
+  one as it is now, and changes nothing. So a request whose answer was lost can be sent again.
 
 The redrive halts too if a task of the canary dies. It waits while a queue that its next tasks go to is paused. It
 skips a dead letter if a live task has its dedupe key, or if it was submitted after its own deadline. If another
 transaction has locked a dead letter, it is sent after that transaction has ended. `NOTIFY rdq_redrive` announces
 every change of state. The tasks run within the limits, the breaker and the order of their lanes.
 
-Errors: RD001, RD002, RD004 (a task would run out of order), RD007, RD010 (`to_queue` is being dropped).';
+Errors: RD001, RD002, RD003, RD004 (a task would run out of order), RD007, RD010, RD011 (`request_id` was used with
+another filter or target).';
 
 create or replace function rdq._may_see_redrive(queues text[], filter jsonb, patterns text[]) returns boolean
 language sql immutable
@@ -186,7 +155,7 @@ cross join lateral (
   where r.settled_at is null and o.redrive_id = r.redrive_id and o.outcome is not null
 ) u
 where rdq._may_see_redrive(r.queues, r.filter, (select rdq._queue_patterns('viewer')))
-order by r.began_at desc;
+order by r.began_at desc, r.redrive_id desc;
 
 comment on view rdq.redrives is
 'The bulk redrives of the queues that you may see, newest first. `matched` dead letters matched at the start. Of
@@ -247,6 +216,119 @@ comment on function rdq.cancel_redrive(uuid, text) is
 'Ends a redrive permanently. Tasks that it has sent continue; the others stay dead letters. Errors: RD003, RD004,
 RD010.';
 
+create or replace function rdq.alter_redrive(redrive_id uuid, per_second double precision, reason text default null)
+returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set extra_float_digits = 1
+as $$
+declare
+  run rdq.redrive_run;
+begin
+  perform rdq._check_pace(null, per_second, null, null, 1);
+  run := rdq._lock_redrive(redrive_id, '{RUNNING,PAUSED,HALTED}', 'alter_redrive');
+  if run.per_second is not distinct from per_second then
+    return;
+  end if;
+  update rdq.redrive_run r
+  set per_second = alter_redrive.per_second,
+    -- The next task follows the last one by the new step. The old one may be a quarter of an hour.
+    next_due_at = r.next_due_at + case when r.sent = 0 then '0' else
+      make_interval(secs => coalesce(1 / alter_redrive.per_second, 0) - coalesce(1 / r.per_second, 0))
+    end
+  where r.redrive_id = run.redrive_id;
+  perform rdq._audit('alter_redrive', redrive_id => run.redrive_id, queue => run.filter ->> 'queue', reason => reason,
+    before => jsonb_build_object('per_second', run.per_second), after => jsonb_build_object('per_second', per_second));
+  perform rdq._announce_redrive(run);
+end
+$$;
+
+comment on function rdq.alter_redrive(uuid, double precision, text) is
+'Changes the pace of an unfinished redrive to `per_second` tasks a second; null means as fast as possible. Tasks that it
+has sent keep their times: its canary, and those of the next ten seconds. Errors: RD002, RD003, RD004, RD010.';
+
+create or replace function rdq._redrive_where(run rdq.redrive_run, dry_run boolean)
+returns table (redrive_id uuid, state text, matched bigint, sent bigint, skipped bigint, groups jsonb, warnings text[])
+language plpgsql
+as $$
+begin
+  if dry_run then
+    perform rdq._check_order(run);
+    return query
+    select
+      null::uuid, 'DRY_RUN', run.matched, 0::bigint, 0::bigint,
+      rdq._redrive_groups(run.filter, run.queues), rdq._overlaps(run.filter, run.queues) || rdq._redrive_warnings(run);
+    return;
+  end if;
+  if rdq._store_redrive(run) then
+    perform rdq._check_order(run);
+    -- One row for each queue, so that everybody who may see a queue can see what was done to it.
+    perform rdq._audit('redrive_where', queue => s.queue, redrive_id => run.redrive_id, filter => s.audited_filter,
+      affected => s.matched, reason => run.reason, after => jsonb_strip_nulls(jsonb_build_object(
+        'to_queue', run.to_queue, 'to_handler', run.to_handler, 'to_handler_version', run.to_handler_version,
+        'out_of_order', nullif(run.out_of_order, false)
+      )))
+    from (
+      select s.* from rdq._selected_by_queue(run.filter, run.queues, run.began_at) s
+      union all
+      select run.filter ->> 'queue', 0, run.filter where run.matched = 0
+      order by 1
+    ) s;
+    run := rdq._advance_redrive(run, 10000);
+  else
+    run := rdq._requested_before(run);
+  end if;
+  return query
+  select
+    run.redrive_id, run.state, run.matched, run.sent, run.key_held + run.no_span + run.no_longer_dead, null::jsonb, null::text[];
+end
+$$;
+
+comment on function rdq._redrive_where(rdq.redrive_run, boolean) is 'Starts a new bulk redrive, or says what it would do.';
+
+create or replace function rdq._store_redrive(run rdq.redrive_run) returns boolean
+language plpgsql
+set lock_timeout = '5s'
+as $$
+begin
+  insert into rdq.redrive_run select run.* on conflict (request_hash) where request_hash is not null do nothing;
+  return found;
+exception when lock_not_available then
+  perform rdq._refuse_busy('the redrive with this request_id');
+  return null;
+end
+$$;
+
+comment on function rdq._store_redrive(rdq.redrive_run) is
+'Stores a new bulk redrive. Returns false if its request is known; waits if another transaction is storing the same.';
+
+create or replace function rdq._requested_before(run rdq.redrive_run) returns rdq.redrive_run
+language plpgsql
+as $$
+declare
+  known constant rdq.redrive_run := rdq._redrive_run(
+    (select r.redrive_id from rdq.redrive_run r where r.request_hash = run.request_hash), 'operator'
+  );
+begin
+  -- The times of a filter are written in the zone of its session.
+  if (
+    select count(distinct (
+      r.filter - '{since,until}'::text[], (r.filter ->> 'since')::timestamptz, (r.filter ->> 'until')::timestamptz,
+      r.to_queue, r.to_handler, r.to_handler_version
+    ))
+    from unnest(array[known, run]) r
+  ) > 1 then
+    raise sqlstate 'RD011' using
+      message = format('this request_id has started redrive %s, with another filter or target; nothing was changed', known.redrive_id),
+      hint = 'Give each new redrive a request_id of its own.';
+  end if;
+  return known;
+end
+$$;
+
+comment on function rdq._requested_before(rdq.redrive_run) is
+'Returns the redrive that the same request has started before. Refuses (RD011) if that one does something else.';
+
 create or replace function rdq._check_pace(
   spread interval,
   per_second double precision,
@@ -291,14 +373,16 @@ $$;
 comment on function rdq._check_pace(interval, double precision, integer, double precision, integer) is
 'Refuses (RD002) an invalid pace, canary or halting rule of a bulk redrive.';
 
-create or replace function rdq._check_order(run rdq.redrive_run, strict_queues text[]) returns void
+create or replace function rdq._check_order(run rdq.redrive_run) returns void
 language plpgsql
 set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
+declare
+  strict_queues constant text[] := array(select q.queue from rdq.queue q where q.lane_order = 'strict');
 begin
-  if not run.out_of_order then
+  if not run.out_of_order and strict_queues <> '{}' then
     perform rdq._refuse_out_of_order(format('%s of the dead letters that match', count(*)))
     from rdq._dead_matching(run.filter, run.queues) d
     where coalesce(run.to_queue, d.queue) = any (strict_queues) and rdq._is_out_of_order(d.task_id, run.to_queue, run.to_handler)
@@ -307,17 +391,36 @@ begin
 end
 $$;
 
-comment on function rdq._check_order(rdq.redrive_run, text[]) is
+comment on function rdq._check_order(rdq.redrive_run) is
 'Refuses (RD004) a bulk redrive that would break a strict order, unless that was allowed.';
 
-create or replace function rdq._new_redrive(filter jsonb, reason text) returns rdq.redrive_run
+create or replace function rdq._new_redrive(
+  filter jsonb,
+  spread interval,
+  per_second double precision,
+  reason text,
+  canary integer,
+  halt_at double precision,
+  halt_min integer,
+  to_queue text,
+  to_handler text,
+  to_handler_version text,
+  out_of_order boolean,
+  request_id text
+) returns rdq.redrive_run
 language plpgsql
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
   run rdq.redrive_run;
 begin
-  perform rdq._check_action_filter(filter);
+  perform rdq._check_pace(spread, per_second, canary, halt_at, halt_min), rdq._check_target(to_queue, to_handler, to_handler_version);
+  if octet_length(request_id) not between 1 and 240 then
+    raise sqlstate 'RD002' using
+      message = format('request_id has %s bytes', octet_length(request_id)),
+      hint = 'Give 1 to 240 bytes, such as a random UUID.';
+  end if;
+  run.request_hash := sha256(convert_to(quote_literal(rdq._caller()) || request_id, 'UTF8'));
   run.redrive_id := rdq.uuid_v7();
   run.state := 'RUNNING';
   run.filter := filter;
@@ -337,31 +440,25 @@ begin
   run.no_longer_dead := 0;
   run.succeeded_before := 0;
   run.died_before := 0;
-  run.matched := (select coalesce(sum(m.matched), 0) from rdq._matched_by_queue(run) m);
+  run.matched := rdq._count_selected(filter, run.queues, moment);
+  run.per_second := case
+    when per_second is not null then per_second
+    when spread > interval '0' and run.matched > 0 then run.matched / extract(epoch from spread)
+  end;
+  run.canary := coalesce(canary, 0);
+  run.phase := case when run.canary > 0 and run.matched > 0 then 'CANARY' else 'REST' end;
+  run.halt_at := halt_at;
+  run.halt_min := halt_min;
+  run.to_queue := to_queue;
+  run.to_handler := to_handler;
+  run.to_handler_version := to_handler_version;
+  run.out_of_order := coalesce(out_of_order, false);
   return run;
 end
 $$;
 
-comment on function rdq._new_redrive(jsonb, text) is
+comment on function rdq._new_redrive(jsonb, interval, double precision, text, integer, double precision, integer, text, text, text, boolean, text) is
 'Returns a bulk redrive that has not sent anything yet, with the number of dead letters that match.';
-
-create or replace function rdq._matched_by_queue(run rdq.redrive_run) returns table (queue text, matched bigint)
-language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
-as $$
-begin
-  return query
-  select d.queue, count(*)
-  from rdq._dead_matching(run.filter, run.queues) d
-  where d.dead_at <= run.began_at
-  group by d.queue;
-end
-$$;
-
-comment on function rdq._matched_by_queue(rdq.redrive_run) is
-'Counts the dead letters of each queue that a bulk redrive matches.';
 
 create or replace function rdq._redrive_groups(filter jsonb, patterns text[]) returns jsonb
 language sql stable
@@ -370,6 +467,16 @@ as $$
   from (
     select g.fingerprint, g.handler, g.error_type, g.count, g.sample_message
     from rdq._dead_letter_groups(filter, patterns, 100, null) g
+    where not filter ? 'task_ids'
+    union all (
+      select d.fingerprint, min(d.handler), min(d.error_type), count(*), (array_agg(d.message order by d.dead_at desc))[1]
+      from rdq._oldest_selected(filter, patterns, 'infinity', null, '-infinity') s
+      cross join lateral (select d.* from rdq.dead d where d.task_id = s.task_id limit 1) d
+      where filter ? 'task_ids'
+      group by d.fingerprint
+      order by count(*) desc, d.fingerprint
+      limit 100
+    )
   ) g
 $$;
 
@@ -656,15 +763,18 @@ $$;
 comment on function rdq._send_canary(rdq.redrive_run) is 'Sends the canary of a redrive.';
 
 create or replace function rdq._canaries(run rdq.redrive_run) returns uuid[]
-language sql stable
+language plpgsql stable
 set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
+declare
+  task_ids uuid[];
+begin
   -- Takes the newest of each group, then the second newest, and so on, because the latest failures are most like those
   -- to come. Larger groups come first. Tasks that cannot get a new deadline are left out, and so are those that
   -- could not run before another dead letter of their lane.
-  select array_agg(c.task_id)
+  select array_agg(c.task_id) into task_ids
   from (select rdq._closed_queues(run) as queues) closed
   cross join lateral (
     select m.task_id
@@ -696,7 +806,9 @@ as $$
     ) m
     order by m.rank, g.size desc, g.fingerprint
     limit run.canary
-  ) c
+  ) c;
+  return task_ids;
+end
 $$;
 
 comment on function rdq._canaries(rdq.redrive_run) is
@@ -705,14 +817,6 @@ comment on function rdq._canaries(rdq.redrive_run) is
 create or replace function rdq._next_dead(run rdq.redrive_run, batch integer)
 returns table (task_ids uuid[], last_at timestamptz, last_id uuid, waits boolean)
 language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set enable_incremental_sort = off
-set jit = off
-set plan_cache_mode = force_custom_plan
--- Starts at the cursor and reads the index that fits the filter: a thousand take 1 ms. Sorting all that is left took
--- 170 ms with 90,000 left.
 as $$
 declare
   closed constant text[] := rdq._closed_queues(run);
@@ -725,13 +829,10 @@ begin
     coalesce(bool_or(d.waits), false)
   from (
     select
-      m.task_id, m.dead_at, row_number() over in_order as place,
+      m.task_id, m.dead_at, m.ordinality as place,
       bool_or(m.queue = any (closed)) over in_order as waits
-    from rdq._dead_matching(run.filter, run.queues) m
-    where (m.dead_at, m.task_id) > (run.cursor_at, run.cursor_id) and m.dead_at <= run.began_at
-    window in_order as (order by m.dead_at, m.task_id)
-    order by m.dead_at, m.task_id
-    limit batch
+    from rdq._oldest_selected(run.filter, run.queues, run.began_at, batch, run.cursor_at, run.cursor_id) with ordinality m
+    window in_order as (order by m.ordinality)
   ) d;
 end
 $$;
@@ -876,14 +977,12 @@ $$;
 comment on function rdq._redrive_run(uuid, text) is
 'Returns a bulk redrive. Refuses (RD003) one that does not exist, or that the caller may not see.';
 
-create or replace function rdq._move_redrive(redrive_id uuid, from_states text[], to_state text, action text, reason text)
-returns void
+create or replace function rdq._lock_redrive(redrive_id uuid, from_states text[], action text) returns rdq.redrive_run
 language plpgsql
 set lock_timeout = '5s'
 as $$
 declare
   run rdq.redrive_run := rdq._redrive_run(redrive_id, 'operator');
-  was rdq.redrive_run;
 begin
   select r.* into run from rdq.redrive_run r where r.redrive_id = run.redrive_id for update;
   if run.state <> all (from_states) then
@@ -891,7 +990,25 @@ begin
       message = format('redrive %s is %s; nothing was changed', run.redrive_id, run.state),
       hint = format('%s needs a redrive that is %s.', action, array_to_string(from_states, ' or '));
   end if;
-  was := run;
+  return run;
+exception when lock_not_available then
+  perform rdq._refuse_busy(format('redrive %s', redrive_id));
+  return null;
+end
+$$;
+
+comment on function rdq._lock_redrive(uuid, text[], text) is
+'Locks a bulk redrive for an operator. Refuses (RD003, RD004, RD010) one that is hidden, in another state, or stays locked.';
+
+create or replace function rdq._move_redrive(redrive_id uuid, from_states text[], to_state text, action text, reason text)
+returns void
+language plpgsql
+set lock_timeout = '5s'
+as $$
+declare
+  was constant rdq.redrive_run := rdq._lock_redrive(redrive_id, from_states, action);
+  run rdq.redrive_run := was;
+begin
   run := rdq._count_redriven(run);
   run.state := to_state;
   run.state_reason := rdq._clip_message(reason);

@@ -65,6 +65,8 @@ begin
         or exists (
           select from rdq.redrive_run r
           where r.settled_at is null and r.state = 'RUNNING' and coalesce(r.filter ->> 'queue' = c.queue, rdq._permitted(c.queue, r.queues))
+        ) or exists (
+          select from rdq.purge_run p where p.state = 'RUNNING' and coalesce(p.filter ->> 'queue' = c.queue, rdq._permitted(c.queue, p.queues))
         ) then 1
       else 0
     end

@@ -21,7 +21,14 @@ ENDLESS = "3s"
 AT_ONCE_SECONDS = 1.0
 # RD004 is what rdq.drop_queue answers where a queue is in use.
 BUSY = {"RD010", "55P03", "RD004"}
-OF_ANY_QUEUE = {"grant_access", "revoke_access", "pause_redrive", "cancel_redrive"}
+OF_ANY_QUEUE = {
+    "grant_access",
+    "revoke_access",
+    "pause_redrive",
+    "cancel_redrive",
+    "alter_redrive",
+    "cancel_purge",
+}
 """Rights are granted one at a time, and a tick carries on whichever redrive it comes upon."""
 
 SETTINGS = '{"backoff_base": 0, "jitter": 0, "lease": "1 hour", "lane_order": "strict"}'
@@ -40,6 +47,8 @@ select rdq.pause_redrive(r.redrive_id) from rdq.redrive_where(%(q)s, per_second 
 select rdq.cancel(rdq.submit(%(q)s, 'h', 'x', lane => 'blocked'));
 select rdq.submit(%(q)s, 'h', 'x', lane => 'a');
 select rdq.create_token(%(role)s, %(q)s);
+insert into rdq.purge_run (purge_id, state, filter, matched, actor, began_at)
+values (md5(%(q)s)::uuid, 'RUNNING', jsonb_build_object('queue', %(q)s::text), 1, 'ada', 'epoch');
 -- Written by nobody who lives, so that anybody may change it.
 select rdq.runner_seen('old runner of ' || %(q)s, 'host', '1', 'v', array[%(q)s]);
 update rdq.runner set seen_at = seen_at - interval '1 hour';
@@ -112,6 +121,7 @@ CALLS = {
         "fingerprint": "('h', 'E', 'm')",
         "redrive_status": "(%(running)s)",
         "redrives": "",
+        "purges": "",
         "audit_log": "",
         "endpoints": "",
         "runners": "",
@@ -131,6 +141,9 @@ CALLS = {
         "cancel_where": "(%(q)s)",
         "purge": "(%(dead)s)",
         "purge_where": "(%(q)s)",
+        "start_purge": "(%(q)s)",
+        "cancel_purge": "(md5(%(q)s)::uuid)",
+        "alter_redrive": "(%(running)s, 5)",
         "pause_queue": "(%(q)s)",
         "resume_queue": "('paused-' || %(q)s)",
         "pause_lane": "(%(q)s, 'a')",

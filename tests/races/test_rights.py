@@ -30,7 +30,8 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
     "cause_notes": ("select * from rdq.cause_notes()",),
     "dead_letter_totals": ("select * from rdq.dead_letter_totals('handler')",),
     "redrives": ("select * from rdq.redrives",),
-    "audit_log": ("select * from rdq.audit_log",),
+    "audit_log": ("select * from rdq.audit_log", "select * from rdq.audit_log()"),
+    "purges": ("select * from rdq.purges",),
     "endpoints": ("select * from rdq.endpoints",),
     "runners": ("select * from rdq.runners",),
     "lanes": ("select * from rdq.lanes",),
@@ -89,6 +90,10 @@ ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
             " from rdq.dead_letters where queue = %(queue)s",
         ),
     ),
+    "start_purge": (("RD007", "select rdq.start_purge(%(queue)s)"),),
+    "cancel_purge": (("RD003", "select rdq.cancel_purge(%(purge)s)"),),
+    "alter_redrive": (("RD003", "select rdq.alter_redrive(%(running)s, 5)"),),
+    "tasks": (("RD007", "select rdq.tasks(%(queue)s, 'DEAD')"),),
     "pause_queue": (("RD007", "select rdq.pause_queue(%(queue)s, 'another reason')"),),
     "resume_queue": (("RD007", "select rdq.resume_queue(%(queue)s)"),),
     "pause_lane": (("RD007", "select rdq.pause_lane(%(queue)s, %(queue)s)"),),
@@ -116,6 +121,10 @@ BULK: Mapping[str, tuple[str, str]] = {
         "select remaining from rdq.purge_where(since => '-infinity', dry_run => true)",
         "select purged from rdq.purge_where(since => '-infinity')",
     ),
+    "start_purge": (
+        "select matched from rdq.start_purge(since => '-infinity', dry_run => true)",
+        "select purged from rdq.start_purge(since => '-infinity')",
+    ),
     "reclaim": ("select 1", "select count(*) from rdq.reclaim()"),
     "tick": ("select 1", "select reclaimed from rdq.tick()"),
 }
@@ -137,7 +146,7 @@ HARMLESS: Mapping[str, str] = {
 
 @dataclass(frozen=True)
 class Holdings:
-    """What a queue holds: a task in each state, and two bulk redrives."""
+    """What a queue holds: a task in each state, two bulk redrives and a purge."""
 
     queue: str
     dead: UUID
@@ -146,6 +155,7 @@ class Holdings:
     done: UUID
     running: UUID
     paused: UUID
+    purge: UUID
 
 
 @dataclass(frozen=True)
@@ -242,6 +252,7 @@ def test_a_bulk_act_takes_all_of_its_own_and_nothing_of_others(
         "reclaim": 1,
         "tick": 1,
     }
+    own["start_purge"] = own["purge_where"]
     for name, queries in BULK.items():
         for query in queries:
             [row] = client.ask(query, {})
@@ -419,8 +430,13 @@ def furnish(owner: psycopg.Connection[Any], queue: str) -> Holdings:
     )
     value("select rdq.pause_queue(%s, %s)", queue, queue)
     waiting = submit(run_at="2999-01-01", dedupe_key=queue, lane=queue)
+    purge = value(
+        "insert into rdq.purge_run (purge_id, state, filter, matched, actor, began_at)"
+        " values (rdq.uuid_v7(), 'RUNNING', %s, 1, 'ada', 'epoch') returning purge_id",
+        Jsonb({"queue": queue}),
+    )
     # The last one is of one cause with that of the other queue.
-    return Holdings(queue, dead(lane=queue), waiting, held, done, running, paused)
+    return Holdings(queue, dead(lane=queue), waiting, held, done, running, paused, purge)
 
 
 def refusal(client: Client, query: str, values: Mapping[str, object]) -> tuple[str, str, str]:

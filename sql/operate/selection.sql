@@ -1,0 +1,140 @@
+-- Selection: which dead letters a bulk redrive or a bulk purge takes.
+--
+-- It is the filter of rdq.dead_letters, narrowed to a list of ids if somebody has picked single ones. Selections may
+-- overlap: whoever deletes the ticket first has the task, and a dry run says who else is about to.
+
+create or replace function rdq._selection(filter jsonb, redrive_id uuid, task_ids uuid[]) returns jsonb
+language plpgsql stable
+as $$
+begin
+  if cardinality(task_ids) not between 1 and 1000 or exists (select from unnest(task_ids) t (id) where t.id is null) then
+    raise sqlstate 'RD002' using
+      message = 'task_ids is empty, contains null, or has more than 1000 elements',
+      hint = 'Give 1 to 1000 ids. To act on more dead letters, describe them with a filter.';
+  end if;
+  filter := filter || jsonb_strip_nulls(jsonb_build_object(
+    'redrive_id', case when redrive_id is not null then (rdq._redrive_run(redrive_id, 'viewer')).redrive_id end,
+    'task_ids', (select array_agg(distinct t.id order by t.id) from unnest(task_ids) t (id))
+  ));
+  perform rdq._check_action_filter(filter);
+  return filter;
+end
+$$;
+
+comment on function rdq._selection(jsonb, uuid, uuid[]) is
+'Completes the filter of a bulk redrive or purge. Refuses (RD001, RD002, RD003, RD007) one that cannot be acted on.';
+
+create or replace function rdq._selected_by_queue(filter jsonb, patterns text[], died_until timestamptz)
+returns table (queue text, matched bigint, audited_filter jsonb)
+language plpgsql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+begin
+  return query
+  select d.queue, count(*), case when filter ? 'task_ids' then jsonb_set(filter, '{task_ids}', jsonb_agg(d.task_id)) else filter end
+  from rdq._dead_matching(filter, patterns) d
+  where d.dead_at <= died_until
+  group by d.queue;
+end
+$$;
+
+comment on function rdq._selected_by_queue(jsonb, text[], timestamptz) is
+'Counts the matching dead letters of each queue. audited_filter names no task of another queue.';
+
+create or replace function rdq._count_selected(filter jsonb, patterns text[], died_until timestamptz, expected bigint default null)
+returns bigint
+language plpgsql stable
+as $$
+declare
+  matched constant bigint := (select coalesce(sum(s.matched), 0) from rdq._selected_by_queue(filter, patterns, died_until) s);
+begin
+  if matched <> expected then
+    raise sqlstate 'RD004' using
+      message = format('the number of dead letters that match is %s, not %s; nothing was changed', matched, expected),
+      hint = 'Somebody else may have acted on them, or more may have died. Look at them again, and give the new number.';
+  end if;
+  return matched;
+end
+$$;
+
+comment on function rdq._count_selected(jsonb, text[], timestamptz, bigint) is
+'Counts the matching dead letters. Refuses (RD004) another number than the expected one, if that is given.';
+
+create or replace function rdq._oldest_selected(
+  filter jsonb,
+  patterns text[],
+  died_until timestamptz,
+  max_rows integer,
+  after_at timestamptz,
+  after_id uuid default '00000000-0000-0000-0000-000000000000'
+) returns table (task_id uuid, queue text, dead_at timestamptz)
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set enable_incremental_sort = off
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+begin
+  if filter ? 'task_ids' then
+    return query
+    select d.task_id, d.queue, d.dead_at
+    from unnest(rdq._task_ids(filter)) t (id)
+    cross join lateral (select d.* from rdq.dead d where d.task_id = t.id limit 1) d
+    where rdq._matches(d, filter, patterns) and (d.dead_at, d.task_id) > (after_at, after_id) and d.dead_at <= died_until
+    order by d.dead_at, d.task_id
+    limit max_rows;
+  else
+    -- Starts at the cursor and reads the index that fits the filter: a thousand take 1 ms. Sorting all that is left took
+    -- 170 ms with 90,000 left.
+    return query
+    select d.task_id, d.queue, d.dead_at
+    from rdq._dead_matching(filter, patterns) d
+    where (d.dead_at, d.task_id) > (after_at, after_id) and d.dead_at <= died_until
+    order by d.dead_at, d.task_id
+    limit max_rows;
+  end if;
+end
+$$;
+
+comment on function rdq._oldest_selected(jsonb, text[], timestamptz, integer, timestamptz, uuid) is
+'Returns the next matching dead letters after a cursor, in the order of their deaths.';
+
+create or replace function rdq._overlaps(filter jsonb, patterns text[]) returns text[]
+language plpgsql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  other record;
+  warnings text[] := '{}';
+begin
+  -- Names a run of more queues than the caller may see too, as the audit of the caller's own queue does.
+  for other in
+    select 'redrive ' || r.redrive_id as name, r.filter, r.queues, r.cursor_at, r.began_at
+    from rdq.redrive_run r
+    where r.settled_at is null and r.finished_at is null
+    union all
+    select 'purge ' || p.purge_id, p.filter, p.queues, p.cursor_at, p.began_at
+    from rdq.purge_run p
+    where p.state = 'RUNNING'
+    order by began_at desc
+  loop
+    warnings := warnings || array(
+      select format('%s also belong to %s, which has not finished: each is taken once, by whichever comes first', count(*), other.name)
+      from rdq._dead_matching(filter, patterns) d
+      where rdq._matches(d, other.filter, other.queues) and d.dead_at between other.cursor_at and other.began_at
+      having count(*) > 0
+    );
+    exit when cardinality(warnings) = 5;
+  end loop;
+  return warnings;
+end
+$$;
+
+comment on function rdq._overlaps(jsonb, text[]) is
+'Returns a warning for each of the five newest unfinished redrives and purges that will take matching dead letters.';
