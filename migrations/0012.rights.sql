@@ -1,4 +1,6 @@
--- Two more capabilities, and the tokens of the server.
+-- Two more capabilities, redaction, and the tokens of the server.
+
+alter table rdq.queue add column if not exists redact text[] collate "C" not null default '{}';
 
 alter table rdq.access
   drop constraint if exists access_capability_check,

@@ -29,6 +29,7 @@
 --   class of an error, backoff, when a task dies       base/policy.sql
 --   what is kept of long texts                         base/storable.sql
 --   who may do what in which queue                     base/access.sql, base/identity.sql
+--   who sees what of a payload                         operate/payload.sql
 --   what each setting of a queue may be                engine/queue.sql, _setting_rules()
 --   how many tasks a lane may start                    lanes/gate.sql, _room()
 --   which lane is next                                 lanes/turn.sql, lanes/serve.sql
@@ -130,6 +131,7 @@ set local client_encoding = 'UTF8';
 \ir operate/code_version.sql
 \ir operate/prefix.sql
 \ir operate/selection.sql
+\ir operate/payload.sql
 \ir operate/redrive.sql
 \ir operate/redrive_run.sql
 \ir operate/purge.sql

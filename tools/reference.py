@@ -29,8 +29,9 @@ HEAD = """\
 # SQL reference
 
 These are all functions and views of rdq. They are in the schema `rdq`, and grouped by the
-capability that a role needs to use them (`rdq.grant_access`). An operator may also do what a viewer
-may, and an admin may do everything. Pass optional parameters by name: `max_tasks => 10`.
+capability that a role needs to use them (`rdq.grant_access`). An inspector is also a viewer, an
+operator also an inspector, and an admin everything but a server.
+Pass optional parameters by name: `max_tasks => 10`.
 [Errors](errors.md) explains the codes, and [states and rules](../concepts/states.md) says what
 happens to a task.
 
@@ -44,6 +45,7 @@ SECTIONS = {
     "producer": "Producers",
     "worker": "Workers",
     "viewer": "Viewers",
+    "inspector": "Inspectors",
     "operator": "Operators",
     "admin": "Admins",
     "server": "Servers",

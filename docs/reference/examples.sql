@@ -174,6 +174,9 @@ from rdq.history(:'task_id');
 -- rdq.envelope
 select jsonb_pretty(rdq.envelope(:'task_id') - 'attempts' - 'dead') as envelope;
 
+-- rdq.payload
+select * from rdq.payload(:'task_id', max_bytes => 8);
+
 -- rdq.payload_text
 select rdq.payload_text(:'task_id');
 

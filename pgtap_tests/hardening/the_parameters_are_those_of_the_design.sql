@@ -30,6 +30,7 @@ insert into promised values
   ('note_cause', 2, '{queue,fingerprint,state,ticket_url,note,resolved_in}'),
   ('cause_notes', 0, '{queue,fingerprints,max_rows}'),
   ('history', 1, '{task_id}'),
+  ('payload', 1, '{task_id,max_bytes}'),
   ('payload_text', 1, '{task_id}'),
   ('full_id', 1, '{prefix,kind}'),
   ('envelope', 1, '{task_id}'),
@@ -108,7 +109,7 @@ select set_eq(
   '{text,json,jsonb,bytea}'::text[],
   'so does redrive');
 select is(
-  bool_and(e.parameters = '{task_id,payload,run_at,give_up_at,reason,content_type,headers,to_queue,to_handler,to_handler_version,expected_redrive_count,out_of_order}'), true, 'redrive has its parameters')
+  bool_and(e.parameters = '{task_id,payload,run_at,give_up_at,reason,content_type,headers,to_queue,to_handler,to_handler_version,expected_redrive_count,out_of_order,patch,if_life}'), true, 'redrive has its parameters')
 from existing e where e.name = 'redrive';
 
 select * from finish();

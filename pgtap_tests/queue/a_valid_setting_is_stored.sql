@@ -43,6 +43,7 @@ insert into sample values
   ('lane_weight', '10000', '10000'),
   ('lane_order', '"strict"', '"strict"'),
   ('lane_on_dead', '"park"', '"park"'),
+  ('redact', '["$.a[*].b"]', '["$.a[*].b"]'),
   ('breaker', '{}', '{"share": 0.5, "sample": 20, "cooldown": "00:00:30", "cap": "00:10:00", "probes": 1}'),
   ('notify', 'false', 'false');
 

@@ -68,7 +68,7 @@ def _completed(session: CommandSession, value: object) -> object:
 
 
 def command(
-    group: click.Group | None, name: str, *, changes: bool = False
+    group: click.Group | None, name: str, *, changes: bool = False, needs: str = "viewer"
 ) -> Callable[[Action], click.Command]:
     """Turn a function into a command.
 
@@ -78,6 +78,7 @@ def command(
     :param group: the group to add the command to; None adds it to none.
     :param changes: whether the command changes something, and so takes ``--actor``, and never
         waits in a pager.
+    :param needs: the capability that a command needs if it only looks.
     """
 
     def register(action: Action) -> click.Command:
@@ -100,7 +101,7 @@ def command(
             format_ = Format.JSON if as_json else Format.JSONL if as_jsonl else Format.TABLE
             try:
                 with connected(
-                    dsn, actor=actor, show_sql=show_sql, only_looks=not changes
+                    dsn, actor=actor, show_sql=show_sql, needs=None if changes else needs
                 ) as session:
                     given = {name: _completed(session, value) for name, value in parameters.items()}
                     status = action(session, Output(format_, wide, paged=not changes), **given)

@@ -21,6 +21,7 @@ COMMANDS = OnDemand(
     redrive="rdq_runner.cli.redrives:redrive",
     task="rdq_runner.cli.tasks:task",
     audit="rdq_runner.cli.audit:audit",
+    token="rdq_runner.cli.tokens:token",
     top="rdq_runner.cli.top:top",
     uninstall="rdq_runner.cli.schema:uninstall",
     completion="rdq_runner.cli.completion:completion",

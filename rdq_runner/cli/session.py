@@ -135,11 +135,11 @@ class CommandSession:
 
 @contextlib.contextmanager
 def connected(
-    dsn: str, *, actor: str | None, show_sql: bool, only_looks: bool = False
+    dsn: str, *, actor: str | None, show_sql: bool, needs: str | None = None
 ) -> Iterator[CommandSession]:
     """Open a session for the block, and turn errors of the database into a `CommandError`.
 
-    :param only_looks: the capability viewer is all that the block needs.
+    :param needs: the capability to suggest if the role lacks a privilege.
     """
     try:
         session = CommandSession(partial(_connect, dsn), actor=actor, show_sql=show_sql)
@@ -150,9 +150,9 @@ def connected(
     except UnicodeEncodeError as error:
         raise CommandError("an argument is not valid text in this system's encoding") from error
     except psycopg.Error as error:
-        if only_looks and isinstance(error, psycopg.errors.InsufficientPrivilege):
+        if needs and isinstance(error, psycopg.errors.InsufficientPrivilege):
             with contextlib.suppress(psycopg.Error), conninfo.connect(dsn) as connection:
-                hint = Functions(connection).grant_hint("viewer", None)
+                hint = Functions(connection).grant_hint(needs, None)
                 raise CommandError(str(explained(error)), hint=hint) from error
         raise explained(error) from error
 

@@ -203,6 +203,11 @@ def envelope(task_id: UUID) -> Statement:
     )
 
 
+def payload(task_id: UUID, max_bytes: int | None = None) -> Statement:
+    """Return what the caller may see of a payload, or its beginning."""
+    return _rows("payload", {"task_id": task_id, "max_bytes": max_bytes})
+
+
 def history(task_id: UUID) -> Statement:
     """Return every attempt of a task."""
     return _rows("history", {"task_id": task_id})

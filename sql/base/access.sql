@@ -48,8 +48,9 @@ comment on function rdq.grant_access(text, text, text[]) is
 
 - `producer`: submit tasks
 - `worker`: claim tasks and report how they ended
-- `viewer`: look at queues, tasks with their payloads, dead letters and the audit
-- `operator`: everything a viewer may do; also redrive, skip, cancel, purge, and pause queues and lanes
+- `viewer`: look at queues, tasks, dead letters and the audit, but not at payloads
+- `inspector`: everything a viewer may do; also read payloads, except what the queue''s setting `redact` hides
+- `operator`: everything an inspector may do; also redrive, skip, cancel, purge, and pause queues and lanes
 - `admin`: all of these, and configure queues, lanes and endpoints. An admin of every queue (`{*}`) may also give access
   and tokens, and delete old rows of the audit.
 - `server`: for the login of `rdq-server`: look up tokens, ask when a task is due, and do the periodic work
@@ -140,9 +141,9 @@ as $$
       '{version, my_access, tasks, queues, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes,
         dead_letter_timeline, history, envelope, fingerprint, redrive_status, redrives, purges, audit_log, endpoints, runners, doctor,
-        lanes, lane_status, lane_stats, why_waiting, dead_letter_totals, payload_text, full_id, grants,
-        _lane_names, _held_up_by, _doctor, _queue_patterns, _spent, _may_see_redrive, _word_characters}'),
-    ('inspector', '{inspector, viewer}', '{}'),
+        lanes, lane_status, lane_stats, why_waiting, dead_letter_totals, full_id, grants,
+        _lane_names, _held_up_by, _doctor, _queue_patterns, _spent, _may_see_redrive, _payload_fields, _word_characters}'),
+    ('inspector', '{inspector, viewer}', '{payload, payload_text}'),
     ('operator', '{operator, inspector, viewer, upkeep}',
       '{redrive, redrive_where, pause_redrive, resume_redrive, cancel_redrive, cancel, cancel_where, purge, purge_where,
         alter_redrive, start_purge, cancel_purge,

@@ -48,8 +48,8 @@ declare
   task constant rdq.task := rdq._task(task_id, 'viewer');
 begin
   return to_jsonb(task) - 'payload' - 'first_handler' - 'first_payload_hash'
+    || rdq._payload_fields(task.queue, task.payload)
     || jsonb_build_object(
-      'payload', translate(encode(task.payload, 'base64'), E'\n', ''),
       'status', rdq._status(task.id),
       'attempts', (
         select coalesce(jsonb_agg(to_jsonb(h) order by h.attempt_no), '[]')
@@ -66,24 +66,8 @@ $$;
 
 comment on function rdq.envelope(uuid) is
 'Returns the whole task as one JSON object: what was submitted (with the payload in base64), its status, every
-attempt, and its dead letter, if it has one. Errors: RD003.';
-
-create or replace function rdq.payload_text(task_id uuid) returns text
-language plpgsql stable security definer
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-  return convert_from((rdq._task(task_id, 'viewer')).payload, 'UTF8');
-exception when character_not_in_repertoire then
-  raise sqlstate 'RD002' using
-    message = format('the payload of task %s is not UTF-8 text', task_id),
-    hint = format('To get its bytes: select decode(rdq.envelope(%L) ->> ''payload'', ''base64'');', task_id);
-end
-$$;
-
-comment on function rdq.payload_text(uuid) is
-'Returns the payload of a task as text. To look into a JSON payload, cast the result to `jsonb`. Errors: RD002 (the
-payload is not UTF-8, or contains a NUL byte), RD003.';
+attempt, and its dead letter, if it has one. `payload` is left out unless you are an inspector of the queue. If
+some of it is hidden from you, there is also `"redacted": true`. Errors: RD003.';
 
 create or replace function rdq._task(task_id uuid) returns rdq.task
 language plpgsql stable
@@ -109,18 +93,29 @@ as $$
 declare
   found_task constant rdq.task := rdq._task(task_id);
 begin
-  if not rdq._permitted(found_task.queue, rdq._queue_patterns(capability)) then
-    if not rdq._permitted(found_task.queue, rdq._queue_patterns('viewer')) then
-      perform rdq._refuse_unknown_task(task_id);
-    end if;
-    perform rdq._require(capability, found_task.queue);
-  end if;
+  perform rdq._require_for_task(capability, found_task.queue, task_id);
   return found_task;
 end
 $$;
 
 comment on function rdq._task(uuid, text) is
-'Returns a task as it was submitted, if the caller has the capability in its queue. Otherwise a caller that may see
+'Returns a task as it was submitted, if the caller has the capability in its queue.';
+
+create or replace function rdq._require_for_task(capability text, queue text, task_id uuid) returns void
+language plpgsql stable
+as $$
+begin
+  if queue is null or not rdq._permitted(queue, rdq._queue_patterns(capability)) then
+    if queue is null or not rdq._permitted(queue, rdq._queue_patterns('viewer')) then
+      perform rdq._refuse_unknown_task(task_id);
+    end if;
+    perform rdq._require(capability, queue);
+  end if;
+end
+$$;
+
+comment on function rdq._require_for_task(text, text, uuid) is
+'Refuses a caller that lacks the capability in the queue of a task; null is no such task. A caller that may see
 the queue is told that it may not act there (RD007), and any other that the task does not exist (RD003).';
 
 create or replace function rdq._refuse_unknown_task(task_id uuid) returns void

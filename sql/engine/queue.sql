@@ -289,7 +289,8 @@ begin
     lane_weight = after.lane_weight,
     lane_order = after.lane_order,
     lane_on_dead = after.lane_on_dead,
-    breaker = after.breaker
+    breaker = after.breaker,
+    redact = after.redact
   where q.queue = _configure.queue collate "C";
   if rdq._waits_for_dead(before) and not rdq._waits_for_dead(after) then
     perform rdq._pass_dead(after.queue);
@@ -363,7 +364,8 @@ as $$
     ('lane_weight', 'integer', '1', 1, 10000),
     ('lane_order', 'free|strict', '"free"', null, null),
     ('lane_on_dead', 'block|skip|park', '"block"', null, null),
-    ('breaker', 'breaker', 'null', null, null)
+    ('breaker', 'breaker', 'null', null, null),
+    ('redact', 'paths', '[]', null, null)
 $$;
 
 comment on function rdq._setting_rules() is
@@ -445,6 +447,9 @@ begin
     when kind = 'rules' then
       wanted := 'an array of {"match": glob on error_type, "class": "TRANSIENT", "PERMANENT" or "AMBIGUOUS"}, at most 256 KiB';
       if rdq._are_error_rules(value) then return value; end if;
+    when kind = 'paths' then
+      wanted := 'an array of up to 100 paths of up to 240 bytes, such as $.card.number, $.items[*].iban, $.*."first name", or $ for all';
+      if rdq._are_paths(value) then return value; end if;
     when kind = 'ladder' then
       wanted := format('an array of 1 to 1000 intervals from %s to %s seconds', minimum, maximum);
       if jsonb_typeof(value) = 'array' and jsonb_array_length(value) between 1 and 1000 and not value @> '[null]' then

@@ -15,7 +15,9 @@ create or replace function rdq.redrive(
   to_handler text default null,
   to_handler_version text default null,
   expected_redrive_count integer default null,
-  out_of_order boolean default false
+  out_of_order boolean default false,
+  patch jsonb default null,
+  if_life integer default null
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -26,22 +28,25 @@ begin
   select r.*
   from rdq._redrive_one(
     task_id, convert_to(payload, 'UTF8'), run_at, give_up_at, reason, content_type, headers, to_queue, to_handler, to_handler_version,
-    expected_redrive_count, out_of_order
+    rdq._expected_life(if_life, expected_redrive_count), out_of_order, patch
   ) r;
 end
 $$;
 
-comment on function rdq.redrive(uuid, text, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean) is
+comment on function rdq.redrive(uuid, text, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer) is
 'Puts one dead letter back into its queue, with a new budget. Its id and its history stay.
 
 - `payload`, `content_type`, `headers`: replace those of the task. What you leave out stays the same, so give the
   content type too if the new payload has another one. The audit keeps the old and the new values.
+- `patch`: instead of `payload`, a JSON merge patch (RFC 7396): its members replace those of the payload, and null
+  removes one. All else stays, also what is hidden from you. Neither may contain `"[rdq:redacted]"`.
 - `run_at`: the earliest start
 - `give_up_at`: the new deadline. By default the task gets as much time as it had at first. A task that was
   submitted after its own deadline needs this argument.
-- `to_queue`, `to_handler`, `to_handler_version`: send the task to another place, permanently
-- `expected_redrive_count`: the `redrive_count` that you have seen. The call is refused if somebody else has
-  redriven the task since, even if it has died again.
+- `to_queue`, `to_handler`, `to_handler_version`: send the task to another place, permanently. Only its admins may
+  move a task out of a queue that has the setting `redact`.
+- `if_life`: the `redrive_count` that you have seen. The call is refused if somebody else has
+  redriven the task since, even if it has died again. `expected_redrive_count` is another name for it.
 - `out_of_order`: allows a redrive into a strict lane that has not waited for the task
 
 Errors: RD001, RD002, RD003, RD004 (the task is not dead, was redriven since you looked, or would run out of order),
@@ -59,7 +64,9 @@ create or replace function rdq.redrive(
   to_handler text default null,
   to_handler_version text default null,
   expected_redrive_count integer default null,
-  out_of_order boolean default false
+  out_of_order boolean default false,
+  patch jsonb default null,
+  if_life integer default null
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -70,12 +77,12 @@ begin
   select r.*
   from rdq._redrive_one(
     task_id, payload, run_at, give_up_at, reason, content_type, headers, to_queue, to_handler, to_handler_version,
-    expected_redrive_count, out_of_order
+    rdq._expected_life(if_life, expected_redrive_count), out_of_order, patch
   ) r;
 end
 $$;
 
-comment on function rdq.redrive(uuid, bytea, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean) is
+comment on function rdq.redrive(uuid, bytea, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer) is
 'Takes a new payload of bytes.';
 
 create or replace function rdq.redrive(
@@ -90,7 +97,9 @@ create or replace function rdq.redrive(
   to_handler text default null,
   to_handler_version text default null,
   expected_redrive_count integer default null,
-  out_of_order boolean default false
+  out_of_order boolean default false,
+  patch jsonb default null,
+  if_life integer default null
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -101,12 +110,12 @@ begin
   select r.*
   from rdq._redrive_one(
     task_id, convert_to(payload::text, 'UTF8'), run_at, give_up_at, reason, content_type, headers, to_queue, to_handler, to_handler_version,
-    expected_redrive_count, out_of_order
+    rdq._expected_life(if_life, expected_redrive_count), out_of_order, patch
   ) r;
 end
 $$;
 
-comment on function rdq.redrive(uuid, json, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean) is
+comment on function rdq.redrive(uuid, json, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer) is
 'Takes a new JSON payload, which is stored exactly as it was written.';
 
 create or replace function rdq.redrive(
@@ -121,7 +130,9 @@ create or replace function rdq.redrive(
   to_handler text default null,
   to_handler_version text default null,
   expected_redrive_count integer default null,
-  out_of_order boolean default false
+  out_of_order boolean default false,
+  patch jsonb default null,
+  if_life integer default null
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -132,12 +143,12 @@ begin
   select r.*
   from rdq._redrive_one(
     task_id, convert_to(payload::text, 'UTF8'), run_at, give_up_at, reason, content_type, headers, to_queue, to_handler, to_handler_version,
-    expected_redrive_count, out_of_order
+    rdq._expected_life(if_life, expected_redrive_count), out_of_order, patch
   ) r;
 end
 $$;
 
-comment on function rdq.redrive(uuid, jsonb, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean) is
+comment on function rdq.redrive(uuid, jsonb, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer) is
 'Takes a new JSON payload.';
 
 create or replace function rdq._redrive_one(
@@ -151,8 +162,9 @@ create or replace function rdq._redrive_one(
   to_queue text,
   to_handler text,
   to_handler_version text,
-  expected_redrive_count integer,
-  out_of_order boolean
+  if_life integer,
+  out_of_order boolean,
+  patch jsonb
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language plpgsql
 as $$
@@ -161,17 +173,25 @@ declare
   answer record;
   change record;
 begin
+  if payload is not null and patch is not null then
+    raise sqlstate 'RD002' using message = 'both payload and patch are given', hint = 'Give one of them.';
+  end if;
   perform rdq._check_edit(task, payload, content_type, headers, run_at, give_up_at);
   perform rdq._check_target(to_queue, to_handler, to_handler_version);
   -- _redrive() skips locked rows, but a task that was named is waited for.
   if not rdq._lock_ticket('rdq.dead', (
     select d.ctid
     from rdq.dead d
-    where d.task_id = task.id and (expected_redrive_count is null or d.life = expected_redrive_count)
+    where d.task_id = task.id and (if_life is null or d.life = if_life)
   ), task.id) then
     perform rdq._refuse_to_redrive(task.id);
   end if;
-  task := rdq._task(task.id);
+  task := rdq._task(task.id, 'operator');
+  perform rdq._check_move(task.queue, to_queue collate "C");
+  if patch is not null then
+    payload := rdq._patched(task, patch);
+    perform rdq._check_edit(task, payload, content_type, headers, run_at, give_up_at);
+  end if;
   select r.* into answer
   from rdq._redrive(
     array[task.id], array[run_at], give_up_at,
@@ -195,8 +215,21 @@ begin
 end
 $$;
 
-comment on function rdq._redrive_one(uuid, bytea, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean) is
+comment on function rdq._redrive_one(uuid, bytea, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb) is
 'Does the work of redrive(), with the payload as bytes.';
+
+create or replace function rdq._expected_life(if_life integer, expected_redrive_count integer) returns integer
+language plpgsql immutable
+as $$
+begin
+  if if_life <> expected_redrive_count then
+    raise sqlstate 'RD002' using message = 'if_life and expected_redrive_count differ', hint = 'They mean the same. Give only if_life.';
+  end if;
+  return coalesce(if_life, expected_redrive_count);
+end
+$$;
+
+comment on function rdq._expected_life(integer, integer) is 'Returns the argument of redrive() that has two names.';
 
 create or replace function rdq._check_target(to_queue text, to_handler text, to_handler_version text) returns void
 language plpgsql
@@ -235,6 +268,11 @@ begin
       message = format('give_up_at (%s) is before the first attempt', give_up_at),
       hint = 'Give a deadline later than run_at and now, or null for as much time as the task had at first.';
   end if;
+  if position(convert_to(rdq._redaction_mark(), 'UTF8') in payload) > 0 then
+    raise sqlstate 'RD002' using
+      message = format('the new payload contains %s, which would overwrite a hidden value; nothing was changed', rdq._redaction_mark()),
+      hint = 'Give a patch that has only the values that you want to change.';
+  end if;
   -- Values that stay the same are not checked again, even if the queue's limits have changed.
   task.payload := coalesce(payload, '');
   task.content_type := coalesce(content_type, task.content_type);
@@ -245,7 +283,7 @@ end
 $$;
 
 comment on function rdq._check_edit(rdq.task, bytea, text, jsonb, timestamptz, timestamptz) is
-'Refuses (RD002, RD006) new values in a redrive that submit() would refuse too.';
+'Refuses (RD002, RD006) new values in a redrive that submit() would refuse too, and a redacted payload.';
 
 create or replace function rdq._refuse_to_redrive(task_id uuid) returns void
 language plpgsql
@@ -290,7 +328,10 @@ begin
   select jsonb_object_agg(b.key, b.value), jsonb_object_agg(a.key, a.value)
   into before, after
   from jsonb_each(rdq._editable(was)) b
-  join jsonb_each(rdq._editable(edited)) a on a.key = b.key and a.value <> b.value;
+  join jsonb_each(rdq._editable(edited)) a on a.key = b.key
+  where a.value <> b.value
+    -- Otherwise the audit would tell whether somebody has guessed a hidden value.
+    or a.key = 'payload' and payload is not null and cardinality(rdq._hidden_paths(was.queue)) > 0;
 end
 $$;
 

@@ -167,7 +167,19 @@ have not reported yet. Null `queues` means all queues. `alive` is true if a runn
 seconds.';
 
 create or replace view rdq.audit_log with (security_barrier) as
-select a.*
+select
+  a.id, a.at, a.actor, a.action, a.queue, a.task_id, a.redrive_id, a.filter, a.affected, a.reason,
+  case
+    when a.action = 'redrive' and a.before ? 'payload'
+      then a.before || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.before ->> 'payload', 'base64'))
+    else a.before
+  end as before,
+  case
+    when a.action = 'redrive' and a.after ? 'payload'
+      then a.after || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.after ->> 'payload', 'base64'))
+    else a.after
+  end as after,
+  a.login
 from rdq.audit a
 where (select rdq._queue_patterns('viewer')) is null
   or a.queue like any ((select rdq._queue_patterns('viewer'))::text[])
@@ -185,4 +197,5 @@ order by a.id desc;
 comment on view rdq.audit_log is
 'What operators, admins and retention have changed, newest first: who, when, what, how many and why, with the
 values before and after. `actor` is the setting `rdq.actor`, or otherwise the user of the session. `login` is always
-the user of the session.';
+the user of the session. The `payload` of an edit is null unless you are an inspector of the queue, and is redacted
+as in `rdq.envelope`.';

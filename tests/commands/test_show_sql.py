@@ -62,6 +62,9 @@ CALLS: dict[str, tuple[list[str], int]] = {
     "task show": (["{live}"], 0),
     "task why": (["{live}"], 0),
     "task cancel": (["{live}", "--reason", "why"], 0),
+    "token create": (["pg_monitor", "--for", "shop", "--expires-at", "2h"], 0),
+    "token list": ([], 0),
+    "token revoke": (["{token}"], 0),
     "audit": (["--queue", "payments", "--since", "2h", "--who", "x", "--task", "{dead}"], 0),
     "top": (["--once"], 0),
 }
@@ -89,8 +92,10 @@ def scene(dead: Dead, db: Connection, monkeypatch: pytest.MonkeyPatch) -> Scene:
     db.execute("""select rdq.create_queue('orders', '{"lane_order": "strict"}')""")
     [(head,)] = db.execute("select rdq.submit('orders', 'ship', 'x', lane => %s)", [LANE])
     db.execute("select rdq.cancel(%s)", [head])
+    [(token,)] = db.execute("select rdq.create_token('pg_monitor')")
     return {
         "dead": first,
+        "token": token,
         "cause": cause,
         "head": head,
         "edited": edited,

@@ -114,7 +114,6 @@ CALLS = {
         "cause_notes": "(%(q)s)",
         "history": "(%(dead)s)",
         "dead_letter_totals": "('handler', %(q)s)",
-        "payload_text": "(%(dead)s)",
         "full_id": "(%(dead)s::text)",
         "grants": "",
         "envelope": "(%(dead)s)",
@@ -131,6 +130,7 @@ CALLS = {
         "lane_stats": "()",
         "why_waiting": "(%(due)s)",
     },
+    "inspector": {"payload": "(%(dead)s)", "payload_text": "(%(dead)s)"},
     "operator": {
         "redrive": "(%(dead)s, 'edited'::text)",
         "redrive_where": "(%(q)s)",

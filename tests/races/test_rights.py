@@ -45,6 +45,7 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
 ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
     "history": (("RD003", "select * from rdq.history(%(dead)s)"),),
     "envelope": (("RD003", "select rdq.envelope(%(dead)s)"),),
+    "payload": (("RD003", "select rdq.payload(%(dead)s)"),),
     "payload_text": (("RD003", "select rdq.payload_text(%(dead)s)"),),
     "full_id": (
         ("RD003", "select rdq.full_id(%(dead)s::text)"),
@@ -137,6 +138,7 @@ HARMLESS: Mapping[str, str] = {
     "my_access": "select * from rdq.my_access()",
     "grants": "select * from rdq.grants",
     "_queue_patterns": "select rdq._queue_patterns('operator')",
+    "_payload_fields": "select rdq._payload_fields('mails', '')",
     "_spent": "select rdq._spent(1, 1, 1)",
     "_word_characters": "select rdq._word_characters()",
     "_may_see_redrive": "select rdq._may_see_redrive('{}', '{}', '{}')",

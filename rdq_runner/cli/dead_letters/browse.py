@@ -11,6 +11,7 @@ import click
 
 from rdq_runner.cli.command import command, shortened_id
 from rdq_runner.cli.dead_letters.filters import FilterOptions, filter_options
+from rdq_runner.cli.exits import CommandError
 from rdq_runner.cli.on_demand import OnDemand
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.output.times import duration
@@ -69,6 +70,7 @@ _SHOWN_FIRST: Final = ("id", "queue", "handler", "status", "reason", "error_type
 _PAGE_ROWS: Final = 1000
 # A longer payload is cut when it is shown with its task.
 _PAYLOAD_CHARACTERS: Final = 4000
+_HIDDEN: Final = "(hidden: it needs the capability inspector)"
 
 task_id_argument = click.argument("task_id", type=click.UUID)
 _task_id = click.argument("task_id", type=shortened_id("task"))
@@ -226,13 +228,15 @@ def _show(session: CommandSession, output: Output, task_id: UUID, payload: bool)
       rdq-runner dlq show 01980000-0000-7000-8000-000000000000 --payload
     """
     envelope: Row = session.row(statements.envelope(task_id))["envelope"]
-    content = b64decode(envelope["payload"])
     if payload:
-        _write(content)
+        _write(payload_of(envelope))
+        if envelope.get("redacted"):
+            click.echo("this is not the whole payload: the queue redacts it", err=True)
     elif output.is_table:
         dead = envelope.pop("dead") or {}
         shown = dict.fromkeys(_SHOWN_FIRST) | envelope | dead
-        shown |= {"attempts": len(envelope["attempts"]), "payload": readable(content)}
+        content = readable(payload_of(envelope)) if "payload" in envelope else _HIDDEN
+        shown |= {"attempts": len(envelope["attempts"]), "payload": content}
         if not output.wide:
             shown = {name: value for name, value in shown.items() if value not in (None, {})}
         output.record(shown, session.now)
@@ -259,6 +263,16 @@ def say_if_cut(rows: list[Row]) -> None:
     """Say so if the database has left rows out."""
     if rows and rows[0]["cut"]:
         click.echo("there are more rows; raise --limit, or narrow the filter", err=True)
+
+
+def payload_of(envelope: Row) -> bytes:
+    """Return the payload of a task; raise a `CommandError` if the role may not see it."""
+    if "payload" not in envelope:
+        raise CommandError(
+            f"your role may not see the payloads of queue {envelope['queue']!r}",
+            hint="An admin can give it the capability inspector, with rdq.grant_access.",
+        )
+    return b64decode(envelope["payload"])
 
 
 def readable(payload: bytes) -> str:

@@ -12,13 +12,14 @@ from uuid import UUID
 import click
 
 from rdq_runner.cli.command import ask, command, confirmed, on_terminal, option_group
-from rdq_runner.cli.dead_letters.browse import task_id_argument
+from rdq_runner.cli.dead_letters.browse import payload_of, task_id_argument
 from rdq_runner.cli.dead_letters.editor import Draft
 from rdq_runner.cli.dead_letters.redrive_options import (
     Edit,
     Target,
     editor_options,
     is_json,
+    require_unredacted,
     revert_options,
     target_options,
     text_or_bytes,
@@ -124,6 +125,7 @@ def revert_dead_letter(
     letter = _DeadLetter.read(session, task_id)
     undone = _find_edit(session, task_id, audit_id)
     before = undone["before"]
+    require_unredacted(before, task_id)
     when = relative(undone["at"], session.now)
     click.echo(visible(f"undoing edit {undone['id']} by {undone['actor']}, {when}"), err=True)
     if before.keys() & {"queue", "handler", "handler_version"}:
@@ -192,11 +194,8 @@ class _DeadLetter:
                 hint="Only dead letters can be edited. 'rdq-runner task cancel' turns a task that"
                 " waits or is running into one.",
             )
-        content = _Content(
-            payload=b64decode(envelope["payload"]),
-            content_type=envelope["content_type"],
-            headers=envelope["headers"],
-        )
+        require_unredacted(envelope, task_id)
+        content = _Content(payload_of(envelope), envelope["content_type"], envelope["headers"])
         return cls(task_id, content, envelope["dead"]["life"])
 
     def redrive(
@@ -234,7 +233,7 @@ class _DeadLetter:
             **unchanged,
             **target.arguments,
             "reason": confirmation.reason,
-            "expected_redrive_count": self.redrive_count,
+            "if_life": self.redrive_count,
         }
         row = session.row(statements.redrive(self.task_id, arguments))
         output.record({"task_id": self.task_id, **row}, session.now)

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from math import isfinite
 from typing import Any, Final
+from uuid import UUID
 
 import click
 from psycopg.types.json import Jsonb
@@ -24,6 +25,7 @@ class Edit:
     """What a redrive changes in one task; None leaves a value as it is."""
 
     payload: str | bytes | None = None
+    patch: str | None = None
     content_type: str | None = None
     headers: Mapping[str, str] | None = None
     run_at: Moment | None
@@ -52,6 +54,8 @@ class Edit:
         """Return the arguments for ``rdq.redrive``."""
         return {
             "payload": self.payload,
+            # Sent as it was typed, because Python would round its numbers.
+            "patch": self.patch,
             "run_at": resolve_time(self.run_at, session),
             "give_up_at": resolve_time(self.give_up_at, session),
             "content_type": self.content_type,
@@ -112,6 +116,15 @@ class Pace:
         return ", ".join(parts) or "all at once"
 
 
+def require_unredacted(values: Mapping[str, object], task_id: UUID) -> None:
+    """Raise a `CommandError` if an envelope, or a value of the audit, hides some of its payload."""
+    if values.get("redacted") or values.get("payload", "") is None:
+        raise CommandError(
+            "you may not see the whole payload, so it cannot be written back; nothing was changed",
+            hint=f"Change single values with: rdq-runner dlq redrive {task_id} --patch JSON",
+        )
+
+
 def text_or_bytes(payload: bytes) -> str | bytes:
     """Return a payload as text if PostgreSQL and an editor can handle it as text."""
     try:
@@ -159,6 +172,14 @@ def _read(name: str) -> bytes:
     return content
 
 
+def _patch(text: str) -> str:
+    try:
+        json.loads(text)
+    except ValueError as error:
+        raise click.BadParameter(f"it is not JSON: {error}") from error
+    return text
+
+
 def _header(text: str) -> tuple[str, str]:
     name, equals, value = text.partition("=")
     if not equals or not name:
@@ -184,6 +205,12 @@ _payload_options: Final = (
     click.option("--payload", metavar="TEXT", help="New payload."),
     click.option(
         "--payload-file", type=click.Path(), help="File with the new payload; - reads stdin."
+    ),
+    click.option(
+        "--patch",
+        type=_patch,
+        metavar="JSON",
+        help="Change only these members of a JSON payload; null removes one.",
     ),
 )
 _type_options: Final = (

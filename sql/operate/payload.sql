@@ -1,0 +1,233 @@
+-- Payloads as people see and patch them.
+--
+-- A viewer sees no payload. An inspector sees it without what the queue's setting redact names, and an admin of the queue
+-- sees all of it. Whatever shows a payload to people passes it through _redacted(); only a claim does not. The content
+-- type plays no part, because an operator can change it.
+--
+-- Payloads are taken apart as json, not as jsonb, so that numbers and the order of keys stay as they were written. The
+-- parser's errors quote their input, so none of them leaves this file.
+
+create or replace function rdq.payload(task_id uuid, max_bytes integer default null)
+returns table (payload bytea, content_type text, size_bytes integer, truncated boolean, redacted boolean)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  queue constant text := (select t.queue from rdq.task t where t.id = task_id);
+begin
+  if max_bytes < 0 then
+    raise sqlstate 'RD002' using
+      message = format('max_bytes is %s', max_bytes),
+      hint = 'Give 0 or more, or null for the whole payload.';
+  end if;
+  perform rdq._require_for_task('inspector', queue, task_id);
+  -- Not by _task(), which reads all of a long payload. octet_length() reads none of it, and substr() its beginning.
+  return query
+  select
+    substr(s.content, 1, least(max_bytes, octet_length(s.content))), rdq._content_type(t.content_type), octet_length(s.content),
+    coalesce(octet_length(s.content) > max_bytes, false), r.content is not null
+  from rdq.task t
+  cross join lateral rdq._redacted(t.payload, rdq._hidden_paths(t.queue)) r (content)
+  cross join lateral (select coalesce(r.content, t.payload)) s (content)
+  where t.id = task_id;
+end
+$$;
+
+comment on function rdq.payload(uuid, integer) is
+'Returns the payload of a task, or its first `max_bytes` bytes, which may end within a character. `truncated` tells
+whether there is more, and `size_bytes` how much you would get without a limit. `redacted` tells whether values were
+replaced by `"[rdq:redacted]"`, as the queue''s setting `redact` demands for everybody but its admins.
+
+Errors: RD002, RD003, RD007.';
+
+create or replace function rdq.payload_text(task_id uuid) returns text
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  return (select convert_from(p.payload, 'UTF8') from rdq.payload(task_id) p);
+exception when character_not_in_repertoire then
+  raise sqlstate 'RD002' using
+    message = format('the payload of task %s is not UTF-8 text', task_id),
+    hint = format('To get its bytes: select payload from rdq.payload(%L);', task_id);
+end
+$$;
+
+comment on function rdq.payload_text(uuid) is
+'Returns what `rdq.payload` does, as text. To look into a JSON payload, cast the result to `jsonb`. Errors: RD002 (the
+payload is not UTF-8, or contains a NUL byte), RD003, RD007.';
+
+create or replace function rdq._payload_fields(queue text, payload bytea) returns jsonb
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  redacted bytea;
+begin
+  if rdq._permitted(queue, rdq._queue_patterns('inspector')) is not true then
+    return '{}';
+  end if;
+  redacted := rdq._redacted(payload, rdq._hidden_paths(queue) collate "C");
+  return jsonb_build_object('payload', translate(encode(coalesce(redacted, payload), 'base64'), E'\n', ''))
+    || case when redacted is null then '{}'::jsonb else '{"redacted": true}' end;
+end
+$$;
+
+comment on function rdq._payload_fields(text, bytea) is
+'Returns what an envelope or the audit shows the caller of a payload of this queue, as a JSON object.';
+
+create or replace function rdq._hidden_paths(queue text) returns text[]
+language plpgsql stable
+as $$
+begin
+  if rdq._permitted(queue, rdq._queue_patterns('admin')) then
+    return '{}';
+  end if;
+  -- The audit outlives a queue, and then nobody knows what was secret.
+  return coalesce((select q.redact from rdq.queue q where q.queue = _hidden_paths.queue collate "C"), '{$}');
+end
+$$;
+
+comment on function rdq._hidden_paths(text) is 'Returns the paths that are hidden from the caller in the payloads of a queue.';
+
+create or replace function rdq._redaction_mark() returns text
+language sql immutable
+return '"[rdq:redacted]"';
+
+comment on function rdq._redaction_mark() is 'Returns the JSON text that stands for a hidden value.';
+
+create or replace function rdq._path_steps(path text) returns jsonb
+language sql immutable strict
+return (
+  select coalesce(jsonb_agg(coalesce(s.part[2], s.part[3]) order by s.place), '[]')
+  from regexp_matches(path collate "C", E'(\\.([A-Za-z0-9_-]+)|\\."([^"\\\\]*)"|\\.\\*|\\[\\*\\])', 'g') with ordinality s (part, place)
+  having path collate "C" = concat('$', string_agg(s.part[1], '' order by s.place))
+);
+
+comment on function rdq._path_steps(text) is
+'Returns the keys of a path such as $.items[*]."card number", with null for a wildcard; null if it is not valid.';
+
+create or replace function rdq._are_paths(value jsonb) returns boolean
+language sql immutable
+return case when jsonb_typeof(value) = 'array' then jsonb_array_length(value) <= 100 and not exists (
+  select from jsonb_array_elements_text(value) p (path) where octet_length(p.path) > 240 or rdq._path_steps(p.path) is null
+) end;
+
+comment on function rdq._are_paths(jsonb) is 'Tells whether a value is valid for the setting redact.';
+
+create or replace function rdq._redacted(payload bytea, paths text[]) returns bytea
+language plpgsql stable
+as $$
+declare
+  document json;
+begin
+  if cardinality(paths) = 0 then
+    return null;
+  end if;
+  if octet_length(payload) <= 1048576 then
+    document := convert_from(payload, 'UTF8')::json;
+  end if;
+  -- A bare string may be JSON that was encoded twice.
+  if json_typeof(document) in ('object', 'array') then
+    return convert_to(rdq._hide(document, array(select rdq._path_steps(p.path) from unnest(paths) p (path)), 0), 'UTF8');
+  end if;
+  raise data_exception;
+exception when data_exception or program_limit_exceeded then
+  return convert_to(rdq._redaction_mark(), 'UTF8');
+end
+$$;
+
+comment on function rdq._redacted(bytea, text[]) is
+'Returns a payload without the values at these paths, or null if nothing in it is hidden. Hides all of a payload
+that is not a JSON object or array of at most 1 MiB.';
+
+create or replace function rdq._hide(value json, paths jsonb[], depth integer) returns text
+language plpgsql stable strict
+as $$
+begin
+  -- Each level parses its text again, so the depth is limited.
+  if '[]' = any (paths) or depth > 32 then
+    return rdq._redaction_mark();
+  end if;
+  case json_typeof(value)
+    when 'object' then
+      return (
+        select '{' || string_agg(format('%s: %s', to_json(m.key), coalesce(h.content, m.value::text)), ', ' order by m.ordinality) || '}'
+        from json_each(_hide.value) with ordinality m
+        cross join lateral rdq._hide(
+          m.value, (select array_agg(p.steps - 0) from unnest(paths) p (steps) where coalesce(p.steps ->> 0 = m.key, true)), depth + 1
+        ) h (content)
+        having count(h.content) > 0
+      );
+    when 'array' then
+      -- A path need not mention an array: it applies to each element as well.
+      paths := array(select unnest(paths) union select p.steps - 0 from unnest(paths) p (steps) where p.steps ->> 0 is null);
+      return (
+        select '[' || string_agg(coalesce(h.content, e.value::text), ', ' order by e.ordinality) || ']'
+        from json_array_elements(_hide.value) with ordinality e
+        cross join lateral rdq._hide(e.value, paths, depth + 1) h (content)
+        having count(h.content) > 0
+      );
+    else
+      return null;
+  end case;
+end
+$$;
+
+comment on function rdq._hide(json, jsonb[], integer) is
+'Does the work of _redacted() for one value, with the steps that are left of the paths that lead to it.';
+
+create or replace function rdq._check_move(queue text, to_queue text) returns void
+language plpgsql stable
+as $$
+begin
+  if to_queue collate "C" <> queue and cardinality(rdq._hidden_paths(queue)) > 0 then
+    raise sqlstate 'RD007' using
+      message = format('queue "%s" redacts its payloads, so only its admins may move tasks out of it', queue),
+      hint = 'Redrive without to_queue, or ask an admin. If you mean the tasks of another queue, name that queue in the filter.';
+  end if;
+end
+$$;
+
+comment on function rdq._check_move(text, text) is
+'Refuses (RD007) to move tasks to another queue, where the caller might see what is hidden from it.';
+
+create or replace function rdq._patched(task rdq.task, patch jsonb) returns bytea
+language plpgsql stable
+as $$
+begin
+  if patch @? 'strict $.**{33}' then
+    raise sqlstate 'RD002' using message = 'patch is nested more than 32 levels deep', hint = 'Give a whole new payload instead.';
+  end if;
+  return convert_to(rdq._merge_patch(convert_from(task.payload, 'UTF8')::json, patch), 'UTF8');
+exception when data_exception or program_limit_exceeded then
+  raise sqlstate 'RD002' using
+    message = format('the payload of task %s is not JSON that PostgreSQL can read, so it cannot be patched', task.id),
+    hint = 'Give a whole new payload instead.';
+end
+$$;
+
+comment on function rdq._patched(rdq.task, jsonb) is
+'Returns the payload of a task after a patch. Refuses (RD002) one that is not JSON.';
+
+create or replace function rdq._merge_patch(target json, patch jsonb) returns text
+language plpgsql stable
+as $$
+begin
+  if jsonb_typeof(patch) <> 'object' then
+    return patch::text;
+  end if;
+  return (
+    select format('{%s}', string_agg(
+      format('%s: %s', to_json(key), case when p.value is null then t.value::text else rdq._merge_patch(t.value, p.value) end),
+      ', ' order by t.ordinality, p.ordinality
+    ))
+    from json_each(case when json_typeof(target) = 'object' then target end) with ordinality t
+    full join jsonb_each(patch) with ordinality p using (key)
+    where p.value is distinct from 'null'
+  );
+end
+$$;
+
+comment on function rdq._merge_patch(json, jsonb) is
+'Applies a JSON merge patch (RFC 7396, section 2). Values that it does not name keep their text and their order.';
