@@ -8,7 +8,7 @@ ARG BASE=python:3.13-slim-trixie
 FROM ${BASE} AS build
 WORKDIR /source
 COPY . .
-RUN python3 -m venv /opt/rdq && /opt/rdq/bin/pip install --no-cache-dir .
+RUN python3 -m venv /opt/rdq && /opt/rdq/bin/pip install --no-cache-dir ".[server]"
 
 FROM ${BASE}
 # A pinned version of tini would fit only one base image.

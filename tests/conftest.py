@@ -19,6 +19,7 @@ pytest_plugins = [
     "tests.support.poolers",
     "tests.support.queues",
     "tests.support.runners",
+    "tests.support.servers",
 ]
 
 Connection = psycopg.Connection[Any]

@@ -3,7 +3,7 @@
 import contextlib
 import time
 from collections.abc import Callable, Iterator
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, Final, TypeVar
 
@@ -11,10 +11,9 @@ import click
 import psycopg
 from psycopg.pq import TransactionStatus
 from psycopg.rows import dict_row
-from psycopg.types.datetime import IntervalBinaryLoader, TimestamptzBinaryLoader
 
 from rdq_runner.cli.exits import CommandError, Exit
-from rdq_runner.database import conninfo, statements
+from rdq_runner.database import conninfo, loaders, statements
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.show_sql import pasteable
 from rdq_runner.database.statements import Null, Statement
@@ -164,8 +163,7 @@ def _connect(dsn: str) -> psycopg.Connection[Any]:
     except BaseException:
         connection.close()
         raise
-    connection.adapters.register_loader("timestamptz", _Timestamps)
-    connection.adapters.register_loader("interval", _Intervals)
+    loaders.register(connection)
     return connection
 
 
@@ -177,24 +175,3 @@ def explained(error: psycopg.Error) -> CommandError:
     for sql, command in _COMMANDS_IN_HINTS.items():
         hint = hint.replace(sql, command)
     return CommandError(message.strip(), status, hint)
-
-
-class _Timestamps(TimestamptzBinaryLoader):
-    """Loads times in UTC; one that Python cannot hold becomes the nearest that it can."""
-
-    def load(self, data: Any) -> datetime:
-        try:
-            return super().load(data).astimezone(UTC)
-        except (psycopg.DataError, OverflowError):
-            edge = datetime.min if bytes(data)[0] & 0x80 else datetime.max
-            return edge.replace(tzinfo=UTC)
-
-
-class _Intervals(IntervalBinaryLoader):
-    """Loads intervals; one that Python cannot hold becomes the longest that it can."""
-
-    def load(self, data: Any) -> timedelta:
-        try:
-            return super().load(data)
-        except (psycopg.DataError, OverflowError):
-            return timedelta.max

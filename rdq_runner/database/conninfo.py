@@ -21,6 +21,14 @@ _PINNED: Final = {"client_encoding": "UTF8"}
 # single statement outside of a transaction uses the default of its session.
 ISOLATION: Final = psycopg.IsolationLevel.READ_COMMITTED
 
+# These detect within half a minute that the peer has disappeared, also between two calls.
+KEEPALIVES: Final = {
+    "keepalives_idle": 15,
+    "keepalives_interval": 5,
+    "keepalives_count": 3,
+    "tcp_user_timeout": 30_000,
+}
+
 _FORM: Final = "give postgresql://user:password@host/database or host=… user=… dbname=…"
 _ESCAPES: Final = "write @ : / ? # % in a user name or password as %40 %3A %2F %3F %23 %25"
 

@@ -41,14 +41,7 @@ LEAST_CONNECT_SECONDS: Final = 2
 # A statement is prepared after it was sent this many times.
 PREPARE_AFTER: Final = 2
 
-# These detect within half a minute that the peer has disappeared, also between two calls.
-_PARAMETERS: Final[dict[str, Any]] = {
-    "connect_timeout": CONNECT_SECONDS,
-    "keepalives_idle": 15,
-    "keepalives_interval": 5,
-    "keepalives_count": 3,
-    "tcp_user_timeout": 30_000,
-}
+_PARAMETERS: Final[dict[str, Any]] = {"connect_timeout": CONNECT_SECONDS, **conninfo.KEEPALIVES}
 
 # SQLSTATE classes of errors that may be gone at the next try: connection, read-only server,
 # rollback, resources, locks, operator, system. Also rights and functions that an administrator has

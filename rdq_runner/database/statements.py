@@ -36,6 +36,65 @@ class Statement:
 
 
 NOW: Final = Statement("select clock_timestamp() as now")
+BACKEND: Final = Statement("select pg_backend_pid() as pid, pg_is_in_recovery() as standby")
+
+_READ_ONLY: Final = "current_setting('transaction_read_only')::boolean as read_only"
+IDENTITY: Final = Statement(
+    f"select current_user as role, current_setting('rdq.actor') as actor, {_READ_ONLY}"
+)
+SERVER_STATE: Final = Statement(
+    f"select rdq.version(), {_READ_ONLY},"
+    " has_function_privilege('rdq.authenticate(text, bytea)', 'execute') as is_server"
+)
+
+_ACT: Final = (
+    "select set_config('role', role, true), set_config('rdq.actor', actor, true),"
+    " set_config('statement_timeout', %(timeout)s, true), set_config('timezone', 'UTC', true)"
+)
+
+
+def act_as(role: str, actor: str, timeout_seconds: float) -> Statement:
+    """Set the role, the actor, the statement timeout and the time zone for one transaction."""
+    return Statement(
+        f"{_ACT} from (values (%(role)s, %(actor)s)) as caller (role, actor)",
+        {"role": role, "actor": actor, "timeout": f"{timeout_seconds}s"},
+    )
+
+
+def act_with_token(token_id: str, secret_hash: bytes, timeout_seconds: float) -> Statement:
+    """Check a token, and do what `act_as` does with its role and actor."""
+    return Statement(
+        f"{_ACT} from rdq.authenticate(%(id)s, %(hash)s)",
+        {"id": token_id, "hash": secret_hash, "timeout": f"{timeout_seconds}s"},
+    )
+
+
+def hand_over(queue: str, handler: str, payload: bytes, options: Arguments) -> Statement:
+    """Submit a task, and return its id and its outcome."""
+    return _rows("hand_over", {"queue": queue, "handler": handler, "payload": payload, **options})
+
+
+def hand_over_many(
+    queue: str,
+    handlers: list[str],
+    payloads: list[bytes],
+    content_types: list[str],
+    options: list[dict[str, object]] | None,
+) -> Statement:
+    """Submit all tasks or none, and return their ids and outcomes in the same order."""
+    tasks = {"handlers": handlers, "payloads": payloads, "content_types": content_types}
+    given = options and [Jsonb(each) for each in options]
+    return _rows("hand_over_many", {"queue": queue, **tasks, "options": given})
+
+
+def max_payload_bytes(queue: str) -> Statement:
+    """Return the size of the largest payload that a queue accepts."""
+    return _do("max_payload_bytes", {"queue": queue})
+
+
+def tick(max_tasks: int) -> Statement:
+    """Do one step of the periodic work."""
+    return _rows("tick", {"max_tasks": max_tasks})
 
 
 def settings(actor: str | None) -> Statement:

@@ -1,0 +1,36 @@
+"""rdq over HTTP: an ASGI application, and the command ``rdq-server`` that serves it.
+
+The server decides nothing and keeps no state. It calls the functions of the schema ``rdq`` with the
+role of whoever asks.
+"""
+
+from importlib.util import find_spec
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from rdq_server.application import Application
+
+__all__ = ["app"]
+
+_EXTRA = ("httptools", "msgspec", "psycopg_pool", "starlette", "uvicorn")
+
+
+def app(dsn: str = "", **settings: Any) -> "Application":
+    """Return the server as an ASGI application, which can be mounted under any prefix.
+
+    It connects at its first request, unless a lifespan starts it earlier. A mounted application
+    gets no lifespan: give its ``lifespan`` to the outer one, or await its ``aclose()`` at the end.
+
+    :param dsn: the connection string of a login that has the capability ``server``.
+    :param settings: the fields of `rdq_server.settings.Settings`.
+    :raises ImportError: the extra ``server`` is not installed.
+    :raises psycopg.ProgrammingError: `dsn` is malformed.
+    """
+    if missing := [name for name in _EXTRA if find_spec(name) is None]:
+        raise ImportError(
+            f"the server needs {', '.join(missing)}: run pip install 'rdq-runner[server]'"
+        )
+    from rdq_server.application import Application
+    from rdq_server.settings import Settings
+
+    return Application(Settings(dsn, **settings))

@@ -1,0 +1,90 @@
+"""One request to the API, as its handler sees it."""
+
+from functools import cached_property
+from typing import Final
+from urllib.parse import quote
+
+from starlette.requests import Request
+from starlette.types import Receive, Scope
+
+from rdq_runner.database import statements
+from rdq_runner.database.statements import Statement
+from rdq_server import bodies, problems
+from rdq_server.database import Row, Token
+from rdq_server.problems import Problem
+from rdq_server.service import Service
+
+PREFIX: Final = "/v1"
+
+
+class Call:
+    """A request, and the database as its token may use it."""
+
+    def __init__(self, service: Service, scope: Scope, receive: Receive) -> None:
+        self.service, self.scope, self.receive = service, scope, receive
+        self._asked = False
+
+    @cached_property
+    def request(self) -> Request:
+        """Starlette's view of the request. Read the body with `body`, which has the limits."""
+        return Request(self.scope, self.receive)
+
+    @cached_property
+    def token(self) -> Token:
+        """The token that was sent. It is only a claim until a statement has run with it."""
+        given = [value for name, value in self.scope["headers"] if name == b"authorization"]
+        if len(given) != 1 or given[0][:7].lower() != b"bearer ":
+            raise problems.unauthorized()
+        return Token.parse(given[0][7:].decode("latin-1").strip())
+
+    async def run(self, *batch: Statement, timeout: float | None = None) -> list[list[Row]]:
+        """Check the token and run statements, in one transaction. Return the rows of each."""
+        try:
+            results = await self.service.database.run(self.token, *batch, timeout=timeout)
+        except Problem as problem:
+            self._asked |= problem.status != 400  # a bad value may never have been sent
+            raise
+        self._asked, self.scope["rdq.token_id"] = True, self.token.id
+        return results
+
+    async def rows(self, statement: Statement) -> list[Row]:
+        """Run one statement."""
+        return (await self.run(statement))[0]
+
+    async def row(self, statement: Statement) -> Row:
+        """Run one statement and return its first row. If there is none, raise a 404."""
+        for row in (await self.run(statement))[0]:
+            return row
+        raise Problem(404, "it does not exist, or you have no access to its queue", code="RD003")
+
+    async def verify(self) -> None:
+        """Check the token, unless the database has been asked with it already."""
+        if not self._asked:
+            await self.run()
+
+    async def role(self) -> str:
+        """Ask the database for the role of the token."""
+        return str((await self.row(statements.IDENTITY))["role"])
+
+    def has_large_body(self) -> bool:
+        """Whether the body is, or may be, too large to be read from a stranger."""
+        size = bodies.declared_size(self.scope)
+        return size is None or size > bodies.SMALL_BYTES
+
+    async def body(self, limit: int = bodies.MOST_BYTES) -> bytes:
+        """Read the body, once. Before a large one, the token is checked."""
+        if self.has_large_body():
+            await self.verify()
+        return await self.service.bodies.read(self.scope, self.receive, limit, self.token)
+
+    def media_type(self, *accepted: str) -> str:
+        """Return the Content-Type without parameters. If it is not accepted, raise a 415."""
+        given = self.request.headers.get("content-type", "").partition(";")[0].strip().lower()
+        if given not in accepted:
+            hint = f"Send Content-Type: {' or '.join(accepted)}."
+            raise Problem(415, "this route does not accept the Content-Type", hint)
+        return given
+
+    def url(self, path: str) -> str:
+        """Return the path of a route for Location or Link, wherever the server is mounted."""
+        return f"{quote(self.scope.get('root_path', '').rstrip('/'))}{PREFIX}{path}"

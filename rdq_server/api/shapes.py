@@ -1,0 +1,61 @@
+"""The types that routes share, and how JSON and rows become them."""
+
+from collections.abc import Iterable, Mapping
+from datetime import datetime, timedelta
+from typing import Annotated, Any, Final, TypeVar
+
+import msgspec
+from msgspec import Meta, Struct
+from starlette.responses import Response
+
+from rdq_server import exact_json
+from rdq_server.problems import Problem
+
+JSON: Final = "application/json"
+NDJSON: Final = "application/x-ndjson"
+
+S = TypeVar("S", bound=Struct)
+
+Name = Annotated[str, Meta(pattern="^[a-z0-9][a-z0-9._-]*$", max_length=240)]
+Time = Annotated[datetime, Meta(tz=True)]
+Seconds = Annotated[float, Meta(ge=0, le=10**9, description="In seconds.")]
+
+
+class Input(Struct, forbid_unknown_fields=True, omit_defaults=True):
+    """The base of what clients send: a misspelt name is an error."""
+
+
+def invalid(detail: str) -> Problem:
+    """Return the answer to a request that does not fit the contract."""
+    return Problem(400, detail, "GET /v1/openapi.json describes what is accepted.", code="RD002")
+
+
+def decoded(text: bytes | msgspec.Raw, shape: Any) -> Any:
+    """Read JSON from a client as the given type, or raise a 400."""
+    try:
+        return msgspec.json.decode(str(text, "utf-8"), type=shape)
+    except UnicodeError:
+        raise invalid("the JSON is not valid UTF-8") from None
+    except RecursionError:
+        raise invalid("the JSON is nested too deeply") from None
+    except msgspec.DecodeError as error:
+        raise invalid(str(error)) from None
+
+
+def shaped(shape: type[S], row: Mapping[str, Any], **others: Any) -> S:
+    """Make a struct from the columns that it names, with intervals as seconds."""
+    fields = {name: row[name] for name in shape.__struct_fields__ if name in row} | others
+    for name, value in fields.items():
+        if isinstance(value, timedelta):
+            fields[name] = value.total_seconds()
+    return shape(**fields)
+
+
+def answer(content: object, status: int = 200, **headers: str) -> Response:
+    """Answer with JSON."""
+    return Response(exact_json.encode(content), status, headers, JSON)
+
+
+def lines(items: Iterable[object]) -> bytes:
+    """Return NDJSON. A line break inside raw JSON can only be white space, and is replaced."""
+    return b"".join(b" ".join(exact_json.encode(item).splitlines()) + b"\n" for item in items)

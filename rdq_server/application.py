@@ -1,0 +1,148 @@
+"""The ASGI application: its start and end, and what happens around every request."""
+
+import asyncio
+import contextvars
+import logging
+import time
+import traceback
+from collections.abc import AsyncIterator, Awaitable
+from contextlib import asynccontextmanager
+from typing import Final
+
+from starlette.exceptions import HTTPException
+from starlette.middleware.cors import CORSMiddleware
+from starlette.routing import Router
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from rdq_runner.text.logs import say
+from rdq_server import api, problems
+from rdq_server.problems import Problem
+from rdq_server.service import Service
+from rdq_server.settings import Settings
+from rdq_server.upkeep import keep_up
+
+# Every answer has these, unless it sets them itself.
+USUAL_HEADERS: Final = {b"cache-control": b"no-store", b"x-content-type-options": b"nosniff"}
+
+
+class Application:
+    """The server. It lives on one event loop, and cannot be started again after `aclose`.
+
+    An endpoint names itself for the log and the metrics in ``scope["rdq.route"]``.
+    """
+
+    def __init__(self, settings: Settings) -> None:
+        self.service = Service(settings)
+        routes = api.routes(self.service)
+        self._router = Router(routes, redirect_slashes=False, lifespan=self.lifespan)
+        self._background: asyncio.Task[None] | None = None
+        self._http: ASGIApp = self._answer
+        if settings.cors_origins:
+            self._http = CORSMiddleware(
+                self._answer,
+                allow_origins=settings.cors_origins,
+                allow_methods=["GET", "POST", "DELETE"],
+                allow_headers=["*"],
+                expose_headers=["Link", "Location", "Retry-After"],
+            )
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Handle a request or a lifespan."""
+        handle = self._http if scope["type"] == "http" else self._router
+        await handle({**scope, "app": self}, receive, send)
+
+    @asynccontextmanager
+    async def lifespan(self, _app: object = None) -> AsyncIterator[None]:
+        """Start at once and close after the block, as in ``FastAPI(lifespan=rdq.lifespan)``."""
+        await self._start()
+        try:
+            yield
+        finally:
+            await self.aclose()
+
+    def stop(self) -> None:
+        """Begin the shutdown: long polls and event streams end, and ``/readyz`` answers 503."""
+        self.service.hub.stop()
+
+    async def aclose(self) -> None:
+        """End the background work, and close all connections to the database."""
+        self.stop()
+        if self._background:
+            self._background.cancel()
+            await asyncio.wait([self._background])
+        await self.service.database.pool.close(timeout=1)
+
+    async def _start(self) -> None:
+        await self.service.database.pool.open()
+        if self._background is None:
+            # Without a lifespan there is no block that could own this task; aclose waits for it.
+            self._background = asyncio.create_task(self._work(), context=contextvars.Context())
+
+    async def _work(self) -> None:
+        settings, database = self.service.settings, self.service.database
+        while True:
+            try:
+                async with asyncio.TaskGroup() as group:
+                    group.create_task(self.service.hub.run(settings.dsn, database.parameters))
+                    group.create_task(keep_up(database, settings.upkeep and not settings.read_only))
+            except ExceptionGroup as errors:
+                _log_failure("the background work failed", errors.exceptions[0])
+                await asyncio.sleep(5)
+
+    async def _answer(self, scope: Scope, receive: Receive, send: Send) -> None:
+        began, status, code = time.perf_counter(), 0, None
+
+        def send_with_headers(message: Message) -> Awaitable[None]:
+            nonlocal status
+            if message["type"] == "http.response.start":
+                status, headers = message["status"], message.get("headers", ())
+                own = dict(headers)
+                usual = [header for header in USUAL_HEADERS.items() if header[0] not in own]
+                message["headers"] = [*headers, *usual]
+            return send(message)
+
+        try:
+            if self._background is None:
+                await self._start()
+            if b"%2f" in (scope.get("raw_path") or b"").lower():
+                raise HTTPException(404)  # a proxy in front would see another path than the router
+            await self._router(scope, receive, send_with_headers)
+        except Exception as error:
+            problem = _as_problem(error)
+            code = problem.code
+            if not status:  # otherwise the answer stays incomplete, which ends the connection
+                await problem.response()(scope, receive, send_with_headers)
+        finally:
+            self.service.bodies.release(scope)
+            self._record(scope, status, code, time.perf_counter() - began)
+
+    def _record(self, scope: Scope, status: int, code: str | None, seconds: float) -> None:
+        # The path and the query are left out: a client may have put anything into them.
+        route = scope.get("rdq.route", "other")
+        self.service.durations(route, status).observe(seconds)
+        say(
+            logging.INFO,
+            "request",
+            route=route,
+            status=status,
+            code=code,
+            seconds=round(seconds, 4),
+            client=(scope.get("client") or [None])[0],
+            token_id=scope.get("rdq.token_id"),
+        )
+
+
+def _as_problem(error: Exception) -> Problem:
+    if isinstance(error, Problem):
+        return error
+    if isinstance(error, HTTPException):
+        hint = "GET /v1/openapi.json lists the routes."
+        return Problem(error.status_code, error.detail, hint, headers=error.headers)
+    _log_failure("a request failed", error)
+    return problems.internal()
+
+
+def _log_failure(event: str, error: Exception) -> None:
+    """Log where an error was raised. Its message is left out, because it may quote a payload."""
+    stack = "".join(traceback.format_tb(error.__traceback__))
+    say(logging.ERROR, event, error_type=type(error).__name__, stack=stack)

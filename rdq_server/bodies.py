@@ -1,0 +1,79 @@
+"""Reads request bodies within limits: of size, of time, and of the memory of all together."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Hashable
+from typing import Final
+
+from starlette.types import Receive, Scope
+
+from rdq_server.problems import Problem
+
+# A body up to this size costs no more than headers do, so it may be read from anybody.
+SMALL_BYTES: Final = 16 * 1024
+MOST_BYTES: Final = 8 * 2**20
+MOST_BYTES_OF_A_CALLER: Final = 32 * 2**20
+MOST_BYTES_IN_FLIGHT: Final = 64 * 2**20
+
+
+def declared_size(scope: Scope) -> int | None:
+    """Return the size that a request announces for its body, or None if it leaves that open."""
+    headers = dict(scope["headers"])
+    if headers.get(b"content-encoding", b"identity").lower() != b"identity":
+        raise Problem(415, "Content-Encoding is not supported", "Send the body uncompressed.")
+    if b"transfer-encoding" in headers:
+        return None
+    length = headers.get(b"content-length", b"0" if scope["http_version"] < "2" else b"")
+    return int(length) if length.isdigit() and len(length) <= 20 else None
+
+
+class Bodies:
+    """Counts the bytes that have arrived, so that a false Content-Length reserves nothing."""
+
+    def __init__(self, seconds: float) -> None:
+        self._seconds = seconds
+        self.held: Counter[Hashable] = Counter()
+
+    async def read(self, scope: Scope, receive: Receive, limit: int, caller: Hashable) -> bytes:
+        """Return a body of at most `limit` bytes. It counts for `caller` until the request ends.
+
+        Verify the caller first, unless `limit` is at most `SMALL_BYTES`.
+        """
+        limit = min(limit, MOST_BYTES_OF_A_CALLER)
+        declared, body, more = declared_size(scope), bytearray(), True
+        _check_size(declared or 0, limit)
+        try:
+            async with asyncio.timeout(self._seconds):
+                while more:
+                    message = await receive()
+                    body += message.get("body", b"")
+                    more = message.get("more_body", False)
+                    if len(body) > min(limit, SMALL_BYTES):
+                        _check_size(len(body), limit)
+                        self._hold(scope, caller, len(body))
+        except TimeoutError:
+            detail = f"the body did not arrive within {self._seconds:g} seconds"
+            raise Problem(408, detail, headers={"connection": "close"}) from None
+        if message["type"] != "http.request" or declared not in (None, len(body)):
+            raise Problem(400, "the body is incomplete")
+        return bytes(body)
+
+    def release(self, scope: Scope) -> None:
+        """Stop counting the body of a request. The application calls this."""
+        if "rdq.body" in scope:
+            self.held -= scope.pop("rdq.body")
+
+    def _hold(self, scope: Scope, caller: Hashable, size: int) -> None:
+        self.release(scope)
+        if self.held[caller] + size > MOST_BYTES_OF_A_CALLER:
+            raise Problem(429, "you are sending too many large bodies at once", "Try again.")
+        if self.held.total() + size > MOST_BYTES_IN_FLIGHT:
+            raise Problem(503, "the server is receiving too many large bodies", "Try again.")
+        scope["rdq.body"] = Counter({caller: size})
+        self.held[caller] += size
+
+
+def _check_size(size: int, limit: int) -> None:
+    if size > limit:
+        hint = "Send a smaller batch, or store the data elsewhere and send a reference to it."
+        raise Problem(413, f"the body has more than {limit} bytes", hint, code="RD006")

@@ -1,0 +1,96 @@
+"""The command ``rdq-server``. It loads without the extra, so that it can say what to install."""
+
+from functools import partial
+from typing import Any
+
+import click
+import psycopg
+
+import rdq_server
+from rdq_runner.text import logs
+from rdq_server.settings import Settings
+
+_FILE = click.Path(exists=True, dir_okay=False)
+_SECONDS = click.FloatRange(0.1, 3600)
+
+_option = partial(click.option, show_envvar=True, show_default=True)
+
+
+@click.command(context_settings={"auto_envvar_prefix": "RDQ_SERVER"})
+@_option("--dsn", envvar="RDQ_DSN", default="", help="Connection string or URI of the database.")
+@_option("--listen", default="127.0.0.1:8080", help="HOST:PORT or unix:PATH. Port 0 is a free one.")
+@_option("--console/--no-console", default=Settings.console, help="Serve the web console.")
+@_option("--upkeep/--no-upkeep", default=Settings.upkeep, help="Call rdq.tick, unless read-only.")
+@_option("--read-only", is_flag=True, help="Refuse every change.")
+@_option("--tls-cert", type=_FILE, help="Serve HTTPS with this certificate chain (PEM).")
+@_option("--tls-key", type=_FILE, help="The private key of the certificate (PEM).")
+@_option(
+    "--trusted-proxy",
+    "trusted_proxies",
+    multiple=True,
+    help="Address or network whose X-Forwarded-For and X-Forwarded-Proto count. Repeatable.",
+)
+@_option(
+    "--cors-origin",
+    "cors_origins",
+    multiple=True,
+    help="Origin whose pages may call the API. Repeatable.",
+)
+@_option(
+    "--pool-size",
+    type=click.IntRange(1),
+    default=Settings.pool_size,
+    help="The most database connections for requests.",
+)
+@_option(
+    "--statement-timeout",
+    type=_SECONDS,
+    default=Settings.statement_timeout,
+    help="Seconds that a statement may take, and that a request may wait for a connection.",
+)
+@_option(
+    "--client-timeout",
+    type=_SECONDS,
+    default=Settings.client_timeout,
+    help="Seconds that a client has to send its headers, to send its body, and to read the answer.",
+)
+@_option(
+    "--log-format",
+    envvar="RDQ_LOG_FORMAT",
+    type=click.Choice(["json", "text"]),
+    default="json",
+    help="JSON for machines, or text for people.",
+)
+@_option(
+    "--log-level",
+    envvar="RDQ_LOG_LEVEL",
+    type=click.Choice(["info", "warning", "error"]),
+    default="info",
+    help="With info, every request is logged.",
+)
+@click.version_option(package_name="rdq-runner")
+def main(
+    listen: str,
+    tls_cert: str | None,
+    tls_key: str | None,
+    trusted_proxies: tuple[str, ...],
+    log_format: logs.LogFormat,
+    log_level: logs.LogLevel,
+    **settings: Any,
+) -> None:
+    """Serve rdq's REST API and web console.
+
+    The login of --dsn needs the capability server. Callers need a token from rdq.create_token.
+    """
+    if bool(tls_cert) != bool(tls_key):
+        raise click.UsageError("give both --tls-cert and --tls-key, or neither")
+    logs.configure(log_format, log_level)
+    try:
+        application = rdq_server.app(**settings)
+        from rdq_server.serving import serve
+
+        serve(application, listen, tls_cert, tls_key, trusted_proxies)
+    except (ImportError, ValueError, psycopg.ProgrammingError) as error:
+        raise click.ClickException(str(error)) from error
+    except OSError as error:
+        raise click.ClickException(f"cannot serve on {listen}: {error}") from error

@@ -1,0 +1,194 @@
+"""Runs statements as a caller: one transaction, in one round trip.
+
+The transaction checks the token and takes on its role. All of that is local to the transaction, so
+a revoked token fails at once, and nothing stays on a connection that others use next.
+"""
+
+import asyncio
+import hashlib
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final, Self
+
+import psycopg
+from psycopg.errors import error_from_result
+from psycopg.pq import ExecStatus
+from psycopg_pool import AsyncConnectionPool
+
+from rdq_runner.database import conninfo, statements
+from rdq_runner.database.statements import Statement
+from rdq_runner.database.version import KNOWN_SCHEMA
+from rdq_server import problems
+from rdq_server.pipeline import Bound, Pipeline
+from rdq_server.pipeline import Row as Row
+from rdq_server.problems import Problem
+from rdq_server.settings import Settings
+
+# A database is silent if it has not answered this long after its own timeout.
+GRACE_SECONDS: Final = 2.0
+MOST_WAITING: Final = 2000
+
+_TOKEN: Final = re.compile(r"rdq_([A-Za-z0-9]{1,64})_([A-Za-z0-9_-]{1,200})")
+_BEGIN: Final = Bound(b"begin isolation level read committed")
+_BEGIN_READ_ONLY: Final = Bound(_BEGIN.text + b" read only")
+_COMMIT: Final = Bound(b"commit")
+_ROLLBACK: Final = Bound(b"rollback")
+
+
+@dataclass(frozen=True)
+class Token:
+    """What a client has presented. Only the database knows whether it is valid."""
+
+    id: str
+    secret_hash: bytes = field(repr=False)
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Read ``rdq_<id>_<secret>``, or raise a 401."""
+        if not (parts := _TOKEN.fullmatch(text)):
+            raise problems.unauthorized()
+        return cls(parts[1], hashlib.sha256(parts[2].encode()).digest())
+
+
+@dataclass(frozen=True)
+class Person:
+    """Somebody whom the server itself has verified."""
+
+    role: str
+    actor: str
+
+
+Caller = Token | Person | None
+"""None is the server's own login."""
+
+
+class Database:
+    """The pool of connections. Its methods raise every error as a `Problem`."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self._begin = _BEGIN_READ_ONLY if settings.read_only else _BEGIN
+        self.parameters: dict[str, Any] = {
+            "fallback_application_name": "rdq-server",
+            "connect_timeout": 5,
+            **conninfo.KEEPALIVES,
+            **conninfo.parameters(settings.dsn),
+            "autocommit": True,
+            "prepare_threshold": None,
+        }
+        self.pool = AsyncConnectionPool(
+            connection_class=Pipeline,
+            kwargs=self.parameters,
+            configure=Pipeline.take_over,
+            min_size=0,
+            max_size=settings.pool_size,
+            max_waiting=MOST_WAITING,
+            timeout=settings.statement_timeout,
+            # The pool's own backoff would grow to minutes.
+            reconnect_timeout=0.25,
+            reconnect_failed=self._try_again,
+            open=False,
+        )
+
+    async def rows(
+        self, caller: Caller, statement: Statement, *, timeout: float | None = None
+    ) -> list[Row]:
+        """Run one statement, as `run` does."""
+        return (await self.run(caller, statement, timeout=timeout))[0]
+
+    async def run(
+        self, caller: Caller, *batch: Statement, timeout: float | None = None
+    ) -> list[list[Row]]:
+        """Run statements in one transaction, and return the rows of each.
+
+        JSON columns come as `msgspec.Raw`. The commit is sent with the statements: after a
+        cancellation or a lost connection, the transaction may have committed.
+
+        :param timeout: seconds for each statement, instead of the setting.
+        """
+        seconds = timeout or self._settings.statement_timeout
+        connection = await self._connection()
+        try:
+            return await self._transact(connection, caller, batch, seconds)
+        except (psycopg.DataError, UnicodeError, RecursionError) as error:
+            hint = "Text must be valid Unicode without NUL characters."
+            raise Problem(400, "a value cannot be stored", hint, code="RD002") from error
+        except psycopg.OperationalError as error:
+            await self.pool.drain()  # the others have probably met the same fate
+            hint = "The request may have taken effect. Repeat it if that is safe."
+            raise Problem(503, "the database did not answer", hint, code="08006") from error
+        finally:
+            returned = self.pool.putconn(connection)
+            await (asyncio.shield(returned) if connection.closed else returned)
+
+    async def check(self) -> bool:
+        """Raise a 503 unless requests can be served. Return whether they can write."""
+        try:
+            [state] = await self.rows(None, statements.SERVER_STATE)
+        except Problem as problem:
+            if problem.status == 403:
+                raise problems.not_ready() from problem
+            raise
+        if not state["version"].startswith(f"{KNOWN_SCHEMA}."):
+            detail = f"the schema rdq does not have version {KNOWN_SCHEMA}"
+            hint = "Run rdq-runner migrate, or install the package of the schema's version."
+            raise Problem(503, detail, hint, code="not_ready")
+        if not state["is_server"]:
+            raise problems.not_ready()
+        return not state["read_only"]
+
+    async def _connection(self) -> Pipeline:
+        try:
+            for _ in range(self._settings.pool_size + 1):
+                if not (connection := await self.pool.getconn()).closed:
+                    return connection
+                await self.pool.putconn(connection)
+        except psycopg.OperationalError:
+            pass
+        detail = "the database cannot be reached, or all connections to it are busy"
+        raise Problem(503, detail, "Nothing was changed. Try again.", code="08001")
+
+    async def _try_again(self, pool: AsyncConnectionPool[Any]) -> None:
+        counts = pool.get_stats()
+        if counts["requests_waiting"] and not counts["pool_available"]:
+            await pool.check()  # makes an empty pool grow
+
+    async def _transact(
+        self, connection: Pipeline, caller: Caller, batch: Sequence[Statement], seconds: float
+    ) -> list[list[Row]]:
+        bound = map(connection.bind, (_become(caller, seconds), *batch))
+        patience = seconds * max(len(batch), 1) + GRACE_SECONDS
+        results = await connection.exchange([self._begin, *bound, _COMMIT], patience)
+        if results[-1].status == ExecStatus.COMMAND_OK:
+            return [connection.rows(result) for result in results[2:-1]]
+        place = [result.status for result in results].index(ExecStatus.FATAL_ERROR)
+        error = error_from_result(results[place])
+        await connection.exchange([_ROLLBACK], patience)
+        if error.diag.source_function == "RevalidateCachedQuery":
+            await self.pool.drain()
+            raise Problem(503, "the schema has just been upgraded", "Try again.")
+        raise self._explained(error, caller if place == 1 else None)
+
+    def _explained(self, error: psycopg.Error, refused: Caller) -> Problem:
+        match error.sqlstate, refused:
+            case ("28000", Token()) | ("42501" | "22023", Person()):
+                return problems.unauthorized()
+            case "42501", Token():
+                return problems.not_ready()
+            case "25006", _:
+                # A standby may be promoted at any moment, so its clients should try again.
+                status, what = (403, "server") if self._settings.read_only else (503, "database")
+                hint = "Send changes to a server that may write to the primary database."
+                return Problem(status, f"the {what} is read-only", hint, code="read_only")
+        return problems.from_database(error)
+
+
+def _become(caller: Caller, seconds: float) -> Statement:
+    if isinstance(caller, Token):
+        return statements.act_with_token(caller.id, caller.secret_hash, seconds)
+    if caller is None:
+        return statements.act_as("none", "rdq-server", seconds)
+    if caller.role == "none":  # PostgreSQL's word for the login itself
+        raise problems.unauthorized()
+    return statements.act_as(caller.role, caller.actor, seconds)

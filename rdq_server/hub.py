@@ -1,0 +1,151 @@
+"""Tells waiting requests when to look again, from one connection that listens.
+
+Any role can send any notification, and can hear all of them. So a subscriber never sees what one
+says: it wakes, and asks the database with its own rights. Subscribers also wake every second, which
+is all they get behind a pooler or on a standby.
+"""
+
+import asyncio
+import logging
+from collections.abc import Collection, Hashable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from typing import Any, Final, Literal, get_args
+
+import msgspec
+import psycopg
+
+from rdq_runner.database import statements
+from rdq_runner.database.mistakes import diagnosed
+from rdq_runner.text.logs import Rarely, say
+
+Channel = Literal["rdq_due", "rdq_dead", "rdq_redrive", "rdq_lane"]
+Topic = tuple[str, str | None]
+
+POLL_SECONDS: Final = 1.0
+# However many notifications arrive, they wake a subscriber at most once in this time.
+PAUSE_SECONDS: Final = 0.05
+MOST_TOPICS: Final = 10_000
+
+
+class Subscription:
+    """Remembers a wake-up until the next `wait`. So subscribe first, then look, then wait."""
+
+    def __init__(self, team: list["Subscription"], stopping: asyncio.Event) -> None:
+        self._team, self._stopping = team, stopping
+        self.woken = asyncio.Event()
+
+    async def wait(self, seconds: float) -> bool:
+        """Return True when it is time to look; False after `seconds`, or when the server stops."""
+        if not self._stopping.is_set():
+            with suppress(TimeoutError):
+                async with asyncio.timeout(seconds):
+                    await self.woken.wait()
+        woken = self.woken.is_set()
+        self.woken.clear()
+        return woken and not self._stopping.is_set()
+
+    def pass_on(self) -> None:
+        """Wake another member of the team, because there may be more than this one has taken."""
+        _wake_one(self._team, but=self)
+
+
+class Hub:
+    """The subscribers of one process, and the signal that ends their waiting."""
+
+    def __init__(self) -> None:
+        self.stopping = asyncio.Event()
+        self.listening = False
+        self._teams: dict[tuple[frozenset[Topic], Hashable], list[Subscription]] = {}
+        self._heard: set[Topic] = set()
+        self._has_heard = asyncio.Event()
+
+    @contextmanager
+    def subscribe(
+        self, *channels: Channel, keys: Collection[str] | None = None, team: Hashable = None
+    ) -> Iterator[Subscription]:
+        """Subscribe for the block.
+
+        :param keys: queues, or for ``rdq_redrive`` ids of redrives. None means all.
+        :param team: of the subscribers with the same channels, keys and team, only one is woken.
+        """
+        topics = frozenset((channel, key) for channel in channels for key in keys or (None,))
+        name = (topics, object() if team is None else team)
+        members = self._teams.setdefault(name, [])
+        members.append(subscription := Subscription(members, self.stopping))
+        try:
+            yield subscription
+        finally:
+            members.remove(subscription)
+            if not members:
+                del self._teams[name]
+            elif subscription.woken.is_set():
+                subscription.pass_on()
+
+    def stop(self) -> None:
+        """End every wait, now and in future."""
+        self.stopping.set()
+        for members in self._teams.values():
+            for member in members:
+                member.woken.set()
+
+    async def run(self, dsn: str, parameters: Mapping[str, Any]) -> None:
+        """Listen and poll until cancelled."""
+        rarely = Rarely()
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._poll())
+            group.create_task(self._deliver())
+            while True:
+                try:
+                    with diagnosed(dsn):
+                        connection = await psycopg.AsyncConnection.connect(**parameters)
+                    async with connection:
+                        await self._listen(connection)
+                except psycopg.Error as error:
+                    if rarely.allows(type(error).__name__):
+                        say(logging.WARNING, "no connection to the database", reason=str(error))
+                self.listening = False
+                await asyncio.sleep(POLL_SECONDS)
+
+    async def _listen(self, connection: psycopg.AsyncConnection[Any]) -> None:
+        while True:
+            async for pid, standby in await connection.execute(statements.BACKEND.text):
+                # Behind a pooler, LISTEN would stay on a session that others get.
+                if not (self.listening or standby) and pid == connection.info.backend_pid:
+                    await connection.execute(";".join(f"listen {c}" for c in get_args(Channel)))
+                    self.listening = True
+            async for notice in connection.notifies(timeout=15):
+                if len(self._heard) < MOST_TOPICS:  # polling finds the rest
+                    self._heard |= {(notice.channel, None), (notice.channel, _key(notice)[:240])}
+                    self._has_heard.set()
+
+    async def _deliver(self) -> None:
+        while await self._has_heard.wait():
+            for (topics, _), members in self._teams.items():
+                if not topics.isdisjoint(self._heard):
+                    _wake_one(members)
+            self._heard.clear()
+            self._has_heard.clear()
+            await asyncio.sleep(PAUSE_SECONDS)
+
+    async def _poll(self) -> None:
+        while True:
+            await asyncio.sleep(POLL_SECONDS)
+            for members in self._teams.values():
+                _wake_one(members)
+
+
+def _wake_one(members: list[Subscription], but: Subscription | None = None) -> None:
+    for member in members:
+        if member is not but and not member.woken.is_set():
+            member.woken.set()
+            return
+
+
+def _key(notice: psycopg.Notify) -> str:
+    if notice.channel == "rdq_due":
+        return notice.payload
+    try:
+        about = msgspec.json.decode(notice.payload, type=dict)
+        return str(about.get("redrive_id" if notice.channel == "rdq_redrive" else "queue"))
+    except (msgspec.DecodeError, RecursionError):
+        return ""

@@ -1,0 +1,42 @@
+"""What all requests of one server share, in the API and in the console."""
+
+from functools import cache
+
+from prometheus_client import CollectorRegistry, Gauge, Histogram, ProcessCollector
+
+from rdq_server.bodies import Bodies
+from rdq_server.database import Database
+from rdq_server.hub import Hub
+from rdq_server.settings import Settings
+
+
+class Service:
+    """The parts of a server, and their metrics.
+
+    Everybody can read the metrics, so no label may come from a request or from the database.
+    """
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        self.database = Database(settings)
+        self.hub = Hub()
+        self.bodies = Bodies(settings.client_timeout)
+        self.registry = CollectorRegistry()
+        ProcessCollector(registry=self.registry)
+        durations = Histogram(
+            "rdq_server_request_duration_seconds",
+            "Time from the headers of a request to the end of its answer.",
+            ["route", "status"],
+            buckets=(0.005, 0.025, 0.1, 0.5, 2.5, 10, 30),
+            registry=self.registry,
+        )
+        self.durations = cache(durations.labels)
+        pool = self.database.pool.get_stats
+        for name, meaning, read in (
+            ("pool_connections", "Connections in the pool.", lambda: pool()["pool_size"]),
+            ("pool_idle", "Connections that are free.", lambda: pool()["pool_available"]),
+            ("pool_waiting", "Requests without a connection.", lambda: pool()["requests_waiting"]),
+            ("body_bytes", "Bytes of large bodies in memory.", lambda: self.bodies.held.total()),
+            ("listening", "1 with notifications, 0 if only polling.", lambda: self.hub.listening),
+        ):
+            Gauge(f"rdq_server_{name}", meaning, registry=self.registry).set_function(read)

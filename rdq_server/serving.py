@@ -1,0 +1,186 @@
+"""Runs the application in uvicorn, and adds the limits on connections that uvicorn lacks."""
+
+import asyncio
+import gc
+import ipaddress
+import logging
+import signal
+import socket
+from collections.abc import Sequence
+from functools import partial
+from http import HTTPStatus
+from pathlib import Path
+from typing import Any, Final, NoReturn, cast
+
+import uvicorn
+from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
+
+from rdq_runner.text.logs import say
+from rdq_server.application import USUAL_HEADERS, Application
+from rdq_server.problems import Problem
+
+MOST_HEADER_BYTES: Final = 64 * 1024
+MOST_CONNECTIONS: Final = 10_000
+MOST_PIPELINED: Final = 32
+# Longer than the minute for which proxies keep a connection, so that it is they who close it.
+KEEP_ALIVE_SECONDS: Final = 75
+DRAIN_SECONDS: Final = 20
+
+
+def serve(
+    application: Application,
+    listen: str,
+    tls_cert: str | None,
+    tls_key: str | None,
+    trusted_proxies: Sequence[str],
+) -> None:
+    """Print the address, and serve until SIGTERM or SIGINT. Then finish the open requests.
+
+    :raises ValueError: `listen` or a proxy is not an address.
+    :raises OSError: the address is taken, or the certificate cannot be used.
+    """
+    proxies = [str(ipaddress.ip_network(proxy)) for proxy in trusted_proxies]
+    on_unix = listen.startswith("unix:")
+    config = uvicorn.Config(
+        application,
+        http=cast(Any, partial(_Protocol, application.service.settings.client_timeout)),
+        ws="none",
+        lifespan="on",
+        log_config=None,
+        log_level="error",
+        access_log=False,
+        server_header=False,
+        proxy_headers=on_unix or bool(proxies),
+        # The permissions of a Unix socket decide who may be the proxy.
+        forwarded_allow_ips=[*proxies, "unix"] if on_unix else proxies,
+        ssl_certfile=tls_cert,
+        ssl_keyfile=tls_key,
+        timeout_keep_alive=KEEP_ALIVE_SECONDS,
+        timeout_graceful_shutdown=DRAIN_SECONDS,
+    )
+    config.load()
+    logging.getLogger("psycopg.pool").setLevel(logging.ERROR)  # the hub logs an outage, once
+    listener = _unix_socket(Path(listen.removeprefix("unix:"))) if on_unix else _tcp_socket(listen)
+    if not on_unix:
+        host, port = listener.getsockname()[:2]
+        if not (ipaddress.ip_address(host).is_loopback or tls_cert or proxies):
+            hint = "Give --tls-cert and --tls-key, or name the proxy in front with --trusted-proxy."
+            say(logging.WARNING, "tokens may cross the network without TLS", hint=hint)
+        listen = f"http{'s' if tls_cert else ''}://{f'[{host}]' if ':' in host else host}:{port}"
+    server = _Server(config)
+    # uvicorn raises the signal again when it has drained, which would be an exit status of 143.
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, server.handle_exit)
+    gc.freeze()
+    print(f"rdq-server listens on {listen}", flush=True)
+    server.run([listener])
+
+
+def _tcp_socket(listen: str) -> socket.socket:
+    host, _, port = listen.rpartition(":")
+    if not (host and port.isdecimal() and int(port) < 2**16):
+        raise ValueError("--listen takes an address like 127.0.0.1:8080, [::1]:8080 or unix:PATH")
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    return socket.create_server((host.strip("[]"), int(port)), family=family)
+
+
+def _unix_socket(path: Path) -> socket.socket:
+    with socket.socket(socket.AF_UNIX) as probe:
+        if path.is_socket() and probe.connect_ex(str(path)):
+            path.unlink()  # an earlier server has left it
+    listener = socket.socket(socket.AF_UNIX)
+    listener.bind(str(path))
+    path.chmod(0o660)
+    listener.listen()
+    return listener
+
+
+class _Server(uvicorn.Server):
+    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
+        # The lifespan ends only after the last request, which is too late for those that wait.
+        cast(Application, self.config.app).stop()
+        await super().shutdown(sockets)
+
+
+class _Protocol(HttpToolsProtocol):
+    """Ends connections whose headers are too slow or too large, or whose client does not read."""
+
+    def __init__(self, patience: float, **arguments: Any) -> None:
+        super().__init__(**arguments)
+        self._patience = patience
+        self._reading_since: float | None = self.loop.time()
+        self._drained_at = self.loop.time()
+        self._header_bytes = 0
+        self._refusal = (400, "the request is not valid HTTP/1.1")
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        super().connection_made(transport)
+        self.client = self.client or ("unix", 0)
+        self._watch()
+        if len(self.connections) > MOST_CONNECTIONS:
+            self._end(503, "the server has too many connections")
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._timer.cancel()
+        self._unset_keepalive_if_required()
+        super().connection_lost(exc)
+
+    def data_received(self, data: bytes) -> None:
+        if self._reading_since is None and self.cycle.response_complete:
+            self._reading_since = self.loop.time()
+        self._header_bytes += len(data)
+        super().data_received(data)
+        if self._header_bytes > MOST_HEADER_BYTES:
+            self._end(431, f"the headers have more than {MOST_HEADER_BYTES} bytes")
+
+    def on_headers_complete(self) -> None:
+        if self._header_bytes > MOST_HEADER_BYTES:  # this count may include a part of the body
+            size = len(self.url) + sum(len(name) + len(value) + 4 for name, value in self.headers)
+            if size > MOST_HEADER_BYTES:
+                self._refuse(431, f"the headers have more than {MOST_HEADER_BYTES} bytes")
+        if len(self.pipeline) >= MOST_PIPELINED:
+            self.transport.abort()  # a refusal would be taken for the answer to the first of them
+            self._refuse(429, "too many requests are pipelined")
+        if self.parser.should_upgrade():
+            given = dict(self.headers)
+            # The parser would take the body for the next request.
+            if b"transfer-encoding" in given or given.get(b"content-length", b"0") != b"0":
+                self._refuse(400, "a request with a body cannot ask for an Upgrade; use HTTP/1.1")
+        super().on_headers_complete()
+        self._reading_since, self._header_bytes = None, 0
+        self.headers = []  # or trailers would be added to the headers of the request
+
+    def on_body(self, body: bytes) -> None:
+        self._header_bytes = 0
+        super().on_body(body)
+
+    def resume_writing(self) -> None:
+        self._drained_at = self.loop.time()
+        super().resume_writing()
+
+    def send_400_response(self, msg: str) -> None:
+        self._end(*self._refusal)
+
+    def _refuse(self, status: int, detail: str) -> NoReturn:
+        """Stop the parser from one of its callbacks. uvicorn then calls `send_400_response`."""
+        self._refusal = (status, detail)
+        raise ValueError(detail)
+
+    def _watch(self) -> None:
+        self._timer = self.loop.call_later(self._patience / 4, self._watch)
+        now = self.loop.time()
+        if not self.transport.get_write_buffer_size():
+            self._drained_at = now
+        if now - self._drained_at > self._patience:
+            self.transport.abort()
+        elif self._reading_since is not None and now - self._reading_since > self._patience:
+            self._end(408, f"the request did not arrive within {self._patience:g} seconds")
+
+    def _end(self, status: int, detail: str) -> None:
+        if self.transport.is_closing():
+            return
+        response = Problem(status, detail, headers={"connection": "close"}).response()
+        first = f"HTTP/1.1 {status} {HTTPStatus(status).phrase}".encode()
+        headers = map(b": ".join, [*response.raw_headers, *USUAL_HEADERS.items()])
+        self.transport.write(b"\r\n".join([first, *headers, b"", response.body]))
+        self.transport.close()

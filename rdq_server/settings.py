@@ -1,0 +1,25 @@
+"""What the command and a mounted application can both be told."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True)
+class Settings:
+    """The settings of a server. Each is also an option of ``rdq-server``."""
+
+    dsn: str = field(repr=False)
+    console: bool = True
+    """Serve the web console."""
+    upkeep: bool = True
+    """Call ``rdq.tick``, unless the server or its database is read-only."""
+    read_only: bool = False
+    """Make every transaction read-only."""
+    pool_size: int = 10
+    """The most connections for requests. One more listens for notifications."""
+    statement_timeout: float = 5.0
+    """Seconds that a statement may take, and that a request may wait for a connection."""
+    client_timeout: float = 30.0
+    """Seconds that a client has to send its headers, to send its body, and to read the answer."""
+    cors_origins: Sequence[str] = ()
+    """Origins whose pages may call the API with a token."""

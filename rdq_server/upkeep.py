@@ -1,0 +1,46 @@
+"""The periodic work: says in the log whether the server is ready, and calls ``rdq.tick``."""
+
+import asyncio
+import logging
+from typing import Final
+
+from rdq_runner.database import statements
+from rdq_runner.text.logs import Rarely, say
+from rdq_server.database import Database
+from rdq_server.problems import Problem
+
+TICK_TASKS: Final = 1000
+# A bulk redrive needs a tick every second to keep its pace.
+TICK_SECONDS: Final = 1.0
+TICK_TIMEOUT_SECONDS: Final = 30.0
+
+
+async def keep_up(database: Database, ticks: bool) -> None:
+    """Run until cancelled. Without `ticks`, end as soon as the server is ready."""
+    rarely, ready = Rarely(), False
+    while ticks or not ready:
+        try:
+            writable = await database.check()
+            if not ready:
+                say(logging.INFO, "ready", read_only=not writable)
+            ready = True
+            while ticks and writable:
+                await _tick(database, rarely)
+        except Problem as problem:
+            if rarely.allows(problem.detail):
+                event = "upkeep fails" if ready else "not ready"
+                say(logging.WARNING, event, reason=problem.detail, hint=problem.hint)
+        await asyncio.sleep(TICK_SECONDS)
+
+
+async def _tick(database: Database, rarely: Rarely) -> None:
+    [tick] = await database.rows(None, statements.tick(TICK_TASKS), timeout=TICK_TIMEOUT_SECONDS)
+    for problem in tick["problems"] or ():
+        part, _, reason = problem.partition(": ")
+        if rarely.allows(part):
+            say(logging.WARNING, "upkeep fails", part=part, reason=reason[:500])
+    if (
+        max(tick[part] or 0 for part in ("reclaimed", "given_up", "redriven", "purged"))
+        < TICK_TASKS
+    ):
+        await asyncio.sleep(TICK_SECONDS)
