@@ -30,7 +30,6 @@ from rdq.attempt a
 where a.task_id = :'task_id';
 
 -- An id of the caller's may have a history that somebody left when he removed the task by hand.
-select rdq.submit('q', 'h', 'given', task_id => :'task_id'::uuid);
 delete from rdq.task where id = :'task_id';
 select rdq.submit('q', 'h', 'given', task_id => :'task_id'::uuid);
 select is(c.attempt_no, 3, 'one with a given id numbers on from what is there') from rdq.claim(array['q'], 'tester') c;

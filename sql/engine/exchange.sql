@@ -144,7 +144,7 @@ begin
     -- If none of a batch can run, all are buried, and the next batch is tried: an empty answer would mean that nothing is
     -- due.
     while open_queues is not null loop
-      if max_bytes is not null then
+      if max_bytes is not null and max_tasks > 1 then
         tickets := rdq._take_within(open_queues, max_tasks, max_bytes);
       -- A reclaim may just have given a lane a turn.
       elsif is_controlled or overdue then
