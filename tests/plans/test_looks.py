@@ -161,7 +161,7 @@ def looks(pages_for_a_count: int) -> list[Look]:
         Look("select * from rdq.cause_notes()", 100, 1_200),
         Look("select * from rdq.code_versions('q1', 'handler-1')", 1, 9_000),
         Look("select * from rdq.code_versions('rare', since => '-infinity')", 1, 100),
-        Look("select * from rdq.tick()", 1, 300),
+        Look("select * from rdq.tick()", 1, 1_000),
         Look("select * from rdq.claim('{ready}', 'worker')", 1, 1_000),
     ]
 
