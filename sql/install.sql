@@ -141,6 +141,7 @@ set local client_encoding = 'UTF8';
 \ir watch/runner.sql
 \ir watch/views.sql
 \ir watch/pages.sql
+\ir watch/search.sql
 \ir watch/lanes.sql
 \ir watch/recent_stats.sql
 \ir watch/doctor.sql

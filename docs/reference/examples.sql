@@ -167,6 +167,9 @@ from rdq.dead_letter_timeline('payments', since => '2026-01-31', bucket => '10 m
 rollback;
 select task_id from rdq.dead_letters where message ~ '4711' \gset
 
+-- rdq.search
+select hits, tasks_read, page from rdq.search(:'task_id');
+
 -- rdq.history
 select attempt_no, outcome, error_class, error_type, message, runner, code_version
 from rdq.history(:'task_id');

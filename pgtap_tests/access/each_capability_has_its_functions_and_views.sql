@@ -51,11 +51,11 @@ select pg_temp.can('worker', '{version,my_access,exchange,claim,heartbeat,comple
   policies,callbacks,runner_seen,runner_gone,abandon_claim}');
 select pg_temp.can('viewer', '{version,my_access,tasks,queues,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,
   dead_letter_timeline,dead_letter_trends,code_versions,cause_notes,history,envelope,fingerprint,redrive_status,redrives,purges,audit_log,endpoints,runners,doctor,
-  lanes,lane_status,lane_stats,why_waiting,dead_letter_totals,full_id,grants}');
+  lanes,lane_status,lane_stats,why_waiting,dead_letter_totals,full_id,search,grants}');
 select pg_temp.can('operator', '{version,my_access,tasks,queues,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,
   dead_letter_timeline,dead_letter_trends,code_versions,cause_notes,history,envelope,fingerprint,redrive_status,redrives,purges,audit_log,endpoints,runners,doctor,redrive,redrive_where,pause_redrive,resume_redrive,cancel_redrive,purge,
   alter_redrive,start_purge,cancel_purge,purge_where,cancel,cancel_where,pause_queue,resume_queue,reclaim,tick,
-  lanes,lane_status,lane_stats,why_waiting,dead_letter_totals,payload,payload_text,full_id,grants,pause_lane,resume_lane,skip,note_cause,redrive_lane}');
+  lanes,lane_status,lane_stats,why_waiting,dead_letter_totals,payload,payload_text,full_id,search,grants,pause_lane,resume_lane,skip,note_cause,redrive_lane}');
 select is(pg_temp.forbidden('rdq_test_admin'), '{authenticate}', 'an admin may do everything but look up tokens');
 select is(pg_temp.allowed('rdq_test_nobody'), null, 'who was granted nothing may do nothing');
 

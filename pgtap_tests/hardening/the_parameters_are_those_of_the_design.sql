@@ -42,6 +42,7 @@ insert into promised values
   ('alter_redrive', 2, '{redrive_id,per_second,reason}'),
   ('start_purge', 0, '{queue,handler,error_type,error_class,dead_reason,fingerprint,since,until,dry_run,reason,redrive_id,task_ids,expected}'),
   ('cancel_purge', 1, '{purge_id,reason}'),
+  ('search', 1, '{term,queue,status,max_rows,after}'),
   ('tasks', 2, '{queue,status,max_rows,after}'),
   ('audit_log', 0, '{queue,task_id,redrive_id,actor,action,since,until,max_rows,after}'),
   ('purge', 1, '{task_id,reason}'),

@@ -42,7 +42,7 @@ COLUMNS: Final = (
 @click.option("--until", type=past, metavar="TIME", help="Before this time.")
 @click.option(
     "--limit",
-    type=click.IntRange(min=1),
+    type=click.IntRange(1, 10000),
     default=100,
     show_default=True,
     help="Maximum number of rows.",

@@ -19,6 +19,7 @@ COMMANDS = OnDemand(
     lane="rdq_runner.cli.lanes:lane",
     dlq="rdq_runner.cli.dead_letters.browse:dlq",
     redrive="rdq_runner.cli.redrives:redrive",
+    purge="rdq_runner.cli.purges:purge",
     task="rdq_runner.cli.tasks:task",
     audit="rdq_runner.cli.audit:audit",
     token="rdq_runner.cli.tokens:token",

@@ -154,6 +154,31 @@ def _resume(
     return None
 
 
+@command(redrive, "alter", changes=True)
+@_id
+@click.option("--per-second", type=float, help="Send this many tasks per second.")
+@click.option("--unpaced", is_flag=True, help="Send the rest as fast as possible.")
+@_reason
+def _alter(
+    session: CommandSession,
+    output: Output,
+    redrive_id: UUID,
+    per_second: float | None,
+    unpaced: bool,
+    reason: str | None,
+) -> None:
+    """Change the pace of a bulk redrive.
+
+    \b
+    Example:
+      rdq-runner redrive alter 01980000-0000-7000-8000-000000000000 --per-second 5
+    """
+    if unpaced == (per_second is not None):
+        raise click.UsageError("give either --per-second or --unpaced")
+    session.rows(statements.alter_redrive(redrive_id, per_second, reason))
+    show_redrive(session, output, redrive_id, then="watch")
+
+
 @command(redrive, "cancel", changes=True)
 @_id
 @_reason

@@ -1,5 +1,6 @@
 """``rdq-runner task``: shows a task in any state, says why it waits, and cancels tasks."""
 
+from typing import Final
 from uuid import UUID
 
 import click
@@ -14,10 +15,75 @@ from rdq_runner.cli.session import CommandSession, Row
 from rdq_runner.cli.waiting import explanation
 from rdq_runner.database import statements
 
+_TIMES: Final = {
+    "PENDING": "next_attempt_at",
+    "IN_FLIGHT": "lease_expires_at",
+    "SUCCEEDED": "finished_at",
+    "DEAD": "finished_at",
+}
+"""The column by which the tasks of each status are listed."""
+
+_after = click.option("--after", metavar="PAGE", help="Continue after this value of 'page'.")
+
 
 @click.group()
 def task() -> None:
-    """Show a task, ask why it waits, or cancel tasks."""
+    """Find, show and cancel tasks, or ask why one waits."""
+
+
+@command(task, "list")
+@click.argument("queue")
+@click.argument("status", type=click.Choice([*_TIMES]), metavar="STATUS")
+@click.option("--limit", type=click.IntRange(1, 10000), default=100, help="Maximum number of rows.")
+@_after
+def _list(
+    session: CommandSession, output: Output, queue: str, status: str, limit: int, after: str | None
+) -> None:
+    """List the tasks of a queue that have a status.
+
+    STATUS is PENDING, IN_FLIGHT, SUCCEEDED or DEAD.
+
+    \b
+    Example:
+      rdq-runner task list payments PENDING
+    """
+    rows = session.rows(statements.tasks(queue, status, limit, after))
+    columns = ("task_id", "handler", _TIMES[status], "attempt_count", "last_error_type")
+    output.table(rows, columns, session.now)
+    if output.is_table and len(rows) == limit:
+        click.echo(f"there may be more; to see them, add\n--after '{rows[-1]['page']}'", err=True)
+
+
+@command(task, "search")
+@click.argument("term")
+@click.option("--queue", metavar="TEXT", help="Queue name.")
+@click.option(
+    "--status", type=click.Choice([*_TIMES]), help="Read these tasks of --queue, not dead letters."
+)
+@_after
+def _search(
+    session: CommandSession,
+    output: Output,
+    term: str,
+    queue: str | None,
+    status: str | None,
+    after: str | None,
+) -> None:
+    """Find an id, a key, a header or text in payloads.
+
+    \b
+    Example:
+      rdq-runner task search 4711 --queue payments
+    """
+    row = session.row(statements.search(term, queue, status, None, after))
+    if not output.is_table:
+        output.record(row, session.now)
+        return
+    output.table(row["hits"], ("kind", "id", "queue", "found_in"), session.now)
+    read = "tasks read: {tasks_read}; payloads read: {payloads_read}, {payloads_cut} only in part"
+    click.echo(read.format_map(row), err=True)
+    if row["page"]:
+        click.echo(f"to search further, add\n--after '{row['page']}'", err=True)
 
 
 @command(task, "show")

@@ -359,6 +359,14 @@ def tasks(queue: str, status: str, max_rows: int, after: str | None) -> Statemen
     return _rows("tasks", {"queue": queue, "status": status, "max_rows": max_rows, "after": after})
 
 
+def search(
+    term: str, queue: str | None, status: str | None, max_rows: int | None, after: str | None
+) -> Statement:
+    """Return one row: what a text names or occurs in, and how far the search got."""
+    where = {"queue": queue, "status": status, "max_rows": max_rows, "after": after}
+    return _rows("search", {"term": term, **where})
+
+
 def task(task_id: UUID) -> Statement:
     """Return the status of a task."""
     return Statement("select * from rdq.tasks where task_id = %(id)s", {"id": task_id})

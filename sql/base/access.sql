@@ -141,7 +141,7 @@ as $$
       '{version, my_access, tasks, queues, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes,
         dead_letter_timeline, history, envelope, fingerprint, redrive_status, redrives, purges, audit_log, endpoints, runners, doctor,
-        lanes, lane_status, lane_stats, why_waiting, dead_letter_totals, full_id, grants,
+        lanes, lane_status, lane_stats, why_waiting, dead_letter_totals, full_id, search, grants,
         _lane_names, _held_up_by, _doctor, _queue_patterns, _spent, _may_see_redrive, _payload_fields, _word_characters}'),
     ('inspector', '{inspector, viewer}', '{payload, payload_text}'),
     ('operator', '{operator, inspector, viewer, upkeep}',

@@ -59,6 +59,11 @@ CALLS: dict[str, tuple[list[str], int]] = {
     "redrive pause": (["{running}"], 0),
     "redrive resume": (["{redrive}", "--yes"], 0),
     "redrive cancel": (["{redrive}", "--reason", "why"], 0),
+    "redrive alter": (["{running}", "--unpaced"], 0),
+    "purge list": ([], 0),
+    "purge cancel": (["{purge}"], 0),
+    "task list": (["payments", "PENDING"], 0),
+    "task search": (["o'hara"], 0),
     "task show": (["{live}"], 0),
     "task why": (["{live}"], 0),
     "task cancel": (["{live}", "--reason", "why"], 0),
@@ -93,7 +98,12 @@ def scene(dead: Dead, db: Connection, monkeypatch: pytest.MonkeyPatch) -> Scene:
     [(head,)] = db.execute("select rdq.submit('orders', 'ship', 'x', lane => %s)", [LANE])
     db.execute("select rdq.cancel(%s)", [head])
     [(token,)] = db.execute("select rdq.create_token('pg_monitor')")
+    [(purge,)] = db.execute(
+        "insert into rdq.purge_run (purge_id, state, filter, matched, actor, began_at)"
+        " values (rdq.uuid_v7(), 'RUNNING', '{}', 1, 'ada', 'epoch') returning purge_id"
+    )
     return {
+        "purge": purge,
         "dead": first,
         "token": token,
         "cause": cause,
@@ -130,6 +140,7 @@ def test_every_command_is_tested_here() -> None:
     [
         *((command, *call) for command, call in CALLS.items()),
         *((command, arguments, 0) for command, arguments in MANY.items()),
+        ("dlq purge", ["--task", "{dead}", "--task", "{edited}", "--yes"], 0),
     ],
 )
 def test_the_printed_sql_can_be_pasted_and_the_result_is_json(

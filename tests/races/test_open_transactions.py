@@ -120,6 +120,7 @@ CALLS = {
         "fingerprint": "('h', 'E', 'm')",
         "redrive_status": "(%(running)s)",
         "redrives": "",
+        "search": "('x', %(q)s)",
         "purges": "",
         "audit_log": "",
         "endpoints": "",

@@ -31,6 +31,7 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
     "dead_letter_totals": ("select * from rdq.dead_letter_totals('handler')",),
     "redrives": ("select * from rdq.redrives",),
     "audit_log": ("select * from rdq.audit_log", "select * from rdq.audit_log()"),
+    "search": ("select rdq.search(q) from unnest('{payments.eu,mails}'::text[]) q",),
     "purges": ("select * from rdq.purges",),
     "endpoints": ("select * from rdq.endpoints",),
     "runners": ("select * from rdq.runners",),

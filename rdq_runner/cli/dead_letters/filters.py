@@ -50,19 +50,19 @@ class Filter:
 class FilterOptions:
     """A filter as it was typed; its times may be relative. It is false if no option was given."""
 
-    def __init__(self, *, since: Moment | None, until: Moment | None, **texts: str | None) -> None:
-        self._texts = texts
+    def __init__(self, *, since: Moment | None, until: Moment | None, **others: object) -> None:
+        self._others = others
         self._since = since
         self._until = until
 
     def __bool__(self) -> bool:
-        values = (self._since, self._until, *self._texts.values())
+        values = (self._since, self._until, *self._others.values())
         return any(value is not None for value in values)
 
     def resolve(self, session: CommandSession) -> Filter:
         """Return the filter with absolute times, by the database's clock."""
         return Filter(
-            conditions={**self._texts, "since": resolve_time(self._since, session)},
+            conditions={**self._others, "since": resolve_time(self._since, session)},
             until=resolve_time(self._until, session),
         )
 
@@ -74,9 +74,7 @@ def resolve_time(moment: Moment | None, session: CommandSession) -> datetime | N
     return moment.at or moment.resolve(session.now)
 
 
-filter_options = option_group(
-    "filter_",
-    FilterOptions,
+_OPTIONS: Final = (
     *(
         click.option(f"--{name.replace('_', '-')}", metavar="TEXT", help=text)
         for name, text in TEXT_FILTERS.items()
@@ -86,4 +84,29 @@ filter_options = option_group(
         for name, text in TIME_FILTERS.items()
     ),
 )
+
+filter_options = option_group("filter_", FilterOptions, *_OPTIONS)
 """Adds the filter to a command, which receives `FilterOptions` as its parameter ``filter_``."""
+
+selection_options = option_group(
+    "filter_",
+    FilterOptions,
+    *_OPTIONS,
+    click.option(
+        "--redrive",
+        "redrive_id",
+        type=click.UUID,
+        metavar="ID",
+        help="Only tasks that died again after this bulk redrive.",
+    ),
+    click.option(
+        "--task",
+        "task_ids",
+        type=click.UUID,
+        metavar="ID",
+        multiple=True,
+        callback=lambda _context, _option, ids: list(ids) or None,
+        help="Only this task; repeatable.",
+    ),
+)
+"""The same for commands that change dead letters, which can also pick single ones."""

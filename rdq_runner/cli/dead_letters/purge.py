@@ -6,7 +6,7 @@ import click
 
 from rdq_runner.cli.batches import in_batches
 from rdq_runner.cli.command import ask, command
-from rdq_runner.cli.dead_letters.filters import Filter, FilterOptions, filter_options
+from rdq_runner.cli.dead_letters.filters import Filter, FilterOptions, selection_options
 from rdq_runner.cli.dead_letters.previews import (
     MOST_PREVIEWS,
     MoreMatch,
@@ -25,11 +25,12 @@ _MOST_GROUPS = 100
 
 @command(None, "purge", changes=True)
 @click.argument("task_id", type=click.UUID, required=False)
-@filter_options
+@selection_options
 @click.option("--all", "everything", is_flag=True, help="All dead letters that you may purge.")
 @click.option(
     "--batch", type=click.IntRange(1, 10000), help="Tasks per transaction.  [default: 10000]"
 )
+@click.option("--background", is_flag=True, help="Start the purge, and let runners finish it.")
 @click.option("--dry-run", is_flag=True, help="Show what would be deleted, and delete nothing.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @click.option("--reason", help="Reason to record in the audit.")
@@ -40,6 +41,7 @@ def purge(
     filter_: FilterOptions,
     everything: bool,
     batch: int | None,
+    background: bool,
     dry_run: bool,
     yes: bool,
     reason: str | None,
@@ -56,6 +58,8 @@ def purge(
       rdq-runner dlq purge 01980000-0000-7000-8000-000000000000 --reason 'a test'
       rdq-runner dlq purge --queue payments --until '30 days ago' --dry-run
     """
+    if background and (task_id or batch):
+        raise click.UsageError("--background cannot be combined with a TASK_ID or --batch")
     if task_id is not None:
         if filter_ or everything or dry_run or batch:
             raise click.UsageError(
@@ -79,6 +83,8 @@ def purge(
         question = f"Delete {counted(preview.matched)} with their payloads and histories?"
         if not ask(question, yes=yes):
             return Exit.REFUSED
+        if background:
+            return _start(session, output, preview, reason)
         try:
             return _purge_batches(session, output, preview, reason, batch)
         except MoreMatch:
@@ -107,8 +113,16 @@ def show_dry_run(session: CommandSession, output: Output, preview: Preview) -> E
 def _preview(session: CommandSession, filters: Filter) -> Preview:
     until_now = died_until_now(filters, session)
     row = session.row(statements.purge_where(until_now.arguments, None, None, dry_run=True))
-    groups = session.rows(statements.dead_letter_groups(until_now.arguments, _MOST_GROUPS))
+    by_cause = statements.dead_letter_groups(until_now.arguments, _MOST_GROUPS)
+    groups = [] if filters.conditions["task_ids"] else session.rows(by_cause)
     return Preview(until_now, row["remaining"], groups, {**row, "groups": groups})
+
+
+def _start(session: CommandSession, output: Output, preview: Preview, reason: str | None) -> Exit:
+    filters = preview.filters.arguments
+    row = session.row(statements.start_purge(filters, reason, preview.matched, dry_run=False))
+    output.record(session.row(statements.purge_status(row["purge_id"])), session.now)
+    return Exit.DONE
 
 
 def _purge_batches(

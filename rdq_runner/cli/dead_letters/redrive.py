@@ -6,7 +6,7 @@ from uuid import UUID
 import click
 
 from rdq_runner.cli.command import ask, command
-from rdq_runner.cli.dead_letters.filters import Filter, FilterOptions, filter_options
+from rdq_runner.cli.dead_letters.filters import Filter, FilterOptions, selection_options
 from rdq_runner.cli.dead_letters.previews import (
     MOST_PREVIEWS,
     MoreMatch,
@@ -34,7 +34,7 @@ from rdq_runner.database import statements
 
 @command(None, "redrive", changes=True)
 @click.argument("task_id", type=click.UUID, required=False)
-@filter_options
+@selection_options
 @click.option("--all", "everything", is_flag=True, help="All dead letters that you may redrive.")
 @pace_options
 @click.option("--dry-run", is_flag=True, help="Show what would be redriven, and redrive nothing.")
