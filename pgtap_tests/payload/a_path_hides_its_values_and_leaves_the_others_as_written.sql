@@ -23,6 +23,7 @@ from (
     ('$.a', E'{"\\u0000": 1, "a": 1}', '#'),
     ('$.a', repeat('[', 200000) || repeat(']', 200000), '#'),
     ('$.a', repeat('[', 40) || repeat(']', 40), repeat('[', 33) || '#' || repeat(']', 33)),
+    ('$.a', '[' || repeat('{},', 10000) || '1]', '#'),
     ('$.a', '{}' || repeat(' ', 1048576), '#')
 ) c (paths, payload, shown);
 select is(rdq._redacted(decode('ff00', 'hex'), '{$.a}'), '"[rdq:redacted]"', 'bytes');

@@ -127,8 +127,9 @@ begin
   if octet_length(payload) <= 1048576 then
     document := convert_from(payload, 'UTF8')::json;
   end if;
-  -- A bare string may be JSON that was encoded twice.
-  if json_typeof(document) in ('object', 'array') then
+  -- A bare string may be JSON that was encoded twice. Commas and brackets bound the number of values, each of which may
+  -- take a call of _hide(); a megabyte of empty objects would take many seconds.
+  if json_typeof(document) in ('object', 'array') and length(document::text) - length(translate(document::text, ',[{', '')) <= 20000 then
     return convert_to(rdq._hide(document, array(select rdq._path_steps(p.path) from unnest(paths) p (path)), 0), 'UTF8');
   end if;
   raise data_exception;
@@ -139,7 +140,7 @@ $$;
 
 comment on function rdq._redacted(bytea, text[]) is
 'Returns a payload without the values at these paths, or null if nothing in it is hidden. Hides all of a payload
-that is not a JSON object or array of at most 1 MiB.';
+that is not a JSON object or array of at most 1 MiB and about 20,000 values.';
 
 create or replace function rdq._hide(value json, paths jsonb[], depth integer) returns text
 language plpgsql stable strict
