@@ -113,10 +113,16 @@ class Hub:
                 if not (self.listening or standby) and pid == connection.info.backend_pid:
                     await connection.execute(";".join(f"listen {c}" for c in get_args(Channel)))
                     self.listening = True
-            async for notice in connection.notifies(timeout=15):
+            while notices := [n async for n in connection.notifies(timeout=15, stop_after=1)]:
                 if len(self._heard) < MOST_TOPICS:  # polling finds the rest
-                    self._heard |= {(notice.channel, None), (notice.channel, _key(notice)[:240])}
+                    self._heard |= {
+                        (n.channel, key) for n in notices for key in (None, _key(n)[:240])
+                    }
                     self._has_heard.set()
+                # Each submit may send one, and it is cheaper to read many at once. But a flood is
+                # read without a pause, or it would fill the database's queue of notifications.
+                if sum(len(notice.payload) + 20 for notice in notices) < 4096:
+                    await asyncio.sleep(PAUSE_SECONDS / 2)
 
     async def _deliver(self) -> None:
         while await self._has_heard.wait():

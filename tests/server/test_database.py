@@ -1,11 +1,14 @@
 """The server and its database: outages, poolers, cancellations, notifications, and mounting."""
 
 import asyncio
+import subprocess
+import sys
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager, closing
 from functools import wraps
+from pathlib import Path
 from typing import Any
 
 import httpx
@@ -15,6 +18,7 @@ from fastapi import FastAPI
 from psycopg.conninfo import make_conninfo
 
 import rdq_server
+from rdq_runner.database.private_server import Server, embedded_binaries
 from rdq_runner.database.statements import IDENTITY, Statement, hand_over
 from rdq_server import exact_json, hub
 from rdq_server.database import Person, Token
@@ -24,6 +28,7 @@ from tests.support.networks import Network
 from tests.support.poolers import PROGRAM, Pooler
 from tests.support.servers import Site, problem
 from tests.support.waiting import wait_until
+from tools.postgres import system_binaries
 
 
 def on_a_loop(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
@@ -210,3 +215,24 @@ async def test_the_hub_polls_and_reconnects(site: Site) -> None:
         with service.hub.subscribe("rdq_lane") as subscription:
             assert await subscription.wait(30)
         await until(lambda: service.hub.listening)
+
+
+def test_a_database_that_restarts_as_a_standby_is_read_only_until_promoted(tmp_path: Path) -> None:
+    binaries = system_binaries() or embedded_binaries()
+    assert binaries
+    with Server(binaries, {"fsync": "off"}) as own:
+        subprocess.run(
+            [sys.executable, "-m", "rdq_runner", "migrate", "--dsn", own.dsn()], check=True
+        )
+        site = Site(own.dsn(), tmp_path)
+        with closing(site.db), site.serve("--upkeep") as api:
+            client, path = api.client("producer"), f"/v1/queues/{site.queue()}/handlers/h/tasks"
+            assert client.post(path).status_code == 201
+            Path(site.value("show data_directory"), "standby.signal").touch()
+            own.restart()
+            assert client.get("/v1/me").json()["read_only"]
+            assert client.get("/readyz").is_success
+            assert problem(client.post(path), 503)["code"] == "read_only"
+            with psycopg.connect(own.dsn()) as superuser:
+                superuser.execute("select pg_promote()")
+            assert client.post(path).status_code == 201
