@@ -45,7 +45,7 @@ comment on function rdq.tasks(text, text, integer, text) is
 
 - `PENDING`: the one that is due first comes first
 - `IN_FLIGHT`: the one whose lease ends first comes first, so a heartbeat can move a task to a later page
-- `SUCCEEDED`, `DEAD`: the one that ended last comes first
+- `SUCCEEDED`, `DEAD`: the one that ended last comes first. For `DEAD`, a null `queue` means all that you may see.
 
 For the next page, give the value of `page` in the last row as `after`. A page costs the same in a queue of any size,
 except that it reads all tasks that share their time with one of its own, such as those with the same `run_at`.
@@ -137,10 +137,14 @@ set plan_cache_mode = force_generic_plan
 as $$
 #variable_conflict use_variable
 declare
+  filter constant jsonb := rdq._visible(jsonb_strip_nulls(jsonb_build_object('queue', queue)));
   after_at timestamptz;
   after_id uuid;
 begin
-  perform rdq._require('viewer', queue), rdq._queue(queue), rdq._check_count('max_rows', max_rows);
+  perform rdq._check_count('max_rows', max_rows);
+  if queue is null and status <> 'DEAD' then
+    raise sqlstate 'RD002' using message = 'queue is null', hint = 'Give a queue. Only DEAD tasks can be read in all queues at once.';
+  end if;
   select
     coalesce(p.at, case when status in ('PENDING', 'IN_FLIGHT') then timestamptz '-infinity' else 'infinity' end),
     coalesce(p.task_id, '00000000-0000-0000-0000-000000000000')
@@ -172,7 +176,9 @@ begin
       order by a.finished_at desc, a.task_id desc
       limit max_rows;
     when 'DEAD' then
-      return query select d.task_id, d.dead_at from rdq._newest_of_queue(queue, '-infinity', after_at, after_id, max_rows) d;
+      return query
+      select n.id, (select d.dead_at from rdq.dead d where d.task_id = n.id)
+      from unnest(rdq._newest_matching(filter, rdq._queue_patterns('viewer'), max_rows, after_at, after_id)) n (id);
     else
       raise sqlstate 'RD002' using
         message = format('status is unknown: %s', coalesce(left(status, 60), 'null')),

@@ -30,7 +30,7 @@ begin
   end if;
   hits := case when after is null then rdq._look_up(term collate "C", queue collate "C", max_rows) else '[]' end;
   select 0, 0, 0 into tasks_read, payloads_read, payloads_cut;
-  for task in select k.* from rdq._searched_keys(queue collate "C", status collate "C", most_tasks, after collate "C") k loop
+  for task in select k.* from rdq._task_keys(queue collate "C", status collate "C", most_tasks, after collate "C") k loop
     select
       hits || m.hit, tasks_read + 1, payloads_read + num_nonnulls(m.is_cut), payloads_cut + (m.is_cut is true)::integer,
       bytes_left - m.bytes, task.at
@@ -65,8 +65,9 @@ language plpgsql stable
 set enable_seqscan = off
 set enable_bitmapscan = off
 set enable_sort = off
+set enable_incremental_sort = off
 set jit = off
-set plan_cache_mode = force_generic_plan
+set plan_cache_mode = force_custom_plan
 as $$
 #variable_conflict use_variable
 declare
@@ -117,30 +118,6 @@ end
 $$;
 
 comment on function rdq._look_up(text, text, integer) is 'Returns the hits of a search that indexes can find.';
-
-create or replace function rdq._searched_keys(queue text, status text, max_rows integer, after text)
-returns table (task_id uuid, at timestamptz)
-language plpgsql stable
--- Runs with the settings of search().
-as $$
-begin
-  if queue is not null then
-    return query select k.* from rdq._task_keys(queue, status, max_rows, after) k;
-  elsif status = 'DEAD' then
-    return query
-    select n.id, (select d.dead_at from rdq.dead d where d.task_id = n.id)
-    from rdq._page_end(after) p
-    cross join unnest(rdq._newest_matching('{}', rdq._queue_patterns('viewer'), max_rows, p.at, p.task_id)) with ordinality n (id)
-    order by n.ordinality;
-  else
-    raise sqlstate 'RD002' using
-      message = 'only dead letters can be searched in all queues',
-      hint = 'Give a queue, or the status DEAD.';
-  end if;
-end
-$$;
-
-comment on function rdq._searched_keys(text, text, integer, text) is 'Returns the tasks that a search reads, in order.';
 
 create or replace function rdq._search_task(task_id uuid, term text, has_ended boolean, inspected text[])
 returns table (hit jsonb, bytes integer, is_cut boolean)

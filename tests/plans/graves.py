@@ -5,7 +5,7 @@ from typing import Any
 
 import psycopg
 
-TABLES = ("task", "due", "dead", "attempt", "death_count")
+TABLES = ("task", "due", "dead", "attempt", "death_count", "audit")
 INDEXES = ("dead_by_time", "dead_by_queue", "dead_by_fingerprint", "dead_by_cause")
 _BACKFILL = Path(__file__).parents[2] / "migrations/0015.causes.sql"
 
@@ -64,6 +64,20 @@ where t.id = l.id and (l.n <= 5 or l.n > 999500);
 
 drop table letter;
 """
+# The rare queue, task and redrive are the oldest here too.
+_PAST = """
+insert into rdq.audit (id, at, actor, action, queue, task_id, redrive_id, affected)
+select
+  n, now() - (60000 - n) * interval '1 second', 'ada', 'cancel',
+  case when n <= 5 then 'rare' when n <= 20000 then 'q0' else 'q1' end,
+  md5((n / 5)::text)::uuid, md5((n / 20000)::text)::uuid, 1
+from generate_series(1, 60000) n;
+
+insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, started_at, finished_at)
+select md5(a.id::text)::uuid, 1, 0, a.queue, 'SUCCEEDED', a.at, date_trunc('minute', a.at)
+from rdq.audit a
+where a.action = 'cancel';
+"""
 
 
 def dig(db: psycopg.Connection[Any]) -> None:
@@ -85,6 +99,7 @@ def dig(db: psycopg.Connection[Any]) -> None:
     for (definition,) in indexes:
         db.execute(definition)
     db.execute(_STACKS)
+    db.execute(_PAST)
     count_deaths(db)
 
 

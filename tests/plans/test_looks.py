@@ -48,6 +48,17 @@ GLOBS = {
     "error_type => 'R*e'": 5,
     "error_type => '*none*'": 0,
 }
+AUDITS = {
+    "max_rows => 10": 10,
+    "max_rows => 10, after => 100": 10,
+    "'rare'": 6,
+    "'q0', max_rows => 10": 10,
+    "'q1', max_rows => 10, after => 20100": 10,
+    "'q1', since => now() + interval '1 day'": 0,
+    "task_id => md5('1')::uuid": 5,
+    "'q0', task_id => md5('2')::uuid": 5,
+    "redrive_id => md5('0')::uuid, max_rows => 10": 10,
+}
 
 
 class Look(NamedTuple):
@@ -73,7 +84,7 @@ def test_a_look_at_a_million_dead_letters_touches_a_bounded_number_of_pages(
     # The plan of a view is the caller's, so it depends on the statistics.
     view = "select * from rdq.dead_letters where queue = 'q1' limit 100"
     filtered = Look(view, 100, PAGES_FOR_A_LIST)
-    excess += measure(db, "after vacuum", [*looks(PAGES_FOR_A_COUNT), filtered])
+    excess += measure(db, "after vacuum", [*looks(PAGES_FOR_A_COUNT), filtered, *bulk_acts()])
     assert not excess
     assert long_values_read(db) == 0
     db.execute("select rdq.envelope(task_id) from rdq.dead_letters limit 1")
@@ -85,7 +96,7 @@ def test_a_cause_that_is_too_new_for_the_statistics_is_counted_from_an_index(
 ) -> None:
     db.execute("alter table rdq.dead set (autovacuum_enabled = off)")
     die(db, 2_000, "0123456789abcdef")
-    db.execute("vacuum analyze rdq.dead")
+    db.execute("vacuum analyze rdq.dead, rdq.audit")
     die(db, 20_000, "fedcba9876543210")
     db.execute("vacuum rdq.dead")
     groups = "select * from rdq.dead_letter_groups(fingerprint => 'fedcba9876543210')"
@@ -137,6 +148,9 @@ def looks(pages_for_a_count: int) -> list[Look]:
     """All looks; some of them must count."""
     lists = "select * from rdq.dead_letters"
     groups = "select * from rdq.dead_letter_groups"
+    last_of_yesterday = (
+        "select page from rdq.dead_letters(until => now() - interval '1 day', max_rows => 1)"
+    )
     trends = "select * from rdq.dead_letter_trends"
     return [
         Look(f"{lists} limit 100", 100, PAGES_FOR_A_LIST),
@@ -162,7 +176,31 @@ def looks(pages_for_a_count: int) -> list[Look]:
         Look("select * from rdq.code_versions('q1', 'handler-1')", 1, 9_000),
         Look("select * from rdq.code_versions('rare', since => '-infinity')", 1, 100),
         Look("select * from rdq.tick()", 1, 1_000),
+        Look("select * from rdq.tasks('q1', 'DEAD')", 100, 4_000),
+        Look("select rdq.search('cafe', 'q1', 'SUCCEEDED')", 1, 1_000),
+        Look(f"select rdq.search('none', after => ({last_of_yesterday}))", 1, 25_000),
+        # These successes have no tasks.
+        Look("select * from rdq.tasks('q0', 'SUCCEEDED')", 0, 600),
+        *[
+            Look(f"select * from rdq.audit_log({g})", rows, 60 + 10 * rows)
+            for g, rows in AUDITS.items()
+        ],
         Look("select * from rdq.claim('{ready}', 'worker')", 1, 1_000),
+    ]
+
+
+def bulk_acts() -> list[Look]:
+    """Acts on ten picked dead letters, and the step of a purge of 2,000."""
+    page = "rdq.dead_letters('q1', until => now() - interval '1 day', max_rows => 10)"
+    picked = f"'q1', task_ids => array(select task_id from {page})"
+    old = "fingerprint => 'cafecafecafec1f3', until => now() - interval '1 day'"
+    return [
+        Look(f"select rdq.redrive_where({picked}, dry_run => true)", 1, PAGES_FOR_A_LIST),
+        Look(f"select rdq.redrive_where({picked})", 1, PAGES_FOR_A_LIST),
+        Look(f"select rdq.redrive_where({picked}, canary => 2)", 1, PAGES_FOR_A_LIST),
+        Look(f"select rdq.purge_where({picked}, expected => 10)", 1, PAGES_FOR_A_LIST),
+        Look(f"select rdq.start_purge({old})", 1, PAGES_FOR_THE_TABLE),
+        Look("select from rdq.tick(10) where purged = 10", 1, PAGES_FOR_A_LIST),
     ]
 
 

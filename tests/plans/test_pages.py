@@ -66,4 +66,10 @@ def measure(warmed: Caller, connect: Connect, db: psycopg.Connection[Any]) -> di
         for call in ("claim", "heartbeat", "report", "late report", "release", "reclaim"):
             assert rows[call] == BATCH, (call, rows)
         assert rows["dead_letters"] == 100
+    for status in ("PENDING", "IN_FLIGHT", "DEAD"):
+        before = pages.so_far(db)
+        after = "select max(page) from rdq.tasks('q', %(s)s, 10)"
+        query = f"select from rdq.tasks('q', %(s)s, 10, ({after}))"
+        assert db.execute(query, {"s": status}).rowcount == 10
+        assert pages.so_far(db) - before < 1_000, status
     return days
