@@ -31,7 +31,7 @@ declare
   run rdq.purge_run;
 begin
   matched := rdq._count_selected(filter, patterns, moment, expected);
-  if dry_run then
+  if dry_run is not false then
     return query select null::uuid, 'DRY_RUN', matched, 0::bigint, rdq._overlaps(filter, patterns);
     return;
   end if;
