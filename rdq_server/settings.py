@@ -23,3 +23,5 @@ class Settings:
     """Seconds that a client has to send its headers, to send its body, and to read the answer."""
     cors_origins: Sequence[str] = ()
     """Origins whose pages may call the API with a token."""
+    session_keys: Sequence[str] = field(default=(), repr=False)
+    """Secrets for the console's cookies. The first one signs, and all of them are accepted."""

@@ -42,6 +42,11 @@ _READ_ONLY: Final = "current_setting('transaction_read_only')::boolean as read_o
 IDENTITY: Final = Statement(
     f"select current_user as role, current_setting('rdq.actor') as actor, {_READ_ONLY}"
 )
+CURRENT_ROLE: Final = Statement(
+    "select oid::bigint as id, rolname::text as name,"
+    " rolcanlogin and coalesce(rolvaliduntil > now(), true) as can_log_in"
+    " from pg_catalog.pg_roles where rolname = current_user"
+)
 SERVER_STATE: Final = Statement(
     f"select rdq.version(), {_READ_ONLY},"
     " has_function_privilege('rdq.authenticate(text, bytea)', 'execute') as is_server"
