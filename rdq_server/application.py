@@ -3,10 +3,14 @@
 import asyncio
 import contextvars
 import logging
+import re
+import signal
+import threading
 import time
 import traceback
-from collections.abc import AsyncIterator, Awaitable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import ExitStack, asynccontextmanager, contextmanager
+from functools import partial
 from typing import Final
 
 from starlette.exceptions import HTTPException
@@ -32,9 +36,11 @@ class Application:
     """
 
     def __init__(self, settings: Settings) -> None:
+        if not re.fullmatch(r"(/[\w-]+)*", settings.prefix, re.ASCII):
+            raise ValueError("the prefix must be a path like /rdq, without a slash at its end")
         self.service = Service(settings)
         routes = api.routes(self.service)
-        self._router = Router(routes, redirect_slashes=False, lifespan=self.lifespan)
+        self._router = Router(routes, redirect_slashes=False, lifespan=self._running)
         self._background: asyncio.Task[None] | None = None
         self._http: ASGIApp = self._answer
         if settings.cors_origins:
@@ -49,11 +55,22 @@ class Application:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handle a request or a lifespan."""
         handle = self._http if scope["type"] == "http" else self._router
-        await handle({**scope, "app": self}, receive, send)
+        root = scope.get("root_path", "") + self.service.settings.prefix
+        await handle({**scope, "app": self, "root_path": root}, receive, send)
 
     @asynccontextmanager
     async def lifespan(self, _app: object = None) -> AsyncIterator[None]:
-        """Start at once and close after the block, as in ``FastAPI(lifespan=rdq.lifespan)``."""
+        """Start at once and close after the block, as in ``FastAPI(lifespan=rdq.lifespan)``.
+
+        An ASGI server ends a lifespan only after the last request, so it would wait for every long
+        poll and event stream. Therefore SIGTERM and SIGINT also call `stop`.
+        """
+        with _also_at_signals(self.stop):
+            async with self._running():
+                yield
+
+    @asynccontextmanager
+    async def _running(self, _app: object = None) -> AsyncIterator[None]:
         await self._start()
         try:
             yield
@@ -130,6 +147,24 @@ class Application:
             client=(scope.get("client") or [None])[0],
             token_id=scope.get("rdq.token_id"),
         )
+
+
+@contextmanager
+def _also_at_signals(action: Callable[[], None]) -> Iterator[None]:
+    """Add an action to the handlers that the ASGI server has installed for its shutdown."""
+    loop = asyncio.get_running_loop()
+
+    def handle(theirs: Callable[..., object], *arguments: object) -> None:
+        loop.call_soon_threadsafe(action)
+        theirs(*arguments)
+
+    with ExitStack() as stack:
+        for number in (signal.SIGINT, signal.SIGTERM):
+            theirs = signal.getsignal(number)
+            if callable(theirs) and threading.current_thread() is threading.main_thread():
+                signal.signal(number, partial(handle, theirs))
+                stack.callback(signal.signal, number, theirs)
+        yield
 
 
 def _as_problem(error: Exception) -> Problem:

@@ -22,6 +22,7 @@ _option = partial(click.option, show_envvar=True, show_default=True)
 @_option("--console/--no-console", default=Settings.console, help="Serve the web console.")
 @_option("--upkeep/--no-upkeep", default=Settings.upkeep, help="Call rdq.tick, unless read-only.")
 @_option("--read-only", is_flag=True, help="Refuse every change.")
+@_option("--prefix", default="", help="Path under which a proxy publishes the server, like /rdq.")
 @_option("--tls-cert", type=_FILE, help="Serve HTTPS with this certificate chain (PEM).")
 @_option("--tls-key", type=_FILE, help="The private key of the certificate (PEM).")
 @_option(

@@ -15,6 +15,8 @@ class Settings:
     """Call ``rdq.tick``, unless the server or its database is read-only."""
     read_only: bool = False
     """Make every transaction read-only."""
+    prefix: str = ""
+    """The path under which a proxy publishes the server. A mount needs none."""
     pool_size: int = 10
     """The most connections for requests. One more listens for notifications."""
     statement_timeout: float = 5.0
