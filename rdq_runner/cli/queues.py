@@ -114,14 +114,15 @@ def _pause(session: CommandSession, output: Output, queue: str, reason: str | No
 
 @command(queue, "resume", changes=True)
 @_queue
-def _resume(session: CommandSession, output: Output, queue: str) -> None:
+@click.option("--reason", help="Reason to record in the audit.")
+def _resume(session: CommandSession, output: Output, queue: str, reason: str | None) -> None:
     """Resume a paused queue.
 
     \b
     Example:
       rdq-runner queue resume payments
     """
-    session.rows(statements.resume_queue(queue))
+    session.rows(statements.resume_queue(queue, reason))
     row = _find(session, queue)
     output.answer(row, session.now, f"queue {queue} is resumed", _counts(row))
 

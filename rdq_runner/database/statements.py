@@ -149,9 +149,9 @@ def pause_queue(queue: str, reason: str | None) -> Statement:
     return _do("pause_queue", {"queue": queue, "reason": reason})
 
 
-def resume_queue(queue: str) -> Statement:
+def resume_queue(queue: str, reason: str | None = None) -> Statement:
     """Let workers claim from a queue again."""
-    return _do("resume_queue", {"queue": queue})
+    return _do("resume_queue", {"queue": queue, "reason": reason})
 
 
 def drop_queue(queue: str) -> Statement:
@@ -260,6 +260,11 @@ def dead_letter(task_id: UUID) -> Statement:
     return Statement("select * from rdq.dead_letters where task_id = %(id)s", {"id": task_id})
 
 
+def brief_envelope(task_id: UUID) -> Statement:
+    """Return a task as one JSON object, without its payload and its attempts."""
+    return _do("envelope", {"task_id": task_id, "brief": True})
+
+
 def envelope(task_id: UUID) -> Statement:
     """Return a whole task as one JSON object."""
     return Statement(
@@ -272,9 +277,9 @@ def payload(task_id: UUID, max_bytes: int | None = None) -> Statement:
     return _rows("payload", {"task_id": task_id, "max_bytes": max_bytes})
 
 
-def history(task_id: UUID) -> Statement:
-    """Return every attempt of a task."""
-    return _rows("history", {"task_id": task_id})
+def history(task_id: UUID, max_rows: int | None = None, before: int | None = None) -> Statement:
+    """Return every attempt of a task, or the last few before an attempt number."""
+    return _rows("history", {"task_id": task_id, "max_rows": max_rows, "before": before})
 
 
 def redrive(task_id: UUID, changes: Arguments) -> Statement:

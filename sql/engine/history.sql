@@ -3,7 +3,7 @@
 -- Attempt numbers and budgets are counted from these rows, and stored nowhere else. So a redrive has no counter to
 -- reset, and a crash cannot lose one.
 
-create or replace function rdq.history(task_id uuid)
+create or replace function rdq.history(task_id uuid, max_rows integer default null, before integer default null)
 returns table (
   attempt_no integer,
   life integer,
@@ -23,24 +23,30 @@ returns table (
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
+declare
+  last_no constant bigint := least(before::bigint - 1, (select max(a.attempt_no) from rdq.attempt a where a.task_id = history.task_id));
 begin
-  perform rdq._task(task_id, 'viewer');
+  perform rdq._task(task_id, 'viewer'), rdq._check_count('max_rows', coalesce(max_rows, 1));
   return query
   select
     a.attempt_no, a.life, a.outcome, a.error_class, a.error_type, a.message, a.stack, a.detail, a.runner,
     a.code_version, a.started_at, a.finished_at, a.late_outcome, a.late_at
   from rdq.attempt a
-  where a.task_id = history.task_id
+  -- Attempt numbers have no gaps.
+  where a.task_id = history.task_id and a.attempt_no between coalesce(last_no - max_rows + 1, 0) and last_no
   order by a.attempt_no;
 end
 $$;
 
-comment on function rdq.history(uuid) is
+comment on function rdq.history(uuid, integer, integer) is
 'Returns every attempt of a task, oldest first. `life` is how often the task had been redriven before the attempt.
 `started_at` is null for a failure that the producer submitted with the task. `late_outcome` is what a worker
-reported after it had lost its claim. Errors: RD003.';
+reported after it had lost its claim.
 
-create or replace function rdq.envelope(task_id uuid) returns jsonb
+To read a long history in pages: `before` leaves out the attempt with this number and all later ones, and `max_rows`
+keeps only the last of the others. Errors: RD002, RD003.';
+
+create or replace function rdq.envelope(task_id uuid, brief boolean default false) returns jsonb
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
@@ -48,13 +54,14 @@ declare
   task constant rdq.task := rdq._task(task_id, 'viewer');
 begin
   return to_jsonb(task) - 'payload' - 'first_handler' - 'first_payload_hash'
-    || rdq._payload_fields(task.queue, task.payload)
-    || jsonb_build_object(
-      'status', rdq._status(task.id),
+    || case when brief then '{}' else rdq._payload_fields(task.queue, task.payload) || jsonb_build_object(
       'attempts', (
         select coalesce(jsonb_agg(to_jsonb(h) order by h.attempt_no), '[]')
         from rdq.history(task.id) h
-      ),
+      )
+    ) end
+    || jsonb_build_object(
+      'status', rdq._status(task.id),
       'dead', (
         select to_jsonb(d) - '{task_id,queue,handler,lane_id,seq}'::text[]
         from rdq.dead d
@@ -64,10 +71,11 @@ begin
 end
 $$;
 
-comment on function rdq.envelope(uuid) is
+comment on function rdq.envelope(uuid, boolean) is
 'Returns the whole task as one JSON object: what was submitted (with the payload in base64), its status, every
 attempt, and its dead letter, if it has one. `payload` is left out unless you are an inspector of the queue. If
-some of it is hidden from you, there is also `"redacted": true`. Errors: RD003.';
+some of it is hidden from you, there is also `"redacted": true`. `brief` leaves out the payload and the attempts, which
+can be large. Errors: RD003.';
 
 create or replace function rdq._task(task_id uuid) returns rdq.task
 language plpgsql stable

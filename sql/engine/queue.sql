@@ -108,18 +108,18 @@ comment on function rdq.pause_queue(text, text) is
 'Stops workers from claiming tasks of the queue. Running tasks continue, new tasks are accepted, and deadlines
 still apply. Errors: RD001, RD007, RD010.';
 
-create or replace function rdq.resume_queue(queue text) returns void
+create or replace function rdq.resume_queue(queue text, reason text default null) returns void
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 as $$
 begin
   perform rdq._require('operator', queue);
-  perform rdq._set_pause(queue, false, null);
+  perform rdq._set_pause(queue, false, reason);
   perform rdq._wake_workers(array[queue]);
 end
 $$;
 
-comment on function rdq.resume_queue(text) is
+comment on function rdq.resume_queue(text, text) is
 'Lets workers claim tasks of a paused queue again, and wakes them, unless the queue''s `notify` is false. Errors:
 RD001, RD007, RD010.';
 
@@ -143,7 +143,7 @@ begin
   select q.* into before from rdq.queue q where q.queue = _set_pause.queue collate "C" for no key update;
   after := rdq._queue(queue);
   after.paused_at := case when pause then coalesce(before.paused_at, clock_timestamp()) end;
-  after.pause_reason := rdq._clip_message(reason);
+  after.pause_reason := case when pause then rdq._clip_message(reason) end;
   if after is not distinct from before then
     return;
   end if;

@@ -18,11 +18,9 @@ from rdq_runner.cli.dead_letters.redrive_options import (
     Edit,
     Target,
     editor_options,
-    is_json,
     require_unredacted,
     revert_options,
     target_options,
-    text_or_bytes,
 )
 from rdq_runner.cli.exits import CommandError, Exit
 from rdq_runner.cli.output.results import Output
@@ -30,6 +28,7 @@ from rdq_runner.cli.output.tables import console
 from rdq_runner.cli.output.times import relative
 from rdq_runner.cli.session import CommandSession, Row
 from rdq_runner.database import statements
+from rdq_runner.text.payloads import is_json, text_or_bytes
 from rdq_runner.text.terminal import visible
 
 if TYPE_CHECKING:

@@ -1,7 +1,6 @@
 """Options of the commands that redrive: changes to a task, its new queue or handler, the pace."""
 
 import json
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
@@ -18,6 +17,7 @@ from rdq_runner.cli.exits import CommandError
 from rdq_runner.cli.output.times import Moment, duration, future, length
 from rdq_runner.cli.session import CommandSession
 from rdq_runner.database.statements import NULL, Null
+from rdq_runner.text.payloads import is_json, text_or_bytes
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -123,24 +123,6 @@ def require_unredacted(values: Mapping[str, object], task_id: UUID) -> None:
             "you may not see the whole payload, so it cannot be written back; nothing was changed",
             hint=f"Change single values with: rdq-runner dlq redrive {task_id} --patch JSON",
         )
-
-
-def text_or_bytes(payload: bytes) -> str | bytes:
-    """Return a payload as text if PostgreSQL and an editor can handle it as text."""
-    try:
-        text = payload.decode()
-    except UnicodeDecodeError:
-        return payload
-    return payload if "\0" in text else text
-
-
-def is_json(content_type: str) -> bool:
-    """Whether payloads of this content type are JSON, such as ``application/problem+json``."""
-    # "+json" is the suffix of RFC 6839, section 3.1.
-    return (
-        re.fullmatch(r"(application/|text/)?(\S+\+)?json\s*(;.*)?", content_type.lower())
-        is not None
-    )
 
 
 def _edit(
