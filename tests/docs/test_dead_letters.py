@@ -39,7 +39,7 @@ ACTIONS = {
 }
 ACTIONS_OF_COMMANDS = ACTIONS - {"purge"} | {"create_queue", "alter_queue", "cancel_where"}
 ACTIONS_OF_COMMANDS |= {"set_lane", "pause_lane", "resume_lane", "redrive_lane", "skip"}
-ACTIONS_OF_COMMANDS |= {"note_cause"}
+ACTIONS_OF_COMMANDS |= {"note_cause", "alter_redrive", "start_purge", "purge_batch", "cancel_purge"}
 
 handlers = Handlers()
 
@@ -89,6 +89,10 @@ class Scene:
             return self._kill_a_canary()
         if re.search(r"rdq-runner redrive|redrive_status|(pause|resume|cancel)_redrive", text):
             return self._one("redrive_id", "rdq.redrives order by began_at desc")
+        if "purge cancel" in text:
+            # So many that the runner cannot finish before the command does.
+            self._dead.letters(5000, queue="mails")
+            return self._one("purge_id", "rdq.start_purge('mails')")
         if re.search(r"lane redrive|dlq skip", text):
             return self._block_a_lane()
         if re.search(r"task cancel|rdq\.cancel", text):
@@ -257,6 +261,8 @@ def test_the_page_explains_every_warning_of_a_dry_run(db: Connection) -> None:
     db.execute("select rdq.submit('q', 'h', 'x', dedupe_key => 'k')")
     db.execute("update rdq.task set give_up_at = now() - interval '1 minute' where handler = 'h'")
     db.execute("update rdq.task set created_at = now() - interval '1 day' where handler = 'h'")
+    db.execute("select rdq.pause_queue('q')")
+    db.execute("select rdq.redrive_where('q')")
     [(warnings,)] = db.execute("select warnings from rdq.redrive_where('q', dry_run => true)")
     explained = [
         re.sub("…", ".*", re.escape(row[0].removeprefix("…").strip()))
