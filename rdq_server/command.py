@@ -44,6 +44,12 @@ _option = partial(click.option, show_envvar=True, show_default=True)
     help="The most database connections for requests.",
 )
 @_option(
+    "--max-waiting-claims",
+    type=click.IntRange(1),
+    default=Settings.max_waiting_claims,
+    help="The most long polls that may wait with one token.",
+)
+@_option(
     "--statement-timeout",
     type=_SECONDS,
     default=Settings.statement_timeout,

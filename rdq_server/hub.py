@@ -2,7 +2,7 @@
 
 Any role can send any notification, and can hear all of them. So a subscriber never sees what one
 says: it wakes, and asks the database with its own rights. Subscribers also wake every second, which
-is all they get behind a pooler or on a standby.
+is all they get behind a pooler or on a standby. If there are many teams, such a round takes longer.
 """
 
 import asyncio
@@ -25,13 +25,40 @@ POLL_SECONDS: Final = 1.0
 # However many notifications arrive, they wake a subscriber at most once in this time.
 PAUSE_SECONDS: Final = 0.05
 MOST_TOPICS: Final = 10_000
+MOST_POLLS_PER_SECOND: Final = 100
+
+
+class Team(list["Subscription"]):
+    """Subscribers of which any one can look for all."""
+
+    alarm: asyncio.TimerHandle | None = None
+
+    def wake_one(self, but: "Subscription | None" = None) -> None:
+        """Wake the member that has waited longest."""
+        for member in self:
+            if member is not but and not member.woken.is_set():
+                member.woken.set()
+                return
+
+    def wake_in(self, seconds: float) -> None:
+        """Wake one member later. Only the earliest time is kept."""
+        loop = asyncio.get_running_loop()
+        if self.alarm:
+            if self.alarm.when() <= loop.time() + seconds:
+                return
+            self.alarm.cancel()
+        self.alarm = loop.call_later(seconds, self._ring)
+
+    def _ring(self) -> None:
+        self.alarm = None
+        self.wake_one()
 
 
 class Subscription:
     """Remembers a wake-up until the next `wait`. So subscribe first, then look, then wait."""
 
-    def __init__(self, team: list["Subscription"], stopping: asyncio.Event) -> None:
-        self._team, self._stopping = team, stopping
+    def __init__(self, team: Team, stopping: asyncio.Event) -> None:
+        self.team, self._stopping = team, stopping
         self.woken = asyncio.Event()
 
     async def wait(self, seconds: float) -> bool:
@@ -46,7 +73,7 @@ class Subscription:
 
     def pass_on(self) -> None:
         """Wake another member of the team, because there may be more than this one has taken."""
-        _wake_one(self._team, but=self)
+        self.team.wake_one(but=self)
 
 
 class Hub:
@@ -55,7 +82,7 @@ class Hub:
     def __init__(self) -> None:
         self.stopping = asyncio.Event()
         self.listening = False
-        self._teams: dict[tuple[frozenset[Topic], Hashable], list[Subscription]] = {}
+        self._teams: dict[tuple[frozenset[Topic], Hashable], Team] = {}
         self._heard: set[Topic] = set()
         self._has_heard = asyncio.Event()
 
@@ -70,7 +97,7 @@ class Hub:
         """
         topics = frozenset((channel, key) for channel in channels for key in keys or (None,))
         name = (topics, object() if team is None else team)
-        members = self._teams.setdefault(name, [])
+        members = self._teams.setdefault(name, Team())
         members.append(subscription := Subscription(members, self.stopping))
         try:
             yield subscription
@@ -78,8 +105,15 @@ class Hub:
             members.remove(subscription)
             if not members:
                 del self._teams[name]
+                if members.alarm:
+                    members.alarm.cancel()
             elif subscription.woken.is_set():
                 subscription.pass_on()
+
+    def announce(self, channel: Channel, key: str) -> None:
+        """Act as if a notification had arrived."""
+        self._heard |= {(channel, None), (channel, key)}
+        self._has_heard.set()
 
     def stop(self) -> None:
         """End every wait, now and in future."""
@@ -128,7 +162,7 @@ class Hub:
         while await self._has_heard.wait():
             for (topics, _), members in self._teams.items():
                 if not topics.isdisjoint(self._heard):
-                    _wake_one(members)
+                    members.wake_one()
             self._heard.clear()
             self._has_heard.clear()
             await asyncio.sleep(PAUSE_SECONDS)
@@ -136,15 +170,9 @@ class Hub:
     async def _poll(self) -> None:
         while True:
             await asyncio.sleep(POLL_SECONDS)
-            for members in self._teams.values():
-                _wake_one(members)
-
-
-def _wake_one(members: list[Subscription], but: Subscription | None = None) -> None:
-    for member in members:
-        if member is not but and not member.woken.is_set():
-            member.woken.set()
-            return
+            for members in filter(None, list(self._teams.values())):
+                members.wake_one()
+                await asyncio.sleep(1 / MOST_POLLS_PER_SECOND)
 
 
 def _key(notice: psycopg.Notify) -> str:

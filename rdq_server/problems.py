@@ -35,8 +35,8 @@ _ITEM: Final = re.compile(r"tasks\[(\d+)\]: ")
 class ProblemDetails(msgspec.Struct, omit_defaults=True):
     """What went wrong (RFC 9457).
 
-    `code` is an SQLSTATE, `read_only`, `not_ready`, or else the HTTP status. `index` is the item of
-    a batch that was refused, counted from 0.
+    `code` is an SQLSTATE, `read_only`, `not_ready`, `stale`, or else the HTTP status. `index` is
+    the item of a batch that was refused, counted from 0. `task_status` comes with `stale`.
     """
 
     type: str
@@ -46,6 +46,7 @@ class ProblemDetails(msgspec.Struct, omit_defaults=True):
     code: str
     hint: str | None = None
     index: int | None = None
+    task_status: str | None = None
 
 
 class Problem(Exception):
@@ -60,8 +61,10 @@ class Problem(Exception):
         code: str | None = None,
         index: int | None = None,
         headers: Mapping[str, str] | None = None,
+        task_status: str | None = None,
     ) -> None:
         super().__init__(detail)
+        self.task_status = task_status
         self.status, self.detail, self.hint = status, detail[:MOST_CHARACTERS], hint
         self.code, self.index, self.headers = code or str(status), index, dict(headers or {})
         if status in (429, 503):
@@ -73,7 +76,14 @@ class Problem(Exception):
         """Return the body of the answer."""
         kind, title = f"urn:rdq:error:{self.code}", HTTPStatus(self.status).phrase
         return ProblemDetails(
-            kind, title, self.status, self.detail, self.code, self.hint, self.index
+            kind,
+            title,
+            self.status,
+            self.detail,
+            self.code,
+            self.hint,
+            self.index,
+            self.task_status,
         )
 
     def response(self) -> Response:

@@ -6,6 +6,7 @@ from prometheus_client import CollectorRegistry, Gauge, Histogram, ProcessCollec
 
 from rdq_server.bodies import Bodies
 from rdq_server.database import Database
+from rdq_server.fleet import Fleet
 from rdq_server.hub import Hub
 from rdq_server.settings import Settings
 
@@ -22,6 +23,7 @@ class Service:
         self.hub = Hub()
         self.bodies = Bodies(settings.client_timeout)
         self.registry = CollectorRegistry()
+        self.fleet = Fleet(settings, self.registry)
         ProcessCollector(registry=self.registry)
         durations = Histogram(
             "rdq_server_request_duration_seconds",

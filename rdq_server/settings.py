@@ -19,6 +19,8 @@ class Settings:
     """The path under which a proxy publishes the server. A mount needs none."""
     pool_size: int = 10
     """The most connections for requests. One more listens for notifications."""
+    max_waiting_claims: int = 2000
+    """The most long polls that may wait with one token."""
     statement_timeout: float = 5.0
     """Seconds that a statement may take, and that a request may wait for a connection."""
     client_timeout: float = 30.0

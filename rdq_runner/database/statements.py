@@ -97,6 +97,48 @@ def max_payload_bytes(queue: str) -> Statement:
     return _do("max_payload_bytes", {"queue": queue})
 
 
+def exchange(
+    reports: Arguments, queues: list[str] | None, runner: str, options: Arguments
+) -> Statement:
+    """Report how attempts ended, and claim tasks. None for `queues` means all."""
+    return _rows("exchange", {**reports, "queues": queues or NULL, "runner": runner, **options})
+
+
+def outlook(queues: list[str] | None) -> Statement:
+    """Return the caller's role, the time, and when the next task is due."""
+    text = "select current_user as role, rdq.next_due_at(%(queues)s), clock_timestamp() as now"
+    return Statement(text, {"queues": queues or NULL})
+
+
+def abandon_claim(runner: str, request_id: str, claim_tokens: list[UUID]) -> Statement:
+    """Hand back the tasks of a claim whose answer was not delivered."""
+    claim = {"runner": runner, "request_id": request_id, "claim_tokens": claim_tokens}
+    return _do("abandon_claim", claim)
+
+
+def report(reports: Arguments) -> Statement:
+    """Report how attempts ended, and return what became of each task."""
+    return _rows("report", reports)
+
+
+def release(claims: Arguments, reason: str | None, delay: object) -> Statement:
+    """Hand tasks back, and return those that were still held."""
+    return _do("release", {**claims, "reason": reason, "delay": delay})
+
+
+def heartbeat(claims: Arguments, lease: object) -> Statement:
+    """Renew leases, and return the tasks that are still held."""
+    return _do("heartbeat", {**claims, "lease": lease})
+
+
+def runner_seen(
+    runner: str, host: str, version: str, code_version: str | None, queues: list[str] | None
+) -> Statement:
+    """Record that a worker is alive."""
+    about = {"host": host, "version": version, "code_version": code_version, "queues": queues}
+    return _do("runner_seen", {"runner": runner, **about})
+
+
 def tick(max_tasks: int) -> Statement:
     """Do one step of the periodic work."""
     return _rows("tick", {"max_tasks": max_tasks})

@@ -2,7 +2,7 @@
 
 from starlette.routing import BaseRoute, Route
 
-from rdq_server.api import status, submit
+from rdq_server.api import claims, reports, status, submit
 from rdq_server.api.calls import PREFIX
 from rdq_server.api.contract import OPERATIONS, Endpoint, Operation
 from rdq_server.service import Service
@@ -10,6 +10,8 @@ from rdq_server.service import Service
 # Paths are tried in this order, so the busiest come first.
 MODULES = (
     submit,
+    claims,
+    reports,
     status,
 )
 

@@ -1,0 +1,84 @@
+"""What one server knows about the workers that use it. No task depends on any of it."""
+
+import asyncio
+import time
+from collections import Counter, OrderedDict
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import datetime, timedelta
+from typing import Final, TypeVar
+from uuid import UUID
+
+import prometheus_client as prometheus
+
+from rdq_server.database import Token
+from rdq_server.settings import Settings
+
+MOST_REMEMBERED: Final = 10_000
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+class Recent(OrderedDict[K, V]):
+    """Keeps only the entries that were added last."""
+
+    def __setitem__(self, key: K, value: V) -> None:
+        super().__setitem__(key, value)
+        if len(self) > MOST_REMEMBERED:
+            self.popitem(last=False)
+
+
+class Tally(Counter[Token]):
+    """How much of something each token is using."""
+
+    @contextmanager
+    def adding(self, token: Token, amount: int) -> Iterator[None]:
+        """Count an amount for the block."""
+        self[token] += amount
+        try:
+            yield
+        finally:
+            self[token] -= amount
+            if not self[token]:
+                del self[token]
+
+
+class Clock:
+    """The database's clock. It lags by the time that the last reading took to arrive."""
+
+    _origin: datetime | None = None
+
+    def set(self, now: datetime) -> None:
+        """Take a reading."""
+        self._origin = now - timedelta(seconds=time.monotonic())
+
+    def after(self, seconds: float) -> datetime | None:
+        """Return the time so many seconds from now, or None before the first reading."""
+        return self._origin and self._origin + timedelta(seconds=time.monotonic() + seconds)
+
+
+class Fleet:
+    """The limits, memories and metrics that all claims share."""
+
+    def __init__(self, settings: Settings, registry: prometheus.CollectorRegistry) -> None:
+        self.connections = asyncio.Semaphore(max(settings.pool_size // 2, 1))
+        """Claims get half of the pool, so that submits and heartbeats never queue behind them."""
+        self.clock = Clock()
+        self.waiting = Tally()
+        self.unread_bytes = Tally()
+        self.seen_at: Recent[tuple[Token, str], float] = Recent()
+        """When each runner was last recorded in ``rdq.runners``."""
+        self.in_lanes: Recent[UUID, str] = Recent()
+        """The queues of the running tasks that have a lane, by claim token."""
+
+        def counter(name: str, meaning: str) -> prometheus.Counter:
+            return prometheus.Counter(f"rdq_server_{name}", meaning, registry=registry)
+
+        self.looks = counter("claim_queries", "Claims that were sent to the database.")
+        self.delivered = counter("tasks_delivered", "Tasks that were sent to workers.")
+        self.undelivered = counter("tasks_undelivered", "Claimed tasks whose worker had left.")
+        self.stale = counter("stale_reports", "Reports of claims that had ended already.")
+        prometheus.Gauge(
+            "rdq_server_waiting_claims", "Long polls that wait for a task.", registry=registry
+        ).set_function(self.waiting.total)

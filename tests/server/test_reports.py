@@ -1,0 +1,107 @@
+"""A worker's calls over HTTP, one at a time."""
+
+from base64 import b64decode
+from typing import Any
+from uuid import uuid4
+
+import httpx
+import pytest
+
+from tests.support.servers import Api, Site, problem
+
+
+def claim(worker: httpx.Client, queue: str, **more: object) -> Any:
+    body = {"queues": [queue], "runner": queue, **more}
+    return worker.post("/v1/claims", json=body).raise_for_status().json()
+
+
+def held(site: Site, worker: httpx.Client, queue: str) -> dict[str, str]:
+    site.value("select rdq.submit(%s, 'h', 'x')", queue)
+    [task] = claim(worker, queue)["tasks"]
+    return {key: task[key] for key in ("task_id", "claim_token")}
+
+
+@pytest.mark.parametrize(
+    ("verb", "more", "status"),
+    [
+        ("complete", {}, "SUCCEEDED"),
+        ("fail", {"error_type": "E", "retry_after": 60}, "PENDING"),
+        ("fail", {"error_type": "E", "error_class": "PERMANENT", "detail": {"n": 1}}, "DEAD"),
+        ("release", {"reason": "later", "delay": 60}, "PENDING"),
+    ],
+)
+def test_a_report_counts_once_and_a_hidden_task_is_like_none(
+    site: Site, api: Api, verb: str, more: dict[str, object], status: str
+) -> None:
+    worker, stranger = api.client("worker"), api.client("worker", queues=["other"])
+    task = held(site, worker, site.queue())
+    path, body = f"/v1/tasks/{task.pop('task_id')}/{verb}", task | more
+    guess = body | {"claim_token": str(uuid4())}
+    assert problem(worker.post(path, json=guess), 409)["task_status"] == "IN_FLIGHT"
+    absent = problem(stranger.post(f"/v1/tasks/{uuid4()}/{verb}", json=guess), 404)
+    assert problem(stranger.post(path, json=guess), 404) == absent
+    problem(api.client("producer").post(path, json=body), 403)
+    assert worker.post(path, json=body).json()["status"] == status
+    assert problem(worker.post(path, json=body), 409)["task_status"] == status
+
+
+def test_batches_mark_what_is_stale(site: Site, api: Api) -> None:
+    worker, queue = api.client("worker"), site.queue()
+    good, bad, running = (held(site, worker, queue) for _ in range(3))
+    reports = [good, bad | {"failure": {"type": "E", "class": "PERMANENT"}}, good]
+    answers = worker.post("/v1/reports", json={"reports": reports}).json()["reports"]
+    expected = [("SUCCEEDED", False), ("DEAD", False), ("SUCCEEDED", True)]
+    assert [(each["status"], each["stale"]) for each in answers] == expected
+    renewed = worker.post("/v1/heartbeats", json={"tasks": [good, running], "lease": 9000}).json()
+    assert [each["stale"] for each in renewed["tasks"]] == [True, False]
+    assert site.value("select expires_at > now() + '2h' from rdq.lease where queue = %s", queue)
+    assert worker.post("/v1/reports", json={"reports": []}).json() == {"reports": []}
+
+
+def test_a_turn_reports_and_claims_and_can_be_repeated(site: Site, api: Api) -> None:
+    worker, queue = api.client("worker"), site.queue()
+    done = held(site, worker, queue)
+    site.value("select rdq.submit(%s, 'h', 'x') from generate_series(1, 2)", queue)
+    queries = api.metric("rdq_server_claim_queries_total")
+    first, again = (claim(worker, queue, reports=[done], request_id="r", wait=9) for _ in range(2))
+    assert api.metric("rdq_server_claim_queries_total") == queries + 2
+    assert len(first["tasks"]) == 1
+    assert again.pop("reports")[0]["stale"]
+    assert again == first
+
+
+def test_a_refused_claim_keeps_its_reports(site: Site, api: Api) -> None:
+    worker = api.client("worker", queues=[queue := site.queue()])
+    body = {"queues": [site.queue()], "runner": "w", "reports": [held(site, worker, queue)]}
+    assert "rdq_role" not in str(problem(worker.post("/v1/claims", json=body), 403))
+    assert site.value("select status from rdq.tasks where queue = %s", queue) == "SUCCEEDED"
+    assert worker.post("/v1/claims", json={"runner": "w"}).json() == {"tasks": []}
+
+
+def test_payloads_arrive_exactly_and_none_can_spoil_the_answer(site: Site, api: Api) -> None:
+    worker, queue = api.client("worker"), site.queue()
+    spoilers = [b'1,"handler":"x"', b"", b'"\xff"', b"9" * 5000, b"[" * 51 + b"]" * 51, b"[" * 9999]
+    cases: dict[bytes, tuple[str, object]] = {
+        b' {"n": 123456789012345678901234}\n': ("a/b+json", {"n": 123456789012345678901234}),
+        "Zoë\0".encode(): ("text/plain", "Zoë\0"),
+        bytes(range(256)): ("text/plain", None),
+        b"plain": ("application/octet-stream", None),
+        **dict.fromkeys(spoilers, ("application/json", None)),
+    }
+    for payload, (kind, _) in cases.items():
+        site.value("select rdq.submit(%s, 'h', %s, content_type => %s)", queue, payload, kind)
+    assert cases == {
+        b64decode(task["payload_base64"]): (task["content_type"], task.get("payload"))
+        for task in claim(worker, queue, max_tasks=100)["tasks"]
+    }
+
+
+def test_workers_are_listed_as_runners(site: Site, api: Api) -> None:
+    worker, queue = api.client("worker"), site.queue()
+    claim(worker, queue, code_version="v7")
+    claim(api.client("worker"), queue, code_version="the name is taken, but it may claim")
+    busy = {"runner": "busy", "queues": [queue], "code_version": "v8", "tasks": []}
+    worker.post("/v1/heartbeats", json=busy).raise_for_status()
+    versions = "select array_agg(code_version) from rdq.runners where alive and queues = array[%s]"
+    assert sorted(site.value(versions, queue)) == ["v7", "v8"]
+    assert not site.value("select count(*) from rdq.doctor() d where d::text ~ 'the older one'")
