@@ -49,7 +49,13 @@ class Application:
                 allow_origins=settings.cors_origins,
                 allow_methods=["GET", "POST", "DELETE"],
                 allow_headers=["*"],
-                expose_headers=["Link", "Location", "Retry-After"],
+                expose_headers=[
+                    "Link",
+                    "Location",
+                    "Retry-After",
+                    "Rdq-Content-Type",
+                    "Rdq-Redacted",
+                ],
             )
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:

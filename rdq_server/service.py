@@ -9,6 +9,7 @@ from rdq_server.database import Database
 from rdq_server.fleet import Fleet
 from rdq_server.hub import Hub
 from rdq_server.settings import Settings
+from rdq_server.streams import Streams
 
 
 class Service:
@@ -21,6 +22,7 @@ class Service:
         self.settings = settings
         self.database = Database(settings)
         self.hub = Hub()
+        self.streams = Streams(self.hub)
         self.bodies = Bodies(settings.client_timeout)
         self.registry = CollectorRegistry()
         self.fleet = Fleet(settings, self.registry)
@@ -39,6 +41,7 @@ class Service:
             ("pool_idle", "Connections that are free.", lambda: pool()["pool_available"]),
             ("pool_waiting", "Requests without a connection.", lambda: pool()["requests_waiting"]),
             ("body_bytes", "Bytes of large bodies in memory.", lambda: self.bodies.held.total()),
+            ("streams", "Open exports and event streams.", lambda: self.streams.held.total()),
             ("listening", "1 with notifications, 0 if only polling.", lambda: self.hub.listening),
         ):
             Gauge(f"rdq_server_{name}", meaning, registry=self.registry).set_function(read)

@@ -324,6 +324,13 @@ def history(task_id: UUID, max_rows: int | None = None, before: int | None = Non
     return _rows("history", {"task_id": task_id, "max_rows": max_rows, "before": before})
 
 
+def history_after(task_id: UUID, max_rows: int, after: int | None) -> Statement:
+    """Return a page of the attempts of a task, oldest first."""
+    conditions = [] if after is None else ["attempt_no > %(after)s"]
+    values = {"task_id": task_id, "max_rows": max_rows, "after": after}
+    return _look("history(%(task_id)s)", conditions, values, order="attempt_no")
+
+
 def redrive(task_id: UUID, changes: Arguments) -> Statement:
     """Redrive one dead letter."""
     return _rows("redrive", {"task_id": task_id, **changes})
@@ -490,6 +497,20 @@ def runners() -> Statement:
 def audit_log(conditions: Arguments, max_rows: int, after: int | None = None) -> Statement:
     """Return a page of the audit, newest first."""
     return _rows("audit_log", {**conditions, "max_rows": max_rows, "after": after})
+
+
+def audit_without_payloads(conditions: Arguments, max_rows: int, after: int | None) -> Statement:
+    """Return a page of the audit without the payloads of edits, which can be large."""
+    return _call(
+        "select id::text, at, actor, action, queue, task_id, redrive_id, filter, affected, reason,"
+        " before - 'payload' as before, after - 'payload' as after, login from rdq.audit_log",
+        {**conditions, "max_rows": max_rows, "after": after},
+    )
+
+
+def doctor() -> Statement:
+    """Return what is wrong with the installation."""
+    return _rows("doctor", {})
 
 
 def edits(task_id: UUID, audit_id: int | None, max_rows: int) -> Statement:

@@ -2,7 +2,18 @@
 
 from starlette.routing import BaseRoute, Route
 
-from rdq_server.api import claims, reports, status, submit
+from rdq_server.api import (
+    claims,
+    dead_letters,
+    purges,
+    queues,
+    redrives,
+    reports,
+    status,
+    submit,
+    tasks,
+    watch,
+)
 from rdq_server.api.calls import PREFIX
 from rdq_server.api.contract import OPERATIONS, Endpoint, Operation
 from rdq_server.service import Service
@@ -12,6 +23,12 @@ MODULES = (
     submit,
     claims,
     reports,
+    tasks,
+    dead_letters,
+    redrives,
+    purges,
+    queues,
+    watch,
     status,
 )
 

@@ -57,6 +57,16 @@ class Call:
             return row
         raise Problem(404, "it does not exist, or you have no access to its queue", code="RD003")
 
+    async def look(self, statement: Statement) -> list[Row]:
+        """Run one statement of a viewer. A hidden queue gets the same 404 as an unknown one."""
+        try:
+            return await self.rows(statement)
+        except Problem as problem:
+            if problem.code in ("RD001", "RD007"):
+                detail = "the queue does not exist, or you have no access to it"
+                raise Problem(404, detail, "GET /v1/queues lists yours.", code="RD001") from None
+            raise
+
     async def verify(self) -> None:
         """Check the token, unless the database has been asked with it already."""
         if not self._asked:

@@ -2,10 +2,11 @@
 
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final, Literal, TypeVar
 
 import msgspec
 from msgspec import Meta, Struct
+from psycopg.types.json import Jsonb
 from starlette.responses import Response
 
 from rdq_server import exact_json
@@ -17,12 +18,31 @@ NDJSON: Final = "application/x-ndjson"
 S = TypeVar("S", bound=Struct)
 
 Name = Annotated[str, Meta(pattern="^[a-z0-9][a-z0-9._-]*$", max_length=240)]
+Text = Annotated[str, Meta(pattern=r"^[^\x00]*$")]
+Count = Annotated[int, Meta(ge=0, le=2**31 - 1)]
+Status = Literal["PENDING", "IN_FLIGHT", "SUCCEEDED", "DEAD"]
+Object = dict[str, Any]
 Time = Annotated[datetime, Meta(tz=True)]
 Seconds = Annotated[float, Meta(ge=0, le=10**9, description="In seconds.")]
 
 
 class Input(Struct, forbid_unknown_fields=True, omit_defaults=True):
     """The base of what clients send: a misspelt name is an error."""
+
+
+class Reason(Input):
+    """Why you do this, for the audit."""
+
+    reason: Text | None = None
+
+
+def arguments(given: Input, *without: str) -> dict[str, Any]:
+    """Return the fields of an input as the arguments of an SQL function."""
+    return {
+        name: Jsonb(value) if isinstance(value, dict) else value
+        for name, value in msgspec.structs.asdict(given).items()
+        if name not in without
+    }
 
 
 def invalid(detail: str) -> Problem:

@@ -1,0 +1,176 @@
+"""The routes that list and count dead letters."""
+
+from datetime import timedelta
+from functools import partial
+from typing import Annotated, Literal
+from uuid import UUID
+
+from msgspec import Meta, Struct
+from starlette.responses import Response
+
+from rdq_runner.database import statements
+from rdq_runner.database.enumerations import DEAD_REASONS
+from rdq_runner.tasks.outcomes import ErrorClass
+from rdq_server.api.calls import Call
+from rdq_server.api.contract import route
+from rdq_server.api.lists import MaxRows, Page, Top, listing, paged, top
+from rdq_server.api.shapes import (
+    Input,
+    Name,
+    Text,
+    Time,
+    arguments,
+)
+
+Fingerprint = Annotated[str, Meta(pattern="^[0-9a-f]{16}$")]
+Hours = Literal[3600, 7200, 10800, 14400, 21600, 28800, 43200, 86400]
+
+
+class DeadLetter(Struct):
+    """A row of `rdq.dead_letters`."""
+
+    task_id: UUID
+    queue: str
+    handler: str
+    dead_at: Time
+    dead_reason: str
+    error_class: str | None
+    error_type: str | None
+    message: str | None
+    fingerprint: str
+    code_version: str | None
+    attempts: int
+    redrive_count: int
+    created_at: Time
+    redrive_id: UUID | None
+    lane: str | None
+
+
+class Group(Struct):
+    """A row of `rdq.dead_letter_groups`."""
+
+    fingerprint: str
+    handler: str
+    error_type: str | None
+    count: int
+    first_dead_at: Time
+    last_dead_at: Time
+    queues: list[str]
+    dead_reasons: list[str]
+    error_classes: list[str] | None
+    code_versions: list[str] | None
+    sample_task_id: UUID | None
+    sample_message: str | None
+    share: float
+    growing: bool
+
+
+class Bucket(Struct):
+    """A row of `rdq.dead_letter_timeline`."""
+
+    bucket_at: Time
+    fingerprint: str
+    handler: str
+    error_type: str | None
+    code_version: str | None
+    count: int
+
+
+class Trend(Struct):
+    """A row of `rdq.dead_letter_trends`."""
+
+    name: str | None
+    handler: str | None
+    error_type: str | None
+    count: int
+    first_dead_at: Time
+    last_dead_at: Time
+    growing: bool
+    first_bucket_at: Time
+    counts: list[int]
+
+
+class Filter(Input, kw_only=True):
+    """The filter of `rdq.dead_letters`."""
+
+    queue: Name | None = None
+    handler: Name | None = None
+    error_type: Annotated[Text, Meta(description="A glob.")] | None = None
+    error_class: ErrorClass | None = None
+    dead_reason: Literal[DEAD_REASONS] | None = None  # type: ignore[valid-type]
+    fingerprint: Annotated[str, Meta(pattern="^[0-9a-f]{4,16}$")] | None = None
+    since: Time | None = None
+    until: Time | None = None
+
+
+class Selection(Filter, kw_only=True):
+    """The dead letters that a bulk action takes."""
+
+    until: Annotated[Time, Meta(description="When you looked. What died later is left alone.")]
+    fingerprint: Fingerprint | None = None
+    redrive_id: UUID | None = None
+    task_ids: Annotated[list[UUID], Meta(min_length=1, max_length=1000)] | None = None
+    reason: Text | None = None
+    dry_run: bool = False
+
+
+class PageQuery(Filter):
+    """A page of dead letters or of their groups."""
+
+    redrive_id: UUID | None = None
+    max_rows: MaxRows = 100
+    after: Text | None = None
+
+
+class TimelineQuery(Filter):
+    """The parameters of `rdq.dead_letter_timeline`."""
+
+    redrive_id: UUID | None = None
+    bucket: Literal[60, 120, 300, 600, 900, 1200, 1800, Hours] = 3600
+    max_rows: MaxRows = 1000
+
+
+class TrendQuery(Filter):
+    """The parameters of `rdq.dead_letter_trends`."""
+
+    fingerprints: list[Fingerprint] | None = None
+    bucket: Hours = 3600
+    group_by: Literal["fingerprint", "queue", "code_version"] = "fingerprint"
+    max_rows: MaxRows = 100
+
+
+@route("GET", "/dead-letters", paged(Page[DeadLetter]), errors=[404, 429])
+async def list_dead_letters(call: Call, query: PageQuery) -> Response:
+    """List dead letters, newest first. Each comes once, even if others die in between."""
+    read = partial(statements.dead_letters, arguments(query))
+    return await listing(call, DeadLetter, query, read)
+
+
+@route("GET", "/dead-letters/groups", paged(Page[Group]), errors=[404, 429])
+async def list_groups(call: Call, query: PageQuery) -> Response:
+    """Group dead letters by their cause, with the largest group first.
+
+    Give `until`, so that new deaths do not move a group to another page.
+    """
+    read = partial(statements.dead_letter_groups, arguments(query))
+    return await listing(call, Group, query, read)
+
+
+@route("GET", "/dead-letters/timeline", {200: Top[Bucket]}, errors=[404])
+async def get_timeline(call: Call, query: TimelineQuery) -> Top[Bucket]:
+    """Count dead letters by time, cause and code version, newest first. `bucket` is in seconds."""
+    read = partial(
+        statements.dead_letter_timeline, arguments(query), timedelta(seconds=query.bucket)
+    )
+    return await top(call, Bucket, query.max_rows, read)
+
+
+@route("GET", "/dead-letters/trends", {200: Top[Trend]}, errors=[404])
+async def get_trends(call: Call, query: TrendQuery) -> Top[Trend]:
+    """Count deaths over time, also of tasks that were redriven or purged since.
+
+    `counts` has a number for each `bucket` of seconds from `first_bucket_at` on.
+    """
+    bucket = timedelta(seconds=query.bucket)
+    read = partial(statements.dead_letter_trends, arguments(query), bucket, query.group_by)
+    return await top(call, Trend, query.max_rows, read)

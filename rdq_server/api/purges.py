@@ -1,0 +1,84 @@
+"""The routes that start, watch and cancel bulk purges."""
+
+from uuid import UUID
+
+from msgspec import Struct
+from starlette.responses import Response
+
+from rdq_runner.database import statements
+from rdq_server.api.calls import Call
+from rdq_server.api.contract import route
+from rdq_server.api.dead_letters import Selection
+from rdq_server.api.lists import MaxRows, Page, listing, paged
+from rdq_server.api.shapes import Count, Input, Object, Reason, Time, answer, arguments, shaped
+
+
+class PurgeStart(Struct):
+    """A row of `rdq.start_purge`."""
+
+    purge_id: UUID | None
+    state: str
+    matched: int
+    purged: int
+    warnings: list[str] | None
+
+
+class Purge(Struct):
+    """A row of `rdq.purges`."""
+
+    purge_id: UUID
+    state: str
+    filter: Object
+    matched: int
+    purged: int
+    reason: str | None
+    actor: str
+    began_at: Time
+    finished_at: Time | None
+
+
+class NewPurge(Selection, kw_only=True):
+    """The parameters of `rdq.start_purge`."""
+
+    expected: Count | None = None
+
+
+class PurgeQuery(Input):
+    """A page of purges."""
+
+    max_rows: MaxRows = 100
+    after: UUID | None = None
+
+
+@route("POST", "/purges", {202: PurgeStart, 200: PurgeStart}, errors=[404, 409])
+async def start_purge(call: Call, body: NewPurge) -> Response:
+    """Delete the dead letters that match a filter, permanently.
+
+    The answer is a 202 with a Location. With `dry_run` it is a 200 that says how many match. Give
+    that number as `expected`: if another number matches then, you get a 409 and nothing is deleted.
+    """
+    start = statements.start_purge(arguments(body), body.reason, body.expected, body.dry_run)
+    started = shaped(PurgeStart, await call.row(start))
+    if body.dry_run:
+        return answer(started)
+    return answer(started, 202, location=call.url(f"/purges/{started.purge_id}"))
+
+
+@route("GET", "/purges", paged(Page[Purge]), errors=[429])
+async def list_purges(call: Call, query: PurgeQuery) -> Response:
+    """List the bulk purges, newest first."""
+    return await listing(call, Purge, query, statements.purges, "purge_id")
+
+
+@route("GET", "/purges/{purge_id}", {200: Purge})
+async def get_purge(call: Call, purge_id: UUID) -> Purge:
+    """Show the progress of a bulk purge."""
+    return shaped(Purge, await call.row(statements.purge_status(purge_id)))
+
+
+@route("POST", "/purges/{purge_id}/cancel", {200: Purge}, errors=[409])
+async def cancel_purge(call: Call, purge_id: UUID, body: Reason) -> Purge:
+    """End a bulk purge. What it has deleted is gone; the others stay dead letters."""
+    cancel = statements.cancel_purge(purge_id, body.reason)
+    _, [row] = await call.run(cancel, statements.purge_status(purge_id))
+    return shaped(Purge, row)

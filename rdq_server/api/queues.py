@@ -1,0 +1,161 @@
+"""The routes that show, pause and resume queues and lanes."""
+
+from functools import partial
+from typing import Annotated, Any
+from uuid import UUID
+
+from msgspec import Meta, Struct
+
+from rdq_runner.database import statements
+from rdq_server.api.calls import Call
+from rdq_server.api.contract import route
+from rdq_server.api.lists import MaxRows, Page, Top, top, whole
+from rdq_server.api.shapes import (
+    Input,
+    Name,
+    Object,
+    Reason,
+    Text,
+    Time,
+    shaped,
+)
+
+
+class QueueStats(Struct):
+    """A row of `rdq.queue_stats`."""
+
+    queue: str
+    paused: bool
+    due: int
+    scheduled: int
+    in_flight: int
+    expired: int
+    dead: int
+    oldest_due_age: float | None
+    oldest_dead_age: float | None
+
+
+class Queue(QueueStats):
+    """A row of `rdq.queues`, with its counts. Intervals are in seconds."""
+
+    max_attempts: int
+    ambiguous_attempts: int
+    vanish_limit: int
+    max_releases: int
+    backoff_base: float
+    backoff_factor: float
+    backoff_cap: float
+    ladder: list[float] | None
+    jitter: float
+    lease: float
+    handler_timeout: float | None
+    give_up_after: float | None
+    error_rules: Any
+    keep_succeeded: float | None
+    keep_dead: float | None
+    max_payload_bytes: int
+    notify: bool
+    paused_at: Time | None
+    pause_reason: str | None
+    created_at: Time
+    on_version_mismatch: str
+    max_running: int | None
+    lane_by: str | None
+    lane_max_running: int | None
+    lane_per_second: float | None
+    lane_burst: int | None
+    lane_quantum: int
+    lane_weight: int
+    lane_order: str
+    lane_on_dead: str
+    breaker: Object | None
+    redact: list[str] | None
+
+
+class Lane(Struct):
+    """A row of `rdq.lanes`."""
+
+    queue: str
+    lane: str
+    running: int
+    waiting: int
+    head_task_id: UUID | None
+    next_turn_at: Time | None
+    blocked_by: str | None
+    open_until: Time | None
+    blocked_until: Time | None
+    breaker: str | None
+    oldest_due_at: Time | None
+    dead: int
+    max_running: int | None
+    per_second: float | None
+    burst: int | None
+    quantum: int | None
+    weight: int | None
+    pause_reason: str | None
+    own_settings: Object | None
+
+
+class LaneQuery(Input):
+    """Which lanes."""
+
+    queue: Name | None = None
+    blocked: Annotated[bool, Meta(description="Only lanes that can start no task now.")] = False
+    max_rows: MaxRows = 100
+
+
+class LaneAction(Reason, kw_only=True):
+    """The name of a lane can be any text, so it is not part of the path."""
+
+    lane: Text
+
+
+class LanePause(LaneAction, kw_only=True):
+    """A pause of a lane, which ends by itself at `until`."""
+
+    until: Time | None = None
+
+
+@route("GET", "/queues", {200: Page[QueueStats]})
+async def list_queues(call: Call) -> Page[QueueStats]:
+    """Count the tasks of each queue. Ages are in seconds."""
+    return whole(QueueStats, await call.look(statements.queues()))
+
+
+@route("GET", "/queues/{queue}", {200: Queue})
+async def get_queue(call: Call, queue: Name) -> Queue:
+    """Show the settings of a queue, and count its tasks."""
+    row = await call.row(statements.queue(queue))
+    ladder = row["ladder"] and [step.total_seconds() for step in row["ladder"]]
+    return shaped(Queue, row, ladder=ladder)
+
+
+@route("POST", "/queues/{queue}/pause", {204: None})
+async def pause_queue(call: Call, queue: Name, body: Reason) -> None:
+    """Stop claims from a queue. Running tasks continue, and new tasks are accepted."""
+    await call.run(statements.pause_queue(queue, body.reason))
+
+
+@route("POST", "/queues/{queue}/resume", {204: None})
+async def resume_queue(call: Call, queue: Name) -> None:
+    """Let workers claim from a queue again."""
+    await call.run(statements.resume_queue(queue))
+
+
+@route("GET", "/lanes", {200: Top[Lane]})
+async def list_lanes(call: Call, query: LaneQuery) -> Top[Lane]:
+    """List lanes: first those that are stopped, then those in which most tasks wait."""
+    read = partial(statements.lanes, query.queue, query.blocked)
+    return await top(call, Lane, query.max_rows, read)
+
+
+@route("POST", "/queues/{queue}/lanes/pause", {204: None})
+async def pause_lane(call: Call, queue: Name, body: LanePause) -> None:
+    """Stop claims from one lane."""
+    await call.run(statements.pause_lane(queue, body.lane, body.reason, body.until))
+
+
+@route("POST", "/queues/{queue}/lanes/resume", {204: None})
+async def resume_lane(call: Call, queue: Name, body: LaneAction) -> None:
+    """End the pause of a lane, and close its circuit breaker."""
+    await call.run(statements.resume_lane(queue, body.lane, body.reason))

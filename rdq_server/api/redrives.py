@@ -1,0 +1,202 @@
+"""The routes that start, watch and steer bulk redrives."""
+
+from datetime import timedelta
+from functools import partial
+from typing import Annotated, Literal
+from uuid import UUID
+
+from msgspec import UNSET, Meta, Struct, UnsetType, field
+from starlette.responses import Response
+
+from rdq_runner.database import statements
+from rdq_runner.database.statements import NULL, Statement
+from rdq_server import exact_json
+from rdq_server.api.calls import Call
+from rdq_server.api.contract import route
+from rdq_server.api.dead_letters import Selection
+from rdq_server.api.lists import MaxRows, Page, listing, paged
+from rdq_server.api.shapes import (
+    Count,
+    Input,
+    Name,
+    Object,
+    Reason,
+    Seconds,
+    Text,
+    Time,
+    answer,
+    arguments,
+    invalid,
+    shaped,
+)
+from rdq_server.problems import Problem
+from rdq_server.streams import EVENTS, event
+
+RequestId = Annotated[Text, Meta(min_length=1, max_length=240)]
+Rate = Annotated[float, Meta(gt=0, description="Tasks per second.")]
+Positive = Annotated[int, Meta(ge=1, le=2**31 - 1)]
+
+
+class RedriveStart(Struct):
+    """A row of `rdq.redrive_where`."""
+
+    redrive_id: UUID | None
+    state: str
+    matched: int
+    sent: int
+    skipped: int
+    groups: list[Object] | None
+    warnings: list[str] | None
+
+
+class Redrive(Struct):
+    """A row of `rdq.redrives`."""
+
+    redrive_id: UUID
+    state: str
+    state_reason: str | None
+    filter: Object
+    matched: int
+    sent: int
+    succeeded: int
+    died: int
+    undecided: int
+    skipped: int
+    skipped_why: Object
+    per_second: float | None
+    canary: int | None
+    canary_out: bool
+    halt_at: float | None
+    halt_min: int
+    reason: str | None
+    actor: str
+    began_at: Time
+    finished_at: Time | None
+    cancelled: int
+    locked: int
+    to_queue: str | None
+    to_handler: str | None
+    to_handler_version: str | None
+    held_up_by: Object | None
+
+
+class NewRedrive(Selection, kw_only=True):
+    """The parameters of `rdq.redrive_where`. A `halt_at` of null never halts."""
+
+    spread: Seconds | None = None
+    per_second: Rate | None = None
+    canary: Count | None = None
+    halt_at: Annotated[float, Meta(gt=0, le=1)] | UnsetType | None = UNSET
+    halt_min: Positive | None = None
+    to_queue: Name | None = None
+    to_handler: Name | None = None
+    to_handler_version: Text | None = None
+    out_of_order: bool = False
+    request_id: RequestId | None = None
+
+
+class RedriveHeaders(Input):
+    """Another way to give `request_id`."""
+
+    key: RequestId | None = field(default=None, name="Idempotency-Key")
+
+
+class RedriveQuery(Input):
+    """Which redrives."""
+
+    state: list[Literal["RUNNING", "PAUSED", "HALTED", "DONE", "CANCELLED"]] | None = None
+    max_rows: MaxRows = 100
+    after: UUID | None = None
+
+
+class Pace(Reason, kw_only=True):
+    """A `per_second` of null means as fast as possible."""
+
+    per_second: Rate | None
+
+
+@route("POST", "/redrives", {202: RedriveStart, 200: RedriveStart}, errors=[404, 409, 422])
+async def start_redrive(call: Call, body: NewRedrive, headers: RedriveHeaders) -> Response:
+    """Redrive the dead letters that match a filter.
+
+    The answer is a 202 with a Location. With `dry_run` it is a 200 that says how many match, and
+    warns of those that would probably die again.
+
+    If you repeat a request with its `Idempotency-Key` or `request_id`, you get the same redrive.
+    Using the key for another filter or target is a 422.
+    """
+    if headers.key and body.request_id not in (None, headers.key):
+        raise invalid("Idempotency-Key and request_id differ; give only one of them")
+    how = {
+        "request_id": headers.key or body.request_id,
+        "spread": None if body.spread is None else timedelta(seconds=body.spread),
+        "halt_at": None if body.halt_at is UNSET else body.halt_at or NULL,
+    }
+    row = await call.row(statements.redrive_where(arguments(body), how, body.dry_run))
+    started = shaped(RedriveStart, row)
+    if body.dry_run:
+        return answer(started)
+    return answer(started, 202, location=call.url(f"/redrives/{started.redrive_id}"))
+
+
+@route("GET", "/redrives", paged(Page[Redrive]), errors=[404, 429])
+async def list_redrives(call: Call, query: RedriveQuery) -> Response:
+    """List the bulk redrives, newest first."""
+    read = partial(statements.redrives, list(query.state or ()))
+    return await listing(call, Redrive, query, read, "redrive_id")
+
+
+@route("GET", "/redrives/{redrive_id}", {200: Redrive})
+async def get_redrive(call: Call, redrive_id: UUID) -> Redrive:
+    """Show the progress of a bulk redrive."""
+    return await _after(call, redrive_id)
+
+
+@route("GET", "/redrives/{redrive_id}/events", {200: {EVENTS: bytes}}, errors=[429])
+async def follow_redrive(call: Call, redrive_id: UUID) -> Response:
+    """Follow a bulk redrive with server-sent events.
+
+    An event `progress` comes at once and after each change, and `end` when the redrive has
+    finished. The data of both is the whole redrive. An event `problem` says why the stream cannot
+    go on. If it stops without `end` or `problem`, connect again. A token may have 20 streams open.
+    """
+
+    async def look() -> bytes:
+        redrive = await _after(call, redrive_id)
+        return event("end" if redrive.finished_at else "progress", exact_json.encode(redrive))
+
+    def explain(problem: Problem) -> bytes:
+        return event("problem", exact_json.encode(problem.details()))
+
+    events = call.service.streams.follow(look, "rdq_redrive", keys=[str(redrive_id)])
+    return await call.service.streams.answer(call.token, events, EVENTS, explain)
+
+
+@route("POST", "/redrives/{redrive_id}/pause", {200: Redrive}, errors=[409])
+async def pause_redrive(call: Call, redrive_id: UUID, body: Reason) -> Redrive:
+    """Stop a redrive until it is resumed. Tasks that it has sent continue."""
+    return await _after(call, redrive_id, statements.pause_redrive(redrive_id, body.reason))
+
+
+@route("POST", "/redrives/{redrive_id}/resume", {200: Redrive}, errors=[409])
+async def resume_redrive(call: Call, redrive_id: UUID, body: Reason) -> Redrive:
+    """Continue a redrive that is paused or has halted."""
+    return await _after(call, redrive_id, statements.resume_redrive(redrive_id, body.reason))
+
+
+@route("POST", "/redrives/{redrive_id}/pace", {200: Redrive}, errors=[409])
+async def pace_redrive(call: Call, redrive_id: UUID, body: Pace) -> Redrive:
+    """Change the pace of a redrive. Tasks that it has sent keep their times."""
+    change = statements.alter_redrive(redrive_id, body.per_second, body.reason)
+    return await _after(call, redrive_id, change)
+
+
+@route("POST", "/redrives/{redrive_id}/cancel", {200: Redrive}, errors=[409])
+async def cancel_redrive(call: Call, redrive_id: UUID, body: Reason) -> Redrive:
+    """End a redrive permanently. Tasks that it has not sent stay dead letters."""
+    return await _after(call, redrive_id, statements.cancel_redrive(redrive_id, body.reason))
+
+
+async def _after(call: Call, redrive_id: UUID, *changes: Statement) -> Redrive:
+    *_, [row] = await call.run(*changes, statements.redrive_status(redrive_id))
+    return shaped(Redrive, row)

@@ -1,0 +1,196 @@
+"""The routes that show one task, and redrive, cancel or delete it."""
+
+from functools import partial
+from string import punctuation
+from typing import Annotated, Any, Final
+from urllib.parse import quote
+from uuid import UUID
+
+from msgspec import Meta, Raw, Struct, field
+from starlette.responses import Response
+
+from rdq_runner.database import statements
+from rdq_server.api.calls import Call
+from rdq_server.api.contract import route
+from rdq_server.api.lists import MaxRows, Page, listing, paged, whole
+from rdq_server.api.shapes import (
+    Count,
+    Input,
+    Name,
+    Reason,
+    Status,
+    Text,
+    Time,
+    arguments,
+    decoded,
+    invalid,
+    shaped,
+)
+from rdq_server.database import Row
+
+BYTES: Final = "application/octet-stream"
+
+
+class Task(Struct):
+    """A row of `rdq.tasks`."""
+
+    task_id: UUID
+    queue: str
+    handler: str
+    handler_version: str | None
+    status: str | None
+    attempt_count: int | None
+    max_attempts: int | None
+    redrive_count: int
+    next_attempt_at: Time | None
+    lease_expires_at: Time | None
+    runner: str | None
+    give_up_at: Time | None
+    finished_at: Time | None
+    dead_reason: str | None
+    last_error_class: str | None
+    last_error_type: str | None
+    last_message: str | None
+    dedupe_key: str | None
+    created_at: Time
+    lane: str | None
+
+
+class Attempt(Struct):
+    """A row of `rdq.history`."""
+
+    attempt_no: int
+    life: int
+    outcome: str
+    error_class: str | None
+    error_type: str | None
+    message: str | None
+    stack: str | None
+    detail: Any
+    runner: str | None
+    code_version: str | None
+    started_at: Time | None
+    finished_at: Time | None
+    late_outcome: str | None
+    late_at: Time | None
+
+
+class Wait(Struct):
+    """A row of `rdq.why_waiting`."""
+
+    cause: str
+    until: Time | None
+    detail: Any
+
+
+class TaskQuery(Input):
+    """Which tasks of a queue."""
+
+    status: Status
+    max_rows: MaxRows = 100
+    after: Text | None = None
+
+
+class HistoryQuery(Input):
+    """Which attempts."""
+
+    max_rows: Annotated[int, Meta(ge=1, le=100)] = 100
+    after: Count | None = None
+
+
+class Edit(Reason):
+    """The parameters of `rdq.redrive`. Give at most one of `payload`, `payload_base64` and `patch`.
+
+    What you leave out stays the same, also the content type. `patch` is a JSON merge patch (RFC
+    7396). `if_life` is the `redrive_count` that you have seen: if it has changed, you get a 409.
+    """
+
+    payload: Raw = field(default_factory=Raw)
+    payload_base64: bytes | None = None
+    patch: dict[str, Raw] | None = None
+    content_type: Text | None = None
+    headers: dict[str, Text] | None = None
+    if_life: Count | None = None
+    run_at: Time | None = None
+    give_up_at: Time | None = None
+    to_queue: Name | None = None
+    to_handler: Name | None = None
+    to_handler_version: Text | None = None
+    out_of_order: bool = False
+
+
+@route("GET", "/queues/{queue}/tasks", paged(Page[Task]), errors=[429])
+async def list_tasks(call: Call, queue: Name, query: TaskQuery) -> Response:
+    """List the tasks of a queue that have a status."""
+    return await listing(call, Task, query, partial(statements.tasks, queue, query.status))
+
+
+@route("GET", "/tasks/{task_id}", {200: Task})
+async def get_task(call: Call, task_id: UUID) -> Task:
+    """Show the status of a task, and its last failure."""
+    return shaped(Task, await call.row(statements.task(task_id)))
+
+
+@route("GET", "/tasks/{task_id}/history", paged(Page[Attempt]), errors=[429])
+async def get_history(call: Call, task_id: UUID, query: HistoryQuery) -> Response:
+    """List the attempts of a task, oldest first."""
+    read = partial(statements.history_after, task_id)
+    return await listing(call, Attempt, query, read, "attempt_no")
+
+
+@route("GET", "/tasks/{task_id}/payload", {200: {BYTES: bytes}})
+async def get_payload(call: Call, task_id: UUID) -> Response:
+    """Download the payload of a task. This needs the capability `inspector`.
+
+    It is always sent as an attachment of plain bytes, so that no browser runs it. The header
+    `Rdq-Content-Type` has its own type, percent-encoded where that is not printable ASCII.
+    `Rdq-Redacted` is `true` if values are hidden from you.
+    """
+    return download(task_id, await call.row(statements.payload(task_id)))
+
+
+@route("GET", "/tasks/{task_id}/why-waiting", {200: Page[Wait]})
+async def why_waiting(call: Call, task_id: UUID) -> Page[Wait]:
+    """List what keeps a task from running. The list is empty unless the task is `PENDING`."""
+    return whole(Wait, await call.look(statements.why_waiting(task_id)))
+
+
+@route("POST", "/tasks/{task_id}/redrive", {200: Task}, errors=[409])
+async def redrive_task(call: Call, task_id: UUID, body: Edit) -> Task:
+    """Put a dead letter back into its queue, with or without changes."""
+    changes = arguments(body, "payload_base64") | {"payload": _payload(body)}
+    _, [row] = await call.run(statements.redrive(task_id, changes), statements.task(task_id))
+    return shaped(Task, row)
+
+
+@route("POST", "/tasks/{task_id}/cancel", {200: Task}, errors=[409])
+async def cancel_task(call: Call, task_id: UUID, body: Reason) -> Task:
+    """Make a dead letter of a task that waits or is running."""
+    _, [row] = await call.run(statements.cancel(task_id, body.reason), statements.task(task_id))
+    return shaped(Task, row)
+
+
+@route("DELETE", "/tasks/{task_id}", {204: None}, errors=[409])
+async def purge_task(call: Call, task_id: UUID, query: Reason) -> None:
+    """Delete a task that is `DEAD` or `SUCCEEDED`, with its payload and its history."""
+    await call.run(statements.purge(task_id, query.reason))
+
+
+def download(task_id: UUID, payload: Row) -> Response:
+    """Answer with a row of ``rdq.payload``, in a way that a browser only saves."""
+    headers = {
+        "content-disposition": f'attachment; filename="{task_id}.bin"',
+        "content-security-policy": "default-src 'none'; sandbox",
+        "rdq-content-type": quote((payload["content_type"] or "").strip(), f" {punctuation}"),
+        "rdq-redacted": "true" if payload["redacted"] else "false",
+    }
+    return Response(payload["payload"], 200, headers, BYTES)
+
+
+def _payload(edit: Edit) -> bytes | None:
+    written = bytes(edit.payload)
+    if written in (b"", b"null"):
+        return edit.payload_base64
+    if edit.payload_base64 is not None:
+        raise invalid("give either payload or payload_base64")
+    return decoded(written, str).encode() if written.startswith(b'"') else written

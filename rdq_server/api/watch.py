@@ -1,0 +1,141 @@
+"""The routes that look across queues: runners, the audit, the doctor and the search."""
+
+from functools import partial
+from typing import Annotated, Literal
+from uuid import UUID
+
+from msgspec import Meta, Struct
+from starlette.responses import Response
+
+from rdq_runner.database import statements
+from rdq_server.api.calls import Call
+from rdq_server.api.contract import route
+from rdq_server.api.lists import MaxRows, Page, linked, listing, paged, whole
+from rdq_server.api.shapes import (
+    Input,
+    Name,
+    Object,
+    Status,
+    Text,
+    Time,
+    arguments,
+    shaped,
+)
+
+
+class Runner(Struct):
+    """A row of `rdq.runners`."""
+
+    runner: str
+    host: str | None
+    version: str | None
+    code_version: str | None
+    queues: list[str] | None
+    concurrency: int | None
+    in_flight: int | None
+    unreported: int | None
+    started_at: Time
+    seen_at: Time
+    alive: bool
+
+
+class AuditEntry(Struct):
+    """A row of `rdq.audit_log`."""
+
+    id: Annotated[str, Meta(description="A number that is too large for JavaScript.")]
+    at: Time
+    actor: str
+    action: str
+    queue: str | None
+    task_id: UUID | None
+    redrive_id: UUID | None
+    filter: Object | None
+    affected: int | None
+    reason: str | None
+    before: Object | None
+    after: Object | None
+    login: str | None
+
+
+class Finding(Struct):
+    """A row of `rdq.doctor`."""
+
+    severity: str
+    subject: str
+    finding: str
+    advice: str
+
+
+class Hit(Struct):
+    """What a search has found, and in which part of it."""
+
+    kind: Literal["task", "redrive", "cause"]
+    id: str
+    queue: str | None
+    found_in: str
+
+
+class Search(Page[Hit]):
+    """The hits, and how far the search got. Go on while there is a `next`, even without hits."""
+
+    tasks_read: int
+    payloads_read: int
+    payloads_cut: int
+    read_until: Time | None
+
+
+class AuditQuery(Input):
+    """The parameters of `rdq.audit_log`."""
+
+    queue: Name | None = None
+    task_id: UUID | None = None
+    redrive_id: UUID | None = None
+    actor: Text | None = None
+    action: Text | None = None
+    since: Time | None = None
+    until: Time | None = None
+    max_rows: MaxRows = 100
+    after: Annotated[str, Meta(pattern="^[0-9]{1,19}$")] | None = None
+
+
+class SearchQuery(Input):
+    """The parameters of `rdq.search`."""
+
+    term: Annotated[Text, Meta(min_length=1)]
+    queue: Name | None = None
+    status: Status = "DEAD"
+    max_rows: MaxRows = 20
+    after: Text | None = None
+
+
+@route("GET", "/runners", {200: Page[Runner]})
+async def list_runners(call: Call) -> Page[Runner]:
+    """List the runners that were seen in the last day, those that are alive first."""
+    return whole(Runner, await call.look(statements.runners()))
+
+
+@route("GET", "/audit", paged(Page[AuditEntry]), errors=[429])
+async def list_audit(call: Call, query: AuditQuery) -> Response:
+    """List who has changed what, newest first.
+
+    `actor` is that of the token, and `login` the user of the database session. Edited payloads are
+    left out, because a page of them could be huge; `rdq.audit_log` has them.
+    """
+    read = partial(statements.audit_without_payloads, arguments(query))
+    return await listing(call, AuditEntry, query, read, "id")
+
+
+@route("GET", "/doctor", {200: Page[Finding]})
+async def doctor(call: Call) -> Page[Finding]:
+    """Check the installation, and list what is wrong, with advice."""
+    return whole(Finding, await call.look(statements.doctor()))
+
+
+@route("GET", "/search", {200: Search}, errors=[404])
+async def search(call: Call, query: SearchQuery) -> Response:
+    """Find an id, a fingerprint, a dedupe key, or text in headers and payloads.
+
+    One request reads at most 1,000 tasks. Any `status` but `DEAD` needs a `queue`.
+    """
+    [row] = await call.look(statements.search(**arguments(query)))
+    return linked(call, shaped(Search, row, items=row["hits"], next=row["page"]))

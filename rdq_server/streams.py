@@ -1,0 +1,153 @@
+"""Answers that take long: exports of many pages, and server-sent events.
+
+Each page and each look is a transaction of its own. So a stream holds no connection while it waits,
+and it ends when its caller loses the right to it.
+"""
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Hashable, Mapping
+from contextlib import aclosing
+from typing import Any, Final
+
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
+
+from rdq_server.database import Row
+from rdq_server.hub import Channel, Hub
+from rdq_server.problems import Problem
+
+EVENTS: Final = "text/event-stream"
+MOST_STREAMS: Final = 200
+MOST_STREAMS_OF_A_CALLER: Final = 20
+# Proxies close a connection that is silent for too long.
+KEEP_ALIVE_SECONDS: Final = 15.0
+# Any role can send notifications, so they must not decide how often the database is asked.
+REST_SECONDS: Final = 0.25
+
+Chunks = AsyncGenerator[bytes, None]
+
+
+def event(name: str, data: bytes) -> bytes:
+    """Return a server-sent event. No line break in `data` can begin another field."""
+    return b"event: %s\ndata: %s\n\n" % (name.encode(), b"\ndata: ".join(data.splitlines()))
+
+
+class Streams:
+    """The streams of one process."""
+
+    def __init__(self, hub: Hub) -> None:
+        self._hub = hub
+        self.held: Counter[Hashable] = Counter()
+
+    async def pages(
+        self, read: Callable[[Any], Awaitable[list[Row]]], key: str = "page", after: Any = None
+    ) -> AsyncGenerator[list[Row], None]:
+        """Yield what `read(after)` returns until that is empty. `key` names the cursor's column."""
+        while rows := await read(after):
+            yield rows
+            after = rows[-1][key]
+            if self._hub.stopping.is_set():
+                raise Problem(503, "the server is shutting down", "Try again.", code="not_ready")
+
+    async def follow(
+        self,
+        look: Callable[[], Awaitable[bytes]],
+        *channels: Channel,
+        keys: Collection[str] | None = None,
+    ) -> Chunks:
+        """Yield the `event` that `look` returns, and again whenever it has changed.
+
+        It looks every second and after a notification, until the server stops or the event has the
+        name ``end``.
+        """
+        last, sent_at = b"", 0.0
+        with self._hub.subscribe(*channels, keys=keys) as subscription:
+            while True:
+                seen = await look()
+                if seen != last or time.monotonic() - sent_at > KEEP_ALIVE_SECONDS:
+                    yield seen if seen != last else b":\n\n"
+                    last, sent_at = seen, time.monotonic()
+                else:
+                    yield b""  # lets the answer notice that its client has gone
+                if seen.startswith(b"event: end\n"):
+                    return
+                await asyncio.sleep(REST_SECONDS)
+                await subscription.wait(KEEP_ALIVE_SECONDS)
+                if self._hub.stopping.is_set():
+                    return
+
+    async def answer(
+        self,
+        caller: Hashable,
+        chunks: Chunks,
+        media_type: str,
+        last_words: Callable[[Problem], bytes],
+        headers: Mapping[str, str] | None = None,
+    ) -> Response:
+        """Answer with `chunks`. The first is read now, so that an early problem has its status.
+
+        A later problem is sent as `last_words` writes it. Unless it is a stream of events, the
+        answer then stays incomplete, which every HTTP client reports as an error.
+        """
+        counted = self._counted(caller, chunks)
+        return _Stream(await anext(counted), counted, media_type, last_words, headers or {})
+
+    async def _counted(self, caller: Hashable, chunks: Chunks) -> Chunks:
+        async with aclosing(chunks):
+            first = await anext(chunks, b"")  # verifies the caller, so a stranger takes no place
+            if self.held[caller] >= MOST_STREAMS_OF_A_CALLER:
+                raise Problem(429, "you have too many streams open", "Close one of them.")
+            if self.held.total() >= MOST_STREAMS:
+                raise Problem(503, "the server has too many streams open", "Try again.")
+            self.held[caller] += 1
+            try:
+                yield first
+                async for chunk in chunks:
+                    yield chunk
+            finally:
+                self.held -= Counter([caller])
+
+
+class _Stream(Response):
+    """Starlette's streaming response cancels a running statement, which costs its connection."""
+
+    def __init__(
+        self,
+        first: bytes,
+        rest: Chunks,
+        media_type: str,
+        last_words: Callable[[Problem], bytes],
+        headers: Mapping[str, str],
+    ) -> None:
+        self._first, self._rest, self._last_words = first, rest, last_words
+        self.status_code, self.media_type = 200, media_type
+        self.init_headers({"x-accel-buffering": "no", **headers})
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async def write(body: bytes, more: bool = True) -> None:
+            await send({"type": "http.response.body", "body": body, "more_body": more})
+
+        gone = asyncio.ensure_future(_disconnect(receive))
+        try:
+            await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
+            await write(self._first)
+            async for chunk in self._rest:
+                if gone.done():
+                    return
+                if chunk:
+                    await write(chunk)
+            await write(b"", more=False)
+        except Problem as problem:
+            await write(self._last_words(problem), more=self.media_type != EVENTS)
+            raise
+        finally:
+            gone.cancel()
+            await self._rest.aclose()
+            await asyncio.wait([gone])
+
+
+async def _disconnect(receive: Receive) -> None:
+    while (await receive())["type"] != "http.disconnect":
+        pass
