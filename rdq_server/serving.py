@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, Final, NoReturn, cast
 
 import uvicorn
+from httptools import HttpParserError, HttpParserUpgrade, HttpRequestParser
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
 from rdq_runner.text.logs import say
@@ -111,6 +112,7 @@ class _Protocol(HttpToolsProtocol):
         self._reading_since: float | None = self.loop.time()
         self._drained_at = self.loop.time()
         self._header_bytes = 0
+        self._without_upgrade = b""
         self._refusal = (400, "the request is not valid HTTP/1.1")
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
@@ -129,7 +131,8 @@ class _Protocol(HttpToolsProtocol):
         if self._reading_since is None and self.cycle.response_complete:
             self._reading_since = self.loop.time()
         self._header_bytes += len(data)
-        super().data_received(data)
+        self._unset_keepalive_if_required()
+        self._parse(data)
         if self._header_bytes > MOST_HEADER_BYTES:
             self._end(431, f"the headers have more than {MOST_HEADER_BYTES} bytes")
 
@@ -142,10 +145,8 @@ class _Protocol(HttpToolsProtocol):
             self.transport.abort()  # a refusal would be taken for the answer to the first of them
             self._refuse(429, "too many requests are pipelined")
         if self.parser.should_upgrade():
-            given = dict(self.headers)
-            # The parser would take the body for the next request.
-            if b"transfer-encoding" in given or given.get(b"content-length", b"0") != b"0":
-                self._refuse(400, "a request with a body cannot ask for an Upgrade; use HTTP/1.1")
+            self._decline_upgrade()
+            return
         super().on_headers_complete()
         self._reading_since, self._header_bytes = None, 0
         self.headers = []  # or trailers would be added to the headers of the request
@@ -158,11 +159,34 @@ class _Protocol(HttpToolsProtocol):
         self._drained_at = self.loop.time()
         super().resume_writing()
 
-    def send_400_response(self, msg: str) -> None:
-        self._end(*self._refusal)
+    def on_message_complete(self) -> None:
+        if not self._without_upgrade:
+            super().on_message_complete()
+
+    def _parse(self, data: bytes) -> None:
+        try:
+            self.parser.feed_data(data)
+        except HttpParserError:
+            self._end(*self._refusal)
+        except HttpParserUpgrade as upgrade:
+            head, self._without_upgrade = self._without_upgrade, b""
+            self.parser = HttpRequestParser(self)
+            self._parse(head + data[upgrade.args[0] :])
+
+    def _decline_upgrade(self) -> None:
+        """Have the request parsed again without its Upgrade (RFC 9110, section 7.8).
+
+        Java's client offers HTTP/2 in this way. The parser would take the body for that protocol.
+        """
+        method, version = self.parser.get_method(), self.parser.get_http_version().encode()
+        if method == b"CONNECT":
+            self._refuse(400, "this server is not a proxy")
+        kept = [b": ".join(header) for header in self.headers if header[0].strip() != b"upgrade"]
+        first = b"%s %s HTTP/%s" % (method, self.url, version)
+        self._without_upgrade = b"\r\n".join([first, *kept, b"", b""])
 
     def _refuse(self, status: int, detail: str) -> NoReturn:
-        """Stop the parser from one of its callbacks. uvicorn then calls `send_400_response`."""
+        """Stop the parser from one of its callbacks. `_parse` then sends the refusal."""
         self._refusal = (status, detail)
         raise ValueError(detail)
 

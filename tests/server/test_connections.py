@@ -49,7 +49,7 @@ def status(connection: socket.socket) -> int:
         ("Content-Length: 20001", 413),
         ("Content-Length: -1", 400),
         (f"Content-Length: 1\r\n{CHUNKED}", 400),
-        ("Content-Length: 1\r\nConnection: upgrade\r\nUpgrade: h2c", 400),
+        ("Content-Length: 20001\r\nConnection: upgrade\r\nUpgrade: h2c", 413),
         pytest.param("X: " + "x" * 66_000, 431, id="huge header"),
         pytest.param(f"{CHUNKED}\r\n\r\nfffff\r\n" + "x" * 20_001, 413, id="huge chunk"),
         pytest.param(f"{CHUNKED}\r\n\r\n1\r\nx\r\n0\r\nRdq-Delay: never", 201, id="trailer"),
@@ -154,3 +154,12 @@ def test_without_the_extra_the_command_says_what_to_install() -> None:
     ended = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
     assert ended.returncode == 1
     assert ended.stderr.endswith("starlette: run pip install 'rdq-runner[server]'\n")
+
+
+def test_an_offer_of_http_2_is_ignored_and_the_body_stays_a_body(site: Site, api: Api) -> None:
+    client, path = api.client("producer"), f"/v1/queues/{site.queue()}/handlers/h/tasks"
+    body = b"GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n"
+    for content in (body, iter([body])):
+        offer = {"Connection": "Upgrade, HTTP2-Settings", "Upgrade": "h2c"}
+        task_id = client.post(path, content=content, headers=offer).json()["task_id"]
+        assert site.value("select payload from rdq.payload(%s)", task_id) == body
