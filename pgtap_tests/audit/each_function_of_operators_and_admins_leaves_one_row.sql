@@ -33,7 +33,7 @@ insert into sample (name, prepare, act, idle) values
   ('drop_queue', null, 'rdq.drop_queue(''new'')', '{rdq.drop_queue(''new''), rdq.drop_queue(''q'')}'),
   ('pause_queue', null, 'rdq.pause_queue(''q'', reason => ''why'')',
     '{"rdq.pause_queue(''q'', reason => ''why'')", rdq.pause_queue(''none'')}'),
-  ('resume_queue', null, 'rdq.resume_queue(''q'')', '{rdq.resume_queue(''q''), rdq.resume_queue(''none'')}'),
+  ('resume_queue', null, 'rdq.resume_queue(''q'', reason => ''why'')', '{rdq.resume_queue(''q''), rdq.resume_queue(''none'')}'),
   ('set_endpoint', null, 'rdq.set_endpoint(''q'', ''h'', ''https://example.org/'')',
     '{"rdq.set_endpoint(''q'', ''h'', ''https://example.org/'')", "rdq.set_endpoint(''q'', ''h'', ''example.org'')"}'),
   ('drop_endpoint', null, 'rdq.drop_endpoint(''q'', ''h'')', '{"rdq.drop_endpoint(''q'', ''h'')"}'),
@@ -76,6 +76,8 @@ insert into sample (name, prepare, act, idle) values
   ('resume_lane', null, $$rdq.resume_lane('q', 'l', 'why')$$, array[$$rdq.resume_lane('q', 'l')$$]),
   ('skip', null, $$rdq.skip(pg_temp.dead('l'), 'why')$$, '{rdq.skip(pg_temp.dead()), rdq.skip(gen_random_uuid())}'),
   ('redrive_lane', $$pg_temp.dead('l')$$, $$rdq.redrive_lane('q', 'l', 'why')$$, array[$$rdq.redrive_lane('q', 'l')$$]),
+  ('note_cause', 'pg_temp.dead()', $$rdq.note_cause('q', (select min(fingerprint) from rdq.dead), 'ACKNOWLEDGED')$$,
+    array[$$rdq.note_cause('q', (select min(fingerprint) from rdq.dead), 'ACKNOWLEDGED')$$, $$rdq.note_cause('q', 'none')$$]),
   ('purge_audit', 'count(*) from pg_temp.age_audit()', 'rdq.purge_audit(''1 year'', reason => ''why'')',
     '{rdq.purge_audit(''1 year''), rdq.purge_audit(''1 hour'')}');
 -- These are no changes of an operator: whoever calls them does what any worker does.

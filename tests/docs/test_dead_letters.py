@@ -40,6 +40,7 @@ ACTIONS = {
 ACTIONS_OF_COMMANDS = ACTIONS - {"purge"} | {"create_queue", "alter_queue", "cancel_where"}
 ACTIONS_OF_COMMANDS |= {"set_lane", "pause_lane", "resume_lane", "redrive_lane", "skip"}
 ACTIONS_OF_COMMANDS |= {"note_cause", "alter_redrive", "start_purge", "purge_batch", "cancel_purge"}
+ACTIONS_OF_COMMANDS |= {"create_token", "revoke_token"}
 
 handlers = Handlers()
 
@@ -75,6 +76,9 @@ class Scene:
             self._leave_one_for_a_month()
         if re.search(r"redrive pause|pause_redrive", text):
             self._begin_a_slow_one()
+        if "token revoke" in text:
+            return text.replace("0123456789abcdef", self._one("id", "rdq.tokens"))
+        text = text.replace("token create checkout", f"token create {self._db.info.user}")
         text = text.replace(
             night_page.FINGERPRINT, str(self._one("fingerprint", "rdq.dead_letters('payments')"))
         )

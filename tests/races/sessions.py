@@ -254,10 +254,10 @@ class Session:
             """
             insert into rdq.redrive_run select r.*
             from rdq._new_redrive(
-              rdq._filter('q', %s, null, null, null, null, null, null), 'test'
-            ) n
-            cross join lateral jsonb_populate_record(
-              n, '{"phase": "REST", "canary": 0, "halt_min": 20, "out_of_order": false}'
+              rdq._filter('q', %s, null, null, null, null, null, null),
+              spread => null, per_second => null, reason => 'test', canary => 0, halt_at => null,
+              halt_min => 20, to_queue => null, to_handler => null, to_handler_version => null,
+              out_of_order => false, request_id => null
             ) r
             """,
             handler,
