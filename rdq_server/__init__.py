@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 __all__ = ["app"]
 
-_EXTRA = ("httptools", "itsdangerous", "msgspec", "psycopg_pool", "starlette", "uvicorn")
+_EXTRA = ("httptools", "itsdangerous", "jinja2", "msgspec", "psycopg_pool", "starlette", "uvicorn")
 
 
 def app(dsn: str = "", **settings: Any) -> "Application":

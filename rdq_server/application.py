@@ -7,7 +7,6 @@ import re
 import signal
 import threading
 import time
-import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from functools import partial
@@ -19,8 +18,7 @@ from starlette.routing import Router
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from rdq_runner.text.logs import say
-from rdq_server import api, problems
-from rdq_server.problems import Problem
+from rdq_server import api, console, problems
 from rdq_server.service import Service
 from rdq_server.settings import Settings
 from rdq_server.upkeep import keep_up
@@ -40,6 +38,8 @@ class Application:
             raise ValueError("the prefix must be a path like /rdq, without a slash at its end")
         self.service = Service(settings)
         routes = api.routes(self.service)
+        if settings.console:
+            routes += console.routes(self.service)
         self._router = Router(routes, redirect_slashes=False, lifespan=self._running)
         self._background: asyncio.Task[None] | None = None
         self._http: ASGIApp = self._answer
@@ -109,7 +109,7 @@ class Application:
                     group.create_task(self.service.hub.run(settings.dsn, database.parameters))
                     group.create_task(keep_up(database, settings.upkeep and not settings.read_only))
             except ExceptionGroup as errors:
-                _log_failure("the background work failed", errors.exceptions[0])
+                problems.log_failure("the background work failed", errors.exceptions[0])
                 await asyncio.sleep(5)
 
     async def _answer(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -131,7 +131,7 @@ class Application:
                 raise HTTPException(404)  # a proxy in front would see another path than the router
             await self._router(scope, receive, send_with_headers)
         except Exception as error:
-            problem = _as_problem(error)
+            problem = problems.explained(error)
             code = problem.code
             if not status:  # otherwise the answer stays incomplete, which ends the connection
                 await problem.response()(scope, receive, send_with_headers)
@@ -171,19 +171,3 @@ def _also_at_signals(action: Callable[[], None]) -> Iterator[None]:
                 signal.signal(number, partial(handle, theirs))
                 stack.callback(signal.signal, number, theirs)
         yield
-
-
-def _as_problem(error: Exception) -> Problem:
-    if isinstance(error, Problem):
-        return error
-    if isinstance(error, HTTPException):
-        hint = "GET /v1/openapi.json lists the routes."
-        return Problem(error.status_code, error.detail, hint, headers=error.headers)
-    _log_failure("a request failed", error)
-    return problems.internal()
-
-
-def _log_failure(event: str, error: Exception) -> None:
-    """Log where an error was raised. Its message is left out, because it may quote a payload."""
-    stack = "".join(traceback.format_tb(error.__traceback__))
-    say(logging.ERROR, event, error_type=type(error).__name__, stack=stack)

@@ -2,12 +2,14 @@
 
 import logging
 import re
+import traceback
 from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Final
 
 import msgspec
 import psycopg
+from starlette.exceptions import HTTPException
 from starlette.responses import Response
 
 from rdq_runner.text.logs import say
@@ -139,3 +141,20 @@ def from_database(error: psycopg.Error) -> Problem:
     if item := _ITEM.match(detail):
         detail, index = detail[item.end() :], int(item[1])
     return Problem(status, detail, error.diag.message_hint or None, code=code, index=index)
+
+
+def explained(error: Exception) -> Problem:
+    """Return the answer to any error, and log one that nobody expected."""
+    if isinstance(error, Problem):
+        return error
+    if isinstance(error, HTTPException):
+        hint = "GET /v1/openapi.json lists the routes."
+        return Problem(error.status_code, error.detail, hint, headers=error.headers)
+    log_failure("a request failed", error)
+    return internal()
+
+
+def log_failure(event: str, error: Exception) -> None:
+    """Log where an error was raised. Its message is left out, because it may quote a payload."""
+    stack = "".join(traceback.format_tb(error.__traceback__))
+    say(logging.ERROR, event, error_type=type(error).__name__, stack=stack)

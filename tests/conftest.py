@@ -15,6 +15,7 @@ from tools.template import clone, drop, ensure_template
 from tools.testbed import obtain
 
 pytest_plugins = [
+    "tests.support.browsers",
     "tests.support.new_databases",
     "tests.support.poolers",
     "tests.support.queues",

@@ -36,6 +36,7 @@ class Statement:
 
 
 NOW: Final = Statement("select clock_timestamp() as now")
+ONLY_READ: Final = Statement("set transaction read only")
 BACKEND: Final = Statement("select pg_backend_pid() as pid, pg_is_in_recovery() as standby")
 
 _READ_ONLY: Final = "current_setting('transaction_read_only')::boolean as read_only"

@@ -1,0 +1,28 @@
+"""The web console: pages that are made on the server, and work without their script.
+
+``page`` is what a page can do, ``pages`` has them all, and templates/ui.html has their parts.
+``endpoint`` is what happens around each, and ``rendering`` sends it.
+"""
+
+from starlette.routing import BaseRoute, Route
+
+from rdq_server.console.assets import ASSETS
+from rdq_server.console.counts import Counts
+from rdq_server.console.endpoint import Endpoint, Unknown
+from rdq_server.console.pages import sessions
+from rdq_server.service import Service
+from rdq_server.signin import SignIn
+
+MODULES = (sessions,)
+
+
+def routes(service: Service) -> list[BaseRoute]:
+    """Return the console's routes. They must come after all others."""
+    shared = (service, SignIn(service), Counts())
+    found: list[BaseRoute] = [Route(asset.path, asset.serve) for asset in ASSETS.values()]
+    for module in MODULES:
+        for name, handler in module.ROUTES.items():
+            method, path = name.split()
+            endpoint = Endpoint(*shared, name, handler, public=module is sessions)
+            found.append(Route(path, endpoint, methods=[method]))
+    return [*found, Unknown("/{path:path}", Endpoint(*shared, "other", Unknown.page))]

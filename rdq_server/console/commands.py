@@ -1,0 +1,117 @@
+"""The command of ``rdq-runner`` that does the same as a statement."""
+
+import json
+import re
+import shlex
+from datetime import datetime, timedelta
+from typing import Final
+
+from psycopg.types.json import Jsonb
+
+from rdq_runner.database.statements import NULL, Statement
+
+# By function or view; the first whose <arguments> are all given counts. Other arguments become
+# options, except those marked with a "!", which the command does not have.
+_COMMANDS: Final = (
+    ("alter_redrive", "redrive alter <redrive_id>"),
+    ("audit_log", "audit !after"),
+    ("cancel", "task cancel <task_id>"),
+    ("cancel_purge", "purge cancel <purge_id>"),
+    ("cancel_redrive", "redrive cancel <redrive_id>"),
+    ("cause_notes", "dlq notes !fingerprints"),
+    ("code_versions", "dlq versions <queue>"),
+    ("dead_letter_groups", "dlq groups !after"),
+    ("dead_letter_trends", "dlq trends !fingerprints"),
+    ("dead_letters", "dlq show <id>"),
+    ("dead_letters", "dlq list"),
+    ("doctor", "doctor"),
+    ("envelope", "task show <task_id>"),
+    ("history", "dlq history <task_id>"),
+    ("lane_status", "lane show <queue> <lane>"),
+    ("lanes", "lane list"),
+    ("note_cause", "dlq note <queue> <fingerprint>"),
+    ("pause_lane", "lane pause <queue> <lane>"),
+    ("pause_queue", "queue pause <queue>"),
+    ("pause_redrive", "redrive pause <redrive_id>"),
+    ("payload", "dlq show <task_id> --payload !max_bytes"),
+    ("purge", "dlq purge <task_id>"),
+    ("purges", "purge list !id !after"),
+    ("queues", "queue show <queue>"),
+    ("recent_queue_stats", "queue list !queue"),
+    ("redrive", "dlq redrive <task_id> !if_life"),
+    ("redrive_lane", "lane redrive <queue> <lane>"),
+    ("redrive_status", "redrive show <redrive_id>"),
+    ("redrive_where", "dlq redrive !request_id"),
+    ("redrives", "redrive list !after"),
+    ("resume_lane", "lane resume <queue> <lane>"),
+    ("resume_queue", "queue resume <queue>"),
+    ("resume_redrive", "redrive resume <redrive_id>"),
+    ("runners", "top --once"),
+    ("search", "task search <term> !max_rows"),
+    ("skip", "dlq skip <task_id>"),
+    ("start_purge", "dlq purge --background !expected"),
+    ("tasks", "task show <id>"),
+    ("tasks", "task list <queue> <status>"),
+    ("why_waiting", "task why <task_id>"),
+)
+_OPTIONS: Final = {
+    "actor": "who",
+    "group_by": "by",
+    "max_rows": "limit",
+    "redrive_id": "redrive",
+    "states": "state",
+    "task_id": "task",
+    "task_ids": "task",
+}
+
+
+def command(statement: Statement) -> str | None:
+    """Return a line for the shell, or None if there is no such command."""
+    given = {name: value for name, value in statement.arguments.items() if value is not None}
+    called = re.findall(r"rdq\.(\w+)", statement.text)[:1]
+    for function, usage in _COMMANDS:
+        if [function] == called and given.keys() >= set(re.findall(r"<(\w+)>", usage)):
+            return _line(usage.split(), given)
+    return None
+
+
+def _line(usage: list[str], given: dict[str, object]) -> str:
+    words = [word for word in usage if word[0] not in "<!"]
+    places = [_word(given.pop(word[1:-1])) for word in usage if word[0] == "<"]
+    options = [w for name in given if f"!{name}" not in usage for w in _option(name, given[name])]
+    if any(place.startswith("-") for place in places):
+        return " ".join(map(_quoted, ["rdq-runner", *words, *options, "--", *places]))
+    return " ".join(map(_quoted, ["rdq-runner", *words, *places, *options]))
+
+
+def _option(name: str, value: object) -> list[str]:
+    option = "--" + _OPTIONS.get(name, name).replace("_", "-")
+    match name, value:
+        case "per_second", _ if value is NULL:
+            return ["--unpaced"]
+        case "payload", _:
+            return ["--payload-file", "FILE"]
+        case "group_by", str(column):
+            return [option, column.replace("_", "-")]
+        case _, bool():
+            return [option] if value else []
+        case _, list(values):
+            return [word for each in values for word in (option, _word(each))]
+    return [option, _word(value)]
+
+
+def _word(value: object) -> str:
+    match value:
+        case datetime():
+            return value.isoformat()
+        case timedelta():
+            return f"{value.total_seconds():.0f}s"
+        case Jsonb():
+            return json.dumps(value.obj)
+    return str(value)
+
+
+def _quoted(word: str) -> str:
+    if word.isprintable():
+        return shlex.quote(word)
+    return "$'" + word.encode("unicode_escape").decode().replace("'", r"\x27") + "'"

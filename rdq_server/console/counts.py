@@ -1,0 +1,57 @@
+"""Keeps slow counts for ten seconds, so that a room full of people costs as much as one person."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Hashable
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Final, NamedTuple
+
+from rdq_server.database import Row
+from rdq_server.problems import Problem
+
+KEEP_SECONDS: Final = 10
+MOST_KEPT: Final = 200
+
+
+class Counted(NamedTuple):
+    """Rows, and the database's time just before they were counted."""
+
+    rows: list[Row]
+    at: datetime
+
+
+@dataclass
+class _Entry:
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    result: Counted | Problem | None = None
+    good_until: float = 0
+
+
+class Counts:
+    """The cache of one server. For each key, one request counts while the others wait for it."""
+
+    def __init__(self) -> None:
+        self._entries: dict[Hashable, _Entry] = {}
+
+    async def get(self, key: Hashable, count: Callable[[], Awaitable[Counted]]) -> Counted:
+        """Return what was counted for a key, which must include the caller's rights."""
+        entry = self._entries[key] = self._entries.pop(key, None) or _Entry()
+        if len(self._entries) > MOST_KEPT:
+            del self._entries[next(iter(self._entries))]
+        async with entry.lock:
+            if entry.result is None or entry.good_until < time.monotonic():
+                try:
+                    entry.result = await count()
+                except Problem as problem:
+                    if problem.code != "57014":
+                        raise
+                    entry.result = problem  # or everybody who waits would run into the timeout too
+                entry.good_until = time.monotonic() + KEEP_SECONDS
+            if isinstance(entry.result, Problem):
+                raise entry.result.with_traceback(None)
+            return entry.result
+
+    def clear(self) -> None:
+        """Forget everything, including what is being counted now."""
+        self._entries.clear()

@@ -1,0 +1,102 @@
+"""What happens around every page: who asks, from where, and what the browser may do with it."""
+
+from dataclasses import dataclass
+from typing import Final
+from urllib.parse import parse_qsl
+
+from starlette.datastructures import QueryParams
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, RedirectResponse, Response
+from starlette.routing import Match, Route
+from starlette.types import Receive, Scope, Send
+
+from rdq_server.api.calls import PREFIX
+from rdq_server.bodies import MOST_BYTES, SMALL_BYTES
+from rdq_server.console import rendering
+from rdq_server.console.counts import Counts
+from rdq_server.console.page import Handler, Page, Preview, View
+from rdq_server.problems import Problem, explained
+from rdq_server.service import Service
+from rdq_server.signin import SignIn, check_origin
+
+HEADERS: Final = {
+    "content-security-policy": (
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self';"
+        " connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
+    ),
+    "referrer-policy": "same-origin",
+    "cross-origin-resource-policy": "same-origin",
+}
+MOST_FIELDS: Final = 1100
+
+
+@dataclass
+class Endpoint:
+    """A page or an action as an ASGI application. A public one runs without a person."""
+
+    service: Service
+    sign_in: SignIn
+    counts: Counts
+    name: str
+    handler: Handler
+    public: bool = False
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Answer a request."""
+        scope["rdq.route"] = self.name
+        page = Page(Request(scope, receive), self.service, self.sign_in, self.counts)
+        try:
+            answer = await self._answer(page)
+            if isinstance(answer, View):
+                answer = await rendering.document(page, answer)
+        except Preview as preview:
+            answer = HTMLResponse(rendering.macros(page).same(preview.args), 202)
+        except Exception as error:
+            answer = await rendering.document(page, rendering.failure(explained(error)))
+        for name, value in HEADERS.items():
+            answer.headers.setdefault(name, value)
+        self.sign_in.renew(page.request, answer)
+        await answer(scope, receive, send)
+
+    async def _answer(self, page: Page) -> View | Response:
+        request = page.request
+        check_origin(request)
+        if not self.public:
+            page.person = await self.sign_in.who(request)
+            is_stream = request.headers.get("accept") == "text/event-stream"
+            if page.person is None:
+                if is_stream or request.method == "POST":
+                    raise Problem(401, "nothing was changed")
+                return RedirectResponse(page.url("/sign-in", next=page.here()), 303)
+            if is_stream and request.method == "GET":
+                return rendering.updates(page, self.handler)
+            await page.begin()
+        if request.method == "POST":
+            page.form = await self._form(page)
+        return await self.handler(page)
+
+    async def _form(self, page: Page) -> QueryParams:
+        request, limit = page.request, MOST_BYTES if page.may("operator") else SMALL_BYTES
+        body = await self.service.bodies.read(request.scope, request.receive, limit, page.person)
+        try:
+            fields = parse_qsl(body.decode(), True, errors="strict", max_num_fields=MOST_FIELDS)
+        except ValueError:
+            raise Problem(400, "the form cannot be read") from None
+        return QueryParams(fields)
+
+
+class Unknown(Route):
+    """Takes every address outside the API that a browser asks for."""
+
+    def matches(self, scope: Scope) -> tuple[Match, Scope]:
+        """Leave other clients to the API's own answer."""
+        match, found = super().matches(scope)
+        wants_page = b"text/html" in dict(scope["headers"]).get(b"accept", b"")
+        if wants_page and found and not f"/{found['path_params']['path']}".startswith(PREFIX):
+            return match, found
+        return Match.NONE, {}
+
+    @staticmethod
+    async def page(_: Page) -> View:
+        """Say that there is no such page."""
+        raise Problem(404, "there is no page at this address")

@@ -1,0 +1,207 @@
+"""What a page can do: read its request, run statements as the visitor, and say what to show.
+
+A page is a function from a `Page` to a `View`. An action is one that calls `Page.do` and returns
+`Page.done`. Either may raise a `Problem`, which is shown in its place.
+"""
+
+import re
+from collections.abc import Awaitable, Callable
+from datetime import UTC, datetime, timedelta
+from fnmatch import fnmatchcase
+from typing import Any, Final, TypeVar
+from urllib.parse import quote, unquote, urlencode
+from uuid import UUID, uuid4
+
+from starlette.datastructures import QueryParams
+from starlette.requests import Request
+from starlette.responses import RedirectResponse, Response
+
+from rdq_runner.database import statements
+from rdq_runner.database.statements import Statement
+from rdq_server.console.counts import KEEP_SECONDS, Counted, Counts
+from rdq_server.console.text import clip
+from rdq_server.database import Person, Row
+from rdq_server.problems import Problem, unauthorized
+from rdq_server.service import Service
+from rdq_server.signin import SignIn, origins
+
+Value = TypeVar("Value")
+
+MESSAGE_COOKIE: Final = "rdq-message"
+# Part of the cache's key, so that no server shows counts from before the visitor's last action.
+ACTION_COOKIE: Final = "rdq-action"
+
+_TEXT_FILTERS: Final = "queue handler error_type error_class dead_reason fingerprint"
+_SECONDS: Final = {"m": 60, "h": 3600, "d": 86400}
+
+
+class View:
+    """A template with its values. It also gets `page`, `title`, and the macros of ui.html as `ui`.
+
+    :param later: returns the values that take long. The browser gets the frame of the page first.
+    :param live: seconds between updates, for browsers that run the script.
+    """
+
+    def __init__(
+        self,
+        template: str,
+        title: str,
+        *,
+        later: Callable[[], Awaitable[dict[str, Any]]] | None = None,
+        live: float | None = None,
+        http_status: int = 200,
+        **values: Any,
+    ) -> None:
+        self.template, self.title, self.values = template, title, values
+        self.later, self.live, self.http_status = later, live, http_status
+
+
+class Preview(Exception):
+    """Ends an action whose form has only asked which statement it would run."""
+
+
+class Page:
+    """One request. `now` is the database's time at its beginning."""
+
+    def __init__(self, request: Request, service: Service, sign_in: SignIn, counts: Counts) -> None:
+        self.request, self.service, self.sign_in, self._counts = request, service, sign_in, counts
+        self.prefix = origins.prefix(request)
+        self.path: str = request.scope["path"].removeprefix(unquote(self.prefix)) or "/"
+        self.query, self.form = request.query_params, QueryParams()
+        self.person: Person | None = None
+        self.access: dict[str, list[str]] = {}
+        self.now, self.read_only = datetime.now(UTC), False
+        self.ran: list[Statement] = []
+
+    async def begin(self) -> None:
+        """Ask the database for its time and for the visitor's rights."""
+        [clock], [identity], access = await self._run(
+            statements.NOW, statements.IDENTITY, statements.my_access()
+        )
+        self.now, self.read_only, self.ran = clock["now"], identity["read_only"], []
+        self.access = {row["capability"]: row["queues"] for row in access}
+        self.require("viewer")
+
+    def may(self, capability: str, *queues: str | None) -> bool:
+        """Whether to offer something, in one of these queues or in any. The database decides."""
+        if self.read_only and capability not in ("viewer", "inspector"):
+            return False
+        return any(
+            queue is None or fnmatchcase(queue, glob.replace("[", "[[]"))
+            for glob in self.access.get(capability, ())
+            for queue in queues or [None]
+        )
+
+    def require(self, capability: str, queue: str | None = None) -> None:
+        """Raise a 403 unless the visitor `may`."""
+        if not self.may(capability, queue):
+            if self.read_only and capability in self.access:
+                raise Problem(403, "nothing can be changed from here", code="read_only")
+            raise Problem(403, f"this needs the capability {capability}", code="RD007")
+
+    def get(self, name: str) -> str | None:
+        """Return a value of the path, the form or the query. An empty one is None."""
+        return self.request.path_params.get(name, self.form.get(name, self.query.get(name))) or None
+
+    def parse(self, name: str, kind: Callable[[str], Value]) -> Value | None:
+        """Return a value as `int`, `UUID`, `page.moment` or the like, or raise a 400."""
+        try:
+            return kind(given.strip()) if (given := self.get(name)) else None
+        except (ValueError, OverflowError):
+            hint = "Give an age such as 30m, 3h or 7d, or a time such as 2026-01-31 18:00 (UTC)."
+            detail = f"the value of {name} is not valid"
+            raise Problem(400, detail, hint if kind == self.moment else None) from None
+
+    def moment(self, text: str) -> datetime:
+        """Read a time, by default in UTC, or an age such as ``3h``, from the last full minute."""
+        if age := re.fullmatch(r"(\d+) ?([mhd])", text):
+            span = timedelta(seconds=int(age[1]) * _SECONDS[age[2]])
+            return self.now.replace(second=0, microsecond=0) - span
+        given = datetime.fromisoformat(text.removesuffix(" UTC"))
+        return given.replace(tzinfo=given.tzinfo or UTC).astimezone(UTC)
+
+    def filters(self) -> dict[str, Any]:
+        """Return the filter of dead letters that the request gives."""
+        given: dict[str, Any] = {name: self.get(name) for name in _TEXT_FILTERS.split()}
+        given |= {name: self.parse(name, self.moment) for name in ("since", "until")}
+        given["redrive_id"] = self.parse("redrive_id", UUID)
+        return {name: value for name, value in given.items() if value is not None}
+
+    def seen(self, at: datetime | None = None) -> dict[str, Any]:
+        """Return the filter without what died after one looked: now, or at the time of a count."""
+        filters, at = self.filters(), at or self.now
+        return {**filters, "until": min(filters.get("until", at), at)}
+
+    def url(self, path: str, /, *segments: object, **query: object) -> str:
+        """Return an address of the console, as in ``url("/tasks", id, "edit", after=None)``."""
+        given = {
+            name: value.isoformat() if isinstance(value, datetime) else value
+            for name, value in query.items()
+            if value not in (None, "")
+        }
+        whole = "/".join([quote(path), *(quote(str(each), safe="") for each in segments)])
+        return f"{self.prefix}{whole}?{urlencode(given, doseq=True, safe=':')}".removesuffix("?")
+
+    def here(self, **changes: object) -> str:
+        """Return the address of this page with other values in its query. None removes one."""
+        query = {name: list(filter(None, self.query.getlist(name))) for name in self.query}
+        return self.url("/" + self.path.lstrip("/"), **{**query, **changes})
+
+    def back(self) -> str:
+        """Return the address of the console's page from which the visitor came."""
+        before = self.request.headers.get("referer", "")
+        return origins.inside(self.request, before.removeprefix(origins.own_origin(self.request)))
+
+    async def read(self, *batch: Statement) -> list[list[Row]]:
+        """Run statements in one read-only transaction, and list them at the foot of the page."""
+        self.ran += batch
+        return (await self._run(statements.ONLY_READ, *batch))[1:]
+
+    async def rows(self, statement: Statement) -> list[Row]:
+        """`read` one statement."""
+        return (await self.read(statement))[0]
+
+    async def counted(self, statement: Statement) -> Counted:
+        """`read` a slow statement, unless somebody with the same role and rights just has."""
+
+        async def count() -> Counted:
+            _, [clock], rows = await self._run(statements.ONLY_READ, statements.NOW, statement)
+            return Counted(rows, clock["now"])
+
+        self.ran.append(statement)
+        rights = (self.person and self.person.role, repr(self.access))
+        last_action = self.request.cookies.get(ACTION_COOKIE)
+        return await self._counts.get((rights, repr(statement), last_action), count)
+
+    async def do(self, statement: Statement) -> list[Row]:
+        """Run the statement of an action. Nothing else can change the database."""
+        if "rdq-preview" in self.request.headers:
+            raise Preview(statement)
+        self.ran.append(statement)
+        try:
+            return (await self._run(statement))[0]
+        finally:
+            self._counts.clear()
+
+    def done(self, message: str, url: str) -> Response:
+        """Redirect after an action. The message travels in a cookie, which no link can set."""
+        response = RedirectResponse(url, 303)
+        self.set_cookie(response, MESSAGE_COOKIE, quote(clip(message, 300), safe=""), 30)
+        self.set_cookie(response, ACTION_COOKIE, uuid4().hex, 3 * KEEP_SECONDS)
+        return response
+
+    def set_cookie(self, response: Response, name: str, value: str, seconds: int) -> None:
+        """Set a cookie that only this console gets."""
+        secure = self.request.scope["scheme"] == "https"
+        path = self.prefix or "/"
+        response.set_cookie(name, value, seconds, path=path, secure=secure, httponly=True)
+
+    async def _run(self, *batch: Statement) -> list[list[Row]]:
+        if self.person is None:
+            raise unauthorized()
+        return await self.service.database.run(self.person, *batch)
+
+
+Handler = Callable[[Page], Awaitable[View | Response]]
+Routes = dict[str, Handler]
+"""By method and path, such as ``GET /tasks/{task_id}``."""

@@ -1,0 +1,1 @@
+"""The pages and their actions. Each module lists its own in ``ROUTES``."""
