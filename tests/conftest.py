@@ -15,12 +15,12 @@ from tools.template import clone, drop, ensure_template
 from tools.testbed import obtain
 
 pytest_plugins = [
-    "tests.support.browsers",
     "tests.support.new_databases",
     "tests.support.poolers",
     "tests.support.queues",
     "tests.support.runners",
     "tests.support.servers",
+    "tests.support.browsers",
 ]
 
 Connection = psycopg.Connection[Any]
