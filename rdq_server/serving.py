@@ -4,6 +4,7 @@ import asyncio
 import gc
 import ipaddress
 import logging
+import resource
 import signal
 import socket
 from collections.abc import Sequence
@@ -72,9 +73,18 @@ def serve(
     # uvicorn raises the signal again when it has drained, which would be an exit status of 143.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, server.handle_exit)
+    _allow_enough_files()
     gc.freeze()
     print(f"rdq-server listens on {listen}", flush=True)
     server.run([listener])
+
+
+def _allow_enough_files() -> None:
+    """Raise the usual soft limit of 1,024 open files, which a thousand long polls would reach."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = MOST_CONNECTIONS + 200
+    if 0 <= soft < wanted:  # a negative limit means none
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard if 0 <= hard < wanted else wanted, hard))
 
 
 def _tcp_socket(listen: str) -> socket.socket:

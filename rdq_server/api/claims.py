@@ -20,7 +20,7 @@ from rdq_runner.text.logs import say
 from rdq_server.api import reports
 from rdq_server.api.calls import Call
 from rdq_server.api.contract import route
-from rdq_server.api.delivery import Claimed, claimed_task, deliver
+from rdq_server.api.delivery import Claimed, claimed_task, deliver, departure
 from rdq_server.api.reports import Label, Lease, Queues, ReportList
 from rdq_server.api.shapes import Input, Seconds, answer
 from rdq_server.bodies import MOST_BYTES
@@ -72,8 +72,8 @@ class _Poll(Response):
         self._request_id = asked.request_id or str(uuid4())
         self._ends_at = time.monotonic() + asked.wait
         self._found = Claimed([])
-        # The body has been read, so the next message says that the client has left.
-        self._departure = asyncio.ensure_future(call.receive())
+        # It is cancelled when `find` fails, or when the answer has been sent.
+        self._departure = asyncio.create_task(departure(call.receive))
 
     async def find(self) -> None:
         try:

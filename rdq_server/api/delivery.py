@@ -9,7 +9,7 @@ from uuid import UUID
 import msgspec
 from msgspec import UNSET, Raw, Struct
 from starlette.responses import Response
-from starlette.types import Send
+from starlette.types import Receive, Send
 
 from rdq_server.api.reports import Reported
 from rdq_server.api.shapes import JSON, Time, shaped
@@ -17,6 +17,8 @@ from rdq_server.database import Row
 
 # Some parsers refuse more than 64 levels. One payload must not make a whole answer unreadable.
 MOST_LEVELS: Final = 50
+# A failed write needs a few turns of the event loop until it shows as a departure.
+_TURNS: Final = 4
 
 
 class ClaimedTask(Struct):
@@ -59,6 +61,12 @@ def claimed_task(row: Row) -> ClaimedTask:
     return shaped(ClaimedTask, row, payload_base64=row["payload"], payload=readable)
 
 
+async def departure(receive: Receive) -> None:
+    """Return when the client has left. The body must have been read."""
+    if (await receive())["type"] != "http.disconnect":
+        await asyncio.Future()  # a middleware repeats the body, so we will never know
+
+
 async def deliver(
     response: Response,
     send: Send,
@@ -77,7 +85,8 @@ async def deliver(
             await send({**start, "headers": response.raw_headers})
             await send({**part, "body": response.body[:-1]})
             await send({**part, "body": b""})  # waits while the buffer is full
-            await asyncio.sleep(0)
+            for _ in range(_TURNS):
+                await asyncio.sleep(0)
             is_there = not has_left()
     finally:
         if not is_there:
