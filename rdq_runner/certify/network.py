@@ -52,7 +52,7 @@ class _Server(ABC):
 
 
 class Proxy(_Server):
-    """Stands between a worker and PostgreSQL. It never reads what the worker sends.
+    """Stands between a worker and PostgreSQL or rdq-server. It never reads what the worker sends.
 
     `cut` returns only when PostgreSQL has ended the sessions. So no claim is still on its way then,
     which could lease a task to nobody.

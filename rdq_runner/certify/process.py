@@ -15,12 +15,23 @@ from rdq_runner.certify.network import LOOPBACK
 _TAIL_BYTES: Final = 16384
 
 
+def inherited(*without: str) -> dict[str, str]:
+    """Return our environment, without the variables that have these prefixes."""
+    kept = {name: value for name, value in os.environ.items() if not name.startswith(without)}
+    return {**kept, "NO_PROXY": LOOPBACK, "no_proxy": LOOPBACK}
+
+
+def http_environment(token: str, port: int, queue: str) -> dict[str, str]:
+    """Return the environment of a worker that speaks HTTP. It does not lead to the database."""
+    own = {"RDQ_URL": f"http://{LOOPBACK}:{port}", "RDQ_TOKEN": token, "RDQ_QUEUES": queue}
+    return inherited("RDQ_", "PG") | own
+
+
 def environment(login: ConnectionInfo, port: int, queue: str, poll_seconds: int) -> dict[str, str]:
     """Return our environment, with the suite's settings in place of those for real queues."""
-    inherited = {name: v for name, v in os.environ.items() if not name.startswith(("RDQ_", "PG"))}
     user = ":".join(quote(part, safe="") for part in (login.user, login.password) if part)
     return {
-        **inherited,
+        **inherited("RDQ_", "PG"),
         "RDQ_DSN": f"postgresql://{user}@{LOOPBACK}:{port}/{login.dbname}?sslmode=disable",
         "RDQ_QUEUES": queue,
         "RDQ_POLL_INTERVAL": str(poll_seconds),
@@ -30,8 +41,6 @@ def environment(login: ConnectionInfo, port: int, queue: str, poll_seconds: int)
         "PGPASSWORD": login.password,
         "PGDATABASE": login.dbname,
         "PGSSLMODE": "disable",
-        "NO_PROXY": LOOPBACK,
-        "no_proxy": LOOPBACK,
     }
 
 
@@ -66,10 +75,10 @@ class Worker:
         return f"exited with status {status}" if status >= 0 else f"was ended by signal {-status}"
 
     def output(self) -> str:
-        """Return the end of what the worker has printed, without the password."""
+        """Return the end of what the worker has printed, without its password or token."""
         log = self._log.fileno()
         tail = os.pread(log, _TAIL_BYTES, max(os.fstat(log).st_size - _TAIL_BYTES, 0))
         text = tail.decode(errors="replace")
-        if password := self._variables["PGPASSWORD"]:
+        if password := self._variables.get("PGPASSWORD") or self._variables.get("RDQ_TOKEN"):
             text = text.replace(quote(password, safe=""), "***").replace(password, "***")
         return text

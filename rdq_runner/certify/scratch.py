@@ -68,6 +68,20 @@ def scratch_database(dsn: str) -> Iterator[str]:
             server.execute(SQL("drop database {} with (force)").format(Identifier(name)))
 
 
+@contextmanager
+def worker_token(dsn: str) -> Iterator[str]:
+    """Yield a token for a role that exists for the block. No token may act as the owner."""
+    with conninfo.connect(dsn) as connection:
+        role = Identifier(name := connection.info.dbname)
+        connection.execute(SQL("create role {0}; grant {0} to current_user").format(role))
+        try:
+            connection.execute("select rdq.grant_access(%s, 'worker', '{*}')", [name])
+            [(token,)] = connection.execute("select rdq.create_token(%s, 'certify')", [name])
+            yield token
+        finally:
+            connection.execute(SQL("drop owned by {0}; drop role {0}").format(role))
+
+
 @dataclass(frozen=True)
 class Queue:
     """The queue of one scenario, on a connection that does not pass through the proxy."""
@@ -105,7 +119,9 @@ class Queue:
         await self.connection.execute(miss, [task])
 
     async def outcomes(self, task: UUID) -> list[str]:
-        return await self._ask("select outcome from rdq.history(%s)", task)
+        """Return the history, except for claims that rdq-server could not deliver."""
+        outcomes = "select outcome from rdq.history(%s) where message is distinct from %s"
+        return await self._ask(outcomes, task, "The answer to the claim did not reach the worker.")
 
     async def messages(self, task: UUID) -> list[str]:
         return await self._ask("select coalesce(message, '') from rdq.history(%s)", task)

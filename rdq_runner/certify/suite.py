@@ -2,15 +2,16 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from tempfile import TemporaryFile
 from typing import Final
 
 import psycopg
 
-from rdq_runner.certify.network import Proxy, Site
-from rdq_runner.certify.process import Worker, environment
+from rdq_runner.certify.gateway import Gateway, serving
+from rdq_runner.certify.network import LOOPBACK, Proxy, Site
+from rdq_runner.certify.process import Worker, environment, http_environment
 from rdq_runner.certify.scenarios import Scenario
 from rdq_runner.certify.scratch import Queue, scratch_database
 from rdq_runner.certify.trial import Mistake, Trial
@@ -20,8 +21,9 @@ from rdq_runner.database import conninfo
 _AT_ONCE: Final = 7
 
 _CONTRACT: Final = (
-    "The worker must connect to RDQ_DSN, serve the queue in RDQ_QUEUES, and have a handler named"
-    " fetch, which gets the URL in its payload and succeeds if the body is ok."
+    "The worker must connect to RDQ_DSN (with --http: to RDQ_URL, with RDQ_TOKEN), serve the queue"
+    " in RDQ_QUEUES, and have a handler named fetch, which gets the URL in its payload and succeeds"
+    " if the body is ok."
 )
 
 
@@ -42,25 +44,28 @@ async def certify(
     scenarios: Sequence[Scenario],
     timeout_seconds: float,
     show: Callable[[Verdict], None],
+    *,
+    http: bool = False,
 ) -> list[Verdict]:
     """Judge the worker that `command` starts, and show the verdicts in the order of `scenarios`.
 
     If the worker cannot do even one task, the run ends with a verdict named ``start``.
 
+    :param http: the worker talks to an ``rdq-server``, not to the database.
     :raises psycopg.Error: the server cannot be reached, or refuses to create a database.
     :raises OSError: the command cannot be executed.
     """
     slots = asyncio.Semaphore(_AT_ONCE)
     verdicts = []
 
-    async def run(scratch: str, scenario: Scenario) -> Verdict:
-        async with slots, _trial(scratch, command, scenario, timeout_seconds) as trial:
+    async def run(scratch: str, gateway: Gateway | None, scenario: Scenario) -> Verdict:
+        async with slots, _trial(scratch, gateway, command, scenario, timeout_seconds) as trial:
             return await _judge(trial, scenario)
 
-    with scratch_database(dsn) as scratch:
+    with scratch_database(dsn) as scratch, serving(scratch) if http else nullcontext() as gateway:
         try:
             async with asyncio.TaskGroup() as group:
-                runs = [group.create_task(run(scratch, scenario)) for scenario in scenarios]
+                runs = [group.create_task(run(scratch, gateway, one)) for one in scenarios]
                 for each in runs:
                     verdicts.append(verdict := await each)
                     show(verdict)
@@ -86,14 +91,22 @@ async def _judge(trial: Trial, scenario: Scenario) -> Verdict:
 
 @asynccontextmanager
 async def _trial(
-    dsn: str, command: Sequence[str], scenario: Scenario, timeout_seconds: float
+    dsn: str,
+    gateway: Gateway | None,
+    command: Sequence[str],
+    scenario: Scenario,
+    timeout_seconds: float,
 ) -> AsyncIterator[Trial]:
     connection = await psycopg.AsyncConnection.connect(**conninfo.parameters(dsn), autocommit=True)
     login = connection.info
-    async with connection, Proxy(login.hostaddr or login.host, login.port) as proxy, Site() as site:
+    target = (LOOPBACK, gateway.port) if gateway else (login.hostaddr or login.host, login.port)
+    async with connection, Proxy(*target) as proxy, Site() as site:
         queue = Queue(connection, f"certify.{scenario.name}")
         await queue.create(scenario.settings)
-        variables = environment(login, proxy.port, queue.name, scenario.poll_seconds)
+        if gateway:
+            variables = http_environment(gateway.token, proxy.port, queue.name)
+        else:
+            variables = environment(login, proxy.port, queue.name, scenario.poll_seconds)
         with TemporaryFile() as log:
             worker = Worker(command, variables, log)
             try:

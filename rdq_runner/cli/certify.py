@@ -11,6 +11,7 @@ from typing import Final
 import click
 import psycopg
 
+from rdq_runner.certify.over_http import HTTP_SCENARIOS
 from rdq_runner.certify.scenarios import SCENARIOS
 from rdq_runner.certify.suite import Verdict, certify
 from rdq_runner.cli.configuration.config_file import Configuration
@@ -27,7 +28,7 @@ _OUTPUT_LINES: Final = 4
 @click.argument("command", nargs=-1, required=True)
 @click.option(
     "--only",
-    type=click.Choice(list(SCENARIOS)),
+    type=click.Choice(list(SCENARIOS | HTTP_SCENARIOS)),
     metavar="SCENARIO",
     multiple=True,
     help="Run only this scenario, and show more of the worker's output if it fails; repeatable.",
@@ -39,6 +40,11 @@ _OUTPUT_LINES: Final = 4
     show_default=True,
     help="Seconds to wait for each thing that the worker has to do. Its start may take longer.",
 )
+@click.option(
+    "--http",
+    is_flag=True,
+    help="Test a worker that speaks HTTP: start rdq-server, and set RDQ_URL and RDQ_TOKEN.",
+)
 @connection_options
 def certify_worker(
     config: Configuration | None,
@@ -46,6 +52,7 @@ def certify_worker(
     command: tuple[str, ...],
     only: tuple[str, ...],
     timeout: float,
+    http: bool,
 ) -> None:
     """Test a worker that is written in any language.
 
@@ -62,21 +69,26 @@ def certify_worker(
     """
     if not shutil.which(command[0]):
         raise click.UsageError(f"{command[0]!r} was not found, or is not executable")
-    chosen = [scenario for name, scenario in SCENARIOS.items() if name in only or not only]
-    run = certify(dsn, command, chosen, timeout, lambda verdict: _show(verdict, brief=not only))
+    offered = HTTP_SCENARIOS if http else SCENARIOS
+    if others := [name for name in only if name not in offered]:
+        raise click.UsageError(f"{others[0]} runs only {'without' if http else 'with'} --http")
+    chosen = [scenario for name, scenario in offered.items() if name in only or not only]
+    run = certify(dsn, command, chosen, timeout, lambda v: _show(v, brief=not only), http=http)
     try:
         verdicts = asyncio.run(_until_signal(run))
     except asyncio.CancelledError:
         sys.exit(Exit.INTERRUPTED)
     except psycopg.errors.InsufficientPrivilege as error:
         hint = "Hint: The suite works in a scratch database, so it needs a role with CREATEDB."
+        if http:
+            hint += " With --http, it also needs CREATEROLE."
         raise click.ClickException(f"{visible(str(error))}\n{hint}") from error
     except (psycopg.Error, OSError) as error:
         raise refusal(error) from error
     passed = sum(not verdict.mistake for verdict in verdicts)
     click.echo(f"\nScenarios passed: {passed} of {len(chosen)}.")
     if passed < len(chosen):
-        if not only and verdicts[-1].name in SCENARIOS:
+        if not only and verdicts[-1].name != "start":
             click.echo("To repeat one, with more of the worker's output, add --only SCENARIO.")
         sys.exit(Exit.FOUND)
 
@@ -98,7 +110,7 @@ def _show(verdict: Verdict, *, brief: bool) -> None:
     lines = textwrap.wrap(visible(verdict.mistake), width)
     lines += textwrap.wrap(f"What to do: {verdict.advice}", width)
     output = [f"| {visible(line.expandtabs(4))}" for line in verdict.output.strip().splitlines()]
-    if brief and verdict.name in SCENARIOS:
+    if brief and verdict.name != "start":
         # A worker that tries again and again repeats itself.
         last = list(dict.fromkeys(output))[-_OUTPUT_LINES:]
         output = [line if len(line) <= width else f"{line[: width - 1]}…" for line in last]
