@@ -176,6 +176,16 @@ def queue(queue: str) -> Statement:
     )
 
 
+def recent_queue_stats() -> Statement:
+    """Return the counts of each queue, from the last count if counting is slow."""
+    return _rows("recent_queue_stats", {})
+
+
+def paused_queues() -> Statement:
+    """Return the names of the queues that are paused."""
+    return Statement("select queue from rdq.queues where paused_at is not null")
+
+
 def create_queue(queue: str, settings: Mapping[str, Json]) -> Statement:
     """Create a queue, or apply settings to it."""
     given = Jsonb(dict(settings)) if settings else None

@@ -9,11 +9,17 @@ from starlette.routing import BaseRoute, Route
 from rdq_server.console.assets import ASSETS
 from rdq_server.console.counts import Counts
 from rdq_server.console.endpoint import Endpoint, Unknown
-from rdq_server.console.pages import sessions
+from rdq_server.console.pages import causes, overview, purges, redrives, sessions
 from rdq_server.service import Service
 from rdq_server.signin import SignIn
 
-MODULES = (sessions,)
+MODULES = (
+    overview,
+    causes,
+    redrives,
+    purges,
+    sessions,
+)
 
 
 def routes(service: Service) -> list[BaseRoute]:

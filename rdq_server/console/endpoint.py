@@ -62,14 +62,13 @@ class Endpoint:
         request = page.request
         check_origin(request)
         if not self.public:
+            if request.method == "GET" and request.headers.get("accept") == "text/event-stream":
+                return rendering.updates(page, self.handler)
             page.person = await self.sign_in.who(request)
-            is_stream = request.headers.get("accept") == "text/event-stream"
             if page.person is None:
-                if is_stream or request.method == "POST":
+                if request.method == "POST":
                     raise Problem(401, "nothing was changed")
                 return RedirectResponse(page.url("/sign-in", next=page.here()), 303)
-            if is_stream and request.method == "GET":
-                return rendering.updates(page, self.handler)
             await page.begin()
         if request.method == "POST":
             page.form = await self._form(page)

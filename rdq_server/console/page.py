@@ -65,7 +65,7 @@ class Page:
 
     def __init__(self, request: Request, service: Service, sign_in: SignIn, counts: Counts) -> None:
         self.request, self.service, self.sign_in, self._counts = request, service, sign_in, counts
-        self.prefix = origins.prefix(request)
+        self.origin, self.prefix = origins.own_origin(request), origins.prefix(request)
         self.path: str = request.scope["path"].removeprefix(unquote(self.prefix)) or "/"
         self.query, self.form = request.query_params, QueryParams()
         self.person: Person | None = None
@@ -99,6 +99,10 @@ class Page:
                 raise Problem(403, "nothing can be changed from here", code="read_only")
             raise Problem(403, f"this needs the capability {capability}", code="RD007")
 
+    def is_me(self, actor: str) -> bool:
+        """Whether this is the visitor's name in the audit."""
+        return self.person is not None and actor == self.person.actor
+
     def get(self, name: str) -> str | None:
         """Return a value of the path, the form or the query. An empty one is None."""
         return self.request.path_params.get(name, self.form.get(name, self.query.get(name))) or None
@@ -111,6 +115,13 @@ class Page:
             hint = "Give an age such as 30m, 3h or 7d, or a time such as 2026-01-31 18:00 (UTC)."
             detail = f"the value of {name} is not valid"
             raise Problem(400, detail, hint if kind == self.moment else None) from None
+
+    def id(self, name: str) -> UUID:
+        """Return an id of the path, or raise a 404."""
+        try:
+            return UUID(self.request.path_params[name])
+        except ValueError:
+            raise Problem(404, "there is no page at this address") from None
 
     def moment(self, text: str) -> datetime:
         """Read a time, by default in UTC, or an age such as ``3h``, from the last full minute."""
@@ -150,7 +161,7 @@ class Page:
     def back(self) -> str:
         """Return the address of the console's page from which the visitor came."""
         before = self.request.headers.get("referer", "")
-        return origins.inside(self.request, before.removeprefix(origins.own_origin(self.request)))
+        return origins.inside(self.request, before.removeprefix(self.origin))
 
     async def read(self, *batch: Statement) -> list[list[Row]]:
         """Run statements in one read-only transaction, and list them at the foot of the page."""
@@ -175,7 +186,7 @@ class Page:
 
     async def do(self, statement: Statement) -> list[Row]:
         """Run the statement of an action. Nothing else can change the database."""
-        if "rdq-preview" in self.request.headers:
+        if "preview" in self.query:
             raise Preview(statement)
         self.ran.append(statement)
         try:

@@ -14,9 +14,10 @@ from rdq_server.console.assets import TEMPLATES
 from rdq_server.console.page import MESSAGE_COOKIE, Handler, Page, View
 from rdq_server.problems import Problem, explained
 
-# The browser then connects again, which checks its session.
-STREAM_SECONDS: Final = 30
+# The browser then connects again, with its newest cookies, and through the proxy's own check.
+STREAM_SECONDS: Final = 60
 _UNBUFFERED: Final = {"x-accel-buffering": "no"}
+_STALE: Final = {"57014": "too slow", 401: "signed out", 403: "no rights", 503: "database away"}
 _TITLES: Final = {
     "57014": "That is too much at once",
     "read_only": "This console is read-only",
@@ -73,9 +74,9 @@ def updates(page: Page, handler: Handler) -> Response:
 
     async def events() -> AsyncIterator[bytes]:
         stopping, ends_at = page.service.hub.stopping, time.monotonic() + STREAM_SECONDS
-        yield b"retry: 200\n\n"
         while (began := time.monotonic()) < ends_at and not stopping.is_set():
             try:
+                page.person = await page.sign_in.who(page.request)
                 await page.begin()
                 view = await handler(page)
                 if not (isinstance(view, View) and view.live):
@@ -83,11 +84,15 @@ def updates(page: Page, handler: Handler) -> Response:
                     return
                 event, pause = _event("page", await _content(page, view)), view.live
             except Problem as problem:
-                event, pause = _event("stale", failure(problem).title), 2
+                yield _event(
+                    "stale", _STALE.get(problem.code) or _STALE.get(problem.status, "reload")
+                )
+                return
             pause = max(pause, min(3 * (time.monotonic() - began), 15))  # spares a slow database
             yield event
             with suppress(TimeoutError):
                 await asyncio.wait_for(stopping.wait(), pause)
+        yield _event("again", "")
 
     return StreamingResponse(events(), 200, _UNBUFFERED, "text/event-stream")
 

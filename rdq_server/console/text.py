@@ -58,13 +58,18 @@ def duration(span: timedelta | float | None) -> str:
 
 def relative(moment: datetime, now: datetime) -> str:
     """Return ``5 min ago`` or ``in 2 h``, as console.js does."""
-    if abs(moment - now) < timedelta(seconds=2):
+    if -2 < (now - moment).total_seconds() < 60:
         return "just now"
     return f"{duration(now - moment)} ago" if moment < now else f"in {duration(moment - now)}"
 
 
-def utc(moment: datetime) -> str:
-    """Return a time with its zone."""
+def utc(moment: datetime | str) -> str:
+    """Return a time with its zone. One from JSON is a text, and may be ``-infinity``."""
+    if isinstance(moment, str):
+        try:
+            return utc(datetime.fromisoformat(moment))
+        except (ValueError, OverflowError):
+            return moment
     return f"{moment.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
 
 

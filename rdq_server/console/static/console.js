@@ -1,0 +1,240 @@
+// Every page works without this script. It adds updates, times, keys and the clipboard.
+
+const one = (selector, root = document) => root.querySelector(selector);
+const all = (selector, root = document) => [...root.querySelectorAll(selector)];
+const on = (type, listener) => addEventListener(type, listener, true);
+const parse = (html) => Object.assign(document.createElement("template"), { innerHTML: html }).content;
+const content = one("#content");
+const live = one("#live");
+
+let settings = {};
+try {
+  settings = localStorage;
+} catch {} // storage is forbidden, so settings last for this page
+const isSet = (name) => settings[`rdq-${name}`] === "true";
+
+// Times are relative to the database's clock, whatever that of this machine says.
+
+const skew = Date.parse(content.dataset.now) - Date.now();
+const local = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "long" });
+
+function relative(moment) {
+  const age = (Date.now() + skew - moment) / 1000;
+  if (Math.abs(age) < 60) return age > -2 ? "just now" : `in ${Math.floor(-age)} s`;
+  const [unit, size] = [["d", 86400, 2], ["h", 3600, 1], ["min", 60, 1]].find(([, size, least]) => Math.abs(age) >= size * least);
+  const span = `${Math.floor(Math.abs(age) / size).toLocaleString("en")} ${unit}`;
+  return age > 0 ? `${span} ago` : `in ${span}`;
+}
+
+function showTimes(root = content) {
+  for (const time of all("time", root)) {
+    const moment = new Date(time.dateTime);
+    const utc = `${moment.toISOString().slice(0, 19).replace("T", " ")} UTC`;
+    const text = isSet("utc") ? utc : relative(moment);
+    if (time.textContent !== text) time.textContent = text;
+    time.title = isSet("utc") ? utc : local.format(moment);
+  }
+}
+
+// An update changes figures in place. Rows are never added or moved until one asks for them, and
+// until then the buttons (data-acts) keep the `until` of what is shown.
+
+let source, watchdog, waiting, isPaused;
+const key = (node) => node.nodeName + (node.getAttribute?.("id") ?? node.dataset?.id ?? node.classList?.[0] ?? "");
+const rowIds = (root) => all("tr[id]", root).map((row) => row.id);
+const isTypedIn = (form) => form.dataset.typed || form.contains(document.activeElement);
+
+function morph(old, fresh, hold) {
+  if (old.isEqualNode(fresh)) return;
+  if (old.nodeType !== Node.ELEMENT_NODE) {
+    if (getSelection().isCollapsed || !getSelection().containsNode(old, true)) old.data = fresh.data;
+    return;
+  }
+  if (old.matches("details[open], noscript, [data-still]") || (hold && old.matches("[data-acts]"))) return;
+  if (old.matches("form:not(.letters)") && isTypedIn(old)) return;
+  for (const { name } of [...old.attributes]) if (!fresh.hasAttribute(name)) old.removeAttribute(name);
+  for (const { name, value } of fresh.attributes) if (name !== "open" && old.getAttribute(name) !== value) old.setAttribute(name, value);
+  const spare = [...fresh.childNodes];
+  const kept = new Map();
+  const order = [...spare];
+  const holdsRows = hold && old.matches("tbody:has(> [id])");
+  for (const child of [...old.childNodes]) {
+    const place = spare.findIndex((node) => key(node) === key(child));
+    if (place >= 0) {
+      kept.set(spare[place], child);
+      morph(child, spare.splice(place, 1)[0], hold);
+    } else if (!holdsRows && !child.matches?.(".action[open], :has(.action[open])")) child.remove();
+  }
+  if (holdsRows) return;
+  // Moving an element would take the focus from it, so only rows, which one has asked for, move.
+  let last;
+  for (const node of order) {
+    const child = kept.get(node) ?? node;
+    const mayMove = child === node || child.nodeType === Node.TEXT_NODE || child.nodeName === "TR";
+    const next = last ? last.nextSibling : old.firstChild;
+    if (mayMove && next !== child) old.insertBefore(child, next);
+    last = child;
+  }
+}
+
+function update(html, asked) {
+  const fresh = one("#content", parse(html));
+  showTimes(fresh);
+  document.title = fresh.dataset.title;
+  const ids = `${rowIds(fresh)}`;
+  morph(content, fresh, !asked && ids !== `${rowIds(content)}`);
+  waiting = ids !== `${rowIds(content)}` && html;
+  say(waiting ? "Rows changed · show" : "Live · pause", waiting ? "accent" : "good");
+}
+
+function say(text, tone = "") {
+  if (live.textContent !== text) live.textContent = text;
+  live.className = tone;
+  live.hidden = false;
+}
+
+function stale(why) {
+  waiting = false;
+  say(`Stale · ${why}`, "bad");
+}
+
+function listenIn(seconds, why) {
+  clearTimeout(watchdog);
+  watchdog = setTimeout(() => {
+    if (why) stale(why);
+    listen();
+  }, seconds * 1000);
+}
+
+function disconnect() {
+  source?.close();
+  clearTimeout(watchdog);
+}
+
+function listen() {
+  disconnect();
+  if (document.hidden || isPaused) return say("Paused · resume");
+  listenIn(30, "no answer");
+  source = new EventSource(location.href);
+  const hear = (name, seconds, act) => source.addEventListener(name, ({ data }) => {
+    if (name !== "page") disconnect();
+    if (seconds) listenIn(seconds, name === "page" && "no answer");
+    act(data && JSON.parse(data));
+  });
+  hear("page", 30, update);
+  hear("again", 0, listen);
+  hear("end", 0, () => (live.hidden = true));
+  hear("stale", 3, stale);
+  hear("error", 3, () => stale("no connection"));
+}
+
+if (content.dataset.live) {
+  say("Live · pause", "good");
+  listenIn(content.dataset.live);
+  on("visibilitychange", listen);
+  live.onclick = () => {
+    if (waiting) return update(waiting, true);
+    if (live.matches(".bad")) return location.reload();
+    isPaused = !isPaused;
+    listen();
+  };
+}
+
+// The server says which statement a form would run with what is typed into it.
+
+let previewing;
+async function preview(form) {
+  const shown = form?.method === "post" && one(".sql[open] > div", form);
+  if (!shown || !form.dataset.typed) return;
+  previewing?.abort();
+  const { signal } = (previewing = new AbortController());
+  shown.inert = true; // nobody should copy what is out of date
+  await new Promise((resolve) => setTimeout(resolve, 200));
+  const address = new URL(form.action);
+  address.searchParams.set("preview", "sql");
+  const answer = await fetch(address, { method: "POST", body: new URLSearchParams(new FormData(form)), signal }).catch(() => null);
+  const html = answer?.status === 202 && (await answer.text().catch(() => null));
+  if (signal.aborted) return;
+  shown.replaceChildren(html ? parse(html) : "The statement appears when the form can be sent.");
+  shown.inert = false;
+}
+
+on("toggle", ({ target }) => preview(target.closest("form")));
+on("input", ({ target }) => {
+  if (target.form) target.form.dataset.typed = "yes";
+  preview(target.form);
+  if (target.matches("[data-all]")) for (const box of all(".tick input", target.form)) box.checked = target.checked;
+  if (target.closest("#palette")) {
+    for (const link of all("#palette a")) link.hidden = !link.text.toLowerCase().startsWith(target.value.toLowerCase());
+  }
+  if (target.dataset.setting) {
+    settings[`rdq-${target.dataset.setting}`] = `${target.checked}`;
+    showTimes();
+  }
+});
+
+on("submit", (event) => {
+  const place = event.target.closest("#palette") && one("#palette a:not([hidden])");
+  if (place) event.preventDefault(), place.click();
+});
+
+function closeMenus(except) {
+  for (const menu of all(".action[open], .me[open]")) menu.open = menu.contains(except);
+}
+
+async function copy(button) {
+  try {
+    await navigator.clipboard.writeText(button.dataset.copy || button.previousElementSibling.textContent);
+    button.dataset.said = "Copied";
+  } catch {
+    button.dataset.said = "Refused";
+  }
+  setTimeout(() => delete button.dataset.said, 1500);
+}
+
+on("click", (event) => {
+  const { target } = event;
+  const opens = target.closest("[data-opens]")?.dataset.opens;
+  if (opens || (event.detail > 1 && target.matches("[method=post] button"))) event.preventDefault();
+  closeMenus(target);
+  if (opens) one(`#${opens}`).showModal();
+  if (target.matches("dialog")) target.close();
+  if (target.matches("[data-copy]")) copy(target);
+});
+
+// Keys. None of them changes anything in the database.
+
+function step(places, by) {
+  const at = places.findIndex((place) => place.contains(document.activeElement));
+  const next = places[Math.max(at + by, 0)];
+  (next && (one("a", next) ?? next))?.focus();
+}
+
+function shortcut({ key, target, ctrlKey, metaKey, altKey }, before) {
+  const by = { ArrowDown: 1, ArrowUp: -1 }[key];
+  if (one("dialog[open]")) return by && (() => step(all("#palette :is(input, a:not([hidden]))"), by));
+  if (key === "Escape") return () => (target.closest(".menu")?.previousElementSibling.focus(), closeMenus(null));
+  if (isSet("no-keys") || altKey || !live) return null;
+  const search = () => one("#palette").showModal();
+  if (ctrlKey || metaKey) return key === "k" && search;
+  if (target.matches("input:not([type=checkbox]), textarea, select")) return null;
+  const place = before === "g" && all("[data-key]").find((link) => link.dataset.key === key);
+  return place ? () => place.click() : {
+    "/": search,
+    "?": () => one("#help").showModal(),
+    j: () => step(all("tbody tr:has(a)"), 1),
+    k: () => step(all("tbody tr:has(a)"), -1),
+    x: () => one("tr:focus-within .tick input")?.click(),
+  }[key];
+}
+
+let lastKey;
+on("keydown", (event) => {
+  const act = shortcut(event, lastKey);
+  lastKey = event.key;
+  if (act) event.preventDefault(), act();
+});
+
+for (const box of all("[data-setting]")) box.checked = isSet(box.dataset.setting);
+showTimes();
+setInterval(showTimes, 10_000);

@@ -1,0 +1,68 @@
+"""Bulk purges. One starts only with a reason, and with the typed number of its dead letters."""
+
+from typing import Any
+
+from starlette.responses import Response
+
+from rdq_runner.database import statements
+from rdq_server.console.page import Page, Routes, View
+from rdq_server.console.selections import looked_at, overlapping, selection
+from rdq_server.console.text import plural
+from rdq_server.problems import Problem
+
+
+async def dry_run(page: Page) -> View:
+    """Say what a purge would delete."""
+    chosen = selection(page)
+
+    async def later() -> dict[str, Any]:
+        [plan] = await page.rows(statements.start_purge(chosen, None, None, dry_run=True))
+        groups = statements.dead_letter_groups(chosen, 9)
+        # Groups cover what one may see, which can be more than what one may purge.
+        is_same = "queue" in chosen or page.access["operator"] == page.access["viewer"]
+        has_groups = is_same and "task_ids" not in chosen
+        return {"plan": plan, "groups": await page.rows(groups) if has_groups else []}
+
+    return View("purge_new.html", "Preview of a purge", later=later, chosen=chosen)
+
+
+async def start(page: Page) -> Response:
+    """Start a purge. The database refuses it unless exactly the typed number matches."""
+    chosen, reason = selection(page), (page.get("reason") or "").strip()
+    expected = page.parse("expected", lambda typed: int(typed.replace(",", "")))
+    if expected is None or not reason:
+        raise Problem(400, "a purge needs the typed number and a reason", "Nothing was deleted.")
+    try:
+        [run] = await page.do(statements.start_purge(chosen, reason, expected, dry_run=False))
+    except Problem as problem:
+        if problem.code != "RD004":
+            raise
+        # After a double click, "nothing was changed" would be the only answer that one sees.
+        for run in overlapping(await page.rows(statements.purges(20)), chosen):
+            if run["began_at"] > looked_at(page):
+                message = f"{run['actor']} had already started this purge. No other was started."
+                return page.done(message, page.url("/purges", run["purge_id"]))
+        raise
+    return page.done("You have started the purge.", page.url("/purges", run["purge_id"]))
+
+
+async def purge(page: Page) -> View:
+    """Show how far a purge is."""
+    for run in await page.rows(statements.purge_status(page.id("purge_id"))):
+        title = f"Purge of {plural(run['matched'], 'dead letter')}"
+        return View("purge.html", title, live=1 if run["state"] == "RUNNING" else 10, run=run)
+    raise Problem(404, "there is no such purge")
+
+
+async def cancel(page: Page) -> Response:
+    """Keep what a purge has not deleted yet."""
+    await page.do(statements.cancel_purge(page.id("purge_id"), page.get("reason")))
+    return page.done("You have cancelled the purge.", page.url("/purges", page.id("purge_id")))
+
+
+ROUTES: Routes = {
+    "GET /purges/new": dry_run,
+    "POST /purges/new": start,
+    "GET /purges/{purge_id}": purge,
+    "POST /purges/{purge_id}/cancel": cancel,
+}

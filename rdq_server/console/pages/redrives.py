@@ -1,0 +1,138 @@
+"""Bulk redrives: the dry run, the start, and watching and steering one."""
+
+from typing import Any, Final
+from uuid import UUID, uuid4
+
+from starlette.responses import Response
+
+from rdq_runner.database import statements
+from rdq_runner.database.enumerations import OPEN_REDRIVE_STATES
+from rdq_server.console.page import Page, Routes, View
+from rdq_server.console.selections import looked_at, overlapping, selection
+from rdq_server.console.text import decoded, plural
+from rdq_server.problems import Problem
+
+PAGE: Final = 25
+USUAL: Final = {"canary": 20, "per_second": 50, "halt_at": 0.5}
+_MOVES: Final = {
+    "pause": (statements.pause_redrive, "You have paused the redrive."),
+    "resume": (statements.resume_redrive, "You have resumed the redrive."),
+    "cancel": (statements.cancel_redrive, "You have cancelled the redrive."),
+}
+
+
+async def redrives(page: Page) -> View:
+    """List the redrives, and the latest purges."""
+    states = list(OPEN_REDRIVE_STATES) if page.get("unfinished") else []
+    runs, purges = await page.read(
+        statements.redrives(states, PAGE + 1, page.parse("after", UUID)), statements.purges(10)
+    )
+    after = runs[PAGE - 1]["redrive_id"] if runs[PAGE:] else None
+    return View("redrives.html", "Redrives", live=3, runs=runs[:PAGE], purges=purges, after=after)
+
+
+async def dry_run(page: Page) -> View:
+    """Say what a redrive would do. This page never updates, so its button means what it shows."""
+    chosen, order = selection(page), _order(page)
+
+    async def later() -> dict[str, Any]:
+        try:
+            [plan], runs = await page.read(
+                statements.redrive_where(chosen, order, dry_run=True),
+                statements.redrives(list(OPEN_REDRIVE_STATES), 50),
+            )
+        except Problem as problem:
+            if problem.code != "RD004":
+                raise
+            return {"refusal": problem}
+        groups = decoded(plan["groups"])
+        shown = [group["fingerprint"] for group in groups[:8]]
+        notes = await page.rows(statements.cause_notes(chosen.get("queue"), shown)) if shown else []
+        others = [run for run in runs if str(run["redrive_id"]) in " ".join(plan["warnings"])]
+        return {"plan": plan, "groups": groups, "notes": notes, "others": others}
+
+    pace = {**USUAL, **order, "request_id": str(uuid4())}
+    return View("redrive_new.html", "Preview of a redrive", later=later, chosen=chosen, pace=pace)
+
+
+async def start(page: Page) -> Response:
+    """Start a redrive. The same form starts only one, however often it is sent."""
+    chosen, halt = selection(page), page.parse("halt_percent", float)
+    canary = page.parse("canary", int)
+    pace = {
+        "canary": USUAL["canary"] if canary is None else canary or None,
+        "per_second": page.parse("per_second", float),
+        "halt_at": halt and halt / 100,
+        "reason": page.get("reason"),
+        "request_id": page.get("request_id"),
+    }
+    for other in overlapping(await page.rows(statements.redrives([], 20)), chosen):
+        if other["began_at"] > looked_at(page) and not page.is_me(other["actor"]):
+            detail = f"{other['actor']} has started a redrive since your dry run"
+            hint = "It may take the same dead letters, so yours was not started."
+            raise Problem(409, detail, hint)
+    [run] = await page.do(statements.redrive_where(chosen, pace | _order(page), dry_run=False))
+    message = f"You have started a redrive of {plural(run['matched'], 'dead letter')}."
+    return page.done(message, page.url("/redrives", run["redrive_id"]))
+
+
+async def redrive(page: Page) -> View:
+    """Show how far a redrive is, what holds it up, and who has steered it."""
+    which = {"redrive_id": page.id("redrive_id")}
+    [run], audit, runners, queues = await page.read(
+        statements.redrive_status(**which),
+        statements.audit_log(which, 20),
+        statements.runners(),
+        statements.paused_queues(),
+    )
+    chosen = decoded(run["filter"])
+    targets = {run["to_queue"] or row["queue"] or chosen.get("queue") for row in audit} - {None}
+    is_open = run["state"] in OPEN_REDRIVE_STATES
+    is_moving = run["state"] == "RUNNING" or run["undecided"] > 0
+    return View(
+        "redrive.html",
+        f"Redrive of {plural(run['matched'], 'dead letter')}",
+        live=1 if is_moving else 3,
+        refresh=5 if is_moving and not page.get("still") else None,
+        run=run,
+        chosen=chosen,
+        audit=audit,
+        is_open=is_open,
+        is_moving=is_moving,
+        died=await page.rows(statements.dead_letters(which, 5, None)) if run["died"] else [],
+        paused=[queue for queue in queues if queue["queue"] in targets],
+        has_runner=any(
+            r["alive"] and (not r["queues"] or targets & {*r["queues"]}) for r in runners
+        ),
+    )
+
+
+async def steer(page: Page) -> Response:
+    """Pause, resume or cancel a redrive, or change its pace."""
+    redrive_id, move, reason = page.id("redrive_id"), page.get("move"), page.get("reason")
+    [run] = await page.rows(statements.redrive_status(redrive_id))
+    # Resuming a halted redrive gives up its canary, which the form for a paused one does not say.
+    if move == "resume" and run["state"] == "HALTED" != page.get("state"):
+        raise Problem(409, "the redrive has halted since you looked", "Nothing was changed.")
+    if move == "pace":
+        await page.do(statements.alter_redrive(redrive_id, page.parse("per_second", float), reason))
+        message = "You have changed the pace."
+    elif move in _MOVES:
+        statement, message = _MOVES[move]
+        await page.do(statement(redrive_id, reason))
+    else:
+        raise Problem(404, "there is no such action")
+    return page.done(message, page.url("/redrives", redrive_id))
+
+
+def _order(page: Page) -> dict[str, Any]:
+    return {"out_of_order": True} if page.get("out_of_order") == "yes" else {}
+
+
+ROUTES: Routes = {
+    "GET /redrives": redrives,
+    "GET /redrives/new": dry_run,
+    "POST /redrives/new": start,
+    "GET /redrives/{redrive_id}": redrive,
+    "POST /redrives/{redrive_id}/{move}": steer,
+}
