@@ -37,9 +37,10 @@ async def dry_run(page: Page) -> View:
 
     async def later() -> dict[str, Any]:
         try:
-            [plan], runs = await page.read(
+            [plan], runs, paused = await page.read(
                 statements.redrive_where(chosen, order, dry_run=True),
                 statements.redrives(list(OPEN_REDRIVE_STATES), 50),
+                statements.paused_queues(),
             )
         except Problem as problem:
             if problem.code != "RD004":
@@ -49,7 +50,8 @@ async def dry_run(page: Page) -> View:
         shown = [group["fingerprint"] for group in groups[:8]]
         notes = await page.rows(statements.cause_notes(chosen.get("queue"), shown)) if shown else []
         others = [run for run in runs if str(run["redrive_id"]) in " ".join(plan["warnings"])]
-        return {"plan": plan, "groups": groups, "notes": notes, "others": others}
+        paused = [row for row in paused if chosen.get("queue") in (None, row["queue"])]
+        return {"plan": plan, "groups": groups, "notes": notes, "others": others, "paused": paused}
 
     pace = {**USUAL, **order, "request_id": str(uuid4())}
     return View("redrive_new.html", "Preview of a redrive", later=later, chosen=chosen, pace=pace)

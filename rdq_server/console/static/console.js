@@ -63,7 +63,8 @@ function morph(old, fresh, hold) {
     if (place >= 0) {
       kept.set(spare[place], child);
       morph(child, spare.splice(place, 1)[0], hold);
-    } else if (!holdsRows && !child.matches?.(".action[open], :has(.action[open])")) child.remove();
+    } else if (holdsRows) child.classList?.add("outdated");
+    else if (!child.matches?.(".action[open], :has(.action[open])")) child.remove();
   }
   if (holdsRows) return;
   // Moving an element would take the focus from it, so only rows, which one has asked for, move.
