@@ -89,7 +89,7 @@ def hand_over_many(
 ) -> Statement:
     """Submit all tasks or none, and return their ids and outcomes in the same order."""
     tasks = {"handlers": handlers, "payloads": payloads, "content_types": content_types}
-    given = options and [Jsonb(each) for each in options]
+    given = [Jsonb(each) for each in options] if options else None
     return _rows("hand_over_many", {"queue": queue, **tasks, "options": given})
 
 
@@ -184,6 +184,13 @@ def recent_queue_stats() -> Statement:
 def paused_queues() -> Statement:
     """Return the names of the queues that are paused."""
     return Statement("select queue from rdq.queues where paused_at is not null")
+
+
+def queue_overview(queue: str | None = None) -> Statement:
+    """Return the settings and the recent counts of one queue, or of all."""
+    which = "order by queue" if queue is None else "where queue = %(queue)s"
+    query = f"select * from rdq.queues join rdq.recent_queue_stats() using (queue) {which}"
+    return Statement(query, {"queue": queue})
 
 
 def create_queue(queue: str, settings: Mapping[str, Json]) -> Statement:

@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from functools import cache
 from typing import Any, Final, TypeVar, get_type_hints
 from urllib.parse import parse_qsl
@@ -117,11 +118,24 @@ async def _arguments(operation: Operation, call: Call) -> dict[str, Any]:
                 call.media_type(JSON)
             arguments[name] = decoded(body or b"{}", shape)
         else:
-            try:
-                arguments[name] = msgspec.convert(given[name], shape, strict=False)
-            except msgspec.ValidationError as error:
-                raise invalid(f"{name}: {error}") from None
+            arguments[name] = _converted(name, given[name], shape)
     return arguments
+
+
+def _converted(name: str, given: Any, shape: Any) -> Any:
+    try:
+        converted = msgspec.convert(given, shape, strict=False)
+    except msgspec.ValidationError as error:
+        raise invalid(f"{name}: {error}") from None
+    if isinstance(converted, Input):
+        # msgspec takes "null" for None, and "2026" for a time in 1970. Both would widen a filter.
+        values = msgspec.structs.astuple(converted)
+        for key, value in zip(_fields(shape), values, strict=True):
+            if key in given and value is None:
+                raise invalid(f"{key} cannot be null; leave it out instead")
+            if isinstance(value, datetime) and ":" not in given[key]:
+                raise invalid(f"{key} is not a time such as 2030-01-31T12:00:00Z")
+    return converted
 
 
 def _query(text: bytes, shape: Any) -> dict[str, Any]:

@@ -17,6 +17,8 @@ from rdq_server.problems import PROBLEM_JSON, ProblemDetails
 Object = dict[str, Any]
 Describe = Callable[[Any], Object]
 
+_HEADERS = {"201": "Location", "202": "Location", "429": "Retry-After", "503": "Retry-After"}
+
 
 @cache
 def document() -> Object:
@@ -63,7 +65,7 @@ def _operation(operation: Operation, describe: Describe) -> Object:
             for parameter in _parameters(name, shape)
         ],
     }
-    errors = {400, *operation.errors}
+    errors = {400, 431, *operation.errors}
     if operation.public:
         found["security"] = []
     else:
@@ -78,6 +80,9 @@ def _operation(operation: Operation, describe: Describe) -> Object:
         str(status): {"description": HTTPStatus(status).phrase, **_content(shapes, describe)}
         for status, shapes in sorted(answers.items())
     }
+    for status, response in found["responses"].items():
+        if header := _HEADERS.get(status):
+            response["headers"] = {header: {"schema": {"type": "string"}}}
     return found
 
 

@@ -13,16 +13,16 @@ from rdq_server.api.lists import MaxRows, Page, Top, top, whole
 from rdq_server.api.shapes import (
     Input,
     Name,
+    NonEmpty,
     Object,
     Reason,
-    Text,
     Time,
     shaped,
 )
 
 
 class QueueStats(Struct):
-    """A row of `rdq.queue_stats`."""
+    """A row of `rdq.recent_queue_stats`. Large counts may be as old as `counted_at`."""
 
     queue: str
     paused: bool
@@ -33,6 +33,8 @@ class QueueStats(Struct):
     dead: int
     oldest_due_age: float | None
     oldest_dead_age: float | None
+    counted_at: Time
+    demand: int
 
 
 class Queue(QueueStats):
@@ -107,7 +109,7 @@ class LaneQuery(Input):
 class LaneAction(Reason, kw_only=True):
     """The name of a lane can be any text, so it is not part of the path."""
 
-    lane: Text
+    lane: NonEmpty
 
 
 class LanePause(LaneAction, kw_only=True):
@@ -119,13 +121,13 @@ class LanePause(LaneAction, kw_only=True):
 @route("GET", "/queues", {200: Page[QueueStats]})
 async def list_queues(call: Call) -> Page[QueueStats]:
     """Count the tasks of each queue. Ages are in seconds."""
-    return whole(QueueStats, await call.look(statements.queues()))
+    return whole(QueueStats, await call.look(statements.queue_overview()))
 
 
 @route("GET", "/queues/{queue}", {200: Queue})
 async def get_queue(call: Call, queue: Name) -> Queue:
     """Show the settings of a queue, and count its tasks."""
-    row = await call.row(statements.queue(queue))
+    row = await call.row(statements.queue_overview(queue))
     ladder = row["ladder"] and [step.total_seconds() for step in row["ladder"]]
     return shaped(Queue, row, ladder=ladder)
 
@@ -137,9 +139,9 @@ async def pause_queue(call: Call, queue: Name, body: Reason) -> None:
 
 
 @route("POST", "/queues/{queue}/resume", {204: None})
-async def resume_queue(call: Call, queue: Name) -> None:
+async def resume_queue(call: Call, queue: Name, body: Reason) -> None:
     """Let workers claim from a queue again."""
-    await call.run(statements.resume_queue(queue))
+    await call.run(statements.resume_queue(queue, body.reason))
 
 
 @route("GET", "/lanes", {200: Top[Lane]})

@@ -16,13 +16,11 @@ from rdq_server.api.contract import route
 from rdq_server.api.dead_letters import Selection
 from rdq_server.api.lists import MaxRows, Page, listing, paged
 from rdq_server.api.shapes import (
-    Count,
     Input,
     Name,
     Object,
     Reason,
-    Seconds,
-    Text,
+    ShortText,
     Time,
     answer,
     arguments,
@@ -32,8 +30,7 @@ from rdq_server.api.shapes import (
 from rdq_server.problems import Problem
 from rdq_server.streams import EVENTS, event
 
-RequestId = Annotated[Text, Meta(min_length=1, max_length=240)]
-Rate = Annotated[float, Meta(gt=0, description="Tasks per second.")]
+Rate = Annotated[float, Meta(ge=0.001, le=10**6, description="Tasks per second.")]
 Positive = Annotated[int, Meta(ge=1, le=2**31 - 1)]
 
 
@@ -80,25 +77,32 @@ class Redrive(Struct):
     held_up_by: Object | None
 
 
+class Event(Struct):
+    """A server-sent event. Its `data` is JSON."""
+
+    event: Literal["progress", "end", "problem"]
+    data: str
+
+
 class NewRedrive(Selection, kw_only=True):
     """The parameters of `rdq.redrive_where`. A `halt_at` of null never halts."""
 
-    spread: Seconds | None = None
+    spread: Annotated[float, Meta(ge=0, le=360 * 86400, description="In seconds.")] | None = None
     per_second: Rate | None = None
-    canary: Count | None = None
+    canary: Annotated[int, Meta(ge=0, le=1000)] | None = None
     halt_at: Annotated[float, Meta(gt=0, le=1)] | UnsetType | None = UNSET
     halt_min: Positive | None = None
     to_queue: Name | None = None
     to_handler: Name | None = None
-    to_handler_version: Text | None = None
+    to_handler_version: ShortText | None = None
     out_of_order: bool = False
-    request_id: RequestId | None = None
+    request_id: ShortText | None = None
 
 
 class RedriveHeaders(Input):
     """Another way to give `request_id`."""
 
-    key: RequestId | None = field(default=None, name="Idempotency-Key")
+    key: ShortText | None = field(default=None, name="Idempotency-Key")
 
 
 class RedriveQuery(Input):
@@ -152,7 +156,7 @@ async def get_redrive(call: Call, redrive_id: UUID) -> Redrive:
     return await _after(call, redrive_id)
 
 
-@route("GET", "/redrives/{redrive_id}/events", {200: {EVENTS: bytes}}, errors=[429])
+@route("GET", "/redrives/{redrive_id}/events", {200: {EVENTS: Event}}, errors=[429])
 async def follow_redrive(call: Call, redrive_id: UUID) -> Response:
     """Follow a bulk redrive with server-sent events.
 

@@ -19,6 +19,9 @@ S = TypeVar("S", bound=Struct)
 
 Name = Annotated[str, Meta(pattern="^[a-z0-9][a-z0-9._-]*$", max_length=240)]
 Text = Annotated[str, Meta(pattern=r"^[^\x00]*$")]
+ShortText = Annotated[Text, Meta(min_length=1, max_length=240)]
+NonEmpty = Annotated[str, Meta(min_length=1)]
+MediaType = Annotated[str, Meta(pattern="^[ -~]+$", max_length=240)]
 Count = Annotated[int, Meta(ge=0, le=2**31 - 1)]
 Status = Literal["PENDING", "IN_FLIGHT", "SUCCEEDED", "DEAD"]
 Object = dict[str, Any]

@@ -19,7 +19,9 @@ from rdq_server.api.shapes import (
     JSON,
     NDJSON,
     Input,
+    MediaType,
     Name,
+    NonEmpty,
     Seconds,
     Time,
     answer,
@@ -37,6 +39,7 @@ _NUL: Final = re.compile(rb"(?<!\\)(?:\\\\)*+\\u0000")
 
 Attempts = Annotated[int, Meta(ge=1, le=10_000)]
 Key = Annotated[str, Meta(min_length=1, max_length=1024)]
+Version = Annotated[str, Meta(max_length=240)]
 Arguments = dict[str, Any]
 
 
@@ -56,9 +59,9 @@ class TaskHeaders(RequestHeaders):
     run_at: Time | None = field(default=None, name="Rdq-Run-At")
     give_up_at: Time | None = field(default=None, name="Rdq-Give-Up-At")
     max_attempts: Attempts | None = field(default=None, name="Rdq-Max-Attempts")
-    dedupe_key: str | None = field(default=None, name="Rdq-Dedupe-Key")
-    lane: str | None = field(default=None, name="Rdq-Lane")
-    handler_version: str | None = field(default=None, name="Rdq-Handler-Version")
+    dedupe_key: NonEmpty | None = field(default=None, name="Rdq-Dedupe-Key")
+    lane: NonEmpty | None = field(default=None, name="Rdq-Lane")
+    handler_version: Version | None = field(default=None, name="Rdq-Handler-Version")
     headers: dict[str, str] | None = field(default=None, name="Rdq-Forward-*")
 
 
@@ -73,16 +76,16 @@ class NewTask(Input):
     handler: Name
     payload: Raw = field(default_factory=Raw)
     payload_base64: bytes | None = None
-    content_type: str | None = None
+    content_type: MediaType | None = None
     headers: dict[str, str] | None = None
     run_at: Time | None = None
     give_up_at: Time | None = None
     max_attempts: Attempts | None = None
-    dedupe_key: str | None = None
-    handler_version: str | None = None
+    dedupe_key: NonEmpty | None = None
+    handler_version: Version | None = None
     error: dict[str, Raw] | None = None
     task_id: UUID | None = None
-    lane: str | None = None
+    lane: NonEmpty | None = None
 
 
 class BatchQuery(Input):

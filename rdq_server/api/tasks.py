@@ -1,23 +1,24 @@
 """The routes that show one task, and redrive, cancel or delete it."""
 
 from functools import partial
-from string import punctuation
 from typing import Annotated, Any, Final
-from urllib.parse import quote
 from uuid import UUID
 
 from msgspec import Meta, Raw, Struct, field
 from starlette.responses import Response
 
 from rdq_runner.database import statements
+from rdq_server import exact_json
 from rdq_server.api.calls import Call
 from rdq_server.api.contract import route
 from rdq_server.api.lists import MaxRows, Page, listing, paged, whole
 from rdq_server.api.shapes import (
     Count,
     Input,
+    MediaType,
     Name,
     Reason,
+    ShortText,
     Status,
     Text,
     Time,
@@ -26,7 +27,6 @@ from rdq_server.api.shapes import (
     invalid,
     shaped,
 )
-from rdq_server.database import Row
 
 BYTES: Final = "application/octet-stream"
 
@@ -54,6 +54,13 @@ class Task(Struct):
     dedupe_key: str | None
     created_at: Time
     lane: str | None
+
+
+class TaskDetails(Task):
+    """A task, with what was submitted beside its payload."""
+
+    content_type: str
+    headers: dict[str, str] | None
 
 
 class Attempt(Struct):
@@ -108,14 +115,14 @@ class Edit(Reason):
     payload: Raw = field(default_factory=Raw)
     payload_base64: bytes | None = None
     patch: dict[str, Raw] | None = None
-    content_type: Text | None = None
+    content_type: MediaType | None = None
     headers: dict[str, Text] | None = None
     if_life: Count | None = None
     run_at: Time | None = None
     give_up_at: Time | None = None
     to_queue: Name | None = None
     to_handler: Name | None = None
-    to_handler_version: Text | None = None
+    to_handler_version: ShortText | None = None
     out_of_order: bool = False
 
 
@@ -125,10 +132,11 @@ async def list_tasks(call: Call, queue: Name, query: TaskQuery) -> Response:
     return await listing(call, Task, query, partial(statements.tasks, queue, query.status))
 
 
-@route("GET", "/tasks/{task_id}", {200: Task})
-async def get_task(call: Call, task_id: UUID) -> Task:
+@route("GET", "/tasks/{task_id}", {200: TaskDetails})
+async def get_task(call: Call, task_id: UUID) -> TaskDetails:
     """Show the status of a task, and its last failure."""
-    return shaped(Task, await call.row(statements.task(task_id)))
+    rows, [brief] = await call.run(statements.task(task_id), statements.brief_envelope(task_id))
+    return shaped(TaskDetails, exact_json.decode(brief["envelope"]) | rows[0])
 
 
 @route("GET", "/tasks/{task_id}/history", paged(Page[Attempt]), errors=[429])
@@ -143,10 +151,16 @@ async def get_payload(call: Call, task_id: UUID) -> Response:
     """Download the payload of a task. This needs the capability `inspector`.
 
     It is always sent as an attachment of plain bytes, so that no browser runs it. The header
-    `Rdq-Content-Type` has its own type, percent-encoded where that is not printable ASCII.
-    `Rdq-Redacted` is `true` if values are hidden from you.
+    `Rdq-Content-Type` has its own type, and `Rdq-Redacted` is `true` if values are hidden from you.
     """
-    return download(task_id, await call.row(statements.payload(task_id)))
+    payload = await call.row(statements.payload(task_id))
+    headers = {
+        "content-disposition": f'attachment; filename="{task_id}.bin"',
+        "content-security-policy": "default-src 'none'; sandbox",
+        "rdq-content-type": payload["content_type"].strip(),
+        "rdq-redacted": "true" if payload["redacted"] else "false",
+    }
+    return Response(payload["payload"], 200, headers, BYTES)
 
 
 @route("GET", "/tasks/{task_id}/why-waiting", {200: Page[Wait]})
@@ -174,17 +188,6 @@ async def cancel_task(call: Call, task_id: UUID, body: Reason) -> Task:
 async def purge_task(call: Call, task_id: UUID, query: Reason) -> None:
     """Delete a task that is `DEAD` or `SUCCEEDED`, with its payload and its history."""
     await call.run(statements.purge(task_id, query.reason))
-
-
-def download(task_id: UUID, payload: Row) -> Response:
-    """Answer with a row of ``rdq.payload``, in a way that a browser only saves."""
-    headers = {
-        "content-disposition": f'attachment; filename="{task_id}.bin"',
-        "content-security-policy": "default-src 'none'; sandbox",
-        "rdq-content-type": quote((payload["content_type"] or "").strip(), f" {punctuation}"),
-        "rdq-redacted": "true" if payload["redacted"] else "false",
-    }
-    return Response(payload["payload"], 200, headers, BYTES)
 
 
 def _payload(edit: Edit) -> bytes | None:

@@ -1,0 +1,203 @@
+"""Every route with every capability, in the audit, and where nothing may be written.
+
+The tests go through the server's own table of routes: a new one fails until it has an example.
+"""
+
+import re
+import subprocess
+import sys
+from contextlib import closing
+from pathlib import Path
+from uuid import uuid4
+
+import httpx
+import pytest
+
+from rdq_runner.database.private_server import Server, embedded_binaries
+from tests.support.scenes import EXAMPLES, ROUTES, Scene
+from tests.support.servers import Api, Site, problem
+from tools.postgres import system_binaries
+
+CAPABILITIES = {"producer", "worker", "viewer", "inspector", "operator", "admin", "server"}
+INCLUDED_IN = {
+    "any": CAPABILITIES,
+    "producer": {"producer", "admin"},
+    "worker": {"worker", "admin"},
+    "viewer": {"viewer", "inspector", "operator", "admin"},
+    "inspector": {"inspector", "operator", "admin"},
+    "operator": {"operator", "admin"},
+}
+GUARDED = [name for name, route in ROUTES.items() if not route.public]
+READS = [name for name, route in ROUTES.items() if route.method == "GET"]
+WRITES = [name for name in ROUTES if name not in READS]
+# For these, a queue or a task that is not there is an empty list or a stale claim.
+LENIENT = {"list_lanes", "list_audit", "report", "heartbeat"}
+Clients = dict[str, httpx.Client]
+
+
+@pytest.fixture(scope="module")
+def clients(api: Api, site: Site) -> Clients:
+    nobody = api.client(token=site.token(site.role()))
+    return {name: api.client(name, queues=["own-*"]) for name in CAPABILITIES} | {"none": nobody}
+
+
+@pytest.fixture(scope="module")
+def foreign(site: Site) -> Scene:
+    scene = Scene(site.db, "foreign").complete()
+    # As in SQL, a claim token is a credential of its own: any worker that has it may report.
+    scene["claim_token"] = str(uuid4())
+    return scene
+
+
+@pytest.fixture(scope="module")
+def own(site: Site) -> Scene:
+    return Scene(site.db).complete()
+
+
+def told(response: httpx.Response) -> tuple[int, list[str], str]:
+    """Return all that an answer says, except for the names that the request had itself."""
+    text, sent = response.text, f"{response.request.url} {response.request.content!r}"
+    for name in re.findall(r"foreign-\w+|[0-9a-f-]{36}", sent):
+        text = text.replace(name, "?")
+    assert response.is_success or not re.search("rdq_role|rdq_login|grant_access", text)
+    return response.status_code, sorted(response.headers), text
+
+
+def contents(site: Site) -> list[object]:
+    tables = ("task", "due", "lease", "dead", "queue", "redrive_run", "purge_run", "audit")
+    digest = "select sum(hashtext(t::text)) from rdq.{} t"
+    return [site.value(digest.format(table)) for table in tables]
+
+
+def test_every_route_has_an_example_and_only_the_public_ones_need_no_token(
+    api: Api, site: Site, own: Scene
+) -> None:
+    assert EXAMPLES.keys() == ROUTES.keys()
+    valid, revoked = (site.token(site.role("admin")) for _ in range(2))
+    site.value("select rdq.revoke_token(%s)", revoked.split("_")[1])
+    before, refusals = contents(site), set()
+    for token in None, valid + "x", revoked:
+        client = api.client(token=token)
+        for route, example in EXAMPLES.items():
+            if example.capability == "public":
+                assert own.ask(client, route).is_success
+            else:
+                refusals.add(str(problem(own.ask(client, route), 401)))
+                refusals.add(str(problem(own.ask(client, route, misspelt=1), 401)))
+    assert len(refusals) == 1
+    assert contents(site) == before
+
+
+@pytest.mark.parametrize("route", GUARDED)
+def test_a_route_needs_its_capability_and_treats_what_is_hidden_as_missing(
+    route: str, site: Site, clients: Clients, own: Scene, foreign: Scene
+) -> None:
+    able, missing = INCLUDED_IN[EXAMPLES[route].capability], Scene(None, "foreign")
+    before = contents(site)
+    for capability, client in clients.items():
+        hidden = told(foreign.ask(client, route))
+        if capability not in able:
+            assert hidden[0] == 403, capability
+            assert hidden == told(own.ask(client, route)) == told(missing.ask(client, route))
+        elif foreign.request(route) != missing.request(route):
+            assert hidden == told(missing.ask(client, route))
+            # To act in a queue is a capability. An id only means something to those who see it.
+            acts_in_queue = route in WRITES and "_id}" not in ROUTES[route].path
+            assert hidden[0] == (200 if route in LENIENT else 403 if acts_in_queue else 404)
+    assert contents(site) == before
+    for capability in able:
+        answer = (own if route in READS else Scene(site.db)).ask(clients[capability], route)
+        assert answer.status_code == next(iter(ROUTES[route].answers)), answer.text
+
+
+def test_a_capability_in_one_queue_does_not_count_in_another_that_one_sees(
+    api: Api, site: Site, foreign: Scene
+) -> None:
+    role = site.role("admin", queues=["own-*"])
+    site.value("select rdq.grant_access(%s, 'viewer')", role)
+    client, before = api.client(token=site.token(role)), contents(site)
+    for route in {*WRITES, "get_payload"} - LENIENT:
+        assert told(foreign.ask(client, route))[0] in (403, 404), route
+    problem(foreign.ask(client, "get_payload"), 403)
+    assert foreign.ask(client, "search").json()["items"] == []
+    assert contents(site) == before
+
+
+@pytest.mark.parametrize("route", [name for name in READS if "{" not in ROUTES[name].path])
+def test_a_list_shows_nothing_foreign(
+    route: str, api: Api, clients: Clients, foreign: Scene
+) -> None:
+    def shows_foreign(client: httpx.Client) -> bool:
+        text = foreign.ask(client, route, queue=None).raise_for_status().text
+        return any(name in text for name in foreign.values())
+
+    assert not shows_foreign(clients["admin"])
+    if EXAMPLES[route].capability == "viewer":
+        assert shows_foreign(api.client("inspector", queues=["foreign-*"]))
+
+
+def test_a_hidden_thing_cannot_be_reached_through_a_filter_a_cursor_or_a_target(
+    site: Site, clients: Clients, own: Scene, foreign: Scene
+) -> None:
+    def answers(other: Scene) -> list[object]:
+        picked: dict[str, object] = {"queue": None, "task_ids": [other["dead"]], "dry_run": True}
+        attempts: list[tuple[str, dict[str, object]]] = [
+            ("list_dead_letters", {"redrive_id": other["redrive"]}),
+            ("list_redrives", {"after": other["redrive"]}),
+            ("list_audit", {"queue": None, "redrive_id": other["paused_redrive"]}),
+            ("search", {"queue": None, "term": other["dead"]}),
+            ("redrive_task", {"to_queue": other["queue"]}),
+            ("start_redrive", {"to_queue": other["queue"]}),
+            ("start_redrive", picked),
+            ("start_purge", picked),
+        ]
+        return [told(own.ask(clients["admin"], route, **how)) for route, how in attempts]
+
+    before = contents(site)
+    assert answers(foreign) == answers(Scene(None, "foreign"))
+    assert contents(site) == before
+
+
+def test_the_audit_has_the_actor_the_login_and_the_reason_of_every_action(
+    api: Api, site: Site
+) -> None:
+    client = api.client(token=site.token(site.role("operator"), "zoë@example.com"))
+    for route in (name for name in WRITES if EXAMPLES[name].capability == "operator"):
+        scene = Scene(site.db)
+        scene.ask(client, route, reason=route).raise_for_status()
+        rows = scene.ask(client, "list_audit").json()["items"]
+        who = {(row["actor"], row["login"]) for row in rows if row["reason"] == route}
+        assert who == {("zoë@example.com", site.login)}, route
+
+
+def check_that_it_only_reads(client: httpx.Client, scene: Scene, status: int) -> None:
+    for route in READS:
+        assert scene.ask(client, route).status_code == 200, route
+    for route in "start_redrive", "start_purge":
+        assert scene.ask(client, route, dry_run=True).json()["matched"] == 1
+    for route in WRITES:
+        assert problem(scene.ask(client, route), status)["code"] == "read_only", route
+
+
+def test_a_read_only_server_refuses_every_write_and_serves_every_read(
+    site: Site, own: Scene
+) -> None:
+    with site.serve("--read-only", "--upkeep") as api:
+        client, before = api.client("admin"), contents(site)
+        check_that_it_only_reads(client, own, 403)
+        assert contents(site) == before
+
+
+def test_a_standby_refuses_every_write_and_serves_every_read(tmp_path: Path) -> None:
+    binaries = system_binaries() or embedded_binaries()
+    assert binaries
+    with Server(binaries, {"fsync": "off"}) as postgres:
+        migrate = [sys.executable, "-m", "rdq_runner", "migrate", "--dsn", postgres.dsn()]
+        subprocess.run(migrate, check=True)
+        site = Site(postgres.dsn(), tmp_path)
+        with closing(site.db):
+            scene, token = Scene(site.db).complete(), site.token(site.role("admin"))
+            Path(site.value("show data_directory"), "standby.signal").touch()
+        postgres.restart()
+        with site.serve("--upkeep") as api:
+            check_that_it_only_reads(api.client(token=token), scene, 503)

@@ -1,0 +1,150 @@
+"""For every route of the API: the capability that it needs, and a request that succeeds."""
+
+import json
+import re
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+from uuid import uuid4
+
+import httpx
+import psycopg
+
+from rdq_server.api.contract import OPERATIONS
+
+ROUTES = {each.handler.__name__: each for each in OPERATIONS}
+LATER = "2999-01-01T00:00:00Z"
+
+
+class Example(NamedTuple):
+    """`given` is the query or the body, in which ``$name`` is a thing of a `Scene`."""
+
+    capability: str
+    thing: str = ""
+    """Whose id is in the path."""
+    given: Mapping[str, Any] = {}
+
+
+_QUEUE, _TOKEN = {"queue": "$queue"}, {"claim_token": "$claim_token"}
+_HELD = [{"task_id": "$running", **_TOKEN}]
+_BULK = {**_QUEUE, "task_ids": ["$dead"], "until": LATER}
+EXAMPLES = {
+    **dict.fromkeys(["healthz", "readyz", "metrics", "openapi"], Example("public")),
+    "me": Example("any"),
+    "submit_payload": Example("producer"),
+    "submit": Example("producer", given={"handler": "h", "payload": 1}),
+    "claim": Example("worker", given={"queues": ["$queue"], "runner": "$waiting"}),
+    "complete": Example("worker", "running", _TOKEN),
+    "fail": Example("worker", "running", {**_TOKEN, "error_type": "E"}),
+    "release": Example("worker", "running", _TOKEN),
+    "report": Example("worker", given={"reports": _HELD}),
+    "heartbeat": Example("worker", given={"tasks": _HELD}),
+    "list_tasks": Example("viewer", given={"status": "DEAD"}),
+    "get_task": Example("viewer", "dead"),
+    "get_history": Example("viewer", "dead"),
+    "get_payload": Example("inspector", "dead"),
+    "why_waiting": Example("viewer", "waiting"),
+    "redrive_task": Example("operator", "dead"),
+    "cancel_task": Example("operator", "waiting"),
+    "purge_task": Example("operator", "dead"),
+    "list_dead_letters": Example("viewer", given=_QUEUE),
+    "list_groups": Example("viewer", given=_QUEUE),
+    "get_timeline": Example("viewer", given=_QUEUE),
+    "get_trends": Example("viewer", given=_QUEUE),
+    "start_redrive": Example("operator", given=_BULK),
+    "list_redrives": Example("viewer"),
+    "get_redrive": Example("viewer", "redrive"),
+    "follow_redrive": Example("viewer", "cancelled_redrive"),
+    "pause_redrive": Example("operator", "redrive"),
+    "resume_redrive": Example("operator", "paused_redrive"),
+    "pace_redrive": Example("operator", "redrive", {"per_second": 5}),
+    "cancel_redrive": Example("operator", "redrive"),
+    "start_purge": Example("operator", given=_BULK),
+    "list_purges": Example("viewer"),
+    "get_purge": Example("viewer", "purge"),
+    "cancel_purge": Example("operator", "purge"),
+    "list_queues": Example("viewer"),
+    "get_queue": Example("viewer"),
+    "pause_queue": Example("operator"),
+    "resume_queue": Example("operator", "paused_queue"),
+    "list_lanes": Example("viewer", given=_QUEUE),
+    "pause_lane": Example("operator", given={"lane": "a/b"}),
+    "resume_lane": Example("operator", given={"lane": "$paused_lane"}),
+    "list_runners": Example("viewer"),
+    "list_audit": Example("viewer", given=_QUEUE),
+    "doctor": Example("viewer"),
+    "search": Example("viewer", given={**_QUEUE, "term": "card"}),
+}
+
+_SUBMIT = """rdq.submit($queue, $queue, '{"card": 1}'::json"""
+_DIE = f"""{_SUBMIT}, error => jsonb_build_object('type', $queue, 'class', 'PERMANENT'))"""
+_REDRIVE = f"rdq.redrive_where($queue, task_ids => array[{_DIE}, {_DIE}], canary => 1)"
+# The first value of the last statement is the thing. Every free name is that of the queue.
+_RECIPES = {
+    "running": f"select {_SUBMIT}); select task_id from rdq.claim(array[$queue], $queue, 1, '1h')",
+    "claim_token": "select claim_token from rdq.lease where task_id = $running",
+    "waiting": f"select {_SUBMIT})",
+    "dead": f"select {_DIE}",
+    "redrive": f"select redrive_id from {_REDRIVE}",
+    "paused_redrive": f"select redrive_id, rdq.pause_redrive(redrive_id) from {_REDRIVE}",
+    "cancelled_redrive": f"select redrive_id, rdq.cancel_redrive(redrive_id) from {_REDRIVE}",
+    "doomed": f"select {_DIE}",
+    "purge": "select purge_id from rdq.start_purge($queue, task_ids => array[$doomed::uuid])",
+    "runner": "select $queue, rdq.runner_seen($queue, 'host', '1', null, array[$queue])",
+    "paused_lane": "select $queue, rdq.pause_lane($queue, $queue)",
+    "paused_queue": "select $queue, rdq.pause_queue($queue)",
+}
+
+
+class Scene(dict[str, str]):
+    """A new queue, and things in it that are made when they are first named.
+
+    Without a database, it has only names of things that do not exist.
+    """
+
+    def __init__(self, db: psycopg.Connection[Any] | None, prefix: str = "own") -> None:
+        self._db = db
+        self["queue"] = self["handler"] = f"{prefix}-{uuid4().hex[:12]}"
+        if db:
+            settings = '{"lane_max_running": 9, "ladder": ["1 minute"]}'
+            db.execute("select rdq.create_queue(%s, %s)", [self["queue"], settings])
+
+    def __missing__(self, name: str) -> str:
+        if not self._db:
+            return self.setdefault(name, str(uuid4()))
+        recipe = self._filled(_RECIPES[name], "'")
+        if name == "purge":  # it cannot finish at once, because its dead letter is locked
+            with psycopg.connect(self._db.info.dsn, password=self._db.info.password) as other:
+                other.execute(self._filled("select rdq.purge($doomed)", "'"))
+                [row] = self._db.execute(recipe)
+                other.rollback()
+        else:
+            [row] = [self._db.execute(part) for part in recipe.split(";")][-1]
+        return self.setdefault(name, str(row[0]))
+
+    def complete(self) -> "Scene":
+        """Make all things now."""
+        assert all(self[name] for name in _RECIPES)
+        return self
+
+    def path_parameters(self, route: str) -> dict[str, str]:
+        """Return what the example of a route has in its path."""
+        thing = EXAMPLES[route].thing and self[EXAMPLES[route].thing]
+        return {key: self.get(key, thing) for key in re.findall(r"{(\w+)}", ROUTES[route].path)}
+
+    def request(self, route: str, **changes: Any) -> dict[str, Any]:
+        """Return the example of a route as arguments for httpx. A change to None leaves out."""
+        operation = ROUTES[route]
+        given = json.loads(self._filled(json.dumps(EXAMPLES[route].given))) | changes
+        given = {name: value for name, value in given.items() if value is not None}
+        return {
+            "method": operation.method,
+            "url": "/v1" + operation.path.format(**self.path_parameters(route)),
+            "json" if operation.method == "POST" else "params": given or None,
+        }
+
+    def ask(self, client: httpx.Client, route: str, **changes: Any) -> httpx.Response:
+        """Send the example of a route."""
+        return client.request(**self.request(route, **changes))
+
+    def _filled(self, text: str, quote: str = "") -> str:
+        return re.sub(r"\$(\w+)", lambda found: quote + self[found[1]] + quote, text)
