@@ -13,8 +13,8 @@ from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.output.times import Moment, absolute, future
 from rdq_runner.cli.queues import missing_queue, read_settings, settings_argument
 from rdq_runner.cli.session import CommandSession, Row
-from rdq_runner.cli.waiting import OBSTACLES, lane_arguments
 from rdq_runner.database import statements
+from rdq_runner.text.waiting import OBSTACLES, lane_arguments
 
 COLUMNS: Final = (
     "queue",

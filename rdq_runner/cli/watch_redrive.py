@@ -12,9 +12,9 @@ from rdq_runner.cli.exits import Exit
 from rdq_runner.cli.output.progress import Progress
 from rdq_runner.cli.output.results import Format, Output
 from rdq_runner.cli.session import CommandSession, Row
-from rdq_runner.cli.waiting import obstacle
 from rdq_runner.database import statements
 from rdq_runner.text.terminal import visible
+from rdq_runner.text.waiting import obstacle
 
 NO_PROGRESS_SECONDS: Final = 30.0
 """After so long without a change, a message says what the cause may be."""

@@ -193,6 +193,11 @@ def queue_overview(queue: str | None = None) -> Statement:
     return Statement(query, {"queue": queue})
 
 
+def queue_settings(queue: str) -> Statement:
+    """Return the settings of a queue, or no row. It counts nothing."""
+    return Statement("select * from rdq.queues where queue = %(queue)s", {"queue": queue})
+
+
 def create_queue(queue: str, settings: Mapping[str, Json]) -> Statement:
     """Create a queue, or apply settings to it."""
     given = Jsonb(dict(settings)) if settings else None

@@ -9,7 +9,19 @@ from starlette.routing import BaseRoute, Route
 from rdq_server.console.assets import ASSETS
 from rdq_server.console.counts import Counts
 from rdq_server.console.endpoint import Endpoint, Unknown
-from rdq_server.console.pages import causes, overview, purges, redrives, sessions
+from rdq_server.console.pages import (
+    causes,
+    edits,
+    letters,
+    overview,
+    purges,
+    queues,
+    redrives,
+    search,
+    sessions,
+    tasks,
+    watch,
+)
 from rdq_server.service import Service
 from rdq_server.signin import SignIn
 
@@ -18,6 +30,12 @@ MODULES = (
     causes,
     redrives,
     purges,
+    letters,
+    tasks,
+    edits,
+    search,
+    queues,
+    watch,
     sessions,
 )
 

@@ -83,4 +83,32 @@ def decoded(column: msgspec.Raw | None) -> Any:
     return None if column is None else msgspec.json.decode(column)
 
 
-FILTERS: Final = (clip, exact, number, plural, percent, duration, relative, utc, sentence, decoded)
+def setting(value: object) -> str:
+    """Return a setting or a JSON column without rounding it. An empty one is an empty text."""
+    match value:
+        case timedelta():
+            seconds = value.total_seconds()
+            whole = (f"{seconds / size:g} {unit}" for unit, size, _ in _UNITS if not seconds % size)
+            return next(whole, f"{number(seconds)} s")
+        case msgspec.Raw():
+            return "" if bytes(value) in (b"{}", b"[]") else bytes(value).decode()
+        case list():
+            return ", ".join(map(setting, value))
+        case bool() | float():
+            return str(value).lower().removesuffix(".0")
+    return "" if value is None else str(value)
+
+
+FILTERS: Final = (
+    setting,
+    clip,
+    exact,
+    number,
+    plural,
+    percent,
+    duration,
+    relative,
+    utc,
+    sentence,
+    decoded,
+)

@@ -1,0 +1,106 @@
+"""Says in words why tasks wait, and what to do about it."""
+
+import shlex
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from rdq_runner.text.terminal import visible
+
+# For each cause of rdq.why_waiting, and each status without one: sentences and commands in turn.
+_EXPLANATIONS: Final = {
+    "queue_paused": ("Its queue is paused{reason}. To resume it:", "queue resume {queue}"),
+    "queue_max_running": (
+        "Its queue already runs as many tasks as it may ({max_running}). To allow more:",
+        "queue alter {queue} max_running=N",
+    ),
+    "paused": ("Its lane is paused{reason}.{ends} To resume it now:", "lane resume {lane}"),
+    "breaker": (
+        "Attempts have failed, so the circuit breaker of its lane {breaker}. The lane"
+        " recovers by itself, and waiting uses up no attempts. To close the breaker now:",
+        "lane resume {lane}",
+    ),
+    "dead_head": (
+        "Its lane keeps a strict order, and an earlier task is a dead letter. To see why it died:",
+        "dlq show {head_task_id}",
+        "To go on where the lane stopped, once you have fixed the cause:",
+        "lane redrive {lane}",
+        "To go on without that task:",
+        "dlq skip {head_task_id}",
+    ),
+    "order": (
+        "Its lane keeps a strict order, and an earlier task has not finished. To look at that one:",
+        "task why {head_task_id}",
+    ),
+    "max_running": (
+        "Its lane already runs as many tasks as it may ({max_running}). To allow more:",
+        "lane set {lane} max_running=N",
+    ),
+    "rate": (
+        "Its lane has reached its rate of {per_second:g} per second.{ends} To allow more:",
+        "lane set {lane} per_second=N",
+    ),
+    "scheduled": ("It is scheduled to start {when}.",),
+    "backoff": (
+        "Its next attempt is due {when}. To see how the earlier ones ended:",
+        "dlq history {task_id}",
+    ),
+    "ready": (
+        "Nothing holds it back, and it waits for a worker. To see the runners and their backlog:",
+        "top",
+    ),
+    "IN_FLIGHT": ("It does not wait: {runner} is running it.",),
+    "SUCCEEDED": ("It does not wait: it has succeeded.",),
+    "DEAD": (
+        "It is a dead letter ({dead_reason}), and runs only if you redrive it. To see why it died:",
+        "dlq show {task_id}",
+    ),
+}
+_CHANGED: Final = ("Its status has just changed. To see it:", "task show {task_id}")
+
+OBSTACLES: Final = {
+    "queue_paused": "a paused queue",
+    "queue_max_running": "a full queue",
+    "paused": "a paused lane",
+    "breaker": "a circuit breaker",
+    "dead_head": "an earlier dead letter",
+    "order": "a lane's order",
+    "max_running": "a full lane",
+    "rate": "a lane's rate",
+}
+# In a command, a placeholder stands for a longer name.
+LONGEST_NAME: Final = 200
+
+
+def obstacle(held_up_by: Mapping[str, int]) -> str:
+    """Name what holds up most tasks of a redrive: "a full lane"."""
+    return OBSTACLES[max(held_up_by, key=lambda cause: held_up_by[cause])]
+
+
+def advice(task: Mapping[str, Any], cause: Mapping[str, Any], when: str | None) -> Iterator[str]:
+    """Yield sentences and commands in turn. `when` says in words when the cause ends."""
+    detail = cause["detail"]
+    values = {
+        **task,
+        **detail,
+        "lane": task["lane"] and lane_arguments(task["queue"], task["lane"]),
+        "reason": f" ({detail['reason']})" if "reason" in detail else "",
+        "breaker": f"is open, and tries again {when}" if when else "lets only a few tasks through",
+        "when": when,
+        "ends": f" This ends {when}." if when else "",
+    }
+    for place, template in enumerate(_EXPLANATIONS.get(cause["cause"], _CHANGED)):
+        text = visible(template.format_map(values))
+        yield f"rdq-runner {text}" if place % 2 else text
+
+
+def lane_arguments(queue: str, lane: str) -> str:
+    """Return the arguments QUEUE and LANE for a shell; a stranger may have chosen the lane."""
+    if len(lane) > LONGEST_NAME:
+        word = "LANE"
+    elif lane.isprintable() and "\\" not in lane:
+        word = shlex.quote(lane)
+    else:
+        # Backslashes too, because fish reads them as escapes even within single quotes.
+        escaped = "".join(rf"\x{byte:02x}" for byte in lane.encode())
+        word = f"$'{escaped}'"
+    return f"{queue} -- {word}" if lane.startswith("-") else f"{queue} {word}"

@@ -1,0 +1,109 @@
+"""Queues and their lanes: what waits in them, their settings, and pauses."""
+
+from datetime import timedelta
+from typing import Final
+
+from starlette.responses import Response
+
+from rdq_runner.database import statements
+from rdq_runner.text.waiting import OBSTACLES
+from rdq_server.console.page import Page, Routes, View
+from rdq_server.console.pages.letters import ROWS, paged
+from rdq_server.database import Row
+from rdq_server.problems import Problem
+
+MOST_LANES: Final = 200
+
+
+async def queues(page: Page) -> View:
+    """List the queues with their recent counts."""
+
+    async def count() -> Row:
+        return {"rows": (await page.counted(statements.recent_queue_stats())).rows}
+
+    return View("queues.html", "Queues", later=count, live=5)
+
+
+async def queue(page: Page) -> View:
+    """Show the settings of a queue, and a page of its tasks."""
+    settings, status = await _queue(page), page.get("status") or "PENDING"
+    name = settings["queue"]
+
+    async def read() -> Row:
+        counts = (await page.counted(statements.recent_queue_stats())).rows
+        rows = await page.rows(statements.tasks(name, status, ROWS + 1, page.get("after")))
+        return {"counts": next((c for c in counts if c["queue"] == name), None), **paged(rows)}
+
+    return View("queue.html", name, later=read, queue=settings, status=status)
+
+
+async def pause_queue(page: Page) -> Response:
+    """Stop claims from a queue."""
+    name = (await _queue(page))["queue"]
+    await page.do(statements.pause_queue(name, page.get("reason")))
+    return page.done(f"Queue {name} was paused.", page.url("/queues", name))
+
+
+async def resume_queue(page: Page) -> Response:
+    """Let workers claim from a queue again."""
+    name = (await _queue(page))["queue"]
+    await page.do(statements.resume_queue(name, page.get("reason")))
+    return page.done(f"Queue {name} was resumed.", page.url("/queues", name))
+
+
+async def lanes(page: Page) -> View:
+    """List the worst lanes, or show one. A lane's name can be any text, so it is in the query."""
+    if page.get("lane"):
+        name, lane = await _lane(page)
+        [row] = await page.rows(statements.lane_status(name, lane))
+        row |= {"queue": name, "lane": lane}
+        return View("lane.html", lane, live=5, lane=row, obstacles=OBSTACLES)
+    if page.get("queue"):
+        await _queue(page)  # an empty list for a misspelt queue would read as "nothing is blocked"
+    statement = statements.lanes(page.get("queue"), bool(page.get("blocked")), MOST_LANES + 1)
+
+    async def count() -> Row:
+        rows = (await page.counted(statement)).rows
+        return {"rows": rows[:MOST_LANES], "cut": len(rows) > MOST_LANES}
+
+    return View("lanes.html", "Lanes", later=count, live=5)
+
+
+async def pause_lane(page: Page) -> Response:
+    """Stop claims from a lane, perhaps only for some minutes."""
+    name, lane = await _lane(page)
+    until = page.parse("minutes", lambda text: page.now + timedelta(minutes=int(text)))
+    await page.do(statements.pause_lane(name, lane, page.get("reason"), until))
+    return page.done("The lane was paused.", page.url("/lanes", queue=name, lane=lane))
+
+
+async def resume_lane(page: Page) -> Response:
+    """End the pause of a lane, and close its breaker."""
+    name, lane = await _lane(page)
+    await page.do(statements.resume_lane(name, lane, page.get("reason")))
+    return page.done("The lane was resumed.", page.url("/lanes", queue=name, lane=lane))
+
+
+async def _queue(page: Page) -> Row:
+    name = page.get("queue") or ""
+    for row in await page.rows(statements.queue_settings(name)):
+        return row
+    hint = "Perhaps the name is misspelt, or you may not see this queue."
+    raise Problem(404, f'queue "{name}" does not exist', hint, code="RD001")
+
+
+async def _lane(page: Page) -> tuple[str, str]:
+    if not (page.get("queue") and (lane := page.get("lane"))):
+        raise Problem(400, "a lane belongs to a queue", "Give the names of both.")
+    return (await _queue(page))["queue"], lane
+
+
+ROUTES: Final[Routes] = {
+    "GET /queues": queues,
+    "GET /queues/{queue}": queue,
+    "POST /queues/{queue}/pause": pause_queue,
+    "POST /queues/{queue}/resume": resume_queue,
+    "GET /lanes": lanes,
+    "POST /lanes/pause": pause_lane,
+    "POST /lanes/resume": resume_lane,
+}

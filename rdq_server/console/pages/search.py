@@ -1,0 +1,51 @@
+"""Finds what somebody has pasted, and says how far it has looked."""
+
+import re
+from typing import Final
+from uuid import UUID
+
+from starlette.responses import RedirectResponse, Response
+
+from rdq_runner.database import statements
+from rdq_server.console.page import Page, Routes, View
+from rdq_server.console.text import decoded
+from rdq_server.database import Row
+from rdq_server.problems import Problem
+
+_PATHS: Final = {"task": "/tasks", "redrive": "/redrives", "cause": "/causes"}
+_WHOLE_KEY: Final = re.compile(r"[0-9a-f]{16}|[0-9a-f-]{32,36}", re.IGNORECASE)
+_SHORT_KEY: Final = re.compile(r"[0-9a-f-]{4,36}", re.IGNORECASE)
+
+
+async def search(page: Page) -> View | Response:
+    """Go to what an id or a fingerprint names, or list what contains the term."""
+    term = (page.get("term") or "").strip()
+    if not _SHORT_KEY.fullmatch(term):
+        return View("search.html", "Search", later=lambda: _results(page, term))
+    # A search for one hit ends as soon as an index has found it.
+    for max_rows in (1, None) if _WHOLE_KEY.fullmatch(term) else (None,):
+        results = await _results(page, term, max_rows)
+        hits = results["hits"]
+        if len({hit["url"] for hit in hits}) == 1 and hits[0]["found_in"] in ("id", "fingerprint"):
+            return RedirectResponse(hits[0]["url"], 303)
+    return View("search.html", "Search", **results)
+
+
+async def _results(page: Page, term: str, max_rows: int | None = None) -> Row:
+    nothing: Row = {"term": term, "hits": [], "reach": None, "problem": None}
+    if not term:
+        return nothing
+    where = page.get("queue"), page.get("status")
+    try:
+        [reach] = await page.rows(statements.search(term, *where, max_rows, page.get("after")))
+    except Problem as problem:
+        return {**nothing, "problem": problem}
+    hits = decoded(reach["hits"])
+    batch = [statements.task(UUID(hit["id"])) for hit in hits if hit["kind"] == "task"]
+    tasks = {str(row["task_id"]): row for rows in await page.read(*batch) for row in rows}
+    for hit in hits:
+        hit.update(url=page.url(_PATHS[hit["kind"]], hit["id"]), task=tasks.get(hit["id"]))
+    return {**nothing, "hits": hits, "reach": reach}
+
+
+ROUTES: Final[Routes] = {"GET /search": search}

@@ -1,0 +1,205 @@
+"""One task: its attempts, its payload and its audit, and what an operator can do with it."""
+
+from typing import Any, Final
+from uuid import UUID
+
+from starlette.responses import Response
+
+from rdq_runner.database import statements
+from rdq_runner.database.statements import Statement
+from rdq_runner.text.payloads import text_or_bytes
+from rdq_runner.text.waiting import advice
+from rdq_server.console import payloads
+from rdq_server.console.differences import side_by_side
+from rdq_server.console.page import Page, Routes, View
+from rdq_server.console.text import clip, decoded, relative
+from rdq_server.database import Row
+from rdq_server.problems import Problem
+
+ATTEMPTS: Final = 20
+AUDIT_ROWS: Final = 5
+_DONE: Final = {"redrive": "redriven", "cancel": "cancelled", "skip": "skipped", "purge": "purged"}
+
+
+async def show(page: Page) -> View:
+    """Show a task in any state."""
+    task = await find(page)
+    task_id = task["task_id"]
+    [brief], [queue], attempts, audit, causes = await page.read(
+        statements.brief_envelope(task_id),
+        statements.queue_settings(task["queue"]),
+        statements.history(task_id, ATTEMPTS, page.parse("before", int)),
+        statements.audit_without_payloads({"task_id": task_id}, AUDIT_ROWS, None),
+        statements.why_waiting(task_id),
+    )
+    return View(
+        "task.html",
+        task["handler"],
+        live=2 if task["status"] in ("PENDING", "IN_FLIGHT") else 10,
+        task=task,
+        envelope=decoded(brief["envelope"]),
+        queue=queue,
+        attempts=attempts,
+        audit=audit,
+        causes=[_explained(page, task, cause) for cause in causes],
+        payload=await _payload(page, task_id) if page.may("inspector", task["queue"]) else None,
+    )
+
+
+async def compare(page: Page) -> View:
+    """Show the errors of two attempts side by side."""
+    task = await find(page)
+    old, new = [await _attempt(page, task["task_id"], side) for side in ("old", "new")]
+    texts = _error_text(old), _error_text(new)
+    return View(
+        "compare.html",
+        f"Attempts {old['attempt_no']} and {new['attempt_no']}",
+        task=task,
+        old=old,
+        new=new,
+        same=texts[0] == texts[1],
+        pairs=side_by_side(*texts, context=100),
+    )
+
+
+async def download(page: Page) -> Response:
+    """Send a payload as a file that no browser displays or runs, whatever its content type."""
+    task_id = (await find(page))["task_id"]
+    [row] = await page.rows(statements.payload(task_id))
+    name = f"{task_id}{'.redacted' * row['redacted']}.payload"
+    headers = {
+        "content-disposition": f'attachment; filename="{name}"',
+        "content-security-policy": "default-src 'none'; sandbox",
+    }
+    return Response(row["payload"], 200, headers, "application/octet-stream")
+
+
+async def redrive(page: Page) -> Response:
+    """Redrive a dead letter as it is."""
+    task = await _as_seen(page)
+    await change(page, task, redrive_statement(page, task))
+    return page.done("The task was redriven.", page.url("/tasks", task["task_id"]))
+
+
+async def skip(page: Page) -> Response:
+    """Let a strict lane go on without a dead letter."""
+    task = await _as_seen(page)
+    await change(page, task, statements.skip(task["task_id"], page.get("reason")))
+    return page.done("The lane no longer waits for this task.", page.url("/tasks", task["task_id"]))
+
+
+async def cancel(page: Page) -> Response:
+    """Turn a task that waits or runs into a dead letter."""
+    task = await _as_seen(page)
+    await change(page, task, statements.cancel(task["task_id"], page.get("reason")))
+    return page.done("The task was cancelled.", page.url("/tasks", task["task_id"]))
+
+
+async def purge(page: Page) -> Response:
+    """Delete a task."""
+    task = await _as_seen(page)
+    await change(page, task, statements.purge(task["task_id"], page.get("reason")))
+    rest = page.url("/queues", task["queue"], status=task["status"])
+    return page.done(f"Task {task['task_id']} was purged.", rest)
+
+
+async def find(page: Page) -> Row:
+    """Return the row of ``rdq.tasks`` that the path names, or raise a 404."""
+    task_id = page.id("task_id")
+    for task in await page.rows(statements.task(task_id)):
+        return task
+    hint = "Perhaps it was purged, or it is in a queue that you may not see."
+    hint = await _last_change(page, {"task_id": task_id, "action": "purge"}) or hint
+    raise Problem(404, f"task {task_id} does not exist", hint, code="RD003")
+
+
+async def check_life(page: Page, task: Row) -> None:
+    """Raise a 409 if the task was redriven after the form was shown."""
+    if page.parse("if_life", int) != task["redrive_count"]:
+        detail = "the task was redriven after you looked at it, so nothing was changed"
+        raise Problem(409, detail, await _who_was_first(page, task), code="RD004")
+
+
+async def change(page: Page, task: Row, statement: Statement) -> None:
+    """Run an action. If somebody else wins a race for the task, say who."""
+    try:
+        await page.do(statement)
+    except Problem as problem:
+        if problem.code in ("RD003", "RD004"):
+            task = await _as_seen(page)
+            problem.hint = await _who_was_first(page, task) or problem.hint
+        raise
+
+
+def redrive_statement(page: Page, task: Row, **edit: object) -> Statement:
+    """Return the redrive that a form asks for."""
+    how = {"reason": page.get("reason"), "out_of_order": page.parse("out_of_order", bool)}
+    return statements.redrive(task["task_id"], {**edit, **how, "if_life": task["redrive_count"]})
+
+
+async def _as_seen(page: Page) -> Row:
+    task = await find(page)
+    page.require("operator", task["queue"])
+    await check_life(page, task)
+    return task
+
+
+async def _who_was_first(page: Page, task: Row) -> str | None:
+    since = page.parse("seen_at", page.moment)
+    alone = await _last_change(page, {"task_id": task["task_id"], "since": since})
+    if alone or page.parse("if_life", int) == task["redrive_count"]:
+        return alone
+    return "It was part of a bulk redrive. The audit of its queue says who began that."
+
+
+async def _last_change(page: Page, conditions: statements.Arguments) -> str | None:
+    for row in await page.rows(statements.audit_without_payloads(conditions, 1, None)):
+        edited = "edited and " if row["action"] == "redrive" and row["before"] else ""
+        done, when = edited + _DONE.get(row["action"], "changed"), relative(row["at"], page.now)
+        why = f": “{clip(row['reason'])}”" if row["reason"] else "."
+        return f"It was {done} by {row['actor']} {when}{why}"
+    return None
+
+
+def _explained(page: Page, task: Row, cause: Row) -> Row:
+    cause = {**cause, "detail": decoded(cause["detail"])}
+    when = cause["until"] and relative(cause["until"], page.now)
+    return {**cause, "advice": list(advice(task, cause, when))}
+
+
+async def _payload(page: Page, task_id: UUID) -> Row:
+    [row] = await page.rows(statements.payload(task_id, payloads.MOST_SHOWN_BYTES))
+    content = row["payload"]
+    if row["truncated"] or not content:
+        return {**row, "views": []}
+    json, text = payloads.indented(content), text_or_bytes(content)
+    views = [*["JSON"] * bool(json), *["Text"] * isinstance(text, str), "Hex"]
+    view = next((name for name in views if name.lower() == page.get("view")), views[0])
+    tokens: Any = [(None, payloads.hex_dump(content) if view == "Hex" else text)]
+    if json and view == "JSON":
+        tokens = payloads.tokens(json)
+    return {**row, "views": views, "view": view, "tokens": tokens}
+
+
+async def _attempt(page: Page, task_id: UUID, side: str) -> Row:
+    number = page.parse(side, int) or 1
+    for row in await page.rows(statements.history(task_id, 1, number + 1)):
+        if row["attempt_no"] == number:
+            return row
+    raise Problem(404, f"the task has no attempt {number}", "Its page lists those that it has.")
+
+
+def _error_text(attempt: Row) -> str:
+    error = ": ".join(filter(None, (attempt["error_type"], attempt["message"])))
+    return f"{error or attempt['outcome']}\n\n{attempt['stack'] or ''}".rstrip()
+
+
+ROUTES: Final[Routes] = {
+    "GET /tasks/{task_id}": show,
+    "GET /tasks/{task_id}/compare": compare,
+    "GET /tasks/{task_id}/payload": download,
+    "POST /tasks/{task_id}/redrive": redrive,
+    "POST /tasks/{task_id}/skip": skip,
+    "POST /tasks/{task_id}/cancel": cancel,
+    "POST /tasks/{task_id}/purge": purge,
+}

@@ -1,0 +1,41 @@
+"""The runners, the findings of the doctor, and the audit."""
+
+from typing import Final
+from uuid import UUID
+
+from rdq_runner.database import statements
+from rdq_runner.database.enumerations import AUDIT_ACTIONS
+from rdq_server.console.page import Page, Routes, View
+from rdq_server.console.pages.letters import ROWS, paged
+from rdq_server.database import Row
+
+
+async def runners(page: Page) -> View:
+    """List the runners of the last day."""
+    return View("runners.html", "Runners", live=5, rows=await page.rows(statements.runners()))
+
+
+async def doctor(page: Page) -> View:
+    """List what is wrong, with advice."""
+
+    async def examine() -> Row:
+        return {"findings": await page.counted(statements.doctor())}
+
+    return View("doctor.html", "Doctor", later=examine)
+
+
+async def audit(page: Page) -> View:
+    """List who changed what, newest first."""
+    given: Row = {name: page.get(name) for name in ("queue", "actor", "action")}
+    given |= {name: page.parse(name, UUID) for name in ("task_id", "redrive_id")}
+    given |= {name: page.parse(name, page.moment) for name in ("since", "until")}
+    statement = statements.audit_without_payloads(given, ROWS + 1, page.parse("after", int))
+
+    async def read() -> Row:
+        return paged(await page.rows(statement), "id")
+
+    filters = [name for name in given if given[name]]
+    return View("audit.html", "Audit", later=read, filters=filters, actions=sorted(AUDIT_ACTIONS))
+
+
+ROUTES: Final[Routes] = {"GET /runners": runners, "GET /doctor": doctor, "GET /audit": audit}
