@@ -229,7 +229,7 @@ def lanes(queue: str | None, blocked: bool, max_rows: int) -> Statement:
     conditions = [] if queue is None else ["queue = %(queue)s"]
     if blocked:
         conditions.append("blocked_by is not null")
-    return _look("lanes", conditions, {"queue": queue, "max_rows": max_rows})
+    return _look("lanes", conditions, {"queue": queue, "blocked": blocked, "max_rows": max_rows})
 
 
 def lane_status(queue: str, lane: str) -> Statement:

@@ -27,7 +27,10 @@ _STRING: Final = r'"(?:[^"\\]|\\.)*"'
 _TOKEN: Final = re.compile(
     rf'(?P<key>{_STRING}(?=:))|(?P<string>{_STRING})|(?P<value>[-+.\w]+)|[^-+.\w"]+'
 )
+_MOST_COLOURED: Final = 20_000
+_PIECE: Final = re.compile(".{1,10000}", re.DOTALL)
 _ESCAPE: Final = re.compile(rb"\\(\\|r|x[0-9a-fA-F]{2})?")
+_ASCII: Final = re.sub(rb"[^ -~]", b".", bytes(range(256)))
 _members: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
@@ -42,16 +45,17 @@ def indented(payload: bytes) -> str | None:
     return flat if max(levels, default=0) > _MOST_LEVELS else msgspec.json.format(flat)
 
 
-def tokens(json: str) -> Iterator[tuple[str | None, str]]:
-    """Split valid JSON into keys, strings, other values and the rest, each with its kind."""
-    return ((token.lastgroup, token[0]) for token in _TOKEN.finditer(json))
+def tokens(text: str, is_json: bool = True) -> Iterator[tuple[str | None, str]]:
+    """Split a text into pieces that no template cuts. Those of short JSON have a kind to colour."""
+    pattern = _TOKEN if is_json and len(text) <= _MOST_COLOURED else _PIECE
+    return ((token.lastgroup, token[0]) for token in pattern.finditer(text))
 
 
 def hex_dump(payload: bytes) -> str:
     """Return offsets, bytes and ASCII, 16 bytes on each line."""
     lines = ((offset, payload[offset : offset + 16]) for offset in range(0, len(payload), 16))
     return "\n".join(
-        f"{offset:04x}  {line.hex(' '):47}  {re.sub(rb'[^ -~]', b'.', line).decode()}"
+        f"{offset:04x}  {line.hex(' '):47}  {line.translate(_ASCII).decode()}"
         for offset, line in lines
     )
 

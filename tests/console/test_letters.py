@@ -78,7 +78,9 @@ def test_a_viewer_gets_no_payload_and_no_button(console: Api, site: Site, tour: 
     victor, task = visitor(console, "viewer"), letter(site, site.queue(), b'"s3cret"')
     for address in (*tour, f"/tasks/{task}"):
         page = victor.get(address)
-        assert not re.search('method="post"|/edit"|/purges/new|s3cret|id="payload"', _main(page)), address
+        assert not re.search('method="post"|/edit"|/purges/new|s3cret|id="payload"', _main(page)), (
+            address
+        )
     assert victor.get(f"/tasks/{task}/payload").status_code == 403
     assert "payloads that you may not see" in words(found := victor.get("/search?term=s3cret"))
     assert task not in found.text
@@ -102,7 +104,7 @@ def test_a_payload_is_shown_exactly_or_only_downloaded(console: Api, site: Site)
     task = letter(site, queue, b'{"n":12345678901234567890.10}')
     assert '{ "n": 12345678901234567890.10 }' in words(ada.get(f"/tasks/{task}"))
     assert "7b 22 6e" in ada.get(f"/tasks/{task}?view=hex").text
-    assert "0000  ff 00" in ada.get("/tasks/" + letter(site, queue, b"\xff\0")).text
+    assert "fff0  ff 00" in ada.get("/tasks/" + letter(site, queue, b"\xff\0" * 2**15)).text
     task = letter(site, queue, large := b"<script>" * 9000, "text/html")
     assert "too large to show" in ada.get(f"/tasks/{task}").text
     file = ada.get(f"/tasks/{task}/payload")
@@ -197,7 +199,7 @@ def test_a_search_goes_straight_to_a_key_or_says_how_far_it_got(console: Api, si
     queue = site.queue()
     ada, task = visitor(console, "inspector", queues=[queue]), letter(site, queue, b"needle")
     cause = site.value("select fingerprint from rdq.dead_letters(%s)", queue)
-    for term, path in ((f" {task} ", f"/tasks/{task}"), (cause[:7], f"/causes/{cause}")):
+    for term, path in ((f" {task} ", f"/tasks/{task}"), (cause[:12], f"/causes/{cause}")):
         assert ada.get("/search", params={"term": term}).url.path == path
     letter(site, queue, count=1000)
     first, *_, last = pages(ada, "/search?term=needle")

@@ -14,13 +14,14 @@ from rdq_server.problems import Problem
 
 _PATHS: Final = {"task": "/tasks", "redrive": "/redrives", "cause": "/causes"}
 _WHOLE_KEY: Final = re.compile(r"[0-9a-f]{16}|[0-9a-f-]{32,36}", re.IGNORECASE)
-_SHORT_KEY: Final = re.compile(r"[0-9a-f-]{4,36}", re.IGNORECASE)
+# A short number is more likely that of an order than the beginning of a key.
+_KEY: Final = re.compile(r"(?!\d{,15}$)[0-9a-f-]{4,36}", re.IGNORECASE)
 
 
 async def search(page: Page) -> View | Response:
     """Go to what an id or a fingerprint names, or list what contains the term."""
     term = (page.get("term") or "").strip()
-    if not _SHORT_KEY.fullmatch(term):
+    if not _KEY.fullmatch(term):
         return View("search.html", "Search", later=lambda: _results(page, term))
     # A search for one hit ends as soon as an index has found it.
     for max_rows in (1, None) if _WHOLE_KEY.fullmatch(term) else (None,):

@@ -1,6 +1,6 @@
 """One task: its attempts, its payload and its audit, and what an operator can do with it."""
 
-from typing import Any, Final
+from typing import Final
 from uuid import UUID
 
 from starlette.responses import Response
@@ -36,6 +36,7 @@ async def show(page: Page) -> View:
         "task.html",
         task["handler"],
         live=2 if task["status"] in ("PENDING", "IN_FLIGHT") else 10,
+        place=None if task["status"] == "DEAD" else "/queues",
         task=task,
         envelope=decoded(brief["envelope"]),
         queue=queue,
@@ -164,7 +165,8 @@ async def _last_change(page: Page, conditions: statements.Arguments) -> str | No
 def _explained(page: Page, task: Row, cause: Row) -> Row:
     cause = {**cause, "detail": decoded(cause["detail"])}
     when = cause["until"] and relative(cause["until"], page.now)
-    return {**cause, "advice": list(advice(task, cause, when))}
+    # The last sentence leads to a command, for which the page has a link.
+    return {**cause, "why": next(advice(task, cause, when)).rsplit(" To ", 1)[0]}
 
 
 async def _payload(page: Page, task_id: UUID) -> Row:
@@ -172,13 +174,15 @@ async def _payload(page: Page, task_id: UUID) -> Row:
     content = row["payload"]
     if row["truncated"] or not content:
         return {**row, "views": []}
-    json, text = payloads.indented(content), text_or_bytes(content)
-    views = [*["JSON"] * bool(json), *["Text"] * isinstance(text, str), "Hex"]
-    view = next((name for name in views if name.lower() == page.get("view")), views[0])
-    tokens: Any = [(None, payloads.hex_dump(content) if view == "Hex" else text)]
-    if json and view == "JSON":
-        tokens = payloads.tokens(json)
-    return {**row, "views": views, "view": view, "tokens": tokens}
+    forms = {
+        "JSON": payloads.indented(content),
+        "Text": text_or_bytes(content),
+        "Hex": payloads.hex_dump(content),
+    }
+    views = {name: text for name, text in forms.items() if isinstance(text, str)}
+    view = next((name for name in views if name.lower() == page.get("view")), next(iter(views)))
+    tokens = payloads.tokens(views[view], is_json=view == "JSON")
+    return {**row, "views": [*views], "view": view, "tokens": tokens}
 
 
 async def _attempt(page: Page, task_id: UUID, side: str) -> Row:

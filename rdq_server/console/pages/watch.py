@@ -1,5 +1,6 @@
 """The runners, the findings of the doctor, and the audit."""
 
+import re
 from typing import Final
 from uuid import UUID
 
@@ -8,6 +9,16 @@ from rdq_runner.database.enumerations import AUDIT_ACTIONS
 from rdq_server.console.page import Page, Routes, View
 from rdq_server.console.pages.letters import ROWS, paged
 from rdq_server.database import Row
+
+# What the doctor's advice mentions, and the page that shows it.
+_PLACES: Final = {
+    r"(?:redrive_id => |_redrive\()'([\w-]+)'": "/redrives/",
+    r"(?:task_id = |history\(|skip\()'([\w-]+)'": "/tasks/",
+    r"dead_letter_groups\(queue => '([\w.-]+)'": "/causes?queue=",
+    r"rdq\.lanes where queue = '([\w.-]+)'": "/lanes?queue=",
+    r"(?:resume|alter)_queue\('([\w.-]+)'": "/queues/",
+    r"from rdq\.(runners)": "/",
+}
 
 
 async def runners(page: Page) -> View:
@@ -21,7 +32,13 @@ async def doctor(page: Page) -> View:
     async def examine() -> Row:
         return {"findings": await page.counted(statements.doctor())}
 
-    return View("doctor.html", "Doctor", later=examine)
+    def link(advice: str) -> str | None:
+        for pattern, place in _PLACES.items():
+            if found := re.search(pattern, advice):
+                return page.prefix + place + found[1]
+        return None
+
+    return View("doctor.html", "Doctor", later=examine, link=link)
 
 
 async def audit(page: Page) -> View:
