@@ -1,6 +1,7 @@
 # Short doors to the commands. Each makes the virtual environment that it needs; CI goes through them too.
 #
 #   make demo            real failures, retried, buried, fixed and redriven, on a private PostgreSQL
+#   make demo-console    the web console, on a shop that has had a bad day
 #   make test            everything; ARGS="tests/migrations -k lock" for some of it
 #   make test PG=18      the same on another major version
 #   make lint            what can be seen without running it
@@ -11,10 +12,13 @@
 PYTHON ?= python3
 BIN := .venv/bin
 
-.PHONY: demo test lint bench docs reference clean
+.PHONY: demo demo-console test lint bench docs reference clean
 
 demo: .venv/demo
 	$(BIN)/python -m tools.demo $(ARGS)
+
+demo-console: .venv/demo .venv/server
+	$(BIN)/python -m tools.demo.console $(ARGS)
 
 test: .venv/contributing
 	$(BIN)/python -m tools.test $(ARGS)
@@ -41,7 +45,7 @@ clean:
 	rm -rf .venv build dist .mypy_cache .pytest_cache .ruff_cache .hypothesis
 
 # What is installed, and for whom: the file is as old as the installation.
-.venv/demo .venv/contributing .venv/bench .venv/docs: .venv/%: pyproject.toml | .venv
+.venv/demo .venv/contributing .venv/bench .venv/docs .venv/server: .venv/%: pyproject.toml | .venv
 	$(BIN)/pip install -qq --disable-pip-version-check --editable '.[$*]'
 	touch $@
 

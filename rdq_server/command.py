@@ -1,5 +1,6 @@
 """The command ``rdq-server``. It loads without the extra, so that it can say what to install."""
 
+import os
 from functools import partial
 from typing import Any
 
@@ -36,6 +37,26 @@ _option = partial(click.option, show_envvar=True, show_default=True)
     "cors_origins",
     multiple=True,
     help="Origin whose pages may call the API. Repeatable.",
+)
+@_option(
+    "--password-sign-in/--no-password-sign-in",
+    default=None,
+    show_default="if there is no other way",
+    help="Let people sign in with a PostgreSQL login.",
+)
+@_option("--proxy-user-header", help="Header in which a proxy names who has signed in.")
+@_option("--proxy-groups-header", help="Header in which the proxy lists their groups.")
+@_option("--oidc-issuer", help="Let people sign in with this OpenID Connect provider.")
+@_option("--oidc-client-id", help="The id under which the provider knows the console.")
+@_option("--oidc-scope", default=Settings.oidc_scope, help="Scopes to ask the provider for.")
+@_option("--oidc-groups-claim", default=Settings.oidc_groups_claim, help="Claim with the groups.")
+@_option(
+    "--group-role",
+    "group_roles",
+    metavar="GROUP=ROLE",
+    multiple=True,
+    callback=lambda _context, _option, pairs: dict(pair.rpartition("=")[::2] for pair in pairs),
+    help="PostgreSQL role for the members of a group. Repeatable; the first match counts.",
 )
 @_option(
     "--pool-size",
@@ -88,9 +109,20 @@ def main(
     """Serve rdq's REST API and web console.
 
     The login of --dsn needs the capability server. Callers need a token from rdq.create_token.
+
+    The console's secrets come only from the environment: RDQ_SERVER_SESSION_KEYS,
+    RDQ_SERVER_PROXY_SECRET and RDQ_SERVER_OIDC_CLIENT_SECRET.
     """
     if bool(tls_cert) != bool(tls_key):
         raise click.UsageError("give both --tls-cert and --tls-key, or neither")
+    settings["session_keys"] = os.environ.get("RDQ_SERVER_SESSION_KEYS", "").split()
+    for name in ("proxy_secret", "oidc_client_secret"):
+        settings[name] = os.environ.get(f"RDQ_SERVER_{name.upper()}", "").strip() or None
+    if settings["proxy_user_header"] and not (settings["proxy_secret"] or listen[:5] == "unix:"):
+        raise click.UsageError(
+            "anybody could send the header of --proxy-user-header: listen on unix:PATH, or set"
+            " RDQ_SERVER_PROXY_SECRET"
+        )
     logs.configure(log_format, log_level)
     try:
         application = rdq_server.app(**settings)

@@ -35,6 +35,7 @@ def serve(
     tls_cert: str | None,
     tls_key: str | None,
     trusted_proxies: Sequence[str],
+    announcement: str = "rdq-server listens on {}",
 ) -> None:
     """Print the address, and serve until SIGTERM or SIGINT. Then finish the open requests.
 
@@ -75,7 +76,7 @@ def serve(
         signal.signal(number, server.handle_exit)
     _allow_enough_files()
     gc.freeze()
-    print(f"rdq-server listens on {listen}", flush=True)
+    print(announcement.format(listen), flush=True)
     server.run([listener])
 
 

@@ -1,6 +1,8 @@
 # Prometheus alert rules for rdq. monitoring.md explains each metric, and what to do.
 #
 # Each runbook_url leads to runbook.md. Replace https://docs.example.com/rdq by the address of your copy.
+# Each console_url leads to a page of the web console. Give its address in prometheus.yml:
+#   global: {external_labels: {rdq_console: "https://rdq.example.com"}}
 #
 # Runners and exporters report the same rdq_queue_… and rdq_lanes_… gauges, which come from the database.
 # The rules take their maximum. The counters belong to each runner, so the rules add them up.
@@ -15,6 +17,7 @@ groups:
           summary: Prometheus cannot scrape any rdq runner or exporter.
           action: Start one, or repair the scrape. Until then, no other rdq alert can fire.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#metrics-are-missing
+          console_url: '{{ $externalLabels.rdq_console }}/runners'
 
       - alert: RdqQueueWithoutRunner
         expr: >-
@@ -28,6 +31,7 @@ groups:
           summary: 'Queue {{ $labels.queue }}: {{ $value }} tasks are due, but no runner works on this queue.'
           action: Start a runner with --queue {{ $labels.queue }}. To list all runners, select * from rdq.runners.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#nobody-works-on-a-queue
+          console_url: '{{ $externalLabels.rdq_console }}/runners'
 
       - alert: RdqTasksWait
         expr: >-
@@ -39,6 +43,7 @@ groups:
           summary: 'Queue {{ $labels.queue }}: the oldest due task has been waiting for {{ $value | humanizeDuration }}.'
           action: Start more runners, raise --concurrency, or find out why the present runners are slow. If the queue has lanes, first look for blocked ones in rdq.lanes.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#tasks-wait-too-long
+          console_url: '{{ $externalLabels.rdq_console }}/queues/{{ $labels.queue | urlquery }}'
 
       - alert: RdqPausedWithWork
         expr: >-
@@ -50,6 +55,7 @@ groups:
           summary: 'Queue {{ $labels.queue }} is paused, and {{ $value }} tasks are due.'
           action: To see why it is paused, select * from rdq.doctor(). To resume it, call rdq.resume_queue.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#something-is-still-paused
+          console_url: '{{ $externalLabels.rdq_console }}/queues/{{ $labels.queue | urlquery }}'
 
       - alert: RdqBreakerOpen
         expr: max by (queue) (rdq_lanes_open_breakers) > 0
@@ -59,6 +65,7 @@ groups:
           summary: 'Queue {{ $labels.queue }}: the circuit breakers of {{ $value }} lanes are open.'
           action: To see which, select * from rdq.lanes. Check the services that they use. The lanes continue by themselves when these are back.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#attempts-fail
+          console_url: '{{ $externalLabels.rdq_console }}/lanes?queue={{ $labels.queue | urlquery }}'
 
       - alert: RdqDeadLetterStopsLane
         expr: max by (queue) (rdq_lanes_dead_heads) > 0
@@ -68,6 +75,7 @@ groups:
           summary: 'Queue {{ $labels.queue }}: {{ $value }} strict lanes are stopped by a dead letter.'
           action: To see which, select * from rdq.lanes. Fix the cause and call rdq.redrive_lane, or go on without the task with rdq.skip.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#there-are-dead-letters
+          console_url: '{{ $externalLabels.rdq_console }}/lanes?queue={{ $labels.queue | urlquery }}'
 
       - alert: RdqLanePaused
         expr: max by (queue) (rdq_lanes_paused) > 0
@@ -77,6 +85,7 @@ groups:
           summary: 'Queue {{ $labels.queue }}: {{ $value }} lanes are paused.'
           action: To see which and why, select * from rdq.lanes. To resume one, call rdq.resume_lane.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#something-is-still-paused
+          console_url: '{{ $externalLabels.rdq_console }}/lanes?queue={{ $labels.queue | urlquery }}'
 
       # Compared with the lowest value of the last 15 minutes, so that a redrive does not hide new dead
       # letters. The counters cannot be used, because they miss tasks that died outside of a runner.
@@ -87,6 +96,7 @@ groups:
           summary: 'Queue {{ $labels.queue }}: {{ $value }} new dead letters in the last 15 minutes.'
           action: To see the causes, select * from rdq.dead_letter_groups('{{ $labels.queue }}'). Fix them, then call rdq.redrive_where.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#there-are-dead-letters
+          console_url: '{{ $externalLabels.rdq_console }}/causes?queue={{ $labels.queue | urlquery }}'
 
       - alert: RdqRedriveHalted
         expr: max(rdq_redrives{state="HALTED"}) > 0
@@ -95,6 +105,7 @@ groups:
           summary: '{{ $value }} bulk redrives have halted, because too many of their tasks died again.'
           action: To see why, select * from rdq.redrives. Fix the cause, then call rdq.resume_redrive or rdq.cancel_redrive.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#a-redrive-has-halted
+          console_url: '{{ $externalLabels.rdq_console }}/redrives'
 
       - alert: RdqDeadLettersForgotten
         expr: max by (queue) (rdq_queue_oldest_dead_age_seconds) > 604800
@@ -103,6 +114,7 @@ groups:
           summary: 'Queue {{ $labels.queue }}: the oldest dead letter is {{ $value | humanizeDuration }} old.'
           action: Redrive or purge old dead letters, or set keep_dead so that rdq deletes them.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#there-are-dead-letters
+          console_url: '{{ $externalLabels.rdq_console }}/causes?queue={{ $labels.queue | urlquery }}'
 
       - alert: RdqAttemptsFail
         expr: >-
@@ -115,6 +127,7 @@ groups:
           summary: 'Handler {{ $labels.handler }} in queue {{ $labels.queue }}: {{ $value | humanizePercentage }} of the attempts fail.'
           action: Check the services that the handler uses. While one is down, pause the queue, so that its tasks do not use up their attempts.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#attempts-fail
+          console_url: '{{ $externalLabels.rdq_console }}/queues/{{ $labels.queue | urlquery }}'
 
       - alert: RdqHeartbeatsLost
         expr: sum by (queue, handler) (increase(rdq_heartbeats_lost_total[15m])) > 0
@@ -123,6 +136,7 @@ groups:
           summary: 'Handler {{ $labels.handler }} in queue {{ $labels.queue }}: leases were lost while the handler was running.'
           action: Some tasks may have run twice. Look for outages of the database, and for handlers that hold Python's global interpreter lock.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#leases-were-lost
+          console_url: '{{ $externalLabels.rdq_console }}/runners'
 
       - alert: RdqLeasesExpired
         expr: max by (queue) (rdq_queue_expired) > 0
@@ -132,6 +146,7 @@ groups:
           summary: 'Queue {{ $labels.queue }}: {{ $value }} leases have expired, and no worker reclaims them.'
           action: No worker claims from this queue any more. Start a runner, or select * from rdq.tick().
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#nobody-works-on-a-queue
+          console_url: '{{ $externalLabels.rdq_console }}/queues/{{ $labels.queue | urlquery }}'
 
       - alert: RdqReportsPending
         expr: max by (instance) (rdq_reports_pending) > 100
@@ -141,6 +156,7 @@ groups:
           summary: 'Runner {{ $labels.instance }} cannot store {{ $value }} outcomes in the database.'
           action: The log of the runner says why. Do not kill the runner, because these tasks would run again.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#a-runner-cannot-use-the-database
+          console_url: '{{ $externalLabels.rdq_console }}/runners'
 
       - alert: RdqDatabaseAway
         expr: min by (instance) (rdq_database_available) == 0
@@ -150,6 +166,7 @@ groups:
           summary: 'Runner {{ $labels.instance }} has lost its connection to the database.'
           action: Its /readyz says whether the configuration is wrong. If not, check the database and the network. The runner reconnects by itself.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#a-runner-cannot-use-the-database
+          console_url: '{{ $externalLabels.rdq_console }}/runners'
 
       - alert: RdqDatabaseScrapeFails
         expr: max by (instance) (rdq_database_scrape_success) == 0
@@ -159,6 +176,7 @@ groups:
           summary: '{{ $labels.instance }} cannot read the state of the queues, so alerts about queues may not fire.'
           action: Grant its role the capability viewer, or find out why the database takes more than two seconds to answer.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#metrics-are-missing
+          console_url: '{{ $externalLabels.rdq_console }}/doctor'
 
       - alert: RdqUpkeepFails
         expr: sum by (instance) (increase(rdq_upkeep_failures_total[15m])) > 0
@@ -168,6 +186,7 @@ groups:
           summary: 'Runner {{ $labels.instance }}: some periodic work fails, such as deadlines, redrives or retention.'
           action: The log of the runner says which part fails, and why. Look for "upkeep fails".
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#upkeep-fails
+          console_url: '{{ $externalLabels.rdq_console }}/doctor'
 
       - alert: RdqLogLinesLost
         expr: sum by (instance) (increase(rdq_log_lines_left_out_total[15m])) > 0
@@ -176,3 +195,4 @@ groups:
           summary: 'Runner {{ $labels.instance }} has lost log lines.'
           action: Check the process that reads the runner's standard error, and the free disk space. The runner itself keeps working.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#log-lines-are-lost
+          console_url: '{{ $externalLabels.rdq_console }}/runners'

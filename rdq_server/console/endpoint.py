@@ -1,5 +1,6 @@
 """What happens around every page: who asks, from where, and what the browser may do with it."""
 
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import parse_qsl
@@ -15,6 +16,7 @@ from rdq_server.bodies import MOST_BYTES, SMALL_BYTES
 from rdq_server.console import rendering
 from rdq_server.console.counts import Counts
 from rdq_server.console.page import Handler, Page, Preview, View
+from rdq_server.console.pages import sessions
 from rdq_server.problems import Problem, explained
 from rdq_server.service import Service
 from rdq_server.signin import SignIn, check_origin
@@ -66,16 +68,24 @@ class Endpoint:
                 return rendering.updates(page, self.handler)
             page.person = await self.sign_in.who(request)
             if page.person is None:
-                if request.method == "POST":
-                    raise Problem(401, "nothing was changed")
-                return RedirectResponse(page.url("/sign-in", next=page.here()), 303)
+                return await self._signed_out(page)
             await page.begin()
         if request.method == "POST":
             page.form = await self._form(page)
         return await self.handler(page)
 
+    async def _signed_out(self, page: Page) -> View | Response:
+        if page.request.method != "POST":
+            return RedirectResponse(page.url("/sign-in", next=page.here()), 303)
+        with suppress(Problem):  # a form that cannot be kept is still in the browser
+            page.form = await self._form(page)
+            return sessions.keep(page)
+        raise Problem(401, "nothing was changed")
+
     async def _form(self, page: Page) -> QueryParams:
         request, limit = page.request, MOST_BYTES if page.may("operator") else SMALL_BYTES
+        if page.person is None:
+            limit = sessions.most_bytes(page)
         body = await self.service.bodies.read(request.scope, request.receive, limit, page.person)
         try:
             fields = parse_qsl(body.decode(), True, errors="strict", max_num_fields=MOST_FIELDS)

@@ -47,6 +47,11 @@ def inside(request: Request, address: str) -> str:
     return address if _PATH.fullmatch(address) and address.startswith(home) and not climbs else home
 
 
+def can_keep_cookies(request: Request) -> bool:
+    """Tell whether a browser can keep a Secure cookie at the address of this request."""
+    return is_secure(request.url.scheme, request.url.hostname)
+
+
 def is_secure(scheme: str, host: str | None) -> bool:
     """Tell whether an address has TLS, or stays on the machine."""
     return scheme == "https" or (scheme == "http" and bool(_LOOPBACK.fullmatch(host or "")))

@@ -3,7 +3,6 @@
 import asyncio
 import ipaddress
 import logging
-import math
 import time
 from collections import Counter
 from collections.abc import Mapping
@@ -53,9 +52,8 @@ class Passwords:
         if now >= self._window_ends:
             self._failures, self._window_ends = Counter(), now + WINDOW_SECONDS
         if any(self._failures[key] >= MOST_FAILURES[key[0]] for key in keys):
-            headers = {"retry-after": str(math.ceil(self._window_ends - now))}
             hint = "Wait a minute, and try again."
-            raise Problem(429, "too many attempts to sign in have failed", hint, headers=headers)
+            raise Problem(429, "too many attempts to sign in have failed", hint)
         return self._failures
 
     async def _is_asked_for(self, name: str, password: str) -> bool:

@@ -3,7 +3,7 @@
 import logging
 import secrets
 import time
-from typing import Final, Literal
+from typing import TYPE_CHECKING, Final, Literal
 
 import msgspec
 from starlette.requests import Request
@@ -14,17 +14,23 @@ from rdq_runner.text.logs import say
 from rdq_server.database import Person, Row
 from rdq_server.problems import Problem
 from rdq_server.service import Service
+from rdq_server.signin import proxy, ways
 from rdq_server.signin.cookies import Cookie
 from rdq_server.signin.passwords import Passwords
 
+if TYPE_CHECKING:
+    from rdq_server.signin.oidc import Provider
+
 IDLE_SECONDS: Final = 30 * 60
 LONGEST_SECONDS: Final = 8 * 3600
+
+Way = Literal["password", "oidc"]
 
 
 class Session(msgspec.Struct, frozen=True):
     """The content of the cookie. By `role_id`, a later role of the same name is another role."""
 
-    way: Literal["password", "oidc"]
+    way: Way
     role: str
     role_id: int
     actor: str
@@ -41,12 +47,22 @@ class SignIn:
 
     def __init__(self, service: Service) -> None:
         self._database, self._settings = service.database, service.settings
-        self.keys = self._settings.session_keys or [secrets.token_urlsafe(32)]
-        self.cookie = Cookie("rdq-session", Session, self.keys)
+        ways.check(self._settings)
+        keys = self._settings.session_keys or [secrets.token_urlsafe(32)]
+        self.cookie = Cookie("rdq-session", Session, keys)
         self._passwords = Passwords(service.database.parameters)
+        self.takes_passwords = ways.takes_passwords(self._settings)
+        self.provider: Provider | None = None
+        if self._settings.oidc_issuer:
+            from rdq_server.signin import oidc  # needs an extra
+
+            self.provider = oidc.Provider(self._settings, keys)
 
     async def who(self, request: Request) -> Person | None:
         """Return who is signed in. Each call asks the database whether the role still counts."""
+        if person := await self._vouched_for(request):
+            await self._usable_role(person)
+            return person
         session = self.cookie.read(request)
         if session is None or session.has_expired():
             return None
@@ -54,35 +70,47 @@ class SignIn:
         role = await self._role(person)
         if role is None or role["id"] != session.role_id or not self._still_counts(session, role):
             return None
-        request.scope["rdq.session"] = session
+        request.scope.update({"rdq.session": session, "rdq.renew": _is_by_hand(request)})
         return person
 
     def renew(self, request: Request, response: Response) -> None:
         """Begin the idle time anew if the person, and not a script or a refresh, has asked."""
-        if (session := request.scope.get("rdq.session")) and _is_by_hand(request):
+        if request.scope.get("rdq.renew"):
+            session = request.scope["rdq.session"]
             self.cookie.write(response, msgspec.structs.replace(session, used_at=time.time()))
 
-    async def with_password(self, request: Request, name: str, password: str) -> Session:
-        """Return a session for a PostgreSQL login, which `cookie` can write."""
-        # This comes first also so that a database that is down is not taken for a wrong password.
+    async def with_password(self, request: Request, name: str, password: str) -> Person:
+        """Check the password of a PostgreSQL login, and `begin` its session."""
+        if not self.takes_passwords:
+            raise Problem(403, "this console does not accept passwords")
+        # This comes first, so that a database that is down is not taken for a wrong password.
         [server] = await self._database.rows(None, statements.IDENTITY)
         await self._passwords.verify(name, password, request.client.host if request.client else "")
         if name == server["role"]:
             hint = "It can act as everybody else. Sign in with a login of your own."
             raise Problem(403, "the server's own login cannot use the console", hint)
-        return await self.begin("password", Person(name, name))
+        return await self.begin(request, "password", Person(name, name))
 
-    async def begin(self, way: Literal["password", "oidc"], person: Person) -> Session:
-        """Return a session for somebody who has just proved who they are."""
+    async def begin(self, request: Request, way: Way, person: Person) -> Person:
+        """Begin a session for somebody who has proved who they are. `renew` sets its cookie."""
         role, now = await self._usable_role(person), time.time()
         say(logging.INFO, "signed in", way=way, role=person.role, actor=person.actor)
         if not self._settings.session_keys:
             hint = "Give every server the same RDQ_SERVER_SESSION_KEYS."
             say(logging.WARNING, "the session key is random, and ends with this process", hint=hint)
-        return Session(way, person.role, role["id"], person.actor, now, now)
+        session = Session(way, person.role, role["id"], person.actor, now, now)
+        request.scope.update({"rdq.session": session, "rdq.renew": True})
+        return person
+
+    async def _vouched_for(self, request: Request) -> Person | None:
+        if self._settings.identify and (named := await self._settings.identify(request)):
+            return Person(*named)
+        return proxy.named_by_proxy(request, self._settings)
 
     def _still_counts(self, session: Session, role: Row) -> bool:
-        return bool(role["can_log_in"])
+        if session.way == "password":
+            return self.takes_passwords and bool(role["can_log_in"])
+        return self.provider is not None and session.role in self._settings.group_roles.values()
 
     async def _usable_role(self, person: Person) -> Row:
         if role := await self._role(person):

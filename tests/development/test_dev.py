@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+import httpx
 import psycopg
 import pytest
 
@@ -61,6 +62,17 @@ def typed(script: str, status: int = 0) -> str:
     return done.stdout + done.stderr
 
 
+def console() -> httpx.URL:
+    shown("The console is at")
+    return httpx.URL(re.findall(r"console is at (\S+/)", Path("screen").read_text())[0])
+
+
+def status_at(url: httpx.URL) -> int | None:
+    with suppress(httpx.TransportError):
+        return httpx.get(url, trust_env=False, verify=False, timeout=LONGEST_SECONDS).status_code
+    return None
+
+
 def is_running(group: int) -> bool:
     """Whether the project's server, or a process of the group, is still there."""
     for stat in Path("/proc").glob("[0-9]*/stat"):
@@ -93,15 +105,22 @@ def test_a_day_of_development_survives_mistakes_and_leaves_nothing_running() -> 
         assert "KeyError" in typed(f"{SOURCE}\n{REDRIVE}")
         shown("Hello, stranger")
 
+        assert status_at((first := console()).join("queues/default")) == 200
+        for guess in ("/", "/queues/default", "/sign-in", "/metrics", f"/{'0' * 32}/"):
+            assert status_at(first.join(guess)) == 404
+
         os.killpg(dev.pid, signal.SIGINT)
         assert dev.wait(LONGEST_SECONDS) == 0
         assert not is_running(dev.pid)
+        assert status_at(first) is None
 
     with started(f"{SOURCE}\nexec {START}") as dev:
         many = "select rdq.submit_many('new', array['greet'], array['{}'::bytea])"
         assert "default" in typed(f'{SOURCE}\npsql "$RDQ_DSN" -c "{many}" -c "table rdq.tasks"')
         shown("new/greet: attempt 1 succeeded")
+        assert console().path != first.path
         dev.kill()
+        wait_until(lambda: status_at(console()) is None)
         wait_until(lambda: not is_running(dev.pid))
 
 
@@ -109,7 +128,7 @@ def test_a_given_database_gets_only_the_queues_that_are_named(bare: str) -> None
     refused = rdq_runner(*START.split()[1:], RDQ_DSN=bare, RDQ_QUEUES="theirs")
     assert (refused.returncode, "name your queues" in refused.stderr) == (2, True)
     with (
-        started(f"exec {START} --queue mine", RDQ_DSN=bare),
+        started(f"exec {START} --queue mine --no-console", RDQ_DSN=bare),
         psycopg.connect(bare, autocommit=True) as db,
     ):
         db.execute("""select rdq.submit('mine', 'greet', '{"name": "Ada"}')""")

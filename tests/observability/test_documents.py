@@ -99,7 +99,7 @@ def test_legends_and_texts_use_labels_of_the_result() -> None:
         expression = promql_parser.parse(rule["expr"]).prettify()
         for label in re.findall(r"\$labels\.(\w+)", " ".join(rule["annotations"].values())):
             assert re.search(rf"by \([^)]*\b{label}\b", expression), (rule["alert"], label)
-        assert set(rule["annotations"]) == {"summary", "action", "runbook_url"}
+        assert set(rule["annotations"]) == {"summary", "action", "runbook_url", "console_url"}
         assert rule["labels"]["severity"] in {"critical", "warning", "info"}
     for panel in dashboard()["panels"]:
         for target in panel["targets"]:

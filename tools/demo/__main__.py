@@ -21,7 +21,6 @@ def main() -> int:
         "--keep", action="store_true", help="leave the server running, however the demo ends"
     )
     keep: bool = parser.parse_args().keep
-    _forget_other_servers()
     signals.take_for_ctrl_c()
     try:
         with private_server(keep) as server:
@@ -71,12 +70,6 @@ def _say_how_to_stop(server: Server) -> None:
         command = f"runuser -u {server.folder.owner()} -- {command}"
     screen.say("The server still runs. To stop and remove it:")
     screen.show(f"{command} && rm -r {server.folder}")
-
-
-def _forget_other_servers() -> None:
-    """Take libpq's variables out of the environment: they are about somebody else's server."""
-    for name in [name for name in os.environ if name.startswith("PG")]:
-        del os.environ[name]
 
 
 if __name__ == "__main__":

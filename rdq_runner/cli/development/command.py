@@ -9,7 +9,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext
 from typing import Final
 
 import click
@@ -44,11 +44,18 @@ KILL_SECONDS: Final = 10.0
     multiple=True,
     help="Queue to create and to work on; repeatable.  [default: all; required with a DSN]",
 )
+@click.option(
+    "--console/--no-console",
+    default=True,
+    show_default=True,
+    help="Serve the web console too, if the extra server is installed.",
+)
 def dev(
     config: Configuration | None,
     dsn: str,
     handlers: str,
     names: tuple[str, ...],
+    console: bool,
 ) -> None:
     """Run handlers while you write them.
 
@@ -65,7 +72,11 @@ def dev(
     # A signal only sets the event, so Ctrl-C never leaves a database half created or half stopped.
     stop = threading.Event()
     try:
-        with signals.taken(signals.to_stop(), stop.set), prepared(dsn, names) as ready_dsn:
+        with (
+            signals.taken(signals.to_stop(), stop.set),
+            prepared(dsn, names) as ready_dsn,
+            _console(ready_dsn) if console else nullcontext(),
+        ):
             _reload_until(stop, ready_dsn, [handlers, *names])
     except (MigrationError, SchemaError, ServerError, psycopg.Error, OSError) as error:
         raise refusal(error) from error
@@ -93,6 +104,14 @@ def _reload_until(stop: threading.Event, dsn: str, arguments: Sequence[str]) -> 
                 runner = running.enter_context(_runner(dsn, arguments))
             elif runner.returncode is None and runner.poll() is not None and not stop.is_set():
                 screen.note("the runner has ended; save a Python file to start it again", "red")
+
+
+def _console(dsn: str) -> subprocess.Popen[bytes]:
+    """Start the console. It ends when its input is closed, and Ctrl-C does not reach it."""
+    # With -P, the files of the project cannot shadow the modules that the server imports.
+    command = [sys.executable, "-P", "-m", "rdq_server.development"]
+    variables = {**os.environ, "RDQ_DSN": dsn}
+    return subprocess.Popen(command, env=variables, stdin=subprocess.PIPE, start_new_session=True)
 
 
 @contextmanager

@@ -1,26 +1,85 @@
-"""Signing in and out. Only these pages are served to anybody."""
+"""Signing in and out. Only these pages are served to anybody.
 
+A form that arrives without a session travels through them in the hidden field `kept`. It is never
+run from here: the person sees it again, and sends it to its own address with another click.
+"""
+
+import base64
+from typing import Final
+
+import msgspec
 from starlette.responses import RedirectResponse, Response
 
+from rdq_server.bodies import SMALL_BYTES
 from rdq_server.console.page import Page, Routes, View
 from rdq_server.problems import Problem
-from rdq_server.signin.origins import inside
+from rdq_server.signin import origins
+
+MOST_KEPT_BYTES: Final = 2 * 2**20
 
 
-async def ask(page: Page) -> View:
-    """Show the form."""
-    return View("sign_in.html", "Sign in", problem=None)
+def most_bytes(page: Page) -> int:
+    """Limit the form of somebody who is signed out. Only a former session allows a large one."""
+    return MOST_KEPT_BYTES if page.sign_in.cookie.read(page.request) else SMALL_BYTES
+
+
+def keep(page: Page) -> View:
+    """Ask the sender of a form to sign in. Raise a 413 if the form could not come back."""
+    kept = base64.urlsafe_b64encode(msgspec.json.encode(page.form.multi_items())).decode()
+    if len(kept) > most_bytes(page) - SMALL_BYTES // 2:
+        raise Problem(413, "the form is too large to be kept")
+    return _form(page, 401, kept=kept, next=page.here())
+
+
+async def ask(page: Page) -> View | Response:
+    """Show the ways to sign in. Somebody who is signed in goes on to the page they wanted."""
+    if await page.sign_in.who(page.request):
+        return RedirectResponse(_next(page), 303)
+    if "check" in page.query:
+        hint = "Allow cookies for this site. Safari needs HTTPS for that, even on localhost."
+        return _refusal(page, Problem(403, "your browser did not keep the cookie", hint))
+    return _form(page)
 
 
 async def sign_in(page: Page) -> View | Response:
-    """Check a password, and go on to the page that was asked for."""
-    name, password = page.form.get("name", ""), page.form.get("password", "")
+    """Check a password, or whether the person has signed in in another tab."""
     try:
-        session = await page.sign_in.with_password(page.request, name, password)
+        if "resume" in page.form:
+            page.person = await page.sign_in.who(page.request)
+        elif origins.can_keep_cookies(page.request):
+            name, password = page.form.get("name", ""), page.form.get("password", "")
+            page.person = await page.sign_in.with_password(page.request, name, password)
+        if page.person is None:
+            raise Problem(403, "you are not signed in yet")
     except Problem as problem:
-        return View("sign_in.html", "Sign in", http_status=problem.status, problem=problem)
-    response = RedirectResponse(inside(page.request, page.get("next") or ""), 303)
-    page.sign_in.cookie.write(response, session)
+        return _refusal(page, problem)
+    if page.form.get("kept"):
+        return _confirmation(page)
+    return RedirectResponse(page.url("/sign-in", next=_next(page), check=1), 303)
+
+
+async def to_provider(page: Page) -> View | Response:
+    """Send the person to the identity provider."""
+    if not (page.sign_in.provider and origins.can_keep_cookies(page.request)):
+        return _form(page, 404)
+    way_back = origins.own_origin(page.request) + page.url("/sign-in/callback")
+    try:
+        return await page.sign_in.provider.begin(way_back, _next(page))
+    except Problem as problem:
+        return _refusal(page, problem)
+
+
+async def from_provider(page: Page) -> View | Response:
+    """Take the answer of the identity provider."""
+    if not (provider := page.sign_in.provider):
+        return _form(page, 404)
+    try:
+        person, wanted = await provider.finish(page.request)
+        await page.sign_in.begin(page.request, "oidc", person)
+    except Problem as problem:
+        return _refusal(page, problem)
+    response = RedirectResponse(wanted, 303)
+    provider.cookie.delete(response)
     return response
 
 
@@ -31,4 +90,39 @@ async def sign_out(page: Page) -> Response:
     return response
 
 
-ROUTES: Routes = {"GET /sign-in": ask, "POST /sign-in": sign_in, "POST /sign-out": sign_out}
+def _next(page: Page) -> str:
+    return origins.inside(page.request, page.get("next") or "")
+
+
+def _form(page: Page, status: int = 200, problem: Problem | None = None, **carried: str) -> View:
+    return View(
+        "sign_in.html",
+        "Sign in",
+        http_status=status,
+        problem=problem,
+        # Never from the query, or a link could put a form into somebody's hands.
+        carried={"next": _next(page), "kept": page.form.get("kept"), **carried},
+        is_secure=origins.can_keep_cookies(page.request),
+    )
+
+
+def _refusal(page: Page, problem: Problem) -> View:
+    return _form(page, problem.status, problem)
+
+
+def _confirmation(page: Page) -> View:
+    try:
+        text = base64.urlsafe_b64decode(page.form["kept"])
+        fields = msgspec.json.decode(text, type=list[tuple[str, str]])
+    except (ValueError, msgspec.DecodeError):
+        raise Problem(400, "the form cannot be read") from None
+    return View("send_again.html", "Send your form again?", fields=fields, action=_next(page))
+
+
+ROUTES: Routes = {
+    "GET /sign-in": ask,
+    "POST /sign-in": sign_in,
+    "GET /sign-in/oidc": to_provider,
+    "GET /sign-in/callback": from_provider,
+    "POST /sign-out": sign_out,
+}

@@ -1,0 +1,1 @@
+"""The console of ``rdq-runner dev``, which starts this package as a process."""

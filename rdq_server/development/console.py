@@ -1,0 +1,58 @@
+"""A console for one developer.
+
+Nobody signs in. The console lives under a random path that only the terminal shows, and that
+neither other users of the machine nor web pages know. A cookie would be weaker here, because
+browsers send it to every port of a host.
+"""
+
+import hmac
+import os
+import secrets
+import signal
+import sys
+import threading
+
+from starlette.types import Receive, Scope, Send
+
+from rdq_runner.database import conninfo
+from rdq_runner.text import logs
+from rdq_server.application import Application
+from rdq_server.problems import Problem
+from rdq_server.serving import serve
+from rdq_server.settings import Settings
+
+
+class PrivateConsole(Application):
+    """Acts as the role of its DSN for everybody who knows its `prefix`."""
+
+    def __init__(self, dsn: str) -> None:
+        with conninfo.connect(dsn) as connection:
+            [(role,)] = connection.execute("select current_user")
+
+        async def identify(_request: object) -> tuple[str, str]:
+            return role, role
+
+        super().__init__(Settings(dsn, upkeep=False, identify=identify))
+        self.prefix = f"/{secrets.token_hex(16)}"
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Answer 404 outside of the prefix."""
+        given = scope.get("path", self.prefix)[: len(self.prefix)]
+        if hmac.compare_digest(given.encode(), self.prefix.encode()):
+            await super().__call__({**scope, "root_path": self.prefix}, receive, send)
+        else:
+            hint = "Open the address that rdq-runner dev has printed. It is new at each start."
+            await Problem(404, "there is no such page", hint).response()(scope, receive, send)
+
+
+def main() -> None:
+    """Serve until standard input ends, as it does even when the parent is killed."""
+    logs.configure("text", "error")
+    threading.Thread(target=_end_with_input, daemon=True).start()
+    console = PrivateConsole(os.environ["RDQ_DSN"])
+    serve(console, "127.0.0.1:0", None, None, (), f"The console is at {{}}{console.prefix}/")
+
+
+def _end_with_input() -> None:
+    os.read(sys.stdin.fileno(), 1)
+    os.kill(os.getpid(), signal.SIGTERM)

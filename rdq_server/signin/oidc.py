@@ -1,0 +1,192 @@
+"""OpenID Connect: the authorization code flow (Core 3.1) with PKCE (RFC 7636).
+
+No token is kept. The provider's keys are fetched at each sign-in, so their rotation needs no care.
+"""
+
+import base64
+import hashlib
+import hmac
+import logging
+import secrets
+import time
+from collections.abc import Sequence
+from typing import Any, Final, TypeVar
+from urllib.parse import quote
+
+import aiohttp
+import msgspec
+from joserfc import jwt
+from joserfc.errors import JoseError
+from joserfc.jwk import KeySet
+from joserfc.jws import JWSRegistry
+from starlette.requests import Request
+from starlette.responses import RedirectResponse, Response
+from yarl import URL
+
+from rdq_runner.text.logs import say
+from rdq_server.database import Person
+from rdq_server.problems import Problem
+from rdq_server.settings import Settings
+from rdq_server.signin import origins
+from rdq_server.signin.cookies import Cookie
+from rdq_server.signin.groups import role_for
+
+FLOW_SECONDS: Final = 600
+DISCOVERY_SECONDS: Final = 300
+CLOCK_SKEW_SECONDS: Final = 60
+TIMEOUT: Final = aiohttp.ClientTimeout(total=10)
+# Only signatures by a private key count. Providers add header fields of their own.
+_SIGNATURES: Final = JWSRegistry(
+    algorithms=[f"{kind}{bits}" for kind in ("RS", "PS", "ES") for bits in (256, 384, 512)],
+    strict_check_header=False,
+)
+
+Answer = TypeVar("Answer")
+
+
+class Flow(msgspec.Struct):
+    """What the browser keeps while the person is at the provider."""
+
+    state: str
+    nonce: str
+    verifier: str
+    redirect_uri: str
+    next: str
+    ends_at: float
+
+
+class _Discovery(msgspec.Struct):
+    issuer: str
+    authorization_endpoint: str
+    token_endpoint: str
+    jwks_uri: str
+
+
+class _Tokens(msgspec.Struct):
+    id_token: str
+
+
+class Provider:
+    """The identity provider of a console."""
+
+    def __init__(self, settings: Settings, keys: Sequence[str]) -> None:
+        self._settings = settings
+        self._issuer, self._client = settings.oidc_issuer or "", settings.oidc_client_id or ""
+        if not _is_secure(self._issuer):
+            raise ValueError("--oidc-issuer must be an address that begins with https://")
+        self.cookie = Cookie("rdq-oidc", Flow, keys)
+        self._discovered: tuple[float, _Discovery] | None = None
+
+    async def begin(self, redirect_uri: str, next_page: str) -> Response:
+        """Send the browser to the provider. Use a link: form-action would stop a form here."""
+        state, nonce, verifier = (secrets.token_urlsafe(32) for _ in range(3))
+        challenge = base64.urlsafe_b64encode(hashlib.sha256(verifier.encode()).digest())
+        address = URL((await self._discovery()).authorization_endpoint).update_query(
+            response_type="code",
+            client_id=self._client,
+            redirect_uri=redirect_uri,
+            scope=self._settings.oidc_scope,
+            state=state,
+            nonce=nonce,
+            code_challenge=challenge.decode().rstrip("="),
+            code_challenge_method="S256",
+        )
+        response = RedirectResponse(str(address), 303)
+        flow = Flow(state, nonce, verifier, redirect_uri, next_page, time.time() + FLOW_SECONDS)
+        self.cookie.write(response, flow, FLOW_SECONDS)
+        return response
+
+    async def finish(self, request: Request) -> tuple[Person, str]:
+        """Return who has come back from the provider, and the page that they wanted."""
+        flow, query = self.cookie.read(request), request.query_params
+        if not (
+            flow
+            and time.time() < flow.ends_at
+            and hmac.compare_digest(query.get("state", "").encode(), flow.state.encode())
+        ):
+            hint = "Try again. The browser must accept cookies."
+            raise Problem(403, "this sign-in did not begin here, or has taken too long", hint)
+        if "code" not in query:
+            raise _failure(403, "did not sign you in", query.get("error", "")[:100])
+        discovery = await self._discovery()
+        token = await self._redeem(discovery.token_endpoint, query["code"], flow)
+        keys = await _fetch(discovery.jwks_uri, dict)
+        try:
+            return self._person(self._claims(token, keys, flow.nonce)), flow.next
+        except (JoseError, ValueError, LookupError, TypeError) as error:
+            raise _failure(403, "sent an ID token that is not valid", str(error)) from None
+
+    async def _discovery(self) -> _Discovery:
+        if self._discovered is None or time.monotonic() > self._discovered[0]:
+            address = f"{self._issuer.rstrip('/')}/.well-known/openid-configuration"
+            found = await _fetch(address, _Discovery)
+            if found.issuer != self._issuer:
+                raise _failure(502, "is not the one of --oidc-issuer", f"it is {found.issuer}")
+            if not all(map(_is_secure, msgspec.structs.astuple(found))):
+                raise _failure(502, "has an address without TLS", str(found))
+            self._discovered = (time.monotonic() + DISCOVERY_SECONDS, found)
+        return self._discovered[1]
+
+    async def _redeem(self, address: str, code: str, flow: Flow) -> str:
+        headers = {}
+        form = {
+            "grant_type": "authorization_code",
+            "code": code,
+            "redirect_uri": flow.redirect_uri,
+            "code_verifier": flow.verifier,
+        }
+        if secret := self._settings.oidc_client_secret:
+            pair = f"{quote(self._client, safe='')}:{quote(secret, safe='')}"  # RFC 6749, 2.3.1
+            headers["authorization"] = f"Basic {base64.b64encode(pair.encode()).decode()}"
+        else:
+            form["client_id"] = self._client
+        return (await _fetch(address, _Tokens, "POST", data=form, headers=headers)).id_token
+
+    def _claims(self, token: str, keys: Any, nonce: str) -> dict[str, Any]:
+        claims = jwt.decode(token, KeySet.import_key_set(keys), registry=_SIGNATURES).claims
+        jwt.JWTClaimsRegistry(
+            leeway=CLOCK_SKEW_SECONDS,
+            iss={"essential": True, "value": self._issuer},
+            aud={"essential": True, "value": self._client},
+            azp={
+                "essential": claims.get("aud") not in (self._client, [self._client]),
+                "value": self._client,
+            },
+            nonce={"essential": True, "value": nonce},
+            sub={"essential": True},
+            exp={"essential": True},
+            iat={"essential": True},
+        ).validate(claims)
+        return claims
+
+    def _person(self, claims: dict[str, Any]) -> Person:
+        named = claims.get(self._settings.oidc_groups_claim)
+        role = role_for(named if isinstance(named, list) else [named], self._settings.group_roles)
+        if claims.get("email") and claims.get("email_verified") is True:
+            return Person(role, str(claims["email"]))
+        # People may choose these names themselves, so the audit gets the provider's id first.
+        name = claims.get("preferred_username") or claims.get("email")
+        return Person(role, f"{claims['sub']} ({name:.100})" if name else str(claims["sub"]))
+
+
+async def _fetch(address: str, kind: type[Answer], method: str = "GET", **request: Any) -> Answer:
+    try:
+        async with (
+            aiohttp.ClientSession(timeout=TIMEOUT, trust_env=True) as client,
+            client.request(method, address, allow_redirects=False, **request) as answer,
+        ):
+            if answer.status != 200:
+                raise _failure(502, "refused a request", f"{address}: HTTP {answer.status}")
+            return msgspec.json.decode(await answer.read(), type=kind)
+    except (aiohttp.ClientError, TimeoutError, msgspec.DecodeError) as error:
+        raise _failure(502, "gave no usable answer", f"{address}: {type(error).__name__}") from None
+
+
+def _failure(status: int, what: str, reason: str) -> Problem:
+    say(logging.WARNING, f"the identity provider {what}", reason=reason)
+    return Problem(status, f"the identity provider {what}", "The log of the server says more.")
+
+
+def _is_secure(address: str) -> bool:
+    url = URL(address)
+    return origins.is_secure(url.scheme, url.host)
