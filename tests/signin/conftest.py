@@ -60,7 +60,10 @@ def door(strict: Site, issuer: str) -> Iterator[Api]:
         " --proxy-user-header=User --proxy-groups-header=Groups --group-role=sre=night_shift"
         " --group-role=cn=developers=lookers --group-role=dba=postgres"
     )
+    (passwords := strict.folder / "pgpass").touch(mode=0o600)
+    passwords.write_text(f"*:*:*:*:{PASSWORD}\n")
     env = {
+        "PGPASSFILE": str(passwords),
         "PGPASSWORD": PASSWORD,
         "PGUSER": "night_shift",
         "RDQ_SERVER_SESSION_KEYS": f"{KEY} {OLD_KEY}",
