@@ -1,6 +1,6 @@
 """The SQL reference, docs/reference/sql.md, from the comments in the catalogue and the examples.
 
-    python -m tools.reference     writes the page, and the pictures of the command line too
+    python -m tools.reference     writes the page, the server's reference, and the pictures
 
 A test compares them with what this module would write.
 """
@@ -18,7 +18,7 @@ from typing import Any
 import psycopg
 from psycopg.conninfo import make_conninfo
 
-from tools import screenshots
+from tools import screenshots, server_reference
 from tools.examples import run_examples
 from tools.template import clone, drop, ensure_template
 from tools.testbed import obtain
@@ -154,7 +154,8 @@ def _new_database(server_dsn: str) -> Iterator[str]:
 
 
 def main() -> None:
-    """Write the page and the pictures."""
+    """Write the pages and the pictures."""
+    server_reference.write()
     with obtain() as testbed:
         ensure_template(testbed.dsn)
         with _new_database(testbed.dsn) as dsn:

@@ -14,6 +14,8 @@ import pytest
 import yaml
 
 from rdq_runner.runner import JOIN_SECONDS, REPORT_SECONDS
+from rdq_server import command
+from rdq_server.serving import DRAIN_SECONDS
 from tests.deploy.conftest import DEPLOY, manifests
 from tests.support.command_tree import EVERYTHING, parse
 from tests.support.commands import ROOT
@@ -50,16 +52,18 @@ def test_the_image_is_built_from_everything_that_the_wheel_needs() -> None:
     assert {f"!{path}" for path in needed} <= {*(ROOT / ".dockerignore").read_text().split()}
 
 
-def test_systemd_has_no_complaint_about_the_unit(tmp_path: Path) -> None:
-    unit = tmp_path / UNIT.name
-    unit.write_text(UNIT.read_text().replace("/opt/rdq/bin", str(BIN)))
+@pytest.mark.parametrize("name", [UNIT.name, "rdq-server.service"])
+def test_systemd_has_no_complaint_about_the_unit(name: str, tmp_path: Path) -> None:
+    unit = tmp_path / name
+    unit.write_text(UNIT.with_name(name).read_text().replace("/opt/rdq/bin", str(BIN)))
     # A misspelt setting is only a warning.
-    assert UNIT.name not in lint("systemd-analyze", "verify", unit)
+    assert name not in lint("systemd-analyze", "verify", unit)
 
 
 def test_the_manifests_fit_the_schema_of_kubernetes() -> None:
-    said = lint("kubernetes-validate", "--strict", *(DEPLOY / "kubernetes" / n for n in WORKLOADS))
-    assert said.count(" passed ") == sum(len(manifests(name)) for name in WORKLOADS)
+    files = (*WORKLOADS, "server.yaml")
+    said = lint("kubernetes-validate", "--strict", *(DEPLOY / "kubernetes" / n for n in files))
+    assert said.count(" passed ") == sum(len(manifests(name)) for name in files)
 
 
 def test_the_compose_file_fits_its_schema() -> None:
@@ -97,3 +101,13 @@ def test_nothing_kills_a_runner_before_it_has_reported() -> None:
     ]
     assert isinstance(grace, float)
     assert min(map(int, limits)) > JOIN_SECONDS + grace + REPORT_SECONDS
+
+
+def test_a_server_gets_options_that_exist_and_time_to_finish_its_requests() -> None:
+    unit = UNIT.with_name("rdq-server.service").read_text()
+    [container] = pod("server.yaml")["containers"]
+    for arguments in (container["args"], re.findall(r"ExecStart=\S+ (.*)", unit)[0].split()):
+        command.main.make_context("rdq-server", arguments)
+    pause = int(container["lifecycle"]["preStop"]["exec"]["command"][1])
+    assert pod("server.yaml")["terminationGracePeriodSeconds"] > pause + DRAIN_SECONDS
+    assert int(re.findall(r"TimeoutStopSec=(\d+)", unit)[0]) > DRAIN_SECONDS

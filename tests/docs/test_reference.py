@@ -1,6 +1,6 @@
 """The SQL reference and the pictures show what rdq says and does now."""
 
-from tools import screenshots
+from tools import screenshots, server_reference
 from tools.reference import PATH, reference
 
 
@@ -12,3 +12,9 @@ def test_the_pictures_of_the_command_line_show_what_it_prints(database: str) -> 
     for path, picture in screenshots.take(database).items():
         shown = screenshots.text_of(path.read_text(encoding="utf-8"))
         assert shown == screenshots.text_of(picture), "stale: run make reference"
+
+
+def test_the_reference_of_the_server_is_what_it_declares() -> None:
+    files = server_reference.files().items()
+    stale = [path.name for path, text in files if path.read_text(encoding="utf-8") != text]
+    assert not stale, "stale: run make reference"
