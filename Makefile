@@ -1,21 +1,25 @@
 # Short doors to the commands. Each makes the virtual environment that it needs; CI goes through them too.
 #
 #   make demo            real failures, retried, buried, fixed and redriven, on a private PostgreSQL
+#   make demo-server     such a story over HTTP, with curl commands to paste; ARGS=--keep to try them
 #   make demo-console    the web console, on a shop that has had a bad day
 #   make test            everything; ARGS="tests/migrations -k lock" for some of it
 #   make test PG=18      the same on another major version
 #   make lint            what can be seen without running it
 #   make bench           how fast it is, on a private PostgreSQL; ARGS="--only wakeup" for some of it
 #   make docs            the documentation as a site, in build/site
-#   make reference       the SQL reference and the pictures of the command line again
+#   make reference       the references of SQL and the server, and the pictures of the command line again
 
 PYTHON ?= python3
 BIN := .venv/bin
 
-.PHONY: demo demo-console test lint bench docs reference clean
+.PHONY: demo demo-server demo-console test lint bench docs reference clean
 
 demo: .venv/demo
 	$(BIN)/python -m tools.demo $(ARGS)
+
+demo-server: .venv/demo .venv/server
+	$(BIN)/python -m tools.demo --http $(ARGS)
 
 demo-console: .venv/demo .venv/server
 	$(BIN)/python -m tools.demo.console $(ARGS)

@@ -198,3 +198,20 @@ def test_a_kept_server_is_removed_by_the_command_that_the_demo_prints(start: Sta
     subprocess.run(command.partition("Interrupted.")[0].strip(), shell=True, check=True)
     assert not demo.folder.exists()
     assert not answers(demo.url)
+
+
+@linux
+def test_the_story_over_http_comes_true_and_its_commands_can_be_pasted(start: Start) -> None:
+    demo = start("--http", "--keep")
+    status = demo.ended()
+    story, _, stop = demo.output.partition("To stop and remove it:")
+    try:
+        assert status == 0, demo.output
+        commands = re.findall(r"^    (?:\. /|curl ).*?\n\n", story, re.DOTALL | re.MULTILINE)
+        assert max(map(len, "".join(commands).splitlines())) <= 80
+        variables, _, submit, *_ = commands
+        assert '"outcome":"known"' in subprocess.getoutput(variables + submit)
+    finally:
+        subprocess.run(stop.strip().partition("\n")[0], shell=True, check=True)
+    wait_until(lambda: not demo.descendants)
+    assert not demo.folder.exists()

@@ -53,6 +53,7 @@ def test_the_guide_leads_from_an_empty_database_to_a_repaired_task(
     variables = {
         f"PG{name.replace('dbname', 'database').upper()}": str(value)
         for name, value in conninfo_to_dict(new_database()).items()
+        if name != "options"  # they would switch to a role that cannot create roles
     }
     # The environment of the tests has the package already.
     printed = typed(f"pip() {{ :; }}; trap 'kill $!' EXIT\n{script}", tmp_path, **variables)

@@ -1,4 +1,4 @@
-"""``python -m tools.demo [--keep]``."""
+"""``python -m tools.demo [--keep] [--http]``."""
 
 import argparse
 import os
@@ -7,7 +7,7 @@ import sys
 import time
 
 from tools import demo
-from tools.demo import failures, redrives, screen, signals
+from tools.demo import failures, over_http, redrives, screen, signals
 from tools.demo.stage import DATABASE, NotAsTold, Stage, private_server, set_up
 from tools.postgres import Server, ServerError
 
@@ -20,12 +20,14 @@ def main() -> int:
     parser.add_argument(
         "--keep", action="store_true", help="leave the server running, however the demo ends"
     )
-    keep: bool = parser.parse_args().keep
+    parser.add_argument("--http", action="store_true", help="tell the story of rdq-server instead")
+    options = parser.parse_args()
+    keep: bool = options.keep
     signals.take_for_ctrl_c()
     try:
         with private_server(keep) as server:
             try:
-                _play(server, keep)
+                _play(server, keep, options.http)
             finally:
                 if keep:
                     _say_how_to_stop(server)
@@ -38,7 +40,7 @@ def main() -> int:
     return 0
 
 
-def _play(server: Server, keep: bool) -> None:
+def _play(server: Server, keep: bool, http: bool) -> None:
     begin = time.monotonic()
     with set_up(server) as stage:
         screen.say("Look around meanwhile, from another terminal:")
@@ -47,9 +49,12 @@ def _play(server: Server, keep: bool) -> None:
             f"postgresql://postgres@127.0.0.1:{server.port}/{DATABASE}"
         )
         end = "stays at the end" if keep else "is removed at the end (it stays with --keep)"
-        screen.say(f"The server {end}. What the runners log: {stage.log}")
+        screen.say(f"The server {end}. The log of rdq is {stage.log}")
         try:
-            redrives.play(stage, failures.play(stage))
+            if http:
+                over_http.play(stage, keep)
+            else:
+                redrives.play(stage, failures.play(stage))
         except Exception:
             _show_log(stage)
             raise
@@ -68,6 +73,8 @@ def _say_how_to_stop(server: Server) -> None:
     if os.geteuid() == 0:
         # PostgreSQL's programs refuse root.
         command = f"runuser -u {server.folder.owner()} -- {command}"
+    if (pid := server.folder / "server.pid").exists():
+        command = f"kill {pid.read_text()}; {command}"
     screen.say("The server still runs. To stop and remove it:")
     screen.show(f"{command} && rm -r {server.folder}")
 

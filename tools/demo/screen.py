@@ -1,10 +1,11 @@
 """What the demo prints: headings, sentences, SQL that can be pasted in psql, tables like psql's."""
 
+import shutil
 import textwrap
 from collections.abc import Sequence
 from decimal import Decimal
 
-WIDTH = 100
+WIDTH = min(100, shutil.get_terminal_size((100, 24)).columns)
 INDENT = "    "
 CELL = 46
 
