@@ -99,6 +99,10 @@ def test_the_metrics_cannot_be_reached_from_outside(client: httpx.Client) -> Non
         assert client.get(path).status_code == 404, path
 
 
+def test_a_submit_that_lacks_the_prefix_does_not_seem_to_succeed(client: httpx.Client) -> None:
+    assert client.post(client.base_url.join("/v1/queues/q/tasks")).status_code == 404
+
+
 def test_a_large_body_is_judged_by_the_server(client: httpx.Client, site: Site) -> None:
     path = f"/v1/queues/{site.queue(max_payload_bytes=2**21)}/handlers/h/tasks"
     assert client.post(path, content=bytes(2**21)).status_code == 201
