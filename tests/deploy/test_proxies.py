@@ -141,3 +141,11 @@ def test_events_arrive_while_their_stream_is_open(client: httpx.Client, site: Si
         assert "PAUSED" not in next(events)
         client.post(f"{path}/pause", json={"reason": "test"}).raise_for_status()
         assert any("PAUSED" in event for event in events)
+
+
+def test_the_console_knows_its_public_address(client: httpx.Client) -> None:
+    page = client.get("/", follow_redirects=True)
+    assert page.url.path == "/rdq/sign-in"
+    own = str(client.base_url).removesuffix("/rdq/")
+    assert client.post("/sign-out", headers={"Origin": own}).status_code < 400
+    assert client.post("/sign-out", headers={"Origin": "https://example.org"}).status_code == 403
