@@ -93,10 +93,12 @@ class Application:
         if self._background:
             self._background.cancel()
             await asyncio.wait([self._background])
-        await self.service.database.pool.close(timeout=1)
+        for pool in self.service.pools:
+            await pool.close(timeout=1)
 
     async def _start(self) -> None:
-        await self.service.database.pool.open()
+        for pool in self.service.pools:
+            await pool.open()
         if self._background is None:
             # Without a lifespan there is no block that could own this task; aclose waits for it.
             self._background = asyncio.create_task(self._work(), context=contextvars.Context())

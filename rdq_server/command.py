@@ -62,7 +62,7 @@ _option = partial(click.option, show_envvar=True, show_default=True)
     "--pool-size",
     type=click.IntRange(1),
     default=Settings.pool_size,
-    help="The most database connections for requests.",
+    help="The most database connections for requests. Claims get half as many on top.",
 )
 @_option(
     "--max-waiting-claims",

@@ -5,13 +5,14 @@ import time
 from collections import Counter, OrderedDict
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Final, TypeVar
 from uuid import UUID
 
 import prometheus_client as prometheus
 
-from rdq_server.database import Token
+from rdq_server.database import Database, Token
 from rdq_server.settings import Settings
 
 MOST_REMEMBERED: Final = 10_000
@@ -59,11 +60,14 @@ class Clock:
 
 
 class Fleet:
-    """The limits, memories and metrics that all claims share."""
+    """The connections, limits, memories and metrics that all claims share."""
 
     def __init__(self, settings: Settings, registry: prometheus.CollectorRegistry) -> None:
-        self.connections = asyncio.Semaphore(max(settings.pool_size // 2, 1))
-        """Claims get half of the pool, so that submits and heartbeats never queue behind them."""
+        size = max(settings.pool_size // 2, 1)
+        self.database = Database(replace(settings, pool_size=size))
+        """Claims have their own pool. In a shared one, a crowd of producers would starve them."""
+        self.entrance = asyncio.Semaphore(size)
+        """New claims queue here, so that one that has been woken never waits behind a thousand."""
         self.clock = Clock()
         self.waiting = Tally()
         self.unread_bytes = Tally()

@@ -26,6 +26,7 @@ class Service:
         self.bodies = Bodies(settings.client_timeout)
         self.registry = CollectorRegistry()
         self.fleet = Fleet(settings, self.registry)
+        self.pools = (self.database.pool, self.fleet.database.pool)
         ProcessCollector(registry=self.registry)
         durations = Histogram(
             "rdq_server_request_duration_seconds",
@@ -35,11 +36,14 @@ class Service:
             registry=self.registry,
         )
         self.durations = cache(durations.labels)
-        pool = self.database.pool.get_stats
+
+        def pools(figure: str) -> int:
+            return sum(pool.get_stats()[figure] for pool in self.pools)
+
         for name, meaning, read in (
-            ("pool_connections", "Connections in the pool.", lambda: pool()["pool_size"]),
-            ("pool_idle", "Connections that are free.", lambda: pool()["pool_available"]),
-            ("pool_waiting", "Requests without a connection.", lambda: pool()["requests_waiting"]),
+            ("pool_connections", "Connections in the pools.", lambda: pools("pool_size")),
+            ("pool_idle", "Connections that are free.", lambda: pools("pool_available")),
+            ("pool_waiting", "Requests without a connection.", lambda: pools("requests_waiting")),
             ("body_bytes", "Bytes of large bodies in memory.", lambda: self.bodies.held.total()),
             ("streams", "Open exports and event streams.", lambda: self.streams.held.total()),
             ("listening", "1 with notifications, 0 if only polling.", lambda: self.hub.listening),

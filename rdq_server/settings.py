@@ -19,7 +19,7 @@ class Settings:
     prefix: str = ""
     """The path under which a proxy publishes the server. A mount needs none."""
     pool_size: int = 10
-    """The most connections for requests. One more listens for notifications."""
+    """The most connections for requests. Claims get half as many on top, and one more listens."""
     max_waiting_claims: int = 2000
     """The most long polls that may wait with one token."""
     statement_timeout: float = 5.0

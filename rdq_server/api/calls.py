@@ -22,6 +22,7 @@ class Call:
 
     def __init__(self, service: Service, scope: Scope, receive: Receive) -> None:
         self.service, self.scope, self.receive = service, scope, receive
+        self.database = service.database
         self._asked = False
 
     @cached_property
@@ -40,7 +41,7 @@ class Call:
     async def run(self, *batch: Statement, timeout: float | None = None) -> list[list[Row]]:
         """Check the token and run statements, in one transaction. Return the rows of each."""
         try:
-            results = await self.service.database.run(self.token, *batch, timeout=timeout)
+            results = await self.database.run(self.token, *batch, timeout=timeout)
         except Problem as problem:
             self._asked |= problem.status != 400  # a bad value may never have been sent
             raise

@@ -58,6 +58,7 @@ async def claim(call: Call, body: Claim) -> Response:
 
     `reports` are recorded at once, before any wait. After an error, send them again.
     """
+    call.database = call.service.fleet.database
     poll = _Poll(call, body)
     await poll.find()
     return poll
@@ -77,7 +78,7 @@ class _Poll(Response):
 
     async def find(self) -> None:
         try:
-            if outlook := await self._look():
+            if outlook := await self._first_look():
                 await self._wait(outlook["role"])
         except BaseException:
             self._departure.cancel()
@@ -121,15 +122,21 @@ class _Poll(Response):
             place.team.wake_in(max(seconds, SOON_SECONDS))
         return bool(outlook)
 
-    async def _look(self) -> Row | None:
-        """Report and claim. Return the outlook, or None if it is time to answer."""
-        seconds = max(self._ends_at - time.monotonic(), 0)
+    async def _first_look(self) -> Row | None:
+        seconds = self._asked.wait + self._call.service.settings.statement_timeout
         try:
-            async with asyncio.timeout(seconds + self._call.service.settings.statement_timeout):
-                await self._fleet.connections.acquire()
+            async with asyncio.timeout(seconds):
+                await self._fleet.entrance.acquire()
         except TimeoutError:
             detail = "the database cannot be reached, or too many claims are in progress"
             raise Problem(503, detail, "Nothing was claimed. Try again.", code="08001") from None
+        try:
+            return await self._look()
+        finally:
+            self._fleet.entrance.release()
+
+    async def _look(self) -> Row | None:
+        """Report and claim. Return the outlook, or None if it is time to answer."""
         try:
             return await self._turn()
         except Problem as problem:
@@ -137,8 +144,6 @@ class _Poll(Response):
                 raise
             await self._read_clock()
             return await self._turn()
-        finally:
-            self._fleet.connections.release()
 
     async def _turn(self) -> Row | None:
         asked = self._asked

@@ -117,9 +117,12 @@ class Load:
             for _ in range(6):
                 group.create_task(self.work())
             await until(lambda: self.runs)
+            # First, because rdq spares all older leases for 15 seconds after each restart.
+            for _ in range(ROUNDS):
+                await self.survive(lambda: kill_database(database))
             for _ in range(ROUNDS):
                 began = time.monotonic()
-                for kill in (self.kill_client, self.kill_server, lambda: kill_database(database)):
+                for kill in (self.kill_client, self.kill_server):
                     await self.survive(kill)
                 slowest = max(slowest, time.monotonic() - began)
             self.producing = False
@@ -169,5 +172,5 @@ def test_every_task_runs_once_whoever_is_killed(tmp_path: Path) -> None:
     print(f"a dead client kept a task for {orphaned:.1f} s; the slowest round took {slowest:.1f} s")
     assert sorted(tasks) == [(task, "SUCCEEDED") for task in sorted(load.accepted)]
     assert load.runs == Counter(load.accepted)
-    # Nobody can take a task over while the server or the database is down.
+    # Nobody can take a task over while the server is down.
     assert LEASE_SECONDS <= orphaned < LEASE_SECONDS + slowest + 2

@@ -99,7 +99,7 @@ class Crowd:
         await until(lambda: len({self.api.metric(name) for name in gauges}) == 1)
 
     async def memory_after(self, submits: int) -> int:
-        await until(lambda: len(self.latencies) >= submits, 120)
+        await until(lambda: len(self.latencies) >= submits)
         return round(await self.metric("process_resident_memory_bytes") / 2**20)
 
     async def run(self) -> None:

@@ -164,7 +164,7 @@ def test_a_token_has_a_limit_and_a_client_that_leaves_frees_its_place(
         assert answer(second)["tasks"][0]["attempt_no"] == 1
 
 
-def test_blocked_claims_leave_half_the_pool_and_give_back_what_nobody_waits_for(
+def test_blocked_claims_hold_up_nobody_and_give_back_what_nobody_waits_for(
     site: Site, api: Api, token: str
 ) -> None:
     site.value(f"{SUBMIT} from generate_series(1, 20)", queue := site.queue())
@@ -177,6 +177,7 @@ def test_blocked_claims_leave_half_the_pool_and_give_back_what_nobody_waits_for(
         for client in clients:
             client.close()
         assert other.get("/v1/me").is_success
+        assert site.value(blocked, site.login) == 5
     wait_until(lambda: api.metric(UNDELIVERED) == before + 5)
     assert outcomes(site, queue) == ["RELEASED"] * 5
 
