@@ -1,0 +1,130 @@
+"""The overview and the causes, over plain HTTP."""
+
+import asyncio
+import re
+import shlex
+from datetime import UTC, datetime
+from html import unescape
+
+import pytest
+
+from rdq_server.console.counts import Counted, Counts
+from tests.support.browsers import ENVIRONMENT, visitor, words
+from tests.support.command_tree import parse
+from tests.support.incidents import Incident, link, send
+from tests.support.servers import Api, Site
+
+
+def test_foreign_queues_are_absent_even_when_their_counts_are_cached(console: Api) -> None:
+    own, foreign = Incident(console.site), Incident(console.site)
+    foreign.happen(9, "SecretError")
+    everything, narrow = visitor(console, "viewer"), visitor(console, "viewer", queues=[own.queue])
+    for path in ("/", "/causes", f"/causes/{own.fingerprint}"):
+        everything.get(path)
+        shown = narrow.get(path).text
+        assert own.queue in shown
+        assert not re.search(f"{foreign.queue}|SecretError|/redrives/new|task_ids", shown)
+    secret = foreign.value("select fingerprint from rdq.dead_letters(%s)")
+    assert everything.get(f"/causes/{secret[:8]}").url.path == f"/causes/{secret}"
+    assert narrow.get(f"/causes/{secret}").status_code == 404
+
+
+def test_a_cause_claims_a_fix_only_as_far_as_the_counts_show_it(console: Api) -> None:
+    incident = Incident(console.site)
+
+    def shown() -> str:
+        return words(visitor(console, "viewer").get(incident.cause))
+
+    assert "v12 is still the version that ran last" in shown()
+    incident.happen(4, None, "v13")
+    assert "Died under v12, none since v13, which ran 4 times" in shown()
+    incident.happen(1000, None, "v13")
+    assert "which ran at least 1,00" in shown()
+    incident.happen(1, version="v13")
+    assert "Died under v12, v13. v13 is still" in shown()
+
+
+def test_the_pages_of_causes_show_each_once(console: Api) -> None:
+    incident, client = Incident(console.site), visitor(console, "viewer")
+    for length in range(30):
+        incident.happen(1, "E" + "r" * length)
+    first = client.get(incident.causes)
+    second = client.get(link(first, "Next page"))
+    found = re.findall(r'id="cause-(\w+)"', first.text + second.text)
+    assert len(found) == len(set(found)) == 31
+    assert "33 dead letters" in words(second)
+
+
+def test_text_of_strangers_is_harmless_and_visible(console: Api) -> None:
+    incident, client = Incident(console.site), visitor(console, "operator")
+    incident.happen(5, '<img>"\u202e\x1b<!-- content -->', "<img>\u202e")
+    cause = "/causes/" + incident.value("select fingerprint from rdq.dead_letters(%s)")
+    for path in (incident.causes, cause, incident.dry_run):
+        shown = client.get(path).text
+        assert r"&lt;img&gt;&#34;\u202e\x1b" in shown
+        assert not re.search("<img>|[\u202e\x1b]", shown)
+
+
+def test_a_note_does_not_overwrite_one_that_its_writer_has_not_seen(console: Api) -> None:
+    incident = Incident(console.site)
+    ada, bob = visitor(console, "operator"), visitor(console, "operator", actor="bob")
+    before = bob.get(incident.cause)
+    assert "I am on it" in words(send(ada, before, "Save the note", note="I am on it"))
+    assert "ada has changed this note" in words(send(bob, before, "Save the note", note="mine"))
+    after = send(bob, bob.get(incident.cause), "Save the note", resolved_in="v13")
+    assert "Resolved in v13" in words(after)
+
+
+def test_the_sql_of_every_page_runs_and_its_commands_exist(console: Api) -> None:
+    incident, client = Incident(console.site, 30), visitor(console, "operator")
+    run = send(client, client.get(incident.dry_run), "Start").url.path
+    purge = f"/purges/new?queue={incident.queue}"
+    for path in ("/", incident.causes, incident.cause, incident.dry_run, "/redrives", run, purge):
+        blocks = re.findall(r"<pre>((?:select|rdq-runner) [^<]*)", client.get(path).text)
+        assert len(blocks) >= 2
+        for line in unescape("\n".join(blocks)).splitlines():
+            if line.startswith("select"):
+                with console.site.db.transaction(force_rollback=True):
+                    console.site.db.execute(line)
+            else:
+                parse(shlex.split(line)[1:])
+
+
+@pytest.mark.parametrize(
+    "query",
+    ["since=soon", "since=99999999999d", "queue=%00", "after=x", "until=0001-01-01T00:00%2B14"],
+)
+def test_a_wrong_filter_is_explained(console: Api, query: str) -> None:
+    assert "That did not work" in words(visitor(console, "viewer").get(f"/causes?{query}"))
+
+
+def test_the_frame_comes_first_and_a_timeout_says_to_narrow_the_time(site: Site) -> None:
+    incident = Incident(site)
+    with site.serve("--statement-timeout", "1", env=ENVIRONMENT) as api:
+        client = visitor(api, "viewer")
+        with site.db.transaction():
+            site.db.execute("lock table rdq.dead")
+            with client.stream("GET", incident.causes) as answer:
+                first, *rest = answer.iter_text()
+    assert "Asking the database" in first
+    assert "Narrow the time" in "".join(rest)
+
+
+def test_people_who_ask_at_once_share_a_count_unless_somebody_acts_meanwhile() -> None:
+    counts, started = Counts(), []
+
+    async def count() -> Counted:
+        started.append(1)
+        await asyncio.sleep(0)
+        return Counted([], datetime.now(UTC))
+
+    async def act() -> None:
+        counts.clear()
+
+    async def crowd() -> None:
+        await asyncio.gather(*(counts.get("key", count) for _ in range(9)), act())
+        assert len(started) == 1
+        await counts.get("key", count)
+        assert len(started) == 2
+
+    asyncio.run(crowd())

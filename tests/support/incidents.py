@@ -1,0 +1,64 @@
+"""A queue whose tasks die, and the links and forms of the pages that show them."""
+
+import re
+from html import unescape
+from typing import Any
+
+import httpx
+from psycopg.types.json import Jsonb
+
+from tests.support.servers import Site
+
+
+class Incident:
+    """A new queue with some dead letters of one cause, which died under v12."""
+
+    def __init__(self, site: Site, count: int = 3, **settings: object) -> None:
+        self.site, self.queue = site, site.queue(**settings)
+        self.happen(count)
+        self.fingerprint = self.value("select fingerprint from rdq.dead_letters(%s)")
+        self.causes = f"/causes?queue={self.queue}"
+        self.cause = f"/causes/{self.fingerprint}?queue={self.queue}"
+        self.dry_run = f"/redrives/new?queue={self.queue}"
+
+    def value(self, query: str, *arguments: object) -> Any:
+        """Return the first value of a query whose first argument is the queue."""
+        return self.site.value(query, self.queue, *arguments)
+
+    def happen(self, count: int, error: str | None = "KeyError", version: str = "v12") -> None:
+        """Submit tasks, and let them end."""
+        self.value("select rdq.submit(%s, 'charge', 'x') from generate_series(1, %s)", count)
+        self.work(error, version)
+
+    def work(self, error: str | None = "KeyError", version: str = "v12") -> None:
+        """Let the due tasks die of an error, or succeed."""
+        failure = error and Jsonb({"type": error, "message": error, "class": "PERMANENT"})
+        self.value(
+            "with claimed as (select * from rdq.claim(array[%s], 'test', 1000, code_version => %s))"
+            " select rdq.report(array_agg(task_id), array_agg(claim_token), array_agg(%s::jsonb))"
+            " from claimed",
+            version,
+            failure,
+        )
+
+    def dead(self) -> int:
+        """Count its dead letters."""
+        return int(self.value("select count(*) from rdq.dead_letters where queue = %s"))
+
+    def redrives(self, columns: str = "matched") -> list[Any]:
+        """Return its bulk redrives."""
+        query = f"select {columns} from rdq.redrives where filter ->> 'queue' = %s"
+        return self.site.db.execute(query, [self.queue]).fetchall()
+
+
+def link(page: httpx.Response, text: str) -> str:
+    """Return the address of the first link that begins with a text."""
+    return unescape(str(re.findall(rf'href="([^"]*)">{text}', page.text)[0]))
+
+
+def send(client: httpx.Client, page: httpx.Response, button: str, **typed: str) -> httpx.Response:
+    """Send the form that has a button, with its inputs as they are and with what is typed."""
+    forms = re.findall(r'<form[^>]*action="([^"]*)">(.*?)</form>', page.text, re.DOTALL)
+    [(action, form)] = [each for each in forms if f">{button}" in each[1]]
+    given = {n: unescape(v) for n, v in re.findall(r'name="(\w+)" value="([^"]*)"', form)}
+    return client.post(unescape(action), data=given | typed)
