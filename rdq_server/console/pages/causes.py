@@ -101,7 +101,7 @@ async def note(page: Page) -> Response:
     for other in await page.rows(statements.cause_notes(queue, [fingerprint])):
         if other["noted_at"] != page.parse("noted_at", page.moment):
             hint = f"Yours was not saved. It said: {page.get('note') or 'nothing'}"
-            raise Problem(409, f"{other['noted_by']} has changed this note in the meantime", hint)
+            raise Problem(409, f"meanwhile, {other['noted_by']} has changed this note", hint)
     texts = {name: page.form.get(name) for name in ("ticket_url", "note")}
     state = {name: page.get(name) for name in ("state", "resolved_in")}
     await page.do(statements.note_cause(queue, fingerprint, {**state, **texts}))

@@ -40,7 +40,7 @@ async def start(page: Page) -> Response:
         # After a double click, "nothing was changed" would be the only answer that one sees.
         for run in overlapping(await page.rows(statements.purges(20)), chosen):
             if run["began_at"] > looked_at(page):
-                message = f"{run['actor']} had already started this purge. No other was started."
+                message = f"No second purge was started: {run['actor']} had just begun this one."
                 return page.done(message, page.url("/purges", run["purge_id"]))
         raise
     return page.done("You have started the purge.", page.url("/purges", run["purge_id"]))

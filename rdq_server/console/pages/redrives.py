@@ -70,7 +70,7 @@ async def start(page: Page) -> Response:
     }
     for other in overlapping(await page.rows(statements.redrives([], 20)), chosen):
         if other["began_at"] > looked_at(page) and not page.is_me(other["actor"]):
-            detail = f"{other['actor']} has started a redrive since your dry run"
+            detail = f"since your dry run, {other['actor']} has started a redrive"
             hint = "It may take the same dead letters, so yours was not started."
             raise Problem(409, detail, hint)
     [run] = await page.do(statements.redrive_where(chosen, pace | _order(page), dry_run=False))
