@@ -8,6 +8,7 @@ import httpx
 from psycopg.types.json import Jsonb
 
 from tests.support.servers import Site
+from tests.support.waiting import wait_until
 
 
 class Incident:
@@ -40,6 +41,12 @@ class Incident:
             version,
             failure,
         )
+
+    def halt(self) -> None:
+        """Let the canary of its redrive die. Each tick continues only one redrive of the site."""
+        self.work()
+        tick = "select rdq.tick()"
+        wait_until(lambda: self.site.value(tick) and self.redrives("state") == [("HALTED",)])
 
     def dead(self) -> int:
         """Count its dead letters."""
