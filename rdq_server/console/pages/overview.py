@@ -21,17 +21,22 @@ async def overview(page: Page) -> View:
             statements.redrives(list(OPEN_REDRIVE_STATES), 5),
             statements.runners(),
         )
+        lanes = await _unless_slow(page, statements.lanes(None, False, 100))
         return {
             "queues": sorted(queues, key=lambda q: (not q["paused"], -q["dead"], q["queue"])),
             "trends": {trend["name"]: trend for trend in by_queue},
             "causes": causes,
             "redrives": redrives,
             "runners": [runner for runner in runners if runner["alive"]],
-            "lanes": await _unless_slow(page, statements.lanes(None, True, 5)),
+            "lanes": lanes and list(filter(_is_stopped, lanes))[:5],
             "findings": await _unless_slow(page, statements.doctor()),
         }
 
     return View("overview.html", "Overview", later=later, live=5)
+
+
+def _is_stopped(lane: Row) -> bool:
+    return lane["blocked_by"] in ("paused", "dead_head") or lane["breaker"] in ("OPEN", "PROBING")
 
 
 async def _unless_slow(page: Page, statement: Statement) -> list[Row] | None:

@@ -160,7 +160,10 @@ async function preview(form) {
   shown.inert = false;
 }
 
-on("toggle", ({ target }) => preview(target.closest("form")));
+on("toggle", ({ target }) => {
+  if (target.open) one(".menu", target)?.scrollIntoView({ block: "nearest" });
+  preview(target.closest("form"));
+});
 on("input", ({ target }) => {
   if (target.form) target.form.dataset.typed = "yes";
   preview(target.form);
