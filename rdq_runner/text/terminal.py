@@ -4,6 +4,7 @@ Error messages and payloads can contain whatever a stranger has sent. An escape 
 could move the cursor, change what was printed before, or set the title of the window.
 """
 
+import shlex
 import unicodedata
 from typing import Final
 
@@ -30,3 +31,12 @@ def visible(text: str, *, keep: str = "") -> str:
         c if is_visible(c) or c in keep else c.encode("unicode_escape").decode("ascii")
         for c in text
     )
+
+
+def shell_word(text: str) -> str:
+    """Quote any text, so that it can be pasted into a shell as one argument."""
+    if text.isprintable() and "\\" not in text:
+        return shlex.quote(text)
+    # Backslashes too, because fish reads them as escapes even within single quotes.
+    escaped = "".join(rf"\x{byte:02x}" for byte in text.encode())
+    return f"$'{escaped}'"

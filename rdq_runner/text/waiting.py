@@ -1,10 +1,9 @@
 """Says in words why tasks wait, and what to do about it."""
 
-import shlex
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from rdq_runner.text.terminal import visible
+from rdq_runner.text.terminal import shell_word, visible
 
 # For each cause of rdq.why_waiting, and each status without one: sentences and commands in turn.
 _EXPLANATIONS: Final = {
@@ -95,12 +94,5 @@ def advice(task: Mapping[str, Any], cause: Mapping[str, Any], when: str | None) 
 
 def lane_arguments(queue: str, lane: str) -> str:
     """Return the arguments QUEUE and LANE for a shell; a stranger may have chosen the lane."""
-    if len(lane) > LONGEST_NAME:
-        word = "LANE"
-    elif lane.isprintable() and "\\" not in lane:
-        word = shlex.quote(lane)
-    else:
-        # Backslashes too, because fish reads them as escapes even within single quotes.
-        escaped = "".join(rf"\x{byte:02x}" for byte in lane.encode())
-        word = f"$'{escaped}'"
+    word = "LANE" if len(lane) > LONGEST_NAME else shell_word(lane)
     return f"{queue} -- {word}" if lane.startswith("-") else f"{queue} {word}"

@@ -2,13 +2,13 @@
 
 import json
 import re
-import shlex
 from datetime import datetime, timedelta
 from typing import Final
 
 from psycopg.types.json import Jsonb
 
 from rdq_runner.database.statements import NULL, Statement
+from rdq_runner.text.terminal import shell_word
 
 # By function or view; the first whose <arguments> are all given counts. Other arguments become
 # options, except those marked with a "!", which the command does not have.
@@ -80,8 +80,8 @@ def _line(usage: list[str], given: dict[str, object]) -> str:
     places = [_word(given.pop(word[1:-1])) for word in usage if word[0] == "<"]
     options = [w for name in given if f"!{name}" not in usage for w in _option(name, given[name])]
     if any(place.startswith("-") for place in places):
-        return " ".join(map(_quoted, ["rdq-runner", *words, *options, "--", *places]))
-    return " ".join(map(_quoted, ["rdq-runner", *words, *places, *options]))
+        return " ".join(map(shell_word, ["rdq-runner", *words, *options, "--", *places]))
+    return " ".join(map(shell_word, ["rdq-runner", *words, *places, *options]))
 
 
 def _option(name: str, value: object) -> list[str]:
@@ -109,9 +109,3 @@ def _word(value: object) -> str:
         case Jsonb():
             return json.dumps(value.obj)
     return str(value)
-
-
-def _quoted(word: str) -> str:
-    if word.isprintable():
-        return shlex.quote(word)
-    return "$'" + word.encode("unicode_escape").decode().replace("'", r"\x27") + "'"

@@ -36,7 +36,7 @@ class Counts:
 
     async def get(self, key: Hashable, count: Callable[[], Awaitable[Counted]]) -> Counted:
         """Return what was counted for a key, which must include the caller's rights."""
-        entry = self._entries[key] = self._entries.pop(key, None) or _Entry()
+        entry = self._entries[key] = self._entries.pop(key, _Entry())
         if len(self._entries) > MOST_KEPT:
             del self._entries[next(iter(self._entries))]
         async with entry.lock:

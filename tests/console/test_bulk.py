@@ -53,7 +53,7 @@ def test_nothing_starts_without_until_ticks_rights_or_the_own_origin(console: Ap
 
 def test_a_redrive_is_steered_and_says_what_holds_it_up(console: Api) -> None:
     incident, client = Incident(console.site, 30), visitor(console, "operator")
-    incident.value("select rdq.pause_queue(%s)")
+    send(client, client.get(incident.cause), f"Pause {incident.queue}", reason="it grows")
     preview = client.get(incident.dry_run)
     assert "sends nothing to a paused queue" in words(preview)
     page = send(client, preview, "Start")

@@ -68,12 +68,13 @@ async def cause(page: Page) -> View | Response:
     async def later() -> dict[str, Any]:
         counted = await page.counted(statements.dead_letter_groups(filters, 1))
         ran = await page.counted(statements.code_versions(queues[0], known["handler"], None))
-        letters, timeline, deaths, notes, runners, redrives = await page.read(
+        letters, timeline, deaths, notes, runners, paused, redrives = await page.read(
             statements.dead_letters(filters, PAGE + 1, page.get("after")),
             statements.dead_letter_trends(span, bucket, "code_version", 6),
             statements.dead_letter_trends(ever, DAY, "code_version"),
             statements.cause_notes(queues[0], [whole]),
             statements.runners(),
+            statements.paused_queues(),
             statements.redrives(list(OPEN_REDRIVE_STATES), 50),
         )
         alive = [r for r in runners if r["alive"] and set(r["queues"] or queues) & set(queues)]
@@ -87,6 +88,7 @@ async def cause(page: Page) -> View | Response:
             "verdict": verdict(deaths, ran.rows, alive, partial=len(queues) > 1),
             "note": next(iter(notes), {}),
             "runners": alive,
+            "paused": [row["queue"] for row in paused],
             "redrives": overlapping(redrives, about),
         }
 

@@ -7,6 +7,7 @@ from starlette.responses import Response
 
 from rdq_runner.database import statements
 from rdq_runner.database.enumerations import OPEN_REDRIVE_STATES
+from rdq_runner.text.waiting import OBSTACLES
 from rdq_server.console.page import Page, Routes, View
 from rdq_server.console.selections import looked_at, overlapping, selection
 from rdq_server.console.text import decoded, plural
@@ -99,6 +100,7 @@ async def redrive(page: Page) -> View:
         run=run,
         chosen=chosen,
         audit=audit,
+        obstacles=OBSTACLES,
         is_open=is_open,
         is_moving=is_moving,
         died=await page.rows(statements.dead_letters(which, 5, None)) if run["died"] else [],
