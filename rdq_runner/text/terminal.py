@@ -25,7 +25,10 @@ def visible(text: str, *, keep: str = "") -> str:
 
     :param keep: unsafe characters to leave as they are, such as a newline.
     """
-    if text.isascii() and text.isprintable():
+    rest = text
+    for character in keep:
+        rest = rest.replace(character, "")
+    if rest.isprintable():
         return text
     return "".join(
         c if is_visible(c) or c in keep else c.encode("unicode_escape").decode("ascii")

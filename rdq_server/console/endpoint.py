@@ -12,7 +12,7 @@ from starlette.routing import Match, Route
 from starlette.types import Receive, Scope, Send
 
 from rdq_server.api.calls import PREFIX
-from rdq_server.bodies import MOST_BYTES, SMALL_BYTES
+from rdq_server.bodies import MOST_BYTES
 from rdq_server.console import rendering
 from rdq_server.console.counts import Counts
 from rdq_server.console.page import Handler, Page, Preview, View
@@ -66,13 +66,22 @@ class Endpoint:
         if not self.public:
             if request.method == "GET" and request.headers.get("accept") == "text/event-stream":
                 return rendering.updates(page, self.handler)
-            page.person = await self.sign_in.who(request)
+            await self._identify(page)
             if page.person is None:
                 return await self._signed_out(page)
-            await page.begin()
         if request.method == "POST":
             page.form = await self._form(page)
         return await self.handler(page)
+
+    async def _identify(self, page: Page) -> None:
+        try:
+            page.person = await self.sign_in.who(page.request)
+            if page.person:
+                await page.begin()
+        except Problem:
+            with suppress(Problem):  # the page that explains the problem gives a typed payload back
+                page.form = await self._form(page)
+            raise
 
     async def _signed_out(self, page: Page) -> View | Response:
         if page.request.method != "POST":
@@ -83,9 +92,10 @@ class Endpoint:
         raise Problem(401, "nothing was changed")
 
     async def _form(self, page: Page) -> QueryParams:
-        request, limit = page.request, MOST_BYTES if page.may("operator") else SMALL_BYTES
-        if page.person is None:
-            limit = sessions.most_bytes(page)
+        request, limit = (
+            page.request,
+            MOST_BYTES if page.may("operator") else sessions.most_bytes(page),
+        )
         body = await self.service.bodies.read(request.scope, request.receive, limit, page.person)
         try:
             fields = parse_qsl(body.decode(), True, errors="strict", max_num_fields=MOST_FIELDS)

@@ -115,6 +115,24 @@ def test_the_text_outlives_its_task(console: Api, site: Site) -> None:
     assert "an hour of work" in said
 
 
+def test_the_text_outlives_the_right_to_send_it(console: Api, site: Site) -> None:
+    ada, task = visitor(console, "operator"), letter(site, site.queue())
+    form, typed = ada.get(f"/tasks/{task}/edit"), "work" * 10_000
+    site.value("select rdq.revoke_access(%s, 'operator')", site.roles[-1])
+    assert typed in send(ada, form, "edit", payload=typed).text
+
+
+def test_the_text_outlives_its_session(console: Api, site: Site) -> None:
+    ada, signed_out = visitor(console, "operator"), visitor(console)
+    signed_out.cookies.clear()
+    task, typed = letter(site, site.queue(), b"old", "text/plain"), '\n"new"\n\té\n'
+    sign_in = send(signed_out, ada.get(f"/tasks/{task}/edit"), "edit", payload=typed)
+    review = send(ada, send(ada, sign_in, "sign-in", resume="1"), "edit")
+    assert stored(site, task) == ("DEAD", b"old")
+    send(ada, review, "edit")
+    assert stored(site, task) == ("PENDING", typed.encode())
+
+
 def test_a_patch_keeps_what_is_hidden(console: Api, site: Site) -> None:
     ada = visitor(console, "operator")
     task = letter(site, site.queue(redact=["$.card"]), b'{"card": "s3cret", "sum": 1, "old": 0}')

@@ -13,7 +13,7 @@ from click.testing import CliRunner
 from psycopg.types.json import Jsonb
 
 from rdq_runner.cli import main
-from tests.support.browsers import Tabs, visitor, words
+from tests.support.browsers import ENVIRONMENT, Tabs, visitor, words
 from tests.support.forms import Forms, send
 from tests.support.letters import fail_next, letter, stored
 from tests.support.servers import Api, Site
@@ -90,6 +90,17 @@ def test_a_viewer_gets_no_payload_and_no_button(console: Api, site: Site, tour: 
 
 def _main(page: httpx.Response) -> str:
     return page.text.partition("<main")[2]
+
+
+def test_links_work_under_a_prefix_on_a_read_only_server(site: Site, tour: list[str]) -> None:
+    with site.serve("--prefix=/rdq", "--read-only", env=ENVIRONMENT) as server:
+        ada = visitor(server, "operator")
+        html = "".join(_main(ada.get(f"/rdq{address}")) for address in tour)
+        assert 'method="post"' not in html
+        assert not re.search('(href|action)="(?!/rdq/)', html)
+        for link in set(re.findall(r'href="([^"]+)"', html)):
+            answer = ada.get(unescape(link))
+            assert (answer.status_code, 'class="problem"' in answer.text) == (200, False), link
 
 
 def test_a_hidden_queue_is_absent(console: Api, tour: list[str]) -> None:

@@ -13,7 +13,7 @@ class Forms(HTMLParser):
         self.found: dict[str, tuple[str, dict[str, str]]] = {}
         self._fields: dict[str, str] = {}
         self._area: str | None = None
-        self.feed(page.text)
+        self.feed(page.text.replace("\r\n", "\n"))
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         """Note a form or a field. A button with a name counts as pressed."""
@@ -29,7 +29,7 @@ class Forms(HTMLParser):
     def handle_data(self, data: str) -> None:
         """Note the content of a text area."""
         if self._area:
-            text = data.replace("\r\n", "\n").removeprefix("\n")
+            text = data.removeprefix("\n")
             self._fields[self._area], self._area = text, None
 
 
