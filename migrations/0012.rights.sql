@@ -11,6 +11,8 @@ create table if not exists rdq.token (
   id text collate "C" primary key,
   secret_hash bytea not null,
   role regrole not null,
+  -- The role must still have this name. A dump has a dropped role as a number, which may be any role's on another server.
+  role_name text collate "C" not null,
   -- Whether the role had the rights of the schema's owner when the token was created.
   as_owner boolean not null,
   actor text collate "C" not null,

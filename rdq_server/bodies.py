@@ -27,6 +27,15 @@ def declared_size(scope: Scope) -> int | None:
     return int(length) if length.isdigit() and len(length) <= 20 else None
 
 
+async def departure(receive: Receive) -> None:
+    """Return when the client has left. What has not been read of the body is dropped."""
+    has_ended = False
+    while (message := await receive())["type"] != "http.disconnect":
+        if has_ended:
+            await asyncio.Future()  # a middleware repeats the body, so we will never know
+        has_ended = not message.get("more_body")
+
+
 class Bodies:
     """Counts the bytes that have arrived, so that a false Content-Length reserves nothing."""
 

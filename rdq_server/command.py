@@ -74,7 +74,8 @@ _option = partial(click.option, show_envvar=True, show_default=True)
     "--statement-timeout",
     type=_SECONDS,
     default=Settings.statement_timeout,
-    help="Seconds that a statement may take, and that a request may wait for a connection.",
+    help="Seconds that a statement may take, and that a request may wait for a connection."
+    " Starting or previewing a bulk action may take ten times as long.",
 )
 @_option(
     "--client-timeout",

@@ -10,6 +10,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, Self
+from weakref import WeakValueDictionary
 
 import psycopg
 from psycopg.errors import error_from_result
@@ -28,6 +29,10 @@ from rdq_server.settings import Settings
 # A database is silent if it has not answered this long after its own timeout.
 GRACE_SECONDS: Final = 2.0
 MOST_WAITING: Final = 2000
+# One caller gets at most this part of the pool, so its slow requests do not hold up all others.
+SHARE_OF_A_CALLER: Final = 0.8
+# A bulk action has this many times the timeout. By default, that is within a proxy's usual minute.
+BULK_TIMEOUTS: Final = 10
 
 _TOKEN: Final = re.compile(r"rdq_([A-Za-z0-9]{1,64})_([A-Za-z0-9_-]{1,200})")
 _BEGIN: Final = Bound(b"begin isolation level read committed")
@@ -66,8 +71,10 @@ Caller = Token | Person | None
 class Database:
     """The pool of connections. Its methods raise every error as a `Problem`."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, share: float = SHARE_OF_A_CALLER) -> None:
         self._settings = settings
+        self._share_size = max(int(settings.pool_size * share), 1)
+        self._shares: WeakValueDictionary[Caller, asyncio.Semaphore] = WeakValueDictionary()
         self._begin = _BEGIN_READ_ONLY if settings.read_only else _BEGIN
         self.parameters: dict[str, Any] = {
             "fallback_application_name": "rdq-server",
@@ -108,6 +115,26 @@ class Database:
         :param timeout: seconds for each statement, instead of the setting.
         """
         seconds = timeout or self._settings.statement_timeout
+        if any(statement.is_bulk for statement in batch):
+            seconds *= BULK_TIMEOUTS
+        share = await self._acquire_share(caller)
+        try:
+            return await self._run(caller, batch, seconds)
+        finally:
+            share.release()
+
+    async def _acquire_share(self, caller: Caller) -> asyncio.Semaphore:
+        share = self._shares.setdefault(caller, asyncio.Semaphore(self._share_size))
+        try:
+            async with asyncio.timeout(self.pool.timeout if share.locked() else None):
+                await share.acquire()
+        except TimeoutError:
+            raise _no_connection() from None
+        return share
+
+    async def _run(
+        self, caller: Caller, batch: Sequence[Statement], seconds: float
+    ) -> list[list[Row]]:
         connection = await self._connection()
         try:
             return await self._transact(connection, caller, batch, seconds)
@@ -146,8 +173,7 @@ class Database:
                 await self.pool.putconn(connection)
         except psycopg.OperationalError:
             pass
-        detail = "the database cannot be reached, or all connections to it are busy"
-        raise Problem(503, detail, "Nothing was changed. Try again.", code="08001")
+        raise _no_connection()
 
     async def _try_again(self, pool: AsyncConnectionPool[Any]) -> None:
         counts = pool.get_stats()
@@ -182,6 +208,11 @@ class Database:
                 hint = "Send changes to a server that may write to the primary database."
                 return Problem(status, f"the {what} is read-only", hint, code="read_only")
         return problems.from_database(error)
+
+
+def _no_connection() -> Problem:
+    detail = "the database cannot be reached, or all connections that you may use are busy"
+    return Problem(503, detail, "Nothing was changed. Try again.", code="08001")
 
 
 def _become(caller: Caller, seconds: float) -> Statement:

@@ -64,7 +64,7 @@ class Fleet:
 
     def __init__(self, settings: Settings, registry: prometheus.CollectorRegistry) -> None:
         size = max(settings.pool_size // 2, 1)
-        self.database = Database(replace(settings, pool_size=size))
+        self.database = Database(replace(settings, pool_size=size), share=1)
         """Claims have their own pool. In a shared one, a crowd of producers would starve them."""
         self.entrance = asyncio.Semaphore(size)
         """New claims queue here, so that one that has been woken never waits behind a thousand."""

@@ -20,7 +20,7 @@ from psycopg.types.json import set_json_dumps
 
 from rdq_runner.database import loaders, statements
 from rdq_runner.database.statements import NULL, Statement
-from rdq_server import exact_json
+from rdq_server import exact_json, jsonb
 
 Row = dict[str, Any]
 
@@ -69,6 +69,7 @@ class Pipeline(psycopg.AsyncConnection[Any]):
         text, names, formats = _numbered(statement.text)
         given, transformer = statement.arguments, self._transformer
         values = [None if given[name] is NULL else given[name] for name in names]
+        jsonb.check(values)
         dumped = transformer.dump_sequence(values, formats)
         return Bound(text, dumped, transformer.types, transformer.formats)
 

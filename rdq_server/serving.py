@@ -11,17 +11,19 @@ from collections.abc import Sequence
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
-from typing import Any, Final, NoReturn, cast
+from typing import Any, ClassVar, Final, NoReturn, cast
 
 import uvicorn
 from httptools import HttpParserError, HttpParserUpgrade, HttpRequestParser
-from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
+from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 
 from rdq_runner.text.logs import say
 from rdq_server.application import USUAL_HEADERS, Application
 from rdq_server.problems import Problem
 
 MOST_HEADER_BYTES: Final = 64 * 1024
+MOST_HEADERS: Final = 200
+MOST_UNSENT_BYTES: Final = 256 * 2**20
 MOST_CONNECTIONS: Final = 10_000
 MOST_PIPELINED: Final = 32
 # Longer than the minute for which proxies keep a connection, so that it is they who close it.
@@ -117,6 +119,10 @@ class _Server(uvicorn.Server):
 class _Protocol(HttpToolsProtocol):
     """Ends connections whose headers are too slow or too large, or whose client does not read."""
 
+    _unsent: ClassVar[dict[asyncio.Transport, int]] = {}
+    """The bytes that wait for each slow reader. The one that has waited longest is first."""
+    _running: RequestResponseCycle | None = None
+
     def __init__(self, patience: float, **arguments: Any) -> None:
         super().__init__(**arguments)
         self._patience = patience
@@ -136,6 +142,9 @@ class _Protocol(HttpToolsProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._timer.cancel()
         self._unset_keepalive_if_required()
+        self._unsent.pop(self.transport, None)
+        if self._running:  # uvicorn would tell only the last of several pipelined requests
+            self.cycle = self._running
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
@@ -146,6 +155,11 @@ class _Protocol(HttpToolsProtocol):
         self._parse(data)
         if self._header_bytes > MOST_HEADER_BYTES:
             self._end(431, f"the headers have more than {MOST_HEADER_BYTES} bytes")
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        if len(self.headers) >= MOST_HEADERS:  # even an empty one takes a hundred bytes
+            self._refuse(431, f"the request has more than {MOST_HEADERS} headers")
+        super().on_header(name, value)
 
     def on_headers_complete(self) -> None:
         if self._header_bytes > MOST_HEADER_BYTES:  # this count may include a part of the body
@@ -166,13 +180,26 @@ class _Protocol(HttpToolsProtocol):
         self._header_bytes = 0
         super().on_body(body)
 
+    def pause_writing(self) -> None:
+        super().pause_writing()
+        self._unsent[self.transport] = self.transport.get_write_buffer_size()
+        while len(self._unsent) > 1 and sum(self._unsent.values()) > MOST_UNSENT_BYTES:
+            oldest = next(iter(self._unsent))
+            del self._unsent[oldest]
+            oldest.abort()
+
     def resume_writing(self) -> None:
+        self._unsent.pop(self.transport, None)
         self._drained_at = self.loop.time()
         super().resume_writing()
 
     def on_message_complete(self) -> None:
         if not self._without_upgrade:
             super().on_message_complete()
+
+    def _start_asgi_task(self, cycle: RequestResponseCycle, app: Any) -> None:
+        self._running = cycle
+        super()._start_asgi_task(cycle, app)
 
     def _parse(self, data: bytes) -> None:
         try:

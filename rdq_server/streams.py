@@ -14,6 +14,7 @@ from typing import Any, Final
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
+from rdq_server.bodies import departure
 from rdq_server.database import Row
 from rdq_server.hub import Channel, Hub
 from rdq_server.problems import Problem
@@ -129,7 +130,7 @@ class _Stream(Response):
         async def write(body: bytes, more: bool = True) -> None:
             await send({"type": "http.response.body", "body": body, "more_body": more})
 
-        gone = asyncio.ensure_future(_disconnect(receive))
+        gone = asyncio.ensure_future(departure(receive))
         try:
             await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
             await write(self._first)
@@ -146,8 +147,3 @@ class _Stream(Response):
             gone.cancel()
             await self._rest.aclose()
             await asyncio.wait([gone])
-
-
-async def _disconnect(receive: Receive) -> None:
-    while (await receive())["type"] != "http.disconnect":
-        pass

@@ -36,9 +36,11 @@ select is(pg_temp.who(rdq.create_token('rdq_test_viewer')), '28000', 'a role of 
 
 alter role rdq_test_producer rename to "rdq_test_New";
 create role rdq_test_producer role rdq_test_server;
-select is(pg_temp.who(:'token'), 'rdq_test_New: shop', 'a token follows its role, not the name');
+select is(pg_temp.who(:'token'), '28000', 'a token follows neither a renamed role nor its name');
+select rdq.revoke_token(split_part(:'token', '_', 2));
+select rdq.create_token('rdq_test_New', 'shop') as token \gset
 alter role "rdq_test_New" superuser;
-select is(pg_temp.who(:'token'), '28000', 'but not up to a superuser');
+select is(pg_temp.who(:'token'), '28000', 'nor a role that becomes a superuser');
 select nspowner::regrole as owner from pg_namespace where nspname = 'rdq' \gset
 create role rdq_test_deputy noinherit in role :owner;
 select is(pg_temp.as_role('rdq_test_admin', format('select rdq.create_token(%L)', r.name)), 'RD007', 'an admin gets none for ' || r.name)
@@ -57,6 +59,11 @@ select rdq.create_token('rdq_test_producer') as token \gset
 drop role rdq_test_producer;
 create role rdq_test_producer role rdq_test_server;
 select is(pg_temp.who(:'token', session_user::text), '28000', 'the token of a dropped role');
+-- A dump has the number of a dropped role, and on another server that may be any role's.
+create role rdq_test_heir role rdq_test_server;
+update rdq.token set role = 'rdq_test_heir' where id = split_part(:'token', '_', 2);
+select is(pg_temp.who(:'token'), '28000', 'also if another role has its number after a restore');
+drop role rdq_test_heir;
 select rdq.grant_access('rdq_test_admin', 'admin', '{q}');
 select is_empty('select from rdq.tokens where role is null', 'which the next grant deletes');
 select is(pg_temp.as_role('rdq_test_admin', s.statement), s.answer, 'an admin of one queue: ' || s.statement)

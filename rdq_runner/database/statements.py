@@ -5,7 +5,7 @@ An argument that is None is left out of the SQL. The function then applies its o
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from enum import Enum
 from typing import Final
@@ -33,6 +33,8 @@ class Statement:
 
     text: str
     arguments: Arguments = field(default_factory=dict)
+    is_bulk: bool = False
+    """It reads every dead letter that matches, so it needs more time than others."""
 
 
 NOW: Final = Statement("select clock_timestamp() as now")
@@ -361,7 +363,8 @@ def redrive(task_id: UUID, changes: Arguments) -> Statement:
 
 def redrive_where(filters: Arguments, pace: Arguments, dry_run: bool) -> Statement:
     """Begin a bulk redrive, or preview it."""
-    return _rows("redrive_where", {**filters, **pace, "dry_run": dry_run or None})
+    arguments = {**filters, **pace, "dry_run": dry_run or None}
+    return replace(_rows("redrive_where", arguments), is_bulk=True)
 
 
 def purge(task_id: UUID, reason: str | None) -> Statement:
@@ -382,7 +385,7 @@ def start_purge(
 ) -> Statement:
     """Begin a bulk purge that goes on by itself, or preview it."""
     how = {"reason": reason, "expected": expected, "dry_run": dry_run or None}
-    return _rows("start_purge", {**filters, **how})
+    return replace(_rows("start_purge", {**filters, **how}), is_bulk=True)
 
 
 def purges(max_rows: int, after: UUID | None = None) -> Statement:

@@ -20,10 +20,10 @@ from rdq_runner.text.logs import say
 from rdq_server.api import reports
 from rdq_server.api.calls import Call
 from rdq_server.api.contract import route
-from rdq_server.api.delivery import Claimed, claimed_task, deliver, departure
+from rdq_server.api.delivery import Claimed, claimed_task, deliver
 from rdq_server.api.reports import Label, Lease, Queues, ReportList
 from rdq_server.api.shapes import Input, Seconds, answer
-from rdq_server.bodies import MOST_BYTES
+from rdq_server.bodies import MOST_BYTES, departure
 from rdq_server.database import GRACE_SECONDS, Row
 from rdq_server.hub import Subscription
 from rdq_server.problems import Problem

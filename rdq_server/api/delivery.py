@@ -9,7 +9,7 @@ from uuid import UUID
 import msgspec
 from msgspec import UNSET, Raw, Struct
 from starlette.responses import Response
-from starlette.types import Receive, Send
+from starlette.types import Send
 
 from rdq_server.api.reports import Reported
 from rdq_server.api.shapes import JSON, Time, shaped
@@ -59,12 +59,6 @@ def claimed_task(row: Row) -> ClaimedTask:
     """Convert a row of ``rdq.exchange``."""
     readable = _readable(row["payload"], row["content_type"])
     return shaped(ClaimedTask, row, payload_base64=row["payload"], payload=readable)
-
-
-async def departure(receive: Receive) -> None:
-    """Return when the client has left. The body must have been read."""
-    if (await receive())["type"] != "http.disconnect":
-        await asyncio.Future()  # a middleware repeats the body, so we will never know
 
 
 async def deliver(

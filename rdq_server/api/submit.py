@@ -36,6 +36,8 @@ MOST_LINES: Final = 1000
 # One task can cause these. Any other status is about the whole request.
 _ABOUT_A_TASK: Final = (400, 409, 413, 422)
 _NUL: Final = re.compile(rb"(?<!\\)(?:\\\\)*+\\u0000")
+# Bytes 4 to 7 of an id that comes from a key. Anybody can compute one, so nobody may give it.
+_FROM_A_KEY: Final = bytes.fromhex("7264 8710")
 
 Attempts = Annotated[int, Meta(ge=1, le=10_000)]
 Key = Annotated[str, Meta(min_length=1, max_length=1024)]
@@ -116,6 +118,7 @@ async def submit_payload(call: Call, queue: Name, handler: Name, headers: TaskHe
 
     With an `Idempotency-Key` you can safely repeat the request for as long as the task is kept. The
     key belongs to your role and the queue. Using it for another handler or payload is a 422.
+    A key is not remembered if its task has `joined` another: once that has ended, it is new again.
     """
     task = structs.asdict(headers)
     for name in (*RequestHeaders.__struct_fields__, "delay"):
@@ -146,7 +149,8 @@ async def submit(call: Call, queue: Name, query: BatchQuery, headers: RequestHea
     `atomic=false` the others are stored, the status is 200, and a refused line gets a problem.
 
     An `Idempotency-Key` gives an id to each task that has no `task_id`. In a batch the id depends
-    on the number of the line, so repeat a batch with its lines in the same places.
+    on the number of the line, so repeat a batch with its lines in the same places. The same
+    key for a single task and for a batch makes different tasks.
     """
     if call.media_type(JSON, NDJSON) == JSON:
         return await _submit_one(call, queue, headers, _task(await call.body()))
@@ -165,12 +169,15 @@ def idempotent_id(role: str, queue: str, key: str, line: int | None) -> UUID:
     parts = [part.encode() for part in (role, queue, key, "" if line is None else str(line))]
     framed = b"".join(len(part).to_bytes(4, "big") + part for part in parts)
     digest = bytearray(hashlib.sha256(framed).digest()[:16])
-    digest[6], digest[8] = digest[6] & 0x0F | 0x80, digest[8] & 0x3F | 0x80
+    digest[4:8], digest[8] = _FROM_A_KEY, digest[8] & 0x3F | 0x80
     return UUID(bytes=bytes(digest))
 
 
 def _task(text: bytes) -> Arguments:
     task = structs.asdict(decoded(text, NewTask))
+    if task["task_id"] and task["task_id"].bytes[4:8] == _FROM_A_KEY:
+        detail = "this task_id is reserved for an Idempotency-Key"
+        raise Problem(409, detail, "Send that key, or give another id.", code="RD005")
     written, binary = bytes(task["payload"]), task.pop("payload_base64")
     if binary is not None and written in (b"", b"null"):
         task["payload"], content_type = binary, "application/octet-stream"

@@ -21,9 +21,9 @@ begin
   perform rdq._require_all_queues('admin');
   perform rdq._check_token(role, actor, expires_at);
   perform rdq._forget_lost_tokens();
-  insert into rdq.token (id, secret_hash, role, as_owner, actor, note, created_at, expires_at)
+  insert into rdq.token (id, secret_hash, role, role_name, as_owner, actor, note, created_at, expires_at)
   values (
-    token_id, sha256(convert_to(secret, 'UTF8')), rdq._role(role), rdq._reaches_owner(rdq._role(role)),
+    token_id, sha256(convert_to(secret, 'UTF8')), rdq._role(role), role::name, rdq._reaches_owner(rdq._role(role)),
     coalesce(actor, format('%s (token %s)', rdq._role(role), token_id)), rdq._clip_message(note), clock_timestamp(), expires_at
   );
   insert into rdq.token_use (id) values (token_id);
@@ -35,7 +35,7 @@ $$;
 comment on function rdq.create_token(text, text, timestamptz, text) is
 'Returns a new token, `rdq_<id>_<secret>`, with which a client of the server acts as the role. It cannot be shown
 again. `actor` (up to 240 bytes) is the name that the audit records for its requests; by default, that is the role
-and the id. Without `expires_at`, the token is valid until it is revoked.
+and the id. Without `expires_at`, the token is valid until it is revoked, or its role is renamed or dropped.
 
 You must be an admin of every queue. For a superuser, or a role with the rights of the schema''s owner, you must also
 be a member of that role. Errors: RD002, RD003, RD007.';
@@ -70,13 +70,13 @@ admin of every queue. Errors: RD003, RD007, RD010.';
 create or replace view rdq.tokens with (security_barrier) as
 select t.id, r.rolname::text as role, t.actor, t.note, t.created_at, t.expires_at, u.last_used_at
 from rdq.token t
-left join pg_catalog.pg_roles r on r.oid = t.role
+left join pg_catalog.pg_roles r on r.oid = t.role and r.rolname = t.role_name
 left join rdq.token_use u on u.id = t.id
 where coalesce('%' = any ((select rdq._queue_patterns('admin'))::text[]), true)
 order by t.created_at, t.id;
 
 comment on view rdq.tokens is
-'The tokens that have not been revoked, for admins of every queue. `role` is null if the role was dropped.
+'The tokens that have not been revoked, for admins of every queue. `role` is null if the role was dropped or renamed.
 `last_used_at` is written at most once a minute, and not by transactions that are read-only, serializable or rolled
 back.';
 
@@ -128,12 +128,12 @@ begin
   then
     return null;
   end if;
-  return (select r.rolname::text from pg_roles r where r.oid = token.role::oid);
+  return (select r.rolname::text from pg_roles r where r.oid = token.role::oid and r.rolname = token.role_name);
 end
 $$;
 
 comment on function rdq._role_of_token(rdq.token) is
-'Returns the present name of a token''s role, or null if this session may not use the token now.';
+'Returns the name of a token''s role, or null if this session may not use the token now.';
 
 create or replace function rdq._reaches_owner(role regrole) returns boolean
 language sql stable
@@ -196,7 +196,7 @@ comment on function rdq._check_token(text, text, timestamptz) is
 
 create or replace function rdq._audited_token(token rdq.token) returns jsonb
 language sql stable
-return to_jsonb(token) - '{secret_hash,as_owner}'::text[]
+return to_jsonb(token) - '{secret_hash,role_name,as_owner}'::text[]
   || jsonb_build_object('last_used_at', (select u.last_used_at from rdq.token_use u where u.id = token.id));
 
 comment on function rdq._audited_token(rdq.token) is 'Returns what the audit keeps of a token: neither secret nor hash.';

@@ -252,7 +252,7 @@ returns table (redrive_id uuid, state text, matched bigint, sent bigint, skipped
 language plpgsql
 as $$
 begin
-  if dry_run then
+  if dry_run is not false then
     perform rdq._check_order(run);
     return query
     select

@@ -231,6 +231,8 @@ as $$
   cross join lateral (
     select statement_timestamp() - least(
       (select r.checked_at from rdq.claim_request r where r.queue = q.queue order by r.checked_at limit 1),
+      -- A few counts that were never added up do no harm.
+      (select c.last_at from rdq.death_count c where c.queue = q.queue and not c.folded offset 1000 limit 1),
       (
         -- A task may have been submitted long after its deadline.
         select greatest(d.give_up_at, (select t.created_at from rdq.task t where t.id = d.task_id))
@@ -246,7 +248,7 @@ as $$
 $$;
 
 comment on function rdq._doctor_upkeep(text[]) is
-'Finds queues in which nobody ticks: tasks wait beyond their deadline, or the requests of old claims are still kept.';
+'Finds queues in which nobody ticks: tasks wait beyond their deadline, or old claim requests or counts of deaths pile up.';
 
 create or replace function rdq._doctor_ended(patterns text[])
 returns table (severity text, subject text, finding text, advice text)

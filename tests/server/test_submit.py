@@ -113,7 +113,7 @@ def test_an_idempotency_key_makes_one_task_for_each_role(
 
 
 def test_the_id_of_a_key_is_unambiguous_and_never_changes() -> None:
-    assert str(idempotent_id("r", "q", "k", None)) == "cab11f9c-3fb6-8185-b09b-da06449ddce1"
+    assert str(idempotent_id("r", "q", "k", None)) == "cab11f9c-7264-8710-b09b-da06449ddce1"
     alike = [("r", "q", "k1", None), ("r", "q", "k", 1), ("r", "qk", "1", None)]
     assert len({idempotent_id(*parts) for parts in alike}) == 3
 
