@@ -8,7 +8,7 @@
 #   make lint            what can be seen without running it
 #   make bench           how fast it is, on a private PostgreSQL; ARGS="--only wakeup" for some of it
 #   make docs            the documentation as a site, in build/site
-#   make reference       the references of SQL and the server, and the pictures of the command line again
+#   make reference       the references of SQL and the server, and the pictures of the command line and the console
 
 PYTHON ?= python3
 BIN := .venv/bin
@@ -44,6 +44,7 @@ docs: .venv/docs
 
 reference: .venv/contributing
 	$(BIN)/python -m tools.reference
+	RDQ_TEST_PICTURES=docs/assets/console $(BIN)/pytest -q tests/console/test_pictures.py
 
 clean:
 	rm -rf .venv build dist .mypy_cache .pytest_cache .ruff_cache .hypothesis

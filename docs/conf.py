@@ -16,6 +16,7 @@ project = "rdq"
 release = metadata.version("rdq-runner")
 
 extensions = ["myst_parser", "sphinx.ext.autodoc"]
+myst_enable_extensions = ["html_image"]  # for pictures that follow the theme, by their class
 myst_heading_anchors = 4
 
 # Docstrings write names of Python in single backticks.

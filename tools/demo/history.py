@@ -57,13 +57,18 @@ def fill(dsn: str) -> None:
             submit(db, [order(random, hour) for _ in range(count)], random)
             _work(db, RUNNERS[hour % 2], shop.OLD if hour < RELEASE else shop.NEW)
             db.execute("select rdq.tick()")
-        for runner in RUNNERS:
-            db.execute(
-                "select rdq.runner_seen(%s, %s, rdq.version(), %s, %s, 16)",
-                [runner, f"{runner}.internal", shop.NEW, list(SETTINGS)],
-            )
+        show_runners(db)
         db.execute("vacuum analyze")
         db.execute("select rdq.refresh_queue_stats()")
+
+
+def show_runners(db: Connection) -> None:
+    """Let the shop's runners count as alive for a while."""
+    for runner in RUNNERS:
+        db.execute(
+            "select rdq.runner_seen(%s, %s, rdq.version(), %s, %s, 16)",
+            [runner, f"{runner}.internal", shop.NEW, list(SETTINGS)],
+        )
 
 
 def order(random: Random, hour: int = len(ORDERS)) -> shop.Order:

@@ -1,0 +1,18 @@
+"""The demo's shop after its bad day, for tests that look at the console."""
+
+from tests.support.servers import Site
+from tools.demo import history
+
+
+def main_pages(site: Site) -> dict[str, str]:
+    """Play the day, and return the addresses of the pages that the documentation shows."""
+    history.fill(site.dsn)
+    cause = site.value("select fingerprint from rdq.dead_letters('payments')")
+    return {
+        "overview": "/",
+        "causes": "/causes",
+        "cause": f"/causes/{cause}",
+        "letter": site.value("select '/tasks/' || task_id from rdq.dead_letters('payments')"),
+        "dry-run": f"/redrives/new?queue=payments&fingerprint={cause}",
+        "halted": site.value("select '/redrives/' || redrive_id from rdq.redrives"),
+    }
