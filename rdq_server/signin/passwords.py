@@ -4,7 +4,7 @@ import asyncio
 import ipaddress
 import logging
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -29,6 +29,7 @@ class Passwords:
         self._places = asyncio.Semaphore(MOST_AT_ONCE)
         self._failures: Counter[tuple[str, ...]] = Counter()
         self._window_ends = 0.0
+        self._known: deque[tuple[str, str]] = deque(maxlen=10_000)
 
     async def verify(self, name: str, password: str, client: str) -> None:
         """Raise a `Problem` unless PostgreSQL asks for this password and accepts it."""
@@ -37,6 +38,8 @@ class Passwords:
             raise _wrong()
         where = _network(client)
         keys = [("address and name", where, name), ("address", where), ("name", name), ("server",)]
+        if (where, name) in self._known:  # or strangers could keep the person on call out
+            del keys[1:]
         failures = self._admit(keys)
         failures.update(keys)  # in advance, or concurrent guesses would all be admitted
         if not await self._is_asked_for(name, password):
@@ -46,6 +49,7 @@ class Passwords:
                 "In pg_hba.conf, use scram-sha-256 instead of trust, peer or cert for this login.",
             )
         failures.subtract(keys)
+        self._known.append((where, name))
 
     def _admit(self, keys: list[tuple[str, ...]]) -> Counter[tuple[str, ...]]:
         now = time.monotonic()

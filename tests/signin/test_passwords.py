@@ -91,3 +91,12 @@ def test_a_browser_that_drops_the_cookie_is_told_so(visitor: Visitor) -> None:
     address = visitor.sign_in("night_shift").headers["location"]
     visitor.cookies.clear()
     assert "did not keep the cookie" in visitor.ask(address).text
+
+
+def test_strangers_with_many_addresses_do_not_lock_out_a_known_one(strict: Site) -> None:
+    with strict.serve("--trusted-proxy=127.0.0.1") as api:
+        person = Visitor(api)
+        person.sign_in("lookers")
+        wait_until(lambda: Visitor(api).sign_in("lookers", "wrong").status_code == 429)
+        assert person.sign_in("lookers").status_code == 303
+        wait_until(lambda: person.sign_in("lookers", "wrong").status_code == 429)
