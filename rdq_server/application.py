@@ -19,6 +19,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from rdq_runner.text.logs import say
 from rdq_server import api, console, problems
+from rdq_server.api.calls import PREFIX
 from rdq_server.service import Service
 from rdq_server.settings import Settings
 from rdq_server.upkeep import keep_up
@@ -42,9 +43,9 @@ class Application:
             routes += console.routes(self.service)
         self._router = Router(routes, redirect_slashes=False, lifespan=self._running)
         self._background: asyncio.Task[None] | None = None
-        self._http: ASGIApp = self._answer
+        self._api: ASGIApp = self._answer
         if settings.cors_origins:
-            self._http = CORSMiddleware(
+            self._api = CORSMiddleware(
                 self._answer,
                 allow_origins=settings.cors_origins,
                 allow_methods=["GET", "POST", "DELETE"],
@@ -60,8 +61,12 @@ class Application:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handle a request or a lifespan."""
-        handle = self._http if scope["type"] == "http" else self._router
         root = scope.get("root_path", "") + self.service.settings.prefix
+        handle: ASGIApp = self._router
+        if scope["type"] == "http":
+            # CORS is not for the console: a proxy may know a person without any cookie.
+            is_api = scope["path"].removeprefix(root).startswith(PREFIX)
+            handle = self._api if is_api else self._answer
         await handle({**scope, "app": self, "root_path": root}, receive, send)
 
     @asynccontextmanager
