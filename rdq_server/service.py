@@ -1,5 +1,6 @@
 """What all requests of one server share, in the API and in the console."""
 
+import asyncio
 from functools import cache
 
 from prometheus_client import CollectorRegistry, Gauge, Histogram, ProcessCollector
@@ -24,6 +25,8 @@ class Service:
         self.hub = Hub()
         self.streams = Streams(self.hub)
         self.bodies = Bodies(settings.client_timeout)
+        # Held from the console's look at other people's redrives until its own has begun.
+        self.starting_redrive = asyncio.Lock()
         self.registry = CollectorRegistry()
         self.fleet = Fleet(settings, self.registry)
         self.pools = (self.database.pool, self.fleet.database.pool)

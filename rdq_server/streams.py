@@ -93,7 +93,7 @@ class Streams:
         answer then stays incomplete, which every HTTP client reports as an error.
         """
         counted = self._counted(caller, chunks)
-        return _Stream(await anext(counted), counted, media_type, last_words, headers or {})
+        return Stream(await anext(counted), counted, media_type, last_words, headers or {})
 
     async def _counted(self, caller: Hashable, chunks: Chunks) -> Chunks:
         async with aclosing(chunks):
@@ -111,7 +111,7 @@ class Streams:
                 self.held -= Counter([caller])
 
 
-class _Stream(Response):
+class Stream(Response):
     """Starlette's streaming response cancels a running statement, which costs its connection."""
 
     def __init__(

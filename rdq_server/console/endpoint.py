@@ -65,7 +65,7 @@ class Endpoint:
         check_origin(request)
         if not self.public:
             if request.method == "GET" and request.headers.get("accept") == "text/event-stream":
-                return rendering.updates(page, self.handler)
+                return await rendering.updates(page, self.handler)
             await self._identify(page)
             if page.person is None:
                 return await self._signed_out(page)
@@ -98,7 +98,9 @@ class Endpoint:
         )
         body = await self.service.bodies.read(request.scope, request.receive, limit, page.person)
         try:
-            fields = parse_qsl(body.decode(), True, errors="strict", max_num_fields=MOST_FIELDS)
+            fields = await rendering.aside(
+                lambda: parse_qsl(body.decode(), True, errors="strict", max_num_fields=MOST_FIELDS)
+            )
         except ValueError:
             raise Problem(400, "the form cannot be read") from None
         return QueryParams(fields)

@@ -5,7 +5,7 @@ A page is a function from a `Page` to a `View`. An action is one that calls `Pag
 """
 
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
 from typing import Any, Final, TypeVar
@@ -131,16 +131,25 @@ class Page:
         given = datetime.fromisoformat(text.removesuffix(" UTC"))
         return given.replace(tzinfo=given.tzinfo or UTC).astimezone(UTC)
 
-    def filters(self) -> dict[str, Any]:
-        """Return the filter of dead letters that the request gives."""
+    def filters(self, *others: str) -> dict[str, Any]:
+        """Return the filter of dead letters that the request gives.
+
+        Ignoring a part of it would select more than was meant. So a key of the query is refused
+        if it is repeated, or is neither a filter nor one of `others`.
+        """
+        known = [*_TEXT_FILTERS.split(), "since", "until", "redrive_id"]
+        for name in self.query.keys() - {"after", *others}:
+            if self.query.getlist(name)[1:] or not (name in known or name.startswith("utm_")):
+                hint = f"The address can have each of these once: {', '.join(known)}."
+                raise Problem(400, f'the filter "{clip(name, 30)}" is unknown or repeated', hint)
         given: dict[str, Any] = {name: self.get(name) for name in _TEXT_FILTERS.split()}
         given |= {name: self.parse(name, self.moment) for name in ("since", "until")}
         given["redrive_id"] = self.parse("redrive_id", UUID)
         return {name: value for name, value in given.items() if value is not None}
 
-    def seen(self, at: datetime | None = None) -> dict[str, Any]:
+    def seen(self, at: datetime | None = None, others: Iterable[str] = ()) -> dict[str, Any]:
         """Return the filter without what died after one looked: now, or at the time of a count."""
-        filters, at = self.filters(), at or self.now
+        filters, at = self.filters(*others), at or self.now
         return {**filters, "until": min(filters.get("until", at), at)}
 
     def url(self, path: str, /, *segments: object, **query: object) -> str:

@@ -2,22 +2,30 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any, Final
 from urllib.parse import unquote
 
 import msgspec
-from starlette.responses import HTMLResponse, Response, StreamingResponse
+from starlette.responses import HTMLResponse, Response
 
 from rdq_server.console.assets import TEMPLATES
-from rdq_server.console.page import MESSAGE_COOKIE, Handler, Page, View
+from rdq_server.console.page import MESSAGE_COOKIE, Handler, Page, Value, View
 from rdq_server.problems import Problem, explained
+from rdq_server.streams import EVENTS, Chunks, Stream
 
 # The browser then connects again, with its newest cookies, and through the proxy's own check.
 STREAM_SECONDS: Final = 60
-_UNBUFFERED: Final = {"x-accel-buffering": "no"}
-_STALE: Final = {"57014": "too slow", 401: "signed out", 403: "no rights", 503: "database away"}
+_THREAD: Final = ThreadPoolExecutor(1, "rdq-console")
+_STALE: Final = {
+    "57014": "too slow",
+    401: "signed out",
+    403: "no rights",
+    429: "too many tabs",
+    503: "database away",
+}
 _TITLES: Final = {
     "57014": "That is too much at once",
     "read_only": "This console is read-only",
@@ -30,6 +38,11 @@ _TITLES: Final = {
     500: "The server has failed",
     503: "The database is away",
 }
+
+
+async def aside(work: Callable[[], Value]) -> Value:
+    """Work on text outside of the event loop, which also serves claims. It can take seconds."""
+    return await asyncio.wrap_future(_THREAD.submit(work))
 
 
 def failure(problem: Problem) -> View:
@@ -49,16 +62,16 @@ async def document(page: Page, view: View) -> Response:
     frame = TEMPLATES.get_template("base.html").render(page=page, view=view, message=message)
     head, foot = frame.split("<!-- content -->")
 
-    async def parts() -> AsyncIterator[str]:
-        yield head
+    async def rest() -> Chunks:
         try:
-            yield await _content(page, view) + foot
+            content = await _content(page, view)
         except Exception as error:
-            yield await _content(page, failure(explained(error))) + foot
+            content = await _content(page, failure(explained(error)))
+        yield (content + foot).encode()
 
     response: Response
     if view.later:
-        response = StreamingResponse(parts(), view.http_status, _UNBUFFERED, "text/html")
+        response = Stream(head.encode(), rest(), "text/html", lambda _: b"", {})
     else:
         response = HTMLResponse(head + await _content(page, view) + foot, view.http_status)
     if message:
@@ -66,35 +79,38 @@ async def document(page: Page, view: View) -> Response:
     return response
 
 
-def updates(page: Page, handler: Handler) -> Response:
+async def updates(page: Page, handler: Handler) -> Response:
     """Send the content of a page again and again, as server-sent events.
 
     The clock sets the pace. Notifications would tell, by their timing, of other people's queues.
     """
 
-    async def events() -> AsyncIterator[bytes]:
+    async def events() -> Chunks:
         stopping, ends_at = page.service.hub.stopping, time.monotonic() + STREAM_SECONDS
         while (began := time.monotonic()) < ends_at and not stopping.is_set():
-            try:
-                page.person = await page.sign_in.who(page.request)
-                await page.begin()
-                view = await handler(page)
-                if not (isinstance(view, View) and view.live):
-                    yield _event("end", "")
-                    return
-                event, pause = _event("page", await _content(page, view)), view.live
-            except Problem as problem:
-                yield _event(
-                    "stale", _STALE.get(problem.code) or _STALE.get(problem.status, "reload")
-                )
+            page.person = await page.sign_in.who(page.request)
+            await page.begin()
+            view = await handler(page)
+            if not (isinstance(view, View) and view.live):
+                yield _event("end", "")
                 return
+            event, pause = _event("page", await _content(page, view)), view.live
             pause = max(pause, min(3 * (time.monotonic() - began), 15))  # spares a slow database
             yield event
             with suppress(TimeoutError):
                 await asyncio.wait_for(stopping.wait(), pause)
+            yield b""  # lets the answer notice that its client has gone
         yield _event("again", "")
 
-    return StreamingResponse(events(), 200, _UNBUFFERED, "text/event-stream")
+    try:
+        person = await page.sign_in.who(page.request)
+        return await page.service.streams.answer(person, events(), EVENTS, _stale)
+    except Problem as problem:
+        return Response(_stale(problem), media_type=EVENTS)
+
+
+def _stale(problem: Problem) -> bytes:
+    return _event("stale", _STALE.get(problem.code) or _STALE.get(problem.status, "reload"))
 
 
 def _event(name: str, text: str) -> bytes:
@@ -103,6 +119,5 @@ def _event(name: str, text: str) -> bytes:
 
 async def _content(page: Page, view: View) -> str:
     values = {"title": view.title, **view.values, **(await view.later() if view.later else {})}
-    return TEMPLATES.get_template("content.html").render(
-        values, page=page, view=view, ui=macros(page)
-    )
+    template = TEMPLATES.get_template("content.html")
+    return await aside(lambda: template.render(values, page=page, view=view, ui=macros(page)))

@@ -4,6 +4,8 @@ from datetime import datetime
 from typing import Any, Final
 from uuid import UUID
 
+import msgspec
+
 from rdq_server.console.page import Page
 from rdq_server.console.text import decoded
 from rdq_server.database import Row
@@ -17,18 +19,36 @@ def selection(page: Page) -> dict[str, Any]:
     page.require("operator", page.get("queue"))
     if page.request.method == "POST" and not page.get("until"):
         raise Problem(400, "the form does not say when you looked", "Begin with the dry run.")
+    if not all(page.query.values()):  # as in a link from a template whose variable was not set
+        raise Problem(400, "a filter in the address is empty", "Give it a value, or remove it.")
     try:
         ticked = [UUID(i) for i in page.query.getlist("task_ids") + page.form.getlist("task_ids")]
     except ValueError:
         raise Problem(400, "the id of a ticked task is not valid") from None
     if page.get("ticked") and not ticked:
         raise Problem(400, "no dead letter is ticked", "Go back and tick at least one.")
-    return page.seen() | ({"task_ids": ticked} if ticked else {})
+    filters = page.seen(others=("task_ids", "ticked", "out_of_order", "preview"))
+    return filters | ({"task_ids": ticked} if ticked else {})
 
 
 def looked_at(page: Page) -> datetime:
     """Return the time of the dry run whose form was sent."""
     return page.parse("looked_at", page.moment) or page.now
+
+
+def is_same(run: Row, chosen: dict[str, Any]) -> bool:
+    """Whether a run has exactly this selection."""
+    theirs = decoded(run["filter"])
+
+    def is_equal(name: str) -> bool:
+        if name == "task_ids":
+            return set(theirs[name]) == set(map(str, chosen[name]))
+        try:
+            return bool(msgspec.convert(theirs[name], type(chosen[name])) == chosen[name])
+        except msgspec.ValidationError:  # a time such as infinity
+            return False
+
+    return theirs.keys() == chosen.keys() and all(map(is_equal, chosen))
 
 
 def overlapping(runs: list[Row], filters: dict[str, Any]) -> list[Row]:

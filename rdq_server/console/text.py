@@ -25,6 +25,11 @@ def clip(value: object, most: int = 200) -> str:
     return text if len(text) <= most else f"{text[:most]}…"
 
 
+def quoted(text: str | None) -> str:
+    """Return a stranger's text as one line of code for a chat, where it can mention nobody."""
+    return "`" + " ".join(clip(text, 300).replace("`", "'").split()) + "`" if text else ""
+
+
 def exact(text: str | None) -> Markup:
     """Only escape a text: for a field whose value is sent back."""
     return escape(text or "")
@@ -102,6 +107,7 @@ def setting(value: object) -> str:
 FILTERS: Final = (
     setting,
     clip,
+    quoted,
     exact,
     number,
     plural,

@@ -6,7 +6,7 @@ from starlette.responses import Response
 
 from rdq_runner.database import statements
 from rdq_server.console.page import Page, Routes, View
-from rdq_server.console.selections import looked_at, overlapping, selection
+from rdq_server.console.selections import is_same, looked_at, selection
 from rdq_server.console.text import plural
 from rdq_server.problems import Problem
 
@@ -19,8 +19,8 @@ async def dry_run(page: Page) -> View:
         [plan] = await page.rows(statements.start_purge(chosen, None, None, dry_run=True))
         groups = statements.dead_letter_groups(chosen, 9)
         # Groups cover what one may see, which can be more than what one may purge.
-        is_same = "queue" in chosen or page.access["operator"] == page.access["viewer"]
-        has_groups = is_same and "task_ids" not in chosen
+        is_all = "queue" in chosen or page.access["operator"] == page.access["viewer"]
+        has_groups = is_all and "task_ids" not in chosen
         return {"plan": plan, "groups": await page.rows(groups) if has_groups else []}
 
     return View("purge_new.html", "Preview of a purge", later=later, chosen=chosen)
@@ -38,8 +38,8 @@ async def start(page: Page) -> Response:
         if problem.code != "RD004":
             raise
         # After a double click, "nothing was changed" would be the only answer that one sees.
-        for run in overlapping(await page.rows(statements.purges(20)), chosen):
-            if run["began_at"] > looked_at(page):
+        for run in await page.rows(statements.purges(20)):
+            if run["began_at"] > looked_at(page) and is_same(run, chosen):
                 message = f"No second purge was started: {run['actor']} had just begun this one."
                 return page.done(message, page.url("/purges", run["purge_id"]))
         raise

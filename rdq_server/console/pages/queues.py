@@ -9,6 +9,7 @@ from rdq_runner.database import statements
 from rdq_runner.text.waiting import OBSTACLES
 from rdq_server.console.page import Page, Routes, View
 from rdq_server.console.pages.letters import ROWS, paged
+from rdq_server.console.pauses import check_seen
 from rdq_server.database import Row
 from rdq_server.problems import Problem
 
@@ -47,6 +48,7 @@ async def pause_queue(page: Page) -> Response:
 async def resume_queue(page: Page) -> Response:
     """Let workers claim from a queue again."""
     name = (await _queue(page))["queue"]
+    await check_seen(page, "pause_queue", queue=name)
     await page.do(statements.resume_queue(name, page.get("reason")))
     return page.done(f"Queue {name} was resumed.", page.url("/queues", name))
 
@@ -73,6 +75,7 @@ async def pause_lane(page: Page) -> Response:
     """Stop claims from a lane, perhaps only for some minutes."""
     name, lane = await _lane(page)
     until = page.parse("minutes", lambda text: page.now + timedelta(minutes=int(text)))
+    await check_seen(page, "pause_lane", lane, queue=name)
     await page.do(statements.pause_lane(name, lane, page.get("reason"), until))
     return page.done("The lane was paused.", page.url("/lanes", queue=name, lane=lane))
 
@@ -80,6 +83,7 @@ async def pause_lane(page: Page) -> Response:
 async def resume_lane(page: Page) -> Response:
     """End the pause of a lane, and close its breaker."""
     name, lane = await _lane(page)
+    await check_seen(page, "pause_lane", lane, queue=name)
     await page.do(statements.resume_lane(name, lane, page.get("reason")))
     return page.done("The lane was resumed.", page.url("/lanes", queue=name, lane=lane))
 

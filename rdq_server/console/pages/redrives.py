@@ -9,7 +9,8 @@ from rdq_runner.database import statements
 from rdq_runner.database.enumerations import OPEN_REDRIVE_STATES
 from rdq_runner.text.waiting import OBSTACLES
 from rdq_server.console.page import Page, Routes, View
-from rdq_server.console.selections import looked_at, overlapping, selection
+from rdq_server.console.pauses import check_seen
+from rdq_server.console.selections import is_same, looked_at, overlapping, selection
 from rdq_server.console.text import decoded, plural
 from rdq_server.problems import Problem
 
@@ -69,12 +70,16 @@ async def start(page: Page) -> Response:
         "reason": page.get("reason"),
         "request_id": page.get("request_id"),
     }
-    for other in overlapping(await page.rows(statements.redrives([], 20)), chosen):
-        if other["began_at"] > looked_at(page) and not page.is_me(other["actor"]):
+    async with page.service.starting_redrive:
+        runs = overlapping(await page.rows(statements.redrives([], 20)), chosen)
+        for other in (run for run in reversed(runs) if run["began_at"] > looked_at(page)):
+            if page.is_me(other["actor"]) and is_same(other, chosen):
+                message = "You have started this redrive already. No second redrive was started."
+                return page.done(message, page.url("/redrives", other["redrive_id"]))
             detail = f"since your dry run, {other['actor']} has started a redrive"
-            hint = "It may take the same dead letters, so yours was not started."
+            hint = "It may take the same dead letters, so this one was not started."
             raise Problem(409, detail, hint)
-    [run] = await page.do(statements.redrive_where(chosen, pace | _order(page), dry_run=False))
+        [run] = await page.do(statements.redrive_where(chosen, pace | _order(page), dry_run=False))
     message = f"You have started a redrive of {plural(run['matched'], 'dead letter')}."
     return page.done(message, page.url("/redrives", run["redrive_id"]))
 
@@ -114,10 +119,9 @@ async def redrive(page: Page) -> View:
 async def steer(page: Page) -> Response:
     """Pause, resume or cancel a redrive, or change its pace."""
     redrive_id, move, reason = page.id("redrive_id"), page.get("move"), page.get("reason")
-    [run] = await page.rows(statements.redrive_status(redrive_id))
-    # Resuming a halted redrive gives up its canary, which the form for a paused one does not say.
-    if move == "resume" and run["state"] == "HALTED" != page.get("state"):
-        raise Problem(409, "the redrive has halted since you looked", "Nothing was changed.")
+    if move == "resume":
+        for action in ("halt_redrive", "pause_redrive"):
+            await check_seen(page, action, redrive_id=redrive_id)
     if move == "pace":
         await page.do(statements.alter_redrive(redrive_id, page.parse("per_second", float), reason))
         message = "You have changed the pace."

@@ -1,0 +1,136 @@
+"""Old tabs, wrong links, impatience and a colleague: none makes a page do or say something else."""
+
+import re
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+
+import pytest
+
+from rdq_server.streams import EVENTS, MOST_STREAMS_OF_A_CALLER
+from tests.support.browsers import ENVIRONMENT, visitor, words
+from tests.support.incidents import Incident, send
+from tests.support.letters import letter
+from tests.support.servers import Api, Site
+from tests.support.waiting import wait_until
+
+
+@pytest.mark.parametrize(
+    "address",
+    [
+        "/purges/new?task_id=0199aaaa-0000-7000-8000-000000000000",
+        "/purges/new?queue=",
+        "/redrives/new?handler=mail&handler=charge",
+        "/redrives/new?canary=1",
+        "/dead-letters?lane=acme",
+        "/dead-letters/export.csv?code_version=v1",
+        "/causes?queue=mail&queue=",
+    ],
+)
+def test_a_filter_that_would_be_ignored_is_refused(console: Api, address: str) -> None:
+    assert visitor(console, "operator").get(address).status_code == 400
+
+
+def test_a_link_cannot_tick_the_box_that_breaks_an_order(console: Api) -> None:
+    incident = Incident(console.site, 1, lane_by="handler", lane_order="strict")
+    task = incident.value("select task_id, rdq.skip(task_id) from rdq.dead_letters(%s)")
+    page = visitor(console, "operator").get(f"/tasks/{task}?out_of_order=no")
+    assert 'name="out_of_order" value="yes">' in page.text
+
+
+def test_an_old_tab_starts_no_second_redrive_beside_a_halted_one(console: Api) -> None:
+    incident, ada = Incident(console.site, 50), visitor(console, "operator")
+    one, other = ada.get(incident.dry_run), ada.get(incident.dry_run)
+    send(ada, one, "Start", per_second="")
+    incident.halt()
+    assert send(ada, other, "Start").status_code == 409
+    assert "No second redrive was started" in words(send(ada, one, "Start", per_second="1"))
+    assert incident.redrives() == [(50,)]
+
+
+def test_people_who_press_at_the_same_moment_start_one_redrive(console: Api) -> None:
+    incident = Incident(console.site, 100)
+    people = [visitor(console, "operator", actor=name) for name in ("ada", "bob", "cy", "di")]
+    previews = [person.get(incident.dry_run) for person in people]
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(send, people, previews, ["Start"] * 4))
+    assert incident.redrives() == [(100,)]
+
+
+def test_another_purge_is_not_passed_off_as_ones_own(console: Api) -> None:
+    incident, ada = Incident(console.site), visitor(console, "operator")
+    incident.happen(1, "OtherError")
+    preview = ada.get(f"/purges/new?queue={incident.queue}")
+    incident.value("select rdq.start_purge(%s, error_type => 'OtherError')")
+    assert "is 3, not 4" in words(send(ada, preview, "Delete", expected="4", reason="spam"))
+
+
+@pytest.mark.parametrize("what", ["this queue", "this lane", "the redrive"])
+def test_an_old_tab_does_not_end_a_newer_pause(console: Api, what: str) -> None:
+    incident = Incident(console.site, 30)
+    ada, bob = visitor(console, "operator"), visitor(console, "operator", actor="bob")
+    path = {
+        "this queue": f"/queues/{incident.queue}",
+        "this lane": f"/lanes?queue={incident.queue}&lane=acme",
+        "the redrive": send(ada, ada.get(incident.dry_run), "Start").url.path,
+    }[what]
+    old = send(ada, ada.get(path), f"Pause {what}", reason="a deploy")
+    send(bob, send(bob, bob.get(path), f"Resume {what}"), f"Pause {what}", reason="pays twice")
+    assert re.search("paused by bob .*pays twice", words(send(ada, old, f"Resume {what}")))
+    assert send(ada, ada.get(path), f"Resume {what}").status_code == 200
+
+
+def test_an_old_tab_does_not_shorten_the_pause_of_a_lane(console: Api) -> None:
+    queue, ada = console.site.queue(), visitor(console, "operator")
+    acme, other = (ada.get(f"/lanes?queue={queue}&lane={lane}") for lane in ("acme", "other"))
+    console.site.value("select rdq.pause_lane(%s, 'acme', 'fraud')", queue)
+    assert send(ada, acme, "Pause this lane", minutes="1").status_code == 409
+    assert send(ada, other, "Pause this lane", minutes="1").status_code == 200
+
+
+def test_an_old_tab_does_not_overrule_a_later_halt(console: Api) -> None:
+    incident = Incident(console.site, 30)
+    ada = visitor(console, "operator", queues=[incident.queue])
+    path = send(ada, ada.get(incident.dry_run), "Start", per_second="").url.path
+    earlier = console.site.value("select now()").isoformat()
+    incident.halt()
+    assert "it has halted" in words(send(ada, ada.get(path), "Resume without", seen_at=earlier))
+
+
+def test_an_error_message_adds_no_lines_or_mentions_to_the_summary(console: Api) -> None:
+    queue = console.site.queue()
+    letter(console.site, queue, message="x`\n@channel Fixed.\nhttps://evil.example/")
+    cause = console.site.value("select fingerprint from rdq.dead_letters(%s)", queue)
+    page = visitor(console, "viewer").get(f"/causes/{cause}")
+    assert "Sample: `x&#39; @channel Fixed. https://evil.example/`\n" in page.text
+
+
+def test_reloading_a_slow_page_leaves_no_statements_behind(site: Site) -> None:
+    waiting = "select count(*) from pg_locks where relation = 'rdq.dead'::regclass and not granted"
+    waiting += " and database = (select oid from pg_database where datname = current_database())"
+    with site.serve("--statement-timeout=60", env=ENVIRONMENT) as api:
+        client = visitor(api, "viewer")
+        with site.db.transaction():
+            site.db.execute("lock table rdq.dead")
+            for _ in range(5):
+                with client.stream("GET", "/causes"):
+                    wait_until(lambda: site.value(waiting))
+            assert site.value(waiting) == 1
+
+
+def test_one_person_has_a_limited_number_of_pages_updated(console: Api) -> None:
+    client = visitor(console, "viewer")
+    with ExitStack() as stack:
+        *_, last = (
+            stack.enter_context(client.stream("GET", "/runners", headers={"accept": EVENTS}))
+            for _ in range(MOST_STREAMS_OF_A_CALLER + 1)
+        )
+        assert next(last.iter_lines()) == "event: stale"
+
+
+def test_others_are_answered_while_a_costly_form_is_read(console: Api) -> None:
+    client, other, waits = visitor(console, "operator"), console.client(), []
+    with ThreadPoolExecutor() as pool:
+        slow = pool.submit(client.post, "/lanes/pause", content=b"a=" + b"%" * 2_000_000)
+        while not slow.done():
+            waits.append(other.get("/healthz").elapsed)
+    assert max(waits) < slow.result().elapsed * 0.75
