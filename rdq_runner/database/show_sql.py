@@ -64,7 +64,8 @@ def _literal(value: object) -> str:
 
 def _quoted(text: str) -> str:
     quoted = "'" + text.replace("'", "''") + "'"
-    if all(map(is_visible, text)):
+    # With standard_conforming_strings off, a backslash in a plain literal could end it early.
+    if all(map(is_visible, text)) and "\\" not in text:
         return quoted
     # Control characters are escaped, so that the terminal does not act on them.
     return "E" + "".join(c if is_visible(c) else _escape(c) for c in quoted.replace("\\", "\\\\"))

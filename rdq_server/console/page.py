@@ -66,7 +66,9 @@ class Page:
     def __init__(self, request: Request, service: Service, sign_in: SignIn, counts: Counts) -> None:
         self.request, self.service, self.sign_in, self._counts = request, service, sign_in, counts
         self.origin, self.prefix = origins.own_origin(request), origins.prefix(request)
-        self.path: str = request.scope["path"].removeprefix(unquote(self.prefix)) or "/"
+        self.path: str = "/" + request.scope["path"].removeprefix(
+            f"{unquote(self.prefix)}/"
+        ).lstrip("/")
         self.query, self.form = request.query_params, QueryParams()
         self.person: Person | None = None
         self.access: dict[str, list[str]] = {}
@@ -165,7 +167,7 @@ class Page:
     def here(self, **changes: object) -> str:
         """Return the address of this page with other values in its query. None removes one."""
         query = {name: list(filter(None, self.query.getlist(name))) for name in self.query}
-        return self.url("/" + self.path.lstrip("/"), **{**query, **changes})
+        return self.url(self.path, **{**query, **changes})
 
     def back(self) -> str:
         """Return the address of the console's page from which the visitor came."""

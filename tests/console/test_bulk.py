@@ -106,6 +106,7 @@ def test_a_read_only_console_under_a_prefix_has_its_links_there_and_no_buttons(
     with console.site.serve("--read-only", "--prefix", "/ops", env=ENVIRONMENT) as api:
         client = visitor(api, "operator")
         shown = "".join(client.get(path).text for path in ("/", incident.causes, incident.cause))
+        assert "no page at this address" in words(client.get("/opsx"))
         assert "This console is read-only" in words(client.get(incident.dry_run))
     assert "Deaths by code version" in shown
     assert not re.search(r'(href|src|action)="(?!#|/ops/)|/ops/ops|/new|/note', shown)

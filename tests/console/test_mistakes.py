@@ -6,6 +6,8 @@ from contextlib import ExitStack
 
 import pytest
 
+from rdq_runner.database.show_sql import pasteable
+from rdq_runner.database.statements import Statement
 from rdq_server.streams import EVENTS, MOST_STREAMS_OF_A_CALLER
 from tests.support.browsers import ENVIRONMENT, visitor, words
 from tests.support.incidents import Incident, send
@@ -134,3 +136,11 @@ def test_others_are_answered_while_a_costly_form_is_read(console: Api) -> None:
         while not slow.done():
             waits.append(other.get("/healthz").elapsed)
     assert max(waits) < slow.result().elapsed * 0.75
+
+
+@pytest.mark.parametrize("conforming", ["on", "off"])
+def test_no_text_ends_its_literal_in_copied_sql(site: Site, conforming: str) -> None:
+    lane = r"\' \! touch file #"
+    with site.db.transaction():
+        site.db.execute(f"set local standard_conforming_strings = {conforming}")
+        assert site.value(pasteable(Statement("select %(lane)s", {"lane": lane}))) == lane

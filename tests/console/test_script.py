@@ -128,3 +128,13 @@ def test_keys_lead_around_until_they_are_turned_off(console: Api, tabs: Tabs) ->
     expect(page.locator("time").first).to_contain_text("UTC")
     page.keyboard.press("?")
     expect(page.locator("#help")).to_be_hidden()
+
+
+def test_going_back_does_not_move_a_tick_to_another_task(console: Api, tabs: Tabs) -> None:
+    incident, page = Incident(console.site), tabs.open(console, console.site.role("operator"))
+    page.goto(f"/dead-letters?queue={incident.queue}")
+    page.locator(".tick input").first.check()
+    page.goto("/runners")
+    incident.happen(1)
+    page.go_back(wait_until="networkidle")
+    assert not page.locator(".tick input").first.is_checked()
