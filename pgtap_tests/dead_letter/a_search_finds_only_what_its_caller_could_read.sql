@@ -1,7 +1,7 @@
 begin;
 \ir ../helpers/common.psql
 \ir ../helpers/roles.psql
-select plan(17);
+select plan(18);
 
 select rdq.create_queue('q', '{"redact": ["$.card"]}'), rdq.create_queue('r');
 select pg_temp.create_role(c, '{q}') from unnest('{viewer,inspector,admin}'::text[]) c;
@@ -18,6 +18,7 @@ return pg_temp.as_role('rdq_test_' || capability, format($$
   from rdq.search(%L) s, jsonb_array_elements(s.hits) h $$, term));
 
 select is(pg_temp.finds('viewer', left(:'task_id', 28)), 'q task id', 'the beginning of an id');
+select is(pg_temp.finds('viewer', right(:'task_id', 8)), 'q task id', 'its end');
 select is(pg_temp.finds('viewer', d.task_id::text), '', 'but none of a hidden queue') from rdq.dead_letters('r') d;
 select is(pg_temp.finds('viewer', :'redrive_id'), 'q redrive id', 'a redrive');
 select is(pg_temp.finds('viewer', :'fingerprint'), 'q cause fingerprint', 'a fingerprint');

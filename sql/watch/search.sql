@@ -51,8 +51,8 @@ array of objects with `kind` (`task`, `redrive` or `cause`), `id`, `queue` and `
 
 - It looks up `term` as an `id` (8 digits or more), a `fingerprint` (4 or more), and the `dedupe_key` of a live task.
 - Then it reads the tasks that have `status`, in the order of `rdq.tasks`; any status but `DEAD` needs a queue. It
-  finds an equal `dedupe_key`, a `header` whose `name=value` contains the term, and a `payload` that contains it in the
-  first 64 KiB of what `rdq.payload` shows you. Upper and lower case differ.
+  finds the last 8 digits of an `id`, an equal `dedupe_key`, a `header` whose `name=value` contains the term, and a
+  `payload` that contains it in the first 64 KiB of what `rdq.payload` shows you. Upper and lower case differ.
 
 It reads at least one task, and stops at `max_rows` hits, 1,000 tasks, 8 MiB or one second. To go on, give `page` as
 `after`; it is null when all were read. `read_until` is the time of the last task read. `payloads_read` is less than
@@ -136,6 +136,8 @@ begin
   left join lateral (select p.* from rdq.payload(t.id, 65536) p where rdq._permitted(t.queue, inspected) offset 0) p on true
   cross join lateral (
     select case
+      -- The console shows the end of an id, because ids of the same minute begin alike.
+      when right(t.id::text, 8) = term then 'id'
       -- The key of a live task has been looked up.
       when has_ended and t.dedupe_key = term then 'dedupe_key'
       when exists (select from jsonb_each_text(t.headers) h where strpos(h.key || '=' || h.value, term) > 0) then 'header'

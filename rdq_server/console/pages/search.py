@@ -20,7 +20,7 @@ _KEY: Final = re.compile(r"(?!\d{,15}$)[0-9a-f-]{4,36}", re.IGNORECASE)
 
 async def search(page: Page) -> View | Response:
     """Go to what an id or a fingerprint names, or list what contains the term."""
-    term = (page.get("term") or "").strip()
+    term = (page.get("term") or "").strip().removeprefix("…")
     if not _KEY.fullmatch(term):
         return View("search.html", "Search", later=lambda: _results(page, term))
     # A search for one hit ends as soon as an index has found it.
