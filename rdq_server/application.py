@@ -17,7 +17,7 @@ from starlette.middleware.cors import CORSMiddleware
 from starlette.routing import Router
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from rdq_runner.text.logs import say
+from rdq_runner.text.logs import Fields, say_each
 from rdq_server import api, console, problems
 from rdq_server.api.calls import PREFIX
 from rdq_server.service import Service
@@ -26,6 +26,8 @@ from rdq_server.upkeep import keep_up
 
 # Every answer has these, unless it sets them itself.
 USUAL_HEADERS: Final = {b"cache-control": b"no-store", b"x-content-type-options": b"nosniff"}
+# Requests are logged together, because waking the thread of the log for each is expensive.
+LOG_SECONDS: Final = 0.05
 
 
 class Application:
@@ -42,6 +44,7 @@ class Application:
         if settings.console:
             routes += console.routes(self.service)
         self._router = Router(routes, redirect_slashes=False, lifespan=self._running)
+        self._unlogged: list[Fields] = []
         self._background: asyncio.Task[None] | None = None
         self._api: ASGIApp = self._answer
         if settings.cors_origins:
@@ -95,6 +98,7 @@ class Application:
     async def aclose(self) -> None:
         """End the background work, and close all connections to the database."""
         self.stop()
+        self._log_requests()
         if self._background:
             self._background.cancel()
             await asyncio.wait([self._background])
@@ -150,16 +154,21 @@ class Application:
         # The path and the query are left out: a client may have put anything into them.
         route = scope.get("rdq.route", "other")
         self.service.durations(route, status).observe(seconds)
-        say(
-            logging.INFO,
-            "request",
-            route=route,
-            status=status,
-            code=code,
-            seconds=round(seconds, 4),
-            client=(scope.get("client") or [None])[0],
-            token_id=scope.get("rdq.token_id"),
-        )
+        if not self._unlogged:
+            asyncio.get_running_loop().call_later(LOG_SECONDS, self._log_requests)
+        line = {
+            "route": route,
+            "status": status,
+            "code": code,
+            "seconds": round(seconds, 4),
+            "client": (scope.get("client") or [None])[0],
+            "token_id": scope.get("rdq.token_id"),
+        }
+        self._unlogged.append(line)
+
+    def _log_requests(self) -> None:
+        lines, self._unlogged = self._unlogged, []
+        say_each(logging.INFO, "request", lines)
 
 
 @contextmanager

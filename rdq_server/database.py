@@ -8,6 +8,7 @@ import asyncio
 import hashlib
 import re
 from collections.abc import Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from typing import Any, Final, Self
 from weakref import WeakValueDictionary
@@ -124,9 +125,10 @@ class Database:
             share.release()
 
     async def _acquire_share(self, caller: Caller) -> asyncio.Semaphore:
-        share = self._shares.setdefault(caller, asyncio.Semaphore(self._share_size))
+        if (share := self._shares.get(caller)) is None:
+            share = self._shares[caller] = asyncio.Semaphore(self._share_size)
         try:
-            async with asyncio.timeout(self.pool.timeout if share.locked() else None):
+            async with asyncio.timeout(self.pool.timeout) if share.locked() else nullcontext():
                 await share.acquire()
         except TimeoutError:
             raise _no_connection() from None

@@ -116,6 +116,24 @@ class _Server(uvicorn.Server):
         await super().shutdown(sockets)
 
 
+class _Joining:
+    """Writes the head of an answer with the beginning of its body, which saves a packet."""
+
+    def __init__(self, transport: asyncio.Transport) -> None:
+        self._transport = transport
+        self._head: bytes | None = None
+
+    def write(self, data: bytes) -> None:
+        if self._head is None:
+            self._head = data
+        else:
+            self._transport.write(self._head + data)
+            self._head = b""
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._transport, name)
+
+
 class _Protocol(HttpToolsProtocol):
     """Ends connections whose headers are too slow or too large, or whose client does not read."""
 
@@ -199,6 +217,8 @@ class _Protocol(HttpToolsProtocol):
 
     def _start_asgi_task(self, cycle: RequestResponseCycle, app: Any) -> None:
         self._running = cycle
+        if not cycle.waiting_for_100_continue:
+            cycle.transport = cast(asyncio.Transport, _Joining(self.transport))
         super()._start_asgi_task(cycle, app)
 
     def _parse(self, data: bytes) -> None:

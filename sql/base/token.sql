@@ -123,12 +123,13 @@ declare
   needed constant text := case when current_setting('server_version_num')::integer < 160000 then 'member' else 'set' end;
 begin
   if token.expires_at <= clock_timestamp()
+    or rdq._role(token.role_name) is distinct from token.role
     or not pg_has_role(session_user, token.role::oid, needed)
     or rdq._reaches_owner(token.role) and not token.as_owner
   then
     return null;
   end if;
-  return (select r.rolname::text from pg_roles r where r.oid = token.role::oid and r.rolname = token.role_name);
+  return token.role_name;
 end
 $$;
 

@@ -3,6 +3,7 @@
 With RDQ_TEST_FULL=1 it runs at full size and checks the ratio. Do that on an idle machine.
 """
 
+import math
 import os
 import selectors
 import statistics
@@ -14,6 +15,7 @@ from typing import Any
 import psycopg
 from psycopg.conninfo import make_conninfo
 
+from rdq_server.database import SHARE_OF_A_CALLER
 from tests.support.servers import Api, Site
 
 FULL = os.environ.get("RDQ_TEST_FULL") == "1"
@@ -55,11 +57,13 @@ def over_http(api: Api, token: str, queue: str) -> float:
     return TASKS / (time.perf_counter() - began)
 
 
-def test_http_submits_at_least_half_as_fast_as_psycopg(site: Site, api: Api) -> None:
+def test_http_submits_at_least_half_as_fast_as_psycopg(site: Site) -> None:
     role, queue, ratios = site.role("producer"), site.queue(), []
     dsn, token = make_conninfo(site.login_dsn, user=role), site.token(role)
     print("\nfsync is", site.value("show fsync"))
     with ExitStack() as stack:
+        pool_size = math.ceil(CONNECTIONS / SHARE_OF_A_CALLER)
+        api = stack.enter_context(site.serve("--pool-size", str(pool_size)))
         sessions = [
             stack.enter_context(psycopg.connect(dsn, autocommit=True)) for _ in range(CONNECTIONS)
         ]
@@ -72,4 +76,5 @@ def test_http_submits_at_least_half_as_fast_as_psycopg(site: Site, api: Api) -> 
                 memory = api.metric("process_resident_memory_bytes") / 2**20
                 print(f"psycopg {direct:.0f}/s, HTTP {http:.0f}/s, {cpu:.0f} us, {memory:.1f} MiB")
     assert site.value("select count(*) from rdq.task") == 2 * ROUNDS * TASKS
+    print(f"median ratio {statistics.median(ratios):.2f}")
     assert not FULL or statistics.median(ratios) >= 0.5
