@@ -31,6 +31,9 @@ _MOST_GROUPS = 100
     "--batch", type=click.IntRange(1, 10000), help="Tasks per transaction.  [default: 10000]"
 )
 @click.option("--background", is_flag=True, help="Start the purge, and let runners finish it.")
+@click.option(
+    "--expected", type=int, metavar="N", help="Delete nothing unless exactly N dead letters match."
+)
 @click.option("--dry-run", is_flag=True, help="Show what would be deleted, and delete nothing.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @click.option("--reason", help="Reason to record in the audit.")
@@ -42,6 +45,7 @@ def purge(
     everything: bool,
     batch: int | None,
     background: bool,
+    expected: int | None,
     dry_run: bool,
     yes: bool,
     reason: str | None,
@@ -61,9 +65,9 @@ def purge(
     if background and (task_id or batch):
         raise click.UsageError("--background cannot be combined with a TASK_ID or --batch")
     if task_id is not None:
-        if filter_ or everything or dry_run or batch:
+        if filter_ or everything or dry_run or batch or expected is not None:
             raise click.UsageError(
-                "a TASK_ID cannot be combined with a filter, --all, --dry-run or --batch"
+                "a TASK_ID cannot be combined with a filter, --all, --dry-run, --batch or --expected"
             )
         session.rows(statements.purge(task_id, reason))
         if output.is_table:
@@ -74,7 +78,7 @@ def purge(
     require_filter(filter_, everything)
     filters = filter_.resolve(session)
     for _ in range(MOST_PREVIEWS):
-        preview = _preview(session, filters)
+        preview = _preview(session, filters, expected)
         if dry_run:
             return show_dry_run(session, output, preview)
         preview.show(session, output, err=True)
@@ -110,9 +114,10 @@ def show_dry_run(session: CommandSession, output: Output, preview: Preview) -> E
     return Exit.WOULD_CHANGE if preview.matched else Exit.NOTHING
 
 
-def _preview(session: CommandSession, filters: Filter) -> Preview:
+def _preview(session: CommandSession, filters: Filter, expected: int | None) -> Preview:
     until_now = died_until_now(filters, session)
-    row = session.row(statements.purge_where(until_now.arguments, None, None, dry_run=True))
+    checked = {**until_now.arguments, "expected": expected}
+    row = session.row(statements.purge_where(checked, None, None, dry_run=True))
     by_cause = statements.dead_letter_groups(until_now.arguments, _MOST_GROUPS)
     groups = [] if filters.conditions["task_ids"] else session.rows(by_cause)
     return Preview(until_now, row["remaining"], groups, {**row, "groups": groups})

@@ -42,6 +42,10 @@ from rdq_runner.database import statements
 @interval_option
 @edit_options
 @target_options
+@click.option(
+    "--if-life", type=int, metavar="N", help="Redrive one task only if its redrive_count is N."
+)
+@click.option("--request-id", help="Start at most one bulk redrive with this text; give --until too.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @click.option("--reason", help="Reason to record in the audit.")
 def redrive_dead_letters(
@@ -56,6 +60,8 @@ def redrive_dead_letters(
     interval: float,
     edit: Edit,
     target: Target,
+    if_life: int | None,
+    request_id: str | None,
     yes: bool,
     reason: str | None,
 ) -> Exit | None:
@@ -74,6 +80,8 @@ def redrive_dead_letters(
       rdq-runner dlq redrive --queue payments --canary 20 --per-second 200 --watch
       rdq-runner dlq redrive --queue payments --error-type 'Timeout*' --dry-run
     """
+    if (request_id if task_id else if_life) is not None:
+        raise click.UsageError("--if-life needs a TASK_ID, and --request-id needs a filter")
     if task_id is not None:
         if filter_ or everything or pace or dry_run or watching:
             raise click.UsageError(
@@ -83,7 +91,7 @@ def redrive_dead_letters(
             envelope = session.row(statements.envelope(task_id))["envelope"]
             edit.check_json(envelope["content_type"])
         changes = {**edit.arguments(session), **target.arguments, "reason": reason}
-        row = session.row(statements.redrive(task_id, changes))
+        row = session.row(statements.redrive(task_id, {**changes, "if_life": if_life}))
         output.record({"task_id": task_id, **row}, session.now)
         return None
     if edit:
@@ -99,8 +107,9 @@ def redrive_dead_letters(
             return Exit.NOTHING
         if not ask(f"Redrive {counted(preview.matched)}, {pace}{target}?", yes=yes):
             return Exit.REFUSED
+        options = {**pace.arguments, **target.arguments, "request_id": request_id}
         try:
-            redrive_id = _begin(session, preview, {**pace.arguments, **target.arguments}, reason)
+            redrive_id = _begin(session, preview, options, reason)
         except MoreMatch:
             click.echo("more dead letters match now than were shown; nothing was changed", err=True)
             continue
@@ -126,9 +135,13 @@ def _begin(
     :raises MoreMatch: if more match now; nothing was begun.
     """
     options = {**options, "reason": reason}
+    now = session.query_clock() if options["request_id"] else None
     with session.transaction():
         filters = preview.filters.arguments
         row = session.row(statements.redrive_where(filters, options, dry_run=False))
-        check_count(row["matched"], preview.matched)
+        status = statements.redrive_status(row["redrive_id"])
+        # A repeated request returns the earlier redrive, which has matched more than is left.
+        if now is None or session.row(status)["began_at"] >= now:
+            check_count(row["matched"], preview.matched)
     redrive_id: UUID = row["redrive_id"]
     return redrive_id
