@@ -22,7 +22,7 @@ from rdq_server import api, console, problems
 from rdq_server.api.calls import PREFIX
 from rdq_server.service import Service
 from rdq_server.settings import Settings
-from rdq_server.upkeep import keep_up
+from rdq_server.upkeep import keep_counts, keep_up
 
 # Every answer has these, unless it sets them itself.
 USUAL_HEADERS: Final = {b"cache-control": b"no-store", b"x-content-type-options": b"nosniff"}
@@ -114,11 +114,14 @@ class Application:
 
     async def _work(self) -> None:
         settings, database = self.service.settings, self.service.database
+        upkeep = settings.upkeep and not settings.read_only
         while True:
             try:
                 async with asyncio.TaskGroup() as group:
                     group.create_task(self.service.hub.run(settings.dsn, database.parameters))
-                    group.create_task(keep_up(database, settings.upkeep and not settings.read_only))
+                    group.create_task(keep_up(database, upkeep))
+                    if upkeep:
+                        group.create_task(keep_counts(database))
             except ExceptionGroup as errors:
                 problems.log_failure("the background work failed", errors.exceptions[0])
                 await asyncio.sleep(5)

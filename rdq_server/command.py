@@ -21,7 +21,11 @@ _option = partial(click.option, show_envvar=True, show_default=True)
 @_option("--dsn", envvar="RDQ_DSN", default="", help="Connection string or URI of the database.")
 @_option("--listen", default="127.0.0.1:8080", help="HOST:PORT or unix:PATH. Port 0 is a free one.")
 @_option("--console/--no-console", default=Settings.console, help="Serve the web console.")
-@_option("--upkeep/--no-upkeep", default=Settings.upkeep, help="Call rdq.tick, unless read-only.")
+@_option(
+    "--upkeep/--no-upkeep",
+    default=Settings.upkeep,
+    help="Call rdq.tick and count queues, unless read-only.",
+)
 @_option("--read-only", is_flag=True, help="Refuse every change.")
 @_option("--prefix", default="", help="Path under which a proxy publishes the server, like /rdq.")
 @_option("--tls-cert", type=_FILE, help="Serve HTTPS with this certificate chain (PEM).")

@@ -1,4 +1,4 @@
-"""The periodic work: says in the log whether the server is ready, and calls ``rdq.tick``."""
+"""The periodic work: says in the log whether the server is ready, ticks, and counts tasks."""
 
 import asyncio
 import logging
@@ -13,6 +13,8 @@ TICK_TASKS: Final = 1000
 # A bulk redrive needs a tick every second to keep its pace.
 TICK_SECONDS: Final = 1.0
 TICK_TIMEOUT_SECONDS: Final = 30.0
+# A stored count is good for at least 90 seconds.
+RECOUNT_SECONDS: Final = 30.0
 
 
 async def keep_up(database: Database, ticks: bool) -> None:
@@ -31,6 +33,18 @@ async def keep_up(database: Database, ticks: bool) -> None:
                 event = "upkeep fails" if ready else "not ready"
                 say(logging.WARNING, event, reason=problem.detail, hint=problem.hint)
         await asyncio.sleep(TICK_SECONDS)
+
+
+async def keep_counts(database: Database) -> None:
+    """Count large queues in advance, so that no page has to. It runs beside the ticks."""
+    while True:
+        try:
+            await database.run(None, statements.refresh_queue_stats(), timeout=RECOUNT_SECONDS)
+        except Problem as problem:
+            if problem.code == "57014":  # `keep_up` reports a database that is away or not ready
+                say(logging.WARNING, "upkeep fails", part="counts", reason=problem.detail)
+                await asyncio.sleep(20 * RECOUNT_SECONDS)
+        await asyncio.sleep(RECOUNT_SECONDS)
 
 
 async def _tick(database: Database, rarely: Rarely) -> None:

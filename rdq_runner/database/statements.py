@@ -183,6 +183,11 @@ def recent_queue_stats() -> Statement:
     return _rows("recent_queue_stats", {})
 
 
+def refresh_queue_stats() -> Statement:
+    """Count the tasks for `recent_queue_stats`, unless the last count is recent."""
+    return _do("refresh_queue_stats", {})
+
+
 def paused_queues() -> Statement:
     """Return the names of the queues that are paused."""
     return Statement("select queue from rdq.queues where paused_at is not null")
@@ -271,6 +276,13 @@ def skip(task_id: UUID, reason: str | None) -> Statement:
 def dead_letters(filters: Arguments, max_rows: int, after: str | None) -> Statement:
     """Return a page of dead letters."""
     return _rows("dead_letters", {**filters, "max_rows": max_rows, "after": after})
+
+
+def since_of_newest(filters: Arguments, count: int) -> Statement:
+    """Return the `since` that narrows a filter to its newest dead letters."""
+    return _call(
+        "select min(dead_at) as since from rdq.dead_letters", {**filters, "max_rows": count}
+    )
 
 
 def dead_letter_groups(filters: Arguments, max_rows: int, after: str | None = None) -> Statement:

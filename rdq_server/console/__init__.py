@@ -6,7 +6,7 @@
 
 from starlette.routing import BaseRoute, Route
 
-from rdq_server.console.assets import ASSETS
+from rdq_server.console.assets import ASSETS, TEMPLATES
 from rdq_server.console.counts import Counts
 from rdq_server.console.endpoint import Endpoint, Unknown
 from rdq_server.console.pages import (
@@ -42,6 +42,9 @@ MODULES = (
 
 def routes(service: Service) -> list[BaseRoute]:
     """Return the console's routes. They must come after all others."""
+    # The frame and the largest page. Compiling all would delay every start by half a second.
+    for template in ("base.html", "content.html", "ui.html", "task.html"):
+        TEMPLATES.get_template(template)
     shared = (service, SignIn(service), Counts())
     found: list[BaseRoute] = [Route(asset.path, asset.serve) for asset in ASSETS.values()]
     for module in MODULES:

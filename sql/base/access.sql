@@ -151,7 +151,7 @@ as $$
     ('admin', '{admin, operator, inspector, viewer, worker, producer, upkeep}',
       '{create_queue, alter_queue, drop_queue, set_lane, set_endpoint, drop_endpoint, grant_access, revoke_access,
         purge_audit, create_token, revoke_token, tokens}'),
-    ('server', '{server, upkeep}', '{version, my_access, authenticate, next_due_at, tick}')
+    ('server', '{server, upkeep}', '{version, my_access, authenticate, next_due_at, tick, refresh_queue_stats}')
 $$;
 
 comment on function rdq._capabilities() is

@@ -493,6 +493,13 @@ set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
+declare
+  -- As a join, this was computed for each dead letter of a cause that is too new for the statistics.
+  newest constant jsonb := (
+    select jsonb_object_agg(q.queue, rdq._newest_code_version(q.queue))
+    from rdq.queue q
+    where q.queue = coalesce(run.to_queue, run.filter ->> 'queue', q.queue)
+  );
 begin
   return array(
     select w.warning
@@ -516,14 +523,13 @@ begin
       left join lateral (
         select k.task_id
         from rdq.dedupe k
-        where k.queue = coalesce(run.to_queue, d.queue) and k.key_hash = sha256(convert_to(t.dedupe_key, 'UTF8'))
+        where t.dedupe_key is not null
+          and k.queue = coalesce(run.to_queue, d.queue) and k.key_hash = sha256(convert_to(t.dedupe_key, 'UTF8'))
           -- If the holder can never run again, the redrive takes over the key.
           and rdq._doomed_life(k.task_id, clock_timestamp()) is null
         limit 1
       ) k on true
-      left join (
-        select q.queue, rdq._newest_code_version(q.queue) as code_version from rdq.queue q
-      ) v on v.queue = coalesce(run.to_queue, d.queue)
+      cross join lateral (select (newest ->> coalesce(run.to_queue, d.queue)) collate "C" as code_version) v
     ) c
     cross join lateral (
       values
@@ -773,45 +779,46 @@ set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
 declare
-  task_ids uuid[];
+  closed constant text[] := rdq._closed_queues(run);
 begin
   -- Takes the newest of each group, then the second newest, and so on, because the latest failures are most like those
   -- to come. Larger groups come first. Tasks that cannot get a new deadline are left out, and so are those that
-  -- could not run before another dead letter of their lane.
-  select array_agg(c.task_id) into task_ids
-  from (select rdq._closed_queues(run) as queues) closed
-  cross join lateral (
+  -- could not run before another dead letter of their lane. The offsets keep these checks to the few that are taken.
+  return nullif(array(
     select m.task_id
     from (
-      select g.fingerprint, g.size
+      select g.fingerprint, g.size, n.task_ids
       from (
         select d.fingerprint, count(*) as size
         from rdq._dead_matching(run.filter, run.queues) d
-        where d.dead_at <= run.began_at and d.queue <> all (closed.queues)
+        where d.dead_at <= run.began_at and d.queue <> all (closed)
         group by d.fingerprint
         order by count(*) desc, d.fingerprint
         offset 0
       ) g
-      where exists (
-        select
-        from rdq._dead_matching(run.filter, run.queues) d
-        where d.fingerprint = g.fingerprint and d.dead_at <= run.began_at and d.queue <> all (closed.queues)
-          and rdq._has_span(d.task_id) and (d.lane_id is null or not rdq._is_behind(d))
-      )
+      cross join lateral (
+        select array(
+          select d.task_id
+          from (
+            select d.task_id, d.lane_id
+            from rdq._dead_matching(run.filter, run.queues) d
+            where d.fingerprint = g.fingerprint and d.dead_at <= run.began_at and d.queue <> all (closed)
+            order by d.dead_at desc, d.task_id desc
+            offset 0
+          ) d
+          where rdq._has_span(d.task_id)
+            and (d.lane_id is null or (select not rdq._is_behind(x) from rdq.dead x where x.task_id = d.task_id))
+          limit run.canary
+        )
+        offset 0
+      ) n (task_ids)
+      where n.task_ids <> '{}'
       limit run.canary
     ) g
-    cross join lateral (
-      select d.task_id, row_number() over (order by d.dead_at desc, d.task_id desc) as rank
-      from rdq._dead_matching(run.filter, run.queues) d
-      where d.fingerprint = g.fingerprint and d.dead_at <= run.began_at and d.queue <> all (closed.queues)
-        and rdq._has_span(d.task_id) and (d.lane_id is null or not rdq._is_behind(d))
-      order by d.dead_at desc, d.task_id desc
-      limit run.canary
-    ) m
+    cross join unnest(g.task_ids) with ordinality m (task_id, rank)
     order by m.rank, g.size desc, g.fingerprint
     limit run.canary
-  ) c;
-  return task_ids;
+  ), '{}');
 end
 $$;
 

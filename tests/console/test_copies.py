@@ -1,4 +1,4 @@
-"""What the console offers to copy does, in psql and in a shell, what the page or the button does."""
+"""What the console offers to copy does the same in psql and in a shell."""
 
 import re
 import subprocess
@@ -116,7 +116,9 @@ class Desk:
 
     def shell(self, line: str) -> Result:
         """Run a command, and confirm it if it asks."""
-        confirmed = ["--yes"] if re.match(r"\S+ (dlq (redrive|purge) -|redrive resume)", line) else []
+        confirmed = (
+            ["--yes"] if re.match(r"\S+ (dlq (redrive|purge) -|redrive resume)", line) else []
+        )
         split = subprocess.check_output(["bash", "-c", rf"printf '%s\0' {line}"], text=True)
         arguments = [*split.split("\0")[1:-1], *confirmed]
         return CliRunner().invoke(main, arguments, env={"RDQ_DSN": self.dsn})

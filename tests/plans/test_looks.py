@@ -5,8 +5,9 @@ from typing import Any, NamedTuple
 import psycopg
 import pytest
 
-from tests.plans import graves
+from tests.plans import graves, visits
 from tests.support import pages
+from tests.support.servers import Site
 
 PAGES_FOR_A_LIST = 3_000
 """A hundred rows, each with its task and its attempts; before them a look at the newest 2,000."""
@@ -72,8 +73,9 @@ class Look(NamedTuple):
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_a_look_at_a_million_dead_letters_touches_a_bounded_number_of_pages(
-    db: psycopg.Connection[Any],
+    site: Site,
 ) -> None:
+    db = site.db
     graves.dig(db)
     db.execute(
         "select rdq.note_cause('q1', name, resolved_in => 'v4') from rdq.dead_letter_trends('q1')"
@@ -89,6 +91,7 @@ def test_a_look_at_a_million_dead_letters_touches_a_bounded_number_of_pages(
     assert long_values_read(db) == 0
     db.execute("select rdq.envelope(task_id) from rdq.dead_letters limit 1")
     assert long_values_read(db) > 0
+    visits.check_console(site)  # here, because the million takes too long to build twice
 
 
 def test_a_cause_that_is_too_new_for_the_statistics_is_counted_from_an_index(

@@ -67,7 +67,8 @@ def purge(
     if task_id is not None:
         if filter_ or everything or dry_run or batch or expected is not None:
             raise click.UsageError(
-                "a TASK_ID cannot be combined with a filter, --all, --dry-run, --batch or --expected"
+                "a TASK_ID cannot be combined with a filter, --all, --dry-run, --batch"
+                " or --expected"
             )
         session.rows(statements.purge(task_id, reason))
         if output.is_table:

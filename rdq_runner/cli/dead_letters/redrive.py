@@ -45,7 +45,9 @@ from rdq_runner.database import statements
 @click.option(
     "--if-life", type=int, metavar="N", help="Redrive one task only if its redrive_count is N."
 )
-@click.option("--request-id", help="Start at most one bulk redrive with this text; give --until too.")
+@click.option(
+    "--request-id", help="Start at most one bulk redrive with this text; give --until too."
+)
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @click.option("--reason", help="Reason to record in the audit.")
 def redrive_dead_letters(

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import Final
 
-from starlette.responses import Response
+from starlette.responses import RedirectResponse, Response
 
 from rdq_runner.database import statements
 from rdq_runner.text.terminal import visible
@@ -15,6 +15,7 @@ from rdq_server import exact_json
 from rdq_server.console.page import Page, Routes, View
 from rdq_server.database import Row
 from rdq_server.problems import Problem
+from rdq_server.signin import origins
 from rdq_server.streams import Chunks
 
 ROWS: Final = 50
@@ -36,6 +37,13 @@ async def browse(page: Page) -> View:
         return paged(await page.rows(statement))
 
     return View("dead_letters.html", "Dead letters", later=read)
+
+
+async def newest(page: Page) -> Response:
+    """Narrow a page to its newest dead letters. A flood may fit into any fixed span of time."""
+    [row] = await page.rows(statements.since_of_newest(page.filters(), 10_000))
+    address = page.url(page.get("next") or "/dead-letters", **{**page.filters(), **row})
+    return RedirectResponse(origins.inside(page.request, address), 303)
 
 
 def paged(rows: list[Row], key: str = "page") -> Row:
@@ -87,6 +95,7 @@ def _cell(value: object) -> object:
 
 ROUTES: Final[Routes] = {
     "GET /dead-letters": browse,
+    "GET /dead-letters/newest": newest,
     "GET /dead-letters/export.csv": export,
     "GET /dead-letters/export.ndjson": export,
     "GET /causes/{fingerprint}/export.csv": export,

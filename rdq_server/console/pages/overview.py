@@ -15,9 +15,9 @@ async def overview(page: Page) -> View:
 
     async def later() -> dict[str, Any]:
         queues = (await page.counted(statements.recent_queue_stats())).rows
-        by_queue, causes, redrives, runners = await page.read(
-            statements.dead_letter_trends({}, group_by="queue", max_rows=1000),
-            statements.dead_letter_trends({}, max_rows=6),
+        by_queue, _ = await page.counted(statements.dead_letter_trends({}, None, "queue", 1000))
+        causes, _ = await page.counted(statements.dead_letter_trends({}, max_rows=6))
+        redrives, runners = await page.read(
             statements.redrives(list(OPEN_REDRIVE_STATES), 5),
             statements.runners(),
         )

@@ -16,12 +16,13 @@ async def dry_run(page: Page) -> View:
     chosen = selection(page)
 
     async def later() -> dict[str, Any]:
-        [plan] = await page.rows(statements.start_purge(chosen, None, None, dry_run=True))
-        groups = statements.dead_letter_groups(chosen, 9)
+        batch = [statements.start_purge(chosen, None, None, dry_run=True)]
         # Groups cover what one may see, which can be more than what one may purge.
         is_all = "queue" in chosen or page.access["operator"] == page.access["viewer"]
-        has_groups = is_all and "task_ids" not in chosen
-        return {"plan": plan, "groups": await page.rows(groups) if has_groups else []}
+        if is_all and "task_ids" not in chosen:
+            batch.append(statements.dead_letter_groups(chosen, 9))  # with the time of a bulk action
+        [plan], *groups = await page.read(*batch)
+        return {"plan": plan, "groups": groups[0] if groups else []}
 
     return View("purge_new.html", "Preview of a purge", later=later, chosen=chosen)
 

@@ -1,0 +1,130 @@
+"""Every page of the console beside the million dead letters of `graves`, as an operator.
+
+With RDQ_TEST_FULL=1, times are checked and printed too (``pytest -s``), and the export is larger.
+"""
+
+import os
+import time
+
+import httpx
+
+from tests.support import pages, tours
+from tests.support.browsers import ENVIRONMENT, visitor
+from tests.support.servers import Api, Site
+from tests.support.waiting import wait_until
+
+FULL = bool(os.environ.get("RDQ_TEST_FULL"))
+FIRST_BYTE_SECONDS = 0.1
+BUFFERS = {
+    "/": 3_000,
+    "/causes": 5_000,
+    "/causes?queue=q1&since=24h": 5_000,
+    "/causes?redrive_id={redrive_id}": 1_500,
+    # The index of causes has no times, so this reads the table once.
+    "/causes?until=1h": 35_000,
+    "/causes/{fingerprint}": 12_000,
+    "/causes/{fingerprint}?until=1h": 14_000,
+    "/dead-letters": 1_500,
+    "/dead-letters?until=10d&handler=rare": 3_000,
+    # From here to the dry runs, the cost is that of the 2,000 dead letters that are chosen.
+    "/dead-letters/newest?fingerprint={fingerprint}": 30_000,
+    "/dead-letters/export.csv?fingerprint={fingerprint}": 30_000,
+    "/dead-letters/export.ndjson?fingerprint={fingerprint}": 30_000,
+    "/causes/{fingerprint}/export.csv": 30_000,
+    "/causes/{fingerprint}/export.ndjson": 30_000,
+    "/redrives/new?fingerprint={fingerprint}": 20_000,
+    "/purges/new?fingerprint={fingerprint}": 8_000,
+    "/redrives": 500,
+    "/redrives/{redrive_id}": 500,
+    "/purges/{purge_id}": 100,
+    "/tasks/{task_id}": 500,
+    "/tasks/{task_id}/compare": 500,
+    "/tasks/{task_id}/payload": 500,
+    "/tasks/{task_id}/edit": 500,
+    "/search?term=nothing": 12_000,
+    "/search?term={task_id}": 1_000,
+    "/queues": 300,
+    "/queues/{queue}?status=DEAD": 3_000,
+    "/lanes": 100,
+    "/runners": 100,
+    "/doctor": 1_500,
+    "/audit": 500,
+}
+BUFFERS_OF_AN_UPDATE = {"/": 300, "/causes?until=2999-01-01": 1_200, "/queues": 100}
+"""For one more open tab, which shares the counts of the first."""
+
+
+def check_console(site: Site) -> None:
+    """Check the cost of each page, of updates, and of an export."""
+    assert {path.partition("?")[0] for path in BUFFERS} == tours.routes("GET")
+    names = {
+        "queue": "q1",
+        "fingerprint": "cafecafecafec1f1",
+        "task_id": "01890000-0000-7000-8000-000000000001",
+        "redrive_id": site.value("select redrive_id from rdq.redrives"),
+        "purge_id": site.value("select purge_id from rdq.purges"),
+    }
+    site.value("select rdq.cancel_purge(purge_id) from rdq.purges")
+    with site.serve("--upkeep"):
+        wait_until(lambda: site.value("select count(*) from rdq.queue_count"))
+    site.db.execute("update rdq.queue_count set took = '1 minute'")  # good for the whole test
+    with site.serve("--statement-timeout", "60", env=ENVIRONMENT) as api:
+        addresses = {path: path.format(**names) for path in BUFFERS}
+        # Each visitor has a new role, for which nothing is cached.
+        times = {p: visit(visitor(api, "operator"), addresses[p]) for p in BUFFERS if FULL}
+        touched = {p: buffers(api, visitor(api, "operator"), addresses[p]) for p in BUFFERS}
+        for path, (first, last) in times.items():
+            print(f"{first:6.3f} s first, {last:6.3f} s last, {touched[path]:6} buffers  {path}")
+        excess = {path: count for path, count in touched.items() if count > BUFFERS[path]}
+        assert not excess, excess
+        _check_updates(api)
+        _check_export(api, 100_000 if FULL else 20_000)
+    late = {path: first for path, (first, _) in times.items() if first > FIRST_BYTE_SECONDS}
+    assert not late, late
+
+
+def visit(client: httpx.Client, address: str) -> tuple[float, float]:
+    """Return the seconds until the first and the last byte of a page, which must have worked."""
+    began = time.perf_counter()
+    with client.stream("GET", address) as answer:
+        first = time.perf_counter() - began
+        assert b'class="problem"' not in answer.raise_for_status().read(), address
+    return first, time.perf_counter() - began
+
+
+def buffers(api: Api, client: httpx.Client, address: str) -> int:
+    """Count the buffers that the server's own sessions touch for a page."""
+    before = so_far(api)
+    visit(client, address)
+    return so_far(api) - before
+
+
+def so_far(api: Api) -> int:
+    """End the server's sessions, which makes them report their buffers, and count all."""
+    end = "select count(pg_terminate_backend(pid)) from pg_stat_activity where usename = %s"
+    wait_until(lambda: not api.site.value(end, api.site.login))
+    with api.client() as client:
+        wait_until(lambda: client.get("/readyz").is_success)
+    return pages.so_far(api.site.db)
+
+
+def _check_updates(api: Api) -> None:
+    client = visitor(api, "operator")
+    for path, most in BUFFERS_OF_AN_UPDATE.items():
+        visit(client, path)
+        before = so_far(api)
+        with client.stream("GET", path, headers={"accept": "text/event-stream"}) as answer:
+            assert next(answer.iter_lines()) == "event: page"
+        assert (touched := so_far(api) - before) <= most, (path, touched)
+
+
+def _check_export(api: Api, rows: int) -> None:
+    sizes, began = [], time.perf_counter()
+    with visitor(api, "operator").stream("GET", "/dead-letters/export.ndjson") as answer:
+        for number, _ in zip(range(rows + 1), answer.iter_lines(), strict=False):
+            if number % (rows // 10) == 0:
+                sizes.append(api.metric("process_resident_memory_bytes") / 1e6)
+    seconds = time.perf_counter() - began
+    print(f"exported {rows} rows in {seconds:.1f} s, in {sizes[0]:.1f} to {max(sizes):.1f} MB")
+    assert len(sizes) == 11
+    assert max(sizes) - sizes[0] < 6, sizes
