@@ -429,10 +429,19 @@ as $$
 declare
   since_at constant timestamptz := coalesce((filter ->> 'since')::timestamptz, '-infinity');
   before_at constant timestamptz := coalesce((filter ->> 'until')::timestamptz, 'infinity');
+  may_be_hidden constant boolean := patterns is not null or filter ?| '{queue,error_class,dead_reason}';
 begin
+  -- dead_by_cause has no times, so what matters there is the size of the group without its time limits.
+  if size <= 1000 and may_be_hidden and filter ?| '{since,until}' then
+    select count(*) into size
+    from unnest(queues) q (queue)
+    cross join lateral (
+      select from rdq.dead d where d.queue = q.queue and d.fingerprint = _ends.fingerprint order by d.reason limit 1001
+    ) d;
+  end if;
   -- If the group is small, its dead letters are read, because they may be hidden among many others with the same
   -- fingerprint. If it is large, the first and the last are near the ends of the index.
-  if size <= 1000 and (patterns is not null or filter ?| '{queue,error_class,dead_reason}') then
+  if size <= 1000 and may_be_hidden then
     select min(d.dead_at), max(d.dead_at), (array_agg(d.task_id order by d.dead_at desc, d.task_id desc))[1]
     into first_at, last_at, last_id
     from unnest(queues) q (queue)

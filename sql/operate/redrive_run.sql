@@ -580,11 +580,16 @@ return (
       order by a.finished_at desc
       limit 1)
       union all
-      (select d.code_version, d.dead_at
-      from rdq.dead d
+      -- Only dead_by_queue has this order. Through dead_by_time, a quiet queue would read all the others.
+      select d.code_version, d.dead_at
+      from (
+        select d.queue, d.code_version, d.dead_at
+        from rdq.dead d
+        where (d.queue, d.dead_at) <= (_newest_code_version.queue, 'infinity')
+        order by d.queue desc, d.dead_at desc
+        limit 1
+      ) d
       where d.queue = _newest_code_version.queue
-      order by d.dead_at desc
-      limit 1)
     ) s
     order by s.seen_at desc
     limit 1)

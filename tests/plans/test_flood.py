@@ -51,6 +51,9 @@ def test_a_flood_can_be_narrowed_redriven_with_a_canary_and_purged(site: Site) -
     with site.serve(env=ENVIRONMENT) as api:
         client = visitor(api, "operator")
         assert "Preview redrive of 10,000" in words(client.get(link(too_much, "Only the newest")))
+        moment = site.value("select max(dead_at) - interval '0.1 seconds' from rdq.dead")
+        with step(api, "its last moment", 0):
+            assert "of 101" in words(client.get(CAUSE, params={"since": moment.isoformat()}))
         with step(api, "cause", 0.1):
             cause = client.get(CAUSE)
         # It looks at each task, for its deadline and its dedupe key.
