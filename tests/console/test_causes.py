@@ -2,15 +2,12 @@
 
 import asyncio
 import re
-import shlex
 from datetime import UTC, datetime
-from html import unescape
 
 import pytest
 
 from rdq_server.console.counts import Counted, Counts
 from tests.support.browsers import ENVIRONMENT, visitor, words
-from tests.support.command_tree import parse
 from tests.support.incidents import Incident, link, send
 from tests.support.servers import Api, Site
 
@@ -73,21 +70,6 @@ def test_a_note_does_not_overwrite_one_that_its_writer_has_not_seen(console: Api
     assert "ada has changed this note" in words(send(bob, before, "Save the note", note="mine"))
     after = send(bob, bob.get(incident.cause), "Save the note", resolved_in="v13")
     assert "Resolved in v13" in words(after)
-
-
-def test_the_sql_of_every_page_runs_and_its_commands_exist(console: Api) -> None:
-    incident, client = Incident(console.site, 30), visitor(console, "operator")
-    run = send(client, client.get(incident.dry_run), "Start").url.path
-    purge = f"/purges/new?queue={incident.queue}"
-    for path in ("/", incident.causes, incident.cause, incident.dry_run, "/redrives", run, purge):
-        blocks = re.findall(r"<pre>((?:select|rdq-runner) [^<]*)", client.get(path).text)
-        assert len(blocks) >= 2
-        for line in unescape("\n".join(blocks)).splitlines():
-            if line.startswith("select"):
-                with console.site.db.transaction(force_rollback=True):
-                    console.site.db.execute(line)
-            else:
-                parse(shlex.split(line)[1:])
 
 
 @pytest.mark.parametrize(

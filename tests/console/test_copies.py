@@ -26,6 +26,16 @@ from tools.postgres import Server
 AWKWARD = """-it's 100% "done" \\ $HOME :name `x` é"""
 LANE = "/lanes?queue={queue}&lane=charge"
 TASK, REDRIVE = "/tasks/{task_id}", "/redrives/{redrive_id}"
+VARIANTS = (
+    LANE,
+    "/lanes?blocked=1",
+    "/redrives?unfinished=1",
+    "/redrives/new?task_ids={task_id}",
+    "/causes?redrive_id={redrive_id}",
+    "/queues/{queue}?status=DEAD",
+    "/search?term=x",
+    "/audit?actor=postgres",
+)
 # By the address of its form: the page that has the button, and what is typed besides a reason.
 BUTTONS: dict[str, tuple[str, dict[str, str]]] = {
     "/causes/{fingerprint}/note": ("/causes/{fingerprint}", {"note": AWKWARD, "state": "OPEN"}),
@@ -87,13 +97,10 @@ class Desk:
         return self.client.get(path.format(**self.names))
 
     def pages(self) -> Iterator[httpx.Response]:
-        """Open every page, without a query and with all that it may read from one."""
-        query = "?queue={queue}&since=1h&error_type=Key*&term=KeyError&status=DEAD&actor=postgres"
+        """Open every page, without a filter and with one."""
         for path in sorted(tours.routes("GET")):
-            yield from (self.get(path), self.get(path + query + "&blocked=1&unfinished=1"))
-        yield self.get(LANE)
-        yield self.get("/redrives/new?task_ids={task_id}")
-        yield self.get("/causes?redrive_id={redrive_id}")
+            yield from (self.get(path), self.get(path + "?queue={queue}&since=1h&error_type=K*"))
+        yield from map(self.get, VARIANTS)
 
     def form(self, button: str) -> tuple[httpx.URL, dict[str, str]]:
         """Fill in the form of a button."""

@@ -41,8 +41,9 @@ async def browse(page: Page) -> View:
 
 async def newest(page: Page) -> Response:
     """Narrow a page to its newest dead letters. A flood may fit into any fixed span of time."""
-    [row] = await page.rows(statements.since_of_newest(page.filters(), 10_000))
-    address = page.url(page.get("next") or "/dead-letters", **{**page.filters(), **row})
+    filters = page.filters("next")
+    [row] = await page.rows(statements.since_of_newest(filters, 10_000))
+    address = page.url(page.get("next") or "/dead-letters", **(filters | row))
     return RedirectResponse(origins.inside(page.request, address), 303)
 
 
