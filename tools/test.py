@@ -57,7 +57,8 @@ def _prove(testbed: Testbed, arguments: Sequence[str]) -> int:
 
 def _pytest(testbed: Testbed, arguments: Sequence[str]) -> int:
     environment = {**os.environ, "RDQ_TEST_DSN": testbed.dsn}
-    command = [sys.executable, "-m", "pytest", "-n", "2", *arguments]
+    # Many tests wait, so two cores can serve three. A file stays together, to share its fixtures.
+    command = [sys.executable, "-m", "pytest", "-n", "3", "--dist", "loadfile", *arguments]
     return subprocess.call(command, env=environment)
 
 

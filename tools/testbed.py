@@ -24,7 +24,7 @@ DEFAULT_MAJOR = 15
 SETTINGS: Mapping[str, object] = {
     "fsync": "off",
     "full_page_writes": "off",
-    "max_connections": 200,
+    "max_connections": 300,
     "shared_buffers": "64MB",
 }
 CONDA = Path(__file__).parents[1] / "build/postgresql"
