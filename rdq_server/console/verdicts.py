@@ -45,5 +45,6 @@ def verdict(deaths: list[Row], ran: list[Row], alive: list[Row], partial: bool) 
         return Verdict("warn", finding, f"But the old code is still on {plural(old, 'runner')}.")
     if not last["successes"]:
         return Verdict("warn", finding, "But none of these attempts has succeeded.")
-    advice = f"{last['successes']:,} of these succeeded. A canary will show whether it is fixed."
+    many = "All" if last["successes"] == last["attempts"] > 1 else f"{last['successes']:,}"
+    advice = f"{many} of these succeeded. A canary will show whether it is fixed."
     return Verdict("good", finding, advice)

@@ -6,13 +6,8 @@ from playwright.sync_api import Page, expect
 
 from tests.support.browsers import Tabs
 from tests.support.incidents import Incident
+from tests.support.inspection import shifts
 from tests.support.servers import Api
-
-SHIFTS = """() => {
-  const observer = new PerformanceObserver(() => {});
-  observer.observe({type: "layout-shift", buffered: true});
-  return observer.takeRecords().reduce((sum, shift) => sum + shift.value, 0);
-}"""
 
 
 def show(page: Page, visible: bool = True) -> None:
@@ -76,8 +71,8 @@ def test_new_deaths_move_nothing_and_widen_no_button_until_one_asks(
     show(page)
     expect(page.locator(".value").first).to_have_text("5")
     assert (page.locator(".tick input").count(), button.get_attribute("href")) == (3, address)
-    assert page.evaluate(SHIFTS) == 0
-    page.get_by_text("Rows changed").click()
+    assert shifts(page) == []
+    page.get_by_text("Page changed").click()
     expect(button).to_have_text("Preview redrive of 5")
     assert (page.locator(".tick input").count(), ticked.input_value()) == (5, task)
     page.get_by_text("Preview redrive of ticked").click()

@@ -36,12 +36,18 @@ function showTimes(root = content) {
   }
 }
 
-// An update changes figures in place. Rows are never added or moved until one asks for them, and
+// The cookie lets the server write UTC from the start, so that nothing moves when this script runs.
+function chooseTimes() {
+  document.cookie = `rdq-utc=true; path=/; samesite=lax; max-age=${isSet("utc") ? 365 * 86400 : 0}`;
+  showTimes();
+}
+
+// An update changes figures in place. Rows and sections come, go and move only when one asks, and
 // until then the buttons (data-acts) keep the `until` of what is shown.
 
 let source, watchdog, waiting, isPaused;
 const key = (node) => node.nodeName + (node.getAttribute?.("id") ?? node.dataset?.id ?? node.classList?.[0] ?? "");
-const rowIds = (root) => all("tr[id]", root).map((row) => row.id);
+const partIds = (root) => all("tr[id], section[id]", root).map((part) => part.id);
 const isTypedIn = (form) => form.dataset.typed || form.contains(document.activeElement);
 
 function morph(old, fresh, hold) {
@@ -58,12 +64,13 @@ function morph(old, fresh, hold) {
   const kept = new Map();
   const order = [...spare];
   const holdsRows = hold && old.matches("tbody:has(> [id])");
+  const waits = (node) => hold && node.matches?.("section[id]");
   for (const child of [...old.childNodes]) {
     const place = spare.findIndex((node) => key(node) === key(child));
     if (place >= 0) {
       kept.set(spare[place], child);
       morph(child, spare.splice(place, 1)[0], hold);
-    } else if (holdsRows) child.classList?.add("outdated");
+    } else if (holdsRows || waits(child)) child.classList?.add("outdated");
     else if (!child.matches?.(".action[open], :has(.action[open])")) child.remove();
   }
   if (holdsRows) return;
@@ -71,6 +78,7 @@ function morph(old, fresh, hold) {
   let last;
   for (const node of order) {
     const child = kept.get(node) ?? node;
+    if (child === node && waits(node)) continue;
     const mayMove = child === node || child.nodeType === Node.TEXT_NODE || child.nodeName === "TR";
     const next = last ? last.nextSibling : old.firstChild;
     if (mayMove && next !== child) old.insertBefore(child, next);
@@ -82,10 +90,10 @@ function update(html, asked) {
   const fresh = one("#content", parse(html));
   showTimes(fresh);
   document.title = fresh.dataset.title;
-  const ids = `${rowIds(fresh)}`;
-  morph(content, fresh, !asked && ids !== `${rowIds(content)}`);
-  waiting = ids !== `${rowIds(content)}` && html;
-  say(waiting ? "Rows changed · show" : "Live · pause", waiting ? "accent" : "good");
+  const ids = `${partIds(fresh)}`;
+  morph(content, fresh, !asked && ids !== `${partIds(content)}`);
+  waiting = ids !== `${partIds(content)}` && html;
+  say(waiting ? "Page changed · show" : "Live · pause", waiting ? "accent" : "good");
 }
 
 function say(text, tone = "") {
@@ -173,7 +181,7 @@ on("input", ({ target }) => {
   }
   if (target.dataset.setting) {
     settings[`rdq-${target.dataset.setting}`] = `${target.checked}`;
-    showTimes();
+    chooseTimes();
   }
 });
 
@@ -240,5 +248,5 @@ on("keydown", (event) => {
 });
 
 for (const box of all("[data-setting]")) box.checked = isSet(box.dataset.setting);
-showTimes();
+chooseTimes();
 setInterval(showTimes, 10_000);
