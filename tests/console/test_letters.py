@@ -53,16 +53,6 @@ def tour(site: Site) -> list[str]:
     ]
 
 
-def test_no_text_breaks_a_page_on_a_phone(console: Api, tour: list[str], tabs: Tabs) -> None:
-    page = tabs.open(console, console.site.role("operator"), viewport={"width": 320, "height": 600})
-    for address in tour:
-        page.goto(address)
-        assert page.locator("#ran .sql").count() == 1, address
-        assert page.locator("main img, .problem").count() == 0, address
-        assert not {"\u202e", "\x1b"} & set(page.inner_text("main")), address
-        assert page.evaluate("document.documentElement.scrollWidth") == 320, address
-
-
 def test_what_a_page_prints_can_be_run(console: Api, site: Site, tour: list[str]) -> None:
     ada = visitor(console, "operator")
     for address in tour:

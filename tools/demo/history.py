@@ -57,6 +57,9 @@ def fill(dsn: str) -> None:
             submit(db, [order(random, hour) for _ in range(count)], random)
             _work(db, RUNNERS[hour % 2], shop.OLD if hour < RELEASE else shop.NEW)
             db.execute("select rdq.tick()")
+        # Time does not pass inside JSON.
+        until = "filter = filter || jsonb_build_object('until', began_at)"
+        db.execute(f"update rdq.redrive_run set {until}")
         show_runners(db)
         db.execute("vacuum analyze")
         db.execute("select rdq.refresh_queue_stats()")
