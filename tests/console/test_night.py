@@ -12,7 +12,7 @@ from playwright.sync_api import Locator, Page, expect
 from rdq_runner.database.private_server import Server, embedded_binaries
 from tests.support.browsers import ENVIRONMENT, Tabs
 from tests.support.incidents import Incident
-from tests.support.inspection import shifts
+from tests.support.inspection import overflow, shifts
 from tests.support.runners import RunnerProcess
 from tests.support.servers import Api, Site
 from tests.support.waiting import wait_until
@@ -199,6 +199,7 @@ def test_times_in_utc_move_nothing_when_the_script_comes_late(console: Api, tabs
     expect(page.locator("#live")).to_be_visible()
     expect(page.locator("td time").first).to_contain_text("UTC")
     assert shifts(page) == []
+    assert overflow(page) == []
 
 
 def test_a_printed_cause_is_light_and_has_dates_and_no_controls(console: Api, tabs: Tabs) -> None:

@@ -13,7 +13,7 @@ from tests.support.servers import Api
 from tests.support.shop import main_pages
 from tools.demo import history
 
-HEIGHTS = {"overview": 900, "causes": 600, "cause": 806, "letter": 1060, "halted": 790}
+HEIGHTS = {"overview": 922, "causes": 600, "cause": 794, "letter": 1130, "halted": 806}
 
 
 def shrink(path: Path) -> None:

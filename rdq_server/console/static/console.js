@@ -30,7 +30,7 @@ function showTimes(root = content) {
   for (const time of all("time", root)) {
     const moment = new Date(time.dateTime);
     const utc = `${moment.toISOString().slice(0, 19).replace("T", " ")} UTC`;
-    const text = isSet("utc") ? utc : relative(moment);
+    const text = isSet("utc") && !time.closest(".value") ? utc : relative(moment);
     if (time.textContent !== text) time.textContent = text;
     time.title = isSet("utc") ? utc : local.format(moment);
   }
