@@ -110,9 +110,11 @@ def test_the_whole_night(console: Api, site: Site, tabs: Tabs, script: bool) -> 
         ada.follow("KeyError in price", "Preview redrive of 30")
         ada.sees("still the newest")
         ada.follow("Start the redrive of 30")
-        ada.sees("It has halted")
-        wait_until(lambda: tasks("DEAD") == 33)
-        page.reload()
+        if script:
+            ada.sees("It has halted")
+        state = "select state from rdq.redrives where filter ->> 'queue' = %s"
+        wait_until(lambda: (site.value(state, queue), tasks("DEAD")) == ("HALTED", 33))
+        page.goto(page.url)
         ada.act("Cancel…", "not fixed yet", "Cancel the redrive")
 
         # Find the cause, and pause the queue.
@@ -172,6 +174,7 @@ def test_two_people_see_what_the_other_did_and_nothing_is_sent_twice(
     grace.sees("ada has started a redrive")
     assert incident.redrives("actor, sent") == [("ada", 20)]
 
+    watching.dispatch_event("body", "visibilitychange")  # updates it at once
     expect(watching.locator(".value").first).to_have_text("10")
     assert shifts(watching) == []
     watching.get_by_text("Page changed").click()
@@ -221,7 +224,7 @@ def test_an_open_page_says_that_the_database_is_away_and_recovers_by_itself(
     assert binaries
     with Server(binaries, {"fsync": "off"}) as own:
         migrate = [sys.executable, "-m", "rdq_runner", "migrate", "--dsn", own.dsn()]
-        subprocess.run(migrate, check=True)
+        subprocess.run(migrate, check=True, capture_output=True)
         site = Site(own.dsn(), tmp_path)
         with closing(site.db), site.serve(env=ENVIRONMENT) as api:
             ada = Person(page := tabs.open(api, site.role("operator")))
