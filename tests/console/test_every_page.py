@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 UNSEEN = "\u202e\u2066\x1b\x07\x85"
 HOSTILE = f"\"'></textarea></title><script>alert(1)</script><img src=x>{UNSEEN}" + "W" * 50
-DOWNLOAD_OR_REDIRECT = re.compile(r"/export\.|/payload$|/sign-in/")
+DOWNLOAD_OR_REDIRECT = re.compile(r"/export\.|/payload$|/newest$|/sign-in/")
 MOST_BYTES = 60_000
 
 
