@@ -145,8 +145,7 @@ class Database:
             raise Problem(400, "a value cannot be stored", hint, code="RD002") from error
         except psycopg.OperationalError as error:
             await self.pool.drain()  # the others have probably met the same fate
-            hint = "The request may have taken effect. Repeat it if that is safe."
-            raise Problem(503, "the database did not answer", hint, code="08006") from error
+            raise problems.unanswered() from error
         finally:
             returned = self.pool.putconn(connection)
             await (asyncio.shield(returned) if connection.closed else returned)

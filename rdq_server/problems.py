@@ -114,6 +114,12 @@ def not_ready() -> Problem:
     )
 
 
+def unanswered() -> Problem:
+    """Return the answer to a request whose transaction may or may not have committed."""
+    hint = "The request may have taken effect. Repeat it if that is safe."
+    return Problem(503, "the database did not answer", hint, code="08006")
+
+
 def internal() -> Problem:
     """Return the answer to an error that nobody expected."""
     return Problem(500, "the server has failed", "The log of the server says where.")

@@ -5,6 +5,7 @@ from functools import cache
 
 from prometheus_client import CollectorRegistry, Gauge, Histogram, ProcessCollector
 
+from rdq_server.batches import Batches
 from rdq_server.bodies import Bodies
 from rdq_server.database import Database
 from rdq_server.fleet import Fleet
@@ -23,6 +24,7 @@ class Service:
         self.settings = settings
         self.database = Database(settings)
         self.hub = Hub()
+        self.batches = Batches()
         self.streams = Streams(self.hub)
         self.bodies = Bodies(settings.client_timeout)
         # Held from the console's look at other people's redrives until its own has begun.

@@ -1,7 +1,8 @@
 """One request to the API, as its handler sees it."""
 
+from collections.abc import Awaitable
 from functools import cached_property
-from typing import Final
+from typing import Final, TypeVar
 from urllib.parse import quote
 
 from starlette.requests import Request
@@ -15,6 +16,8 @@ from rdq_server.problems import Problem
 from rdq_server.service import Service
 
 PREFIX: Final = "/v1"
+
+Result = TypeVar("Result")
 
 
 class Call:
@@ -40,8 +43,12 @@ class Call:
 
     async def run(self, *batch: Statement, timeout: float | None = None) -> list[list[Row]]:
         """Check the token and run statements, in one transaction. Return the rows of each."""
+        return await self.checked_by(self.database.run(self.token, *batch, timeout=timeout))
+
+    async def checked_by(self, transaction: Awaitable[Result]) -> Result:
+        """Await a transaction that runs with this token, so that `verify` need not ask again."""
         try:
-            results = await self.database.run(self.token, *batch, timeout=timeout)
+            results = await transaction
         except Problem as problem:
             self._asked |= problem.status != 400  # a bad value may never have been sent
             raise

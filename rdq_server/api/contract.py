@@ -127,11 +127,11 @@ def _converted(name: str, given: Any, shape: Any) -> Any:
         converted = msgspec.convert(given, shape, strict=False)
     except msgspec.ValidationError as error:
         raise invalid(f"{name}: {error}") from None
-    if isinstance(converted, Input):
+    if isinstance(given, dict):
         # msgspec takes "null" for None, and "2026" for a time in 1970. Both would widen a filter.
-        values = msgspec.structs.astuple(converted)
-        for key, value in zip(_fields(shape), values, strict=True):
-            if key in given and value is None:
+        for key in given:
+            value = getattr(converted, _attributes(shape)[key])
+            if value is None:
                 raise invalid(f"{key} cannot be null; leave it out instead")
             if isinstance(value, datetime) and ":" not in given[key]:
                 raise invalid(f"{key} is not a time such as 2030-01-31T12:00:00Z")
@@ -180,6 +180,11 @@ def _fields(shape: Any) -> dict[str, bool]:
     struct = inspect.type_info(shape)
     assert isinstance(struct, inspect.StructType)
     return {field.encode_name: _is_list(field.type) for field in struct.fields}
+
+
+@cache
+def _attributes(shape: Any) -> dict[str, str]:
+    return {field.encode_name: field.name for field in msgspec.structs.fields(shape)}
 
 
 def _is_list(kind: inspect.Type) -> bool:

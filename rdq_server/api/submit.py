@@ -2,8 +2,9 @@
 
 import hashlib
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from datetime import timedelta
+from functools import partial
 from typing import Annotated, Any, Final, Literal
 from uuid import UUID
 
@@ -226,21 +227,47 @@ async def _apply_headers(
 
 async def _submit_one(call: Call, queue: str, headers: RequestHeaders, task: Arguments) -> Response:
     await _apply_headers(call, queue, headers, [(None, task)])
-    for name in ("headers", "error"):
-        if task.get(name) is not None:
-            task[name] = Jsonb(task[name])
-    handler, payload = task.pop("handler"), task.pop("payload")
-    row = await call.row(statements.hand_over(queue, handler, payload, task))
-    submitted = Submitted(row["task_id"], row["outcome"])
+    submitted = None
+    # A dedupe key may have to wait for another transaction, and would hold up the others.
+    if task["dedupe_key"] is None and len(task["payload"]) <= SMALL_BYTES:
+        store = partial(_store_for_requests, call, queue)
+        joined = call.service.batches.join((call.token, queue), task, store)
+        submitted = await call.checked_by(joined)
+    submitted = submitted or await _store_one(call, queue, task)
     if submitted.outcome == "new":
         return answer(submitted, 201, location=call.url(f"/tasks/{submitted.task_id}"))
     return answer(submitted)
 
 
+async def _store_for_requests(
+    call: Call, queue: str, tasks: list[Arguments]
+) -> Sequence[Submitted | None]:
+    """Store the tasks of several requests. If one is refused, each request must try by itself."""
+    if len(tasks) == 1:
+        return [await _store_one(call, queue, *tasks)]
+    try:
+        return await _store(call, queue, tasks)
+    except Problem as problem:
+        if problem.status not in _ABOUT_A_TASK:
+            raise
+    await call.verify()
+    return [None] * len(tasks)
+
+
+async def _store_one(call: Call, queue: str, task: Arguments) -> Submitted:
+    for name in ("headers", "error"):
+        if task.get(name) is not None:
+            task[name] = Jsonb(task[name])
+    handler, payload = task.pop("handler"), task.pop("payload")
+    row = await call.row(statements.hand_over(queue, handler, payload, task))
+    return Submitted(row["task_id"], row["outcome"])
+
+
 async def _store(call: Call, queue: str, tasks: Iterable[Arguments]) -> list[Submitted]:
     options = [{name: value for name, value in task.items() if value is not None} for task in tasks]
     handlers, payloads, types = (
-        [task.pop(name) for task in options] for name in ("handler", "payload", "content_type")
+        [task.pop(name, None) for task in options]
+        for name in ("handler", "payload", "content_type")
     )
     given = options if any(options) else None
     rows = await call.rows(statements.hand_over_many(queue, handlers, payloads, types, given))
