@@ -45,7 +45,7 @@ class Application:
             routes += console.routes(self.service)
         self._router = Router(routes, redirect_slashes=False, lifespan=self._running)
         self._unlogged: list[Fields] = []
-        self._background: asyncio.Task[None] | None = None
+        self._background: list[asyncio.Task[None]] = []
         self._api: ASGIApp = self._answer
         if settings.cors_origins:
             self._api = CORSMiddleware(
@@ -99,32 +99,28 @@ class Application:
         """End the background work, and close all connections to the database."""
         self.stop()
         self._log_requests()
-        if self._background:
-            self._background.cancel()
-            await asyncio.wait([self._background])
+        # In Python 3.11, a cancellation is lost if it meets the end of one of psycopg's waits.
+        while running := [task for task in self._background if task.cancel()]:
+            await asyncio.wait(running, timeout=1)
         for pool in self.service.pools:
             await pool.close(timeout=1)
 
     async def _start(self) -> None:
         for pool in self.service.pools:
             await pool.open()
-        if self._background is None:
-            # Without a lifespan there is no block that could own this task; aclose waits for it.
-            self._background = asyncio.create_task(self._work(), context=contextvars.Context())
+        # Without a lifespan there is no block that could own these tasks; aclose waits for them.
+        self._background = self._background or [
+            asyncio.create_task(_insist(work), context=contextvars.Context())
+            for work in self._works()
+        ]
 
-    async def _work(self) -> None:
+    def _works(self) -> Iterator[Callable[[], Awaitable[None]]]:
         settings, database = self.service.settings, self.service.database
         upkeep = settings.upkeep and not settings.read_only
-        while True:
-            try:
-                async with asyncio.TaskGroup() as group:
-                    group.create_task(self.service.hub.run(settings.dsn, database.parameters))
-                    group.create_task(keep_up(database, upkeep))
-                    if upkeep:
-                        group.create_task(keep_counts(database))
-            except ExceptionGroup as errors:
-                problems.log_failure("the background work failed", errors.exceptions[0])
-                await asyncio.sleep(5)
+        yield partial(self.service.hub.run, settings.dsn, database.parameters)
+        yield partial(keep_up, database, upkeep)
+        if upkeep:
+            yield partial(keep_counts, database)
 
     async def _answer(self, scope: Scope, receive: Receive, send: Send) -> None:
         began, status, code = time.perf_counter(), 0, None
@@ -139,7 +135,7 @@ class Application:
             return send(message)
 
         try:
-            if self._background is None:
+            if not self._background:
                 await self._start()
             if b"%2f" in (scope.get("raw_path") or b"").lower():
                 raise HTTPException(404)  # a proxy in front would see another path than the router
@@ -172,6 +168,16 @@ class Application:
     def _log_requests(self) -> None:
         lines, self._unlogged = self._unlogged, []
         say_each(logging.INFO, "request", lines)
+
+
+async def _insist(work: Callable[[], Awaitable[None]]) -> None:
+    while True:
+        try:
+            return await work()
+        except Exception as error:
+            cause = error.exceptions[0] if isinstance(error, ExceptionGroup) else error
+            problems.log_failure("the background work failed", cause)
+            await asyncio.sleep(5)
 
 
 @contextmanager
