@@ -84,8 +84,10 @@ create or replace function rdq._filter(
 language plpgsql stable
 as $$
 begin
-  perform rdq._check_class('error_class', error_class);
-  if dead_reason collate "C" <> all (rdq._dead_reasons()) then
+  if error_class is not null then
+    perform rdq._check_class('error_class', error_class);
+  end if;
+  if dead_reason is not null and dead_reason collate "C" <> all (rdq._dead_reasons()) then
     raise sqlstate 'RD002' using
       message = format('dead_reason is unknown: %s', left(dead_reason, 60)),
       hint = 'The reasons are ' || array_to_string(rdq._dead_reasons(), ', ') || '.';

@@ -449,10 +449,11 @@ begin
   run.phase := case when run.canary > 0 and run.matched > 0 then 'CANARY' else 'REST' end;
   run.halt_at := halt_at;
   run.halt_min := halt_min;
-  perform rdq._check_move(q.queue, to_queue)
-  from rdq.queue q
-  where q.redact <> '{}' and q.queue = coalesce(filter ->> 'queue', q.queue)
-    and rdq._permitted(q.queue, rdq._queue_patterns('operator'));
+  if to_queue is not null then
+    perform rdq._check_move(q.queue, to_queue)
+    from rdq.queue q
+    where q.redact <> '{}' and q.queue = coalesce(filter ->> 'queue', q.queue) and rdq._permitted(q.queue, run.queues);
+  end if;
   run.to_queue := to_queue;
   run.to_handler := to_handler;
   run.to_handler_version := to_handler_version;

@@ -7,15 +7,17 @@ create or replace function rdq._selection(filter jsonb, redrive_id uuid, task_id
 language plpgsql stable
 as $$
 begin
-  if cardinality(task_ids) not between 1 and 1000 or exists (select from unnest(task_ids) t (id) where t.id is null) then
-    raise sqlstate 'RD002' using
-      message = 'task_ids is empty, contains null, or has more than 1000 elements',
-      hint = 'Give 1 to 1000 ids. To act on more dead letters, describe them with a filter.';
+  if task_ids is not null then
+    if cardinality(task_ids) not between 1 and 1000 or exists (select from unnest(task_ids) t (id) where t.id is null) then
+      raise sqlstate 'RD002' using
+        message = 'task_ids is empty, contains null, or has more than 1000 elements',
+        hint = 'Give 1 to 1000 ids. To act on more dead letters, describe them with a filter.';
+    end if;
+    filter := filter || jsonb_build_object('task_ids', array(select distinct t.id from unnest(task_ids) t (id) order by t.id));
   end if;
-  filter := filter || jsonb_strip_nulls(jsonb_build_object(
-    'redrive_id', case when redrive_id is not null then (rdq._redrive_run(redrive_id, 'viewer')).redrive_id end,
-    'task_ids', (select array_agg(distinct t.id order by t.id) from unnest(task_ids) t (id))
-  ));
+  if redrive_id is not null then
+    filter := filter || jsonb_build_object('redrive_id', (rdq._redrive_run(redrive_id, 'viewer')).redrive_id);
+  end if;
   perform rdq._check_action_filter(filter);
   return filter;
 end
