@@ -217,7 +217,8 @@ class _Protocol(HttpToolsProtocol):
 
     def _start_asgi_task(self, cycle: RequestResponseCycle, app: Any) -> None:
         self._running = cycle
-        if not cycle.waiting_for_100_continue:
+        # No body follows a 100 Continue or the answer to a HEAD, so they would never be written.
+        if not cycle.waiting_for_100_continue and cycle.scope["method"] != "HEAD":
             cycle.transport = cast(asyncio.Transport, _Joining(self.transport))
         super()._start_asgi_task(cycle, app)
 

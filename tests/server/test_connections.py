@@ -163,3 +163,8 @@ def test_an_offer_of_http_2_is_ignored_and_the_body_stays_a_body(site: Site, api
         offer = {"Connection": "Upgrade, HTTP2-Settings", "Upgrade": "h2c"}
         task_id = client.post(path, content=content, headers=offer).json()["task_id"]
         assert site.value("select payload from rdq.payload(%s)", task_id) == body
+
+
+def test_a_head_request_is_answered_although_no_body_follows(api: Api) -> None:
+    client = api.client()
+    assert [client.head(path).status_code for path in ("/healthz", "/v1/nothing")] == [405, 404]
