@@ -228,8 +228,8 @@ async def _apply_headers(
 async def _submit_one(call: Call, queue: str, headers: RequestHeaders, task: Arguments) -> Response:
     await _apply_headers(call, queue, headers, [(None, task)])
     submitted = None
-    # A dedupe key may have to wait for another transaction, and would hold up the others.
-    if task["dedupe_key"] is None and len(task["payload"]) <= SMALL_BYTES:
+    # An id or a dedupe key may have to wait for another transaction, and would hold up the others.
+    if not (task.get("task_id") or task["dedupe_key"]) and len(task["payload"]) <= SMALL_BYTES:
         store = partial(_store_for_requests, call, queue)
         joined = call.service.batches.join((call.token, queue), task, store)
         submitted = await call.checked_by(joined)

@@ -3,12 +3,17 @@
 import json
 import os
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from http.client import HTTPResponse
 from typing import Any
+from uuid import uuid4
+
+import pytest
 
 from tests.support.servers import Api, Site
 from tests.support.traffic import request
+from tests.support.waiting import wait_until
 
 
 def at_once(api: Api, requests: list[bytes]) -> list[tuple[int, Any]]:
@@ -67,11 +72,30 @@ def test_a_task_is_the_same_whether_it_came_alone_or_not(site: Site, api: Api) -
     assert site.value(kinds, queue) == [4]
 
 
-def test_nobody_shares_the_mistake_or_the_rights_of_another(site: Site, api: Api) -> None:
+def test_nobody_shares_the_mistake_of_another(site: Site, api: Api) -> None:
     token, queue = site.token(site.role("producer")), site.queue(max_payload_bytes=100)
-    viewer, forged = site.token(site.role("viewer")), token[:-1] + "x"
-    sent = [(token, "a"), (token, "x" * 101), (forged, "b"), (viewer, "c")] * 2
-    answers = at_once(api, [submit(who, queue, payload) for who, payload in sent])
-    assert [status for status, _ in answers] == [201, 413, 401, 403] * 2
+    answers = at_once(api, [submit(token, queue, payload) for payload in ["a", "x" * 101] * 2])
+    assert [status for status, _ in answers] == [201, 413] * 2
     assert not any("index" in body for _, body in answers)
     assert site.value("select count(*) from rdq.task where queue = %s", queue) == 2
+
+
+def test_nobody_shares_the_rights_or_the_queue_of_another(site: Site, api: Api) -> None:
+    token, queue = site.token(site.role("producer")), site.queue()
+    viewer, forged = site.token(site.role("viewer")), token + "x"
+    sent = [(token, queue), (forged, queue), (viewer, queue), (token, "unknown")] * 2
+    answers = at_once(api, [submit(who, where, "x") for who, where in sent])
+    assert [status for status, _ in answers] == [201, 401, 403, 404] * 2
+    assert site.value("select count(*) from rdq.task where queue = %s", queue) == 2
+
+
+@pytest.mark.parametrize("option", ["task_id", "dedupe_key"])
+def test_nobody_waits_for_the_lock_that_another_needs(site: Site, api: Api, option: str) -> None:
+    token, queue, held = site.token(site.role("producer")), site.queue(), str(uuid4())
+    requests = [submit(token, queue, "x", **{option: held}), submit(token, queue, "y")]
+    with ThreadPoolExecutor() as threads, site.db.transaction():
+        site.value(f"select rdq.submit(%s, 'h', 'x', {option} => %s)", queue, held)
+        answers = threads.submit(at_once, api, requests)
+        tasks = "select count(*) from rdq.task where queue = %s"
+        wait_until(lambda: answers.done() or site.value(tasks, queue) == 2)
+    assert [status for status, _ in answers.result()] == [200, 201]
