@@ -47,6 +47,7 @@ COLUMNS: Final = (
     show_default=True,
     help="Maximum number of rows.",
 )
+@click.option("--after", type=int, metavar="ID", help="Continue a list: the 'id' of its last row.")
 def audit(
     session: CommandSession,
     output: Output,
@@ -58,6 +59,7 @@ def audit(
     since: Moment | None,
     until: Moment | None,
     limit: int,
+    after: int | None,
 ) -> None:
     """List who changed what, newest first.
 
@@ -84,7 +86,8 @@ def audit(
             Exit.NOTHING,
             "To list the queues: rdq-runner queue list",
         )
-    rows = session.rows(statements.audit_log(conditions, limit))
+    rows = session.rows(statements.audit_log(conditions, limit, after))
     if output.is_table:
         rows = [{**row, "lane": (row["filter"] or {}).get("lane")} for row in rows]
     output.table(rows, COLUMNS, session.now)
+    output.offer_more(rows, limit, "id")

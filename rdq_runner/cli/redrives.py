@@ -64,14 +64,24 @@ def redrive() -> None:
     show_default=True,
     help="Maximum number of rows.",
 )
-def _list(session: CommandSession, output: Output, states: tuple[str, ...], limit: int) -> None:
+@click.option(
+    "--after",
+    type=shortened_id("redrive"),
+    metavar="ID",
+    help="Continue a list: the id in its last row.",
+)
+def _list(
+    session: CommandSession, output: Output, states: tuple[str, ...], limit: int, after: UUID | None
+) -> None:
     """List bulk redrives, newest first.
 
     \b
     Example:
       rdq-runner redrive list --state RUNNING --state HALTED
     """
-    output.table(session.rows(statements.redrives([*states], limit)), COLUMNS, session.now)
+    rows = session.rows(statements.redrives([*states], limit, after))
+    output.table(rows, COLUMNS, session.now)
+    output.offer_more(rows, limit, "redrive_id")
 
 
 @command(redrive, "show")

@@ -50,8 +50,7 @@ def _list(
     rows = session.rows(statements.tasks(queue, status, limit, after))
     columns = ("task_id", "handler", _TIMES[status], "attempt_count", "last_error_type")
     output.table(rows, columns, session.now)
-    if output.is_table and len(rows) == limit:
-        click.echo(f"there may be more; to see them, add\n--after '{rows[-1]['page']}'", err=True)
+    output.offer_more(rows, limit)
 
 
 @command(task, "search")

@@ -1,5 +1,6 @@
 """What the console offers to copy does the same in psql and in a shell."""
 
+import json
 import re
 import subprocess
 from collections.abc import Iterator
@@ -199,6 +200,24 @@ def test_the_sql_and_the_commands_of_a_page_find_what_it_shows(console: Api) -> 
             missing = [i for i in ids.findall(content) if i not in f"{found} {page.url}"]
             assert not missing, (page.url, lines)
     assert desk.state() == before
+
+
+def test_the_command_of_a_later_page_continues_the_list(console: Api) -> None:
+    desk = Desk(console)
+    desk.incident.happen(1, "ValueError")
+    desk.incident.value("select rdq.redrive_where(%s, error_type => 'KeyError')")
+    desk.incident.happen(2)
+    for path, name, key in (
+        ("/causes", "dlq groups", "fingerprint"),
+        ("/redrives", "redrive list", "redrive_id"),
+        ("/audit", "audit", "id"),
+    ):
+        whole = f"rdq-runner {name}"
+        after = desk.shell(f"{whole} --limit 1").stderr.split("'")[1]
+        page = desk.client.get(path, params={"after": after})
+        [line] = re.findall(f"{whole} .*", blocks(page.text)[-1])
+        rows, rest = (json.loads(desk.shell(f"{each} --json").stdout) for each in (whole, line))
+        assert [row[key] for row in rest] == [row[key] for row in rows[1:]] != []
 
 
 def test_on_a_standby_every_page_works_and_none_has_a_button(

@@ -80,6 +80,9 @@ _redrive = click.option(
     metavar="ID",
     help="Only tasks that died again after this bulk redrive.",
 )
+_after = click.option(
+    "--after", metavar="PAGE", help="Continue a list: the value of 'page' in its last row."
+)
 limit_option = click.option(
     "--limit",
     type=click.IntRange(min=1),
@@ -110,9 +113,7 @@ def dlq() -> None:
 @filter_options
 @_redrive
 @limit_option
-@click.option(
-    "--after", metavar="PAGE", help="Continue a list: the value of 'page' in its last row."
-)
+@_after
 def _list(
     session: CommandSession,
     output: Output,
@@ -132,16 +133,15 @@ def _list(
     if output.is_table:
         rows = list(rows)
     output.table(rows, LIST_COLUMNS, session.now)
-    if isinstance(rows, list) and len(rows) == limit:
-        click.echo(
-            f"there may be more; to see them, add\n--after '{visible(rows[-1]['page'])}'", err=True
-        )
+    if isinstance(rows, list):
+        output.offer_more(rows, limit)
 
 
 @command(dlq, "groups")
 @filter_options
 @_redrive
 @limit_option
+@_after
 @click.option(
     "--by",
     type=click.Choice(["error-type", "handler", "code-version"]),
@@ -153,6 +153,7 @@ def _groups(
     filter_: FilterOptions,
     redrive: UUID | None,
     limit: int,
+    after: str | None,
     by: str | None,
 ) -> None:
     """Group dead letters by cause, largest group first.
@@ -167,9 +168,12 @@ def _groups(
     """
     filters = {**filter_.resolve(session).arguments, "redrive_id": redrive}
     if by is None:
-        rows = session.rows(statements.dead_letter_groups(filters, limit))
+        rows = session.rows(statements.dead_letter_groups(filters, limit, after))
         output.table(rows, GROUP_COLUMNS, session.now)
+        output.offer_more(rows, limit)
         return
+    if after is not None:
+        raise click.UsageError("--after and --by cannot be used together; raise --limit instead")
     key = by.replace("-", "_")
     rows = session.rows(statements.dead_letter_totals(key, filters, limit))
     if output.is_table:

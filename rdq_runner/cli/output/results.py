@@ -76,6 +76,12 @@ class Output:
         else:
             click.echo("none", err=True)
 
+    def offer_more(self, rows: Sequence[Row], limit: int, key: str = "page") -> None:
+        """Tell people how to continue a list that has reached its limit."""
+        if self.is_table and len(rows) == limit:
+            after = visible(str(rows[-1][key]))
+            click.echo(f"there may be more; to see them, add\n--after '{after}'", err=True)
+
     def record(self, row: Row, now: datetime) -> None:
         """Print one row; for people, each column has a line of its own."""
         if self.format is Format.JSON:
