@@ -172,7 +172,7 @@ def test_a_page_that_has_changed_is_accessible(
     incident.value("select rdq.resume_queue(%s)")
     incident.halt()
     expect(page.locator("#state")).to_contain_text("It has halted")
-    expect(page.locator("section.outdated")).to_contain_text("What holds it up")
+    expect(page.locator("section[data-outdated]")).to_contain_text("What holds it up")
     inspector.look(page)
     page.get_by_text("Page changed").click()
     expect(page.locator("main h2")).to_have_text(["What died again", "What happened", "Details"])

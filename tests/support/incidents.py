@@ -16,8 +16,9 @@ class Incident:
 
     def __init__(self, site: Site, count: int = 3, **settings: object) -> None:
         self.site, self.queue = site, site.queue(**settings)
-        self.happen(count)
-        self.fingerprint = self.value("select fingerprint from rdq.dead_letters(%s)")
+        if count:
+            self.happen(count)
+        self.fingerprint = self.value("select min(fingerprint) from rdq.dead_letters(%s)")
         self.causes = f"/causes?queue={self.queue}"
         self.cause = f"/causes/{self.fingerprint}?queue={self.queue}"
         self.dry_run = f"/redrives/new?queue={self.queue}"

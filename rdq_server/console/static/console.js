@@ -42,57 +42,103 @@ function chooseTimes() {
   showTimes();
 }
 
-// An update changes figures in place. Rows and sections come, go and move only when one asks, and
-// until then the buttons (data-acts) keep the `until` of what is shown.
+// An update changes words and figures in place, and every box keeps its height. A part comes or goes
+// only if the browser finds that this moves nothing. Otherwise it waits until one asks, as rows always
+// do, and until then the buttons (data-acts) keep the `until` of what is shown.
 
-let source, watchdog, waiting, isPaused;
-const key = (node) => node.nodeName + (node.getAttribute?.("id") ?? node.dataset?.id ?? node.classList?.[0] ?? "");
-const partIds = (root) => all("tr[id], section[id]", root).map((part) => part.id);
-const isTypedIn = (form) => form.dataset.typed || form.contains(document.activeElement);
+let source, watchdog, waiting, isPaused, isBehind, buttons;
+const term = (node) => node.matches?.(".facts > *") && (node.matches("dt") ? node : node.previousElementSibling).textContent;
+const key = (node) => node.nodeName + (node.getAttribute?.("id") || node.dataset?.id || term(node) || [...node.classList ?? []].find((name) => name !== "card") || "");
+const rowIds = (parent) => `${all(":scope > tr[id]", parent).map(key)}`;
+const height = (box) => box.getBoundingClientRect().height;
+const hasFocus = (node) => node.contains(document.activeElement);
+const isSelected = (node) => !getSelection().isCollapsed && getSelection().containsNode(node, true);
+const isPhrase = (box) => box.matches("p, td.num") || [...box.childNodes].some((node) => node.data?.trim());
+const isOrHas = (node, selector) => node.matches?.(`${selector}, :has(${selector})`);
 
-function morph(old, fresh, hold) {
-  if (old.isEqualNode(fresh)) return;
-  if (old.nodeType !== Node.ELEMENT_NODE) {
-    if (getSelection().isCollapsed || !getSelection().containsNode(old, true)) old.data = fresh.data;
+function keepHeight(box, before) {
+  const growth = height(box) - before;
+  if (Math.abs(growth) < 1 || getComputedStyle(box).display === "inline") return;
+  Object.assign(box.style, growth > 0 ? { height: `${before}px`, overflow: "clip", overflowClipMargin: "content-box" } : { minHeight: `${before}px` });
+  isBehind ||= growth > 0;
+}
+
+// Tries a change out and takes it back, before the browser paints.
+function fits(parent, parts, come, gone) {
+  if (!come.length && !gone.length) return true;
+  if ([...come, ...gone].some((part) => isOrHas(part, ":is(tr[id], [data-acts])"))) return false;
+  const around = [];
+  for (let box = parent; content.contains(box); box = box.parentNode) around.push(...box.children);
+  const places = () => `${around.filter((box) => !gone.includes(box)).map((box) => box.getBoundingClientRect()).map(({ x, y }) => [x, y].map(Math.round))}`;
+  const [before, room] = [places(), gone.map(height)];
+  parts.forEach((part, at) => come.includes(part) && (at ? parts[at - 1].after(part) : parent.prepend(part)));
+  for (const part of gone) part.style.display = "none";
+  come.forEach((part, at) => room[at] && part.matches("li, .notice") && keepHeight(part, room[at]));
+  const after = places();
+  for (const part of gone) part.style.display = "";
+  for (const part of come) part.remove();
+  return before === after;
+}
+
+function morphChildren(old, fresh, mayMove) {
+  const spare = new Map([...old.childNodes].map((child) => [child, key(child)]));
+  const pairs = [...fresh.childNodes].map((node) => {
+    const name = key(node);
+    const [child] = [...spare].find(([, other]) => other === name) ?? [node];
+    spare.delete(child);
+    return { child, node, name };
+  });
+  const parts = pairs.filter(({ node }) => node.tagName);
+  const added = parts.filter(({ child, node }) => child === node);
+  const gone = [...spare.keys()].filter((child) => !isOrHas(child, ".action[open]"));
+  const children = (some) => some.map(({ child }) => child);
+  if (mayMove || (rowIds(old) === rowIds(fresh) && fits(old, children(parts), children(added), gone.filter((node) => node.tagName)))) {
+    for (const child of gone) child.remove();
+    // Moving an element would take the focus from it, so only rows, which one has asked for, move.
+    pairs.forEach(({ child, node }, at) => {
+      const next = at ? pairs[at - 1].child.nextSibling : old.firstChild;
+      if (next !== child && (child === node || !child.tagName || child.tagName === "TR")) old.insertBefore(child, next);
+    });
+    for (const { child, node } of pairs) morph(child, node, mayMove);
     return;
   }
-  if (old.matches("details[open], noscript, [data-still]") || (hold && old.matches("[data-acts]"))) return;
-  if (old.matches("form:not(.letters)") && isTypedIn(old)) return;
+  // If one of several parts with the same key has come or gone, only their words tell them apart.
+  const unsure = [...spare.values(), ...added.map(({ name }) => name)];
+  for (const child of [...old.children]) {
+    const pair = parts.find((pair) => pair.child === child && !unsure.includes(pair.name));
+    if (pair) morph(child, pair.node);
+    else child.toggleAttribute("data-outdated", !parts.some(({ node, name }) => name === key(child) && node.textContent === child.textContent));
+  }
+  isBehind = true;
+}
+
+function morph(old, fresh, mayMove) {
+  old.removeAttribute?.("data-outdated");
+  if (old.isEqualNode(fresh)) return;
+  if (!old.tagName) return isSelected(old) || (old.data = fresh.data);
+  if (old.matches("details[open], noscript, [data-still]")) return;
+  if (old.matches("form:not(.letters)") && (old.dataset.typed || hasFocus(old))) return;
+  const isReworded = old.textContent !== fresh.textContent;
+  if (!mayMove && old.matches("[data-acts]")) return isReworded ? (isBehind = true) : buttons.push([old, fresh]);
+  mayMove ||= old.matches("svg, .unseen, details > :not(summary)");
+  const before = mayMove || height(old);
   for (const { name } of [...old.attributes]) if (!fresh.hasAttribute(name)) old.removeAttribute(name);
   for (const { name, value } of fresh.attributes) if (name !== "open" && old.getAttribute(name) !== value) old.setAttribute(name, value);
-  const spare = [...fresh.childNodes];
-  const kept = new Map();
-  const order = [...spare];
-  const holdsRows = hold && old.matches("tbody:has(> [id])");
-  const waits = (node) => hold && node.matches?.("section[id]");
-  for (const child of [...old.childNodes]) {
-    const place = spare.findIndex((node) => key(node) === key(child));
-    if (place >= 0) {
-      kept.set(spare[place], child);
-      morph(child, spare.splice(place, 1)[0], hold);
-    } else if (holdsRows || waits(child)) child.classList?.add("outdated");
-    else if (!child.matches?.(".action[open], :has(.action[open])")) child.remove();
-  }
-  if (holdsRows) return;
-  // Moving an element would take the focus from it, so only rows, which one has asked for, move.
-  let last;
-  for (const node of order) {
-    const child = kept.get(node) ?? node;
-    if (child === node && waits(node)) continue;
-    const mayMove = child === node || child.nodeType === Node.TEXT_NODE || child.nodeName === "TR";
-    const next = last ? last.nextSibling : old.firstChild;
-    if (mayMove && next !== child) old.insertBefore(child, next);
-    last = child;
-  }
+  const isText = isPhrase(old) || isPhrase(fresh);
+  if (!isText || !isReworded || hasFocus(old) || isSelected(old) || one("form, input", old)) morphChildren(old, fresh, mayMove || isText);
+  else if (old.matches("[role]")) old.replaceChildren(...fresh.childNodes); // a screen reader watches it
+  else old.replaceWith(fresh);
+  if (!mayMove && (isText || old.matches("li, .notice"))) keepHeight(old.isConnected ? old : fresh, before);
 }
 
 function update(html, asked) {
   const fresh = one("#content", parse(html));
   showTimes(fresh);
   document.title = fresh.dataset.title;
-  const ids = `${partIds(fresh)}`;
-  morph(content, fresh, !asked && ids !== `${partIds(content)}`);
-  waiting = ids !== `${partIds(content)}` && html;
+  [isBehind, buttons] = [false, []];
+  morph(content, fresh, asked);
+  if (!isBehind) for (const pair of buttons) morph(...pair, true);
+  waiting = isBehind && html;
   say(waiting ? "Page changed · show" : "Live · pause", waiting ? "accent" : "good");
 }
 
@@ -132,7 +178,7 @@ function listen() {
   });
   hear("page", 30, update);
   hear("again", 0, listen);
-  hear("end", 0, () => (live.hidden = true));
+  hear("end", 0, () => (live.hidden = !waiting));
   hear("stale", 3, stale);
   hear("error", 3, () => stale("no connection"));
 }
