@@ -253,7 +253,7 @@ language plpgsql
 as $$
 begin
   if dry_run is not false then
-    perform rdq._check_order(run);
+    perform rdq._check_order(run) where exists (select from rdq.queue q where q.lane_order = 'strict');
     return query
     select
       null::uuid, 'DRY_RUN', run.matched, 0::bigint, 0::bigint,
@@ -261,7 +261,7 @@ begin
     return;
   end if;
   if rdq._store_redrive(run) then
-    perform rdq._check_order(run);
+    perform rdq._check_order(run) where exists (select from rdq.queue q where q.lane_order = 'strict');
     -- One row for each queue, so that everybody who may see a queue can see what was done to it.
     perform rdq._audit('redrive_where', queue => s.queue, redrive_id => run.redrive_id, filter => s.audited_filter,
       affected => s.matched, reason => run.reason, after => jsonb_strip_nulls(jsonb_build_object(
@@ -382,7 +382,7 @@ as $$
 declare
   strict_queues constant text[] := array(select q.queue from rdq.queue q where q.lane_order = 'strict');
 begin
-  if not run.out_of_order and strict_queues <> '{}' then
+  if not run.out_of_order then
     perform rdq._refuse_out_of_order(format('%s of the dead letters that match', count(*)))
     from rdq._dead_matching(run.filter, run.queues) d
     where coalesce(run.to_queue, d.queue) = any (strict_queues) and rdq._is_out_of_order(d.task_id, run.to_queue, run.to_handler)
