@@ -158,7 +158,9 @@ def test_tasks_survive_every_crash(site: Site) -> None:
         crash(site)
     site.submit(TASKS_A_CRASH)
     with psycopg.connect(site.server.dsn(), autocommit=True) as db:
-        wait_until(lambda: count(db, "rdq.due") + count(db, "rdq.lease") == 0, 40)
+        # One statement, because a task may move from one table to the other between two.
+        live = "(select from rdq.due union all select from rdq.lease) live"
+        wait_until(lambda: count(db, live) == 0, 40)
         check(site, Queue(db))
     assert all(runner.process.poll() is None for runner in site.runners)
 
