@@ -38,12 +38,17 @@ import socket, sys
 client = socket.create_connection(("127.0.0.1", int(sys.argv[1])))
 client.sendall(sys.argv[2].encode())
 print(flush=True)
-while client.recv(9999): print(flush=True)
+answer = b""
+while part := client.recv(9999):
+    answer += part
+    # Until the last byte has come, the server can still take the task back.
+    if answer.endswith(b"]}"): print(flush=True)
 """
+# An attempt finishes when its task is taken back. The task then waits behind the others.
 LONGEST_ORPHAN = """
-select coalesce(max(date_part('epoch', b.started_at - a.started_at)), 0)
-from rdq.attempt a
-join rdq.attempt b on b.task_id = a.task_id and b.attempt_no = a.attempt_no + 1
+select coalesce(max(date_part('epoch', finished_at - started_at)), 0)
+from rdq.attempt
+where outcome <> 'SUCCEEDED'
 """
 
 
