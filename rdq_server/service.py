@@ -7,8 +7,8 @@ from prometheus_client import CollectorRegistry, Gauge, Histogram, ProcessCollec
 
 from rdq_server.batches import Batches
 from rdq_server.bodies import Bodies
-from rdq_server.database import Database
-from rdq_server.fleet import Fleet
+from rdq_server.database import Database, Token
+from rdq_server.fleet import Fleet, Recent
 from rdq_server.hub import Hub
 from rdq_server.settings import Settings
 from rdq_server.streams import Streams
@@ -25,6 +25,7 @@ class Service:
         self.database = Database(settings)
         self.hub = Hub()
         self.batches = Batches()
+        self.roles: Recent[Token, str] = Recent()  # the role of a token never changes
         self.streams = Streams(self.hub)
         self.bodies = Bodies(settings.client_timeout)
         # Held from the console's look at other people's redrives until its own has begun.

@@ -81,8 +81,11 @@ class Call:
             await self.run()
 
     async def role(self) -> str:
-        """Ask the database for the role of the token."""
-        return str((await self.row(statements.IDENTITY))["role"])
+        """Return the role of the token. It is remembered, so this does not `verify` the token."""
+        roles = self.service.roles
+        if self.token not in roles:
+            roles[self.token] = (await self.row(statements.IDENTITY))["role"]
+        return roles[self.token]
 
     def has_large_body(self) -> bool:
         """Whether the body is, or may be, too large to be read from a stranger."""

@@ -247,3 +247,11 @@ def test_the_openapi_document_comes_from_the_declarations(api: Api) -> None:
     assert schemas["Rdq-Max-Attempts"] == {"type": "integer", "minimum": 1, "maximum": 10_000}
     assert {"201", "401", "413", "422"} <= set(operation["responses"])
     assert document["components"]["schemas"]["NewTask"]["required"] == ["handler"]
+
+
+def test_a_revoked_token_cannot_repeat_its_idempotent_submit(site: Site, api: Api) -> None:
+    client, path = api.client("producer"), f"/v1/queues/{site.queue()}/handlers/h/tasks"
+    key = {"Idempotency-Key": "once"}
+    assert client.post(path, content="x", headers=key).status_code == 201
+    site.value("select rdq.revoke_token(%s)", client.headers["authorization"].split("_")[1])
+    problem(client.post(path, content="x", headers=key), 401)
