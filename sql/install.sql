@@ -173,6 +173,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir operate/prefix.sql
 \ir operate/selection.sql
 \ir operate/payload.sql
+\ir operate/envelope.sql
 \ir operate/redrive.sql
 \ir operate/redrive_edit.sql
 \ir operate/redrive_move.sql
