@@ -8,6 +8,7 @@
 #   make test-all        every test; PG=18 for another major version
 #   make test-extended   the tests that the core suite leaves out
 #   make test-minimum    the core suite's tests of Python, on the oldest versions that pyproject.toml allows
+#   make rabbitmq        RabbitMQ 4 in build/, unless it is on PATH; what needs it does this by itself
 #   make lint            what can be seen without running it
 #   make lock            requirements.lock, after a change of dependencies; ARGS=--upgrade for the newest
 #   make bench           how fast it is, on a private PostgreSQL; ARGS="--only wakeup" for some of it
@@ -23,7 +24,7 @@ NEWEST_VERSION := 3.14
 # No version of a Python package changes the tests of SQL, and the references are made with the locked versions.
 NOT_ON_MINIMUM := tests/sql tests/docs/test_reference.py
 
-.PHONY: demo demo-server demo-partners demo-console test test-all test-extended test-minimum lint lock bench docs reference clean
+.PHONY: demo demo-server demo-partners demo-console test test-all test-extended test-minimum lint lock bench docs reference rabbitmq clean
 
 demo: .venv/demo
 	$(BIN)/python -m tools.demo $(ARGS)
@@ -41,6 +42,8 @@ test: .venv/test
 	$(BIN)/python -m tools.test --suite=core --no-skips $(ARGS)
 
 test-all test-extended: export RDQ_TEST_NEWEST_PYTHON := $(CURDIR)/$(NEWEST)/bin/python
+
+test-all test-extended bench: rabbitmq
 
 test-all: .venv/contributing $(NEWEST)/installed
 	$(BIN)/python -m tools.test $(ARGS)
@@ -73,6 +76,13 @@ docs: .venv/docs
 reference: .venv/contributing
 	$(BIN)/python -m tools.reference
 	RDQ_TEST_PICTURES=docs/assets/console $(BIN)/pytest -q tests/server/console/test_pictures.py
+
+# Debian 12 has RabbitMQ 3.10, whose quorum queues and x-death differ.
+rabbitmq: .venv/demo
+	@$(BIN)/python -m tools.brokers.rabbitmq || { \
+	  command -v micromamba >/dev/null || { \
+	    echo "This needs RabbitMQ 4: put rabbitmq-server on PATH, or micromamba to install it in build/." >&2; exit 1; }; \
+	  micromamba create --yes --quiet --prefix $(CURDIR)/build/rabbitmq --channel conda-forge 'rabbitmq-server=4.*'; }
 
 clean:
 	rm -rf .venv build dist .mypy_cache .pytest_cache .ruff_cache .hypothesis
