@@ -1,0 +1,154 @@
+"""What the loop needs of a broker.
+
+One thread makes an adapter, calls it and closes it, so an adapter needs no locks, and one for
+asyncio runs a private event loop during each call. No call may wait for longer than about TIMEOUT.
+
+An adapter neither retries nor reconnects. It lets any exception escape: the loop removes the
+credentials from it, logs it, closes the adapter, and makes a new one after a pause. The broker
+then delivers again what was not acknowledged, and the database knows it.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, ClassVar, Protocol
+
+from rdq_brokers.letters import Letter, Outgoing
+
+TIMEOUT = 10.0  # seconds
+# A batch ends with the letter that reaches either limit.
+BATCH_LETTERS = 100
+BATCH_BYTES = 8_000_000
+
+
+@dataclass(frozen=True)
+class Source:
+    """A table [sources.NAME], with every `env:` resolved."""
+
+    name: str  # also that of the queue in rdq
+    broker: str
+    url: str = field(repr=False)
+    from_: str
+    # For each origin, where its letters are sent: usually to itself, or else to a retry topic.
+    return_to: Mapping[str, str] = field(default_factory=dict)
+    window: float = 300.0  # seconds
+    retry_within: float = 3600.0
+    client: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    # A value for each of the adapter's OPTIONS.
+    options: Mapping[str, Any] = field(default_factory=dict)
+
+    @property
+    def destinations(self) -> list[str]:
+        return list(self.return_to.values())
+
+
+@dataclass(frozen=True)
+class Option:
+    """A key of [sources.NAME] that only one broker has."""
+
+    # str, bool, int, list (of strings), or timedelta, which is written like `window`.
+    type: type
+    default: Any = None
+    is_required: bool = False
+
+
+@dataclass(frozen=True)
+class Finding:
+    """Something unsafe or wrong, in a sentence that names it and says what to do."""
+
+    text: str
+    # Reading could lose letters, or cannot work. A bad destination is not fatal: letters are still
+    # collected, and `send` refuses them.
+    is_fatal: bool = False
+
+
+@dataclass(frozen=True)
+class Progress:
+    """How far all readers of a queue, topic or stream have come, as the broker sees it.
+
+    A busy log is never empty, so a broker with offsets gives them for each partition. The loop
+    remembers `ends`, and knows that all of it was read once `acknowledged` has reached them.
+    """
+
+    # Messages that wait, and those that any reader holds if the broker counts them.
+    lag: int
+    ends: Mapping[Any, int] = field(default_factory=dict)
+    acknowledged: Mapping[Any, int] = field(default_factory=dict)
+
+
+class Unsafe(Exception):
+    """Reading on could lose letters, and so could connecting again. Stops the source for good."""
+
+
+class NotSent(Exception):
+    """Why `send` has no confirm for a message. The name of the class is the error's type."""
+
+    error_class: ClassVar[str]
+
+
+class Unroutable(NotSent):
+    """The destination is missing, forbidden or unsafe, or will never accept this message."""
+
+    error_class = "PERMANENT"
+
+
+class Rejected(NotSent):
+    """The broker has not taken the message, and may do so later: it is full, or throttles."""
+
+    error_class = "TRANSIENT"
+
+
+class Unconfirmed(NotSent):
+    """The broker may or may not have the message."""
+
+    error_class = "AMBIGUOUS"
+
+
+class Adapter(Protocol):
+    OPTIONS: ClassVar[Mapping[str, Option]]
+
+    def __init__(self, source: Source) -> None:
+        """Connect, but take no message before `receive`: `--check` must disturb nothing."""
+
+    def check(self) -> list[Finding]:
+        """Look at the source and the destinations. Called once, before anything else."""
+
+    def receive(self, wait: float) -> list[Letter]:
+        """Return a batch, as soon as there is a letter, or nothing after about `wait` seconds.
+
+        No content may raise. The loop receives one more batch while it commits the last, so up
+        to two are unacknowledged. `wait` may be 0.
+        """
+
+    def acknowledge(self, letters: Sequence[Letter]) -> None:
+        """Let the broker forget a batch, which is committed. Batches come whole and in order.
+
+        Letters that have passed to another reader meanwhile, as in a rebalance, are no error.
+        """
+
+    def keep_alive(self, held: Sequence[Letter]) -> None:
+        """Keep the connection and the unacknowledged letters, without waiting or taking more.
+
+        Called about once a second while the loop waits for PostgreSQL, which may be for hours.
+        """
+
+    def send(self, messages: Sequence[Outgoing]) -> list[NotSent | None]:
+        """Publish in order, and return for each None if the broker has confirmed it, or why not.
+
+        If this raises, all of them are unconfirmed.
+        """
+
+    def backlog(self) -> Progress:
+        """Ask how far all intakes together have read the source, in all of its partitions.
+
+        Without offsets, the source has been read when `lag` is 0. This must reach the broker, and
+        raise if it is down: the loop claims nothing without a fresh answer.
+        """
+
+    def consumer(self, destination: str) -> Progress | None:
+        """Ask how far the consumers of a destination are. None if they show no sign of life.
+
+        Without offsets, a sign of life is enough, and `lag` is ignored.
+        """
+
+    def close(self) -> None:
+        """Disconnect, and acknowledge nothing. Also called after an exception."""

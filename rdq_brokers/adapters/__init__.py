@@ -1,0 +1,1 @@
+"""A module for each broker, with a class `Broker`. No other module imports a client library."""

@@ -1,0 +1,77 @@
+"""What passes between a broker's adapter and the loop. All of it is data from any publisher."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+# The header of a returned message whose value is "<task id>/<attempt number>".
+MARKER = "rdq-attempt"
+
+# A name that is not UTF-8 is decoded with "surrogateescape". The value is in whichever encoding
+# lets the adapter restore it exactly, so it includes the type where the broker has types.
+Header = tuple[str, bytes | None]
+
+
+@dataclass(slots=True)
+class Message:
+    """What is kept of a message, and comes back byte for byte. None is never the same as empty."""
+
+    body: bytes | None
+    # Kafka's key, AMQP's routing key, the message group of SQS, or the subject of NATS.
+    key: bytes | None = None
+    # In their order, with repeats. The loop removes the marker and failure headers by name.
+    headers: Sequence[Header] = ()
+    # Whatever else the adapter needs for sending, such as AMQP's properties. It must not change
+    # from one trip to the next, since a comeback without a marker is known by its bytes.
+    properties: bytes = b""
+
+
+@dataclass(slots=True)
+class Failure:
+    """Why, where and when a consumer gave up, as far as anybody has said."""
+
+    type: str | None = None
+    message: str | None = None
+    stack: str | None = None
+    # The queue, topic or stream that the consumer read, spelled as in `return_to`.
+    origin: str | None = None
+    # Which of the origin's consumers it was, if each of them gets every message.
+    group: str | None = None
+    partition: int | None = None
+    offset: int | str | None = None
+    time: float | None = None  # seconds since the epoch
+
+
+@dataclass(slots=True)
+class Letter:
+    """A message as it was received from a source."""
+
+    message: Message
+    # Its place in the source, which is the same at each redelivery and differs for each death.
+    # With the time, the marker and the body it is the identity. None gives a random identity.
+    position: str | None
+    # When it reached the source, in seconds since the epoch. The same at each redelivery.
+    time: float | None = None
+    # The adapter's own, for `acknowledge`.
+    receipt: Any = None
+    # The headers as formats.py and people read them, if `message.headers` holds encoded values:
+    # bytes, str, numbers, datetimes, lists and dicts.
+    readable: Mapping[str, Any] | None = None
+    # What the broker says outside the headers. Whatever the headers say comes first.
+    failure: Failure | None = None
+    # The broker has only the news of the failure, and no longer the message. It is never sent.
+    is_gone: bool = False
+
+
+@dataclass(slots=True)
+class Outgoing:
+    """A message on its way back."""
+
+    message: Message
+    # Always one of the source's destinations.
+    destination: str
+    # The value of the header MARKER, which the adapter adds if the message has room for it. It is
+    # new for each trip, so it is also the id for a broker that deduplicates.
+    marker: str
+    # The partition that it was read from, if that is known and belongs to this destination.
+    partition: int | None = None
