@@ -5,6 +5,7 @@ import itertools
 import signal
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 from uuid import UUID
 
@@ -14,8 +15,8 @@ from rdq_runner.certify.trial import Mistake, Trial
 Steps = Callable[[Trial], Awaitable[None]]
 
 _LEASE_SECONDS: Final = 2
-_SHORT_LEASE: Final = f"{_LEASE_SECONDS} seconds"
-_HOUR: Final = 3600
+SHORT_LEASE: Final = f"{_LEASE_SECONDS} seconds"
+HOUR: Final = 3600
 
 
 @dataclass(frozen=True)
@@ -34,26 +35,34 @@ SCENARIOS: Final[dict[str, Scenario]] = {}
 """They start in this order, so the slow ones come first."""
 
 
-def _scenario(
-    rule: str, advice: str, poll_seconds: int = 1, **settings: object
-) -> Callable[[Steps], Steps]:
-    def register(steps: Steps) -> Steps:
-        name = steps.__name__.replace("_", "-")
-        SCENARIOS[name] = Scenario(name, rule, advice, steps, poll_seconds, settings)
-        return steps
+def registrar(scenarios: dict[str, Scenario]) -> Callable[..., Callable[[Steps], Steps]]:
+    """Return a decorator that adds a function to `scenarios`, with the settings of its queue."""
 
-    return register
+    def scenario(
+        rule: str, advice: str, poll_seconds: int = 1, **settings: object
+    ) -> Callable[[Steps], Steps]:
+        def register(steps: Steps) -> Steps:
+            name = steps.__name__.replace("_", "-")
+            scenarios[name] = Scenario(name, rule, advice, steps, poll_seconds, settings)
+            return steps
+
+        return register
+
+    return scenario
+
+
+_scenario = registrar(SCENARIOS)
 
 
 @_scenario(
     "renews the lease while a handler runs",
     "Call rdq.heartbeat after each third of the lease (lease_expires_at - claimed_at), from a"
     " thread or process that the handler does not block.",
-    lease=_SHORT_LEASE,
+    lease=SHORT_LEASE,
 )
 async def slow_handler(trial: Trial) -> None:
     task, run = await trial.begin()
-    await _renews(trial, task, f"keep renewing a lease of {_SHORT_LEASE} in time")
+    await renews(trial, f"keep renewing a lease of {SHORT_LEASE} in time", task)
     run.end()
     await trial.recorded(task, "SUCCEEDED", duty="report the success of a slow handler")
 
@@ -62,12 +71,12 @@ async def slow_handler(trial: Trial) -> None:
     "finishes its work on SIGTERM, and takes no more",
     "Catch SIGTERM. Stop claiming, keep up the heartbeats until the handlers have ended, report,"
     " and exit with status 0. If a script starts the worker, it must use exec.",
-    lease=_SHORT_LEASE,
+    lease=SHORT_LEASE,
 )
 async def shutdown(trial: Trial) -> None:
     task, run = await trial.begin()
     trial.worker.process.terminate()
-    await _renews(trial, task, "keep the lease of its running task after SIGTERM")
+    await renews(trial, "keep the lease of its running task after SIGTERM", task)
     bait = await trial.submit()
     run.end()
     await trial.recorded(task, "SUCCEEDED", duty="report its last task after SIGTERM")
@@ -82,7 +91,7 @@ async def shutdown(trial: Trial) -> None:
     "wakes up at a notice, and when a task becomes due",
     "Run LISTEN rdq_due, and sleep no longer than until rdq.next_due_at. Remember a notice that"
     " arrives during a call: clear your flag before the claim, not after it.",
-    poll_seconds=_HOUR,
+    poll_seconds=HOUR,
 )
 async def wake_ups(trial: Trial) -> None:
     await _listens(trial, "listen on the channel rdq_due")
@@ -99,7 +108,7 @@ async def wake_ups(trial: Trial) -> None:
     notify=False,
 )
 async def polling(trial: Trial) -> None:
-    await trial.queue.miss_deadline(await trial.submit(delay_seconds=_HOUR))
+    await trial.queue.miss_deadline(await trial.submit(delay_seconds=HOUR))
     await trial.settle()
     await trial.works("find a task that no notice announced")
     await trial.until(trial.queue.dead, "call rdq.tick, so a task still waits after its deadline")
@@ -125,7 +134,7 @@ async def outage(trial: Trial) -> None:
     "listens and claims again on a new connection",
     "When the listening connection breaks, connect again, run LISTEN rdq_due, and then claim: the"
     " notices of the time between are lost.",
-    poll_seconds=_HOUR,
+    poll_seconds=HOUR,
 )
 async def reconnect(trial: Trial) -> None:
     await trial.settle()
@@ -162,7 +171,7 @@ async def lost_answer(trial: Trial) -> None:
     "keeps a lost claim apart from a new one",
     "Identify an attempt by its claim_token, not by its task_id. A stale report is no error, and"
     " neither is a task that rdq.heartbeat does not return.",
-    lease=_SHORT_LEASE,
+    lease=SHORT_LEASE,
 )
 async def stale_token(trial: Trial) -> None:
     task, old = await trial.begin()
@@ -272,20 +281,21 @@ async def backlog(trial: Trial) -> None:
     await trial.until(runs_all_it_holds, "start all the tasks that it had claimed")
 
 
-async def _renews(trial: Trial, task: UUID, duty: str) -> None:
-    """Wait for heartbeats that would keep a lease alive for longer than it lasts.
+async def renews(trial: Trial, duty: str, *tasks: UUID) -> None:
+    """Wait for heartbeats that would keep leases alive for longer than they last.
 
     A late heartbeat only starts the count again, because the machine may have stalled.
     """
-    earlier = len(await trial.queue.heartbeats(task))
+    earlier = {task: len(await trial.queue.heartbeats(task)) for task in tasks}
 
-    async def is_kept_alive() -> bool:
+    async def is_kept_alive(task: UUID) -> bool:
         kept = 0.0
-        for last, this in itertools.pairwise((await trial.queue.heartbeats(task))[earlier:]):
+        for last, this in itertools.pairwise((await trial.queue.heartbeats(task))[earlier[task] :]):
             kept = kept + this - last if this - last < _LEASE_SECONDS else 0.0
         return kept > _LEASE_SECONDS
 
-    await trial.until(is_kept_alive, duty)
+    for task in tasks:
+        await trial.until(partial(is_kept_alive, task), duty)
 
 
 async def _listens(trial: Trial, duty: str) -> None:

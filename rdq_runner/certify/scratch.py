@@ -95,12 +95,18 @@ class Queue:
         at_once = {"backoff_base": "0 seconds", **settings}
         await self._ask("select rdq.create_queue(%s, %s)", self.name, Jsonb(at_once))
 
-    async def submit(self, task: UUID, handler: str, payload: str, delay_seconds: float) -> None:
+    async def alter(self, **settings: object) -> None:
+        await self._ask("select rdq.alter_queue(%s, %s)", self.name, Jsonb(settings))
+
+    async def submit(
+        self, task: UUID, handler: str, payload: str, delay_seconds: float, lane: str | None
+    ) -> None:
         submit = """
             select rdq.submit(
-              %s, %s, %s::text, task_id => %s, run_at => now() + make_interval(secs => %s)
+              %s, %s, %s::text, task_id => %s, run_at => now() + make_interval(secs => %s),
+              lane => %s
             )"""
-        await self._ask(submit, self.name, handler, payload, task, delay_seconds)
+        await self._ask(submit, self.name, handler, payload, task, delay_seconds, lane)
 
     async def notify(self) -> None:
         await self._ask("select pg_notify('rdq_due', %s)", self.name)
@@ -127,6 +133,17 @@ class Queue:
 
     async def messages(self, task: UUID) -> list[str]:
         return await self._ask("select coalesce(message, '') from rdq.history(%s)", task)
+
+    async def error_class(self, task: UUID) -> str:
+        """Return the class of a task's first failure."""
+        classes = "select error_class from rdq.history(%s) where outcome = 'FAILED'"
+        return str((await self._ask(classes, task))[0])
+
+    async def waits_an_hour(self, task: UUID) -> bool:
+        """Whether a task, or its lane, has to wait for about an hour."""
+        wait = """
+            select max(until) - now() between '30 minutes' and '2 hours' from rdq.why_waiting(%s)"""
+        return await self._ask(wait, task) == [True]
 
     async def heartbeats(self, task: UUID) -> list[float]:
         """Return when the lease of a task was renewed, in seconds of the database's clock."""

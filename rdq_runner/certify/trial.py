@@ -65,9 +65,11 @@ class Trial:
         """Return this trial with enough patience for the start of a process."""
         return replace(self, timeout_seconds=self.timeout_seconds + _START_SECONDS)
 
-    async def submit(self, handler: str = "fetch", delay_seconds: float = 0) -> UUID:
+    async def submit(
+        self, handler: str = "fetch", delay_seconds: float = 0, lane: str | None = None
+    ) -> UUID:
         task = uuid4()
-        await self.queue.submit(task, handler, self.site.url(task), delay_seconds)
+        await self.queue.submit(task, handler, self.site.url(task), delay_seconds, lane)
         return task
 
     async def running(self, task: UUID, duty: str = "run a due task", number: int = 1) -> Run:

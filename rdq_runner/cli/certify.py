@@ -11,6 +11,7 @@ from typing import Final
 import click
 import psycopg
 
+from rdq_runner.certify.extended import EXTENDED
 from rdq_runner.certify.over_http import HTTP_SCENARIOS
 from rdq_runner.certify.scenarios import SCENARIOS
 from rdq_runner.certify.suite import Verdict, certify
@@ -29,7 +30,7 @@ _OUTPUT_LINES: Final = 4
 @click.argument("command", nargs=-1, required=True)
 @click.option(
     "--only",
-    type=click.Choice(list(SCENARIOS | HTTP_SCENARIOS)),
+    type=click.Choice(list(SCENARIOS | HTTP_SCENARIOS | EXTENDED)),
     metavar="SCENARIO",
     multiple=True,
     help="Run only this scenario, and show more of the worker's output if it fails; repeatable.",
@@ -46,9 +47,19 @@ _OUTPUT_LINES: Final = 4
     is_flag=True,
     help="Test a worker that speaks HTTP: start rdq-server, and set RDQ_URL and RDQ_TOKEN.",
 )
+@click.option(
+    "--extended",
+    is_flag=True,
+    help="Also test concurrency, error classes and lanes, which not every worker has.",
+)
 @connection_options
 def certify_worker(
-    dsn: str, command: tuple[str, ...], only: tuple[str, ...], timeout: float, http: bool
+    dsn: str,
+    command: tuple[str, ...],
+    only: tuple[str, ...],
+    timeout: float,
+    http: bool,
+    extended: bool,
 ) -> None:
     """Test a worker that is written in any language.
 
@@ -65,7 +76,7 @@ def certify_worker(
     """
     if not shutil.which(command[0]):
         raise click.UsageError(f"{command[0]!r} was not found, or is not executable")
-    offered = HTTP_SCENARIOS if http else SCENARIOS
+    offered = (HTTP_SCENARIOS if http else SCENARIOS) | (EXTENDED if extended or only else {})
     if others := [name for name in only if name not in offered]:
         raise click.UsageError(f"{others[0]} runs only {'without' if http else 'with'} --http")
     chosen = [scenario for name, scenario in offered.items() if name in only or not only]

@@ -1,8 +1,8 @@
-"""The handler that the suite needs, as its page shows it, for ``rdq-runner run``."""
+"""The handler that the suite needs, also with ``--extended``, for ``rdq-runner run``."""
 
 from urllib.request import urlopen
 
-from rdq_runner import Handlers, Task
+from rdq_runner import Handlers, Permanent, Task, Transient
 
 handlers = Handlers()
 
@@ -11,5 +11,14 @@ handlers = Handlers()
 def fetch(task: Task) -> None:
     with urlopen(task.payload.decode()) as response:
         body = response.read().decode(errors="replace")
+    match body:
+        case "transient":
+            raise Transient(body)
+        case "permanent":
+            raise Permanent(body)
+        case "retry-after":
+            raise Transient(body, retry_after=3600)
+        case "lane":
+            raise RuntimeError(task.lane)
     if body != "ok":
         raise RuntimeError(body)

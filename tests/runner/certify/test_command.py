@@ -13,6 +13,7 @@ from uuid import uuid4
 import pytest
 from psycopg.conninfo import make_conninfo
 
+from rdq_runner.certify.extended import EXTENDED
 from rdq_runner.certify.scenarios import SCENARIOS
 from rdq_runner.cli.exits import Exit
 from tests.conftest import Connection
@@ -49,7 +50,8 @@ def start(line: str, dsn: str) -> subprocess.Popen[str]:
     "line",
     [
         *blocks(PAGE, "sh"),
-        "rdq-runner certify-worker -- rdq-runner run --handlers tests.runner.certify.handlers",
+        "rdq-runner certify-worker --extended --"
+        " rdq-runner run --handlers tests.runner.certify.handlers",
     ],
     ids=["the example", "the runner"],
 )
@@ -57,7 +59,8 @@ def test_a_correct_worker_passes_every_scenario(line: str, dsn: str) -> None:
     suite = start(line, dsn)
     screen, _ = suite.communicate()
     assert suite.returncode == Exit.DONE, screen
-    assert re.findall(r"^ok +(\S+)", screen, re.MULTILINE) == list(SCENARIOS)
+    expected = SCENARIOS | EXTENDED if "--extended" in line else SCENARIOS
+    assert re.findall(r"^ok +(\S+)", screen, re.MULTILINE) == list(expected)
     assert max(map(len, screen.splitlines())) <= 80
 
 
@@ -97,6 +100,6 @@ def test_a_command_that_does_not_exist_is_named() -> None:
 
 def test_the_page_shows_every_scenario_and_the_handler_of_the_example() -> None:
     _, table = (ROOT / PAGE).read_text(encoding="utf-8").split("### The scenarios")
-    assert re.findall(r"^\| `(\S+)`", table, re.MULTILINE) == list(SCENARIOS)
+    assert re.findall(r"^\| `(\S+)`", table, re.MULTILINE) == list(SCENARIOS | EXTENDED)
     [handler] = blocks(PAGE, "python")
     assert handler in (ROOT / "examples/python/worker.py").read_text(encoding="utf-8")

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 import pytest
 
+from rdq_runner.certify.extended import EXTENDED
 from rdq_runner.certify.scenarios import SCENARIOS
 from rdq_runner.certify.suite import certify
 from tests.support.commands import ROOT
@@ -90,6 +91,23 @@ WRONG: Final = {
     "keeps NUL": Wrong(r'.replace("\0", "\ufffd")', "", "unstorable-text", "a NUL character"),
     "releases without a delay": Wrong("'1 minute'", "'0'", "unknown-handler", "without a delay"),
     "hoards tasks": Wrong("NAME, room]", "NAME, 100]", "backlog", "did not start all the tasks"),
+    "has one slot": Wrong("SLOTS = 4", "SLOTS = 1", "concurrency", "run three tasks at once"),
+    "calls every error transient": Wrong(
+        "texts = {",
+        'texts = {"class": "TRANSIENT", ',
+        "error-classes",
+        "<permanent> an error of the class TRANSIENT, not PERMANENT",
+    ),
+    "takes retry_after for milliseconds": Wrong(
+        "texts = {",
+        'texts = {"class": "PERMANENT" if str(error) == "permanent" else "TRANSIENT",'
+        ' "retry_after": 3_600_000, ',
+        "error-classes",
+        "did not report a retry_after of one hour",
+    ),
+    "hides the lane": Wrong(
+        "RuntimeError(body)", "RuntimeError(None)", "lanes", "with <None> instead"
+    ),
 }
 
 
@@ -99,7 +117,7 @@ def test_a_wrong_worker_fails_for_the_right_reason(
 ) -> None:
     wrong = WRONG[name]
     (worker := tmp_path / "worker.py").write_text(wrong.source())
-    command, scenarios = [sys.executable, str(worker)], [SCENARIOS[wrong.scenario]]
+    command, scenarios = [sys.executable, str(worker)], [(SCENARIOS | EXTENDED)[wrong.scenario]]
     # On a busy machine, the short timeout may end an earlier step, or a race may not happen.
     for timeout in (wrong.timeout_seconds, 5, 10, 20):
         [verdict] = asyncio.run(certify(server_dsn, command, scenarios, timeout, print))
@@ -110,4 +128,4 @@ def test_a_wrong_worker_fails_for_the_right_reason(
 
 
 def test_every_scenario_has_a_worker_that_fails_it() -> None:
-    assert {wrong.scenario for wrong in WRONG.values()} == set(SCENARIOS)
+    assert {wrong.scenario for wrong in WRONG.values()} == set(SCENARIOS | EXTENDED)
