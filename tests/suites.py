@@ -16,6 +16,7 @@ FIXTURES = {"chromium", "hostile_database", "release_of", "start_pooler"}
 # they may use packages outside the extra `test`.
 PATTERNS = (
     # They need a browser, a proxy, another program, or the newest Python.
+    "brokers",
     "deploy",
     "docs/test_http.py",
     "docs/test_site.py",

@@ -1,0 +1,31 @@
+"""Intakes of the source ``q``, which the fixture `driver` of each broker's tests describes."""
+
+from contextlib import ExitStack
+
+import pytest
+
+pytest.register_assert_rewrite("tests.brokers.contract", "tests.brokers.intakes")
+
+from tests.brokers.intakes import Intake, Letters  # noqa: E402
+from tests.runner.conftest import own_server  # noqa: E402, F401
+
+
+@pytest.fixture
+def letters(db):
+    return Letters(db)
+
+
+@pytest.fixture
+def intake(database, letters, driver, tmp_path):
+    """Starts an intake: ``intake("--check", window="1s")``. None removes a driver's setting."""
+    started = []
+
+    def start(*options, dsn=database, **settings):
+        source = {**driver.settings, **settings}
+        started.append(stack.enter_context(Intake(dsn, tmp_path, {"q": source}, *options)))
+        return started[-1]
+
+    with ExitStack() as stack:
+        yield start
+    for process in started[-3:]:
+        print(process.output[-5000:])  # pytest shows it if the test has failed
