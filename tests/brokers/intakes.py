@@ -91,7 +91,8 @@ class Letters(Queue):
     def wait_for_dead(self, count: int) -> list[Any]:
         """Wait for so many dead letters, and return them."""
         wait_until(lambda: len(self.dead()) >= count, PATIENCE)
-        assert len(dead := self.dead()) == count
+        dead = self.dead()
+        assert len(dead) == count
         return dead
 
     def send_back(self, *task_ids: UUID) -> None:
