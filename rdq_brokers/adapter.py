@@ -73,6 +73,8 @@ class Progress:
     lag: int
     ends: Mapping[Any, int] = field(default_factory=dict)
     acknowledged: Mapping[Any, int] = field(default_factory=dict)
+    # The broker takes no messages for now, as under a memory alarm. The loop only reads.
+    is_blocked: bool = False
 
 
 class Unsafe(Exception):

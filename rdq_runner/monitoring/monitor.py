@@ -10,7 +10,7 @@ from prometheus_client import CollectorRegistry, ProcessCollector
 from rdq_runner.database.sessions import Database, Session
 from rdq_runner.monitoring.counters import Metrics
 from rdq_runner.monitoring.gauges import QueueGauges, RunnerGauges
-from rdq_runner.monitoring.health import Health, HealthServer
+from rdq_runner.monitoring.health import Checks, HealthServer
 from rdq_runner.monitoring.registry import Entry, Registry
 from rdq_runner.tasks.leases import Leases
 
@@ -69,7 +69,7 @@ class Monitor:
         )
         self._server: HealthServer | None = None
 
-    def start(self, health: Health, address: str, port: int | None) -> None:
+    def start(self, health: Checks, address: str, port: int | None) -> None:
         """Start the registration, and the HTTP server if there is a port.
 
         :raises OSError: if the server cannot listen on the address.

@@ -1,4 +1,4 @@
-"""Reads the configuration file: options of the runner, queues, lanes, endpoints and access.
+"""Reads the configuration file: runner options, queues, lanes, endpoints, access and sources.
 
 This module checks only the structure of the file. The command line checks the values of the
 runner's options, and the database checks all others.
@@ -21,7 +21,7 @@ from rdq_runner.operations.parsing import files
 Value = str | int | float | bool | list["Value"] | dict[str, "Value"]
 Table = Mapping[str, Value]
 
-_KEYS: Final = ("dsn", "runner", "queues", "lanes", "endpoints", "access")
+_KEYS: Final = ("dsn", "runner", "queues", "lanes", "endpoints", "access", "sources")
 # How similar a known key must be to be suggested, from 0 to 1.
 _SIMILARITY: Final = 0.5
 _MOST_BYTES: Final = 16 * 2**20
@@ -39,6 +39,7 @@ class Configuration:
     :param lanes: the settings of each lane, by queue and lane.
     :param endpoints: the settings of each endpoint, by queue and handler.
     :param access: for each role, the queues of each of its capabilities.
+    :param sources: the settings of each source of ``rdq-runner intake``, which checks them.
     """
 
     path: Path
@@ -48,6 +49,7 @@ class Configuration:
     lanes: Mapping[tuple[str, str], Table] = field(default_factory=dict)
     endpoints: Mapping[tuple[str, str], Table] = field(default_factory=dict)
     access: Mapping[str, Table] = field(default_factory=dict)
+    sources: Mapping[str, Table] = field(default_factory=dict, repr=False)
 
     def error(self, keys: Iterable[str], problem: str) -> str:
         """Return the line of an error message about one key."""
@@ -89,6 +91,7 @@ def load(path: Path) -> Configuration:
         lanes=_by_queue_and_name(document.get("lanes", {})),
         endpoints=_by_queue_and_name(document.get("endpoints", {})),
         access=document.get("access", {}),
+        sources=document.get("sources", {}),
     )
 
 
@@ -145,7 +148,7 @@ def _problems(document: Mapping[str, Any]) -> Iterable[tuple[tuple[str, ...], st
         elif name == "dsn":
             yield from ((("dsn",), text) for text in _dsn_problems(value))
         else:
-            depth = {"runner": 1, "queues": 2, "lanes": 3, "endpoints": 3, "access": 2}[name]
+            depth = {"runner": 1, "lanes": 3, "endpoints": 3}.get(name, 2)
             yield from _table_problems((name,), value, depth)
 
 

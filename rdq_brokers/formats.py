@@ -1,0 +1,271 @@
+"""Reads the headers in which frameworks say why they gave up on a message.
+
+Any publisher can write these headers, so nothing here raises: what is malformed is unknown.
+"""
+
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from functools import lru_cache, partial
+from typing import Any, Final
+from urllib.parse import unquote
+
+from rdq_brokers.letters import MARKER, Failure, Letter, Message
+
+# Where a header is repeated this has the last one, which the latest failure has appended.
+Headers = Mapping[str, Any]
+
+_JAVA_CLASS: Final = re.compile(r"^(?:Caused by: )?((?:[\w$]+\.)+[\w$]+)(?::|\r?$)", re.MULTILINE)
+# Longer lists of names are not remembered, so that hostile headers cannot fill the memory.
+_CACHED_CHARACTERS: Final = 4000
+
+
+def text(value: object) -> str | None:
+    """Return a header's value if it is text, and not empty."""
+    if isinstance(value, bytes):
+        return value.decode(errors="replace") or None
+    return value or None if isinstance(value, str) else None
+
+
+def _decimal(value: object) -> int | None:
+    digits = text(value) or ""
+    return int(digits) if len(digits) < 20 and digits.isascii() and digits.isdigit() else None
+
+
+def _big_endian(value: object, size: int) -> int | None:
+    is_number = isinstance(value, bytes) and len(value) == size and value[0] < 0x80
+    return int.from_bytes(value) if is_number else None  # type: ignore[arg-type]
+
+
+def _time(value: object, pattern: str | None = None) -> float | None:
+    """Read a datetime, seconds since the epoch, or a text in ISO 8601 or by a pattern."""
+    try:
+        if written := text(value):
+            value = (
+                datetime.strptime(written, pattern) if pattern else datetime.fromisoformat(written)
+            )
+        if isinstance(value, datetime):
+            return value.replace(tzinfo=value.tzinfo or UTC).timestamp()
+    except (ValueError, OverflowError):
+        return None
+    return float(value) if isinstance(value, int) else None
+
+
+def _spring_kafka(prefix: str, headers: Headers) -> Failure:
+    get = headers.get
+    # A key that cannot be deserialized has headers of its own.
+    error = (
+        f"{prefix}exception-" if f"{prefix}exception-fqcn" in headers else f"{prefix}key-exception-"
+    )
+    return Failure(
+        # Without its cause, the type is always that of the container's wrapper.
+        type=text(get(f"{prefix}exception-cause-fqcn")) or text(get(f"{error}fqcn")),
+        message=text(get(f"{error}message")),
+        stack=text(get(f"{error}stacktrace")),
+        origin=text(get(f"{prefix}original-topic")),
+        group=text(get("kafka_dlt-original-consumer-group")),
+        partition=_big_endian(get(f"{prefix}original-partition"), 4),
+        offset=_big_endian(get(f"{prefix}original-offset"), 8),
+    )
+
+
+def _kafka(
+    prefix: str, kind: str, message: str, stack: str, group: str, headers: Headers
+) -> Failure:
+    get = headers.get
+    return Failure(
+        type=text(get(prefix + kind)),
+        message=text(get(prefix + message)),
+        stack=text(get(prefix + stack)),
+        origin=text(get(f"{prefix}topic")),
+        group=text(get(prefix + group)),
+        partition=_decimal(get(f"{prefix}partition")),
+        offset=_decimal(get(f"{prefix}offset")),
+    )
+
+
+def _connect(headers: Headers) -> Failure:
+    names = ("exception.class.name", "exception.message", "exception.stacktrace", "connector.name")
+    failure = _kafka("__connect.errors.", *names, headers)
+    failure.group = failure.group and f"connect-{failure.group}"  # as Connect names a sink's group
+    return failure
+
+
+def _smallrye(headers: Headers) -> Failure:
+    has_cause = "dead-letter-cause-class-name" in headers
+    names = ("cause-class-name", "cause") if has_cause else ("exception-class-name", "reason")
+    failure = _kafka("dead-letter-", *names, "", "", headers)
+    failure.message = failure.message or text(headers.get("dead-letter-reason"))
+    return failure
+
+
+def _watermill(headers: Headers) -> Failure:
+    return Failure(
+        type="poisoned",
+        message=text(headers.get("reason_poisoned")),
+        origin=text(headers.get("topic_poisoned")),
+        group=text(headers.get("handler_poisoned")),
+    )
+
+
+def _spring_amqp(headers: Headers) -> Failure:
+    stack = text(headers.get("x-exception-stacktrace"))
+    # The first class is the container's wrapper, and the second is what the listener threw.
+    classes = _JAVA_CLASS.findall(stack or "")[:2]
+    # Only the default exchange tells the queue: it is the routing key.
+    is_direct = headers.get("x-original-exchange") in ("", b"")
+    return Failure(
+        type=classes[-1] if classes else None,
+        message=text(headers.get("x-exception-message")),
+        stack=stack,
+        origin=text(headers.get("x-original-routingKey")) if is_direct else None,
+    )
+
+
+def _masstransit(headers: Headers) -> Failure:
+    address = text(headers.get("MT-Fault-InputAddress")) or ""
+    return Failure(
+        type=text(headers.get("MT-Fault-ExceptionType")),
+        message=text(headers.get("MT-Fault-Message")),
+        stack=text(headers.get("MT-Fault-StackTrace")),
+        origin=unquote(address.partition("?")[0].rpartition("/")[2]) or None,
+        group=text(headers.get("MT-Fault-ConsumerType")),
+        time=_time(headers.get("MT-Fault-Timestamp")),
+    )
+
+
+def _nservicebus(headers: Headers) -> Failure:
+    return Failure(
+        type=text(headers.get("NServiceBus.ExceptionInfo.ExceptionType")),
+        message=text(headers.get("NServiceBus.ExceptionInfo.Message")),
+        stack=text(headers.get("NServiceBus.ExceptionInfo.StackTrace")),
+        origin=text(headers.get("NServiceBus.FailedQ")),
+        time=_time(headers.get("NServiceBus.TimeOfFailure"), "%Y-%m-%d %H:%M:%S:%f Z"),
+    )
+
+
+def _lambda(headers: Headers) -> Failure:
+    code = text(headers.get("ErrorCode"))
+    return Failure(type=f"Lambda {code or 'error'}", message=text(headers.get("ErrorMessage")))
+
+
+def _rabbitmq(headers: Headers) -> Failure:
+    deaths = headers.get("x-death")
+    deaths = [d for d in deaths if isinstance(d, dict)] if isinstance(deaths, list) else []
+    if not deaths:
+        return Failure()
+    # The newest comes first. A message also expires in a queue that only delays its retry.
+    death = next((d for d in deaths if text(d.get("reason")) != "expired"), deaths[0])
+    keys = death.get("routing-keys")
+    key = text(keys[0]) if keys and isinstance(keys, list) else None
+    return Failure(
+        type=text(death.get("reason")),
+        message=text(headers.get("task")) or key,  # Celery names its task
+        origin=text(death.get("queue")),
+        time=_time(deaths[0].get("time")),
+    )
+
+
+@dataclass(frozen=True)
+class Writer:
+    """A framework or broker that describes failures in headers.
+
+    :param sign: the header by which it is known.
+    :param own: the beginnings of its headers. They are not sent back, or they would pile up.
+    :param broker: the only broker on which the sign means this writer.
+    """
+
+    sign: str
+    own: tuple[str, ...]
+    read: Callable[[Headers], Failure]
+    broker: str | None = None
+
+
+_SPRING: Final = (
+    *("kafka_dlt-", "kafka_original-", "kafka_exception-", "kafka_key-exception-"),
+    *("kafka_deliveryAttempt", "retry_topic-", "springDeserializerException"),
+)
+_SHARE_GROUP: Final = "__dlq.errors.topic"
+# The first one that has left its sign is believed. RabbitMQ is last, because frameworks delay
+# their retries in queues whose messages expire, and those deaths are not the failure.
+WRITERS: Final = (
+    Writer("kafka_dlt-original-topic", _SPRING, partial(_spring_kafka, "kafka_dlt-")),
+    Writer("kafka_original-topic", _SPRING, partial(_spring_kafka, "kafka_")),
+    Writer("x-original-topic", ("x-original-", "x-exception-"), partial(_spring_kafka, "x-")),
+    Writer("__connect.errors.topic", ("__connect.errors.",), _connect),
+    Writer(
+        "__streams.errors.topic",
+        ("__streams.errors.",),
+        partial(_kafka, "__streams.errors.", "exception", "message", "stacktrace", ""),
+    ),
+    Writer(
+        _SHARE_GROUP,
+        ("__dlq.errors.",),
+        partial(_kafka, "__dlq.errors.", "", "message", "", "group"),
+    ),
+    Writer("dead-letter-reason", ("dead-letter-",), _smallrye),
+    Writer(
+        "reason_poisoned",
+        ("reason_poisoned", "topic_poisoned", "handler_poisoned", "subscriber_poisoned"),
+        _watermill,
+    ),
+    Writer("x-exception-stacktrace", ("x-original-", "x-exception-"), _spring_amqp),
+    Writer("MT-Fault-ExceptionType", ("MT-Fault-", "MT-Reason", "MT-Host-"), _masstransit),
+    Writer(
+        "NServiceBus.FailedQ",
+        tuple(
+            f"NServiceBus.{n}" for n in ("ExceptionInfo.", "FailedQ", "TimeOfFailure", "Retries")
+        ),
+        _nservicebus,
+    ),
+    Writer("ErrorCode", ("ErrorCode", "ErrorMessage", "RequestID"), _lambda, "sqs"),
+    Writer("x-death", ("x-first-death-", "x-last-death-"), _rabbitmq, "rabbitmq"),
+)
+# What a broker counts by itself, or would obey again: CC sends copies to other queues.
+_OF_BROKER: Final = {
+    "rabbitmq": re.compile("x-death|x-delivery-count|x-acquired-count|B?CC"),
+    "nats": re.compile("Nats-Expected-.*"),
+}
+
+
+@lru_cache(maxsize=256)
+def _plan(broker: str, names: tuple[str, ...]) -> tuple[Writer | None, tuple[int, ...]]:
+    """Return who has written these headers, and the places of those that the message keeps."""
+    writers = [w for w in WRITERS if w.sign in names and w.broker in (None, broker)]
+    own = tuple(beginning for writer in writers for beginning in writer.own)
+    pattern = _OF_BROKER.get(broker)
+    kept = tuple(
+        place
+        for place, name in enumerate(names)
+        if not (name == MARKER or name.startswith(own) or (pattern and pattern.fullmatch(name)))
+    )
+    return next(iter(writers), None), kept
+
+
+def read(broker: str, letter: Letter, headers: Headers) -> tuple[Failure, Message]:
+    """Return what is known of a letter's failure, and the message as it was before that."""
+    message = letter.message
+    names = tuple([name for name, _ in message.headers])
+    plan = _plan if len(names) + len("".join(names)) < _CACHED_CHARACTERS else _plan.__wrapped__
+    writer, kept = plan(broker, names)
+    failure = writer.read(headers) if writer else Failure()
+    if said := letter.failure:
+        known = {n: v for n in Failure.__slots__ if (v := getattr(failure, n)) is not None}
+        failure = replace(said, **known)
+    before = [message.headers[place] for place in kept]
+    return failure, Message(message.body, message.key, before, message.properties)
+
+
+def is_gone(letter: Letter, headers: Headers) -> bool:
+    """Whether the letter is only the news of a failure.
+
+    A share group copies the record only if it is told to. Its letter must not become a tombstone.
+    """
+    message = letter.message
+    return letter.is_gone or (message.body is message.key is None and _SHARE_GROUP in headers)
+
+
+def schema_id(body: bytes | None) -> int | None:
+    """Return the id in Confluent's wire format: a zero byte, then the id in four bytes."""
+    return int.from_bytes(body[1:5]) or None if body and len(body) > 5 and body[0] == 0 else None

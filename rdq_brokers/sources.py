@@ -1,0 +1,167 @@
+"""Reads the tables ``[sources.NAME]`` of the configuration file."""
+
+import importlib
+from collections.abc import Mapping
+from datetime import timedelta
+from typing import Any, Final
+
+from rdq_brokers import credentials
+from rdq_brokers.adapter import Adapter, Option, Source
+from rdq_runner.cli.configuration.config_file import Configuration, ConfigurationError, unknown_key
+from rdq_runner.operations.parsing import times
+
+BROKERS: Final = ("kafka", "nats", "rabbitmq", "redis", "sqs")
+
+_KEYS: Final = {
+    "broker": Option(str, is_required=True),
+    "url": Option(str, "", is_required=True),
+    "from": Option(str, is_required=True),
+    "return_to": Option(object, {}),
+    "window": Option(timedelta, timedelta(minutes=5)),
+    "retry_within": Option(timedelta, timedelta(hours=1)),
+    "client": Option(dict, {}),
+}
+_EXPECTED: Final = {
+    str: "a text in quotes",
+    bool: "true or false",
+    int: "a whole number",
+    list: 'a list of names, such as ["billing"]',
+    dict: "a table",
+}
+_LONGEST_WINDOW: Final = timedelta(days=30)
+
+
+class _Problem(Exception):
+    """What is wrong, followed by the keys that lead to it. It never quotes a value."""
+
+
+def adapter_of(broker: str) -> type[Adapter]:
+    """Import a broker's adapter, and with it its client library."""
+    adapter: type[Adapter] = importlib.import_module(f"rdq_brokers.adapters.{broker}").Broker
+    return adapter
+
+
+def read(configuration: Configuration, environment: Mapping[str, str]) -> list[Source]:
+    """Return the sources of a file.
+
+    :raises ConfigurationError: with a line for each mistake.
+    """
+    sources, problems = [], []
+    for name, table in configuration.sources.items():
+        found: list[_Problem] = []
+        if source := _source(name, table, environment, found):
+            sources.append(source)
+        problems += [configuration.error(("sources", name, *p.args[1:]), p.args[0]) for p in found]
+    if not configuration.sources:
+        problems.append(f"{configuration.path}: has no table [sources.NAME]")
+    if problems:
+        raise ConfigurationError("\n".join(problems))
+    return sources
+
+
+def _source(
+    name: str, table: Mapping[str, Any], environment: Mapping[str, str], problems: list[_Problem]
+) -> Source | None:
+    broker = table.get("broker")
+    if not isinstance(broker, str) or broker not in BROKERS:
+        problems.append(_Problem(f"expected one of {', '.join(BROKERS)}", "broker"))
+        return None
+    try:
+        own = adapter_of(broker).OPTIONS
+    except ModuleNotFoundError as error:
+        advice = f"this broker needs an extra: pip install 'rdq-runner[{broker}]'"
+        problems.append(_Problem(f"{error.name} is not installed; {advice}", "broker"))
+        return None
+    # boto3 knows the address of SQS.
+    keys = {**_KEYS, **own, **({"url": Option(str, "")} if broker == "sqs" else {})}
+    problems += [_Problem(unknown_key(key, keys), key) for key in table if key not in keys]
+    values = {}
+    for key, option in keys.items():
+        try:
+            if key in table:
+                values[key] = _typed(key, option, _resolved(table[key], environment, key))
+            elif option.is_required:
+                raise _Problem("this key is required", key)
+            else:
+                values[key] = option.default
+        except _Problem as problem:
+            problems.append(problem)
+    if problems:
+        return None
+    return Source(
+        name=name,
+        broker=broker,
+        url=values["url"],
+        from_=values["from"],
+        return_to=values["return_to"],
+        window=values["window"].total_seconds(),
+        retry_within=values["retry_within"].total_seconds(),
+        client=values["client"],
+        options={key: values[key] for key in own},
+    )
+
+
+def _resolved(value: object, environment: Mapping[str, str], *keys: str) -> Any:
+    """Replace each ``env:NAME``, and refuse a secret that is written out."""
+    match value:
+        case dict():
+            return {key: _resolved(item, environment, *keys, key) for key, item in value.items()}
+        case list():
+            return [_resolved(item, environment, *keys) for item in value]
+        case str() if value.startswith("env:"):
+            variable = value.removeprefix("env:").strip()
+            if not variable.isidentifier():
+                raise _Problem("expected the name of a variable after env:", *keys)
+            # A secret that was read from a file often ends in a line break.
+            if found := environment.get(variable, "").strip("\r\n"):
+                return found
+            raise _Problem(f"the variable {variable} is not set, or is empty", *keys)
+        case str() | int() if keys[0] in ("url", "client") and not isinstance(value, bool):
+            if any(credentials.in_value(keys[-1], str(value))):
+                raise _Problem(
+                    "this file must not contain a password; put the whole value into a variable,"
+                    ' and write "env:NAME" here',
+                    *keys,
+                )
+    return value
+
+
+def _typed(key: str, option: Option, value: Any) -> Any:
+    if key == "return_to":
+        return _destinations(value)
+    if option.type is timedelta:
+        return _duration(key, value)
+    is_right = type(value) is option.type and (option.type is not str or value.strip())
+    if not is_right or (option.type is list and not all(map(_is_name, value))):
+        raise _Problem(f"expected {_EXPECTED[option.type]}", key)
+    return value
+
+
+def _duration(key: str, value: object) -> timedelta:
+    if not isinstance(value, str):
+        raise _Problem('expected a duration with its unit, such as "5 minutes"', key)
+    try:
+        duration = times.duration(value)
+    except ValueError as error:
+        raise _Problem(f"is not a duration: {error}", key) from None
+    if key == "window" and not timedelta() < duration <= _LONGEST_WINDOW:
+        raise _Problem("expected more than 0 seconds, and at most 30 days", key)
+    return duration
+
+
+def _destinations(value: object) -> dict[str, str]:
+    if isinstance(value, list) and all(map(_is_name, value)):
+        return {name: name for name in value}
+    if not (isinstance(value, dict) and all(map(_is_name, [*value, *value.values()]))):
+        raise _Problem(
+            'expected a list such as ["orders"], or a table such as {"orders" = "orders.retry"},'
+            " in which a name with a dot is in quotes",
+            "return_to",
+        )
+    if len({*value.values()}) < len(value):
+        raise _Problem("each origin needs a destination of its own", "return_to")
+    return value
+
+
+def _is_name(value: object) -> bool:
+    return isinstance(value, str) and bool(value.strip())
