@@ -24,6 +24,7 @@
 --   rdq.cancel            buries a task that waits or runs                            operate/cancel.sql
 --   rdq.redrive           moves a dead letter back to rdq.due, with a new budget      operate/redrive.sql
 --   rdq.archive, restore  move a dead letter to rdq.archived, where it stays DEAD     operate/archive.sql
+--   rdq.import_tasks      writes a task and its history from an envelope              operate/import.sql
 --   rdq.purge, retention  delete a task that has ended, with its attempts             operate/purge.sql
 --
 -- Where the rules are decided (docs/concepts.md explains them):
@@ -188,6 +189,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir operate/purge.sql
 \ir operate/purge_run.sql
 \ir operate/archive.sql
+\ir operate/import.sql
 \ir operate/sample.sql
 \ir operate/retrying.sql
 \ir operate/retry_now.sql

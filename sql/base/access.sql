@@ -55,7 +55,7 @@ comment on function rdq.grant_access(text, text, text[]) is
 - `inspector`: everything a viewer may do; also read payloads, except what the queue''s setting `redact` hides
 - `operator`: everything an inspector may do; also redrive, retry now, skip, cancel, archive, purge,
   and pause queues and lanes
-- `admin`: all of these, and configure queues, lanes and endpoints. An admin of every queue (`{*}`) may also give access
+- `admin`: all of these, and configure queues, lanes and endpoints, and import tasks. An admin of every queue (`{*}`) may also give access
   and tokens, and delete old rows of the audit.
 - `server`: for the login of `rdq-server`: look up tokens, end sessions of the console, ask when a task is due, and do
   the periodic work
@@ -147,7 +147,7 @@ as $$
         dead_letter_trends, code_versions, cause_notes, redrive_progress, cause_name, fix_evidence,
         dlq_list, dlq_groups, dlq_recent, dlq_totals, dlq_timeline, archived_groups, archived_letters,
         retry_groups, retry_list, attempt_limit, queue_overview,
-        dead_letter_timeline, history, envelope, fingerprint, redrive_status, redrives, purges, audit_log, endpoints, runners, doctor,
+        dead_letter_timeline, history, envelope, dlq_export, fingerprint, redrive_status, redrives, purges, audit_log, endpoints, runners, doctor,
         lanes, lane_status, lane_stats, why_waiting, dead_letter_totals, full_id, search, grants,
         _lane_names, _held_up_by, _doctor, _queue_patterns, _spent, _may_see_redrive, _payload_fields, _visible_activity,
         _word_characters}'),
@@ -160,7 +160,7 @@ as $$
         pause_queue, resume_queue, pause_lane, resume_lane, skip, redrive_lane, note_cause, reclaim, tick}'),
     ('admin', '{admin, operator, inspector, viewer, worker, producer, upkeep}',
       '{create_queue, alter_queue, drop_queue, set_lane, set_endpoint, drop_endpoint, grant_access, revoke_access,
-        purge_audit, create_token, revoke_token, tokens}'),
+        import_tasks, purge_audit, create_token, revoke_token, tokens}'),
     ('server', '{server, upkeep}', '{version, my_access, authenticate, next_due_at, tick, refresh_queue_stats,
       end_session, session_has_ended, known_tasks, known_redrive}')
 $$;

@@ -1,32 +1,133 @@
--- The envelope: a task with its whole history, as one JSON object.
+-- The envelope: a task with its whole history, as one JSON object. import.sql reads it back.
+--
+-- It is a wire format, which docs/reference/envelope.schema.json defines. So each key is named here, and a new column does
+-- not become one. A version only gains keys. An envelope comes from one snapshot, and its times are in UTC.
 
 create or replace function rdq.envelope(task_id uuid, brief boolean default false) returns jsonb
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
+set timezone = 'UTC'
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
 as $$
 declare
   task constant rdq.task := rdq._task(task_id, 'viewer');
+  state record;
 begin
-  return to_jsonb(task) - 'payload' - 'first_handler' - 'first_payload_hash'
-    || case when brief then '{}' else rdq._payload_fields(task.queue, task.payload) || jsonb_build_object(
+  select t.status, t.attempt_count, t.redrive_count, t.next_attempt_at, t.give_up_at into state
+  from rdq.tasks t
+  where t.task_id = task.id;
+  return jsonb_build_object(
+    'envelope_version', 1, 'id', task.id, 'queue', task.queue, 'handler', task.handler, 'handler_version', task.handler_version,
+    'content_type', task.content_type, 'headers', task.headers, 'lane', task.lane, 'seq', task.seq,
+    'max_attempts', task.max_attempts, 'dedupe_key', task.dedupe_key, 'created_at', task.created_at, 'run_at', task.run_at,
+    'give_up_at', task.give_up_at,
+    -- The view has no status and no life for a task whose rows somebody has deleted by hand.
+    'status', coalesce(state.status, 'SUCCEEDED'), 'redrive_count', coalesce(state.redrive_count, 0),
+    'attempt_count', state.attempt_count, 'next_attempt_at', state.next_attempt_at,
+    'deadline_at', case when state.status in ('PENDING', 'IN_FLIGHT') then state.give_up_at end,
+    'dead', (
+      select jsonb_build_object(
+        'life', d.life, 'dead_at', d.dead_at, 'reason', d.reason, 'error_class', d.error_class, 'error_type', d.error_type,
+        'message', d.message, 'fingerprint', d.fingerprint, 'code_version', d.code_version, 'redrive_id', d.redrive_id,
+        'blocks', d.blocks, 'archived_at', d.archived_at
+      )
+      from rdq._all_dead d
+      where d.task_id = task.id
+    )
+  ) || case when brief then '{}' else
+    rdq._payload_fields(task.queue, task.payload) || rdq._guarded_fields(task, state.redrive_count) || jsonb_build_object(
       'attempts', (
-        select coalesce(jsonb_agg(to_jsonb(h) order by h.attempt_no), '[]')
+        select coalesce(jsonb_agg(jsonb_build_object(
+          'attempt_no', h.attempt_no, 'life', h.life, 'outcome', h.outcome, 'error_class', h.error_class,
+          'error_type', h.error_type, 'message', h.message, 'stack', h.stack, 'detail', h.detail, 'runner', h.runner,
+          'code_version', h.code_version, 'started_at', h.started_at, 'finished_at', h.finished_at,
+          'late_outcome', h.late_outcome, 'late_at', h.late_at
+        ) order by h.attempt_no), '[]')
         from rdq.history(task.id) h
       )
-    ) end
-    || jsonb_build_object(
-      'status', rdq._status(task.id),
-      'dead', (
-        select to_jsonb(d) - '{task_id,queue,handler,lane_id,seq}'::text[]
-        from rdq._all_dead d
-        where d.task_id = task.id
-      )
-    );
+    )
+  end;
 end
 $$;
 
 comment on function rdq.envelope(uuid, boolean) is
-'Returns the whole task as one JSON object: what was submitted (with the payload in base64), its status, every
-attempt, and its dead letter, if it has one, with `archived_at`. `payload` is left out unless you are an inspector of the queue. If
-some of it is hidden from you, there is also `"redacted": true`. `brief` leaves out the payload and the attempts, which
-can be large. Errors: RD003.';
+'Returns the whole task as one JSON object, in version 1 of the envelope: what was submitted (with the payload in base64),
+its status, every attempt, and its dead letter, if it has one. `payload` is left out unless you are an inspector of the
+queue. If some of it is hidden from you, there is also `"redacted": true`, and `withheld` names other keys that you may not
+see. `brief` leaves out the payload and the attempts, which can be large. Errors: RD003.';
+
+create or replace function rdq.dlq_export(filter jsonb default '{}', after text default null, archived boolean default false)
+returns table (envelope jsonb, is_whole boolean, page text, matched bigint)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  selection constant jsonb := rdq._visible_filter(filter);
+  patterns constant text[] := rdq._queue_patterns('viewer');
+  last constant record := rdq._page_end(after);
+  letter record;
+  bytes bigint := 0;
+begin
+  if after is null and archived then
+    select count(*) into matched from rdq._archived_matching(selection, patterns);
+  elsif after is null then
+    matched := rdq._count_selected(selection, patterns, 'infinity');
+  end if;
+  for letter in
+    select d.task_id, d.dead_at from rdq._newest_dead(selection, patterns, 1000, last.at, last.task_id) d where archived is not true
+    union all
+    select a.task_id, a.dead_at from rdq.archived_letters(selection, 1000, after) a where archived
+    order by dead_at desc, task_id desc
+  loop
+    envelope := rdq.envelope(letter.task_id);
+    is_whole := rdq._is_whole(envelope);
+    page := rdq._page(letter.dead_at, letter.task_id);
+    return next;
+    bytes := bytes + pg_column_size(envelope);
+    exit when bytes > 8388608;
+  end loop;
+end
+$$;
+
+comment on function rdq.dlq_export(jsonb, text, boolean) is
+'Returns the envelopes of the dead letters that match the filter of `rdq.dlq_list`, newest first; with `archived`, those of
+the archived ones instead. A page ends after 1,000 envelopes or 8 MiB. Give the value of `page` in its last row as
+`after`, until no row is returned. `is_whole` is false if something is hidden from you, so that `rdq.import_tasks` would
+refuse the envelope. On the first page, `matched` is the number of all matches. Errors: RD001, RD002, RD003, RD007.';
+
+create or replace function rdq._is_whole(envelope jsonb) returns boolean
+language sql immutable
+return envelope ?& '{payload,attempts}' and not envelope ?| '{redacted,withheld}';
+
+comment on function rdq._is_whole(jsonb) is 'Tells whether an envelope has all of its task.';
+
+create or replace function rdq._guarded_fields(task rdq.task, life integer) returns jsonb
+language plpgsql stable
+as $$
+declare
+  fields jsonb := '{}';
+  withheld text[];
+begin
+  if life > 0 then
+    -- The hash would confirm a guess at a hidden value, and so would the mere fact that an edit has changed something.
+    if not rdq._permitted(task.queue, rdq._queue_patterns('inspector')) or cardinality(rdq._hidden_paths(task.queue)) > 0 then
+      withheld := '{edited}';
+    elsif num_nonnulls(task.first_handler, task.first_payload_hash) > 0 then
+      fields := jsonb_build_object('edited', jsonb_build_object(
+        'first_handler', task.first_handler, 'first_payload_sha256', encode(task.first_payload_hash, 'hex'),
+        'idempotency_key', (select e.idempotency_key from rdq.edited e where e.task_id = task.id)
+      ));
+    end if;
+  end if;
+  return fields || case when withheld is null then '{}' else jsonb_build_object('withheld', withheld) end;
+end
+$$;
+
+comment on function rdq._guarded_fields(rdq.task, integer) is
+'Returns the keys of an envelope that need rights of their own, and in withheld the names of those that the caller lacks.';

@@ -1,0 +1,368 @@
+-- Import: stores tasks from their envelopes, as they were.
+--
+-- An import is no submit and no death: nothing is counted, announced or sent as an event, and no breaker sees the attempts.
+-- It writes history that nobody can check, so it is for admins. Nothing runs because of it, unless the caller allows that.
+--
+-- It locks the rows of its queues, in the order of their names, as a restore does. So imports into one queue take turns,
+-- and a bulk redrive or purge with preconditions either is seen here, or counts these tasks.
+
+create or replace function rdq.import_tasks(envelopes jsonb, allow_pending boolean default false, reason text default null)
+returns table (task_id uuid, outcome text)
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  place integer;
+  envelope jsonb;
+  queues text[] := '{}';
+  stored uuid[] := '{}';
+  each_queue record;
+  code text;
+  message text;
+  hint text;
+begin
+  if (case when jsonb_typeof(envelopes) = 'array' then jsonb_array_length(envelopes) > 10000 end) is not false then
+    raise sqlstate 'RD002' using
+      message = 'envelopes is not an array of at most 10000 envelopes',
+      hint = 'For one task, give jsonb_build_array(envelope).';
+  end if;
+  begin
+    for envelope, place in select e.value, e.ordinality - 1 from jsonb_array_elements(envelopes) with ordinality e loop
+      perform rdq._check_envelope(envelope), rdq._check_history(envelope), rdq._require('admin', envelope ->> 'queue');
+      queues := queues || (envelope ->> 'queue');
+    end loop;
+    place := null;
+    perform rdq._hold_queue(q.queue), rdq._lock_selected_queues(jsonb_build_object('queue', q.queue))
+    from (select distinct q.queue collate "C" as queue from unnest(queues) q (queue) order by 1) q;
+    for envelope, place in select e.value, e.ordinality - 1 from jsonb_array_elements(envelopes) with ordinality e loop
+      task_id := envelope ->> 'id';
+      outcome := 'known';
+      if rdq._import_task(envelope) then
+        perform rdq._import_state(envelope, allow_pending);
+        outcome := 'new';
+        stored := stored || task_id;
+      end if;
+      return next;
+    end loop;
+  exception
+    when lock_not_available then
+      perform rdq._refuse_busy(format('task %s', task_id));
+    when sqlstate 'RD000' then
+      get stacked diagnostics code = returned_sqlstate, message = message_text, hint = pg_exception_hint;
+      raise using errcode = code, message = concat('envelopes[' || place || ']: ', message), hint = hint;
+  end;
+  perform rdq._check_imported(stored) where stored <> '{}';
+  for each_queue in
+    select t.queue, count(*) as tasks, case when count(*) = 1 then (array_agg(t.id))[1] end as id, jsonb_agg(t.id) as ids
+    from rdq.task t
+    where t.id = any (stored)
+    group by t.queue
+    order by t.queue
+  loop
+    perform rdq._audit('import_tasks', queue => each_queue.queue, task_id => each_queue.id, affected => each_queue.tasks, reason => reason,
+      filter => jsonb_build_object('task_ids', each_queue.ids));
+  end loop;
+end
+$$;
+
+comment on function rdq.import_tasks(jsonb, boolean, text) is
+'Stores tasks with their whole history, from an array of up to 10,000 envelopes: all of them, or none. Returns for each
+whether it is `new`, or `known` by its id, in which case it stays as it is. You must be an admin of their queues. The
+audit gets a row for each queue, with the new ids. Nothing is counted as a death, and no event is sent.
+
+A `PENDING` task is refused unless `allow_pending` is true; it is then due at its `next_attempt_at`. These are always
+refused: an envelope that is brief, redacted, inconsistent, `IN_FLIGHT` or of a later version; an id that belongs to other
+work; and a dead letter that `keep_dead` would delete at once, or that an unfinished redrive or purge would take.
+
+Errors: RD001, RD002, RD004, RD005, RD007, RD010, RD011.';
+
+create or replace function rdq._check_kinds(path text, given jsonb, kinds jsonb) returns void
+language plpgsql stable
+as $$
+declare
+  wrong record;
+begin
+  select k.key, rtrim(k.value, '?') as kind, v.value is null as is_missing into wrong
+  from jsonb_each_text(kinds) k
+  cross join lateral (select nullif(given -> k.key, 'null') as value offset 0) v
+  where not case
+    when v.value is null then k.value like '%?'
+    when k.value like 'time%' then rdq._zoned_time(path || k.key, v.value #>> '{}') is not null
+    when k.value like 'uuid%' then v.value::text collate "C" ~* '^"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"$'
+    when k.value like 'count%' then v.value::text collate "C" ~ '^[0-9]{1,9}$'
+    when k.value like 'whole number%' then v.value::text collate "C" ~ '^-?[0-9]{1,18}$'
+    else jsonb_typeof(v.value) = rtrim(k.value, '?')
+  end
+  limit 1;
+  if found then
+    raise sqlstate 'RD002' using
+      message = path || wrong.key || case when wrong.is_missing then ' is missing' else ' is no ' || wrong.kind end,
+      hint = 'The manual describes the envelope, and has its JSON Schema.';
+  end if;
+end
+$$;
+
+comment on function rdq._check_kinds(text, jsonb, jsonb) is
+'Refuses (RD002) an object whose keys do not have these kinds of values. A kind that ends in ? may be null or missing.';
+
+create or replace function rdq._check_envelope(envelope jsonb) returns void
+language plpgsql stable
+as $$
+declare
+  problem constant text[] := case
+    when envelope -> 'envelope_version' is null then
+      array['this is no envelope: it has no envelope_version', 'Give what dlq export or rdq.envelope returns. A list of dead letters lacks their payloads and histories.']
+    when envelope -> 'envelope_version' <> '1' then
+      array[format('envelope_version is %s, but this rdq reads version 1', left((envelope -> 'envelope_version')::text, 20)), 'If it comes from a later rdq, upgrade this one.']
+    when not envelope ? 'attempts' then
+      array['the envelope is brief: it has no attempts', 'Export it again, without brief.']
+    when not rdq._is_whole(envelope) then
+      array['the envelope is redacted: its payload or another part was hidden', 'Export it again, as an admin of its queue.']
+  end;
+begin
+  if problem is not null then
+    raise sqlstate 'RD002' using message = problem[1], hint = problem[2];
+  end if;
+  perform rdq._check_kinds('', envelope, '{
+    "id": "uuid", "queue": "string", "handler": "string", "handler_version": "string?", "payload": "string",
+    "content_type": "string", "headers": "object", "lane": "string?", "seq": "whole number?", "max_attempts": "count?",
+    "dedupe_key": "string?", "created_at": "time", "run_at": "time?", "give_up_at": "time?", "status": "string",
+    "redrive_count": "count", "next_attempt_at": "time?", "deadline_at": "time?", "attempts": "array", "dead": "object?",
+    "edited": "object?"}');
+  perform rdq._check_kinds(format('attempts[%s].', a.ordinality - 1), a.value, '{
+    "attempt_no": "count", "life": "count", "outcome": "string", "error_class": "string?", "error_type": "string?",
+    "message": "string?", "stack": "string?", "runner": "string?", "code_version": "string?", "started_at": "time?",
+    "finished_at": "time", "late_outcome": "string?", "late_at": "time?"}')
+  from jsonb_array_elements(envelope -> 'attempts') with ordinality a;
+  if envelope -> 'dead' <> 'null' then
+    perform rdq._check_kinds('dead.', envelope -> 'dead', '{
+      "life": "count", "dead_at": "time", "reason": "string", "error_class": "string?", "error_type": "string?",
+      "message": "string?", "fingerprint": "string", "code_version": "string?", "redrive_id": "uuid?", "blocks": "boolean?",
+      "archived_at": "time?"}');
+  end if;
+  if envelope -> 'edited' <> 'null' then
+    perform rdq._check_kinds('edited.', envelope -> 'edited',
+      '{"first_handler": "string?", "first_payload_sha256": "string?", "idempotency_key": "uuid?"}');
+  end if;
+end
+$$;
+
+comment on function rdq._check_envelope(jsonb) is 'Refuses (RD002) what is not a whole envelope of version 1. Ignores unknown keys.';
+
+create or replace function rdq._check_history(envelope jsonb) returns void
+language plpgsql stable
+as $$
+declare
+  status constant text := envelope ->> 'status';
+  lives constant integer := envelope ->> 'redrive_count';
+  dead constant jsonb := nullif(envelope -> 'dead', 'null');
+  problem text;
+begin
+  select format('attempts[%s] %s', a.ordinality - 1, p.fault) into problem
+  from (
+    select a.*, lag(a.life) over (order by a.ordinality) as life_before, count(*) over () as last_no
+    from rows from (jsonb_to_recordset(envelope -> 'attempts') as (
+      attempt_no integer, life integer, outcome text, error_class text, started_at text, late_outcome text
+    )) with ordinality a
+  ) a
+  cross join lateral (
+    select case
+      when a.attempt_no <> a.ordinality then format('has the number %s instead of %s', a.attempt_no, a.ordinality)
+      when a.life < a.life_before or a.life > lives then 'has a life before that of the previous attempt, or beyond redrive_count'
+      when a.outcome not in ('SUCCEEDED', 'FAILED', 'LEASE_EXPIRED', 'RELEASED') then 'has an unknown outcome'
+      when a.late_outcome not in ('SUCCEEDED', 'FAILED', 'RELEASED') then 'has an unknown late_outcome'
+      when not rdq._is_class(a.error_class) or (a.outcome = 'FAILED') <> (a.error_class is not null) then
+        'has an error_class that does not fit its outcome'
+      when a.started_at is null and (a.attempt_no, a.outcome) <> (1, 'FAILED') then 'has no started_at'
+      when (a.outcome = 'SUCCEEDED') <> (status = 'SUCCEEDED' and a.attempt_no = a.last_no and a.life = lives) then
+        'does not fit the status: a success is the last attempt of a task that is SUCCEEDED'
+    end
+  ) p (fault)
+  where p.fault is not null
+  order by a.ordinality
+  limit 1;
+  problem := coalesce(problem, case
+    when status not in ('PENDING', 'IN_FLIGHT', 'SUCCEEDED', 'DEAD') then 'status is unknown'
+    when status = 'SUCCEEDED' and envelope #>> '{attempts,-1,outcome}' is distinct from status then 'status is SUCCEEDED, but no attempt is'
+    when (status = 'DEAD') <> (dead is not null) then 'dead does not fit the status'
+    when (status = 'PENDING') <> (envelope ->> 'next_attempt_at' is not null) then 'next_attempt_at does not fit the status'
+    when (envelope ->> 'lane' is null) <> (envelope ->> 'seq' is null) then 'lane and seq do not come together'
+    when (dead ->> 'life')::integer <> lives then 'dead.life differs from redrive_count'
+    when dead ->> 'reason' <> all (rdq._dead_reasons()) then 'dead.reason is unknown'
+    when not rdq._is_class(dead ->> 'error_class') then 'dead.error_class is unknown'
+    when dead ->> 'fingerprint' collate "C" !~ '^[0-9a-f]{16}$' then 'dead.fingerprint is not 16 hexadecimal digits'
+    when dead -> 'blocks' = 'true' and (envelope ->> 'lane' is null or dead ->> 'archived_at' is not null) then
+      'dead.blocks is true, but the task is archived or has no lane'
+    when envelope #>> '{edited,first_payload_sha256}' collate "C" !~ '^[0-9a-f]{64}$' then 'edited.first_payload_sha256 is no hash'
+    when not rdq._is_name(envelope #>> '{edited,first_handler}') then 'edited.first_handler is no name'
+  end);
+  if problem is not null then
+    raise sqlstate 'RD002' using
+      message = 'the history is inconsistent: ' || problem,
+      hint = 'Export the task again, and import its envelope unchanged.';
+  end if;
+end
+$$;
+
+comment on function rdq._check_history(jsonb) is 'Refuses (RD002) an envelope whose attempts, status and dead letter cannot be.';
+
+create or replace function rdq._enveloped_task(envelope jsonb) returns rdq.task
+language plpgsql
+as $$
+declare
+  task rdq.task;
+begin
+  task := rdq._new_task(
+    (envelope ->> 'id')::uuid, envelope ->> 'queue', envelope ->> 'handler', envelope ->> 'handler_version',
+    decode(envelope ->> 'payload', 'base64'), envelope ->> 'content_type',
+    -- rdq's own headers, which no producer may give, are checked like the others.
+    (select jsonb_object_agg(replace(h.key, 'rdq.', 'rdq_'), h.value) from jsonb_each(envelope -> 'headers') h),
+    (envelope ->> 'max_attempts')::integer, (envelope ->> 'give_up_at')::timestamptz, envelope ->> 'dedupe_key',
+    (envelope ->> 'created_at')::timestamptz, (envelope ->> 'run_at')::timestamptz, envelope ->> 'lane', (envelope ->> 'seq')::bigint
+  );
+  -- The task was accepted once, so the queue's max_payload_bytes does not apply.
+  perform rdq._check_task(task, null, null, null);
+  task.headers := envelope -> 'headers';
+  task.first_handler := envelope #>> '{edited,first_handler}';
+  task.first_payload_hash := decode(envelope #>> '{edited,first_payload_sha256}', 'hex');
+  return task;
+exception when invalid_parameter_value then
+  raise sqlstate 'RD002' using message = 'payload is not base64', hint = 'Use the standard alphabet of RFC 4648, with padding.';
+end
+$$;
+
+comment on function rdq._enveloped_task(jsonb) is 'Returns the task of a checked envelope. Refuses (RD002) one that cannot be stored.';
+
+create or replace function rdq._import_task(envelope jsonb) returns boolean
+language plpgsql
+-- Runs with the settings of import_tasks().
+as $$
+declare
+  task constant rdq.task := rdq._enveloped_task(envelope);
+  known rdq.task;
+begin
+  -- A known task may be purged between the two statements.
+  while known.id is null loop
+    insert into rdq.task (
+      id, queue, handler, handler_version, payload, content_type, headers, max_attempts, give_up_at, dedupe_key, created_at,
+      run_at, lane, seq, first_handler, first_payload_hash
+    )
+    values (
+      task.id, task.queue, task.handler, task.handler_version, task.payload, rdq._stored_type(task.content_type),
+      nullif(task.headers, '{}'), task.max_attempts, task.give_up_at, task.dedupe_key, task.created_at, task.run_at, task.lane,
+      task.seq, task.first_handler, task.first_payload_hash
+    )
+    on conflict on constraint task_pkey do nothing;
+    if found then
+      return true;
+    end if;
+    select t.* into known from rdq.task t where t.id = task.id;
+  end loop;
+  -- A redrive here or there may have moved or edited the task, so this compares what was submitted.
+  if not rdq._permitted(known.queue, rdq._queue_patterns('admin')) then
+    perform rdq._refuse_id(task.id, known.queue, null, null);
+  elsif coalesce(known.first_handler, known.handler) <> coalesce(task.first_handler, task.handler) then
+    perform rdq._refuse_id(task.id, null, 'handler', null);
+  elsif coalesce(known.first_payload_hash, sha256(known.payload)) <> coalesce(task.first_payload_hash, sha256(task.payload)) then
+    perform rdq._refuse_id(task.id, null, 'payload', null);
+  end if;
+  return false;
+end
+$$;
+
+comment on function rdq._import_task(jsonb) is
+'Stores the task of an envelope, or returns false if it exists. Refuses (RD005, RD011) an id that belongs to other work.';
+
+create or replace function rdq._import_state(envelope jsonb, allow_pending boolean) returns void
+language plpgsql
+-- Runs with the settings of import_tasks().
+as $$
+declare
+  id constant uuid := envelope ->> 'id';
+  status constant text := envelope ->> 'status';
+  settings constant rdq.queue := rdq._queue(envelope ->> 'queue');
+  lane_id constant uuid := rdq._lane_id(settings.queue, envelope ->> 'lane');
+  letter rdq.archived;
+begin
+  if status = 'IN_FLIGHT' or status = 'PENDING' and allow_pending is not true then
+    raise sqlstate 'RD004' using
+      message = format('task %s is %s, so it would run here', id, status),
+      hint = case status
+        when 'PENDING' then 'If it should, and runs nowhere else, import it with allow_pending => true.'
+        else 'Its history lacks the attempt that is running. Export it again when that has ended.'
+      end;
+  end if;
+  insert into rdq.attempt (
+    task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, runner, code_version,
+    started_at, finished_at, late_outcome, late_at
+  )
+  select
+    id, a.attempt_no, a.life, settings.queue, a.outcome, a.error_class, rdq._clip_type(a.error_type), rdq._clip_message(a.message),
+    rdq._clip_stack(a.stack), rdq._clip_detail(a.detail), rdq._clip(a.runner, 960), rdq._clip(a.code_version, 960), a.started_at,
+    a.finished_at, a.late_outcome, a.late_at
+  from jsonb_to_recordset(envelope -> 'attempts') a (
+    attempt_no integer, life integer, outcome text, error_class text, error_type text, message text, stack text, detail jsonb,
+    runner text, code_version text, started_at timestamptz, finished_at timestamptz, late_outcome text, late_at timestamptz
+  );
+  if envelope #>> '{edited,idempotency_key}' is not null then
+    insert into rdq.edited (task_id, idempotency_key) values (id, (envelope #>> '{edited,idempotency_key}')::uuid);
+  end if;
+  if status = 'PENDING' then
+    perform rdq._schedule(array[rdq._ticket(
+      id, settings.queue, (envelope ->> 'next_attempt_at')::timestamptz, (envelope ->> 'redrive_count')::integer,
+      (envelope ->> 'deadline_at')::timestamptz, lane_id, (envelope ->> 'seq')::bigint
+    )]);
+  elsif status = 'DEAD' then
+    letter := jsonb_populate_record(letter, (envelope -> 'dead') || jsonb_build_object(
+      'task_id', id, 'queue', settings.queue, 'handler', envelope -> 'handler', 'lane_id', lane_id, 'seq', envelope -> 'seq'
+    ));
+    letter.error_type := rdq._clip_type(letter.error_type);
+    letter.message := left(letter.message, 200);
+    letter.code_version := rdq._clip(letter.code_version, 960);
+    letter.blocks := case when letter.blocks then rdq._waits_for_dead(settings) else letter.blocks end;
+    if letter.dead_at < clock_timestamp() - settings.keep_dead then
+      raise sqlstate 'RD004' using
+        message = format('task %s died longer ago than keep_dead of queue "%s", so it would be deleted at once', id, settings.queue),
+        hint = 'Raise keep_dead first, with rdq.alter_queue.';
+    elsif letter.archived_at is null then
+      insert into rdq.dead select d.* from rdq._letter(letter) d;
+    else
+      insert into rdq.archived select (letter).*;
+    end if;
+  end if;
+end
+$$;
+
+comment on function rdq._import_state(jsonb, boolean) is
+'Stores the attempts and the ticket of a task that was just imported. Refuses (RD001, RD004) one that cannot be kept as it is.';
+
+create or replace function rdq._check_imported(task_ids uuid[]) returns void
+language plpgsql
+-- Runs with the settings of import_tasks().
+as $$
+declare
+  blocked constant uuid[] := rdq._blocked_by_key(array(
+    select t.id from rdq.due d join rdq.task t on t.id = d.task_id where d.task_id = any (task_ids) and t.dedupe_key is not null
+  ));
+  run record;
+begin
+  if blocked <> '{}' then
+    raise sqlstate 'RD004' using
+      message = format('task %s has a dedupe key that a live task has', blocked[1]),
+      hint = 'That task does its work. Leave this one out, or wait until the other has ended.';
+  end if;
+  for run in select o.* from rdq._overlapping(jsonb_build_object('task_ids', task_ids), null, '-infinity') o loop
+    raise sqlstate 'RD004' using
+      message = format('%s %s has not finished, and would take imported dead letters that it has never counted', run.kind, run.id),
+      hint = format('Wait until that %s has finished, or cancel it.', run.kind);
+  end loop;
+end
+$$;
+
+comment on function rdq._check_imported(uuid[]) is
+'Takes the dedupe keys of imported tasks that wait. Refuses (RD004) if one is held, or if a redrive or purge would take a task.';
