@@ -231,6 +231,12 @@ from rdq.history(:'task_id');
 -- rdq.envelope
 select jsonb_pretty(rdq.envelope(:'task_id') - 'attempts' - 'dead') as envelope;
 
+-- rdq.dlq_export
+select envelope ->> 'handler' as handler, is_whole, matched from rdq.dlq_export('{"queue": "payments"}') limit 2;
+
+-- rdq.import_tasks
+select outcome from rdq.import_tasks(jsonb_build_array(rdq.envelope(:'task_id')));
+
 -- rdq.payload
 select * from rdq.payload(:'task_id', max_bytes => 8);
 

@@ -90,14 +90,14 @@ begin
     page := rdq._page(letter.dead_at, letter.task_id);
     return next;
     bytes := bytes + pg_column_size(envelope);
-    exit when bytes > 8388608;
+    exit when bytes > 4194304;
   end loop;
 end
 $$;
 
 comment on function rdq.dlq_export(jsonb, text, boolean) is
 'Returns the envelopes of the dead letters that match the filter of `rdq.dlq_list`, newest first; with `archived`, those of
-the archived ones instead. A page ends after 1,000 envelopes or 8 MiB. Give the value of `page` in its last row as
+the archived ones instead. A page ends after 1,000 envelopes or 4 MiB. Give the value of `page` in its last row as
 `after`, until no row is returned. `is_whole` is false if something is hidden from you, so that `rdq.import_tasks` would
 refuse the envelope. On the first page, `matched` is the number of all matches. Errors: RD001, RD002, RD003, RD007.';
 

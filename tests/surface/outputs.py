@@ -6,6 +6,7 @@ lines instead of changing them.
 
 import json
 import shlex
+from tempfile import TemporaryDirectory
 from uuid import uuid4
 
 import psycopg
@@ -81,6 +82,8 @@ COMMANDS = """
     dlq notes
     dlq show <dead>
     dlq history <dead>
+    dlq export --queue pay --output <file>
+    dlq import <file>
     dlq redrive <edited> --patch '{"order":1}' --reason why --yes
     task cancel <edited> --reason why
     dlq revert <edited> --yes
@@ -141,7 +144,8 @@ def facts(dsn):
             text = text.replace(f"<{name}>", str(value))
         return text
 
-    with psycopg.connect(dsn, autocommit=True) as db:
+    with psycopg.connect(dsn, autocommit=True) as db, TemporaryDirectory() as folder:
+        known["file"] = f"{folder}/envelopes.jsonl"
         for channel in CHANNELS:
             db.execute(f"listen {channel}")
         notifications = []

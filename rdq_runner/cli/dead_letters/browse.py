@@ -70,6 +70,8 @@ _task_id = click.argument("task_id", type=shortened_id("task"))
         archived="rdq_runner.cli.dead_letters.archive:archived",
         restore="rdq_runner.cli.dead_letters.archive:restore",
         purge="rdq_runner.cli.dead_letters.purge:purge",
+        export="rdq_runner.cli.dead_letters.export:export",
+        **{"import": "rdq_runner.cli.dead_letters.import_:import_"},
     )
 )
 def dlq() -> None:
@@ -250,8 +252,8 @@ def _describe(envelope: Row, output: Output, now: datetime) -> None:
         # A task that waits has no dead letter, and a dead letter only the start of the message.
         shown |= {name: last[name] for name in ("error_class", "message")}
         shown["error_type"] = shown["error_type"] or last["error_type"]
-    del shown["dead"]
-    shown.pop("payload", None)
+    for name in ("dead", "payload", "envelope_version", "edited", "origin", "withheld"):
+        shown.pop(name, None)
     shown["attempts"] = len(envelope["attempts"])
     shown["payload"] = readable(payload_of(envelope)) if "payload" in envelope else _HIDDEN
     shown |= {n: datetime.fromisoformat(v) for n, v in shown.items() if v and n.endswith("_at")}

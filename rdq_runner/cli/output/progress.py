@@ -9,9 +9,9 @@ from rdq_runner.text.terminal import visible
 
 
 class Progress:
-    """Progress towards a total, printed to stderr."""
+    """Progress towards a total, which may be unknown, printed to stderr."""
 
-    def __init__(self, total: int) -> None:
+    def __init__(self, total: int | None) -> None:
         from rich.live import Live
         from rich.progress import BarColumn, MofNCompleteColumn, TimeElapsedColumn
         from rich.progress import Progress as Bar
@@ -42,5 +42,6 @@ class Progress:
             # The words have a line of their own, because they would leave no room for the bar.
             self._live.update(Group(self._bar, description), refresh=True)
         elif (done, description) != self._shown:
-            click.echo(f"{done} of {self._total}: {description}", err=True)
+            of_total = "" if self._total is None else f" of {self._total}"
+            click.echo(f"{done}{of_total}: {description}", err=True)
         self._shown = (done, description)

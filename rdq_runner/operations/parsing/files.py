@@ -1,8 +1,14 @@
 """Reads the files that people save, on any system: as they are meant, or not at all."""
 
 import codecs
+import gzip
+import io
+import itertools
 import os
-from typing import IO, Final
+import re
+import zlib
+from collections.abc import Iterator
+from typing import IO, Any, Final
 
 # UTF-32 comes first, because one of its marks begins with one of UTF-16.
 _MARKS: Final = {
@@ -11,6 +17,9 @@ _MARKS: Final = {
     codecs.BOM_UTF16_LE: "UTF-16",
     codecs.BOM_UTF16_BE: "UTF-16",
 }
+_GZIP: Final = b"\x1f\x8b"
+_PACKED: Final = {b"PK\3\4": "zip", b"\x28\xb5\x2f\xfd": "zstd", b"\xfd7zX": "xz", b"BZh": "bzip2"}
+_UNDECODED: Final = re.compile("[\ud800-\udfff]")
 
 
 def read(file: IO[bytes], most_bytes: int) -> bytes:
@@ -40,15 +49,58 @@ def decoded(content: bytes) -> str:
 
     :raises ValueError: with the cause and the line, but with nothing of the content.
     """
-    encoding = next((name for mark, name in _MARKS.items() if content.startswith(mark)), "UTF-8")
-    if encoding == "UTF-8" and _looks_wide(content):
-        raise ValueError("it is binary, or UTF-16 without a byte order mark; save it as UTF-8")
+    encoding = _encoding(content)
     try:
         return content.decode(encoding).removeprefix("\ufeff")
     except UnicodeDecodeError as error:
-        line = content.count(b"\n", 0, error.start) + 1
-        guess = ", but perhaps Windows-1252 or Latin-1" if encoding == "UTF-8" else ""
-        raise ValueError(f"line {line} is not {encoding}{guess}; save it as UTF-8") from None
+        raise _undecodable(content.count(b"\n", 0, error.start) + 1, encoding) from None
+
+
+def lines(file: IO[bytes], most_characters: int) -> Iterator[tuple[int, str]]:
+    """Yield the lines that are not blank, with their numbers, from a file of any size.
+
+    It is decoded as by `decoded`, and may be gzipped. Each line ends in a newline, except that
+    the last may not.
+
+    :raises ValueError: with the cause and the line, but with nothing of the content.
+    """
+    number = 1
+    stream: Any = file
+    try:
+        stream = io.BufferedReader(stream)
+        if stream.peek(4).startswith(_GZIP):
+            stream = gzip.GzipFile(fileobj=stream)
+        head = stream.peek(4)
+        if packer := next((name for mark, name in _PACKED.items() if head.startswith(mark)), None):
+            raise ValueError(f"it is packed with {packer}; unpack it first")
+        encoding = _encoding(head)
+        # The decoder reads ahead, so its own error would come lines too early.
+        errors = "surrogateescape" if encoding == "UTF-8" else "surrogatepass"
+        text = io.TextIOWrapper(stream, encoding, errors)
+        for number in itertools.count(1):
+            if not (line := text.readline(most_characters + 1)):
+                return
+            if len(line) > most_characters:
+                raise ValueError(f"line {number} has more than {most_characters:,} characters")
+            if not line.isascii() and _UNDECODED.search(line):
+                raise _undecodable(number, encoding)
+            # Files that were joined have a byte order mark in the middle.
+            if (line := line.removeprefix("\ufeff")).strip():
+                yield number, line
+    except (EOFError, zlib.error, gzip.BadGzipFile, UnicodeDecodeError):
+        raise ValueError(f"it is damaged or cut off, at line {number} or later") from None
+
+
+def _encoding(head: bytes) -> str:
+    encoding = next((name for mark, name in _MARKS.items() if head.startswith(mark)), "UTF-8")
+    if encoding == "UTF-8" and _looks_wide(head):
+        raise ValueError("it is binary, or UTF-16 without a byte order mark; save it as UTF-8")
+    return encoding
+
+
+def _undecodable(line: int, encoding: str) -> ValueError:
+    guess = ", but perhaps Windows-1252 or Latin-1" if encoding == "UTF-8" else ""
+    return ValueError(f"line {line} is not {encoding}{guess}; save it as UTF-8")
 
 
 def _looks_wide(content: bytes) -> bool:

@@ -4,6 +4,7 @@ import json
 import re
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from uuid import UUID, uuid4
 
 import psycopg
@@ -56,6 +57,8 @@ CALLS: dict[str, tuple[list[str], int]] = {
     "dlq purge": (["{dead}", "--reason", "why"], 0),
     "dlq archive": (["{dead}", "--reason", "why"], 0),
     "dlq archived": (["--queue", "payments", "--since", "2h"], 0),
+    "dlq export": (["--queue", "payments", "--output", "{folder}/new.jsonl"], 0),
+    "dlq import": (["{envelope}", "--reason", "why"], 0),
     "dlq restore": (["{archived}"], 0),
     "redrive list": (["--state", "PAUSED", "--state", "HALTED"], 0),
     "redrive show": (["{redrive}"], 0),
@@ -87,7 +90,7 @@ MANY = {
 
 
 @pytest.fixture
-def scene(dead: Dead, db: Connection, monkeypatch: pytest.MonkeyPatch) -> Scene:
+def scene(dead: Dead, db: Connection, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Scene:
     """One task or redrive in every state that the commands need."""
     monkeypatch.setenv("VISUAL", "sed -i s/42/43/")
     db.execute("select rdq.create_queue('empty')")
@@ -114,7 +117,11 @@ def scene(dead: Dead, db: Connection, monkeypatch: pytest.MonkeyPatch) -> Scene:
         "insert into rdq.purge_run (purge_id, state, filter, matched, actor, began_at)"
         " values (rdq.uuid_v7(), 'RUNNING', '{}', 1, 'ada', 'epoch') returning purge_id"
     )
+    [(envelope,)] = db.execute("select rdq.envelope(%s)::text", [first])
+    (tmp_path / "one.jsonl").write_text(envelope)
     return {
+        "folder": tmp_path,
+        "envelope": tmp_path / "one.jsonl",
         "purge": purge,
         "dead": first,
         "archived": archived,

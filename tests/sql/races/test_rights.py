@@ -31,6 +31,7 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
     "cause_notes": ("select * from rdq.cause_notes()",),
     "dead_letter_totals": ("select * from rdq.dead_letter_totals('handler')",),
     "dlq_list": ("select * from rdq.dlq_list()",),
+    "dlq_export": ("select * from rdq.dlq_export()", "select rdq.dlq_export(archived => true)"),
     "dlq_groups": ("select * from rdq.dlq_groups()",),
     "dlq_recent": ("select * from rdq.dlq_recent(array[rdq.fingerprint('h', 'E', 'm')])",),
     "dlq_totals": ("select * from rdq.dlq_totals('{}', 'lane')",),

@@ -86,6 +86,9 @@ insert into sample (name, prepare, act, idle) values
     array[$$rdq.regroup('q')$$, $$rdq.regroup('none')$$]),
   ('note_cause', 'pg_temp.dead()', $$rdq.note_cause('q', (select min(fingerprint) from rdq.dead), 'ACKNOWLEDGED')$$,
     array[$$rdq.note_cause('q', (select min(fingerprint) from rdq.dead), 'ACKNOWLEDGED')$$, $$rdq.note_cause('q', 'none')$$]),
+  ('import_tasks', 'pg_temp.dead()', $$rdq.import_tasks(jsonb_build_array(
+    rdq.envelope((select task_id from rdq.dead limit 1)) || jsonb_build_object('id', rdq.uuid_v7())), reason => 'why')$$,
+    array[$$rdq.import_tasks(jsonb_build_array(rdq.envelope((select task_id from rdq.dead limit 1))))$$, $$rdq.import_tasks('[{}]')$$]),
   ('purge_audit', 'count(*) from pg_temp.age_audit()', 'rdq.purge_audit(''1 year'', reason => ''why'')',
     '{rdq.purge_audit(''1 year''), rdq.purge_audit(''1 hour'')}');
 -- These are no changes of an operator: whoever calls them does what any worker does.

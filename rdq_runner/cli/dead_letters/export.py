@@ -1,0 +1,101 @@
+"""``rdq-runner dlq export``: writes the envelopes of dead letters as JSON Lines."""
+
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
+from pathlib import Path
+from tempfile import mkstemp
+from typing import IO
+
+import click
+
+from rdq_runner.cli.command import command
+from rdq_runner.cli.dead_letters.filters import selection_options
+from rdq_runner.cli.exits import CommandError, Exit
+from rdq_runner.cli.output.progress import Progress
+from rdq_runner.cli.output.results import Format, Output, counted
+from rdq_runner.cli.session import CommandSession, Row
+from rdq_runner.operations.statements import Arguments, json_object, select
+
+
+@command(None, "export")
+@selection_options
+@click.option("--archived", is_flag=True, help="Export archived dead letters instead.")
+@click.option(
+    "--output",
+    "path",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="Write to this new file, which appears when it is complete.  [default: stdout]",
+)
+@click.option(
+    "--allow-redacted",
+    is_flag=True,
+    help="Also export tasks that your role may not see whole. They cannot be imported.",
+)
+def export(
+    session: CommandSession,
+    output: Output,
+    filter_: Arguments,
+    archived: bool,
+    path: Path | None,
+    allow_redacted: bool,
+) -> None:
+    """Write dead letters with their history to a file.
+
+    Each line is the envelope of one task, with its payload, and 'dlq import' reads them back.
+
+    \b
+    Example:
+      rdq-runner dlq export --queue payments --output payments.jsonl
+      rdq-runner dlq export --queue payments --archived | gzip > old.jsonl.gz
+    """
+    if path is None and (sys.stdout.isatty() or output.format is Format.JSON):
+        raise click.UsageError("give --output FILE, or send the JSON Lines to a file or a pipe")
+    given = {"filter": json_object(session.resolved(filter_)), "archived": archived or None}
+
+    def read(after: str | None) -> list[Row]:
+        # As text, because Python would round the numbers in the details of failures.
+        columns = "envelope::text, is_whole, page, matched from "
+        rows = session.rows(select(columns, "dlq_export", given | {"after": after}))
+        if not (allow_redacted or all(row["is_whole"] for row in rows)):
+            raise CommandError(
+                "your role may not see all of these tasks, so they could not be imported again",
+                hint="Export them as an admin of their queues, or give --allow-redacted.",
+            )
+        return rows
+
+    with _new_file(path) if path else nullcontext(sys.stdout.buffer) as file:
+        if not (rows := read(None)):
+            raise CommandError("no dead letter matches", Exit.NOTHING)
+        done, ending = 0, b""
+        with Progress(rows[0]["matched"]) as progress:
+            while rows:
+                # The last brace is held back, so that an interrupted export ends in a broken line.
+                file.write(ending + "\n".join(row["envelope"] for row in rows).encode()[:-1])
+                file.flush()
+                done, ending = done + len(rows), b"}\n"
+                progress.update(done, "exported")
+                rows = read(rows[-1]["page"])
+        file.write(ending)
+        file.flush()
+    if path:
+        output.answer({"exported": done}, session.now, f"{counted(done)} exported to {path}")
+
+
+@contextmanager
+def _new_file(path: Path) -> Iterator[IO[bytes]]:
+    """Yield a file that only its owner can read, and give it its name once it is on disk."""
+    if os.path.lexists(path):
+        raise CommandError(f"{path} exists", hint="Choose another name, or delete that file.")
+    try:
+        descriptor, partial = mkstemp(".partial", f"{path.name}.", path.parent)
+    except OSError as error:
+        raise CommandError(f"{path} cannot be written: {error.strerror}") from error
+    try:
+        with os.fdopen(descriptor, "wb") as file:
+            yield file
+            os.fsync(descriptor)
+        Path(partial).replace(path)
+    finally:
+        Path(partial).unlink(missing_ok=True)

@@ -1,0 +1,156 @@
+"""``rdq-runner dlq import``: stores the tasks of a file of envelopes."""
+
+import json
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+import click
+import psycopg
+
+from rdq_runner.cli.command import command
+from rdq_runner.cli.exits import CommandError, Exit
+from rdq_runner.cli.hints import with_commands
+from rdq_runner.cli.options import reason_option
+from rdq_runner.cli.output.progress import Progress
+from rdq_runner.cli.output.results import Output, counted
+from rdq_runner.cli.session import CommandSession
+from rdq_runner.operations.parsing import files
+from rdq_runner.operations.statements import Arguments
+
+_BATCH_LINES: Final = 500
+_BATCH_CHARACTERS: Final = 4_000_000
+# PostgreSQL's jsonb holds 256 MiB.
+_LINE_CHARACTERS: Final = 250_000_000
+
+Line = tuple[int, str]
+
+
+@command(None, "import", changes=True)
+@click.argument("file", type=click.Path(dir_okay=False, allow_dash=True))
+@click.option(
+    "--allow-pending", is_flag=True, help="Also import tasks that are PENDING. They will run."
+)
+@reason_option
+def import_(
+    session: CommandSession, output: Output, file: str, allow_pending: bool, reason: str | None
+) -> None:
+    """Read dead letters with their history from a file.
+
+    FILE is what 'dlq export' has written, perhaps gzipped; - is stdin. Nothing runs because of an
+    import. Tasks whose ids exist stay as they are, so you can repeat it.
+
+    \b
+    Example:
+      rdq-runner dlq import payments.jsonl --reason 'to reproduce it'
+    """
+    run = _Import(session, {"allow_pending": allow_pending or None, "reason": reason})
+    try:
+        with Progress(_count(file)) as progress:
+            for batch in _batches(_envelopes(file)):
+                run.store(batch)
+                progress.update(run.outcomes.total(), run.summary())
+    except (KeyboardInterrupt, psycopg.Error, CommandError):
+        if run.last_line:
+            click.echo(f"stopped after line {run.last_line}: {run.summary()}", err=True)
+            click.echo("to go on, repeat the command; it skips what is known", err=True)
+        else:
+            click.echo("stopped: nothing was imported", err=True)
+        raise
+    if not run.last_line:
+        raise CommandError(f"{file} is empty", Exit.NOTHING)
+    counts = {"imported": run.outcomes["new"], "known": run.outcomes["known"]}
+    output.answer(counts, session.now, run.summary())
+
+
+@dataclass
+class _Import:
+    """Stores lines in their order, and knows how far it has come."""
+
+    session: CommandSession
+    options: Arguments
+    outcomes: Counter[str] = field(default_factory=Counter)
+    last_line: int = 0
+
+    def store(self, batch: list[Line]) -> None:
+        """Store a batch in one transaction, or if a line is refused, the lines before that."""
+        # As text, because Python would round the numbers in the details of failures.
+        envelopes = f"[{','.join(text for _, text in batch)}]"
+        try:
+            rows = self.session.query("import_tasks", envelopes=envelopes, **self.options)
+        except psycopg.Error as error:
+            state = error.sqlstate or ""
+            if not state.startswith(("22", "54", "RD")) or state == "RD010":
+                raise
+            if len(batch) == 1:
+                message = str(error.diag.message_primary).removeprefix("envelopes[0]: ")
+                hint = with_commands(error.diag.message_hint or "")
+                raise CommandError(f"line {batch[0][0]}: {message}", hint=hint) from error
+            # Halving also finds a line that PostgreSQL's parser refuses, which rdq cannot name.
+            self.store(batch[: len(batch) // 2])
+            self.store(batch[len(batch) // 2 :])
+        else:
+            self.outcomes.update(row["outcome"] for row in rows)
+            self.last_line = batch[-1][0]
+
+    def summary(self) -> str:
+        new, known = self.outcomes["new"], self.outcomes["known"]
+        return f"{counted(new, 'task')} imported, {known} already known"
+
+
+def _lines(file: str) -> Iterator[Line]:
+    try:
+        with click.open_file(file, "rb") as opened:
+            yield from files.lines(opened, _LINE_CHARACTERS)
+    except (ValueError, OSError) as error:
+        raise CommandError(f"{file}: {getattr(error, 'strerror', None) or error}") from error
+
+
+def _count(file: str) -> int | None:
+    """Return the number of lines, if the file can be read twice and to its end."""
+    with suppress(CommandError, OSError):
+        if file != "-" and Path(file).is_file():
+            return sum(1 for _ in _lines(file))
+    return None
+
+
+def _envelopes(file: str) -> Iterator[Line]:
+    for number, text in _lines(file):
+        try:
+            is_object = isinstance(json.loads(text, parse_int=str), dict)
+        except RecursionError:
+            raise CommandError(f"line {number}: the JSON is nested too deeply") from None
+        except json.JSONDecodeError as error:
+            if text.startswith("{") and not text.endswith("\n"):
+                hint = "The export was interrupted, or the file was not copied whole."
+                raise CommandError(f"line {number}: the file ends within it", hint=hint) from None
+            if text.strip() not in ("{", "["):
+                problem = f"{error.msg.removesuffix(' at')} at character {error.pos + 1}"
+                raise CommandError(f"line {number}: it is not JSON: {problem}") from None
+            is_object = False
+        if not is_object:
+            hint = "Each line must be one envelope. Convert other JSON with jq -c . or jq -c '.[]'."
+            raise CommandError(f"line {number}: it is not a whole JSON object", hint=hint)
+        yield number, text
+
+
+def _batches(lines: Iterator[Line]) -> Iterator[list[Line]]:
+    """Yield lines in batches. Those before a bad line are yielded before its error is raised."""
+    batch: list[Line] = []
+    size = 0
+    try:
+        for line in lines:
+            batch.append(line)
+            size += len(line[1])
+            if len(batch) == _BATCH_LINES or size > _BATCH_CHARACTERS:
+                yield batch
+                batch, size = [], 0
+    except CommandError:
+        if batch:
+            yield batch
+        raise
+    if batch:
+        yield batch
