@@ -47,7 +47,7 @@ def class_path(project: str) -> str:
                 *sources,
             )
             draft.rename(classes)
-    return os.pathsep.join([str(classes), jars])
+    return os.pathsep.join([str(classes), str(pom.parent), jars])  # the folder has the resources
 
 
 @contextmanager
