@@ -1,0 +1,219 @@
+"""RabbitMQ, over AMQP 0-9-1. `from` and `return_to` name queues."""
+
+import hashlib
+from collections import deque
+from collections.abc import Mapping, Sequence
+from typing import Any, ClassVar
+
+from pika.exceptions import ChannelClosedByBroker
+
+from rdq_brokers.adapter import (
+    BATCH_BYTES,
+    BATCH_LETTERS,
+    Finding,
+    NotSent,
+    Option,
+    Progress,
+    Source,
+    Unsafe,
+)
+from rdq_brokers.adapters.rabbitmq import properties
+from rdq_brokers.adapters.rabbitmq.connection import Connection, Session, parameters
+from rdq_brokers.adapters.rabbitmq.publisher import EXCHANGE_PREFIX, Publisher, is_unavailable
+from rdq_brokers.formats import text
+from rdq_brokers.letters import Failure, Letter, Message, Outgoing
+
+# Half of the deliveries after which a quorum queue drops a message by default.
+MANY_DELIVERIES = 10
+_PER_DELIVERY = ("x-delivery-count", "x-acquired-count")
+
+
+class Broker:
+    OPTIONS: ClassVar[Mapping[str, Option]] = {
+        # Letters in memory: two batches are unacknowledged while the third arrives.
+        "prefetch": Option(int, 3 * BATCH_LETTERS),
+        # The user's word that a quorum queue has no delivery limit, where AMQP cannot show it.
+        "no_delivery_limit": Option(bool, False),
+    }
+
+    def __init__(self, source: Source) -> None:
+        # To AMQP, 0 means no limit.
+        if not 1 <= source.options["prefetch"] <= 65_535:
+            raise ValueError("prefetch must be from 1 to 65535")
+        self._source = source
+        self._parameters = parameters(source)
+        self._connection = Connection(self._parameters)
+        self._publisher: Publisher | None = None
+        self._reading: Session | None = None
+        self._asking: Session | None = None
+        self._deliveries: deque[tuple[Any, Any, bytes]] = deque()
+        self._delivered = self._acknowledged = 0
+        self._is_cancelled = self._is_limit_unknown = False
+        self._at_risk = 0  # the last delivery that has been delivered many times
+
+    def check(self) -> list[Finding]:
+        findings = []
+        for queue in dict.fromkeys([self._source.from_, *self._source.destinations]):
+            try:
+                self._ask("queue_declare", queue, passive=True)
+            except ChannelClosedByBroker as error:
+                if is_unavailable(error):
+                    raise
+                is_source = queue == self._source.from_
+                key = "from" if is_source else "return_to"
+                findings.append(Finding(f"{key}: {error.reply_text}", is_fatal=is_source))
+        if not any(each.is_fatal for each in findings) and (danger := self._danger()):
+            findings.append(Finding(danger, is_fatal=True))
+        return findings
+
+    def receive(self, wait: float) -> list[Letter]:
+        if self._reading is None:
+            self._reading = self._connection.channel()
+            self._reading.channel.add_on_cancel_callback(self._on_cancel)
+            self._reading.call("basic_qos", prefetch_count=self._source.options["prefetch"])
+            self._reading.call("basic_consume", self._source.from_, self._on_delivery)
+        if len(self._deliveries) < BATCH_LETTERS:
+            self._run(wait)
+        letters: list[Letter] = []
+        size = 0
+        while self._deliveries and len(letters) < BATCH_LETTERS and size < BATCH_BYTES:
+            method, raw, body = self._deliveries.popleft()
+            letters.append(self._letter(method, raw.raw, body))
+            size += len(raw.raw) + len(body)
+        return letters
+
+    def acknowledge(self, letters: Sequence[Letter]) -> None:
+        if letters and self._reading:
+            self._acknowledged = letters[-1].receipt
+            self._reading.channel.basic_ack(self._acknowledged, multiple=True)
+        self._run()
+        # Only now, since stopping earlier would deliver them once more.
+        if 0 < self._at_risk <= self._acknowledged:
+            raise Unsafe(
+                f"letters of {self._source.from_} were delivered {MANY_DELIVERIES} times or more"
+                " before they were stored. Find out why the intake was interrupted, and make sure"
+                " that the queue has no delivery limit, or it drops such letters"
+            )
+
+    def keep_alive(self, held: Sequence[Letter]) -> None:
+        self._run()
+
+    def send(self, messages: Sequence[Outgoing]) -> list[NotSent | None]:
+        self._publisher = self._publisher or Publisher(self._parameters)
+        return self._publisher.send(messages)
+
+    def backlog(self) -> Progress:
+        waiting = self._ask("queue_declare", self._source.from_, passive=True).message_count
+        if not waiting and self._reading:
+            # The answer may overtake deliveries that it no longer counts.
+            self._reading.call("queue_declare", self._source.from_, passive=True)
+        self._run()
+        is_blocked = bool(self._publisher and self._publisher.connection.is_blocked)
+        return Progress(waiting + self._delivered - self._acknowledged, is_blocked=is_blocked)
+
+    def consumer(self, destination: str) -> Progress | None:
+        try:
+            queue = self._ask("queue_declare", destination, passive=True)
+        except ChannelClosedByBroker:
+            return None
+        return Progress(queue.message_count) if queue.consumer_count else None
+
+    def close(self) -> None:
+        self._connection.close()
+        if self._publisher:
+            self._publisher.connection.close()
+
+    def _ask(self, method: str, *arguments: Any, **options: Any) -> Any:
+        """Call a method that the broker may refuse, on a channel that holds no letters."""
+        if self._asking is None or self._asking.error:
+            self._asking = self._connection.channel()
+        return self._asking.call(method, *arguments, **options)
+
+    def _danger(self) -> str | None:
+        """Say how the source could lose letters. AMQP describes a queue only when it refuses."""
+        queue = self._source.from_
+        # Without a prefetch count, every type of queue refuses this, and names its type.
+        offset = {"x-stream-offset": "next"}
+        refusal = self._refusal("basic_consume", queue, lambda *_: None, arguments=offset) or ""
+        if refusal.endswith("rabbit_classic_queue"):
+            return None
+        if not refusal.endswith("rabbit_quorum_queue"):
+            return f"from: {queue} must be a classic or quorum queue that rdq may read: {refusal}"
+        # A declaration changes nothing, and succeeds only if the queue has just these arguments.
+        unlimited = {"x-queue-type": "quorum", "x-delivery-limit": -1}
+        refusal = self._refusal("queue_declare", queue, durable=True, arguments=unlimited) or ""
+        self._is_limit_unknown = bool(refusal)
+        if not refusal or self._source.options["no_delivery_limit"]:
+            return None
+        return (
+            f"from: the quorum queue {queue} may drop letters that an interrupted reader held."
+            " Declare it with x-delivery-limit = -1, or give it a policy with delivery-limit -1."
+            " If it has no limit already, say so with no_delivery_limit = true: rdq cannot see"
+            f" policies, or past other arguments ({refusal})"
+        )
+
+    def _refusal(self, method: str, *arguments: Any, **options: Any) -> str | None:
+        try:
+            self._ask(method, *arguments, **options)
+        except ChannelClosedByBroker as error:
+            if error.reply_code == 404:
+                raise
+            return error.reply_text
+        return None
+
+    def _run(self, wait: float = 0) -> None:
+        self._connection.run(lambda: self._deliveries, wait)
+        if self._publisher:
+            self._publisher.connection.run()
+        if self._reading and self._reading.error:
+            raise self._reading.error
+        if self._is_cancelled:
+            raise ConnectionError(f"the queue {self._source.from_} was deleted, or has moved")
+
+    def _on_cancel(self, _: object) -> None:
+        self._is_cancelled = True
+
+    def _on_delivery(self, _: object, method: Any, raw: Any, body: bytes) -> None:
+        self._deliveries.append((method, raw, body))
+        self._delivered = method.delivery_tag
+
+    def _letter(self, method: Any, raw: bytes, body: bytes) -> Letter:
+        rest, headers, message_id = properties.split(raw)
+        readable = {name: properties.decoded(value) for name, value in headers}
+        # On a first delivery, the count is whatever the publisher wrote.
+        count = readable.get("x-delivery-count") if method.redelivered else None
+        if self._is_limit_unknown and isinstance(count, int) and count >= MANY_DELIVERIES:
+            self._at_risk = method.delivery_tag
+        position = None
+        # Celery has its id in a header.
+        if message_id or readable.keys() >= {"task", "id", "retries"}:
+            # The headers tell one death of a message from another.
+            lasting = [header for header in headers if header[0] not in _PER_DELIVERY]
+            position = hashlib.sha256(properties.join(rest, lasting)).hexdigest()
+        key = _original_key(readable, method.routing_key)
+        # Spring's republisher names no queue, but our exchange does when a message comes back.
+        exchange = text(readable.get("x-original-exchange")) or ""
+        is_ours = exchange.startswith(EXCHANGE_PREFIX)
+        origin = exchange.removeprefix(EXCHANGE_PREFIX) if is_ours else None
+        return Letter(
+            Message(body, key, headers, rest),
+            position,
+            receipt=method.delivery_tag,
+            readable=readable,
+            failure=Failure(message=text(key), origin=origin),
+        )
+
+
+def _original_key(headers: Mapping[str, Any], received: str | bytes) -> bytes:
+    """Find the routing key that the consumer saw; a dead-letter exchange may have replaced it."""
+    deaths = headers.get("x-death")
+    deaths = [each for each in deaths if isinstance(each, dict)] if isinstance(deaths, list) else []
+    # A message that has expired may only have waited for its retry.
+    deaths.sort(key=lambda death: death.get("reason") == "expired")
+    keys = deaths[0].get("routing-keys") if deaths else None
+    recorded = keys[0] if isinstance(keys, list) and keys else None
+    for key in (headers.get("x-original-routingKey"), recorded, received):
+        encoded = key.encode() if isinstance(key, str) else key
+        if isinstance(encoded, bytes) and len(encoded) <= 255:
+            return encoded
+    raise AssertionError("the broker's own routing key fits")

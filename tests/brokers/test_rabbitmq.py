@@ -1,0 +1,331 @@
+"""RabbitMQ: the contract, and then its traps, most of them on the adapter alone."""
+
+import time
+from contextlib import ExitStack, closing
+from dataclasses import replace
+from uuid import uuid4
+
+import pika
+import pytest
+from pika.exceptions import ChannelClosedByBroker
+
+from rdq_brokers import formats
+from rdq_brokers.adapter import Rejected, Source, Unconfirmed, Unroutable, Unsafe
+from rdq_brokers.adapters.rabbitmq import MANY_DELIVERIES, Broker, connection, publisher
+from rdq_brokers.adapters.rabbitmq.properties import string
+from rdq_brokers.letters import MARKER, Outgoing
+from tests.brokers import rabbits
+from tests.brokers.contract import Contract, numbered
+from tests.brokers.intakes import PATIENCE
+from tests.brokers.rabbits import EVERY_TYPE, KEY, UNLIMITED, encoded
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.timeout(600)
+driver, rabbitmq = rabbits.driver, rabbits.rabbitmq
+QUORUM = {"x-queue-type": "quorum"}
+
+
+class TestContract(Contract):
+    pass
+
+
+@pytest.fixture
+def adapter(driver, monkeypatch):
+    """Makes an adapter that has been checked, and is patient with a machine that stalls."""
+    monkeypatch.setattr(connection, "TIMEOUT", PATIENCE)
+    monkeypatch.setattr(publisher, "TIMEOUT", PATIENCE)
+
+    def make(source=driver.dlq, url=driver.node.url, client=None, **options):
+        defaults = {name: option.default for name, option in Broker.OPTIONS.items()}
+        to = {driver.destination: driver.destination}
+        given = Source("q", "rabbitmq", url, source, to, 1, 1, client or {}, defaults | options)
+        broker = stack.enter_context(closing(Broker(given)))
+        broker.findings = broker.check()
+        return broker
+
+    with ExitStack() as stack:
+        yield make
+
+
+def received(broker, count=1):
+    found = []
+    wait_until(lambda: found.extend(broker.receive(0.1)) or len(found) >= count, PATIENCE)
+    return found
+
+
+def send(broker, destination, *messages):
+    return broker.send([Outgoing(each, destination, f"{uuid4()}/2") for each in messages])
+
+
+def send_back(broker, driver):
+    """Take a letter and return it as the loop does; return it and its failure."""
+    [letter] = received(broker)
+    broker.acknowledge([letter])
+    failure, message = formats.read("rabbitmq", letter, letter.readable)
+    assert broker.send([Outgoing(message, driver.destination, "m/2")]) == [None]
+    return letter, failure
+
+
+def decoded(raw):
+    return pika.BasicProperties().decode(raw)
+
+
+def test_a_return_reaches_one_queue_with_its_key_and_can_die_again(driver, adapter):
+    other = driver.declare(f"{driver.destination}.audit", exchange=driver.exchange)
+    driver.dead_letter(numbered(driver, range(1)))
+    broker = adapter()
+    first, failure = send_back(broker, driver)
+    assert (failure.type, failure.message) == ("rejected", "order.paid")
+    [(method, _, _)] = driver.take(fails=True)
+    assert (method.exchange, method.routing_key) == (f"rdq.return.{failure.origin}", "order.paid")
+    # The dead-letter exchange routes only the original key.
+    [second] = received(broker)
+    assert second.readable[MARKER] == "m/2"
+    assert second.position != first.position
+    assert driver.waiting(other) == 1
+
+
+def test_the_key_is_the_consumers_after_a_delay_queue_that_has_replaced_it(driver, adapter):
+    by_name = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": driver.dlq}
+    delay = driver.declare(f"{driver.destination}.delay", {**by_name, "x-message-ttl": 0})
+    driver.call("queue_delete", driver.destination)
+    by_name["x-dead-letter-routing-key"] = delay
+    driver.declare(driver.destination, by_name, driver.exchange)
+    driver.dead_letter(numbered(driver, range(1)))
+    letter, failure = send_back(adapter(), driver)
+    assert [death["reason"] for death in letter.readable["x-death"]] == ["expired", "rejected"]
+    assert (letter.message.key, failure.origin) == (KEY, driver.destination)
+
+
+def test_properties_keep_their_bytes_in_every_type_and_where_pika_cannot_decode(driver, adapter):
+    def written(headers):
+        table = b"".join(bytes([len(name)]) + name.encode() + value for name, value in headers)
+        return b"\xa0\x40" + b"\x02\xff\x00" + len(table).to_bytes(4) + table + (2**63).to_bytes(8)
+
+    with pytest.raises(pika.exceptions.InvalidFrameError):
+        decoded(written(EVERY_TYPE))
+    driver.publish(written(EVERY_TYPE))
+    driver.take(fails=True)
+    send_back(adapter(), driver)
+    [(_, raw, _)] = driver.take()
+    # RabbitMQ sorts headers.
+    assert raw == written(sorted([*EVERY_TYPE, (MARKER, b"S\x00\x00\x00\x03m/2")]))
+
+
+@pytest.mark.parametrize(
+    "headers",
+    [
+        {"x-death": "text", "x-original-routingKey": 7, "x-original-exchange": ["x"]},
+        {"x-death": [1, {"routing-keys": "key", "reason": {}}], "x-delivery-count": 99},
+        {"x-death": [{"routing-keys": ["k" * 256]}], "x-original-routingKey": "k" * 256},
+    ],
+)
+def test_forged_failure_headers_leave_the_key_that_the_broker_gave(driver, adapter, headers):
+    driver.publish(encoded(headers=headers), exchange=driver.dlx)
+    letter, _ = send_back(adapter(), driver)
+    assert letter.message.key == KEY
+
+
+def test_deaths_and_copies_are_stripped_and_user_and_expiration_become_headers(driver, adapter):
+    copied = driver.declare(f"{driver.destination}.cc", exchange=driver.dlx, key="copy")
+    driver.publish(encoded(headers={"CC": ["copy"], "mine": 1}, user_id="rdq"))
+    driver.take(fails=True)
+    driver.node.control("add_user", user := uuid4().hex, "secret")
+    driver.node.control("set_permissions", user, r"^rdq\.return\.", "^(rdq|orders)", ".*")
+    broker = adapter(
+        url=f"amqp://{user}:secret@127.0.0.1:{driver.node.port}", no_delivery_limit=True
+    )
+    assert broker.findings == []
+    send_back(broker, driver)
+    [(_, raw, _)] = driver.take(fails=True)
+    assert decoded(raw).headers == {"mine": 1, "rdq-user-id": "rdq", MARKER: "m/2"}
+    assert decoded(raw).user_id is None
+    send_back(broker, driver)
+    assert driver.take()[0][1] == raw
+    assert driver.waiting(copied) == 1
+
+    # The broker removes an expiration when it dead-letters; a republisher does not.
+    driver.publish(encoded(expiration="86400000"), exchange=driver.dlx)
+    send_back(broker, driver)
+    returned = decoded(driver.take()[0][1])
+    assert (returned.expiration, returned.headers["rdq-expiration"]) == (None, "86400000")
+
+    forbidden = driver.declare(f"private-{uuid4()}")
+    [refusal] = send(broker, forbidden, driver.message(b""))
+    assert isinstance(refusal, Unroutable)
+    assert "ACCESS_REFUSED" in str(refusal)
+
+
+def test_identity_survives_a_redelivery_and_differs_for_each_queue_of_a_death(driver, adapter):
+    second = f"{driver.destination}.2"
+    driver.declare(second, {"x-dead-letter-exchange": driver.dlx}, driver.exchange)
+    driver.dead_letter(numbered(driver, range(1)))
+    driver.take(queue=second, fails=True)
+    with closing(adapter()) as interrupted:
+        positions = {letter.position for letter in received(interrupted, 2)}
+    again = received(adapter(), 2)
+    assert [letter.readable["x-delivery-count"] for letter in again] == [1, 1]
+    assert ({letter.position for letter in again}, len(positions)) == (positions, 2)
+
+
+def test_equal_messages_without_an_id_stay_two(driver, intake, letters):
+    driver.dead_letter([replace(driver.message(b"same"), properties=encoded())] * 2)
+    intake()
+    letters.wait_for_dead(2)
+    assert letters.payloads() == [b"same", b"same"]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "words"),
+    [
+        ({}, None),
+        (UNLIMITED, None),
+        (QUORUM, "x-delivery-limit = -1"),
+        ({**QUORUM, "x-delivery-limit": 5}, "current is '5'"),
+        ({**UNLIMITED, "x-max-length": 5}, "no_delivery_limit = true"),
+        ({"x-queue-type": "stream"}, "must be a classic or quorum queue"),
+    ],
+)
+def test_a_source_that_may_drop_what_a_reader_held_is_refused(driver, adapter, arguments, words):
+    source = driver.declare(f"{driver.dlq}.2", arguments, driver.dlx)
+    driver.dead_letter(numbered(driver, range(1)))
+    findings = adapter(source).findings
+    assert [(words in f.text, f.is_fatal) for f in findings] == ([(True, True)] if words else [])
+    if arguments.get("x-queue-type") != "stream":
+        [(method, _, _)] = driver.take(queue=source)
+        assert not method.redelivered
+
+
+def test_a_climbing_delivery_count_stops_the_source_once_the_letter_is_safe(driver, adapter):
+    limited = driver.declare(f"{driver.dlq}.2", QUORUM, driver.dlx)
+    driver.dead_letter(numbered(driver, range(1)))
+    for source in (driver.dlq, limited) * MANY_DELIVERIES:
+        with closing(adapter(source, no_delivery_limit=True)) as interrupted:
+            received(interrupted)
+    unlimited, broker = adapter(), adapter(limited, no_delivery_limit=True)
+    unlimited.acknowledge(received(unlimited))
+    with pytest.raises(Unsafe, match="delivered 10 times"):
+        broker.acknowledge(received(broker))
+    broker.close()
+    driver.publish(encoded(), b"next", driver.dlx)
+    assert [letter.message.body for letter in received(adapter(limited))] == [b"next"]
+
+
+def test_a_batch_is_published_before_any_confirm_is_awaited(driver, adapter, monkeypatch):
+    broker, awaited = adapter(), []
+    confirm = publisher.Publisher._on_confirm
+
+    def count(self, frame):
+        awaited.append(len(self._unconfirmed))
+        confirm(self, frame)
+
+    monkeypatch.setattr(publisher.Publisher, "_on_confirm", count)
+    messages = numbered(driver, range(100))
+    assert send(broker, driver.destination, *messages) == [None] * 100
+    assert awaited[0] == 100
+    assert [body for _, _, body in driver.take(100)] == [each.body for each in messages]
+
+
+def test_each_message_of_a_batch_has_its_own_result(driver, adapter):
+    small = {"x-max-length": 1, "x-overflow": "reject-publish"}
+    full = driver.declare(f"{driver.destination}.full", small)
+    ordinary, wide = driver.message(b""), driver.message(b"", [("h", string(b"x" * 131_072))])
+    batch = [
+        ("gone", ordinary, Unroutable),
+        ("q" * 250, ordinary, Unroutable),
+        (full, ordinary, type(None)),
+        (full, ordinary, Rejected),
+        (driver.destination, wide, Unroutable),
+        (driver.destination, ordinary, type(None)),
+    ]
+    results = adapter().send([Outgoing(m, queue, f"{uuid4()}/2") for queue, m, _ in batch])
+    assert [type(result) for result in results] == [kind for _, _, kind in batch]
+    assert "no queue 'gone'" in str(results[0])
+
+
+def test_a_body_beyond_the_brokers_limit_is_permanent_and_sending_goes_on(driver, adapter):
+    broker, ordinary = adapter(), driver.message(b"")
+    large, behind = send(broker, driver.destination, driver.message(b"x" * 17_000_000), ordinary)
+    assert (type(large), type(behind)) == (Unroutable, Unconfirmed)
+    assert "larger than" in str(large)
+    assert send(broker, driver.destination, ordinary) == [None]
+
+
+def test_a_message_that_no_queue_takes_is_not_sent(driver, adapter, monkeypatch):
+    broker, message = adapter(), driver.message(b"", EVERY_TYPE)
+    assert send(broker, driver.destination, message) == [None]
+    driver.call("queue_delete", driver.destination)
+    with monkeypatch.context() as race:
+        race.setattr(publisher.Publisher, "_route", lambda *_: None)  # deleted after the binding
+        [refusal] = send(broker, driver.destination, message)
+    assert isinstance(refusal, Unroutable)
+    assert "NO_ROUTE" in str(refusal)
+    driver.declare(driver.destination)
+    assert send(broker, driver.destination, message) == [None]
+    assert len(driver.take()) == 1
+
+
+def test_heartbeats_keep_the_letters_while_the_database_is_down(driver, adapter):
+    driver.dead_letter(numbered(driver, range(1)))
+    broker = adapter(client={"heartbeat": 60})
+    assert send(broker, driver.destination, driver.message(b"")) == [None]
+    held = received(broker)
+    # A short timeout would fail on a machine that stalls, so our timers are brought forward.
+    links = [broker._connection._pika, broker._publisher.connection._pika]
+    assert [link.params.heartbeat for link in links] == [60, 60]
+    before, now = [link.frames_sent for link in links], time.monotonic
+    with pytest.MonkeyPatch.context() as later:
+        later.setattr(pika._utils, "time_now", lambda: now() + 31)
+        broker.keep_alive(held)
+    assert [link.frames_sent for link in links] == [count + 1 for count in before]
+    broker.acknowledge(held)
+    assert broker.backlog().lag == 0
+
+
+def test_under_an_alarm_letters_are_still_read_and_no_more_are_sent(driver, adapter, monkeypatch):
+    driver.dead_letter(numbered(driver, range(1)))
+    wait_until(lambda: driver.waiting(driver.dlq), PATIENCE)
+    broker = adapter()
+    alarm = "rabbit_alarm:{}_alarm({})."
+    resource = "{resource_limit, memory, node()}"
+    driver.node.control("eval", alarm.format("set", f"{{{resource}, []}}"))
+    try:
+        monkeypatch.setattr(publisher, "TIMEOUT", 0.1)
+        [result] = send(broker, driver.destination, driver.message(b"x" * 1_000_000))
+        assert isinstance(result, Unconfirmed)
+        wait_until(lambda: broker.backlog().is_blocked, PATIENCE)
+        broker.acknowledge(received(broker))
+        assert broker.backlog().lag == 0
+    finally:
+        driver.node.control("eval", alarm.format("clear", resource))
+    wait_until(lambda: not broker.backlog().is_blocked, PATIENCE)
+    monkeypatch.setattr(publisher, "TIMEOUT", PATIENCE)
+    assert send(broker, driver.destination, driver.message(b"")) == [None]
+
+
+def test_lag_counts_what_is_held_and_a_consumer_is_the_sign_of_life(driver, adapter):
+    driver.dead_letter(numbered(driver, range(3)))
+    broker = adapter(prefetch=2)
+    held = received(broker, 2)
+    wait_until(lambda: broker.backlog().lag == 3, PATIENCE)
+    broker.acknowledge(held)
+    wait_until(lambda: broker.backlog().lag == 1, PATIENCE)
+    assert (broker.consumer(driver.destination), broker.consumer("gone")) == (None, None)
+    driver.consume(fails=False)
+    assert broker.consumer(driver.destination)
+
+
+def test_a_source_that_is_deleted_is_an_error_and_not_silence(driver, adapter):
+    broker = adapter()
+    assert broker.receive(0) == []
+    driver.call("queue_delete", driver.dlq)
+    with pytest.raises((ConnectionError, ChannelClosedByBroker), match=driver.dlq):
+        received(broker)
+
+
+@pytest.mark.parametrize(
+    "url", ["amqp://", "amqp://host", "amqp://user@host", "amqp://user:secret@", "http://u:p@host"]
+)
+def test_there_is_no_default_host_user_or_password(url):
+    with pytest.raises(ValueError, match="USER:PASSWORD@HOST"):
+        connection.parameters(Source("q", "rabbitmq", url, "dlq"))
