@@ -27,6 +27,12 @@
 --   rdq.import_tasks      writes a task and its history from an envelope              operate/import.sql
 --   rdq.purge, retention  delete a task that has ended, with its attempts             operate/purge.sql
 --
+-- A broker's dead letter is a task too. It begins dead, and each attempt is a trip back to the broker. While the message is
+-- there, the task keeps a lease that does not expire:
+--
+--   rdq.take_in           parks a new letter, or fails the trip of one that is back   brokers/take_in.sql, comeback.sql
+--   rdq.sent, settle      make the lease endless; presume success after the window    brokers/trip.sql
+--
 -- Where the rules are decided (docs/concepts.md explains them):
 --
 --   class of an error, backoff, when a task dies       base/policy.sql
@@ -47,7 +53,7 @@
 -- Lock order. Whoever moves a task locks its ticket first and its dedupe key afterwards. Leases and dead letters are
 -- locked in the order of their task ids, and keys in the order of their hashes, so that two bulk calls do not deadlock.
 -- Periodic and bulk work skips tickets that another transaction has locked. Turns and gates of lanes are skipped too, so
--- they have no place in the order.
+-- they have no place in the order. An intake locks its source before any lease, and a trip after its lease.
 --
 -- Planner profiles. Tickets come and go so fast that the statistics of their tables are often wrong. A plan that reads a
 -- whole table instead of an index would then slow down every worker. So a function that depends on its plan has the
@@ -113,6 +119,8 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir ../migrations/0022.fail_fast.sql
 \ir ../migrations/0023.events.sql
 \ir ../migrations/0024.dead_by_lane_cause.sql
+\ir ../migrations/0025.dead_lettered.sql
+\ir ../migrations/0026.brokers.sql
 
 -- What everything else uses: callers and their rights, the audit, limits of texts, decisions about failures.
 \ir upgrade/reshape.sql
@@ -195,6 +203,12 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir operate/retry_now.sql
 \ir operate/seen.sql
 
+-- Dead letters of brokers: taken in, and sent back.
+\ir brokers/trip.sql
+\ir brokers/source.sql
+\ir brokers/comeback.sql
+\ir brokers/take_in.sql
+
 -- What people and monitoring look at: runners, views, statistics, and the doctor.
 \ir watch/runner.sql
 \ir watch/views.sql
@@ -208,6 +222,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir watch/doctor_lanes.sql
 \ir watch/doctor_access.sql
 \ir watch/doctor_server.sql
+\ir brokers/doctor.sql
 
 -- Last, access. Then retire what earlier versions had, and grant privileges on what is there now.
 \ir base/access.sql

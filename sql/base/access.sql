@@ -50,7 +50,7 @@ comment on function rdq.grant_access(text, text, text[]) is
 'Lets a role act in the queues that match the globs; `{*}` is every queue. The capabilities are:
 
 - `producer`: submit tasks
-- `worker`: claim tasks and report how they ended
+- `worker`: claim tasks and report how they ended; take in the dead letters of a broker, and send them back
 - `viewer`: look at queues, tasks, dead letters and the audit, but not at payloads
 - `inspector`: everything a viewer may do; also read payloads, except what the queue''s setting `redact` hides
 - `operator`: everything an inspector may do; also redrive, retry now, skip, cancel, archive, purge,
@@ -141,7 +141,7 @@ as $$
     ('producer', '{producer}'::text[], '{version, my_access, uuid_v7, submit, submit_many, hand_over, hand_over_many, max_payload_bytes}'::text[]),
     ('worker', '{worker, upkeep}',
       '{version, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
-        policies, callbacks, runner_seen, runner_gone, abandon_claim, redelivery}'),
+        policies, callbacks, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle}'),
     ('viewer', '{viewer}',
       '{version, my_access, tasks, queues, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes, redrive_progress, cause_name, fix_evidence,
@@ -150,7 +150,7 @@ as $$
         dead_letter_timeline, history, envelope, dlq_export, fingerprint, redrive_status, redrives, purges, audit_log, endpoints, runners, doctor,
         lanes, lane_status, lane_stats, why_waiting, dead_letter_totals, full_id, search, grants,
         _lane_names, _held_up_by, _doctor, _queue_patterns, _spent, _may_see_redrive, _payload_fields, _visible_activity,
-        _word_characters}'),
+        sources, _sent_at, _sent_from, _sent_span, _word_characters}'),
     ('inspector', '{inspector, viewer}', '{payload, payload_text}'),
     ('operator', '{operator, inspector, viewer, upkeep}',
       '{redrive, redrive_where, pause_redrive, resume_redrive, cancel_redrive, cancel, cancel_where, purge, purge_where,

@@ -137,7 +137,7 @@ comment on function rdq._spent(bigint, bigint, integer) is
 
 create or replace function rdq._dead_reasons() returns text[]
 language sql immutable parallel safe
-return '{EXHAUSTED,PERMANENT,AMBIGUOUS,DEADLINE,VANISHED,UNROUTABLE,CANCELLED,BEHIND}'::text[];
+return '{EXHAUSTED,PERMANENT,AMBIGUOUS,DEADLINE,VANISHED,UNROUTABLE,CANCELLED,BEHIND,DEAD_LETTERED}'::text[];
 
 comment on function rdq._dead_reasons() is
 'Returns every reason for which a task can be dead. The check of rdq.dead has the same list.';

@@ -38,7 +38,7 @@ begin
       redrive_id, lane_id, seq, blocks
     )
     select
-      d.task_id, d.queue, t.handler, d.life, moment, d.reason, a.error_class, e.error_type, left(a.message, 200),
+      d.task_id, d.queue, t.handler, d.life, coalesce(d.dead_at, moment), d.reason, a.error_class, e.error_type, left(a.message, 200),
       rdq._cause_of(t.handler, a::rdq.attempt, d.reason), a.code_version,
       case when d.life > 0 then (
         select r.redrive_id
@@ -66,9 +66,11 @@ begin
     insert into rdq.death_count (
       first_at, last_at, deaths, folded, queue, fingerprint, handler, reason, error_class, error_type, code_version
     )
-    select moment, moment, count(*), false, b.queue, b.fingerprint, b.handler, b.reason, b.error_class, b.error_type, b.code_version
+    select
+      min(b.dead_at), max(b.dead_at), count(*), false, b.queue, b.fingerprint, b.handler, b.reason, b.error_class, b.error_type,
+      b.code_version
     from buried b
-    group by 5, 6, 7, 8, 9, 10, 11
+    group by 5, 6, 7, 8, 9, 10, 11, date_bin('1 hour', b.dead_at, 'epoch')
   ),
   -- One notification for each queue, handler and reason, so that many deaths at once need only a few.
   kind as (
@@ -106,6 +108,6 @@ end
 $$;
 
 comment on function rdq._bury(rdq.dead[]) is
-'Makes tasks dead letters. The caller has taken their tickets. Releases their dedupe keys, submits their events, and
-announces the deaths if the queue''s notify is on (NOTIFY rdq_dead, with queue, handler, reason, count and one task_id as
-JSON). Every dead letter is written and counted here.';
+'Makes tasks dead letters, as of now unless they have a dead_at. The caller has taken their tickets. Releases their dedupe
+keys, submits their events, and announces the deaths if the queue''s notify is on (NOTIFY rdq_dead, with queue, handler,
+reason, count and one task_id as JSON). Every dead letter is written and counted here.';

@@ -51,7 +51,7 @@ comment on function rdq.claim(text[], text, integer, interval, text, timestamptz
 leases last. It serves the queues in turn, so that none starves, and skips paused ones. A task whose deadline has
 passed, or whose budget is used up, becomes a dead letter instead.
 
-- `queues`: null means every queue in which the caller may work
+- `queues`: null means every queue in which the caller may work, except those whose tasks go back to a broker
 - `runner`: the name of the worker, which the history shows
 - `lease`: how long the claims last without a heartbeat; by default the queue''s `lease`
 - `code_version`: the version of the worker''s code, which the history shows
@@ -97,7 +97,7 @@ begin
       union all
       (select t.at from rdq.turn t where t.queue = w.queue and t.at >= w.turns_from order by t.at limit 1)
     ) d
-    where w.paused_at is null
+    where w.paused_at is null and (queues is not null or w.queue not in (select s.queue from rdq.source s where s.returns))
   );
 end
 $$;
@@ -127,7 +127,13 @@ begin
         message = format('role "%s" is not permitted to act as %s in any queue', rdq._caller(), capability),
         hint = format('The owner or an admin of rdq can permit it: select rdq.grant_access(%L, ''worker'', ''{...}'');', rdq._caller());
     end if;
-    return array(select q.queue from rdq.queue q where rdq._permitted(q.queue, patterns));
+    return array(
+      select q.queue
+      from rdq.queue q
+      where rdq._permitted(q.queue, patterns)
+        -- These tasks are for an intake, which names its queues.
+        and (capability <> 'worker' or q.queue not in (select s.queue from rdq.source s where s.returns))
+    );
   end if;
   if cardinality(queues) not between 1 and 10000 then
     raise sqlstate 'RD002' using

@@ -1,4 +1,4 @@
--- Conclude: records how attempts ended. Nothing else writes to rdq.attempt.
+-- Conclude: records how attempts ended. Only a task that arrives dead gets its attempts elsewhere.
 --
 -- The caller has taken the tickets. A task that succeeded gets no other; any other gets exactly one, due or dead.
 
@@ -181,7 +181,7 @@ $$;
 comment on function rdq._conclude(rdq.attempt[], timestamptz[], timestamptz[], text) is
 'Ends attempts that did not succeed: records each, decides what happens to its task, and writes the next ticket.
 The caller has taken the tickets. give_up_ats are their deadlines, and not_befores the earliest times of the next
-attempts, if not null. Only this function and _record_successes() write attempts.';
+attempts, if not null.';
 
 create or replace function rdq._attempt(lease rdq.lease, outcome text, finished_at timestamptz, message text default null)
 returns rdq.attempt

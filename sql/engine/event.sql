@@ -24,7 +24,7 @@ declare
   batch record;
 begin
   for batch in
-    select s.hook, array_agg(d.letter order by i.place) as letters
+    select s.hook, array_agg(d.letter order by i.place) as letters, array_agg(distinct (d.letter).dead_at) as times
     from unnest(task_ids) with ordinality as i (id, place)
     cross join lateral (select d as letter from rdq.dead d where d.task_id = i.id limit 1) d
     cross join lateral (
@@ -39,8 +39,12 @@ begin
     end if;
     insert into rdq.outbox (queue, setting, key, event)
     select (f.letter).queue, 'on_event', n.key, rdq._death_event(n.kind, f.letter)
-    from (select distinct on (l.fingerprint, l.code_version) l as letter from unnest(batch.letters) l) f
-    cross join lateral rdq._news(f.letter) n
+    from (
+      select distinct on (l.fingerprint, l.code_version) l as letter
+      from unnest(batch.letters) l
+      order by l.fingerprint, l.code_version, l.dead_at desc
+    ) f
+    cross join lateral rdq._news(f.letter, batch.times) n
     where n.kind is not null;
     if found then
       perform rdq._send_outbox(batch.hook, 1000);
@@ -51,7 +55,7 @@ $$;
 
 comment on function rdq._tell_deaths(uuid[]) is 'Submits the events of tasks that _bury() has just buried and counted.';
 
-create or replace function rdq._news(letter rdq.dead, out kind text, out key text)
+create or replace function rdq._news(letter rdq.dead, burial_times timestamptz[], out kind text, out key text)
 language plpgsql stable
 set enable_seqscan = off
 set enable_bitmapscan = off
@@ -72,13 +76,13 @@ begin
     if not exists (select from rdq.outbox o where o.key = _news.key) then
       kind := 'cause_returned';
     end if;
-  -- The deaths of this very burial have its time. Dead letters, from dead_by_cause, may be older than all counts.
+  -- The deaths of this very burial have its times. Dead letters, from dead_by_cause, may be older than all counts.
   elsif coalesce(
-    (select true from rdq._counts_of_cause(letter.queue, letter.fingerprint, '-infinity') c where c.last_at <> letter.dead_at limit 1),
+    (select true from rdq._counts_of_cause(letter.queue, letter.fingerprint, '-infinity') c where c.last_at <> all (burial_times) limit 1),
     (
       select true
       from rdq.dead d
-      where d.queue = letter.queue and d.fingerprint = letter.fingerprint and d.dead_at <> letter.dead_at
+      where d.queue = letter.queue and d.fingerprint = letter.fingerprint and d.dead_at <> all (burial_times)
       order by d.reason, d.error_class
       limit 1
     ),
@@ -89,7 +93,7 @@ begin
 end
 $$;
 
-comment on function rdq._news(rdq.dead) is
+comment on function rdq._news(rdq.dead, timestamptz[]) is
 'Tells whether a new dead letter has a new cause, or one that has returned; kind is null if neither. Deaths that bring the
 same news have the same key.';
 

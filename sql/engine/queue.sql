@@ -81,6 +81,7 @@ begin
   delete from rdq.gate g where g.queue = drop_queue.queue collate "C";
   delete from rdq.stopping s where s.queue = drop_queue.queue collate "C";
   delete from rdq.spared s where s.queue = drop_queue.queue collate "C";
+  delete from rdq.source s where s.queue = drop_queue.queue collate "C";
   -- A claim may still hold tasks of other queues.
   update rdq.claim_request r
   set queue = coalesce((select min((o.lease).queue) from rdq._leases_of(r) o), r.queue)
@@ -267,6 +268,7 @@ begin
     return;
   end if;
   perform rdq._check_together(after);
+  perform rdq._refuse_breaker(queue) where after.breaker is not null and rdq._returns(queue);
   execute format('update rdq.queue q set %s where q.queue = ($1).queue', (
     -- Targets are stored in rdq.event_target.
     select string_agg(format('%1$I = ($1).%1$I', r.key), ', ') from rdq._setting_rules() r where r.kind <> 'target'

@@ -112,7 +112,7 @@ language plpgsql stable strict
 as $$
 begin
   -- Does not start at the low water, because a limit must hold even if the clock is set back.
-  return max_running - (select count(*) from rdq.lease l where l.queue = _queue_slots.queue)
+  return max_running - (select count(*) from (select from rdq.lease l where l.queue = _queue_slots.queue limit max_running) l)
     - (select count(*) from rdq.stopping s where s.queue = _queue_slots.queue and s.expires_at > clock_timestamp());
 end
 $$;
@@ -205,9 +205,13 @@ declare
   needed_until timestamptz;
   is_leased boolean;
 begin
-  select bool_or(r.kept_until is null), greatest(max(r.kept_until), gate.tat, gate.judged_from + rdq._breaker_memory())
-  into is_leased, needed_until
-  from rdq._running(gate.queue, gate.lane_id, moment) r;
+  -- A lane may have any number of sent leases, so this stops at the first lease.
+  select
+    exists (select from rdq._running(gate.queue, gate.lane_id, moment) r where r.kept_until is null),
+    greatest(gate.tat, gate.judged_from + rdq._breaker_memory(), (
+      select max(r.kept_until) from rdq._running(gate.queue, gate.lane_id, moment) r where r.kept_until is not null
+    ))
+  into is_leased, needed_until;
   if is_leased then
     return null;
   elsif needed_until > moment then

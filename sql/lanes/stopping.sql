@@ -15,7 +15,10 @@ create or replace function rdq._keep_places(leases rdq.lease[]) returns void
 language sql
 as $$
   insert into rdq.stopping (claim_token, task_id, queue, lane_id, claimed_at, expires_at)
-  select l.claim_token, l.task_id, l.queue, l.lane_id, l.claimed_at, l.expires_at from unnest(leases) l
+  select l.claim_token, l.task_id, l.queue, l.lane_id, l.claimed_at, l.expires_at
+  from unnest(leases) l
+  -- No worker would ever free the place of a message that is at its broker.
+  where l.expires_at < rdq._sent_from()
 $$;
 
 comment on function rdq._keep_places(rdq.lease[]) is 'Keeps the places of leases that the caller has taken, because their handlers may still run.';

@@ -18,6 +18,7 @@ declare
   tried_at timestamptz;
   retrying uuid[];
   failed bigint;
+  waiting bigint;
 begin
   if run.to_queue is not null and not exists (select from rdq.queue q where q.queue = run.to_queue) then
     return rdq._halted(run, format('its target queue "%s" no longer exists', run.to_queue));
@@ -41,7 +42,12 @@ begin
     end if;
   end if;
   if died + succeeded >= run.halt_min and died >= run.halt_at * (died + succeeded) then
-    return rdq._halted(run, format('%s of %s finished tasks died again%s', died, died + succeeded, rdq._cause_of_halt(run, '{}', died)));
+    -- A message that is back at its broker fails within seconds, but succeeds only after the window.
+    waiting := rdq._count_sent(run.redrive_id, least(died / run.halt_at::numeric + 1, run.sent)::bigint);
+    if died >= run.halt_at * (died + succeeded + waiting) then
+      return rdq._halted(run, format('%s of %s %s tasks died again%s', died, died + succeeded + waiting,
+        case waiting when 0 then 'finished' else 'finished or returned' end, rdq._cause_of_halt(run, '{}', died)));
+    end if;
   end if;
   return run;
 end

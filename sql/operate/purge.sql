@@ -131,6 +131,8 @@ begin
     ) a;
     delete from rdq.attempt a where a.task_id = any (dead || succeeded);
     delete from rdq.tally s where s.task_id = any (dead || succeeded);
+    with origin as (delete from rdq.origin o where o.task_id = any (dead || succeeded)),
+    trip as (delete from rdq.trip p where p.task_id = any (dead || succeeded))
     delete from rdq.edited e where e.task_id = any (dead || succeeded);
     delete from rdq.task t where t.id = any (dead || succeeded);
   end loop;

@@ -54,6 +54,7 @@ as $$
     union all select * from rdq._doctor_tickets(v.patterns) where deep
     union all select * from rdq._doctor_redrives(v.patterns)
     union all select * from rdq._doctor_events(v.patterns)
+    union all select * from rdq._doctor_sources(v.patterns)
     union all select * from rdq._doctor_runners(v.patterns)
     union all select * from rdq._doctor_access() where v.patterns is null or '%' = any (v.patterns)
     union all select * from rdq._doctor_readers() where v.patterns is null or '%' = any (v.patterns)

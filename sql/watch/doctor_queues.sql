@@ -37,6 +37,8 @@ as $$
   cross join lateral rdq._workers_of(q.queue) w
   cross join lateral (select greatest(q.unlaned_for, q.lanes_for) as span) ready
   where q.blocked_by is null and ready.span > interval '1 minute'
+    -- _doctor_sources() reports those that wait for an intake.
+    and not rdq._returns(q.queue)
     and (ready.span > interval '5 minutes' or not (w.alive > 0 or w.held))
   union all
   select
@@ -100,7 +102,7 @@ as $$
   ) r
   cross join (
     select exists (
-      select from rdq.lease l where l.queue = _workers_of.queue and l.expires_at > statement_timestamp()
+      select from rdq.lease l where l.queue = _workers_of.queue and l.expires_at between statement_timestamp() and rdq._sent_from()
     ) as held
   ) l
 $$;

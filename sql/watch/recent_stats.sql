@@ -10,7 +10,8 @@
 --   refresh_queue_stats()            counts again once the numbers are older than 100 times that duration. So counting
 --                                    uses at most a hundredth of one core, however many callers there are
 --
--- Queues, pauses, leases and the oldest due task are always read anew, because that is quick.
+-- Queues, pauses, leases and the oldest due task are always read anew, because that is quick. Leases that were sent back to a
+-- broker may be many, so they are part of the count.
 
 create or replace function rdq.recent_queue_stats()
 returns table (
@@ -48,7 +49,7 @@ begin
   recount := coalesce(stored.counted_at + 100 * stored.took < moment, clock_timestamp() - began_at >= rdq._slow_count());
   return query
   select
-    m.queue, m.paused_at is not null, c.due, c.scheduled, l.in_flight, l.expired, c.dead,
+    m.queue, m.paused_at is not null, c.due, c.scheduled, l.in_flight + coalesce(c.sent, 0), l.expired, c.dead,
     moment - least(d.due_at, laned.due_at), moment - c.oldest_dead_at, c.counted_at, recount,
     l.in_flight + case
       -- A lane that is full or stopped has no turn.
@@ -57,6 +58,8 @@ begin
         (select t.at from rdq.turn t where t.queue = c.queue and t.at between m.turns_from and soon order by t.at limit 1)
       ) is not null then least(greatest(c.due, 1), l.in_flight + 1)
       when l.in_flight > 0 then 0
+      -- An intake has to settle them.
+      when c.sent > 0 then 1
       -- Work for a tick.
       when (select w.give_up_at from rdq.due w where w.queue = c.queue and w.give_up_at <= moment order by w.give_up_at limit 1) is not null
         or exists (
@@ -87,7 +90,7 @@ begin
   cross join lateral (
     select count(*) as in_flight, count(*) filter (where l.expires_at <= moment) as expired
     from rdq.lease l
-    where l.queue = c.queue and l.expires_at >= m.expires_from
+    where l.queue = c.queue and l.expires_at >= m.expires_from and l.expires_at < rdq._sent_from()
   ) l;
 end
 $$;
@@ -100,7 +103,8 @@ comment on function rdq.recent_queue_stats() is
 `demand` is for autoscalers: how many slots of workers the queue can use. It counts the tasks in flight, also those
 whose lease has expired. If a task may start within a minute, it adds the due tasks, but at most one more than are in
 flight, because a limit may hold the others back. It is at least 1 while a deadline has passed or a bulk redrive is
-running, since these need `rdq.tick`.';
+running, since these need `rdq.tick`. Tasks that are back at their broker need one slot together, and their part of
+`in_flight` comes from the last count.';
 
 create or replace function rdq.queue_overview()
 returns table (

@@ -54,7 +54,9 @@ select
   left(f.message, 200) as last_message,
   t.dedupe_key,
   t.created_at,
-  t.lane
+  t.lane,
+  rdq._sent_at(l.expires_at) as sent_at,
+  coalesce(a.outcome = 'SUCCEEDED' and a.detail ? 'presumed', false) as presumed
 from rdq.task t
 left join rdq.queue q on q.queue = t.queue
 left join rdq.due d on d.task_id = t.id
@@ -73,7 +75,10 @@ where (select rdq._queue_patterns('viewer')) is null
 comment on view rdq.tasks is
 'One row for each task: what was submitted, its status, and its last failure. `attempt_count` says how much of the
 budget is used up since the last redrive, including an attempt that is running. `status` is null only if somebody
-has deleted rows by hand; `rdq.doctor(deep => true)` reports such tasks. An archived task is `DEAD`.';
+has deleted rows by hand; `rdq.doctor(deep => true)` reports such tasks. An archived task is `DEAD`.
+
+`sent_at` is set while a task is back at its broker and waits for its window; its lease then ends a thousand years later.
+`presumed` is true if it has succeeded only in that it did not come back.';
 
 create or replace view rdq._waiting as
 select d.task_id, d.queue, d.due_at from rdq.due d where d.lane_id is null
@@ -102,12 +107,13 @@ select
     ) f
     where f.queue = q.queue
   ) as oldest_dead_at,
-  statement_timestamp() as counted_at
+  statement_timestamp() as counted_at,
+  (select count(*) from rdq.lease l where l.queue = q.queue and l.expires_at >= rdq._sent_from()) as sent
 from rdq.queue q;
 
 comment on view rdq._queue_counts is
-'Counts what takes longer the more of it there is: the waiting tasks and the dead letters of every queue. Each
-count reads the smallest index that has the queue.';
+'Counts what takes longer the more of it there is: the waiting tasks, dead letters and sent leases of every queue.
+Each count reads the smallest index that has the queue.';
 
 create or replace function rdq._succeeded_per_minute(queue text) returns bigint
 language plpgsql stable

@@ -1,0 +1,221 @@
+-- Comebacks: a returned message that fails again joins its task.
+--
+-- Frameworks copy incoming headers to other messages, so a marker alone proves nothing, and some brokers drop it. A letter
+-- belongs to a trip if it has the payload that was sent, and the same key and consumer. Without a marker it needs the same
+-- origin too, or a message that differs only in its headers would be lost.
+--
+--   the letter                                                      outcome
+--   has an id that is known                                         known
+--   belongs to a trip whose attempt is open, marked or not          returned  the attempt fails
+--   belongs to a presumed success, marked or not                    late      noted there, and a new parked task
+--   has the marker of an attempt that expired or was cancelled      known     noted there; the task has not lost its ticket
+--   has the marker of a trip that came back with its marker         known
+--   has any other marker                                            new       parked
+--   anything else                                                   new
+--
+-- Each letter closes one trip or makes one task, so two equal messages stay two. If an equal one without a marker has closed
+-- the trip, the one with the marker is the second, and makes a task.
+
+-- A letter on its way through take_in(). It is a view, because a type cannot be replaced or gain a column in place.
+create or replace view rdq._arrival as
+select
+  null::bigint as place, null::uuid as id, null::jsonb as letter, null::bytea as payload, null::bytea as origin,
+  null::bytea as likeness, null::text collate "C" as marker, null::timestamptz as failed_at, null::uuid as trip_of,
+  null::integer as attempt_no, null::text collate "C" as outcome, null::text collate "C" as status
+where false;
+
+comment on view rdq._arrival is 'The type of a letter that is being taken in. trip_of and attempt_no name the trip that it belongs to.';
+
+create or replace function rdq._join_comebacks(source rdq.source, letters rdq._arrival[]) returns rdq._arrival[]
+language plpgsql
+-- Runs with the settings of take_in(), as all functions of this file do.
+as $$
+declare
+  matched constant rdq._arrival[] := rdq._match_trips(source.queue, letters);
+  closing rdq._arrival[];
+begin
+  if matched = '{}' then
+    return letters;
+  end if;
+  -- The leases first. Whoever has ended one meanwhile has committed its attempt by the time that _take() returns.
+  closing := rdq._fail_trips(array(select m from unnest(matched) m where m.outcome is null));
+  closing := closing || rdq._note_comebacks(source, array(
+    select m from unnest(matched) m where m.outcome is null and m.place not in (select c.place from unnest(closing) c)
+  ));
+  update rdq.trip p
+  set letter_id = c.id, marked = c.marker is not null, sent_at = null
+  from (
+    select c.id, c.marker, p.row
+    from unnest(closing) c
+    cross join lateral (select p.ctid as row from rdq.trip p where p.task_id = c.trip_of and p.attempt_no = c.attempt_no limit 1) p
+  ) c
+  where p.ctid = c.row;
+  closing := closing || array(select m from unnest(matched) m where m.outcome = 'known');
+  return closing || array(select l from unnest(letters) l where l.place not in (select c.place from unnest(closing) c));
+end
+$$;
+
+comment on function rdq._join_comebacks(rdq.source, rdq._arrival[]) is
+'Applies the letters that belong to a trip, and returns all letters. Those that belong to none have no outcome.';
+
+create or replace function rdq._match_trips(queue text, letters rdq._arrival[]) returns rdq._arrival[]
+language plpgsql stable
+as $$
+declare
+  -- A letter that failed before a trip began is not its comeback. This allows for the broker's clock.
+  skew constant interval := '1 minute';
+begin
+  return array(
+    with letter as materialized (
+      select l.place, l.marker, l.failed_at, case when l.marker is null then sha256(d.digest || l.origin) else d.digest end as digest
+      from unnest(letters) l
+      cross join lateral (select rdq._digest(queue, l.likeness, l.payload)) d (digest)
+    ),
+    marked as materialized (
+      select
+        l.place, p.task_id, p.attempt_no,
+        case when p.marked or l.place > min(l.place) over (partition by p.task_id, p.attempt_no) then 'known' end as outcome
+      from letter l
+      cross join lateral (
+        select p.*
+        from rdq.trip p
+        where p.task_id = rdq._uuid_or_null(left(l.marker, 36))
+          and p.attempt_no = substring(substr(l.marker, 37, 11) from '^/([0-9]{1,9})$')::integer
+          and (p.digest = l.digest and p.marked is not false) is true
+        limit 1
+      ) p
+      where l.marker is not null
+    ),
+    -- Reads trip_by_digest, and no more trips than there are equal letters: first open ones, then presumed successes.
+    unmarked as (
+      select e.places[c.turn] as place, e.failed_ats[c.turn] as failed_at, c.task_id, c.attempt_no, c.started_at
+      from (
+        select
+          l.digest, max(l.failed_at) as last_at, array_agg(l.place order by l.failed_at desc, l.place) as places,
+          array_agg(l.failed_at order by l.failed_at desc, l.place) as failed_ats
+        from letter l
+        where l.marker is null
+        group by l.digest
+      ) e
+      cross join lateral (
+        select p.*, row_number() over (rows current row)::integer as turn
+        from (values (false), (true)) k (presumed)
+        cross join lateral (
+          select p.task_id, p.attempt_no, case
+            when p.presumed then (select a.started_at from rdq.attempt a where a.task_id = p.task_id and a.attempt_no = p.attempt_no)
+            else (select l.claimed_at from rdq.lease l where l.task_id = p.task_id and l.attempt_no = p.attempt_no)
+          end as started_at
+          from rdq.trip p
+          where p.full_digest = e.digest and p.presumed = k.presumed and p.letter_id is null
+            and (p.task_id, p.attempt_no) not in (select m.task_id, m.attempt_no from marked m)
+          offset 0
+        ) p
+        where p.started_at <= e.last_at + skew
+        limit cardinality(e.places)
+      ) c
+    )
+    select rdq._with_trip(l, m.task_id, m.attempt_no, m.outcome)
+    from (
+      select m.* from marked m
+      union all
+      select u.place, u.task_id, u.attempt_no, null from unmarked u where u.started_at <= u.failed_at + skew
+    ) m
+    join unnest(letters) l on l.place = m.place
+  );
+end
+$$;
+
+comment on function rdq._match_trips(text, rdq._arrival[]) is
+'Returns the letters that belong to a trip, each with that trip. Of those with the same trip, all but the first are known.';
+
+create or replace function rdq._with_trip(letter rdq._arrival, task_id uuid, attempt_no integer, outcome text, status text default null)
+returns rdq._arrival
+language plpgsql immutable
+as $$
+begin
+  letter.trip_of := task_id;
+  letter.attempt_no := attempt_no;
+  letter.outcome := outcome;
+  letter.status := status;
+  return letter;
+end
+$$;
+
+comment on function rdq._with_trip(rdq._arrival, uuid, integer, text, text) is 'Returns a letter with its trip, and what has become of it.';
+
+create or replace function rdq._fail_trips(letters rdq._arrival[]) returns rdq._arrival[]
+language plpgsql
+as $$
+declare
+  task_ids constant uuid[] := array(select m.trip_of from unnest(letters) m);
+  leases constant rdq.lease[] := rdq._take(task_ids, array(
+    select (select l.claim_token from rdq.lease l where l.task_id = m.trip_of and l.attempt_no = m.attempt_no) from unnest(letters) m
+  ));
+  returned rdq._arrival[];
+  endings rdq.attempt[];
+  give_up_ats timestamptz[];
+begin
+  select
+    array_agg(m::rdq._arrival), array_agg(l.give_up_at), array_agg(rdq._failed_attempt(
+      l.task_id, l.queue, l.life, rdq._failure_of(m.letter), greatest(m.failed_at, l.claimed_at), l.runner, l.code_version, l.claimed_at
+    ))
+  into returned, give_up_ats, endings
+  from unnest(leases) l
+  join unnest(letters) m on m.trip_of = l.task_id and m.attempt_no = l.attempt_no;
+  if returned is null then
+    return '{}';
+  end if;
+  return array(
+    select rdq._with_trip(m, m.trip_of, m.attempt_no, 'returned', c.status)
+    from rdq._conclude(endings, give_up_ats, '{}') c
+    join unnest(returned) m on m.trip_of = c.task_id
+  );
+end
+$$;
+
+comment on function rdq._fail_trips(rdq._arrival[]) is
+'Fails the attempts of those letters whose trips are still open, whether sent or not, and returns these letters.';
+
+create or replace function rdq._note_comebacks(source rdq.source, letters rdq._arrival[]) returns rdq._arrival[]
+language plpgsql
+as $$
+declare
+  noted rdq._arrival[];
+  lateness interval;
+begin
+  with ended as materialized (
+    select m::rdq._arrival as letter, a.row, a.is_success, m.failed_at - a.started_at as after
+    from unnest(letters) m
+    cross join lateral (
+      select a.ctid as row, a.outcome = 'SUCCEEDED' as is_success, a.started_at
+      from rdq.attempt a
+      -- Without a marker it may be another message, which a task that merely lost its lease would not make up for.
+      where a.task_id = m.trip_of and a.attempt_no = m.attempt_no and (m.marker is not null or a.outcome = 'SUCCEEDED') is true
+      limit 1
+      -- If the attempt is locked, it is being purged, and the letter needs a task of its own.
+      for update skip locked
+    ) a
+  ),
+  written as (
+    update rdq.attempt a
+    set late_outcome = 'FAILED', late_at = clock_timestamp(), detail = case
+      when e.is_success then coalesce(a.detail, '{}') || jsonb_build_object('came_back_as', (e.letter).id)
+      else a.detail
+    end
+    from ended e
+    where a.ctid = e.row
+  )
+  select
+    array_agg(rdq._with_trip(e.letter, (e.letter).trip_of, (e.letter).attempt_no, case when e.is_success then 'late' else 'known' end)),
+    max(greatest(e.after, source.return_window)) filter (where e.is_success)
+  into noted, lateness
+  from ended e;
+  update rdq.source s
+  set late_at = clock_timestamp(), late_after = greatest(lateness, case when s.late_at > clock_timestamp() - interval '1 day' then s.late_after end)
+  where s.queue = source.queue and lateness is not null;
+  return noted;
+end
+$$;
+
+comment on function rdq._note_comebacks(rdq.source, rdq._arrival[]) is
+'Notes a late failure on the attempts of these letters, which have ended, and returns the letters that it has noted.';

@@ -1,0 +1,62 @@
+-- Doctor, the sources: finds intakes that are missing or unsafe, and windows that are too short.
+
+create or replace function rdq._doctor_sources(patterns text[])
+returns table (severity text, subject text, finding text, advice text)
+language sql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+  with source as materialized (
+    select
+      s.*, rdq._queue_block(q.settings) is not null as is_held,
+      s.seen_at > statement_timestamp() - interval '30 seconds' as alive,
+      'no intake was seen for ' || rdq._in_words(statement_timestamp() - s.seen_at) as absence,
+      statement_timestamp() - least(o.due_at, case when o.laned_at is not null then rdq._lanes_ready_since(q.settings) end) as due_for,
+      statement_timestamp() - rdq._sent_at((
+        select l.expires_at from rdq.lease l where l.queue = s.queue and l.expires_at >= rdq._sent_from() order by l.expires_at limit 1
+      )) as sent_for
+    from rdq.source s
+    cross join lateral (select q from rdq.queue q where q.queue = s.queue limit 1) q (settings)
+    cross join lateral (select o.due_at, o.laned_at from rdq._oldest(s.queue) o offset 0) o
+    where rdq._permitted(s.queue, patterns)
+  )
+  select
+    'warning', s.queue,
+    format('%s due to go back to the broker, the oldest for %s, %s', rdq._due_tasks(s.queue, true), rdq._in_words(s.due_for),
+      case when s.alive then 'though an intake runs: the broker may be down' else 'and ' || s.absence end),
+    'rdq-runner intake --config rdq.toml' || case when s.alive then ' --check' else '' end || '  # the file with this source'
+  from source s
+  where s.returns and not s.is_held and s.due_for > case when s.alive then interval '5 minutes' else interval '1 minute' end
+  union all
+  select
+    'warning', s.queue,
+    format('a message was sent back %s ago, and the window is %s, but nobody settles it: %s',
+      rdq._in_words(s.sent_for), rdq._in_words(s.return_window), case
+        when s.alive then 'its consumer is not running, the intake lags, or return_to no longer has its destination'
+        else s.absence
+      end),
+    'rdq-runner intake --config rdq.toml' || case when s.alive then ' --check' else '' end || '  # the file with this source'
+  from source s
+  where s.sent_for > 2 * s.return_window + interval '5 minutes'
+  union all
+  select
+    'warning', s.queue,
+    format('the window of %s is too short: a message failed again when its success was already presumed, up to %s after it was sent',
+      rdq._in_words(s.return_window), rdq._in_words(s.late_after)),
+    format('select * from rdq.sources where queue = %L;  -- raise window in the intake''s configuration', s.queue)
+  from source s
+  where s.late_at > statement_timestamp() - interval '1 day' and s.late_after >= s.return_window
+  union all
+  select
+    'info', s.queue,
+    'letters arrive without an identity, so one may be stored twice if the intake dies before it acknowledges',
+    format('select * from rdq.sources where queue = %L;  -- let the publisher give each message a message_id', s.queue)
+  from source s
+  where s.random_id_at > statement_timestamp() - interval '1 day'
+$$;
+
+comment on function rdq._doctor_sources(text[]) is
+'Finds sources whose letters are not sent or not settled, come back after their window, or have no identity.';

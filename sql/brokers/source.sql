@@ -1,0 +1,92 @@
+-- Sources: queues that an intake fills with the dead letters of a broker.
+--
+-- The intake's configuration has the addresses, and decides the settings. It repeats them here with each sign of life, so
+-- that the functions and the doctor know them.
+--
+-- The tasks of a source that returns its letters are for the intake alone, so "every queue" does not include it for a
+-- worker. A claim that names the queue gets them: to tell who is asking would slow down every claim of every queue.
+
+create or replace function rdq.source_seen(queue text, broker text, returns boolean, return_window interval, retry_within interval)
+returns timestamptz
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+as $$
+begin
+  perform rdq._require('worker', queue), rdq._hold_queue(queue), rdq._queue(queue), rdq._check_name('broker', broker);
+  if returns is null or (extract(epoch from return_window) between 0 and 2592000) is not true
+    or (extract(epoch from retry_within) between 0 and 315576000) is not true
+  then
+    raise sqlstate 'RD002' using
+      message = 'returns, return_window or retry_within is null or out of bounds',
+      hint = 'Give a window of up to 30 days, and a retry_within of up to 10 years.';
+  end if;
+  if returns and not rdq._returns(queue) then
+    -- Takes turns with a change of the settings. The update also fails one whose snapshot is older.
+    update rdq.queue q set breaker = q.breaker where q.queue = source_seen.queue collate "C";
+    perform rdq._refuse_breaker(queue) where (rdq._queue(queue)).breaker is not null;
+  end if;
+  insert into rdq.source (queue, broker, returns, return_window, retry_within, seen_at)
+  values (queue, broker, returns, rdq._in_seconds(return_window), rdq._in_seconds(retry_within), clock_timestamp())
+  on conflict on constraint source_pkey do update
+  set (broker, returns, return_window, retry_within, seen_at) = (
+    excluded.broker, excluded.returns, excluded.return_window, excluded.retry_within, excluded.seen_at
+  );
+  return clock_timestamp();
+end
+$$;
+
+comment on function rdq.source_seen(text, text, boolean, interval, interval) is
+'Says that an intake fills this queue with the dead letters of a broker, and returns the database''s time. An intake calls it
+at its start, and then at least every ten seconds.
+
+- `returns`: whether the intake sends the queue''s tasks back to the broker. Then a claim gets them only if it names the
+  queue, and the queue cannot have a `breaker`. Otherwise they run like any task.
+- `return_window`: how long a returned message has to fail again, up to 30 days
+- `retry_within`: older failures are not retried unless somebody redrives them
+
+Errors: RD001, RD002, RD007, RD010, 55P03.';
+
+create or replace view rdq.sources with (security_barrier) as
+select
+  s.queue, s.broker, s.returns, s.return_window, s.retry_within, s.seen_at,
+  s.seen_at > statement_timestamp() - interval '30 seconds' as alive,
+  (select count(*) from rdq.lease l where l.queue = s.queue and l.expires_at >= rdq._sent_from()) as sent,
+  statement_timestamp() - rdq._sent_at((
+    select min(l.expires_at) from rdq.lease l where l.queue = s.queue and l.expires_at >= rdq._sent_from()
+  )) as oldest_sent_age
+from rdq.source s
+where (select rdq._queue_patterns('viewer')) is null
+  or s.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
+
+comment on view rdq.sources is
+'The queues that an intake fills with the dead letters of a broker, with the settings of `rdq.source_seen`. `alive` is true if
+an intake was seen in the last 30 seconds. `sent` counts the tasks in flight that are back at the broker and wait for their
+window, and `oldest_sent_age` says for how long the first of them has been.';
+
+create or replace function rdq._in_seconds(span interval) returns interval
+language sql immutable
+return make_interval(secs => extract(epoch from span)::double precision);
+
+comment on function rdq._in_seconds(interval) is 'Returns an interval without days and months, whose lengths depend on the time zone.';
+
+create or replace function rdq._returns(queue text) returns boolean
+language sql stable
+as $$
+  select exists (select from rdq.source s where s.queue = _returns.queue collate "C" and s.returns)
+$$;
+
+comment on function rdq._returns(text) is 'Tells whether an intake sends the tasks of a queue back to a broker.';
+
+create or replace function rdq._refuse_breaker(queue text) returns void
+language plpgsql
+as $$
+begin
+  raise sqlstate 'RD002' using
+    message = format('queue "%s" cannot both have a breaker and return its tasks to a broker', queue),
+    hint = 'Failures come back at once and successes only after the window, so the breaker would see only failures. '
+      'Set breaker to null; a redrive halts by itself.';
+end
+$$;
+
+comment on function rdq._refuse_breaker(text) is 'Refuses (RD002) a breaker in a source that returns its letters.';

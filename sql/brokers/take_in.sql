@@ -1,0 +1,293 @@
+-- Take in: the dead letters of a broker become tasks, or end the attempts that sent them back.
+--
+-- The broker has accepted these messages, and would deliver a refused batch for ever. So no content is refused: what does
+-- not fit is cut or replaced, and max_payload_bytes does not apply.
+--
+-- A new letter is parked: its consumer has given up already, and sending it back may fan out or break order. It is retried
+-- unasked only if the queue's error_rules call its error TRANSIENT, and it failed within the source's retry_within.
+--
+-- Calls for one source take turns at its row, which comes before all leases in the lock order. So two intakes that hold the
+-- same letter, or equal ones, decide as one would.
+
+create or replace function rdq.take_in(queue text, letters jsonb, payloads bytea[], origins bytea[])
+returns table (task_id uuid, outcome text, status text)
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  source rdq.source;
+  ids uuid[];
+  arrivals rdq._arrival[];
+  answers jsonb;
+begin
+  perform rdq._require('worker', queue), rdq._hold_queue(queue), rdq._queue(queue);
+  ids := rdq._letter_ids(letters, payloads, origins);
+  -- An update and no mere lock, so that it fails a transaction whose snapshot misses what the last call has stored.
+  update rdq.source s
+  set seen_at = clock_timestamp(), random_id_at = case
+    when exists (select from unnest(ids) i (id) where get_byte(uuid_send(i.id), 6) >> 4 <> 5) then clock_timestamp()
+    else s.random_id_at
+  end
+  where s.queue = take_in.queue collate "C"
+  returning s.* into source;
+  if not found then
+    raise sqlstate 'RD004' using
+      message = format('queue "%s" is not a source', queue),
+      hint = 'Call rdq.source_seen first.';
+  end if;
+  arrivals := rdq._join_comebacks(source, rdq._arrivals(ids, letters, payloads, origins, source.seen_at));
+  select coalesce(jsonb_object_agg(a.place, jsonb_build_array(a.trip_of, a.outcome, a.status)), '{}') into answers
+  from unnest(arrivals) a
+  where a.outcome is not null;
+  answers := answers || rdq._store_letters(source, array(select a from unnest(arrivals) a where coalesce(a.outcome = 'late', true)));
+  return query
+  select
+    coalesce(
+      (a.answer ->> 0)::uuid, (select t.id from rdq.task t where t.id = i.id),
+      (select p.task_id from rdq.trip p where p.letter_id = i.id limit 1)
+    ),
+    coalesce(a.answer ->> 1, 'known'), a.answer ->> 2
+  from unnest(ids) with ordinality as i (id, place)
+  cross join lateral (select answers -> i.place::text) a (answer)
+  order by i.place;
+end
+$$;
+
+comment on function rdq.take_in(text, jsonb, bytea[], bytea[]) is
+'Stores up to 10,000 dead letters of a broker. Acknowledge them after the commit. No content is refused, and a batch can be
+repeated. `letters` is an array of objects, and the other two arrays have an element for each. Only `id` is required:
+
+- `id`: a UUID of version 5 that is the same at each delivery. Any other version counts as random, and the doctor reports it.
+- `consumer`: the queue or topic in which the message failed. The handler is named after it.
+- `likeness`: a text that stands for key and consumer, and is the same on each trip
+- `marker`: the header `rdq-attempt` of a returned message
+- `failed_at`: in seconds since 1970; now if it is missing or in the future
+- `error`: `{"type", "message", "stack", "detail", "cause"}`. With `"class": "PERMANENT"`, it is never retried unasked.
+- `destination`: where it would be sent
+- `content_type`; `summary`: a few short texts, which become the task''s headers together with `consumer` and `destination`
+
+A null payload is stored as an empty one. An origin is whatever you need to send the message back, with the same bytes on
+each trip. Only workers and admins can read it.
+
+The answers are in the same order. `status` is the state that the call has given the task, and `outcome` one of:
+
+- `new`: a new task. It is a dead letter with the reason `DEAD_LETTERED`, unless `error_rules` call it `TRANSIENT` and it
+  is younger than `retry_within`.
+- `returned`: a message that rdq sent has failed again, and so has the attempt of that task
+- `late`: the same, but the attempt was already presumed to have succeeded. It gets a late failure, and the letter becomes
+  a new dead letter with the header `late_failure_of`.
+- `known`: the letter was taken in before, or its attempt has already ended otherwise
+
+Errors: RD001, RD002, RD004, RD007, RD010, 55P03.';
+
+create or replace function rdq._letter_ids(letters jsonb, payloads bytea[], origins bytea[]) returns uuid[]
+language plpgsql immutable
+as $$
+declare
+  count constant integer := case when jsonb_typeof(letters) = 'array' then jsonb_array_length(letters) end;
+  ids uuid[];
+begin
+  if (count <= 10000 and count = cardinality(payloads) and count = cardinality(origins)) is not true then
+    raise sqlstate 'RD002' using
+      message = 'letters, payloads and origins are not arrays of the same length, or have more than 10000 elements',
+      hint = 'Give a JSON object, a payload and an origin for each letter.';
+  end if;
+  ids := array(select rdq._uuid_or_null(l.letter ->> 'id') from jsonb_array_elements(letters) l (letter));
+  if array_position(ids, null) is not null then
+    raise sqlstate 'RD002' using
+      message = format('letters[%s] has no UUID as its id', array_position(ids, null) - 1),
+      hint = 'Give each letter an id that is the same whenever the broker delivers it.';
+  end if;
+  return ids;
+end
+$$;
+
+comment on function rdq._letter_ids(jsonb, bytea[], bytea[]) is 'Returns the ids of a batch. Refuses (RD002) one that has the wrong form.';
+
+create or replace function rdq._uuid_or_null(content text) returns uuid
+language sql immutable
+return case when translate(lower(content collate "C"), '123456789abcdef', '000000000000000') = '00000000-0000-0000-0000-000000000000'
+  then content::uuid
+end;
+
+comment on function rdq._uuid_or_null(text) is 'Reads a UUID in its standard form; null for any other text.';
+
+create or replace function rdq._arrivals(ids uuid[], letters jsonb, payloads bytea[], origins bytea[], moment timestamptz)
+returns rdq._arrival[]
+language plpgsql stable
+-- Runs with the settings of take_in().
+as $$
+begin
+  return array(
+    -- By position, because a payload must not pass through JSON.
+    select row(
+      g.place, g.id, g.letter, coalesce(g.payload, ''), coalesce(g.origin, ''),
+      sha256(convert_to(jsonb_build_array(g.letter -> 'consumer', g.letter -> 'likeness')::text, 'UTF8')), g.letter ->> 'marker',
+      -- Brokers write 0 or -1 for a time that they do not know.
+      coalesce(case when jsonb_typeof(g.letter -> 'failed_at') = 'number' and g.letter -> 'failed_at' > '0' then
+        to_timestamp(round(least((g.letter -> 'failed_at')::numeric, extract(epoch from moment)), 6))
+      end, moment),
+      null, null, null, null
+    )::rdq._arrival
+    from rows from (unnest(ids), jsonb_array_elements(letters), unnest(payloads), unnest(origins))
+      with ordinality as g (id, letter, payload, origin, place)
+    where g.place = array_position(ids, g.id)
+      and (select t.id from rdq.task t where t.id = g.id) is null
+      and (select p.task_id from rdq.trip p where p.letter_id = g.id limit 1) is null
+  );
+end
+$$;
+
+comment on function rdq._arrivals(uuid[], jsonb, bytea[], bytea[], timestamptz) is
+'Returns the letters of a batch whose ids are not known, each once.';
+
+create or replace function rdq._store_letters(source rdq.source, letters rdq._arrival[]) returns jsonb
+language plpgsql
+-- Runs with the settings of take_in().
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  settings constant rdq.queue := rdq._queue(source.queue);
+  deadline constant timestamptz := rdq._default_deadline(moment, settings.give_up_after);
+  earliest constant timestamptz := least(rdq._earliest_death(settings, moment), moment);
+  retries rdq.attempt[];
+  deaths rdq.dead[];
+  answers jsonb;
+begin
+  with judged as materialized (
+    select
+      l.*, n.handler, n.lane, f.failure, c.class,
+      c.class = 'TRANSIENT' and l.marker is null and l.outcome is null and l.failed_at > moment - source.retry_within
+        and (not source.returns or l.letter ->> 'destination' is not null) as is_retried
+    from unnest(letters) l
+    cross join lateral (select rdq._handler_of(l.letter ->> 'consumer', source.queue) offset 0) h (handler)
+    cross join lateral (select h.handler, rdq._lane_of(null, h.handler, settings.lane_by) as lane) n
+    cross join lateral (select rdq._failure_of(l.letter) offset 0) f (failure)
+    cross join lateral (select rdq._classify(f.failure ->> 'class', rdq._clip_type(f.failure ->> 'type'), settings.error_rules) offset 0) c (class)
+  ),
+  stored as (
+    insert into rdq.task (id, queue, handler, payload, content_type, headers, give_up_at, created_at, lane, seq)
+    select
+      j.id, source.queue, j.handler, j.payload,
+      case when length(j.letter ->> 'content_type') <= 240 and j.letter ->> 'content_type' collate "C" ~ '^[ -~]+$'
+        then rdq._stored_type(j.letter ->> 'content_type')
+        else 'application/octet-stream'
+      end,
+      rdq._summary(j.letter, j.trip_of), deadline, moment, j.lane, rdq._last_seq(source.queue, j.lane, settings.lane_order, moment) + j.place
+    from judged j
+  ),
+  kept as (
+    insert into rdq.origin (task_id, likeness, content)
+    select j.id, j.likeness, j.origin from judged j
+    -- Somebody may have deleted a task by hand.
+    on conflict do nothing
+  ),
+  recorded as (
+    insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at)
+    select a.task_id, 1, 0, a.queue, a.outcome, j.class, a.error_type, a.message, a.stack, a.detail, a.finished_at
+    from judged j
+    cross join lateral rdq._failed_attempt(j.id, source.queue, 0, j.failure, j.failed_at) a
+    where not j.is_retried
+    on conflict do nothing
+  )
+  select
+    array_agg(rdq._failed_attempt(j.id, source.queue, 0, j.failure, j.failed_at)) filter (where j.is_retried),
+    array_agg(rdq._parked(j.id, source.queue, greatest(j.failed_at, earliest))) filter (where not j.is_retried),
+    jsonb_object_agg(j.place, jsonb_build_array(j.id, coalesce(j.outcome, 'new'), 'DEAD'))
+  into retries, deaths, answers
+  from judged j;
+  if deaths is not null then
+    perform rdq._bury(deaths);
+  end if;
+  if retries is not null then
+    select answers || jsonb_object_agg(l.place, jsonb_build_array(l.id, 'new', c.status)) into answers
+    from rdq._conclude(retries, array_fill(deadline, array[cardinality(retries)]), '{}') c
+    join unnest(letters) l on l.id = c.task_id;
+    -- _conclude() expects that its caller will run them, but a source that only collects has workers of its own.
+    perform rdq._wake_workers(array[source.queue]);
+  end if;
+  return coalesce(answers, '{}');
+end
+$$;
+
+comment on function rdq._store_letters(rdq.source, rdq._arrival[]) is
+'Makes a task of each letter, with its failure as attempt 1, and parks or schedules it. Returns the answers of take_in() by place.';
+
+create or replace function rdq._earliest_death(settings rdq.queue, moment timestamptz) returns timestamptz
+language plpgsql stable
+as $$
+begin
+  return greatest(
+    -- Retention must not delete an old backlog before anybody has seen it.
+    moment - settings.keep_dead / 2,
+    -- A bulk redrive or purge takes what died before it began, and has not counted this letter.
+    rdq._redriving_until(settings.queue) + interval '1 microsecond',
+    (
+      select max(p.began_at) + interval '1 microsecond'
+      from rdq.purge_run p
+      where p.state = 'RUNNING' and coalesce(p.filter ->> 'queue' = settings.queue, rdq._permitted(settings.queue, p.queues))
+    )
+  );
+end
+$$;
+
+comment on function rdq._earliest_death(rdq.queue, timestamptz) is
+'Returns how far back the death of a letter that arrives now may be dated. Its attempt keeps the broker''s time.';
+
+create or replace function rdq._parked(task_id uuid, queue text, dead_at timestamptz) returns rdq.dead
+language plpgsql immutable
+as $$
+declare
+  death rdq.dead := rdq._death(task_id, queue, 0, 'DEAD_LETTERED');
+begin
+  death.dead_at := dead_at;
+  return death;
+end
+$$;
+
+comment on function rdq._parked(uuid, text, timestamptz) is 'Returns the ticket of a letter that is parked, for _bury().';
+
+create or replace function rdq._handler_of(consumer text, queue text) returns text
+language sql immutable
+return case when rdq._is_name(consumer) then consumer else coalesce(
+  nullif(ltrim(regexp_replace(lower(left(consumer, 240) collate "C"), '[^a-z0-9._-]+', '-', 'g'), '._-'), ''), queue
+) end;
+
+comment on function rdq._handler_of(text, text) is 'Returns a valid name for a consumer''s queue or topic, or else that of the source.';
+
+create or replace function rdq._failure_of(letter jsonb) returns jsonb
+language sql immutable
+return case
+  when jsonb_typeof(letter -> 'error') is distinct from 'object' then '{}'
+  when letter #>> '{error,class}' = 'PERMANENT' then letter -> 'error'
+  else (letter -> 'error') - 'class'
+end;
+
+comment on function rdq._failure_of(jsonb) is 'Returns the failure of a letter. Only error_rules may call it TRANSIENT.';
+
+create or replace function rdq._summary(letter jsonb, late_failure_of uuid) returns jsonb
+language plpgsql immutable
+as $$
+declare
+  own constant jsonb := jsonb_strip_nulls(jsonb_build_object(
+    'consumer', left(letter ->> 'consumer', 255), 'destination', left(letter ->> 'destination', 255), 'late_failure_of', late_failure_of
+  ));
+  given jsonb := case jsonb_typeof(letter -> 'summary') when 'object' then letter -> 'summary' else '{}' end;
+begin
+  -- The result passes _check_headers(), so that an edit or an import can give it again.
+  if pg_column_size(given) > 2000 or given @? 'strict $.keyvalue() ? (@.key starts with "rdq." || @.value.type() != "string")' then
+    given := (
+      select coalesce(jsonb_object_agg(left(s.key, 30), left(s.value, 140)), '{}')
+      from (select s.* from jsonb_each_text(given) s where s.value is not null and not starts_with(s.key, 'rdq.') limit 12) s
+    );
+  end if;
+  return nullif(given - '{consumer,destination,late_failure_of}'::text[] || own, '{}');
+end
+$$;
+
+comment on function rdq._summary(jsonb, uuid) is 'Returns the headers of a letter''s task: where it came from, and where it will go.';

@@ -1,0 +1,262 @@
+-- Trips: an attempt that sends a message back to its broker. The task stays IN_FLIGHT until the trip has an outcome.
+--
+--   rdq.claim     the intake takes the task, with an ordinary lease
+--   rdq.origins   notes what is about to be sent, so that a comeback is recognised even if the next call never comes
+--   rdq.sent      the broker has confirmed. That is no success: the consumer has not seen the message yet.
+--   rdq.take_in   the message has failed again, and so has the attempt                                     comeback.sql
+--   rdq.settle    it has not come back within the window, so the attempt is presumed to have succeeded
+--
+-- rdq.tick never settles, because silence means something only while the intake reads and the consumer runs.
+--
+-- A sent lease is a lease that ends a thousand years after it was sent. So no reclaim reads it, no heartbeat changes it,
+-- lease_by_expiry has the sent leases of a queue together and in their order, and no claim pays for a column or an index.
+-- It counts for max_running, the limits of lanes and strict order, since the consumer may be working on the message.
+
+create or replace function rdq.origins(task_ids uuid[], claim_tokens uuid[])
+returns table (task_id uuid, origin bytea, edited boolean)
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  patterns constant text[] := rdq._queue_patterns('worker');
+begin
+  perform rdq._check_claims(task_ids, claim_tokens);
+  return query
+  with held as materialized (
+    select l.task_id, l.attempt_no, l.queue, o.likeness, o.content
+    from (select distinct g.task_id, g.claim_token from unnest(task_ids, claim_tokens) as g (task_id, claim_token) order by g.task_id) g
+    cross join lateral (
+      select l.task_id, l.attempt_no, l.queue
+      from rdq.lease l
+      where l.task_id = g.task_id and l.claim_token = g.claim_token and rdq._permitted(l.queue, patterns)
+      limit 1
+      -- Otherwise the task could be cancelled and purged meanwhile, and its trip would stay.
+      for key share
+    ) l
+    left join lateral (select o.likeness, o.content from rdq.origin o where o.task_id = l.task_id limit 1) o on true
+  ),
+  opened as (
+    insert into rdq.trip (task_id, attempt_no, queue, digest, full_digest)
+    select h.task_id, h.attempt_no, h.queue, t.digest, sha256(t.digest || h.content)
+    from held h
+    cross join lateral (select rdq._digest(h.queue, h.likeness, t.payload) as digest from rdq.task t where t.id = h.task_id limit 1) t
+    where h.likeness is not null
+    on conflict do nothing
+  )
+  select h.task_id, h.content, (select e.task_id from rdq.edited e where e.task_id = h.task_id) is not null from held h;
+end
+$$;
+
+comment on function rdq.origins(uuid[], uuid[]) is
+'Returns what an intake needs to send claimed tasks back to their broker, with a row for each claim that you still hold.
+Call it before you publish: it notes what is sent, so that `rdq.take_in` recognises a message that comes back. Publish with
+the header `rdq-attempt: <task_id>/<attempt_no>`.
+
+- `origin`: as it was given to `rdq.take_in`; null if the task did not come from a broker
+- `edited`: a redrive has replaced the payload
+
+Errors: RD002, 55P03.';
+
+create or replace function rdq.sent(task_ids uuid[], claim_tokens uuid[], destinations text[]) returns setof uuid
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  patterns constant text[] := rdq._queue_patterns('worker');
+  held uuid[];
+  numbers integer[];
+  places text[];
+begin
+  perform rdq._check_claims(task_ids, claim_tokens);
+  if cardinality(destinations) is distinct from cardinality(task_ids)
+    or exists (select from unnest(destinations) d (name) where (octet_length(d.name) <= 2000) is not true)
+  then
+    raise sqlstate 'RD002' using
+      message = 'destinations does not have a name for each task',
+      hint = 'Give the queue or topic that each message was sent to, in at most 2000 bytes.';
+  end if;
+  -- Locks the leases in the order of their ids, as _take() does, and their trips only afterwards.
+  select array_agg(g.task_id), array_agg(l.attempt_no), array_agg(g.destination) into held, numbers, places
+  from (select g.* from unnest(task_ids, claim_tokens, destinations) as g (task_id, claim_token, destination) order by g.task_id) g
+  cross join lateral (
+    select l.attempt_no
+    from rdq.lease l
+    where l.task_id = g.task_id and l.claim_token = g.claim_token and rdq._permitted(l.queue, patterns)
+      -- Without a trip, nothing would ever end the lease.
+      and (select true from rdq.trip p where p.task_id = l.task_id and p.attempt_no = l.attempt_no)
+    limit 1
+    for no key update
+  ) l;
+  update rdq.lease l
+  set expires_at = moment + rdq._sent_span()
+  where l.task_id = any (held) and rdq._sent_at(l.expires_at) is null;
+  update rdq.trip p
+  set sent_at = moment, destination = h.destination
+  from (
+    select p.row, h.destination
+    from unnest(held, numbers, places) as h (task_id, attempt_no, destination)
+    cross join lateral (
+      select p.ctid as row from rdq.trip p where p.task_id = h.task_id and p.attempt_no = h.attempt_no and p.sent_at is null limit 1
+    ) p
+  ) h
+  where p.ctid = h.row;
+  return query select distinct h.task_id from unnest(held) h (task_id);
+end
+$$;
+
+comment on function rdq.sent(uuid[], uuid[], text[]) is
+'Says that the broker has confirmed these messages, each for its destination. Their tasks stay `IN_FLIGHT`, and their leases
+need no heartbeat and do not expire: `rdq.take_in` or `rdq.settle` ends them. The call can be repeated.
+
+Returns the ids of the tasks that you still hold, and have called `rdq.origins` for. Another may have come back already.
+
+Errors: RD002, 55P03.';
+
+create or replace function rdq.settle(queue text, destination text, sent_before timestamptz, max_tasks integer default 1000)
+returns bigint
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  until timestamptz;
+  settled bigint := 0;
+  batch record;
+begin
+  perform rdq._require('worker', queue), rdq._queue(queue), rdq._check_count('max_tasks', max_tasks);
+  if destination is null or sent_before is null then
+    raise sqlstate 'RD002' using
+      message = 'destination or sent_before is null',
+      hint = 'Give a destination as rdq.sent got it, and a time by the database''s clock.';
+  end if;
+  select least(sent_before, moment - s.return_window) into until from rdq.source s where s.queue = settle.queue collate "C";
+  loop
+    -- Reads trip_by_sending, and waits for no lock. A trip without its lease was cancelled.
+    with waiting as materialized (
+      select p.row, p.task_id, l.claim_token
+      from (
+        select p.ctid as row, p.task_id, p.attempt_no
+        from rdq.trip p
+        where p.queue = settle.queue collate "C" and p.destination = settle.destination collate "C" and p.sent_at < until
+        order by p.sent_at
+        limit max_tasks - settled
+        for update skip locked
+      ) p
+      left join lateral (
+        select l.claim_token from rdq.lease l where l.task_id = p.task_id and l.attempt_no = p.attempt_no limit 1 for update skip locked
+      ) l on true
+      where l.claim_token is not null or (select l.attempt_no from rdq.lease l where l.task_id = p.task_id) is distinct from p.attempt_no
+    ),
+    closed as (
+      update rdq.trip p set sent_at = null, presumed = w.claim_token is not null from waiting w where p.ctid = w.row
+    )
+    select
+      count(*) as trips, array_agg(w.task_id) filter (where w.claim_token is not null) as task_ids,
+      array_agg(w.claim_token) filter (where w.claim_token is not null) as claim_tokens
+    into batch
+    from waiting w;
+    if batch.task_ids is not null then
+      perform rdq._presume(rdq._take(batch.task_ids, batch.claim_tokens), moment);
+      settled := settled + cardinality(batch.task_ids);
+    end if;
+    exit when batch.trips = coalesce(cardinality(batch.task_ids), 0) or settled = max_tasks;
+  end loop;
+  return settled;
+end
+$$;
+
+comment on function rdq.settle(text, text, timestamptz, integer) is
+'Ends the attempts whose messages were sent to a destination before `sent_before`, and have not come back. They are
+`SUCCEEDED`, with `{"presumed": true}` as their detail. Returns how many it ended; call it again if that is `max_tasks`.
+
+Call it only if the destination''s consumer was running, and you have taken in all that has failed until a window after
+`sent_before`. It never ends an attempt that was sent less than the source''s `return_window` ago, and skips locked ones.
+
+Errors: RD001, RD002, RD007.';
+
+create or replace function rdq._presume(leases rdq.lease[], moment timestamptz) returns void
+language plpgsql
+-- Runs with the settings of settle().
+as $$
+begin
+  perform rdq._record_successes(leases, moment);
+  -- A second write, so that an ordinary success need not pass a detail.
+  update rdq.attempt a
+  set detail = '{"presumed": true}'
+  where a.ctid = any (array(
+    select (select a.ctid from rdq.attempt a where a.task_id = l.task_id and a.attempt_no = l.attempt_no) from unnest(leases) l
+  ));
+end
+$$;
+
+comment on function rdq._presume(rdq.lease[], timestamptz) is 'Records presumed successes. The caller has taken the leases.';
+
+create or replace function rdq._digest(queue text, likeness bytea, payload bytea) returns bytea
+language sql stable
+return sha256(likeness || sha256(payload) || convert_to(queue, 'UTF8'));
+
+comment on function rdq._digest(text, bytea, bytea) is 'Returns what a trip and its comeback have in common: source, consumer, key and payload.';
+
+create or replace function rdq._count_sent(redrive_id uuid, most bigint) returns bigint
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  if not exists (select from rdq.trip p where p.sent_at is not null) then
+    return 0;
+  end if;
+  -- Reads redriven_undecided.
+  return (
+    select count(*)
+    from (
+      select
+      from rdq.redriven o
+      where o.redrive_id = _count_sent.redrive_id and o.outcome is null
+        and (select l.expires_at from rdq.lease l where l.task_id = o.task_id) >= rdq._sent_from()
+      limit most
+    ) o
+  );
+end
+$$;
+
+comment on function rdq._count_sent(uuid, bigint) is 'Counts the tasks of a bulk redrive that wait for their window, up to so many.';
+
+create or replace function rdq._sent_span() returns interval
+language sql immutable parallel safe
+-- Not infinity, which many drivers cannot read. In hours, because the length of a day depends on the time zone.
+return interval '8766000 hours';
+
+comment on function rdq._sent_span() is 'Returns how long a sent lease lasts: a thousand years.';
+
+create or replace function rdq._sent_from() returns timestamptz
+language sql immutable parallel safe
+return timestamptz '2900-01-01 00:00:00+00';
+
+comment on function rdq._sent_from() is 'Returns a time after which all sent leases end, and no others.';
+
+create or replace function rdq._sent_at(expires_at timestamptz) returns timestamptz
+language sql stable parallel safe
+return case when expires_at >= rdq._sent_from() then expires_at - rdq._sent_span() end;
+
+comment on function rdq._sent_at(timestamptz) is
+'Returns when the message of a lease with this end was sent back to its broker; null for any other lease.';
