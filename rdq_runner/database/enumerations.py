@@ -50,6 +50,7 @@ AUDIT_ACTIONS: Final = (
     "restore",
     "resume_lane",
     "note_cause",
+    "import_tasks",
     "regroup",
     "resume_queue",
     "resume_redrive",

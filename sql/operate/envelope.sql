@@ -113,6 +113,7 @@ as $$
 declare
   fields jsonb := '{}';
   withheld text[];
+  origin constant rdq.origin := (select o from rdq.origin o where o.task_id = task.id);
 begin
   if life > 0 then
     -- The hash would confirm a guess at a hidden value, and so would the mere fact that an edit has changed something.
@@ -124,6 +125,15 @@ begin
         'idempotency_key', (select e.idempotency_key from rdq.edited e where e.task_id = task.id)
       ));
     end if;
+  end if;
+  -- It has a broker's raw keys and headers, which the setting redact cannot hide.
+  if origin.task_id is not null and rdq._permitted(task.queue, rdq._queue_patterns('admin')) then
+    fields := fields || jsonb_build_object('origin', jsonb_build_object(
+      'content', translate(encode(origin.content, 'base64'), E'\n', ''),
+      'likeness', translate(encode(origin.likeness, 'base64'), E'\n', '')
+    ));
+  elsif origin.task_id is not null then
+    withheld := withheld || 'origin'::text;
   end if;
   return fields || case when withheld is null then '{}' else jsonb_build_object('withheld', withheld) end;
 end

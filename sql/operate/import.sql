@@ -101,7 +101,12 @@ begin
   limit 1;
   if found then
     raise sqlstate 'RD002' using
-      message = path || wrong.key || case when wrong.is_missing then ' is missing' else ' is no ' || wrong.kind end,
+      message = path || wrong.key || case
+        when wrong.is_missing then ' is missing'
+        when wrong.kind in ('array', 'object') then ' is not an ' || wrong.kind
+        when wrong.kind = 'count' then ' is not a number of 1 to 9 digits'
+        else ' is not a ' || wrong.kind
+      end,
       hint = 'The manual describes the envelope, and has its JSON Schema.';
   end if;
 end
@@ -133,7 +138,7 @@ begin
     "content_type": "string", "headers": "object", "lane": "string?", "seq": "whole number?", "max_attempts": "count?",
     "dedupe_key": "string?", "created_at": "time", "run_at": "time?", "give_up_at": "time?", "status": "string",
     "redrive_count": "count", "next_attempt_at": "time?", "deadline_at": "time?", "attempts": "array", "dead": "object?",
-    "edited": "object?"}');
+    "edited": "object?", "origin": "object?"}');
   perform rdq._check_kinds(format('attempts[%s].', a.ordinality - 1), a.value, '{
     "attempt_no": "count", "life": "count", "outcome": "string", "error_class": "string?", "error_type": "string?",
     "message": "string?", "stack": "string?", "runner": "string?", "code_version": "string?", "started_at": "time?",
@@ -148,6 +153,9 @@ begin
   if envelope -> 'edited' <> 'null' then
     perform rdq._check_kinds('edited.', envelope -> 'edited',
       '{"first_handler": "string?", "first_payload_sha256": "string?", "idempotency_key": "uuid?"}');
+  end if;
+  if envelope -> 'origin' <> 'null' then
+    perform rdq._check_kinds('origin.', envelope -> 'origin', '{"content": "string", "likeness": "string"}');
   end if;
 end
 $$;
@@ -211,6 +219,20 @@ $$;
 
 comment on function rdq._check_history(jsonb) is 'Refuses (RD002) an envelope whose attempts, status and dead letter cannot be.';
 
+create or replace function rdq._enveloped_bytes(envelope jsonb, path text[]) returns bytea
+language plpgsql stable
+as $$
+begin
+  return decode(envelope #>> path, 'base64');
+exception when data_exception then
+  raise sqlstate 'RD002' using
+    message = format('%s is not base64', array_to_string(path, '.')),
+    hint = 'Use the standard alphabet of RFC 4648, with padding.';
+end
+$$;
+
+comment on function rdq._enveloped_bytes(jsonb, text[]) is 'Decodes a value of an envelope. Refuses (RD002) what is not base64.';
+
 create or replace function rdq._enveloped_task(envelope jsonb) returns rdq.task
 language plpgsql
 as $$
@@ -219,7 +241,7 @@ declare
 begin
   task := rdq._new_task(
     (envelope ->> 'id')::uuid, envelope ->> 'queue', envelope ->> 'handler', envelope ->> 'handler_version',
-    decode(envelope ->> 'payload', 'base64'), envelope ->> 'content_type',
+    rdq._enveloped_bytes(envelope, '{payload}'), envelope ->> 'content_type',
     -- rdq's own headers, which no producer may give, are checked like the others.
     (select jsonb_object_agg(replace(h.key, 'rdq.', 'rdq_'), h.value) from jsonb_each(envelope -> 'headers') h),
     (envelope ->> 'max_attempts')::integer, (envelope ->> 'give_up_at')::timestamptz, envelope ->> 'dedupe_key',
@@ -231,8 +253,6 @@ begin
   task.first_handler := envelope #>> '{edited,first_handler}';
   task.first_payload_hash := decode(envelope #>> '{edited,first_payload_sha256}', 'hex');
   return task;
-exception when invalid_parameter_value then
-  raise sqlstate 'RD002' using message = 'payload is not base64', hint = 'Use the standard alphabet of RFC 4648, with padding.';
 end
 $$;
 
@@ -311,6 +331,10 @@ begin
   );
   if envelope #>> '{edited,idempotency_key}' is not null then
     insert into rdq.edited (task_id, idempotency_key) values (id, (envelope #>> '{edited,idempotency_key}')::uuid);
+  end if;
+  if envelope -> 'origin' <> 'null' then
+    insert into rdq.origin (task_id, likeness, content)
+    values (id, rdq._enveloped_bytes(envelope, '{origin,likeness}'), rdq._enveloped_bytes(envelope, '{origin,content}'));
   end if;
   if status = 'PENDING' then
     perform rdq._schedule(array[rdq._ticket(

@@ -18,6 +18,7 @@ SCHEMA = json.loads((ROOT / "docs/reference/envelope.schema.json").read_bytes())
 FIXTURES = {
     path.stem: json.loads(path.read_bytes()) for path in (ROOT / "sdks/fixtures").glob("*.json")
 }
+OPTIONAL = {("edited",), ("origin",)}
 Path = tuple[str | int, ...]
 
 
@@ -93,8 +94,8 @@ def test_an_import_names_each_key_whose_type_the_schema_forbids(db: Connection) 
     for path, schema in described(SCHEMA):
         if "type" not in schema or path[0] in unread:
             continue
-        for wrong in [1.5] if "null" in schema["type"] or path == ("edited",) else [1.5, None]:
-            envelope = inner = json.loads(json.dumps(FIXTURES["edited"]))
+        for wrong in [1.5] if "null" in schema["type"] or path in OPTIONAL else [1.5, None]:
+            envelope = inner = json.loads(json.dumps(FIXTURES["broker"] | FIXTURES["edited"]))
             for step in path[:-1]:
                 inner = inner[step]
             inner[path[-1]] = wrong

@@ -52,7 +52,7 @@ def import_(
         with Progress(_count(file)) as progress:
             for batch in _batches(_envelopes(file)):
                 run.store(batch)
-                progress.update(run.outcomes.total(), run.summary())
+                progress.update(run.outcomes.total(), "imported or already known")
     except (KeyboardInterrupt, psycopg.Error, CommandError):
         if run.last_line:
             click.echo(f"stopped after line {run.last_line}: {run.summary()}", err=True)
@@ -88,6 +88,8 @@ class _Import:
             if len(batch) == 1:
                 message = str(error.diag.message_primary).removeprefix("envelopes[0]: ")
                 hint = with_commands(error.diag.message_hint or "")
+                if state in ("22P02", "22P05"):
+                    hint = r"PostgreSQL's JSON has no \u0000, unpaired surrogates, NaN or Infinity."
                 raise CommandError(f"line {batch[0][0]}: {message}", hint=hint) from error
             # Halving also finds a line that PostgreSQL's parser refuses, which rdq cannot name.
             self.store(batch[: len(batch) // 2])
