@@ -233,6 +233,8 @@ _OF_BROKER: Final = {
 def _plan(broker: str, names: tuple[str, ...]) -> tuple[Writer | None, tuple[int, ...]]:
     """Return who has written these headers, and the places of those that the message keeps."""
     writers = [w for w in WRITERS if w.sign in names and w.broker in (None, broker)]
+    if broker == "redis":
+        writers = []  # an entry is never rewritten, so its fields are all its own
     own = tuple(beginning for writer in writers for beginning in writer.own)
     pattern = _OF_BROKER.get(broker)
     kept = tuple(

@@ -75,6 +75,8 @@ def _source(
     # boto3 knows the address of SQS.
     keys = {**_KEYS, **own, **({"url": Option(str, "")} if broker == "sqs" else {})}
     problems += [_Problem(unknown_key(key, keys), key) for key in table if key not in keys]
+    if broker == "kafka" and isinstance(table.get("client"), dict):
+        table = {**table, "client": _dotted(table["client"])}
     values = {}
     for key, option in keys.items():
         try:
@@ -99,6 +101,15 @@ def _source(
         client=values["client"],
         options={key: values[key] for key in own},
     )
+
+
+def _dotted(table: Mapping[str, Any]) -> dict[str, Any]:
+    """Restore the names of librdkafka, since TOML makes a table of an unquoted sasl.password."""
+    flat: dict[str, Any] = {}
+    for key, value in table.items():
+        inner = _dotted(value) if isinstance(value, dict) else {"": value}
+        flat |= {f"{key}.{rest}" if rest else key: item for rest, item in inner.items()}
+    return flat
 
 
 def _resolved(value: object, environment: Mapping[str, str], *keys: str) -> Any:
@@ -131,7 +142,7 @@ def _typed(key: str, option: Option, value: Any) -> Any:
         return _destinations(value)
     if option.type is timedelta:
         return _duration(key, value)
-    is_right = type(value) is option.type and (option.type is not str or value.strip())
+    is_right = type(value) is option.type and (option.type is not str or _is_name(value))
     if not is_right or (option.type is list and not all(map(_is_name, value))):
         raise _Problem(f"expected {_EXPECTED[option.type]}", key)
     return value

@@ -13,6 +13,7 @@ from rdq_runner.cli.output.streams import Program
 COMMANDS = OnDemand(
     run="rdq_runner.cli.run:run",
     exporter="rdq_runner.cli.exporter:exporter",
+    intake="rdq_brokers.command:intake",
     dev="rdq_runner.cli.development.command:dev",
     console="rdq_runner.cli.development.console:console",
     submit="rdq_runner.cli.operate.submit:submit",

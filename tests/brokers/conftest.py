@@ -1,5 +1,6 @@
 """Intakes of the source ``q``, which the fixture `driver` of each broker's tests describes."""
 
+import socket
 from contextlib import ExitStack
 
 import pytest
@@ -8,6 +9,14 @@ pytest.register_assert_rewrite("tests.brokers.contract", "tests.brokers.intakes"
 
 from tests.brokers.intakes import Intake, Letters  # noqa: E402
 from tests.runner.conftest import own_server  # noqa: E402, F401
+
+
+@pytest.fixture
+def closed_port():
+    """A port on loopback that refuses connections, and that nobody else can take meanwhile."""
+    with socket.socket() as holder:
+        holder.bind(("127.0.0.1", 0))
+        yield holder.getsockname()[1]
 
 
 @pytest.fixture

@@ -66,18 +66,21 @@ def unmarked(message: Message) -> Message:
     return replace(message, headers=[header for header in message.headers if header[0] != MARKER])
 
 
+def bodies(numbers: range) -> list[bytes]:
+    return [b'{"n": %d}' % number for number in numbers]
+
+
 def numbered(driver: Driver, numbers: range) -> list[Message]:
-    return [driver.message(b'{"n": %d}' % number) for number in numbers]
+    return [driver.message(body) for body in bodies(numbers)]
 
 
 @pytest.mark.timeout(3600 if FULL else 600)
 class Contract:
     def test_letters_are_parked_under_their_consumer(self, driver, intake, letters):
-        messages = [*numbered(driver, range(3)), *numbered(driver, range(1))]
-        driver.dead_letter(messages)
+        driver.dead_letter([*numbered(driver, range(3)), *numbered(driver, range(1))])
         process = intake()
         dead = letters.wait_for_dead(4)
-        assert letters.payloads() == sorted(message.body for message in messages)
+        assert letters.payloads() == sorted([*bodies(range(3)), *bodies(range(1))])
         assert {(d.handler, d.dead_reason) for d in dead} == {(driver.destination, "DEAD_LETTERED")}
         wait_until(lambda: process.metric("rdq_source_lag") == 0, PATIENCE)
         assert process.stop() == 0
@@ -95,14 +98,15 @@ class Contract:
         assert not [secret for secret in driver.secrets if secret in everything]
 
     def test_a_message_that_fails_three_times_is_one_task(self, driver, intake, letters):
-        letters.alter(max_attempts=2)
-        driver.dead_letter(numbered(driver, range(1)))
+        letters.alter(max_attempts=2, ambiguous_attempts=2)
+        [sent] = numbered(driver, range(1))
+        driver.dead_letter([sent])
         intake()
         [letter] = letters.wait_for_dead(1)
         letters.send_back()
         returned = consumed(driver, 2, fails=True)
         letters.wait_for("DEAD", letter.task_id, seconds=PATIENCE)
-        assert [message.body for message in returned] == [b'{"n": 0}'] * 2
+        assert [unmarked(message) for message in returned] == [unmarked(sent)] * 2
         assert (letters.count(), letters.outcomes(letter.task_id)) == (1, ["FAILED"] * 3)
         assert_conserved(letters.db)
 
@@ -177,7 +181,7 @@ class Contract:
             wait_until(lambda: letters.count() >= LETTERS, PATIENCE)
             wait_until(lambda: process.metric("rdq_source_lag") == 0, PATIENCE)
             assert process.stop() == 0
-            assert letters.payloads() == sorted(message.body for message in messages)
+            assert letters.payloads() == sorted(bodies(range(LETTERS)))
             assert_conserved(db)
             everything = process.output + letters.everything()
             assert not [secret for secret in driver.secrets if secret in everything]

@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+import urllib.error
 import urllib.request
 from collections.abc import Mapping
 from pathlib import Path
@@ -58,6 +59,15 @@ class Intake(RunnerProcess):
     def url(self) -> str:
         """Where its metrics and health checks are."""
         return f"http://127.0.0.1:{self.line('metrics are served')['port']}"
+
+    def problems(self, check: str) -> list[str]:
+        """Return what ``healthz`` or ``readyz`` complains of."""
+        try:
+            answer = urllib.request.urlopen(f"{self.url}/{check}")
+        except urllib.error.HTTPError as error:
+            answer = error
+        with answer:
+            return json.load(answer)["problems"]
 
     def metric(self, name: str, **labels: str) -> float | None:
         """Return the sum of the samples with these labels; None if there is none."""

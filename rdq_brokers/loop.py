@@ -1,0 +1,268 @@
+"""The work on one source, whatever its broker: take in, send back, settle.
+
+A letter is acknowledged only after its commit, and a task's lease becomes a sent one only after the
+broker's confirm. So wherever the process dies, a letter is delivered again and known, or a lease
+expires and its message is sent again.
+"""
+
+import logging
+import math
+import random
+import threading
+import time
+from collections.abc import Sequence
+from concurrent.futures import Future, wait
+from contextlib import suppress
+from typing import Final, TypeVar
+
+from rdq_brokers import credentials, parcels
+from rdq_brokers.adapter import (
+    BATCH_BYTES,
+    BATCH_LETTERS,
+    Adapter,
+    NotSent,
+    Progress,
+    Source,
+    Unconfirmed,
+    Unroutable,
+    Unsafe,
+)
+from rdq_brokers.letters import Letter, Outgoing
+from rdq_brokers.metrics import SourceMetrics
+from rdq_brokers.silence import Readers, Silence
+from rdq_brokers.store import Abandoned, Store
+from rdq_runner.database.rows import Claim
+from rdq_runner.text.logs import Rarely, say
+
+T = TypeVar("T")
+
+# The longest that a due task waits in an idle source.
+WAIT_SECONDS: Final = 0.25
+# A backlog is read for this long at a time, so that sending and settling get their turns.
+TURN_SECONDS: Final = 1.0
+# How often the broker is asked about its source and consumers, and kept alive in an outage.
+LOOK_SECONDS: Final = 1.0
+# How long its answer is good for a claim.
+FRESH_SECONDS: Final = 2.0
+FIRST_PAUSE_SECONDS: Final = 0.2
+LONGEST_PAUSE_SECONDS: Final = 5.0
+FIRST_CLAIM: Final = 10
+
+
+class Unusable(Exception):
+    """The adapter's check has found that the source must not be read."""
+
+
+class SourceLoop:
+    """Works on a source until `stopping` is set, and connects again after every error."""
+
+    def __init__(
+        self,
+        source: Source,
+        connect: type[Adapter],
+        store: Store,
+        metrics: SourceMetrics,
+        stopping: threading.Event,
+    ) -> None:
+        self.source = source
+        self._connect, self._store, self._metrics = connect, store, metrics
+        self._stopping = stopping
+        self._rarely = Rarely()
+        self._warned: set[str] = set()
+        self._is_connected = False
+        self._pause = FIRST_PAUSE_SECONDS
+        self._claim_size = FIRST_CLAIM
+        self._held: list[Letter] = []
+        self._broken: Exception | None = None
+        metrics.up.labels(source.name).set_function(lambda: self.is_up)
+        metrics.lag.labels(source.name).set(math.nan)
+        metrics.errors.labels(source.name)
+        metrics.presumed.labels(source.name)
+
+    @property
+    def is_up(self) -> bool:
+        return self._is_connected and not self._store.is_refused
+
+    def run(self) -> None:
+        """The body of the source's thread."""
+        while not self._stopping.is_set():
+            try:
+                self._adapter = self._connect(self.source)
+                try:
+                    self._work()
+                finally:
+                    with suppress(Exception):
+                        self._adapter.close()
+            except Abandoned:
+                break
+            except Unsafe as error:
+                self._failed(error, "source has stopped")
+                self._stopping.wait()
+            except Exception as error:
+                self._failed(error, "source is down")
+                self._stopping.wait(self._pause * random.uniform(0.5, 1))
+                self._pause = min(2 * self._pause, LONGEST_PAUSE_SECONDS)
+        self._store.close()
+
+    def _work(self) -> None:
+        source = self.source
+        self._held, self._broken = [], None
+        self._check()
+        self._result(self._store.seen())
+        readers = Readers()
+        silences = {destination: Silence(source.window) for destination in source.destinations}
+        look_at, has_sent = 0.0, False
+        while not self._stopping.is_set():
+            has_more = self._take_in(0 if has_sent else WAIT_SECONDS)
+            if time.monotonic() >= look_at:
+                self._look(readers, silences)
+                look_at = time.monotonic() + min(LOOK_SECONDS, source.window / 4)
+            may_send = bool(source.return_to) and not self._stopping.is_set()
+            has_sent = (may_send and self._send_back()) or has_more
+
+    def _check(self) -> None:
+        findings = self._adapter.check()
+        if fatal := [finding.text for finding in findings if finding.is_fatal]:
+            raise Unusable("; ".join(fatal))
+        texts = {credentials.without(self.source, finding.text) for finding in findings}
+        for text in sorted(texts - self._warned):
+            say(logging.WARNING, "source is unsafe", queue=self.source.name, reason=text)
+        self._warned = texts
+
+    def _take_in(self, seconds: float) -> bool:
+        """Store letters for a turn; return whether there were any.
+
+        While a batch is committed, the one before it is acknowledged and the next one is read.
+        """
+        adapter, source = self._adapter, self.source
+        batch = adapter.receive(seconds)
+        if not batch:
+            return False
+        until = time.monotonic() + TURN_SECONDS
+        parcel = parcels.packed(source, batch)
+        committed: list[Letter] = []
+        while batch:
+            commit = self._store.take_in(parcel)
+            following: list[Letter] = []
+            try:
+                if committed:
+                    adapter.acknowledge(committed)
+                if time.monotonic() < until and not self._stopping.is_set():
+                    following = adapter.receive(0)
+                    parcel = parcels.packed(source, following)
+            except Exception as error:
+                self._broken = error
+            self._held = batch + following
+            for outcome, count in self._result(commit).items():
+                self._metrics.letters.labels(source.name, outcome).inc(count)
+            committed, batch = batch, following
+        self._held = []
+        adapter.acknowledge(committed)
+        return True
+
+    def _look(self, readers: Readers, silences: dict[str, Silence]) -> None:
+        """Ask how far the readers have come, and settle what they have been silent about."""
+        name = self.source.name
+        # As of the last look: some brokers do not count what another intake is committing.
+        read_until = readers.read_until
+        readers.see(time.monotonic(), self._backlog())
+        self._result(self._store.seen())
+        for destination, silence in silences.items():
+            asked_at, progress = time.monotonic(), self._adapter.consumer(destination)
+            silence.see(asked_at, time.monotonic(), progress)
+            self._metrics.listening.labels(name, destination).set(silence.is_listening)
+            if not self._store.is_recovering and (before := silence.settled(read_until)):
+                count = self._result(self._store.settle(destination, before))
+                self._metrics.presumed.labels(name).inc(count)
+        if not self._is_connected:
+            self._is_connected, self._pause = True, FIRST_PAUSE_SECONDS
+            say(logging.INFO, "source is up", queue=name, broker=self.source.broker)
+
+    def _backlog(self) -> Progress:
+        progress = self._adapter.backlog()
+        self._metrics.lag.labels(self.source.name).set(progress.lag)
+        return progress
+
+    def _send_back(self) -> bool:
+        """Send due tasks, if the broker has just answered; return whether there were any."""
+        store = self._store
+        if not self._result(store.has_due()) or self._backlog().is_blocked:
+            return False
+        claims = self._result(store.claim(self._claim_size, time.monotonic() + FRESH_SECONDS))
+        if not claims:
+            return False
+        # A claim has no limit in bytes, so the sizes of these payloads decide about the next.
+        fitting = BATCH_BYTES * len(claims) // (1 + sum(len(claim.payload) for claim in claims))
+        self._claim_size = max(1, min(fitting, 2 * self._claim_size, BATCH_LETTERS))
+
+        origins = self._result(store.origins(claims))
+        trips: list[tuple[Claim, Outgoing]] = []
+        failures: list[tuple[Claim, NotSent]] = []
+        for claim in claims:
+            try:
+                if origin := origins.get(claim.task_id):
+                    trips.append((claim, parcels.outgoing(self.source, claim, *origin)))
+            except Unroutable as error:
+                failures.append((claim, error))
+        results = list(zip(trips, self._publish([message for _, message in trips]), strict=True))
+        confirmed = [trip for trip, error in results if error is None]
+        failures += [(claim, error) for (claim, _), error in results if error]
+        self._record(confirmed, failures)
+        return True
+
+    def _publish(self, messages: Sequence[Outgoing]) -> Sequence[NotSent | None]:
+        try:
+            return self._adapter.send(messages) if messages else []
+        except Exception as error:
+            self._broken = error
+            return [Unconfirmed(str(error) or repr(error))] * len(messages)
+
+    def _record(
+        self, confirmed: list[tuple[Claim, Outgoing]], failures: list[tuple[Claim, NotSent]]
+    ) -> None:
+        source, store = self.source, self._store
+        calls = [store.sent(confirmed)] if confirmed else []
+        worded = [(claim, error, credentials.described(source, error)) for claim, error in failures]
+        if worded:
+            calls.append(store.fail(worded))
+        for _, error, text in worded:
+            kind = type(error).__name__
+            self._metrics.sends.labels(source.name, kind.lower()).inc()
+            if self._rarely.allows(kind):
+                say(logging.WARNING, "not sent", queue=source.name, error_type=kind, reason=text)
+        if calls:
+            self._result(calls[-1])  # they are made in their order
+        self._metrics.sends.labels(source.name, "confirmed").inc(len(confirmed))
+
+    def _result(self, call: Future[T]) -> T:
+        """Wait for the database, however long it takes, and keep the broker's connection meanwhile.
+
+        An error of the broker is raised only afterwards, so that no confirm is forgotten.
+        """
+        while wait([call], LOOK_SECONDS).not_done:
+            try:
+                if not self._broken:
+                    self._adapter.keep_alive(self._held)
+                    self._backlog()
+            except Exception as error:
+                self._broken = error
+            self._is_connected &= not self._broken
+        result = call.result()
+        if self._broken:
+            raise self._broken
+        return result
+
+    def _failed(self, error: Exception, event: str) -> None:
+        source, kind = self.source, type(error).__name__
+        was_up, self._is_connected = self._is_connected, False
+        self._metrics.errors.labels(source.name).inc()
+        self._metrics.lag.labels(source.name).set(math.nan)
+        if self._rarely.allows((event, kind), always=was_up):
+            say(
+                logging.ERROR,
+                event,
+                queue=source.name,
+                address=credentials.address(source) or None,
+                error_type=kind,
+                reason=credentials.described(source, error),
+            )

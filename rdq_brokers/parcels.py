@@ -1,0 +1,184 @@
+"""Turns letters into the arguments of ``rdq.take_in``, and claimed tasks back into messages.
+
+A task's origin is a JSON object with all of the message but its body. Bytes are in it as Latin-1.
+It holds nothing that changes from trip to trip, so that equal messages have equal origins.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from hashlib import sha256
+from typing import Any, Final, NamedTuple
+from uuid import UUID, uuid4, uuid5
+
+import orjson
+
+from rdq_brokers import formats
+from rdq_brokers.adapter import Source, Unroutable
+from rdq_brokers.letters import MARKER, Letter, Message, Outgoing
+from rdq_runner.database.rows import Claim
+from rdq_runner.text import storable
+
+VERSION: Final = 1
+
+# Never change it, nor what `_identity` hashes: a letter would get another id across an upgrade.
+_NAMESPACE: Final = UUID("7d0c3f52-6b1e-4c8a-9a44-2f5be1d0a929")
+_NAME_BYTES: Final = 255
+_CHECKED_BYTES: Final = 1_000_000
+_GONE: Final = "the broker no longer has the message, so it cannot be sent back"
+
+
+class Parcel(NamedTuple):
+    """A batch, as ``rdq.take_in`` takes it."""
+
+    letters: str
+    payloads: list[bytes]
+    origins: list[bytes]
+
+
+def packed(source: Source, letters: Sequence[Letter]) -> Parcel:
+    """Describe letters for the database. No content makes this fail."""
+    pairs = [_described(source, letter) for letter in letters]
+    return Parcel(
+        orjson.dumps([description for description, _ in pairs]).decode(),
+        [letter.message.body or b"" for letter in letters],
+        [origin for _, origin in pairs],
+    )
+
+
+def _described(source: Source, letter: Letter) -> tuple[dict[str, Any], bytes]:
+    headers = dict(letter.message.headers) if letter.readable is None else letter.readable
+    failure, message = formats.read(source.broker, letter, headers)
+    is_gone = formats.is_gone(letter, headers)
+    marker = _name(formats.text(headers.get(MARKER)))
+    named, group = _name(failure.origin), _name(failure.group)
+    consumer = _consumer(source, named)
+    destination = None if is_gone else source.return_to.get(consumer or "")
+    if destination and destination != consumer:
+        group = None  # the consumers of a retry topic have a group of their own
+    key = _latin(message.key)
+
+    error: dict[str, str] = {"type": _name(failure.type) or "DeadLettered"}
+    if is_gone:
+        error |= {"class": "PERMANENT", "message": _GONE}
+    elif failure.message:
+        error["message"] = storable.text(failure.message)
+    if failure.stack:
+        error["stack"] = storable.without_middle(storable.text(failure.stack, _CHECKED_BYTES))
+    summary = {
+        "broker": source.broker,
+        "source": source.from_,
+        "position": letter.position,
+        "group": failure.group,
+        "partition": failure.partition,
+        "offset": failure.offset,
+        "schema_id": formats.schema_id(message.body) if source.broker == "kafka" else None,
+        "tombstone": "true" if message.body is None and not is_gone else None,
+    }
+    description = {
+        "id": _identity(source, letter, marker),
+        "consumer": consumer or source.from_,
+        "likeness": ascii((consumer, group, key)),
+        "marker": marker,
+        "failed_at": letter.time if failure.time is None else failure.time,
+        "destination": destination,
+        "content_type": _content_type(message.body),
+        "summary": {name: _name(str(v)) for name, v in summary.items() if v is not None},
+        "error": error,
+    }
+    origin = {
+        "version": VERSION,
+        "broker": source.broker,
+        "named": named,
+        "partition": failure.partition,
+        "key": key,
+        "headers": [(_latin_name(name), _latin(value)) for name, value in message.headers],
+        "properties": _latin(message.properties),
+        "is_null": message.body is None,
+        "is_gone": is_gone,
+    }
+    return description, orjson.dumps(origin)
+
+
+def _identity(source: Source, letter: Letter, marker: str | None) -> UUID:
+    if letter.position is None:
+        return uuid4()
+    parts: tuple[object, ...] = (source.name, source.from_, letter.position)
+    if not letter.is_position_enough:
+        parts += (letter.time, marker, sha256(letter.message.body or b"").hexdigest())
+    return uuid5(_NAMESPACE, ascii(parts))
+
+
+def _consumer(source: Source, named: str | None) -> str | None:
+    """Return the origin that a letter belongs to, given the one that it names.
+
+    The only origin of a source stands in for one that is not named, and never for another one:
+    a dead-letter queue may be shared, and a consumer must not get the messages of others.
+    """
+    return_to = source.return_to
+    if named is None:
+        return next(iter(return_to)) if len(return_to) == 1 else None
+    if named in return_to:
+        return named
+    return next((origin for origin, retries in return_to.items() if retries == named), named)
+
+
+def _content_type(body: bytes | None) -> str:
+    """Say JSON if the body is, since redaction and patches need to know."""
+    if body and len(body) <= _CHECKED_BYTES and body.lstrip()[:1] in (b"{", b"["):
+        with suppress(orjson.JSONDecodeError):
+            orjson.loads(body)
+            return "application/json"
+    return "application/octet-stream"
+
+
+def outgoing(source: Source, claim: Claim, stored: bytes | None, is_edited: bool) -> Outgoing:
+    """Return the message of a task, for the destination that the source has for it now.
+
+    :raises Unroutable: it has none, or the task has no message for this broker.
+    """
+    try:
+        origin = orjson.loads(stored or b"{}")
+        if (origin["version"], origin["broker"]) != (VERSION, source.broker):
+            raise ValueError
+        named, partition, is_gone = origin["named"], origin["partition"], origin["is_gone"]
+        message = Message(
+            body=None if origin["is_null"] and not is_edited else claim.payload,
+            key=_bytes(origin["key"]),
+            headers=[
+                (name.encode("latin-1").decode(errors="surrogateescape"), _bytes(value))
+                for name, value in origin["headers"]
+            ],
+            properties=origin["properties"].encode("latin-1"),
+        )
+    except (AttributeError, KeyError, TypeError, ValueError):
+        raise Unroutable(f"this task is no letter from {source.broker} that can be sent") from None
+    if is_gone:
+        raise Unroutable(_GONE)
+    # Where the letter does not say, an operator can: by a redrive to the handler of that name.
+    consumer = _consumer(source, named) or claim.handler
+    if (destination := source.return_to.get(consumer)) is None:
+        raise Unroutable(
+            f"{named} is not in return_to"
+            if named
+            else "the letter names no origin; redrive it to a handler that return_to names"
+        )
+    marker = f"{claim.task_id}/{claim.attempt_no}"
+    return Outgoing(message, destination, marker, partition if destination == named else None)
+
+
+def _name(value: str | None) -> str | None:
+    if value is None or (len(value) <= _NAME_BYTES and value.isascii() and "\0" not in value):
+        return value
+    return storable.text(value, 4 * _NAME_BYTES)
+
+
+def _latin(value: bytes | None) -> str | None:
+    return None if value is None else value.decode("latin-1")
+
+
+def _latin_name(name: str) -> str:
+    return name if name.isascii() else name.encode(errors="surrogateescape").decode("latin-1")
+
+
+def _bytes(value: str | None) -> bytes | None:
+    return None if value is None else value.encode("latin-1")

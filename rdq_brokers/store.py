@@ -1,0 +1,226 @@
+"""A source's calls of the database. A thread of their own makes them.
+
+So the source's thread can keep its broker's connection alive while PostgreSQL is down or silent,
+and can read the next batch during a commit.
+"""
+
+import logging
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from datetime import timedelta
+from typing import Final, TypeVar
+from uuid import UUID
+
+import psycopg
+
+from rdq_brokers.adapter import NotSent, Source
+from rdq_brokers.letters import Outgoing
+from rdq_brokers.parcels import Parcel
+from rdq_runner.database.functions import Functions
+from rdq_runner.database.mistakes import needs
+from rdq_runner.database.rows import Claim
+from rdq_runner.database.sessions import Database, Session, is_outage
+from rdq_runner.database.uuid_arrays import UuidArray
+from rdq_runner.database.version import SchemaError, check_schema
+from rdq_runner.text.logs import Rarely, say
+
+T = TypeVar("T")
+
+SEEN_SECONDS: Final = 5.0
+REFUSED_SECONDS: Final = 1.0
+SETTLE_TASKS: Final = 1000
+_NO_QUEUE: Final = "RD001"
+
+
+class Abandoned(Exception):
+    """The process ends, and the database has not answered."""
+
+
+def announce(rdq: Functions, source: Source) -> None:
+    """Tell the database that the source lives, and with which settings."""
+    rdq._connection.execute(
+        "select rdq.source_seen(%s, %s, %s, %s, %s)",
+        [
+            *(source.name, source.broker, bool(source.return_to)),
+            *(timedelta(seconds=source.window), timedelta(seconds=source.retry_within)),
+        ],
+    )
+
+
+def begin(rdq: Functions, source: Source) -> None:
+    """Announce a source for the first time, and make its queue if the role may.
+
+    :raises SchemaError, psycopg.Error: with what a person has to do.
+    """
+    check_schema(rdq)
+    try:
+        with needs(rdq, "worker", [source.name]), rdq._connection.transaction():
+            announce(rdq, source)
+    except psycopg.Error as missing:
+        if missing.sqlstate != _NO_QUEUE:
+            raise
+        try:
+            with rdq._connection.transaction():
+                rdq._connection.execute("select rdq.create_queue(%s)", [source.name])
+        except psycopg.Error as error:
+            raise error if is_outage(error) and not is_refusal(error) else missing from None
+        announce(rdq, source)
+
+
+def is_refusal(error: psycopg.Error | SchemaError) -> bool:
+    """Whether a person has to act. That is no outage: other sources go on."""
+    return isinstance(error, SchemaError | psycopg.ProgrammingError) or not is_outage(error)
+
+
+def reason(error: psycopg.Error | SchemaError) -> str:
+    """Return an error's message and hint, without the context that may quote a letter."""
+    if isinstance(error, psycopg.Error) and (message := error.diag.message_primary):
+        return " ".join(filter(None, [f"{message}.", error.diag.message_hint]))
+    return " ".join(str(error).split())
+
+
+class Store:
+    """Each method starts a call, and repeats it until it works or `abandoned` is set."""
+
+    def __init__(
+        self, database: Database, source: Source, runner: str, abandoned: threading.Event
+    ) -> None:
+        self._database, self._source, self._runner = database, source, runner
+        self._abandoned = abandoned
+        self._session = Session(database, f"source {source.name}")
+        self._thread = ThreadPoolExecutor(1, f"rdq-store-{source.name}")
+        self._rarely = Rarely()
+        self._seen_at: float | None = None
+        self.is_refused = False
+
+    @property
+    def is_recovering(self) -> bool:
+        """Whether other intakes may still hold letters from an outage of the database."""
+        return self._database.recovery.deliver_until is not None
+
+    def seen(self) -> Future[None]:
+        """Announce the source, if that is due. Every other call does so too."""
+        return self._start(lambda rdq: None)
+
+    def take_in(self, parcel: Parcel) -> Future[Counter[str]]:
+        """Commit a batch; count its outcomes."""
+
+        def call(rdq: Functions) -> Counter[str]:
+            rows = rdq._connection.execute(
+                """
+                select outcome, count(*)
+                from rdq.take_in(%s, %b::text::jsonb, %b::bytea[], %b::bytea[])
+                group by outcome
+                """,
+                [self._source.name, *parcel],
+            )
+            return Counter(dict(rows.fetchall()))
+
+        return self._start(call)
+
+    def has_due(self) -> Future[bool]:
+        """Say whether a claim is worth its price, which is a question to the broker."""
+        return self._start(lambda rdq: rdq.seconds_until_due([self._source.name]) <= 0)
+
+    def claim(self, count: int, not_after: float) -> Future[list[Claim]]:
+        """Claim tasks, unless it is too late by `time.monotonic` to trust that the broker is up."""
+
+        def call(rdq: Functions) -> list[Claim]:
+            if time.monotonic() > not_after:
+                return []
+            ahead = clock_ahead(rdq)
+            spare = self._database.recovery.spare(ahead)
+            late = ahead + time.monotonic() + self._session.patience
+            return rdq.claim([self._source.name], self._runner, count, None, None, late, spare)
+
+        return self._start(call)
+
+    def origins(self, claims: Sequence[Claim]) -> Future[dict[UUID, tuple[bytes | None, bool]]]:
+        """Open the trips of claims; return each origin, and whether the payload was edited."""
+
+        def call(rdq: Functions) -> dict[UUID, tuple[bytes | None, bool]]:
+            query = "select task_id, origin, edited from rdq.origins(%b::uuid[], %b::uuid[])"
+            rows = rdq._connection.execute(query, _keys(claims), binary=True)
+            return {task_id: (origin, edited) for task_id, origin, edited in rows}
+
+        return self._start(call)
+
+    def sent(self, pairs: Sequence[tuple[Claim, Outgoing]]) -> Future[object]:
+        """Record the broker's confirms."""
+        arguments = [*_keys([claim for claim, _ in pairs]), [o.destination for _, o in pairs]]
+        query = "select count(*) from rdq.sent(%b::uuid[], %b::uuid[], %b::text[])"
+        return self._start(lambda rdq: rdq._connection.execute(query, arguments))
+
+    def fail(self, failures: Sequence[tuple[Claim, NotSent, str]]) -> Future[object]:
+        """End the attempts that were not sent, each with its message."""
+        documents = [
+            {"type": type(error).__name__, "message": message, "class": error.error_class}
+            for _, error, message in failures
+        ]
+        ids, tokens = [c.task_id for c, *_ in failures], [c.claim_token for c, *_ in failures]
+        return self._start(lambda rdq: rdq.report(ids, tokens, documents))
+
+    def settle(self, destination: str, sent_before: float) -> Future[int]:
+        """Presume the success of what was sent before a time of `time.monotonic`."""
+
+        def call(rdq: Functions) -> int:
+            until, total = sent_before + clock_ahead(rdq), 0
+            while True:
+                query = "select rdq.settle(%s, %s, to_timestamp(%s), %s)"
+                arguments = [self._source.name, destination, until, SETTLE_TASKS]
+                [(count,)] = rdq._connection.execute(query, arguments)
+                total += int(count)
+                if count < SETTLE_TASKS:
+                    return total
+
+        return self._start(call)
+
+    def close(self) -> None:
+        self._thread.submit(self._session.close)
+        self._thread.shutdown(wait=False)
+
+    def _start(self, call: Callable[[Functions], T]) -> Future[T]:
+        return self._thread.submit(self._insist, call)
+
+    def _insist(self, call: Callable[[Functions], T]) -> T:
+        while True:
+            pause = REFUSED_SECONDS
+            try:
+                with self._session.functions() as rdq:
+                    try:
+                        self._announce(rdq)
+                        result = call(rdq)
+                    except (psycopg.Error, SchemaError) as error:
+                        if not is_refusal(error):
+                            raise
+                        self._refused(error)
+                    else:
+                        self.is_refused = False
+                        return result
+            except psycopg.Error:
+                pause = self._session.pause  # the session has logged it
+            if self._abandoned.wait(pause):
+                raise Abandoned
+
+    def _announce(self, rdq: Functions) -> None:
+        now = time.monotonic()
+        if self._seen_at is None or self.is_refused or now - self._seen_at > SEEN_SECONDS:
+            (begin if self._seen_at is None else announce)(rdq, self._source)
+            self._seen_at = now
+
+    def _refused(self, error: psycopg.Error | SchemaError) -> None:
+        self.is_refused = True
+        if self._rarely.allows(text := reason(error)):
+            say(logging.ERROR, "database refuses a source", queue=self._source.name, reason=text)
+
+
+def clock_ahead(rdq: Functions) -> float:
+    """Return by how much the database's clock is at least ahead of `time.monotonic`."""
+    return rdq.clock() - time.monotonic()
+
+
+def _keys(claims: Sequence[Claim]) -> list[UuidArray]:
+    return [UuidArray([c.task_id for c in claims]), UuidArray([c.claim_token for c in claims])]
