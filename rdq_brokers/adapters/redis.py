@@ -1,0 +1,206 @@
+"""Redis Streams. A letter is an entry that a consumer of the group has held for too long.
+
+Nothing is claimed: XCLAIM would take the entry from a consumer that is only slow, and reset its
+idle time. So several intakes may read one entry, and the database knows it.
+
+An entry has fields and no body. One field's value becomes the body, and None keeps its place.
+"""
+
+import time
+from collections.abc import Mapping, Sequence
+from datetime import timedelta
+from typing import Any, ClassVar, Final
+
+import redis
+from redis.backoff import NoBackoff
+from redis.exceptions import OutOfMemoryError, ReadOnlyError, ResponseError
+from redis.retry import Retry
+
+from rdq_brokers.adapter import (
+    BATCH_BYTES,
+    BATCH_LETTERS,
+    TIMEOUT,
+    Finding,
+    NotSent,
+    Option,
+    Progress,
+    Rejected,
+    Source,
+    Unroutable,
+)
+from rdq_brokers.letters import MARKER, Failure, Header, Letter, Message, Outgoing
+
+# Entries are fetched a few at a time, since their sizes are not known before.
+_FETCH: Final = 10
+# Redis cannot count idle entries, only list them.
+_MOST_LAG: Final = 10_000
+
+
+class Broker:
+    OPTIONS: ClassVar[Mapping[str, Option]] = {
+        "group": Option(str, is_required=True),
+        # No default is safe: it must exceed the longest time that a consumer works on an entry.
+        "idle": Option(timedelta, is_required=True),
+        "body_field": Option(str),
+        "allow_shared": Option(bool, False),
+    }
+
+    def __init__(self, source: Source) -> None:
+        self._source = source
+        self._stream, self._group = source.from_, source.options["group"]
+        self._idle_ms = source.options["idle"] // timedelta(milliseconds=1)
+        self._last_held: bytes | None = None
+        settings = {"socket_timeout": TIMEOUT, "socket_connect_timeout": TIMEOUT, **source.client}
+        # A repeated pipeline would send its messages twice.
+        settings |= {"retry": Retry(NoBackoff(), 0), "protocol": 2, "decode_responses": False}
+        self._redis: Any = redis.Redis.from_url(source.url, **settings)
+        # Replies stay lists. As a dict, an entry would lose its repeated fields.
+        self._redis.response_callbacks.clear()
+        self._call: Any = self._redis.execute_command
+        self._call("PING")
+
+    def check(self) -> list[Finding]:
+        stream, group = self._stream, self._group
+        if self._idle_ms <= 0:
+            return [Finding("with an idle time of 0, running work would be taken", is_fatal=True)]
+        if (groups := self._groups(stream)) is None:
+            return [Finding(f"there is no stream {stream}", is_fatal=True)]
+        if group not in groups:
+            return [Finding(f"the stream {stream} has no group {group}", is_fatal=True)]
+        texts = [self._refusal(name) for name in self._source.destinations]
+        if self._source.return_to and stream not in self._source.return_to:
+            texts.append(f"return_to does not name {stream}, so no letter can be sent back")
+        if self._source.return_to and b"aof_enabled:0" in self._call("INFO", "persistence"):
+            texts.append("appendonly is off, so a crash of Redis can lose a returned message")
+        return [Finding(text) for text in texts if text]
+
+    def receive(self, wait: float) -> list[Letter]:
+        pending = self._idle(BATCH_LETTERS, after=self._last_held)
+        if not pending:
+            time.sleep(wait)
+        letters: list[Letter] = []
+        size = 0
+        while len(letters) < len(pending) and size < BATCH_BYTES:
+            some = pending[len(letters) : len(letters) + _FETCH]
+            pipeline = self._redis.pipeline(transaction=False)
+            for entry_id, *_ in some:
+                pipeline.execute_command("XRANGE", self._stream, entry_id, entry_id)
+            for (entry_id, _, idle_ms, _), found in zip(some, pipeline.execute(), strict=True):
+                if size < BATCH_BYTES:
+                    fields = found[0][1] if found else None
+                    letters.append(self._letter(entry_id, idle_ms, fields))
+                    size += sum(map(len, fields or ()))
+                    self._last_held = entry_id
+        return letters
+
+    def acknowledge(self, letters: Sequence[Letter]) -> None:
+        self._call("XACK", self._stream, self._group, *(letter.receipt for letter in letters))
+        if letters[-1].receipt == self._last_held:
+            self._last_held = None
+
+    def keep_alive(self, held: Sequence[Letter]) -> None:
+        self._call("PING")
+
+    def send(self, messages: Sequence[Outgoing]) -> list[NotSent | None]:
+        refusals = {name: self._refusal(name) for name in {m.destination for m in messages}}
+        pipeline = self._redis.pipeline(transaction=False)
+        for outgoing in messages:
+            if not refusals[outgoing.destination]:
+                fields = [*_fields(outgoing.message), MARKER, outgoing.marker]
+                pipeline.execute_command("XADD", outgoing.destination, "NOMKSTREAM", "*", *fields)
+        replies = iter(pipeline.execute(raise_on_error=False))
+        return [
+            Unroutable(refusal) if (refusal := refusals[m.destination]) else _result(next(replies))
+            for m in messages
+        ]
+
+    def backlog(self) -> Progress:
+        return Progress(len(self._idle(_MOST_LAG)))
+
+    def consumer(self, destination: str) -> Progress | None:
+        """An entry that fails stays pending until it is taken in, so no idle time is too long."""
+        newest = self._call("XREVRANGE", destination, "+", "-", "COUNT", 1)
+        group = (self._groups(destination) or {}).get(self._group)
+        if not (group and group[b"consumers"]):
+            return None
+        end = _number(newest[0][0]) if newest else 0
+        done = _number(group[b"last-delivered-id"])
+        if oldest := self._call("XPENDING", destination, self._group)[1]:
+            done = min(done, _number(oldest) - 1)
+        return Progress(int(done < end), {destination: end}, {destination: done})
+
+    def close(self) -> None:
+        self._redis.close()
+
+    def _idle(self, count: int, after: bytes | None = None) -> list[Any]:
+        start = b"(" + after if after else "-"
+        arguments = (self._stream, self._group, "IDLE", self._idle_ms, start, "+", count)
+        return list(self._call("XPENDING", *arguments))
+
+    def _groups(self, stream: str) -> dict[str, dict[bytes, Any]] | None:
+        if self._call("TYPE", stream) != b"stream":
+            return None
+        replies = self._call("XINFO", "GROUPS", stream)
+        groups = [dict(zip(reply[::2], reply[1::2], strict=True)) for reply in replies]
+        return {group[b"name"].decode(errors="replace"): group for group in groups}
+
+    def _refusal(self, destination: str) -> str | None:
+        if (groups := self._groups(destination)) is None:
+            return f"there is no stream {destination}"
+        others = sorted(groups.keys() - {self._group})
+        if others and not self._source.options["allow_shared"]:
+            return (
+                f"other groups of {destination} would get a returned message again"
+                f" ({', '.join(others)}); set allow_shared = true if that does no harm"
+            )
+        return None
+
+    def _letter(self, entry_id: bytes, idle_ms: int, fields: list[bytes] | None) -> Letter:
+        failure = Failure(
+            type="unacknowledged",
+            message=f"the group {self._group} has not acknowledged the entry",
+            origin=self._stream,
+            group=self._group,
+            offset=entry_id.decode(),
+            time=time.time() - idle_ms / 1000,
+        )
+        message = _message(fields or [], self._source.options["body_field"])
+        position = f"{self._group} {entry_id.decode()}"
+        return Letter(message, position, receipt=entry_id, failure=failure, is_gone=fields is None)
+
+
+def _message(fields: list[bytes], body_field: str | None) -> Message:
+    names, values = [name.decode(errors="surrogateescape") for name in fields[::2]], fields[1::2]
+    headers: list[Header] = list(zip(names, values, strict=True))
+    places = [place for place, name in enumerate(names) if name != MARKER]
+    if not places:
+        return Message(None, headers=headers)
+    place = max(places, key=lambda place: (names[place] == body_field, len(values[place])))
+    headers[place] = (names[place], None)
+    return Message(values[place], headers=headers)
+
+
+def _fields(message: Message) -> list[bytes]:
+    return [
+        part
+        for name, value in message.headers
+        for part in (
+            name.encode(errors="surrogateescape"),
+            message.body if value is None else value,
+        )
+        if part is not None
+    ]
+
+
+def _result(reply: object) -> NotSent | None:
+    if isinstance(reply, OutOfMemoryError | ReadOnlyError):
+        return Rejected(str(reply))
+    if isinstance(reply, ResponseError):
+        is_lasting = isinstance(reply, redis.exceptions.NoPermissionError)
+        return (Unroutable if is_lasting else Rejected)(type(reply).__name__)
+    return None if reply else Unroutable("the stream has been deleted")
+
+
+def _number(entry_id: bytes) -> int:
+    milliseconds, _, sequence = entry_id.partition(b"-")
+    return int(milliseconds) << 64 | int(sequence)

@@ -1,0 +1,269 @@
+"""Redis Streams: the contract, and the traps of its pending entries."""
+
+from contextlib import closing
+from datetime import timedelta
+from uuid import uuid4
+
+import pytest
+import redis
+from psycopg.conninfo import make_conninfo
+
+from rdq_brokers.adapter import BATCH_BYTES, Source
+from rdq_brokers.adapters.redis import Broker
+from rdq_brokers.letters import Message
+from tests.brokers.contract import Contract, consumed, numbered
+from tests.brokers.intakes import PATIENCE, Intake, Letters
+from tests.support.waiting import wait_until
+from tools.brokers.redis import Redis
+
+HOUR_MS = 3_600_000
+
+
+class Driver:
+    """A consumer fails by not acknowledging. Its entries are then made two hours idle."""
+
+    def __init__(self, server, closed_port):
+        self.closed_port = closed_port
+        self.stop, self.start = server.stop, server.start
+        self.server, self.secrets = server, [server.password, "wrong-password"]
+        self.destination = self.stream = f"orders-{uuid4().hex}"
+        self.client = redis.Redis.from_url(server.url, protocol=2)
+        self.client.response_callbacks.clear()
+        self.call = self.client.execute_command
+        self.call("XGROUP", "CREATE", self.stream, "billing", "0", "MKSTREAM")
+        self.waiting = []
+        self.settings = {
+            "broker": "redis",
+            "url": "env:ORDERS_REDIS",
+            "from": self.stream,
+            "group": "billing",
+            "idle": "1 hour",
+            "body_field": "body",
+            "return_to": [self.stream],
+            "environment": {"ORDERS_REDIS": server.url},
+        }
+
+    def message(self, body):
+        return Message(None, headers=[("body", body), ("tenant", b"a name longer than the body")])
+
+    def awkward(self):
+        fields = [
+            [("body", b"")],
+            [("a", b"1"), ("body", b"\0\xff"), ("a", b"2"), ("body", b"again")],
+            [("no body", b"x"), ("", b""), ("\udcff\0", b"\r\n")],
+            [("rdq.lane", b"x"), ("reason_poisoned", b"'; drop table rdq.task; --")],
+            [("body", b"{}"), ("huge", b"h" * 100_000)],
+            [("body", bytes(range(250)) * 40_000)],
+        ]
+        return [Message(None, headers=headers) for headers in fields]
+
+    def mistakes(self):
+        def url(text):
+            return {"environment": {"ORDERS_REDIS": text}}
+
+        nowhere = self.server.url.replace(f":{self.server.port}/", f":{self.closed_port}/")
+        return [
+            (url(nowhere), f"127.0.0.1:{self.closed_port}"),
+            (url(self.server.url.replace(self.server.password, "wrong-password")), "password"),
+            ({"group": "biling"}, "has no group biling"),
+            ({"return_to": ["elsewhere"]}, "there is no stream elsewhere"),
+        ]
+
+    def publish(self, message):
+        fields = [(n.encode(errors="surrogateescape"), value) for n, value in message.headers]
+        return self.call("XADD", self.stream, "*", *(part for field in fields for part in field))
+
+    def read(self):
+        reply = self.call("XREADGROUP", "GROUP", "billing", "one", "STREAMS", self.stream, ">")
+        return reply[0][1] if reply else []
+
+    def give_up(self, ids):
+        self.call("XCLAIM", self.stream, "billing", "one", 0, *ids, "IDLE", 2 * HOUR_MS, "JUSTID")
+
+    def dead_letter(self, messages):
+        ids = [self.publish(message) for message in messages]
+        self.waiting += [entry for entry in self.read() if entry[0] not in ids]  # for `consume`
+        self.give_up(ids)
+        return ids
+
+    def consume(self, *, fails):
+        entries, self.waiting = self.waiting + self.read(), []
+        ids = [entry_id for entry_id, _ in entries]
+        if ids and fails:
+            self.give_up(ids)
+        elif ids:
+            self.call("XACK", self.stream, "billing", *ids)
+        return [
+            Message(None, headers=[(n.decode(errors="surrogateescape"), v) for n, v in pairs])
+            for pairs in (zip(fields[::2], fields[1::2], strict=True) for _, fields in entries)
+        ]
+
+    def pending(self):
+        return self.call("XPENDING", self.stream, "billing", "-", "+", 1000)
+
+
+@pytest.fixture(scope="module")
+def redis_server():
+    with Redis() as server:
+        yield server
+
+
+@pytest.fixture
+def driver(redis_server, closed_port):
+    driver = Driver(redis_server, closed_port)
+    with driver.client:
+        yield driver
+
+
+@pytest.fixture
+def adapter(driver):
+    options = {"group": "billing", "idle": timedelta(hours=1), "body_field": None}
+    names = {driver.stream: driver.stream}
+    source = Source(
+        "q",
+        "redis",
+        driver.server.url,
+        driver.stream,
+        names,
+        options=options | {"allow_shared": False},
+    )
+    with closing(Broker(source)) as broker:
+        yield broker
+
+
+class TestContract(Contract):
+    pass
+
+
+def test_work_that_still_runs_is_neither_taken_nor_claimed(driver, adapter):
+    running = driver.publish(driver.message(b"running"))
+    [stuck] = driver.dead_letter([driver.message(b"stuck")])
+    letters = adapter.receive(0)
+    assert [letter.receipt for letter in letters] == [stuck]
+    assert adapter.receive(0) == []
+    assert [(entry[0], entry[1]) for entry in driver.pending()] == [
+        (running, b"one"),
+        (stuck, b"one"),
+    ]
+    adapter.acknowledge(letters)
+    assert [entry[0] for entry in driver.pending()] == [running]
+
+
+def test_the_longest_field_is_the_body_unless_one_is_named(driver, adapter):
+    driver.dead_letter([Message(None, headers=[("type", b"paid"), ("data", b'{"order": 7}')])])
+    [letter] = adapter.receive(0)
+    assert letter.message == Message(b'{"order": 7}', headers=[("type", b"paid"), ("data", None)])
+
+
+def test_a_batch_ends_at_its_size_in_bytes(driver, adapter):
+    driver.dead_letter([driver.message(b"x" * (BATCH_BYTES // 2))] * 3)
+    assert [len(adapter.receive(0)) for _ in range(3)] == [2, 1, 0]
+
+
+def test_a_consumer_has_not_passed_an_entry_that_it_still_holds(driver, adapter):
+    entry_id = driver.publish(driver.message(b"slow"))
+    assert adapter.consumer(driver.stream) is None
+    driver.read()
+    assert adapter.consumer(driver.stream).lag == 1
+    driver.call("XACK", driver.stream, "billing", entry_id)
+    assert adapter.consumer(driver.stream).lag == 0
+
+
+def test_an_entry_that_was_trimmed_says_so_and_is_never_sent(driver, intake, letters):
+    letters.alter(error_rules=[{"match": "unacknowledged", "class": "TRANSIENT"}])
+    driver.dead_letter(numbered(driver, range(1)))
+    driver.call("XTRIM", driver.stream, "MAXLEN", 0)
+    intake(retry_within="1 day")
+    [letter] = letters.wait_for_dead(1)
+    assert "no longer has the message" in letters.history(letter.task_id)[0].message
+    letters.send_back()
+    letters.wait_for("DEAD", letter.task_id)
+    assert [attempt.error_type for attempt in letters.history(letter.task_id)] == [
+        "unacknowledged",
+        "Unroutable",
+    ]
+    assert driver.call("XLEN", driver.stream) == 0
+
+
+def test_a_stream_that_another_group_reads_gets_nothing_unless_that_is_allowed(
+    driver, intake, letters
+):
+    driver.call("XGROUP", "CREATE", driver.stream, "shipping", "$")
+    driver.dead_letter(numbered(driver, range(1)))
+    process = intake()
+    [letter] = letters.wait_for_dead(1)
+    letters.send_back()
+    letters.wait_for("DEAD", letter.task_id)
+    assert "(shipping); set allow_shared = true" in letters.history(letter.task_id)[1].message
+    assert process.stop() == 0
+    intake(allow_shared=True)
+    letters.send_back()
+    assert len(consumed(driver, 1)) == 1
+
+
+# The rest is about the loop, which is the same for every broker. Redis is the quickest to start.
+
+
+def test_a_canary_that_comes_back_halts_its_redrive_without_a_runner(driver, intake, letters):
+    letters.alter(max_attempts=1)
+    driver.dead_letter(numbered(driver, range(50)))
+    intake()
+    letters.wait_for_dead(50)
+    letters.db.execute("select rdq.redrive_where(queue => 'q', canary => 2)")
+
+    def has_halted():
+        driver.consume(fails=True)
+        return letters.db.execute("select state from rdq.redrives").fetchone() == ("HALTED",)
+
+    wait_until(has_halted, PATIENCE)
+    assert (letters.count(), driver.call("XLEN", driver.stream)) == (50, 52)
+
+
+def test_two_intakes_share_a_source_beside_one_that_is_down(driver, database, db, tmp_path):
+    [(wrong, _), *_] = driver.mistakes()
+    environment = {"NOWHERE": wrong["environment"]["ORDERS_REDIS"]}
+    down = {**driver.settings, "url": "env:NOWHERE", "environment": environment}
+    sources = {"down": down, "made": driver.settings}
+    with Intake(database, tmp_path, sources) as one, Intake(database, tmp_path, sources) as two:
+        wait_until(
+            lambda: all(p.metric("rdq_source_up", queue="made") for p in (one, two)), PATIENCE
+        )
+        driver.dead_letter(numbered(driver, range(300)))
+        wait_until(lambda: not driver.pending(), PATIENCE)
+        assert db.execute("select queue, count(*) from rdq.task group by 1").fetchall() == [
+            ("made", 300)
+        ]
+        assert one.line("source is down")["queue"] == "down"
+        assert one.metric("rdq_source_up", queue="down") == 0
+        assert (one.problems("healthz"), one.problems("readyz")) == ([], ["sources down: 1 of 2"])
+        wait_until(lambda: db.execute("select count(*) from rdq.runners").fetchone() == (2,))
+        assert (one.stop(), two.stop()) == (0, 0)
+
+
+def test_a_worker_needs_no_other_right_and_is_told_of_a_missing_queue(
+    driver, database, db, tmp_path
+):
+    role = f"intake_{uuid4().hex}"
+    db.execute(f"create role {role} login password 'worker'")
+    try:
+        db.execute("select rdq.grant_access(%s, 'worker', '{q}')", [role])
+        dsn = make_conninfo(database, user=role, password="worker")
+        driver.dead_letter(numbered(driver, range(1)))
+        with Intake(dsn, tmp_path, {"q": {**driver.settings, "window": "200ms"}}) as process:
+            assert 'queue "q" does not exist' in process.line("database refuses a source")["reason"]
+            assert len(driver.pending()) == 1
+            letters = Letters(db)
+            [letter] = letters.wait_for_dead(1)
+            letters.send_back()
+            consumed(driver, 1)
+            letters.wait_for("SUCCEEDED", letter.task_id, seconds=PATIENCE)
+    finally:
+        db.execute(f"drop owned by {role}; drop role {role}")
+
+
+def test_a_check_takes_no_letter_and_changes_nothing(driver, database, db, tmp_path):
+    driver.dead_letter(numbered(driver, range(1)))
+    with Intake(database, tmp_path, {"q": driver.settings}, "--check") as process:
+        assert (process.ended(PATIENCE), process.output.splitlines()[-1]) == (0, "q: ok")
+    assert len(driver.pending()) == 1
+    assert db.execute("select queue from rdq.queues").fetchall() == []
