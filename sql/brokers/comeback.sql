@@ -28,7 +28,7 @@ comment on view rdq._arrival is 'The type of a letter that is being taken in. tr
 
 create or replace function rdq._join_comebacks(source rdq.source, letters rdq._arrival[]) returns rdq._arrival[]
 language plpgsql
--- Runs with the settings of take_in(), as all functions of this file do.
+-- Runs with the settings of take_in().
 as $$
 declare
   matched constant rdq._arrival[] := rdq._match_trips(source.queue, letters);
@@ -39,9 +39,11 @@ begin
   end if;
   -- The leases first. Whoever has ended one meanwhile has committed its attempt by the time that _take() returns.
   closing := rdq._fail_trips(array(select m from unnest(matched) m where m.outcome is null));
-  closing := closing || rdq._note_comebacks(source, array(
-    select m from unnest(matched) m where m.outcome is null and m.place not in (select c.place from unnest(closing) c)
-  ));
+  if cardinality(closing) < cardinality(matched) then
+    closing := closing || rdq._note_comebacks(source, array(
+      select m from unnest(matched) m where m.outcome is null and m.place not in (select c.place from unnest(closing) c)
+    ));
+  end if;
   update rdq.trip p
   set letter_id = c.id, marked = c.marker is not null, sent_at = null
   from (
@@ -60,6 +62,11 @@ comment on function rdq._join_comebacks(rdq.source, rdq._arrival[]) is
 
 create or replace function rdq._match_trips(queue text, letters rdq._arrival[]) returns rdq._arrival[]
 language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
 as $$
 declare
   -- A letter that failed before a trip began is not its comeback. This allows for the broker's clock.
@@ -67,8 +74,10 @@ declare
 begin
   return array(
     with letter as materialized (
-      select l.place, l.marker, l.failed_at, case when l.marker is null then sha256(d.digest || l.origin) else d.digest end as digest
-      from unnest(letters) l
+      select
+        l.ordinality as place, l.marker, l.failed_at,
+        case when l.marker is null then sha256(d.digest || l.origin) else d.digest end as digest
+      from unnest(letters) with ordinality l
       cross join lateral (select rdq._digest(queue, l.likeness, l.payload)) d (digest)
     ),
     marked as materialized (
@@ -114,13 +123,12 @@ begin
         limit cardinality(e.places)
       ) c
     )
-    select rdq._with_trip(l, m.task_id, m.attempt_no, m.outcome)
+    select rdq._with_trip(letters[m.place], m.task_id, m.attempt_no, m.outcome)
     from (
       select m.* from marked m
       union all
       select u.place, u.task_id, u.attempt_no, null from unmarked u where u.started_at <= u.failed_at + skew
     ) m
-    join unnest(letters) l on l.place = m.place
   );
 end
 $$;
@@ -145,6 +153,9 @@ comment on function rdq._with_trip(rdq._arrival, uuid, integer, text, text) is '
 
 create or replace function rdq._fail_trips(letters rdq._arrival[]) returns rdq._arrival[]
 language plpgsql
+set enable_nestloop = off
+set jit = off
+set plan_cache_mode = force_generic_plan
 as $$
 declare
   task_ids constant uuid[] := array(select m.trip_of from unnest(letters) m);
@@ -178,6 +189,7 @@ comment on function rdq._fail_trips(rdq._arrival[]) is
 
 create or replace function rdq._note_comebacks(source rdq.source, letters rdq._arrival[]) returns rdq._arrival[]
 language plpgsql
+-- Runs with the settings of take_in().
 as $$
 declare
   noted rdq._arrival[];

@@ -25,6 +25,7 @@ begin
     -- Takes turns with a change of the settings. The update also fails one whose snapshot is older.
     update rdq.queue q set breaker = q.breaker where q.queue = source_seen.queue collate "C";
     perform rdq._refuse_breaker(queue) where (rdq._queue(queue)).breaker is not null;
+    perform rdq._check_only_letters(queue collate "C");
   end if;
   insert into rdq.source (queue, broker, returns, return_window, retry_within, seen_at)
   values (queue, broker, returns, rdq._in_seconds(return_window), rdq._in_seconds(retry_within), clock_timestamp())
@@ -45,7 +46,9 @@ at its start, and then at least every ten seconds.
 - `return_window`: how long a returned message has to fail again, up to 30 days
 - `retry_within`: older failures are not retried unless somebody redrives them
 
-Errors: RD001, RD002, RD007, RD010, 55P03.';
+A queue in which submitted tasks wait or run cannot begin to return, because the intake would take these.
+
+Errors: RD001, RD002, RD004, RD007, RD010, 55P03.';
 
 create or replace view rdq.sources with (security_barrier) as
 select
@@ -90,3 +93,31 @@ end
 $$;
 
 comment on function rdq._refuse_breaker(text) is 'Refuses (RD002) a breaker in a source that returns its letters.';
+
+create or replace function rdq._check_only_letters(queue text) returns void
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  if exists (
+    select
+    from (
+      (select d.task_id from rdq._waiting d where d.queue = _check_only_letters.queue limit 1000)
+      union all
+      (select l.task_id from rdq.lease l where l.queue = _check_only_letters.queue limit 1000)
+    ) t
+    where (select o.task_id from rdq.origin o where o.task_id = t.task_id) is null
+  ) then
+    raise sqlstate 'RD004' using
+      message = format('queue "%s" has live tasks that did not come from a broker, so it cannot return its tasks to one', queue),
+      hint = 'A source needs a queue of its own. Give it another name.';
+  end if;
+end
+$$;
+
+comment on function rdq._check_only_letters(text) is
+'Refuses (RD004) a queue that has a task without an origin among a thousand that wait and a thousand that run.';

@@ -136,7 +136,7 @@ begin
     )::rdq._arrival
     from rows from (unnest(ids), jsonb_array_elements(letters), unnest(payloads), unnest(origins))
       with ordinality as g (id, letter, payload, origin, place)
-    where g.place = array_position(ids, g.id)
+    where (g.place in (select min(i.place) from unnest(ids) with ordinality as i (id, place) group by i.id)) is true
       and (select t.id from rdq.task t where t.id = g.id) is null
       and (select p.task_id from rdq.trip p where p.letter_id = g.id limit 1) is null
   );
@@ -148,7 +148,9 @@ comment on function rdq._arrivals(uuid[], jsonb, bytea[], bytea[], timestamptz) 
 
 create or replace function rdq._store_letters(source rdq.source, letters rdq._arrival[]) returns jsonb
 language plpgsql
--- Runs with the settings of take_in().
+set enable_nestloop = off
+set jit = off
+set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();

@@ -129,7 +129,8 @@ language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
 set enable_seqscan = off
-set enable_nestloop = on
+set enable_bitmapscan = off
+set enable_sort = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
@@ -148,34 +149,30 @@ begin
   select least(sent_before, moment - s.return_window) into until from rdq.source s where s.queue = settle.queue collate "C";
   loop
     -- Reads trip_by_sending, and waits for no lock. A trip without its lease was cancelled.
-    with waiting as materialized (
-      select p.row, p.task_id, l.claim_token
-      from (
-        select p.ctid as row, p.task_id, p.attempt_no
-        from rdq.trip p
-        where p.queue = settle.queue collate "C" and p.destination = settle.destination collate "C" and p.sent_at < until
-        order by p.sent_at
-        limit max_tasks - settled
-        for update skip locked
-      ) p
-      left join lateral (
-        select l.claim_token from rdq.lease l where l.task_id = p.task_id and l.attempt_no = p.attempt_no limit 1 for update skip locked
-      ) l on true
-      where l.claim_token is not null or (select l.attempt_no from rdq.lease l where l.task_id = p.task_id) is distinct from p.attempt_no
-    ),
-    closed as (
-      update rdq.trip p set sent_at = null, presumed = w.claim_token is not null from waiting w where p.ctid = w.row
-    )
     select
-      count(*) as trips, array_agg(w.task_id) filter (where w.claim_token is not null) as task_ids,
-      array_agg(w.claim_token) filter (where w.claim_token is not null) as claim_tokens
+      coalesce(array_agg(p.row), '{}') as trips, array_agg(p.task_id) filter (where l.claim_token is not null) as task_ids,
+      array_agg(l.claim_token) filter (where l.claim_token is not null) as claim_tokens
     into batch
-    from waiting w;
+    from (
+      select p.ctid as row, p.task_id, p.attempt_no
+      from rdq.trip p
+      where p.queue = settle.queue collate "C" and p.destination = settle.destination collate "C" and p.sent_at < until
+      order by p.sent_at
+      limit max_tasks - settled
+      for update skip locked
+    ) p
+    left join lateral (
+      select l.claim_token from rdq.lease l where l.task_id = p.task_id and l.attempt_no = p.attempt_no limit 1 for update skip locked
+    ) l on true
+    where l.claim_token is not null or (select l.attempt_no from rdq.lease l where l.task_id = p.task_id) is distinct from p.attempt_no;
+    update rdq.trip p
+    set sent_at = null, presumed = (select l.attempt_no from rdq.lease l where l.task_id = p.task_id) is not distinct from p.attempt_no
+    where p.ctid = any (batch.trips);
     if batch.task_ids is not null then
       perform rdq._presume(rdq._take(batch.task_ids, batch.claim_tokens), moment);
       settled := settled + cardinality(batch.task_ids);
     end if;
-    exit when batch.trips = coalesce(cardinality(batch.task_ids), 0) or settled = max_tasks;
+    exit when cardinality(batch.trips) = coalesce(cardinality(batch.task_ids), 0) or settled = max_tasks;
   end loop;
   return settled;
 end
