@@ -27,6 +27,7 @@ create table if not exists rdq.trip (
   task_id uuid not null,
   attempt_no integer not null,
   queue text collate "C" not null,
+  claimed_at timestamptz not null,
   digest bytea not null,
   full_digest bytea not null,
   destination text collate "C",
@@ -37,6 +38,6 @@ create table if not exists rdq.trip (
   primary key (task_id, attempt_no)
 ) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
 
-create index if not exists trip_by_digest on rdq.trip (full_digest, presumed) where letter_id is null;
+create index if not exists trip_by_digest on rdq.trip (full_digest, presumed, claimed_at) where letter_id is null;
 create index if not exists trip_by_letter on rdq.trip (letter_id) where letter_id is not null;
 create index if not exists trip_by_sending on rdq.trip (queue, destination, sent_at) where sent_at is not null;

@@ -526,5 +526,35 @@ select rdq.cancel(:'head_id');
 -- rdq.skip
 select rdq.skip(:'head_id', 'booked by hand');
 
+-- not shown
+select rdq.create_queue('billing');
+
+-- rdq.source_seen
+select rdq.source_seen('billing', 'kafka', returns => true, return_window => '5 minutes',
+  retry_within => '1 hour');
+
+-- rdq.take_in
+select * from rdq.take_in('billing', '[{
+  "id": "886313e1-3b8a-5372-9b90-0c9aee199e5d", "consumer": "orders", "destination": "orders",
+  "error": {"type": "KeyError", "message": "amount"}
+}]', array['{"order": 7}'::bytea], array['key and headers'::bytea]);
+
+-- not shown
+select rdq.redrive('886313e1-3b8a-5372-9b90-0c9aee199e5d');
+select task_id, claim_token from rdq.claim('{billing}', 'intake 1') \gset
+
+-- rdq.origins
+select task_id, convert_from(origin, 'UTF8') as origin, edited
+from rdq.origins(array[:'task_id']::uuid[], array[:'claim_token']::uuid[]);
+
+-- rdq.sent
+select rdq.sent(array[:'task_id']::uuid[], array[:'claim_token']::uuid[], '{orders}');
+
+-- view rdq.sources
+select queue, broker, returns, return_window, alive, sent from rdq.sources;
+
+-- rdq.settle
+select rdq.settle('billing', 'orders', sent_before => now() - interval '5 minutes');
+
 -- rdq.purge_audit
 select rdq.purge_audit('1 year', 'our policy');

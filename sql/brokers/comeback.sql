@@ -97,7 +97,7 @@ begin
     ),
     -- Reads trip_by_digest, and no more trips than there are equal letters: first open ones, then presumed successes.
     unmarked as (
-      select e.places[c.turn] as place, e.failed_ats[c.turn] as failed_at, c.task_id, c.attempt_no, c.started_at
+      select e.places[c.turn] as place, e.failed_ats[c.turn] as failed_at, c.task_id, c.attempt_no, c.claimed_at
       from (
         select
           l.digest, max(l.failed_at) as last_at, array_agg(l.place order by l.failed_at desc, l.place) as places,
@@ -110,16 +110,14 @@ begin
         select p.*, row_number() over (rows current row)::integer as turn
         from (values (false), (true)) k (presumed)
         cross join lateral (
-          select p.task_id, p.attempt_no, case
-            when p.presumed then (select a.started_at from rdq.attempt a where a.task_id = p.task_id and a.attempt_no = p.attempt_no)
-            else (select l.claimed_at from rdq.lease l where l.task_id = p.task_id and l.attempt_no = p.attempt_no)
-          end as started_at
+          select p.task_id, p.attempt_no, p.claimed_at
           from rdq.trip p
-          where p.full_digest = e.digest and p.presumed = k.presumed and p.letter_id is null
+          where p.full_digest = e.digest and p.presumed = k.presumed and p.claimed_at <= e.last_at + skew and p.letter_id is null
+            and (p.presumed or p.attempt_no = (select l.attempt_no from rdq.lease l where l.task_id = p.task_id))
             and (p.task_id, p.attempt_no) not in (select m.task_id, m.attempt_no from marked m)
+          order by p.claimed_at
           offset 0
         ) p
-        where p.started_at <= e.last_at + skew
         limit cardinality(e.places)
       ) c
     )
@@ -127,7 +125,7 @@ begin
     from (
       select m.* from marked m
       union all
-      select u.place, u.task_id, u.attempt_no, null from unmarked u where u.started_at <= u.failed_at + skew
+      select u.place, u.task_id, u.attempt_no, null from unmarked u where u.claimed_at <= u.failed_at + skew
     ) m
   );
 end

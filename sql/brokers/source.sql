@@ -4,7 +4,8 @@
 -- that the functions and the doctor know them.
 --
 -- The tasks of a source that returns its letters are for the intake alone, so "every queue" does not include it for a
--- worker. A claim that names the queue gets them: to tell who is asking would slow down every claim of every queue.
+-- worker, and rdq.policies refuses a runner that names it. A bare claim that names the queue gets them: to tell who is asking
+-- would slow down every claim of every queue.
 
 create or replace function rdq.source_seen(queue text, broker text, returns boolean, return_window interval, retry_within interval)
 returns timestamptz

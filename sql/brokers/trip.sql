@@ -28,10 +28,10 @@ begin
   perform rdq._check_claims(task_ids, claim_tokens);
   return query
   with held as materialized (
-    select l.task_id, l.attempt_no, l.queue, o.likeness, o.content
+    select l.task_id, l.attempt_no, l.queue, l.claimed_at, o.likeness, o.content
     from (select distinct g.task_id, g.claim_token from unnest(task_ids, claim_tokens) as g (task_id, claim_token) order by g.task_id) g
     cross join lateral (
-      select l.task_id, l.attempt_no, l.queue
+      select l.task_id, l.attempt_no, l.queue, l.claimed_at
       from rdq.lease l
       where l.task_id = g.task_id and l.claim_token = g.claim_token and rdq._permitted(l.queue, patterns)
       limit 1
@@ -41,8 +41,8 @@ begin
     left join lateral (select o.likeness, o.content from rdq.origin o where o.task_id = l.task_id limit 1) o on true
   ),
   opened as (
-    insert into rdq.trip (task_id, attempt_no, queue, digest, full_digest)
-    select h.task_id, h.attempt_no, h.queue, t.digest, sha256(t.digest || h.content)
+    insert into rdq.trip (task_id, attempt_no, queue, claimed_at, digest, full_digest)
+    select h.task_id, h.attempt_no, h.queue, h.claimed_at, t.digest, sha256(t.digest || h.content)
     from held h
     cross join lateral (select rdq._digest(h.queue, h.likeness, t.payload) as digest from rdq.task t where t.id = h.task_id limit 1) t
     where h.likeness is not null

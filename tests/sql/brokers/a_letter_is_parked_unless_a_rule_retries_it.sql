@@ -2,7 +2,7 @@ begin;
 \ir ../helpers/common.psql
 \ir ../helpers/time.psql
 \ir ../helpers/brokers.psql
-select plan(17);
+select plan(19);
 
 select is(pg_temp.take('a', '{"summary": {"broker": "kafka"}, "content_type": "application/json"}'), 'new DEAD', 'a letter is parked');
 select is((t.status, t.dead_reason, t.handler, t.attempt_count)::text, '(DEAD,DEAD_LETTERED,orders,0)', 'under the name of its consumer')
@@ -27,8 +27,12 @@ select is(pg_temp.send(), 0, 'the retry waits for its backoff');
 select pg_temp.pass('61 seconds');
 select is_empty($$ select from rdq.claim(null, 'runner', 10) $$, 'a runner of all queues leaves it to the intake');
 select is(rdq.next_due_at(null), null, 'and is not woken for it');
+select throws_ok($$ select rdq.policies('{billing}') $$, 'RD007', null, 'a runner that names the queue is refused');
 select rdq.source_seen('billing', 'kafka', false, '5 minutes', '1 hour');
 select is(c.task_id, pg_temp.id('young'), 'unless the source only collects') from rdq.claim(null, 'runner', 10) c;
+select rdq.create_queue('jobs');
+select rdq.submit('jobs', 'h', 'x');
+select throws_ok($$ select rdq.source_seen('jobs', 'kafka', true, '5 minutes', '1 hour') $$, 'RD004', null, 'an intake takes over no job queue');
 
 select * from finish();
 rollback;

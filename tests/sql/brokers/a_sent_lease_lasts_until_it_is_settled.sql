@@ -1,4 +1,5 @@
-begin;
+-- Only at this level can a queue be dropped.
+begin isolation level read committed;
 \ir ../helpers/common.psql
 \ir ../helpers/time.psql
 \ir ../helpers/brokers.psql

@@ -53,6 +53,7 @@ update rdq.dead set fingerprint = '0123456789abcdef' where queue = %(q)s and han
 select rdq.cancel(rdq.submit(%(q)s, 'h', 'x', lane => 'blocked'));
 select rdq.submit(%(q)s, 'h', 'x', lane => 'a');
 select rdq.create_token(%(role)s, %(q)s);
+select rdq.source_seen(%(q)s, 'kafka', false, '0', '0');
 insert into rdq.purge_run (purge_id, state, filter, matched, actor, began_at)
 values (md5(%(q)s)::uuid, 'RUNNING', jsonb_build_object('queue', %(q)s::text), 1, 'ada', 'epoch');
 -- Written by nobody who lives, so that anybody may change it.
@@ -61,7 +62,7 @@ update rdq.runner set seen_at = seen_at - interval '1 hour';
 """
 IDS = """
 select
-  l.task_id as held, l.claim_token as token,
+  l.task_id as held, l.claim_token as token, gen_random_uuid() as new,
   (select t.id from rdq.token t where t.actor = %(q)s) as token_id,
   (select t.secret_hash from rdq.token t where t.actor = %(q)s) as secret_hash,
   (select d.task_id from rdq.due d where d.queue = %(q)s order by d.task_id desc limit 1) as due,
@@ -98,6 +99,11 @@ CALLS = {
         "abandon_claim": "('w', 'request', array[%(token)s::uuid])",
         "heartbeat": "(array[%(held)s::uuid], array[%(token)s::uuid])",
         "redelivery": "(%(held)s, %(token)s)",
+        "source_seen": "(%(q)s, 'kafka', false, '0', '0')",
+        "take_in": "(%(q)s, jsonb_build_array(jsonb_build_object('id', %(new)s)), '{x}', '{x}')",
+        "origins": "(array[%(held)s::uuid], array[%(token)s::uuid])",
+        "sent": "(array[%(held)s::uuid], array[%(token)s::uuid], '{orders}')",
+        "settle": "(%(q)s, 'orders', now())",
         "complete": "(%(held)s, %(token)s)",
         "fail": "(%(held)s, %(token)s, 'E')",
         "report": "(array[%(held)s::uuid], array[%(token)s::uuid], array[null::jsonb])",
@@ -146,6 +152,7 @@ CALLS = {
         "audit_log": "",
         "endpoints": "",
         "runners": "",
+        "sources": "",
         "doctor": "()",
         "lanes": "",
         "lane_status": "(%(q)s, 'a')",

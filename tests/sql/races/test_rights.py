@@ -48,6 +48,7 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
     "search": ("select rdq.search(q) from unnest('{payments.eu,mails}'::text[]) q",),
     "purges": ("select * from rdq.purges",),
     "endpoints": ("select * from rdq.endpoints",),
+    "sources": ("select * from rdq.sources",),
     "runners": ("select * from rdq.runners",),
     "lanes": ("select * from rdq.lanes",),
     "lane_stats": ("select * from rdq.lane_stats()",),
@@ -195,6 +196,9 @@ HARMLESS: Mapping[str, str] = {
     "attempt_limit": "select l.* from rdq.tasks t, rdq.attempt_limit(t.task_id) l",
     "_visible_activity": "select rdq._visible_activity('mails')",
     "_word_characters": "select rdq._word_characters()",
+    "_sent_at": "select rdq._sent_at(now())",
+    "_sent_from": "select rdq._sent_from()",
+    "_sent_span": "select rdq._sent_span()",
     "_spent": "select rdq._spent(1, 1, 1)",
     "_may_see_redrive": "select rdq._may_see_redrive('{}', '{}', '{}')",
 }
@@ -483,6 +487,7 @@ def furnish(owner: psycopg.Connection[Any], queue: str) -> Holdings:
         f"https://{queue}.example.org/",
         Jsonb({"X-Team": queue}),
     )
+    value("select rdq.source_seen(%s, 'kafka', false, '0', '0')", queue)
     value("select rdq.runner_seen(%s, %s, '1', queues => array[%s])", queue, queue, queue)
     value(
         "select rdq.note_cause(%s, min(name), 'RESOLVED') from rdq.dead_letter_trends(%s)",
