@@ -67,6 +67,7 @@ class Broker:
         self._visibility = SHORTEST_VISIBILITY
         self._extended_at = -math.inf
         self._empty_at: dict[str, int] = {}
+        self._alive_at: dict[str, float] = {}
 
     def check(self) -> list[Finding]:
         name = self._source.from_
@@ -194,7 +195,10 @@ class Broker:
         waiting, held = _counts(queue)
         if not waiting:
             self._empty_at[destination] = now
-        elif not held:
+        if held or not waiting:
+            self._alive_at[destination] = now
+        # Between two polls, a healthy consumer also holds nothing while messages wait.
+        elif now - self._alive_at.get(destination, -math.inf) > self._source.window / 10 * 1e9:
             return None
         return Progress(waiting + held, {0: now}, {0: self._empty_at.get(destination, 0)})
 

@@ -12,7 +12,8 @@ import nats
 import pytest
 
 from rdq_brokers.adapter import BATCH_BYTES, Rejected, Source, Unroutable
-from rdq_brokers.adapters.nats import ADVISORIES, Broker
+from rdq_brokers.adapters.nats import Broker
+from rdq_brokers.adapters.nats.messages import ADVISORIES
 from rdq_brokers.letters import MARKER, Message, Outgoing
 from tests.brokers.contract import Contract, consumed, numbered
 from tests.brokers.intakes import PATIENCE
@@ -22,6 +23,8 @@ from tools.brokers.nats import FORBIDDEN, NATS
 MAX_PAYLOAD = 1_048_576
 HOUR = 3600 * 10**9
 CONSUMER = "worker"
+
+pytestmark = pytest.mark.timeout(600)
 
 
 class Wire:
@@ -66,8 +69,8 @@ class Wire:
 
 
 class Driver:
-    def __init__(self, server):
-        self.server, self.wire = server, Wire(server)
+    def __init__(self, server, closed_port):
+        self.server, self.wire, self.closed_port = server, Wire(server), closed_port
         self.destination = f"orders_{uuid4().hex[:8]}"
         self.source, self.subject = f"dead_{self.destination}", f"{self.destination}.created"
         self.secrets = [server.password, "not-the-password"]
@@ -117,10 +120,7 @@ class Driver:
 
     def mistakes(self):
         wrong = self.server.url.replace(self.server.password, "not-the-password")
-        # Bound and never listening, so that no other program can have this port.
-        self.closed = socket.socket()
-        self.closed.bind(("127.0.0.1", 0))
-        nobody = f"127.0.0.1:{self.closed.getsockname()[1]}"
+        nobody = f"127.0.0.1:{self.closed_port}"
         return [
             ({"environment": {"NATS_URL": wrong}}, "Authorization Violation"),
             ({"environment": {"NATS_URL": f"nats://rdq:not-the-password@{nobody}"}}, nobody),
@@ -192,8 +192,8 @@ def nats_server():
 
 
 @pytest.fixture
-def driver(nats_server):
-    driver = Driver(nats_server)
+def driver(nats_server, closed_port):
+    driver = Driver(nats_server, closed_port)
     yield driver
     for stream in (driver.source, driver.destination):
         driver.wire.publish(f"$JS.API.STREAM.DELETE.{stream}")
@@ -292,9 +292,9 @@ def test_a_message_that_is_gone_is_a_letter_that_says_so_and_is_never_sent(drive
     driver.wire.api(f"STREAM.PURGE.{driver.destination}")
     intake()
     [letter] = letters.wait_for_dead(1)
-    assert "the message is no longer in the stream" in letters.everything()
+    assert "the broker no longer has the message" in letters.everything()
     letters.send_back()
-    wait_until(lambda: len(letters.outcomes(letter.task_id)) == 2, PATIENCE)
+    wait_until(lambda: letters.outcomes(letter.task_id) == ["FAILED"] * 2, PATIENCE)
     assert letters.status(letter.task_id) == "DEAD"
     assert driver.wire.api(f"STREAM.INFO.{driver.destination}")["state"]["last_seq"] == 1
 

@@ -1,12 +1,12 @@
 """SQS: the contract, and its own traps. Where moto is more lenient, the requests are asserted."""
 
 import json
-import socket
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from itertools import count
 from uuid import uuid4
 
+import psycopg
 import pytest
 
 from rdq_brokers import formats
@@ -21,6 +21,8 @@ from tools.brokers.sqs import ARN, ENVIRONMENT, SQS, error
 MAX_BYTES = 1_048_576
 HOUR = 3600
 TEN = [(f"a{n}", b"String\0x") for n in range(10)]
+
+pytestmark = pytest.mark.timeout(600)
 
 
 def attributes_of(message):
@@ -45,7 +47,8 @@ def message_of(received):
 class Driver:
     """A queue whose redrive policy moves a message to the source after one failure."""
 
-    def __init__(self, server, suffix=""):
+    def __init__(self, server, closed_port, suffix):
+        self.closed_port = closed_port
         self.server, self.sqs = server, server.client
         self.destination = f"orders-{uuid4().hex[:8]}{suffix}"
         self.source = f"dead-{self.destination}"
@@ -90,10 +93,7 @@ class Driver:
         ]
 
     def mistakes(self):
-        # Bound and never listening, so that no other program can have this port.
-        self.closed = socket.socket()
-        self.closed.bind(("127.0.0.1", 0))
-        nobody = f"127.0.0.1:{self.closed.getsockname()[1]}"
+        nobody = f"127.0.0.1:{self.closed_port}"
         stranger = {
             "client": {"aws_access_key_id": "stranger", "aws_secret_access_key": "env:SECRET"},
             "environment": {**ENVIRONMENT, "SECRET": "not-the-secret"},
@@ -182,8 +182,8 @@ def sqs_server():
 
 
 @pytest.fixture
-def driver(sqs_server, request):
-    driver = Driver(sqs_server, getattr(request, "param", ""))
+def driver(sqs_server, closed_port, request):
+    driver = Driver(sqs_server, closed_port, getattr(request, "param", ""))
     yield driver
     sqs_server.instead.clear()
     for url in (driver.url, driver.source_url):
@@ -325,8 +325,13 @@ def test_letters_are_held_and_deleted_ten_at_a_time(driver, adapter):
 def test_letters_stay_invisible_and_undeleted_while_postgresql_is_down(driver, intake, own_server):
     process = intake(dsn=own_server.dsn())
     wait_until(lambda: process.metric("rdq_source_up"), PATIENCE)
-    own_server.stop("immediate")
-    driver.publish(numbered(driver, range(1)), driver.source_url)
+    # An intake that knows of the outage receives nothing, so it must hold the letter before.
+    with closing(psycopg.connect(own_server.dsn())) as blocker:
+        blocker.execute("lock table rdq.task in share mode")
+        driver.publish(numbered(driver, range(1)), driver.source_url)
+        wait_until(lambda: driver.requests("ChangeMessageVisibilityBatch"), PATIENCE)
+        own_server.stop("immediate")
+    driver.server.requests.clear()
     wait_until(lambda: len(driver.requests("ChangeMessageVisibilityBatch")) >= 2, PATIENCE)
     extended = driver.requests("ChangeMessageVisibilityBatch")
     assert {entry["VisibilityTimeout"] for body in extended for entry in body["Entries"]} == {3}
@@ -419,6 +424,15 @@ def test_a_consumer_has_passed_a_message_only_once_its_queue_was_empty(driver, a
     assert not has_passed(busy, busy.ends)
     driver.pull()
     assert has_passed(broker.consumer(driver.destination), busy.ends)
+
+
+def test_a_consumer_may_hold_nothing_for_a_tenth_of_the_window(driver, adapter):
+    brokers = [adapter(window=10 * HOUR), adapter(window=1e-6)]
+    assert all(broker.consumer(driver.destination) for broker in brokers)
+    driver.publish(numbered(driver, range(1)))
+    pausing, dead = (broker.consumer(driver.destination) for broker in brokers)
+    assert not has_passed(pausing, pausing.ends)
+    assert dead is None
 
 
 def test_the_check_names_what_makes_a_presumed_success_wrong(driver, adapter):
