@@ -211,6 +211,8 @@ WRITERS: Final = (
         _watermill,
     ),
     Writer("x-exception-stacktrace", ("x-original-", "x-exception-"), _spring_amqp),
+    # Spring AMQP 4.2 writes the stack only if it is told to.
+    Writer("x-original-routingKey", ("x-original-", "x-exception-"), _spring_amqp, "rabbitmq"),
     Writer("MT-Fault-ExceptionType", ("MT-Fault-", "MT-Reason", "MT-Host-"), _masstransit),
     Writer(
         "NServiceBus.FailedQ",

@@ -1,6 +1,5 @@
 """A consumer's queue on RabbitMQ, its dead-letter queue, and a client that decodes nothing."""
 
-import socket
 import struct
 from contextlib import closing, suppress
 from uuid import uuid4
@@ -119,8 +118,6 @@ class Rabbit:
             ("big", string(b"x" * 100_000)),
             ("nul\x00", string(b"\x00")),
             ("rdq.queue", string(b"other")),
-            ("twice", string(b"1")),
-            ("twice", string(b"2")),
             ("\udcff", b"V"),
         ]
         return [
@@ -212,8 +209,6 @@ def rabbitmq():
 
 
 @pytest.fixture
-def driver(rabbitmq):
-    with socket.socket() as silent:
-        silent.bind(("127.0.0.1", 0))
-        with closing(Rabbit(rabbitmq, silent.getsockname()[1])) as rabbit:
-            yield rabbit
+def driver(rabbitmq, closed_port):
+    with closing(Rabbit(rabbitmq, closed_port)) as rabbit:
+        yield rabbit

@@ -12,8 +12,9 @@ from pika.exceptions import ChannelClosedByBroker
 from rdq_brokers import formats
 from rdq_brokers.adapter import Rejected, Source, Unconfirmed, Unroutable, Unsafe
 from rdq_brokers.adapters.rabbitmq import MANY_DELIVERIES, Broker, connection, publisher
-from rdq_brokers.adapters.rabbitmq.properties import string
+from rdq_brokers.adapters.rabbitmq.properties import join, string
 from rdq_brokers.letters import MARKER, Outgoing
+from rdq_brokers.silence import Silence
 from tests.brokers import rabbits
 from tests.brokers.contract import Contract, numbered
 from tests.brokers.intakes import PATIENCE
@@ -110,6 +111,14 @@ def test_properties_keep_their_bytes_in_every_type_and_where_pika_cannot_decode(
     [(_, raw, _)] = driver.take()
     # RabbitMQ sorts headers.
     assert raw == written(sorted([*EVERY_TYPE, (MARKER, b"S\x00\x00\x00\x03m/2")]))
+
+
+def test_a_repeated_header_is_kept_if_the_broker_has_kept_it(driver, adapter):
+    # It keeps only the first when it dead-letters a message itself.
+    twice = [("twice", string(b"2")), ("twice", string(b"1"))]
+    driver.publish(join(b"", twice), exchange=driver.dlx)
+    send_back(adapter(), driver)
+    assert driver.take()[0][1] == join(b"", [*twice, (MARKER, string(b"m/2"))])
 
 
 @pytest.mark.parametrize(
@@ -313,6 +322,19 @@ def test_lag_counts_what_is_held_and_a_consumer_is_the_sign_of_life(driver, adap
     assert (broker.consumer(driver.destination), broker.consumer("gone")) == (None, None)
     driver.consume(fails=False)
     assert broker.consumer(driver.destination)
+
+
+def test_the_window_begins_only_when_the_consumer_has_emptied_its_queue(driver, adapter):
+    broker, silence = adapter(), Silence(window=1)
+    driver.call("basic_qos", prefetch_count=1)
+    driver.call("basic_consume", driver.destination, lambda *_: None)  # stuck at its first
+    assert send(broker, driver.destination, *numbered(driver, range(2))) == [None] * 2
+    for now in (0, 10):
+        silence.see(now, now, broker.consumer(driver.destination))
+    assert (silence.is_listening, silence.settled(100)) == (True, None)
+    driver.take()
+    silence.see(20, 20, broker.consumer(driver.destination))
+    assert silence.settled(100) == 20
 
 
 def test_a_source_that_is_deleted_is_an_error_and_not_silence(driver, adapter):

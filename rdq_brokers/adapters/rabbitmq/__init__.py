@@ -116,7 +116,9 @@ class Broker:
             queue = self._ask("queue_declare", destination, passive=True)
         except ChannelClosedByBroker:
             return None
-        return Progress(queue.message_count) if queue.consumer_count else None
+        # An end that is never acknowledged: only an empty queue proves that a message is delivered.
+        ends = {destination: queue.message_count}
+        return Progress(queue.message_count, ends) if queue.consumer_count else None
 
     def close(self) -> None:
         self._connection.close()
