@@ -1,0 +1,133 @@
+"""Keeps the tasks that Celery gives up on, with their tracebacks, whatever its broker is::
+
+    app = Celery("shop", task_cls="rdq_brokers.celery:Task")
+    handlers = rdq_brokers.celery.handlers(app)  # for `rdq-runner run`, which runs redrives
+
+The settings `rdq_dsn` (or else RDQ_DSN) and `rdq_queue` (or else "celery") say where they go.
+"""
+
+import logging
+import os
+import re
+import time
+from functools import partial
+from typing import Any
+
+import celery
+import psycopg
+from billiard.einfo import ExceptionWithTraceback
+from celery import exceptions, states
+from celery.app.trace import build_tracer
+from celery.worker import request
+from kombu import serialization
+
+import rdq_runner
+from rdq_runner.tasks.outcomes import describe
+from rdq_runner.text import storable
+from rdq_runner.text.logs import say
+
+PAUSE_SECONDS = 1.0
+# What describes one delivery, or repeats the arguments.
+_NOT_KEPT = {"argsrepr", "kwargsrepr", "hostname", "properties", "x-death"}
+
+
+class Request(request.Request):  # type: ignore[misc]
+    """Runs in the worker's main process, which also learns of lost children and time limits.
+
+    The signal `task_failure` will not do: for those, it comes after the acknowledgement.
+    """
+
+    def on_failure(self, exc_info: Any, *arguments: Any, **options: Any) -> Any:
+        error = exc_info.exception
+        if isinstance(error, ExceptionWithTraceback):
+            error = error.exc
+        if self._is_last(error):
+            try:
+                self._hand_over(error, exc_info.traceback)
+                # rdq has it now, so a dead-letter exchange must not get it too.
+                self.acknowledge()
+            except Exception as refusal:
+                fields = {"celery_id": self.id, "error_type": type(refusal).__name__}
+                say(logging.ERROR, "failure not stored", **fields, reason=_reason(refusal))
+                if isinstance(refusal, psycopg.OperationalError) and not self.acknowledged:
+                    time.sleep(PAUSE_SECONDS)
+                    self.reject(requeue=True)
+        return super().on_failure(exc_info, *arguments, **options)
+
+    def _is_last(self, error: BaseException) -> bool:
+        """Whether Celery will not run the task again, and nobody has ended it on purpose."""
+        task = self.task
+        if isinstance(error, exceptions.WorkerLostError):
+            if getattr(task, "retry_on_worker_lost", False):
+                limit = task.max_retries
+                return limit is not None and self.request_dict.get("retries", 0) >= limit
+            return not (task.acks_late and task.reject_on_worker_lost)
+        if isinstance(error, exceptions.Reject):
+            return not (error.requeue and task.acks_late)
+        return not isinstance(error, exceptions.Retry | exceptions.Ignore | exceptions.Terminated)
+
+    def _hand_over(self, error: BaseException, stack: str) -> None:
+        body = self.message.payload
+        workflow = body if isinstance(body, dict) else body[2] or {}  # by the protocol's version
+        given = {**workflow, **self.request_dict}.items()
+        call = {name: value for name, value in given if value is not None and name not in _NOT_KEPT}
+        serializer = serialization.registry.type_to_name[self.message.content_type]
+        content_type, _, payload = serialization.dumps(call, serializer)
+        failure = describe(error)
+        dsn = self.app.conf.get("rdq_dsn") or os.environ["RDQ_DSN"]
+        rdq_runner.submit(
+            partial(psycopg.connect, dsn, connect_timeout=10),
+            self.app.conf.get("rdq_queue") or "celery",
+            _handler(self.type),
+            payload,
+            content_type=content_type,
+            headers={"celery_id": self.id, "routing_key": self.delivery_info["routing_key"] or ""},
+            # The class parks it: Celery has made its retries.
+            error={
+                "type": failure.type,
+                "message": failure.message,
+                "stack": storable.text(stack),
+                "class": "PERMANENT",
+            },
+        )
+
+
+class Task(celery.Task):  # type: ignore[misc]
+    """A base for tasks whose last failure becomes a dead letter in rdq."""
+
+    Request = Request
+
+
+def handlers(app: celery.Celery) -> rdq_runner.Handlers:
+    """Return a handler for each task of the app, which runs it in the runner as a worker would.
+
+    So a canary has real outcomes. The result is stored, and the rest of a chain goes to Celery.
+    """
+
+    def run(letter: rdq_runner.Task) -> None:
+        accepted = serialization.prepare_accept_content(app.conf.accept_content)
+        call = serialization.loads(letter.payload, letter.content_type, "binary", accept=accepted)
+        task = app.tasks[call["task"]]
+        trace = build_tracer(task.name, task, app=app)
+        # An eager task does not publish its retries, which are rdq's now.
+        ending = trace(call["id"], call["args"], call["kwargs"], {**call, "is_eager": True}).info
+        if ending and ending.state != states.IGNORED:
+            is_retry = ending.state == states.RETRY and isinstance(ending.retval.exc, Exception)
+            raise ending.retval.exc if is_retry else ending.retval
+
+    app.loader.import_default_modules()
+    result = rdq_runner.Handlers()
+    for name in sorted({_handler(n) for n, task in app.tasks.items() if isinstance(task, Task)}):
+        result.handler(name)(run)
+    return result
+
+
+def _handler(task_name: str) -> str:
+    return re.sub("[^a-z0-9._-]+", "-", task_name.lower()).lstrip("._-")[:240] or "task"
+
+
+def _reason(error: Exception) -> str | None:
+    """Only these errors are known to quote no argument of the task."""
+    if isinstance(error, psycopg.Error):
+        return error.diag.message_primary or "PostgreSQL cannot be reached"
+    return "set rdq_dsn or RDQ_DSN" if error.args == ("RDQ_DSN",) else None

@@ -1,0 +1,65 @@
+"""A Celery app for the tests. Its tasks fail until the file `fixed` is in the folder SHOP."""
+
+import os
+import signal
+import time
+from pathlib import Path
+
+from celery import Celery
+
+import rdq_brokers.celery
+
+FOLDER = Path(os.environ["SHOP"])
+app = Celery("shop", task_cls=os.environ.get("SHOP_BASE"), broker=os.environ["SHOP_BROKER"])
+app.conf.update(
+    rdq_queue="q",
+    result_backend=os.environ.get("SHOP_BACKEND"),
+    task_acks_late=True,
+    task_acks_on_failure_or_timeout=False,
+    task_default_queue=os.environ["SHOP_QUEUE"],
+    worker_enable_remote_control=False,
+)
+if dlx := os.environ.get("SHOP_DLX"):
+    route = {"exchange": os.environ["SHOP_EXCHANGE"], "exchange_type": "topic"}
+    arguments = {"routing_key": "order.paid", "queue_arguments": {"x-dead-letter-exchange": dlx}}
+    app.conf.task_queues = {os.environ["SHOP_QUEUE"]: route | arguments}
+
+
+def note(line):
+    with (FOLDER / "journal").open("a") as journal:
+        print(line, file=journal)
+
+
+@app.task(name="shop.Charge", autoretry_for=[KeyError], max_retries=1, default_retry_delay=0)
+def charge(order, currency):
+    note(f"try {order}")
+    rates = {"NOK": 2} if (FOLDER / "fixed").exists() else {}
+    return order * rates[currency]
+
+
+@app.task(name="shop.receipt")
+def receipt(amount):
+    note(f"receipt {amount}")
+
+
+@app.task(name="shop.flaky", bind=True)
+def flaky(task):
+    """Dies, and asks for one retry when it is back."""
+    if not (FOLDER / "fixed").exists():
+        raise ValueError("not yet")
+    if not task.request.retries:
+        raise task.retry(countdown=0, exc=TimeoutError("once more"))
+    raise ValueError("still not")
+
+
+@app.task(name="shop.crash")
+def crash():
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+@app.task(name="shop.hang", time_limit=0.1)
+def hang():
+    time.sleep(3600)
+
+
+handlers = rdq_brokers.celery.handlers(app)

@@ -1,0 +1,194 @@
+"""Dead letters that real frameworks wrote: Spring AMQP, and Celery on RabbitMQ and on Redis."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import celery
+import psycopg
+import pytest
+from tools.brokers.redis import Redis
+
+from tests.brokers import rabbits
+from tests.brokers.intakes import PATIENCE, Letters
+from tests.support.commands import ROOT
+from tests.support.waiting import wait_until
+from tools.brokers.java import java, running
+
+pytestmark = pytest.mark.timeout(900)
+driver, rabbitmq = rabbits.driver, rabbits.rabbitmq
+BASE = "rdq_brokers.celery:Task"
+SHOP = "tests.brokers.celery_shop"
+
+
+class Shop:
+    """A real Celery worker with a child process, and a client that knows its tasks by name."""
+
+    def __init__(self, folder: Path, dsn: str, broker: str, queue: str, **variables: str) -> None:
+        self.folder = folder
+        self.app = celery.Celery(broker=broker, backend=variables.get("BACKEND"))
+        self.app.conf.task_default_queue = queue
+        self._processes: list[subprocess.Popen] = []
+        given = {"BROKER": broker, "QUEUE": queue, **variables}
+        self._variables = {"RDQ_DSN": dsn, "SHOP": str(folder)}
+        self._variables |= {f"SHOP_{name}": value for name, value in given.items()}
+        (folder / "journal").touch()
+        quiet = ("--without-mingle", "--without-gossip", "--without-heartbeat")
+        self.start("celery", "--app", SHOP, "worker", "--concurrency=1", *quiet)
+
+    @property
+    def journal(self) -> list[str]:
+        return (self.folder / "journal").read_text().splitlines()
+
+    @property
+    def log(self) -> str:
+        return (self.folder / "shop.log").read_text()
+
+    def start(self, *command: str) -> None:
+        with (self.folder / "shop.log").open("a") as log:
+            process = subprocess.Popen(
+                [sys.executable, "-m", *command],
+                cwd=ROOT,
+                env=os.environ | self._variables,
+                stdout=log,
+                stderr=log,
+                process_group=0,
+            )
+        self._processes.append(process)
+
+    def close(self) -> None:
+        for process in self._processes:
+            os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+        self.app.close()
+        print(self.log[-5000:])  # pytest shows it if the test has failed
+
+
+def on_rabbitmq(driver, folder, dsn, **variables) -> Shop:
+    url, exchanges = driver.node.url, {"DLX": driver.dlx, "EXCHANGE": driver.exchange}
+    shop = Shop(folder, dsn, url, driver.destination, **exchanges, **variables)
+    route = {"exchange": driver.exchange, "exchange_type": "topic", "routing_key": "order.paid"}
+    shop.app.conf.task_queues = {driver.destination: {**route, "no_declare": True}}
+    return shop
+
+
+def test_spring_amqps_republisher_gives_exception_stack_and_origin(
+    driver, intake, letters, tmp_path
+):
+    driver.call("queue_bind", driver.dlq, driver.dlx, "error.#")
+    fix, log = tmp_path / "fixed", tmp_path / "spring.log"
+    plain = driver.declare(f"{driver.destination}.plain")
+    arguments = [driver.node.url, driver.dlx, str(fix), driver.destination, plain]
+    letters.alter(max_attempts=1)
+    with running([*java("frameworks"), "SpringAmqpConsumer", *arguments], log):
+        driver.publish(rabbits.encoded(message_id="1001"), b"order 1001")
+        intake(window="1 hour")
+        [letter] = letters.wait_for_dead(1)
+        assert (letter.handler, letter.error_type, letter.message) == (
+            driver.destination,
+            "java.lang.IllegalStateException",
+            "no rate for NOK",
+        )
+        assert "at SpringAmqpConsumer.charge(" in letters.history(letter.task_id)[0].stack
+
+        letters.send_back()
+        letters.wait_for("DEAD", letter.task_id, seconds=PATIENCE)
+        assert (letters.count(), letters.outcomes(letter.task_id)) == (1, ["FAILED"] * 2)
+        fix.touch()
+        letters.send_back()
+        wait_until(lambda: "charged order 1001 from order.paid" in log.read_text(), PATIENCE)
+
+        # By default it writes no stack, and so no type. The default exchange tells the queue.
+        fix.unlink()
+        driver.publish(rabbits.encoded(), b"order 1002", "", plain)
+        [letter] = letters.wait_for_dead(1)
+        assert (letter.handler, letter.message) == (plain, "no rate for NOK")
+
+
+def test_an_unchanged_celery_worker_is_a_source_and_its_retries_keep_the_marker(
+    driver, intake, letters, database, tmp_path
+):
+    letters.alter(max_attempts=1)
+    with closing(on_rabbitmq(driver, tmp_path, database)) as shop:
+        shop.app.send_task("shop.Charge", [1001], {"currency": "NOK"})
+        shop.app.send_task("shop.flaky")
+        intake(window="1 hour")
+        dead = {letter.message: letter for letter in letters.wait_for_dead(2)}
+        assert sorted(dead) == ["shop.Charge", "shop.flaky"]
+        causes = {(letter.handler, letter.error_type) for letter in dead.values()}
+        assert causes == {(driver.destination, "rejected")}
+        assert {letter.task_id.version for letter in dead.values()} == {5}
+
+        (tmp_path / "fixed").touch()
+        letters.send_back()
+        flaky = dead["shop.flaky"].task_id
+        letters.wait_for("DEAD", flaky, seconds=PATIENCE)
+        assert (letters.count(), letters.outcomes(flaky)) == (2, ["FAILED"] * 2)
+        assert "still not" in shop.log
+        wait_until(lambda: shop.journal == ["try 1001"] * 3, PATIENCE)
+
+
+def test_the_task_base_requeues_while_the_database_is_down_and_spares_the_exchange(
+    driver, own_server, tmp_path
+):
+    with psycopg.connect(own_server.dsn(), autocommit=True) as db:
+        Letters(db)
+    own_server.stop("immediate")
+    with closing(on_rabbitmq(driver, tmp_path, own_server.dsn(), BASE=BASE)) as shop:
+        shop.app.send_task("shop.flaky")
+        wait_until(lambda: "failure not stored" in shop.log, PATIENCE)
+        own_server.start()
+        with psycopg.connect(own_server.dsn(), autocommit=True) as db:
+            [letter] = Letters(db).wait_for_dead(1)
+        assert (letter.error_type, letter.message) == ("ValueError", "not yet")
+        # The worker has settled the first message when it has run the second.
+        shop.app.send_task("shop.receipt", [0])
+        wait_until(lambda: shop.journal, PATIENCE)
+        assert driver.waiting(driver.dlq) == 0
+
+
+def test_celery_on_redis_has_tracebacks_and_a_redrive_goes_on_with_the_chain(
+    letters, database, tmp_path
+):
+    letters.alter(max_attempts=1)
+    with ExitStack() as life:
+        url = life.enter_context(Redis()).url
+        shop = Shop(tmp_path, database, url, "orders", BASE=BASE, BACKEND=url)
+        life.callback(shop.close)
+        charge = shop.app.signature("shop.Charge", [1001], {"currency": "NOK"})
+        result = (charge | shop.app.signature("shop.receipt")).delay()
+        for name in ("shop.flaky", "shop.crash", "shop.hang"):
+            shop.app.send_task(name)
+        dead = {letter.handler: letter for letter in letters.wait_for_dead(4)}
+        assert {name: each.error_type.rpartition(".")[2] for name, each in dead.items()} == {
+            "shop.charge": "KeyError",
+            "shop.flaky": "ValueError",
+            "shop.crash": "WorkerLostError",
+            "shop.hang": "TimeLimitExceeded",
+        }
+        assert shop.journal == ["try 1001"] * 2
+        task_id, flaky = dead["shop.charge"].task_id, dead["shop.flaky"].task_id
+        assert "return order * rates[currency]" in letters.history(task_id)[0].stack
+        query = "select payload, headers from rdq.task where id = %s"
+        payload, headers = letters.db.execute(query, [task_id]).fetchone()
+        assert json.loads(payload)["kwargs"] == {"currency": "NOK"}
+        assert headers == {"celery_id": result.parent.id, "routing_key": "orders"}
+
+        shop.start("rdq_runner", "run", "--queue=q", f"--handlers={SHOP}:handlers")
+        letters.send_back(task_id)
+        letters.wait_for("DEAD", task_id, seconds=PATIENCE)
+        assert [attempt.error_type for attempt in letters.history(task_id)] == ["KeyError"] * 2
+        assert "return order * rates[currency]" in letters.history(task_id)[1].stack
+
+        (tmp_path / "fixed").touch()
+        letters.send_back(task_id, flaky)
+        letters.wait_for("SUCCEEDED", task_id, seconds=PATIENCE)
+        wait_until(lambda: "receipt 2002" in shop.journal, PATIENCE)
+        assert shop.app.AsyncResult(result.parent.id).result == 2002
+        letters.wait_for("DEAD", flaky, seconds=PATIENCE)
+        assert (letters.history(flaky)[1].message, letters.count()) == ("once more", 4)
+        result.forget()
