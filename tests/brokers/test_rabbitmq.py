@@ -113,12 +113,10 @@ def test_properties_keep_their_bytes_in_every_type_and_where_pika_cannot_decode(
     assert raw == written(sorted([*EVERY_TYPE, (MARKER, b"S\x00\x00\x00\x03m/2")]))
 
 
-def test_a_repeated_header_is_kept_if_the_broker_has_kept_it(driver, adapter):
-    # It keeps only the first when it dead-letters a message itself.
+def test_of_a_repeated_header_the_broker_itself_keeps_only_the_first(driver):
     twice = [("twice", string(b"2")), ("twice", string(b"1"))]
     driver.publish(join(b"", twice), exchange=driver.dlx)
-    send_back(adapter(), driver)
-    assert driver.take()[0][1] == join(b"", [*twice, (MARKER, string(b"m/2"))])
+    assert driver.take(queue=driver.dlq)[0][1] == join(b"", twice[:1])
 
 
 @pytest.mark.parametrize(

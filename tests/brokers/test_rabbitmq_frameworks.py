@@ -11,13 +11,13 @@ from pathlib import Path
 import celery
 import psycopg
 import pytest
-from tools.brokers.redis import Redis
 
 from tests.brokers import rabbits
 from tests.brokers.intakes import PATIENCE, Letters
 from tests.support.commands import ROOT
 from tests.support.waiting import wait_until
 from tools.brokers.java import java, running
+from tools.brokers.redis import Redis
 
 pytestmark = pytest.mark.timeout(900)
 driver, rabbitmq = rabbits.driver, rabbits.rabbitmq
