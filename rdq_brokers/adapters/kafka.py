@@ -66,7 +66,9 @@ PRODUCER = {
     "message.max.bytes": 100_000_000,
     "batch.size": 16_384,
 }
-GROUPS_SECONDS = 60.0  # until the groups of a destination are looked for again
+# How long the groups of a destination are remembered, and how fast they are searched at most.
+GROUPS_SECONDS = 60.0
+GROUPS_PER_SECOND = 50
 HEADERS_LOST = b"headers lost"
 NEVER_ACCEPTED = {
     KafkaError.INVALID_RECORD,
@@ -128,7 +130,7 @@ class Broker:
             except Unroutable as refusal:
                 findings.append(Finding(str(refusal)))
                 continue
-            if len(groups := self._cluster.groups(topic)) > 1:
+            if len(groups := self._cluster.readers(topic, self._cluster.groups())) > 1:
                 text = f"the groups {', '.join(groups)} all get what is returned to {topic}"
                 findings.append(Finding(f"{text}: return to a retry topic that only one reads"))
         return findings
@@ -280,12 +282,13 @@ class Broker:
         return count
 
     def _groups(self, destination: str) -> Sequence[str]:
-        if named := self._source.options["consumer_groups"]:
-            return self._cluster.groups(destination, named)
+        """Name the groups that have to be silent. The search takes a request for each group."""
         until, groups = self._found.get(destination, (0.0, []))
-        if not groups or until < time.monotonic():
-            groups = self._cluster.groups(destination)
-            self._found[destination] = (time.monotonic() + GROUPS_SECONDS, groups)
+        if until <= time.monotonic():
+            among = self._source.options["consumer_groups"] or self._cluster.groups()
+            groups = self._cluster.readers(destination, among)
+            pause = max(GROUPS_SECONDS if groups else 0, len(among) / GROUPS_PER_SECOND)
+            self._found[destination] = (time.monotonic() + pause, groups)
         return groups
 
 
@@ -293,7 +296,6 @@ class Cluster:
     """Questions about topics and groups. Each raises Unroutable if a topic is missing or barred."""
 
     def __init__(self, settings: Mapping[str, Any]) -> None:
-        self._address = settings["bootstrap.servers"]
         self._errors: deque[KafkaError] = deque(maxlen=10)
         reporting: dict[str, Any] = {**settings, "error_cb": self._errors.append}
         self._admin = AdminClient(reporting)
@@ -307,13 +309,14 @@ class Cluster:
         settings = self._answer(asked, f"the cleanup.policy of {topic}")
         return "compact" in settings["cleanup.policy"].value
 
-    def groups(self, topic: str, among: Sequence[str] = ()) -> list[str]:
-        """Name the groups that have offsets in a topic."""
-        if not among:
-            listed = self._answer(self._admin.list_consumer_groups())
-            if listed.errors:
-                raise KafkaException(listed.errors[0])
-            among = [group.group_id for group in listed.valid]
+    def groups(self) -> list[str]:
+        listed = self._answer(self._admin.list_consumer_groups())
+        if listed.errors:
+            raise KafkaException(listed.errors[0])
+        return [group.group_id for group in listed.valid]
+
+    def readers(self, topic: str, among: Sequence[str]) -> list[str]:
+        """Name those of the groups that have offsets in a topic."""
         return sorted(group for group, at in self._committed(topic, among).items() if at)
 
     def are_alive(self, groups: Sequence[str]) -> bool:
@@ -354,8 +357,7 @@ class Cluster:
             self._admin.poll(0)
             if time.monotonic() > deadline or any(e.code() in UNREACHABLE for e in self._errors):
                 causes = [e for e in self._errors if e.code() != KafkaError._ALL_BROKERS_DOWN]
-                reason = causes[-1].str() if causes else "it does not answer"
-                raise ConnectionError(f"Kafka at {self._address}: {reason}")
+                raise ConnectionError(causes[-1].str() if causes else "no broker answers")
         self._errors.clear()
         try:
             return future.result()

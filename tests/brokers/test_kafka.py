@@ -1,0 +1,408 @@
+"""Apache Kafka: the contract, its traps, and the dead letters of Spring and Kafka Connect."""
+
+import time
+from contextlib import ExitStack, closing
+from functools import partial
+
+import pytest
+from confluent_kafka import KafkaException, Producer
+
+from rdq_brokers.adapter import BATCH_LETTERS, Source, Unroutable
+from rdq_brokers.adapters.kafka import Broker
+from rdq_brokers.letters import MARKER, Message, Outgoing
+from tests.brokers.contract import Contract, numbered
+from tests.brokers.intakes import PATIENCE
+from tests.brokers.kafka_driver import PARTITIONS, KafkaDriver
+from tests.support.waiting import wait_until as wait_briefly
+from tools.brokers.java import java, running
+from tools.brokers.kafka import LOGGING, Kafka, write_properties
+
+pytestmark = pytest.mark.timeout(900)
+wait_until = partial(wait_briefly, seconds=PATIENCE)
+
+# What Java's Utils.murmur2 gives, from Kafka's own tests.
+JAVA_HASHES = {
+    b"21": -973932308,
+    b"foobar": -790332482,
+    b"a-little-bit-long-string": -985981536,
+    b"a-little-bit-longer-string": -1486304829,
+    b"lkjh234lh9fiuh90y23oiuhsafujhadof229phr9h19h89h8": -58897971,
+    b"abc": 479470107,
+}
+
+
+@pytest.fixture(scope="module")
+def kafka():
+    with Kafka() as broker:
+        yield broker
+
+
+@pytest.fixture
+def driver(kafka):
+    with closing(KafkaDriver(kafka)) as driver:
+        yield driver
+
+
+@pytest.fixture
+def adapter(driver):
+    """Connects an adapter, for what needs its calls in a certain order."""
+
+    def connect(*destinations, client=None, **options):
+        source = Source(
+            driver.source,
+            "kafka",
+            driver.kafka.address,
+            options.pop("from_", driver.source),
+            {topic: topic for topic in destinations or [driver.destination]},
+            client={"heartbeat.interval.ms": 100, **(client or {})},
+            options={name: option.default for name, option in Broker.OPTIONS.items()} | options,
+        )
+        return stack.enter_context(closing(Broker(source)))
+
+    with ExitStack() as stack:
+        yield connect
+
+
+def received(broker, count):
+    found = []
+    wait_until(lambda: found.extend(broker.receive(0.1)) or len(found) >= count)
+    return found
+
+
+def bodies(letters):
+    return sorted(letter.message.body for letter in letters)
+
+
+def wait_for_lag(broker, lag):
+    """Wait, and see that no letter comes meanwhile."""
+
+    def has_it():
+        assert broker.receive(0.05) == []
+        return broker.backlog().lag == lag
+
+    wait_until(has_it)
+
+
+def fill_every_partition(driver, body):
+    for partition in range(PARTITIONS):
+        driver.publish(driver.source, [Message(body)], partition=partition)
+
+
+def origin(letters):
+    [(headers,)] = letters.db.execute("select headers from rdq.task")
+    return tuple(headers[name] for name in ("consumer", "group", "partition", "offset"))
+
+
+def outgoing(topic, body=b"body", key=b"key"):
+    return Outgoing(Message(body, key), topic, "task/2")
+
+
+class TestContract(Contract):
+    pass
+
+
+class TestReading:
+    def test_aborted_records_are_no_letters_and_only_open_transactions_are_lag(
+        self, driver, adapter
+    ):
+        producer = Producer(driver.client | {"transactional.id": driver.source})
+        producer.init_transactions(PATIENCE)
+
+        def begin(body):
+            producer.begin_transaction()
+            driver.publish(driver.source, [Message(body)], producer, partition=0)
+
+        begin(b"aborted")
+        producer.abort_transaction(PATIENCE)
+        begin(b"committed")
+        producer.commit_transaction(PATIENCE)
+        broker = adapter()
+        letters = received(broker, 1)
+        assert bodies(letters) == [b"committed"]
+        broker.acknowledge(letters)
+        wait_for_lag(broker, 0)
+
+        begin(b"open")
+        assert (broker.receive(0.2), broker.backlog().lag) == ([], 1)
+        producer.abort_transaction(PATIENCE)
+        wait_for_lag(broker, 0)
+
+    def test_the_end_of_a_partition_acknowledges_no_letter_that_is_held(self, driver, adapter):
+        fill_every_partition(driver, b"held")
+        broker = adapter()
+        letters = received(broker, PARTITIONS)
+        for _ in range(5):
+            assert (broker.receive(0.1), broker.backlog().lag) == ([], PARTITIONS)
+        broker.close()
+        assert {letter.position for letter in received(adapter(), PARTITIONS)} == {
+            letter.position for letter in letters
+        }
+
+    def test_a_batch_ends_at_its_limit_of_letters_or_bytes(self, driver, adapter):
+        large, small = [Message(bytes(3_000_000))] * 4, [Message(b"small")] * 250
+        driver.publish(driver.source, small + large, partition=0)
+        broker, batches = adapter(), []
+        wait_until(lambda: batches.append(broker.receive(0.1)) or sum(map(len, batches)) == 254)
+        assert max(map(len, batches)) <= BATCH_LETTERS
+        assert max(sum(map(len, bodies(batch))) for batch in batches) < 10_000_000
+
+    def test_no_offset_of_a_deleted_topic_skips_letters_of_its_successor(self, driver, adapter):
+        driver.publish(driver.source, [Message(b"old")] * 3, partition=0)
+        broker = adapter()
+        broker.acknowledge(received(broker, 3))
+        wait_for_lag(broker, 0)
+        driver.publish(driver.source, [Message(b"old")], partition=0)
+        held = received(broker, 1)
+
+        driver.admin.delete_topics([driver.source])[driver.source].result()
+        wait_until(lambda: driver.source not in driver.topics())
+        driver.create(driver.source)
+        driver.publish(driver.source, [Message(b"new")] * 6, Producer(driver.client), partition=0)
+        for call in (lambda: broker.acknowledge(held), broker.backlog):
+            with pytest.raises(ConnectionError, match="deleted and created again"):
+                call()
+        broker.close()
+        assert bodies(received(adapter(), 6)) == [b"new"] * 6
+
+    def test_a_member_that_waits_for_postgresql_holds_up_no_rebalance(self, driver, adapter):
+        fill_every_partition(driver, b"before")
+        waiting = adapter(client={"max.poll.interval.ms": 3_600_000})
+        held = received(waiting, PARTITIONS)
+        waiting.keep_alive(held)
+        fill_every_partition(driver, b"during")
+
+        other, taken = adapter(), []
+        wait_until(lambda: waiting.keep_alive(held) or taken.extend(other.receive(0.1)) or taken)
+        waiting.acknowledge(held)  # some of them have passed to the other
+        other.acknowledge(taken)
+
+        def both_have_read_all():
+            for broker in (waiting, other):
+                batch = broker.receive(0.05)
+                broker.acknowledge(batch)
+                taken.extend(batch)
+            return waiting.backlog().lag == 0
+
+        wait_until(both_have_read_all)
+        assert len({letter.position for letter in held + taken}) == 2 * PARTITIONS
+
+    def test_a_member_that_is_expelled_for_not_polling_says_so_and_loses_nothing(
+        self, driver, adapter
+    ):
+        fill_every_partition(driver, b"held")
+        stalled = adapter(client={"session.timeout.ms": 1000, "max.poll.interval.ms": 1000})
+        with pytest.raises(KafkaException, match="maximum poll interval"):  # noqa: PT012
+            held = received(stalled, 1)
+            assert len(received(adapter(), PARTITIONS)) == PARTITIONS
+            wait_until(lambda: stalled.keep_alive(held))
+
+    def test_a_header_whose_name_is_not_utf_8_stops_nothing(self, driver, adapter):
+        driver.publish(driver.source, numbered(driver, range(99)), partition=0)  # makes it hot
+        driver.publish_by_hand(driver.source, b"body", b"\xff\xfe")
+        broker = adapter()
+        letter = received(broker, 100)[-1]
+        assert (letter.message.body, letter.failure.type) == (b"body", "UnreadableHeaders")
+        [result] = broker.send([Outgoing(letter.message, driver.destination, "task/2")])
+        assert isinstance(result, Unroutable)
+
+    def test_the_newer_group_protocol_works(self, driver):
+        fill_every_partition(driver, b"letter")
+        options = {name: option.default for name, option in Broker.OPTIONS.items()}
+        client, name = {"group.protocol": "consumer"}, driver.source
+        source = Source(name, "kafka", driver.kafka.address, name, client=client, options=options)
+        with closing(Broker(source)) as broker:
+            broker.acknowledge(received(broker, PARTITIONS))
+            wait_for_lag(broker, 0)
+
+    def test_a_setting_that_could_lose_letters_is_refused(self, adapter):
+        [finding] = adapter(client={"enable.auto.commit": True}).check()
+        assert finding.is_fatal
+        assert "enable.auto.commit" in finding.text
+
+    def test_the_partitions_of_a_killed_intake_pass_to_another(self, driver, intake, letters):
+        pair = [intake(), intake()]
+
+        def members():
+            [asked] = driver.admin.describe_consumer_groups([driver.source]).values()
+            group = [] if asked.exception() else asked.result().members
+            return sum(bool(member.assignment.topic_partitions) for member in group)
+
+        fill_every_partition(driver, b"while they join")
+        wait_until(lambda: members() == 2)
+        fill_every_partition(driver, b"while both read")
+        pair[0].kill()
+        fill_every_partition(driver, b"afterwards")
+        letters.wait_for_dead(3 * PARTITIONS)
+        wait_until(lambda: pair[1].metric("rdq_source_lag") == 0)
+        assert letters.count() == 3 * PARTITIONS
+
+
+class TestSending:
+    def test_a_record_returns_now_to_its_partition_or_else_to_that_of_java(
+        self, driver, intake, letters
+    ):
+        expected = {key: (hashed & 0x7FFFFFFF) % PARTITIONS for key, hashed in JAVA_HASHES.items()}
+        last_year = int(time.time() - 365 * 86_400) * 1000
+        driver.admin.delete_topics([driver.source])[driver.source].result()
+        source = driver.source = driver.create(f"{driver.source}-kept", retention_ms=-1)
+        for key, hashed in expected.items():
+            for body, partition in [(b"unknown", None), (b"gone", 7), (b"known", (hashed + 1) % 3)]:
+                driver.dead_letter([Message(body, key)], partition, timestamp=last_year)
+        began = int(time.time() * 1000)
+        intake(**{"from": source})
+        letters.wait_for_dead(3 * len(expected))
+        letters.send_back()
+        for record in driver.wait_for_records(driver.destination, 3 * len(expected)):
+            moved = record.value() == b"known"
+            assert record.partition() == (expected[record.key()] + moved) % PARTITIONS
+            assert record.timestamp()[1] >= began
+
+    def test_a_retry_topic_spares_the_other_groups(self, driver, adapter, intake, letters):
+        driver.publish(driver.destination, numbered(driver, range(1)))
+        for group in (driver.group, "shipping"):
+            driver.wait_for_records(driver.destination, 1, group)
+        [finding] = wait_until(adapter().check)
+        assert f"{driver.group}, shipping all get what is returned" in finding.text
+
+        retry = driver.create(f"{driver.destination}-retry")
+        own = [("retry_topic-attempts", b"\0\0\0\3"), ("trace", b"abc")]
+        driver.dead_letter([Message(b"body", b"key", own)], partition=1)
+        intake(return_to={driver.destination: retry}, window="1 second")
+        [letter] = letters.wait_for_dead(1)
+        letters.send_back()
+        [record] = driver.wait_for_records(retry, 1, f"{driver.group}-retry")
+        assert record.headers() == [("trace", b"abc"), (MARKER, f"{letter.task_id}/2".encode())]
+        letters.wait_for("SUCCEEDED", letter.task_id, seconds=PATIENCE)
+        assert driver.records(driver.destination, "shipping") == []
+
+    def test_a_compacted_destination_is_refused_unless_it_is_allowed(self, driver, adapter):
+        topic = driver.create(f"{driver.destination}-table", cleanup_policy="compact,delete")
+        broker = adapter(topic)
+        [finding] = broker.check()
+        assert (f"{topic} is compacted" in finding.text, finding.is_fatal) == (True, False)
+        refusal, confirmed = broker.send([outgoing(topic, b"no"), outgoing(driver.destination)])
+        assert (type(refusal), confirmed) == (Unroutable, None)
+
+        allowed = adapter(topic, allow_compacted=True)
+        assert (allowed.check(), allowed.send([outgoing(topic, b"yes")])) == ([], [None])
+        assert [record.value() for record in driver.wait_for_records(topic, 1)] == [b"yes"]
+        assert type(allowed.send([outgoing(topic, key=None)])[0]) is Unroutable
+        [finding] = adapter(from_=topic).check()
+        assert f"{topic} is compacted, which drops letters" in finding.text
+
+    def test_a_record_that_is_too_large_fails_alone(self, driver, adapter):
+        topic = driver.create(f"{driver.destination}-small", max_message_bytes=50_000)
+        sizes = [10_000] * 10 + [60_000] + [10_000] * 10
+        results = adapter(topic).send([outgoing(topic, bytes(size)) for size in sizes])
+        assert [type(result) for result in results if result] == [Unroutable]
+        assert "too large" in str(results[10])
+
+    def test_a_misspelt_topic_is_not_created(self, driver, adapter):
+        with pytest.raises(Unroutable, match="cannot find the topic odrers-dlt"):
+            adapter(from_="odrers-dlt")
+        broker = adapter("odrers")
+        assert "cannot find the topic odrers" in broker.check()[0].text
+        assert type(broker.send([outgoing("odrers")])[0]) is Unroutable
+        assert broker.consumer("odrers") is None
+        driver.publish("made-by-a-producer", [Message(b"the broker would have created them")])
+        assert not {"odrers", "odrers-dlt"} & set(driver.topics())
+
+
+def test_consumers_live_while_each_group_has_members_and_are_as_far_as_the_slowest(driver, adapter):
+    topic, other = driver.destination, f"shipping-of-{driver.destination}"
+    broker, of_one = adapter(), adapter(consumer_groups=[driver.group])
+
+    def progress(of):
+        found = of.consumer(topic)
+        return found and (found.acknowledged[0], found.ends[0])
+
+    driver.publish(topic, [Message(b"first")], partition=0)
+    assert (progress(broker), progress(of_one)) == (None, None)
+    for group in (driver.group, other):
+        driver.wait_for_records(topic, 1, group)
+    wait_until(broker.check)  # both have committed
+    driver.publish(topic, [Message(b"second")], partition=0)
+    driver.wait_for_records(topic, 1)
+    wait_until(lambda: progress(of_one) == (2, 2))
+    assert progress(broker) == (1, 2)
+
+    driver.consumers.pop((topic, other)).close()
+    wait_until(lambda: progress(broker) is None)
+    assert progress(of_one) == (2, 2)
+
+
+def test_a_letter_of_spring_kafka_comes_back_through_it_and_succeeds_after_the_fix(
+    driver, intake, letters, tmp_path
+):
+    fix, log = tmp_path / "fix", tmp_path / "spring.log"
+    told = {"brokers": driver.kafka.address, "topic": driver.destination, "group": driver.group}
+    options = [f"-D{name}={value}" for name, value in (told | {"fix": fix}).items()]
+    driver.publish(driver.destination, [Message(b"order 7", b"key")], partition=2)
+    letters.alter(max_attempts=1)
+    with running([*java("frameworks"), *LOGGING, *options, "SpringKafkaConsumer"], log):
+        process = intake()
+        [letter] = letters.wait_for_dead(1)
+        assert (letter.handler, letter.error_type) == (
+            driver.destination,
+            "java.lang.IllegalStateException",
+        )
+        assert "no price for order 7" in letter.message
+
+        letters.send_back()
+        letters.wait_for("DEAD", letter.task_id, seconds=PATIENCE)
+        history = letters.history(letter.task_id)
+        assert origin(letters) == (driver.destination, driver.group, "2", "0")
+        assert (letters.count(), len(history)) == (1, 2)
+        for attempt in history:
+            assert "at SpringKafkaConsumer.charge(" in attempt.stack
+
+        assert process.stop() == 0
+        fix.touch()
+        intake(window="1 second")
+        letters.send_back()
+        letters.wait_for("SUCCEEDED", letter.task_id, seconds=PATIENCE)
+    assert log.read_text().count("charged order 7") == 1
+    assert {r.partition() for r in driver.wait_for_records(driver.destination, 3, "audit")} == {2}
+
+
+def test_a_letter_of_kafka_connect_has_its_exception_and_origin(driver, intake, letters, tmp_path):
+    worker, connector = tmp_path / "worker.properties", tmp_path / "connector.properties"
+    write_properties(
+        worker,
+        {
+            "bootstrap.servers": driver.kafka.address,
+            "listeners": "http://127.0.0.1:0",
+            "plugin.discovery": "service_load",
+            "offset.storage.file.filename": tmp_path / "offsets",
+            "key.converter": "org.apache.kafka.connect.storage.StringConverter",
+            "value.converter": "org.apache.kafka.connect.json.JsonConverter",
+            "value.converter.schemas.enable": "false",
+        },
+    )
+    write_properties(
+        connector,
+        {
+            "name": "warehouse",
+            "connector.class": "DiscardingSink",
+            "topics": driver.destination,
+            "errors.tolerance": "all",
+            "errors.deadletterqueue.topic.name": driver.source,
+            "errors.deadletterqueue.context.headers.enable": "true",
+        },
+    )
+    driver.publish(driver.destination, [Message(b"{}"), Message(b"{not json")], partition=1)
+    letters.alter(max_attempts=1)
+    main = "org.apache.kafka.connect.cli.ConnectStandalone"
+    command = [*java("kafka"), *LOGGING, main, str(worker), str(connector)]
+    with running(command, tmp_path / "connect.log"):
+        intake()
+        [letter] = letters.wait_for_dead(1)
+        letters.send_back()
+        letters.wait_for("DEAD", letter.task_id, seconds=PATIENCE)
+    assert letters.payloads() == [b"{not json"]
+    assert letter.handler == driver.destination
+    assert letter.error_type == "org.apache.kafka.connect.errors.DataException"
+    assert "Converting byte[] to Kafka Connect data failed" in letter.message
+    history = letters.history(letter.task_id)
+    assert origin(letters) == (driver.destination, "connect-warehouse", "1", "1")
+    assert ["JsonConverter.toConnectData(" in attempt.stack for attempt in history] == [True, True]
