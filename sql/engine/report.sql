@@ -307,7 +307,7 @@ begin
   -- A large array is not copied before its texts are cut.
   if pg_column_size(failures) > 262144 then
     failures := array(select rdq._clip_failure(f.failure) from unnest(failures) with ordinality as f (failure, place) order by f.place);
-  elsif array_remove(array_remove(failures, null), 'null') = '{}' then
+  elsif ('null' <> any (failures)) is not true then
     return null;
   end if;
   -- Called only for what is wrong. Calling it for each failure would take a tenth of the time of the report.
