@@ -7,11 +7,10 @@ from datetime import timedelta
 from typing import Any, Final, LiteralString
 from uuid import UUID
 
-import orjson
 import psycopg
 from psycopg.rows import BaseRowFactory, class_row, scalar_row, tuple_row
-from psycopg.types.json import Jsonb
 
+from rdq_runner.database.arrays import JsonbArray, JsonbArrayDumper, UuidArray, UuidArrayDumper
 from rdq_runner.database.queue_policies import Policy
 from rdq_runner.database.recovery import SILENT_SECONDS, Spare
 from rdq_runner.database.rows import (
@@ -24,7 +23,6 @@ from rdq_runner.database.rows import (
     Tick,
     tuple_of,
 )
-from rdq_runner.database.uuid_arrays import UuidArray, UuidArrayDumper
 from rdq_runner.text.storable import Json
 
 SUBMIT: Final = """
@@ -116,6 +114,7 @@ class Functions:
         self._connection = connection
         self._cursors: dict[str, psycopg.Cursor[Any]] = {}
         connection.adapters.register_dumper(UuidArray, UuidArrayDumper)
+        connection.adapters.register_dumper(JsonbArray, JsonbArrayDumper)
 
     def _rows(
         self,
@@ -246,13 +245,10 @@ class Functions:
               queues => null, runner => null, max_tasks => 0
             )
             """,
-            # The array is sent as binary. As text, each quote is escaped, which takes twenty times
-            # as long. None becomes JSON's null, because psycopg would send an array of SQL nulls
-            # alone as text, whose meaning depends on the setting array_nulls.
             [
                 UuidArray(task_ids),
                 UuidArray(claim_tokens),
-                [Jsonb(f, dumps=orjson.dumps) for f in failures] if any(failures) else None,
+                JsonbArray(failures) if any(failures) else None,
             ],
             tuple_of(ReportResult),
         )

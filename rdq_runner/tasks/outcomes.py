@@ -150,7 +150,7 @@ class Release:
     warning: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # a frozen one takes five times as long to create
 class Failure:
     """The attempt failed. PostgreSQL can store every field; `retry_after` is in seconds."""
 

@@ -1,7 +1,8 @@
 """Formats an exception as Python does, except for the marks that point at a part of a line.
 
 To place these marks, `traceback` parses each source line again. With it, a failed attempt takes
-about three times as much of a runner's CPU time.
+about three times as much of a runner's CPU time. The frames in which the runner calls a handler are
+left out too: they would be the same in every stack, and stored with each.
 """
 
 import linecache
@@ -17,9 +18,12 @@ _BEGINNING: Final = "Traceback (most recent call last):\n"
 # Like Python, show this many equal lines in a row, and count the others.
 _REPEATS: Final = 3
 _MOST_KEPT: Final = 500
+_CALLERS: Final = ("rdq_runner.tasks.attempts", "rdq_runner.tasks.calls")
+# Of these, Python prints more than the message: the members, the bad line or a suggestion.
+_ELABORATE: Final = (BaseExceptionGroup, SyntaxError, NameError, AttributeError, ImportError)
 
 _kept: dict[tuple[int, ...], tuple[str, list[CodeType]]] = {}
-"""Formatted tracebacks, by the id of the code and the line number of each frame.
+"""Formatted tracebacks, by the id of the code and the instruction of each frame.
 
 The code objects are kept too, because another object could get the id of one that is gone.
 """
@@ -30,19 +34,33 @@ def stack(error: BaseException) -> str:
 
     :raises Exception: what the exception's own code raises.
     """
+    last = _only_line(error)
+    if last is None:
+        return _in_full(error)
+    frames = _frames(error.__traceback__)
+    return storable.without_middle(f"{_BEGINNING}{frames}{last}" if frames else last)
+
+
+def _only_line(error: BaseException) -> str | None:
+    """Return the type and the message, storable, or None if Python would print more than that."""
+    kind = type(error)
+    is_chained = error.__cause__ is not None or error.__context__ is not None
+    if is_chained or issubclass(kind, _ELABORATE) or hasattr(error, "__notes__"):
+        return None
+    try:
+        module = "" if kind.__module__ in ("builtins", "__main__") else kind.__module__ + "."
+        message = str(error)
+    except BaseException:  # `traceback` has words for what cannot be read
+        return None
+    return storable.text(f"{module}{kind.__qualname__}{': ' if message else ''}{message}\n")
+
+
+def _in_full(error: BaseException) -> str:
+    """Let `traceback` describe and combine exceptions, with the frames that we have formatted."""
     # With limit=0, this describes everything but the frames.
     described = TracebackException(
         type(error), error, error.__traceback__, limit=0, lookup_lines=False, compact=True
     )
-    if described.__cause__ or described.__context__ or described.exceptions:
-        return _with_others(described, error)
-    frames = _frames(error.__traceback__)
-    last = storable.joined([*described.format_exception_only()])
-    return storable.without_middle(f"{_BEGINNING}{frames}{last}" if frames else last)
-
-
-def _with_others(described: TracebackException, error: BaseException) -> str:
-    """Let `traceback` combine several exceptions, each with the frames that we have formatted."""
     todo: list[tuple[TracebackException | None, Any]] = [(described, error)]
     while todo:
         part, its_error = todo.pop()
@@ -73,16 +91,18 @@ class _Frames(StackSummary):
 def _frames(traceback: TracebackType | None) -> str:
     """Return the formatted frames of a traceback, storable."""
     # This loop runs for each failure of a retry storm, and walk_tb takes twice as long.
+    # The instruction stands for its line, whose number Python would have to look up.
     key: list[int] = []
     part = traceback
     while part:
-        key += (id(part.tb_frame.f_code), part.tb_lineno)
+        key += (id(part.tb_frame.f_code), part.tb_lasti)
         part = part.tb_next
     kept = _kept.get(tuple(key))
     if kept:
         return kept[0]
     frames = [*walk_tb(traceback)]
-    text = storable.joined([*_folded([_line(frame, number) for frame, number in frames])])
+    shown = [at for at in frames if at[0].f_globals.get("__name__") not in _CALLERS] or frames
+    text = storable.joined([*_folded([_line(frame, number) for frame, number in shown])])
     if len(_kept) >= _MOST_KEPT:
         _kept.clear()
     if len(text) <= storable.STACK_BYTES:

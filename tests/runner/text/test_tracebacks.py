@@ -7,6 +7,7 @@ from functools import partial
 
 import pytest
 
+from rdq_runner.tasks.calls import call
 from rdq_runner.tasks.outcomes import describe
 from rdq_runner.text import storable, tracebacks
 
@@ -166,6 +167,11 @@ def test_the_mark_of_bad_syntax_is_kept() -> None:
 
 def test_an_exception_that_was_never_raised_has_no_frames() -> None:
     assert tracebacks.stack(ValueError("alone")) == "ValueError: alone\n"
+
+
+def test_the_frame_that_calls_a_handler_is_left_out() -> None:
+    stack = tracebacks.stack(caught(partial(call, without_message)))
+    assert re.findall(r", in (\w+)", stack) == ["caught", "without_message"]
 
 
 def test_stacks_that_differ_in_one_line_number_are_distinguished() -> None:
