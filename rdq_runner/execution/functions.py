@@ -15,7 +15,7 @@ from rdq_runner.execution.transactions import Transactions
 from rdq_runner.tasks.attempts import attempt, version_mismatch
 from rdq_runner.tasks.executors import Finish
 from rdq_runner.tasks.handlers import Handlers, Registration
-from rdq_runner.tasks.leases import Lease
+from rdq_runner.tasks.leases import Lease, by_handler
 from rdq_runner.tasks.outcomes import Outcome, describe
 from rdq_runner.tasks.shortages import NO_THREAD, handed_back
 
@@ -71,19 +71,18 @@ class FunctionExecutor:
         """Start attempts and return at once."""
         calls: list[tuple[Lease, Call]] = []
         coroutines: list[Attempt] = []
-        for lease in leases:
-            handler = self._handlers.registration(lease.claim.handler)
-            policy = self._policies.of(lease.claim.queue)
+        for (queue, name), group in by_handler(leases):
+            handler = self._handlers.registration(name)
+            policy = self._policies.of(queue)
             timeout = policy.handler_timeout if handler.timeout is None else handler.timeout
-            if policy.on_version_mismatch == "dead" and (
-                mismatch := version_mismatch(handler, lease.task)
-            ):
-                self._finish(lease, mismatch)
-            elif handler.is_async:
-                coroutines.append(Attempt(handler, lease, timeout))
-            else:
-                body = self._body(handler)
-                calls.append((lease, partial(self._attempt, body, handler, lease, timeout)))
+            is_strict, body = policy.on_version_mismatch == "dead", self._body(handler)
+            for lease in group:
+                if is_strict and (mismatch := version_mismatch(handler, lease.task)):
+                    self._finish(lease, mismatch)
+                elif handler.is_async:
+                    coroutines.append(Attempt(handler, lease, timeout))
+                else:
+                    calls.append((lease, partial(self._attempt, body, handler, lease, timeout)))
         if calls:
             started = self._threads.run([call for _, call in calls])
             for lease, _ in calls[started:]:

@@ -11,12 +11,13 @@ from dataclasses import dataclass
 from functools import cache, partial
 from typing import Final, get_args
 
-from prometheus_client import CollectorRegistry, Counter, Histogram
+from prometheus_client import CollectorRegistry, Counter
 from prometheus_client.registry import Collector
 
 from rdq_runner.database.enumerations import DEAD_REASONS
 from rdq_runner.database.rows import Tick
-from rdq_runner.tasks.leases import Lease
+from rdq_runner.monitoring.histograms import BatchHistogram, Observe
+from rdq_runner.tasks.leases import Lease, by_handler
 from rdq_runner.tasks.outcomes import ErrorClass
 
 # Producers choose the names of handlers, and every name costs memory here and in Prometheus.
@@ -89,8 +90,8 @@ class Metrics:
         self.show(counter := Counter(name, text, labels, registry=None))
         return counter
 
-    def _histogram(self, name: str, text: str) -> Histogram:
-        self.show(histogram := Histogram(name, text, _PAIR, buckets=_SECONDS, registry=None))
+    def _histogram(self, name: str, text: str) -> BatchHistogram:
+        self.show(histogram := BatchHistogram(name, text, _PAIR, _SECONDS))
         return histogram
 
     def show(self, collector: Collector) -> None:
@@ -112,18 +113,17 @@ class Metrics:
 
     def claimed(self, leases: Iterable[Lease]) -> None:
         """Count claimed tasks."""
-        for lease in leases:
-            claim = lease.claim
-            self._pair(claim.queue, claim.handler).claim_latency.observe(claim.waited_seconds)
+        for names, group in by_handler(leases):
+            self._pair(*names).claim_latency([lease.claim.waited_seconds for lease in group])
 
     def succeeded(self, leases: Iterable[Lease]) -> None:
         """Count attempts that succeeded, after the database has answered their report."""
-        for lease in leases:
-            pair = self._pair(lease.claim.queue, lease.claim.handler)
-            pair.duration.observe(lease.seconds)
-            pair.attempts("SUCCEEDED", "").inc()
-            if lease.claim.attempt_no > 1:
-                pair.rescued.inc()
+        for names, group in by_handler(leases):
+            pair = self._pair(*names)
+            pair.duration([lease.seconds for lease in group])
+            pair.attempts("SUCCEEDED", "").inc(len(group))
+            if rescued := [lease for lease in group if lease.claim.attempt_no > 1]:
+                pair.rescued.inc(len(rescued))
 
     def ended(
         self,
@@ -142,7 +142,7 @@ class Metrics:
         claim = lease.claim
         pair = self._pair(claim.queue, claim.handler)
         if outcome != "RELEASED":
-            pair.duration.observe(lease.seconds)
+            pair.duration([lease.seconds])
         if stale:
             pair.attempts("STALE", "").inc()
             return
@@ -224,8 +224,8 @@ class _Pair:
     :param dead: by reason.
     """
 
-    claim_latency: Histogram
-    duration: Histogram
+    claim_latency: Observe
+    duration: Observe
     attempts: Callable[[str, str], Counter]
     dead: Callable[[str], Counter]
     retries: Counter

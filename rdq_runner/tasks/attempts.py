@@ -42,7 +42,10 @@ class VersionMismatch(Exception):
 def attempt(handler: Registration, task: Task) -> Outcome:
     """Run a plain handler once. Any exception is a failure, even SystemExit."""
     try:
-        with hooks.enter(handler.hooks, task):
+        if handler.hooks:
+            with hooks.enter(handler.hooks, task):
+                call(handler.function, task)
+        else:
             call(handler.function, task)
     except BaseException as error:
         return outcome_of(error, handler, task)
@@ -52,7 +55,10 @@ def attempt(handler: Registration, task: Task) -> Outcome:
 async def attempt_async(handler: Registration, task: Task) -> Outcome:
     """Run an async handler once. Any exception is a failure, even CancelledError."""
     try:
-        async with await hooks.enter_async(handler.hooks, task):
+        if handler.hooks:
+            async with await hooks.enter_async(handler.hooks, task):
+                await call_async(handler.function, task)
+        else:
             await call_async(handler.function, task)
     except BaseException as error:
         return outcome_of(error, handler, task)

@@ -12,6 +12,17 @@ from functools import partial, update_wrapper
 
 from rdq_runner.text.logs import say
 
+# How many forks have led to this process. Asking for its id would be two system calls an attempt.
+_forks = 0
+
+
+def _count_fork() -> None:
+    global _forks
+    _forks += 1
+
+
+os.register_at_fork(after_in_child=_count_fork)
+
 
 class Fence:
     """A block that only the process which entered it can leave. A fork ends there.
@@ -21,10 +32,10 @@ class Fence:
     """
 
     def __enter__(self) -> None:
-        self._pid = os.getpid()
+        self._forks = _forks
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        if os.getpid() != self._pid:
+        if _forks != self._forks:
             _end_fork(error)
 
 
@@ -53,7 +64,7 @@ async def call_async(function: Callable[..., object], *arguments: object) -> Non
             answer = await awaited
             if answer is awaited:  # as with a pool of asyncpg
                 return
-    if _is_generator(answer):
+    if answer is not None and _is_generator(answer):
         raise _not_run(answer)
 
 

@@ -10,23 +10,18 @@ from contextlib import (
     AbstractContextManager,
     AsyncExitStack,
     ExitStack,
-    nullcontext,
 )
 from types import TracebackType
-from typing import Any, Final
+from typing import Any
 
 from rdq_runner.tasks.calls import Fence
 from rdq_runner.tasks.task import Task
 
 Hook = Callable[[Task], AbstractContextManager[object] | AbstractAsyncContextManager[object]]
 
-_NO_HOOKS: Final = nullcontext()
-
 
 def enter(hooks: Sequence[Hook], task: Task) -> AbstractContextManager[object]:
     """Enter the hooks of a plain handler; return a context manager that leaves them."""
-    if not hooks:
-        return _NO_HOOKS
     with ExitStack() as stack:
         for hook in hooks:
             with Fence():
@@ -36,8 +31,6 @@ def enter(hooks: Sequence[Hook], task: Task) -> AbstractContextManager[object]:
 
 async def enter_async(hooks: Sequence[Hook], task: Task) -> AbstractAsyncContextManager[object]:
     """Enter the hooks of an async handler; return a context manager that leaves them."""
-    if not hooks:
-        return _NO_HOOKS
     async with AsyncExitStack() as stack:
         for hook in hooks:
             with Fence():

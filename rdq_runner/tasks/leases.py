@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from itertools import islice
+from itertools import groupby, islice
 from uuid import UUID
 
 from rdq_runner.database.rows import Claim
@@ -72,6 +72,12 @@ def ids_and_tokens(leases: Iterable[Lease]) -> tuple[list[UUID], list[UUID]]:
     """Return the task ids and the claim tokens, the first two arguments of several functions."""
     claims = [lease.claim for lease in leases]
     return [claim.task_id for claim in claims], [claim.claim_token for claim in claims]
+
+
+def by_handler(leases: Iterable[Lease]) -> list[tuple[tuple[str, str], list[Lease]]]:
+    """Group neighbours by queue and handler, so that what they share is looked up once."""
+    groups = groupby(leases, lambda lease: (lease.claim.queue, lease.claim.handler))
+    return [(names, [*group]) for names, group in groups]
 
 
 class Leases:
