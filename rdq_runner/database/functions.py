@@ -10,7 +10,6 @@ from uuid import UUID
 import psycopg
 from psycopg.rows import BaseRowFactory, class_row, scalar_row, tuple_row
 
-from rdq_runner.database.arrays import JsonbArray, JsonbArrayDumper, UuidArray, UuidArrayDumper
 from rdq_runner.database.queue_policies import Policy
 from rdq_runner.database.recovery import SILENT_SECONDS, Spare
 from rdq_runner.database.rows import (
@@ -23,6 +22,7 @@ from rdq_runner.database.rows import (
     Tick,
     tuple_of,
 )
+from rdq_runner.database.uuid_arrays import JsonbArray, JsonbArrayDumper, UuidArray, UuidArrayDumper
 from rdq_runner.text.storable import Json
 
 SUBMIT: Final = """
@@ -115,6 +115,11 @@ class Functions:
         self._cursors: dict[str, psycopg.Cursor[Any]] = {}
         connection.adapters.register_dumper(UuidArray, UuidArrayDumper)
         connection.adapters.register_dumper(JsonbArray, JsonbArrayDumper)
+
+    @property
+    def connection(self) -> psycopg.Connection:
+        """For an optional package, which has statements of its own."""
+        return self._connection
 
     def _rows(
         self,
