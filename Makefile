@@ -3,6 +3,7 @@
 #   make demo            real failures, retried, buried, fixed and redriven, on a private PostgreSQL
 #   make demo-server     such a story over HTTP, with curl commands to paste; ARGS=--keep to try them
 #   make demo-partners   four causes on default settings: retries, a chat, a canary, retry now, the archive
+#   make demo-brokers    500 dead letters of RabbitMQ: their causes, a canary that halts, and the way back
 #   make demo-console    the web console, on a shop that has had a bad day
 #   make test            the core suite; ARGS="tests/runner/schema -k lock" for some of it
 #   make test-all        every test; PG=18 for another major version
@@ -24,7 +25,7 @@ NEWEST_VERSION := 3.14
 # No version of a Python package changes the tests of SQL, and the references are made with the locked versions.
 NOT_ON_MINIMUM := tests/sql tests/docs/test_reference.py
 
-.PHONY: demo demo-server demo-partners demo-console test test-all test-extended test-minimum lint lock bench docs reference rabbitmq clean
+.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-all test-extended test-minimum lint lock bench docs reference rabbitmq clean
 
 demo: .venv/demo
 	$(BIN)/python -m tools.demo $(ARGS)
@@ -34,6 +35,9 @@ demo-server: .venv/demo .venv/server
 
 demo-partners: .venv/demo .venv/server
 	$(BIN)/python -m tools.demo --partners $(ARGS)
+
+demo-brokers: .venv/demo .venv/rabbitmq rabbitmq
+	$(BIN)/python -m tools.demo --brokers $(ARGS)
 
 demo-console: .venv/demo .venv/server
 	$(BIN)/python -m tools.demo.console $(ARGS)
@@ -88,7 +92,7 @@ clean:
 	rm -rf .venv build dist .mypy_cache .pytest_cache .ruff_cache .hypothesis
 
 # A file for each extra that is installed, as old as the installation.
-$(addprefix .venv/,bench contributing demo docs server test): .venv/%: pyproject.toml requirements.lock | $(BIN)/uv
+$(addprefix .venv/,bench contributing demo docs rabbitmq server test): .venv/%: pyproject.toml requirements.lock | $(BIN)/uv
 	$(UV) pip install --python $(BIN)/python --constraints requirements.lock --editable '.[$*]'
 	touch $@
 

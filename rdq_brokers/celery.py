@@ -26,6 +26,8 @@ from rdq_runner.tasks.outcomes import describe
 from rdq_runner.text import storable
 from rdq_runner.text.logs import say
 
+__all__ = ["Task", "handlers"]
+
 PAUSE_SECONDS = 1.0
 # What describes one delivery, or repeats the arguments.
 _NOT_KEPT = {"argsrepr", "kwargsrepr", "hostname", "properties", "x-death"}

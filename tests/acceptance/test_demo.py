@@ -224,3 +224,19 @@ def test_the_story_of_five_partners_comes_true_on_default_settings(start: Start)
     assert "3 of a canary of 3 failed again: KeyError, the same cause" in demo.output
     assert demo.output.count("New cause: a task of `notify` died") == 3
     assert not demo.folder.exists()
+
+
+def test_the_story_of_rabbitmq_comes_true_in_80_columns_and_nothing_stays(
+    start: Start, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    demo = start("--brokers")
+    wait_until(lambda: list(tmp_path.glob("rdq-rabbitmq-*")), LONGEST_SECONDS)
+    assert demo.ended() == 0, demo.output
+    story = demo.output.partition("A private RabbitMQ")[2]
+    assert re.search(r"SUCCEEDED .*\| +True\n", story)
+    assert re.search(r"analytics \| +2000 \| +0\n", story)
+    assert [line for line in story.splitlines() if len(line) > 80] == []
+    assert not list(tmp_path.glob("rdq-rabbitmq-*"))
+    assert not demo.folder.exists()

@@ -1,4 +1,4 @@
-"""``python -m tools.demo [--keep] [--http | --partners]``."""
+"""``python -m tools.demo [--keep] [--http | --partners | --brokers]``."""
 
 import argparse
 import os
@@ -23,6 +23,7 @@ def main() -> int:
     story = parser.add_mutually_exclusive_group()
     story.add_argument("--http", action="store_true", help="tell the story of rdq-server instead")
     story.add_argument("--partners", action="store_true", help="tell that of five partners instead")
+    story.add_argument("--brokers", action="store_true", help="tell that of RabbitMQ instead")
     options = parser.parse_args()
     keep: bool = options.keep
     signals.take_for_ctrl_c()
@@ -61,6 +62,11 @@ def _play(server: Server, options: argparse.Namespace) -> None:
                 from tools.demo import partners
 
                 partners.play(stage)
+            elif options.brokers:
+                # Only this story needs pika.
+                from tools.demo import brokers
+
+                brokers.play(stage)
             else:
                 redrives.play(stage, failures.play(stage))
         except Exception:

@@ -1,20 +1,16 @@
 """Five partners and four causes of failure, on the default settings of a queue."""
 
 import json
-import os
-import shlex
 import subprocess
-import sys
 import time
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from typing import Final
 
-import click
 import httpx
 
 from tools.demo import screen
 from tools.demo.service import Receiver
-from tools.demo.stage import ROOT, Stage, check
+from tools.demo.stage import Stage, check
 
 ORDERS: Final = 12
 # The partner that each cause hits, and a part of its message.
@@ -79,7 +75,7 @@ def _fail(stage: Stage, console: str) -> dict[str, str]:
     stage.start_runner("shop-1", "webhooks", "alerts", release=1, module="webhooks")
     retrying = "select coalesce(sum(count), 0) from rdq.retry_groups()"
     stage.wait_until("each order was tried", lambda: stage.ask(retrying) == len(CAUSES) * ORDERS)
-    _command(stage, "retries")
+    stage.command("retries")
     groups = stage.session.execute(
         "select fingerprint, lanes, sample_message from rdq.retry_groups()"
     )
@@ -115,14 +111,14 @@ def _die(stage: Stage, chat: Receiver) -> None:
     _read_chat(stage, chat, ["new_cause"] * len(DOOMED))
     lanes = [json.loads(body)["lane"] for body in chat.received]
     check("the partners that the chat names", sorted(lanes), sorted(DOOMED))
-    _command(stage, "dlq groups")
+    stage.command("dlq groups")
 
 
 def _halt(stage: Stage, bug: str, chat: Receiver) -> str:
     """Return the id of the redrive that has halted."""
     screen.heading("3. A canary of the unfixed bug")
     begin = time.monotonic()
-    _command(stage, f"dlq redrive --fingerprint {bug} --canary 3 --fail-fast --watch --yes", 6)
+    stage.command(f"dlq redrive --fingerprint {bug} --canary 3 --fail-fast --watch --yes", 6)
     screen.note(f"that took {time.monotonic() - begin:.0f} s")
     check("the redrive", stage.ask("select state || ' ' || sent from rdq.redrives"), "HALTED 3")
     _read_chat(stage, chat, ["new_cause"] * len(DOOMED) + ["redrive_halted"], skip=len(DOOMED))
@@ -137,9 +133,9 @@ def _repair(stage: Stage, causes: dict[str, str], redrive: str, umbrella: Receiv
     umbrella.start()
     # A slow machine may have reached the end of their first backoff by now.
     if stage.ask("""select count(*) from rdq.retry_groups('{"lane": "umbrella"}')"""):
-        _command(stage, f"retry-now --fingerprint {causes['umbrella']} --per-second 20 --yes")
-    _command(stage, f"redrive resume {redrive} --yes")
-    _command(stage, f"dlq redrive --fingerprint {causes['initech']} --watch --yes")
+        stage.command(f"retry-now --fingerprint {causes['umbrella']} --per-second 20 --yes")
+    stage.command(f"redrive resume {redrive} --yes")
+    stage.command(f"dlq redrive --fingerprint {causes['initech']} --watch --yes")
     left = "select array_agg(distinct lane) from rdq.tasks where status <> 'SUCCEEDED'"
     stage.wait_until("only the orders of globex are left", lambda: stage.ask(left) == ["globex"])
 
@@ -149,9 +145,9 @@ def _put_aside(stage: Stage, gone: str) -> None:
     screen.say("globex has closed its endpoint. Its orders leave the counts, and can come back.")
     whole = "select jsonb_agg(rdq.envelope(task_id) order by task_id) from rdq.dead"
     before = stage.ask(whole)
-    _command(stage, f"dlq archive --fingerprint {gone} --reason closed --yes")
+    stage.command(f"dlq archive --fingerprint {gone} --reason closed --yes")
     check("dead letters", stage.ask("select sum(dead) from rdq.queue_stats"), 0)
-    _command(stage, f"dlq restore --fingerprint {gone} --yes")
+    stage.command(f"dlq restore --fingerprint {gone} --yes")
     check("the restored tasks", (stage.ask(whole), len(before)), (before, ORDERS))
     screen.say("They are back as they were, with their payloads and every attempt.")
 
@@ -165,38 +161,9 @@ def _read_chat(stage: Stage, chat: Receiver, kinds: list[str], skip: int = 0) ->
     check("the messages of the chat", [event["kind"] for event in events], kinds)
 
 
-def _command(stage: Stage, arguments: str, status: int = 0) -> None:
-    """Show a command, run it, and show what it prints."""
-    screen.show(screen.command(f"$ rdq-runner {arguments}"))
-    # Through a terminal, since tables in a pipe have no limit of width.
-    reader, terminal = os.openpty()
-    with _start(stage, arguments, terminal, terminal) as process:
-        os.close(terminal)
-        printed = b""
-        with suppress(OSError):  # how Linux says that the other end is closed
-            while part := os.read(reader, 4096):
-                printed += part
-        os.close(reader)
-    screen.show(click.unstyle(printed.decode()).replace("\r\n", "\n"))
-    check("its exit status", process.returncode, status)
-
-
 def _start_console(stage: Stage, life: ExitStack) -> str:
-    process = life.enter_context(_start(stage, "console", subprocess.PIPE, None))
+    process = life.enter_context(stage.start("console", subprocess.PIPE, None))
     life.callback(process.terminate)
     line = process.stdout.readline() if process.stdout else ""
     check("the console has started", "http://" in line, True)
     return line.split()[-1]
-
-
-def _start(stage: Stage, arguments: str, stdout: int, stderr: int | None) -> subprocess.Popen[str]:
-    return subprocess.Popen(
-        [sys.executable, "-m", "rdq_runner", *shlex.split(arguments)],
-        cwd=ROOT,
-        env={**stage.environment, "TERM": "dumb"},
-        stdin=subprocess.DEVNULL,
-        stdout=stdout,
-        stderr=stderr,
-        text=True,
-        process_group=stage.heir.pid,
-    )

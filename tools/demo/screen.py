@@ -37,6 +37,11 @@ def command(text: str) -> str:
     return " \\\n".join(lines)
 
 
+def folded(line: str) -> str:
+    """Give a suggested command a line of its own, if the indent has made this one too long."""
+    return line.replace(": rdq-", ":\n  rdq-") if len(INDENT + line) > WIDTH else line
+
+
 def result(columns: Sequence[str], rows: Sequence[Sequence[object]]) -> str:
     """Lay out the rows of a query: a single value by itself and whole, others as a table."""
     if len(columns) == len(rows) == 1:

@@ -1,17 +1,19 @@
 """What the demo plays on: a session in a private database, runners, a service that is down."""
 
 import os
+import shlex
 import signal
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 from uuid import UUID
 
+import click
 import psycopg
 
 from rdq_runner.schema.migrate import migrate
@@ -22,7 +24,7 @@ from tools.postgres import Server, embedded_binaries, major_version, system_bina
 ROOT = Path(__file__).parents[2]
 DATABASE = "shop"
 POLL_SECONDS = 0.05
-LONGEST_WAIT_SECONDS = 20.0
+LONGEST_WAIT_SECONDS = 90.0
 
 Process = subprocess.Popen[bytes]
 
@@ -101,6 +103,35 @@ class Stage:
         """Wait until all tasks of a handler have a status."""
         query = f"select bool_and(status = '{status}') from rdq.tasks where handler = '{handler}'"
         self.wait_until(what, lambda: bool(self.ask(query)))
+
+    def command(self, arguments: str, status: int = 0) -> None:
+        """Show a command, run it, and show what it prints."""
+        screen.show(screen.command(f"$ rdq-runner {arguments}"))
+        # Through a terminal, since tables in a pipe have no limit of width.
+        reader, terminal = os.openpty()
+        with self.start(arguments, terminal, terminal) as process:
+            os.close(terminal)
+            printed = b""
+            with suppress(OSError):  # how Linux says that the other end is closed
+                while part := os.read(reader, 4096):
+                    printed += part
+            os.close(reader)
+        lines = click.unstyle(printed.decode()).replace("\r\n", "\n").splitlines()
+        screen.show("\n".join(map(screen.folded, lines)))
+        check("its exit status", process.returncode, status)
+
+    def start(self, arguments: str, stdout: int, stderr: int | None) -> subprocess.Popen[str]:
+        """Start a command of rdq-runner, unseen."""
+        return subprocess.Popen(
+            [sys.executable, "-m", "rdq_runner", *shlex.split(arguments)],
+            cwd=ROOT,
+            env={**self.environment, "TERM": "dumb"},
+            stdin=subprocess.DEVNULL,
+            stdout=stdout,
+            stderr=stderr,
+            text=True,
+            process_group=self.heir.pid,
+        )
 
     def start_runner(
         self, name: str, *queues: str, release: int, module: str = "handlers", seen: bool = True
