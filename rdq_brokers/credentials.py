@@ -15,7 +15,7 @@ _SECRET_KEY: Final = re.compile(
     r"(pass(word|wd|phrase)?|secret|secret.access.key|token|jaas.config|key.pem|seed.str)$", re.I
 )
 # Up to the last @, since people leave / and @ in a password unescaped.
-_USER: Final = re.compile(r"(?:^|(?<=://))(?![^\s/@]*://)(\S*)@")
+_USER: Final = re.compile(r"(?:^|(?<=://))(?![^\s/@]*://)(.*)@")
 _PARAMETER: Final = re.compile(r"[?&]([^=&\s]+)=([^&\s]+)")
 _USER_IN_TEXT: Final = re.compile(r"(?<=://)[^\s/]*@")
 _SHORT: Final = 8

@@ -150,20 +150,26 @@ def _lambda(headers: Headers) -> Failure:
     return Failure(type=f"Lambda {code or 'error'}", message=text(headers.get("ErrorMessage")))
 
 
-def _rabbitmq(headers: Headers) -> Failure:
+def death_of(headers: Headers) -> Headers:
+    """Return the entry of RabbitMQ's x-death that is the failure, with the time of the newest."""
     deaths = headers.get("x-death")
     deaths = [d for d in deaths if isinstance(d, dict)] if isinstance(deaths, list) else []
     if not deaths:
-        return Failure()
+        return {}
     # The newest comes first. A message also expires in a queue that only delays its retry.
     death = next((d for d in deaths if text(d.get("reason")) != "expired"), deaths[0])
     keys = death.get("routing-keys")
-    key = text(keys[0]) if keys and isinstance(keys, list) else None
+    key = keys[0] if keys and isinstance(keys, list) else None
+    return {**death, "key": key, "time": deaths[0].get("time")}
+
+
+def _rabbitmq(headers: Headers) -> Failure:
+    death = death_of(headers)
     return Failure(
         type=text(death.get("reason")),
-        message=text(headers.get("task")) or key,  # Celery names its task
+        message=text(headers.get("task")) or text(death.get("key")),  # Celery names its task
         origin=text(death.get("queue")),
-        time=_time(deaths[0].get("time")),
+        time=_time(death.get("time")),
     )
 
 
@@ -171,7 +177,7 @@ def _rabbitmq(headers: Headers) -> Failure:
 class Writer:
     """A framework or broker that describes failures in headers.
 
-    :param sign: the header by which it is known.
+    :param sign: the headers by which it is known, with spaces between them.
     :param own: the beginnings of its headers. They are not sent back, or they would pile up.
     :param broker: the only broker on which the sign means this writer.
     """
@@ -221,28 +227,31 @@ WRITERS: Final = (
         ),
         _nservicebus,
     ),
-    Writer("ErrorCode", ("ErrorCode", "ErrorMessage", "RequestID"), _lambda, "sqs"),
+    Writer(
+        "ErrorCode ErrorMessage RequestID",
+        ("ErrorCode", "ErrorMessage", "RequestID"),
+        _lambda,
+        "sqs",
+    ),
     Writer("x-death", ("x-first-death-", "x-last-death-"), _rabbitmq, "rabbitmq"),
 )
-# What a broker counts by itself, or would obey again: CC sends copies to other queues.
-_OF_BROKER: Final = {
-    "rabbitmq": re.compile("x-death|x-delivery-count|x-acquired-count|B?CC"),
-    "nats": re.compile("Nats-Expected-.*"),
-}
+# What RabbitMQ counts by itself, or would obey again: CC sends copies to other queues.
+_OF_RABBITMQ: Final = ("x-death", "x-delivery-count", "x-acquired-count", "CC", "BCC")
 
 
 @lru_cache(maxsize=256)
 def _plan(broker: str, names: tuple[str, ...]) -> tuple[Writer | None, tuple[int, ...]]:
     """Return who has written these headers, and the places of those that the message keeps."""
-    writers = [w for w in WRITERS if w.sign in names and w.broker in (None, broker)]
+    present = set(names)
+    writers = [w for w in WRITERS if present >= {*w.sign.split()} and w.broker in (None, broker)]
     if broker == "redis":
         writers = []  # an entry is never rewritten, so its fields are all its own
     own = tuple(beginning for writer in writers for beginning in writer.own)
-    pattern = _OF_BROKER.get(broker)
+    dropped = {MARKER, *(_OF_RABBITMQ if broker == "rabbitmq" else ())}
     kept = tuple(
         place
         for place, name in enumerate(names)
-        if not (name == MARKER or name.startswith(own) or (pattern and pattern.fullmatch(name)))
+        if name not in dropped and not name.startswith(own)
     )
     return next(iter(writers), None), kept
 

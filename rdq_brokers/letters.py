@@ -61,8 +61,6 @@ class Letter:
     failure: Failure | None = None
     # The broker has only the news of the failure, and no longer the message. It is never sent.
     is_gone: bool = False
-    # The position alone is the identity, since the message may be gone at the next delivery.
-    is_position_enough: bool = False
 
 
 @dataclass(slots=True)

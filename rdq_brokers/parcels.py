@@ -102,9 +102,8 @@ def _described(source: Source, letter: Letter) -> tuple[dict[str, Any], bytes]:
 def _identity(source: Source, letter: Letter, marker: str | None) -> UUID:
     if letter.position is None:
         return uuid4()
-    parts: tuple[object, ...] = (source.name, source.from_, letter.position)
-    if not letter.is_position_enough:
-        parts += (letter.time, marker, sha256(letter.message.body or b"").hexdigest())
+    digest = sha256(letter.message.body or b"").hexdigest()
+    parts = (source.name, source.from_, letter.position, letter.time, marker, digest)
     return uuid5(_NAMESPACE, ascii(parts))
 
 
@@ -154,13 +153,11 @@ def outgoing(source: Source, claim: Claim, stored: bytes | None, is_edited: bool
         raise Unroutable(f"this task is no letter from {source.broker} that can be sent") from None
     if is_gone:
         raise Unroutable(_GONE)
-    # Where the letter does not say, an operator can: by a redrive to the handler of that name.
-    consumer = _consumer(source, named) or claim.handler
-    if (destination := source.return_to.get(consumer)) is None:
+    if (destination := source.return_to.get(_consumer(source, named) or "")) is None:
         raise Unroutable(
             f"{named} is not in return_to"
             if named
-            else "the letter names no origin; redrive it to a handler that return_to names"
+            else "the letter names no origin, and return_to has more than one"
         )
     marker = f"{claim.task_id}/{claim.attempt_no}"
     return Outgoing(message, destination, marker, partition if destination == named else None)

@@ -65,8 +65,8 @@ def begin(rdq: Functions, source: Source) -> None:
         try:
             with rdq._connection.transaction():
                 rdq._connection.execute("select rdq.create_queue(%s)", [source.name])
-        except psycopg.Error as error:
-            raise error if is_outage(error) and not is_refusal(error) else missing from None
+        except psycopg.errors.InsufficientPrivilege:
+            raise missing from None
         announce(rdq, source)
 
 

@@ -42,7 +42,7 @@ class Broker:
         # No default is safe: it must exceed the longest time that a consumer works on an entry.
         "idle": Option(timedelta, is_required=True),
         "body_field": Option(str),
-        "allow_shared": Option(bool, False),
+        "allow_fan_out": Option(bool, False),
     }
 
     def __init__(self, source: Source) -> None:
@@ -148,10 +148,10 @@ class Broker:
         if (groups := self._groups(destination)) is None:
             return f"there is no stream {destination}"
         others = sorted(groups.keys() - {self._group})
-        if others and not self._source.options["allow_shared"]:
+        if others and not self._source.options["allow_fan_out"]:
             return (
                 f"other groups of {destination} would get a returned message again"
-                f" ({', '.join(others)}); set allow_shared = true if that does no harm"
+                f" ({', '.join(others)}); set allow_fan_out = true if that does no harm"
             )
         return None
 

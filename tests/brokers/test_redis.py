@@ -125,7 +125,7 @@ def adapter(driver):
         driver.server.url,
         driver.stream,
         names,
-        options=options | {"allow_shared": False},
+        options=options | {"allow_fan_out": False},
     )
     with closing(Broker(source)) as broker:
         yield broker
@@ -194,9 +194,9 @@ def test_a_stream_that_another_group_reads_gets_nothing_unless_that_is_allowed(
     [letter] = letters.wait_for_dead(1)
     letters.send_back()
     letters.wait_for("DEAD", letter.task_id)
-    assert "(shipping); set allow_shared = true" in letters.history(letter.task_id)[1].message
+    assert "(shipping); set allow_fan_out = true" in letters.history(letter.task_id)[1].message
     assert process.stop() == 0
-    intake(allow_shared=True)
+    intake(allow_fan_out=True)
     letters.send_back()
     assert len(consumed(driver, 1)) == 1
 
