@@ -6,9 +6,11 @@
 ARG BASE=python:3.13-slim-trixie
 
 FROM ${BASE} AS build
+# --build-arg EXTRAS=server,kafka adds the client of a broker, for rdq-runner intake.
+ARG EXTRAS=server
 WORKDIR /source
 COPY . .
-RUN python3 -m venv /opt/rdq && /opt/rdq/bin/pip install --no-cache-dir ".[server]"
+RUN python3 -m venv /opt/rdq && /opt/rdq/bin/pip install --no-cache-dir ".[${EXTRAS}]"
 
 FROM ${BASE}
 # A pinned version of tini would fit only one base image.

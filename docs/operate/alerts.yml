@@ -178,6 +178,26 @@ groups:
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#metrics-are-missing
           console_url: '{{ $externalLabels.rdq_console }}/doctor'
 
+      - alert: RdqSourceDown
+        expr: max by (queue) (rdq_source_up) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: 'No intake can take the dead letters of {{ $labels.queue }} from their broker.'
+          action: The log of the intake says why, and so does rdq-runner intake --check. The letters wait at the broker.
+          runbook_url: https://docs.example.com/rdq/operate/runbook.html#a-source-is-down-or-lags
+          console_url: '{{ $externalLabels.rdq_console }}/doctor'
+
+      - alert: RdqSourceLags
+        expr: max by (queue) (rdq_source_lag) > 1000
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} dead letters of {{ $labels.queue }} wait at their broker.'
+          action: Check that the database keeps up. A first start on a large backlog ends by itself.
+          runbook_url: https://docs.example.com/rdq/operate/runbook.html#a-source-is-down-or-lags
+          console_url: '{{ $externalLabels.rdq_console }}/queues/{{ $labels.queue | urlquery }}'
+
       - alert: RdqUpkeepFails
         expr: sum by (instance) (increase(rdq_upkeep_failures_total[15m])) > 0
         for: 15m

@@ -9,7 +9,9 @@ from typing import Any
 import promql_parser
 import pytest
 import yaml
+from prometheus_client import CollectorRegistry
 
+from rdq_brokers.metrics import SourceMetrics
 from tests.runner.monitoring.conftest import Watch
 from tests.support.queues import Queue
 from tests.support.runners import Hold
@@ -60,7 +62,17 @@ def scrape(exported: Scrape, request: pytest.FixtureRequest) -> Scrape:
         queue.submit("hold", **hold.payload)
         site.wait_for(1, "rdq_in_flight")
         exported.update(site.wait_for(1, "rdq_database_scrape_success"))
+        exported.update(of_an_intake())
     return exported
+
+
+def of_an_intake() -> Scrape:
+    """Return a sample of each metric that an intake adds, without a broker."""
+    registry = CollectorRegistry()
+    for metric in vars(SourceMetrics(registry)).values():
+        metric.labels(*metric._labelnames)
+    samples = [sample for family in registry.collect() for sample in family.samples]
+    return Scrape({(s.name, frozenset(s.labels.items())): s.value for s in samples})
 
 
 @pytest.mark.parametrize("expression", [*expressions()])
