@@ -1,7 +1,7 @@
 """Redis Streams: the contract, and the traps of its pending entries."""
 
 from contextlib import closing
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from uuid import uuid4
 
 import pytest
@@ -77,8 +77,8 @@ class Driver:
         reply = self.call("XREADGROUP", "GROUP", "billing", "one", "STREAMS", self.stream, ">")
         return reply[0][1] if reply else []
 
-    def give_up(self, ids):
-        self.call("XCLAIM", self.stream, "billing", "one", 0, *ids, "IDLE", 2 * HOUR_MS, "JUSTID")
+    def give_up(self, ids, hours=2):
+        self.call("XCLAIM", self.stream, "billing", "one", 0, *ids, "IDLE", hours * HOUR_MS, "JUSTID")
 
     def dead_letter(self, messages):
         ids = [self.publish(message) for message in messages]
@@ -217,6 +217,16 @@ def test_a_canary_that_comes_back_halts_its_redrive_without_a_runner(driver, int
 
     wait_until(has_halted, PATIENCE)
     assert (letters.count(), driver.call("XLEN", driver.stream)) == (50, 52)
+
+
+def test_only_a_recent_transient_failure_is_retried_unasked(driver, intake, letters):
+    letters.alter(error_rules=[{"match": "unacknowledged", "class": "TRANSIENT"}])
+    old, _ = driver.dead_letter(numbered(driver, range(2)))
+    driver.give_up([old], hours=48)
+    intake(retry_within="1 day")
+    assert [message.headers[0] for message in consumed(driver, 1)] == [("body", b'{"n": 1}')]
+    [parked] = letters.dead()
+    assert datetime.now(UTC) - parked.dead_at > timedelta(hours=47)
 
 
 def test_two_intakes_share_a_source_beside_one_that_is_down(driver, database, db, tmp_path):
