@@ -62,7 +62,7 @@ def intake(
     metrics_address: str,
     log_format: logs.LogFormat,
 ) -> None:
-    """Take dead letters from brokers, and send redriven ones back.
+    """Take dead letters from brokers, and send them back.
 
     Each table [sources.NAME] of the configuration file describes a source. Several intakes may
     share it. On SIGTERM, SIGINT or SIGHUP, the intake finishes its batches and exits.

@@ -41,7 +41,7 @@ class Abandoned(Exception):
 
 def announce(rdq: Functions, source: Source) -> None:
     """Tell the database that the source lives, and with which settings."""
-    rdq._connection.execute(
+    rdq.connection.execute(
         "select rdq.source_seen(%s, %s, %s, %s, %s)",
         [
             *(source.name, source.broker, bool(source.return_to)),
@@ -57,14 +57,14 @@ def begin(rdq: Functions, source: Source) -> None:
     """
     check_schema(rdq)
     try:
-        with needs(rdq, "worker", [source.name]), rdq._connection.transaction():
+        with needs(rdq, "worker", [source.name]), rdq.connection.transaction():
             announce(rdq, source)
     except psycopg.Error as missing:
         if missing.sqlstate != _NO_QUEUE:
             raise
         try:
-            with rdq._connection.transaction():
-                rdq._connection.execute("select rdq.create_queue(%s)", [source.name])
+            with rdq.connection.transaction():
+                rdq.connection.execute("select rdq.create_queue(%s)", [source.name])
         except psycopg.errors.InsufficientPrivilege:
             raise missing from None
         announce(rdq, source)
@@ -109,7 +109,7 @@ class Store:
         """Commit a batch; count its outcomes."""
 
         def call(rdq: Functions) -> Counter[str]:
-            rows = rdq._connection.execute(
+            rows = rdq.connection.execute(
                 """
                 select outcome, count(*)
                 from rdq.take_in(%s, %b::text::jsonb, %b::bytea[], %b::bytea[])
@@ -143,7 +143,7 @@ class Store:
 
         def call(rdq: Functions) -> dict[UUID, tuple[bytes | None, bool]]:
             query = "select task_id, origin, edited from rdq.origins(%b::uuid[], %b::uuid[])"
-            rows = rdq._connection.execute(query, _keys(claims), binary=True)
+            rows = rdq.connection.execute(query, _keys(claims), binary=True)
             return {task_id: (origin, edited) for task_id, origin, edited in rows}
 
         return self._start(call)
@@ -152,7 +152,7 @@ class Store:
         """Record the broker's confirms."""
         arguments = [*_keys([claim for claim, _ in pairs]), [o.destination for _, o in pairs]]
         query = "select count(*) from rdq.sent(%b::uuid[], %b::uuid[], %b::text[])"
-        return self._start(lambda rdq: rdq._connection.execute(query, arguments))
+        return self._start(lambda rdq: rdq.connection.execute(query, arguments))
 
     def fail(self, failures: Sequence[tuple[Claim, NotSent, str]]) -> Future[object]:
         """End the attempts that were not sent, each with its message."""
@@ -171,7 +171,7 @@ class Store:
             while True:
                 query = "select rdq.settle(%s, %s, to_timestamp(%s), %s)"
                 arguments = [self._source.name, destination, until, SETTLE_TASKS]
-                [(count,)] = rdq._connection.execute(query, arguments)
+                [(count,)] = rdq.connection.execute(query, arguments)
                 total += int(count)
                 if count < SETTLE_TASKS:
                     return total

@@ -56,7 +56,6 @@ class Broker:
         self._redis: Any = redis.Redis.from_url(source.url, **settings)
         # Replies stay lists. As a dict, an entry would lose its repeated fields.
         self._redis.response_callbacks.clear()
-        self._call: Any = self._redis.execute_command
         self._call("PING")
 
     def check(self) -> list[Finding]:
@@ -131,6 +130,9 @@ class Broker:
 
     def close(self) -> None:
         self._redis.close()
+
+    def _call(self, *words: object) -> Any:
+        return self._redis.execute_command(*words)
 
     def _idle(self, count: int, after: bytes | None = None) -> list[Any]:
         start = b"(" + after if after else "-"

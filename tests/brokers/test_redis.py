@@ -78,7 +78,9 @@ class Driver:
         return reply[0][1] if reply else []
 
     def give_up(self, ids, hours=2):
-        self.call("XCLAIM", self.stream, "billing", "one", 0, *ids, "IDLE", hours * HOUR_MS, "JUSTID")
+        self.call(
+            "XCLAIM", self.stream, "billing", "one", 0, *ids, "IDLE", hours * HOUR_MS, "JUSTID"
+        )
 
     def dead_letter(self, messages):
         ids = [self.publish(message) for message in messages]
