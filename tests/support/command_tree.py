@@ -26,6 +26,7 @@ RUNNING = (
     "dev",
     "console",
     "exporter",
+    "intake",
     "migrate",
     "apply",
     "doctor",
