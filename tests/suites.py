@@ -27,6 +27,7 @@ PATTERNS = (
     "runner/schema/test_pooler.py",
     "runner/tasks/test_lazy_annotations.py",
     "runner/tasks/test_types.py",
+    "sdks",
     "server/api/test_openapi.py",
     "server/console/test_every_page.py",
     "server/console/test_night.py",

@@ -1,0 +1,107 @@
+package rdq;
+
+import java.time.Duration;
+import java.time.Instant;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.Objects;
+import java.util.UUID;
+import java.util.function.Consumer;
+import rdq.internal.Failure;
+import rdq.internal.Json;
+import rdq.internal.Sql;
+
+/** A task that is not submitted yet, from {@link TaskType#with}. It is immutable: each option returns a copy. */
+public final class NewTask {
+  private final TaskType<?> type;
+  private final Object payload;
+  private final Map<String, String> headers;
+  private final Map<String, Object> options;
+
+  NewTask(TaskType<?> type, Object payload, Map<String, String> headers, Map<String, Object> options) {
+    this.type = type;
+    this.payload = payload;
+    this.headers = headers;
+    this.options = options;
+  }
+
+  /** Gives the task an id of your own, which makes the submit idempotent for as long as the task is kept. */
+  public NewTask id(UUID id) {
+    return set("task_id", id);
+  }
+
+  /** Submits nothing while a live task of the queue has the same key. */
+  public NewTask dedupeKey(String key) {
+    return set("dedupe_key", key);
+  }
+
+  /** Puts the task into a lane, such as a tenant, whose limits, breaker and order it shares. */
+  public NewTask lane(String lane) {
+    return set("lane", lane);
+  }
+
+  /** Sets the earliest start. */
+  public NewTask runAt(Instant time) {
+    return set("run_at", time);
+  }
+
+  /** Puts off the start, by the database's clock. With {@link #runAt} as well, the later time counts. */
+  public NewTask delay(Duration delay) {
+    return set("delay", Sql.seconds(delay));
+  }
+
+  /** Sets the deadline, in place of the queue's {@code give_up_after}. */
+  public NewTask giveUpAt(Instant time) {
+    return set("give_up_at", time);
+  }
+
+  /** Sets the budget, from 1 to 10,000, in place of the queue's. */
+  public NewTask maxAttempts(int attempts) {
+    return set("max_attempts", attempts);
+  }
+
+  /** Names the version of the handler that the task was made for. */
+  public NewTask handlerVersion(String version) {
+    return set("handler_version", version);
+  }
+
+  /** Sets the media type, which is otherwise {@code application/json} or {@code application/octet-stream}. */
+  public NewTask contentType(String contentType) {
+    return set("content_type", contentType);
+  }
+
+  /** Records the failure that made you submit this work as attempt 1, which does not use up the budget. */
+  public NewTask error(Throwable error) {
+    return set("error", Failure.of(error));
+  }
+
+  /** Adds a header. Together they may have 16 KiB, and no name may begin with {@code rdq.}. */
+  public NewTask header(String name, String value) {
+    var copy = new HashMap<>(headers);
+    copy.put(Objects.requireNonNull(name, "name"), Objects.requireNonNull(value, "value"));
+    return new NewTask(type, payload, copy, options);
+  }
+
+  private NewTask set(String option, Object value) {
+    var copy = new HashMap<>(options);
+    copy.put(option, Objects.requireNonNull(value, option));
+    return new NewTask(type, payload, headers, copy);
+  }
+
+  Encoded encode(JsonCodec codec, Consumer<Map<String, String>> tracing) {
+    var allHeaders = new HashMap<String, String>();
+    tracing.accept(allHeaders);
+    allHeaders.putAll(headers);
+    var all = new HashMap<>(options);
+    if (!allHeaders.isEmpty()) {
+      all.put("headers", allHeaders);
+    }
+    boolean raw = type.payloadType() == byte[].class;
+    String contentType = Objects.toString(all.remove("content_type"), raw ? null : "application/json");
+    return new Encoded(type, raw ? ((byte[]) payload).clone() : codec.encode(payload), contentType,
+        all.isEmpty() ? null : Json.write(all));
+  }
+
+  /** A task as the database takes it. The content type and the JSON of the options may be null. */
+  record Encoded(TaskType<?> type, byte[] payload, String contentType, String options) {}
+}

@@ -1,0 +1,259 @@
+package rdq;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.sql.Connection;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.sql.Savepoint;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.UUID;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
+import javax.sql.DataSource;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+import rdq.NewTask.Encoded;
+import rdq.internal.Failure;
+import rdq.internal.Json;
+import rdq.internal.Sql;
+
+/**
+ * Submits tasks. It is immutable and thread-safe, so an application needs one.
+ *
+ * <pre>{@code
+ * static final TaskType<Charge> CHARGE = TaskType.of("payments", "charge", Charge.class);
+ *
+ * rdq.submit(connection, CHARGE.with(new Charge(42)).lane("acme"));
+ * }</pre>
+ *
+ * <p>A method that takes a connection works in its transaction, and neither commits nor closes it. Every method throws
+ * {@link RdqException} if the database refuses the call or cannot be reached.
+ */
+public final class Rdq {
+  private static final Logger LOG = LoggerFactory.getLogger(Rdq.class);
+
+  private static final String SUBMIT = """
+      select h.task_id, h.outcome
+      from jsonb_to_record(coalesce(?::jsonb, '{}')) as o (
+        headers jsonb, run_at timestamptz, delay float8, give_up_at timestamptz, max_attempts integer, dedupe_key text,
+        handler_version text, task_id uuid, lane text, error jsonb
+      )
+      cross join rdq.hand_over(
+        ?::text, ?::text, ?::bytea, content_type => ?::text, error => coalesce(?::jsonb, o.error), headers => o.headers,
+        run_at => greatest(o.run_at, clock_timestamp() + make_interval(secs => o.delay)), give_up_at => o.give_up_at,
+        max_attempts => o.max_attempts, dedupe_key => o.dedupe_key, handler_version => o.handler_version,
+        task_id => o.task_id, lane => o.lane
+      ) h""";
+  private static final String SUBMIT_ALL = """
+      select task_id, outcome
+      from rdq.hand_over_many(?::text, ?::text[], ?::bytea[], ?::text[], (
+        select array_agg(case when o -> 'delay' is null then o else o - 'delay' || jsonb_build_object('run_at', greatest(
+          (o ->> 'run_at')::timestamptz, clock_timestamp() + make_interval(secs => (o -> 'delay')::float8)
+        )) end order by place)
+        from unnest(?::text[]::jsonb[]) with ordinality as given (o, place)
+      ))""";
+
+  private final DataSource dataSource;
+  private final JsonCodec codec;
+  private final Consumer<Map<String, String>> tracing;
+  private final Supplier<Optional<Connection>> transaction;
+
+  private Rdq(DataSource dataSource, JsonCodec codec, Consumer<Map<String, String>> tracing,
+      Supplier<Optional<Connection>> transaction) {
+    this.dataSource = Objects.requireNonNull(dataSource, "dataSource");
+    this.codec = Objects.requireNonNull(codec, "codec");
+    this.tracing = Objects.requireNonNull(tracing, "tracing");
+    this.transaction = Objects.requireNonNull(transaction, "transaction");
+  }
+
+  /** Returns a client of the database that has rdq. It does not connect yet. */
+  public static Rdq create(DataSource dataSource, JsonCodec codec) {
+    return new Rdq(dataSource, codec, headers -> {}, Optional::empty);
+  }
+
+  /**
+   * Returns a client that lets a function add headers to each task, in the submitting thread. The task's own headers
+   * win. For OpenTelemetry, give {@code headers -> propagator.inject(Context.current(), headers, Map::put)}.
+   */
+  public Rdq withTracing(Consumer<Map<String, String>> injector) {
+    return new Rdq(dataSource, codec, injector, transaction);
+  }
+
+  /** Returns a client that, when given no connection, asks your framework for that of the thread's transaction. */
+  public Rdq joining(Supplier<Optional<Connection>> currentTransaction) {
+    return new Rdq(dataSource, codec, tracing, currentTransaction);
+  }
+
+  /** Returns the codec of the payloads. */
+  public JsonCodec codec() {
+    return codec;
+  }
+
+  /** Submits a task, which exists once your transaction commits. */
+  public Submitted submit(Connection connection, NewTask task) {
+    return on(connection, submitting(encode(task), null));
+  }
+
+  /** Submits a task in the {@linkplain #joining current transaction}, or commits it at once if there is none. */
+  public Submitted submit(NewTask task) {
+    return joined(submitting(encode(task), null));
+  }
+
+  /**
+   * Submits tasks in one round trip, all or none, and answers in their order.
+   *
+   * @throws IllegalArgumentException if they are not all for one queue
+   */
+  public List<Submitted> submitAll(Connection connection, List<NewTask> tasks) {
+    return tasks.isEmpty() ? List.of() : on(connection, submitting(tasks));
+  }
+
+  /** Submits tasks of one queue, all or none, in the transaction that {@link #submit(NewTask)} would use. */
+  public List<Submitted> submitAll(List<NewTask> tasks) {
+    return tasks.isEmpty() ? List.of() : joined(submitting(tasks));
+  }
+
+  /**
+   * Submits work that has failed, with the error as its first attempt. It commits at once on a connection of its own,
+   * because the error may doom the current transaction.
+   */
+  public Submitted handOver(NewTask task, Throwable error) {
+    return alone(handingOver(encode(task), error));
+  }
+
+  /**
+   * Does some work now, and {@linkplain #handOver hands it over} only if it fails. If this returns, the work is done or
+   * stored, and a consumer may acknowledge its message. Derive the task's {@linkplain NewTask#id id} from the message,
+   * so that a redelivery makes no second task.
+   *
+   * @return the task, or nothing if the work has succeeded
+   * @throws InterruptedException if the work was interrupted; like an {@link Error}, that submits nothing
+   */
+  public Optional<Submitted> guard(NewTask task, Work work) throws InterruptedException {
+    Encoded encoded = encode(task);
+    return failureOf(work).map(error -> alone(handingOver(encoded, error)));
+  }
+
+  /**
+   * Guards work in your transaction. It runs in a savepoint, so a failure undoes its writes and leaves the transaction
+   * usable. Acknowledge the message after your commit.
+   *
+   * @return the task, or nothing if the work has succeeded
+   * @throws InterruptedException if the work was interrupted; like an {@link Error}, that submits nothing
+   */
+  public Optional<Submitted> guard(Connection connection, NewTask task, Work work) throws InterruptedException {
+    Encoded encoded = encode(task);
+    Savepoint savepoint = on(connection, c -> c.getAutoCommit() ? null : c.setSavepoint());
+    Optional<Exception> failure = failureOf(work);
+    if (savepoint != null) {
+      on(connection, c -> {
+        if (failure.isPresent()) {
+          c.rollback(savepoint);
+        }
+        c.releaseSavepoint(savepoint);
+        return null;
+      });
+    }
+    return failure.map(error -> on(connection, handingOver(encoded, error)));
+  }
+
+  /** Returns a task with its history. This needs the capability {@code viewer}, and the payload {@code inspector}. */
+  public Envelope envelope(UUID id) {
+    String json = joined(c -> Sql.query(c, row -> row.getString(1), "select rdq.envelope(?::uuid)", id).get(0));
+    return Envelope.parse(json.getBytes(UTF_8), codec);
+  }
+
+  private Encoded encode(NewTask task) {
+    return task.encode(codec, tracing);
+  }
+
+  private static Optional<Exception> failureOf(Work work) throws InterruptedException {
+    try {
+      work.run();
+      return Optional.empty();
+    } catch (InterruptedException e) {
+      throw e;
+    } catch (Exception e) {
+      return Optional.of(e);
+    }
+  }
+
+  private static Sql.Call<Connection, Submitted> handingOver(Encoded task, Throwable error) {
+    Map<String, Object> failure = Failure.of(error);
+    return connection -> {
+      Submitted submitted = submitting(task, Json.write(failure)).apply(connection);
+      // Only the type, because a message may quote the payload.
+      LOG.warn("Handed a {} over to task {} in {}", failure.get("type"), submitted.id(), task.type().queue());
+      return submitted;
+    };
+  }
+
+  private static Sql.Call<Connection, Submitted> submitting(Encoded task, String failure) {
+    return connection -> Sql.query(connection, Rdq::submitted, SUBMIT,
+        task.options(), task.type().queue(), task.type().handler(), task.payload(), task.contentType(), failure).get(0);
+  }
+
+  private Sql.Call<Connection, List<Submitted>> submitting(List<NewTask> tasks) {
+    List<Encoded> all = tasks.stream().map(this::encode).toList();
+    List<String> queues = all.stream().map(task -> task.type().queue()).distinct().toList();
+    if (queues.size() > 1) {
+      throw new IllegalArgumentException("the tasks are for the queues " + queues + "; make a call for each");
+    }
+    // Without options, the database takes a faster path.
+    boolean plain = all.stream().allMatch(task -> task.options() == null);
+    return connection -> Sql.query(connection, Rdq::submitted, SUBMIT_ALL,
+        queues.get(0),
+        all.stream().map(task -> task.type().handler()).toArray(String[]::new),
+        all.stream().map(Encoded::payload).toArray(byte[][]::new),
+        all.stream().map(Encoded::contentType).toArray(String[]::new),
+        plain ? null : all.stream().map(Encoded::options).toArray(String[]::new));
+  }
+
+  private static Submitted submitted(ResultSet row) throws SQLException {
+    String outcome = row.getString("outcome").toUpperCase(Locale.ROOT);
+    return new Submitted(row.getObject("task_id", UUID.class), Submitted.Outcome.valueOf(outcome));
+  }
+
+  private <T> T joined(Sql.Call<Connection, T> call) {
+    Optional<Connection> current = transaction.get();
+    return current.isPresent() ? on(current.get(), call) : alone(call);
+  }
+
+  private <T> T alone(Sql.Call<Connection, T> call) {
+    try (Connection connection = dataSource.getConnection()) {
+      if (connection.getAutoCommit()) {
+        return call.apply(connection);
+      }
+      try {
+        T result = call.apply(connection);
+        connection.commit();
+        return result;
+      } catch (SQLException | RuntimeException e) {
+        Sql.rollBack(connection, e);
+        throw e;
+      }
+    } catch (SQLException e) {
+      throw new RdqException(e);
+    }
+  }
+
+  private static <T> T on(Connection connection, Sql.Call<Connection, T> call) {
+    try {
+      return call.apply(connection);
+    } catch (SQLException e) {
+      throw new RdqException(e);
+    }
+  }
+
+  /** What {@code guard} tries. */
+  @FunctionalInterface
+  public interface Work {
+    /** Does the work, and throws if it fails. */
+    void run() throws Exception;
+  }
+}

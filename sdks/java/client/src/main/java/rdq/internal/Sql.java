@@ -1,0 +1,52 @@
+package rdq.internal;
+
+import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+
+/** Calls rdq's functions through JDBC. */
+public final class Sql {
+  private Sql() {}
+
+  /** Runs a query and reads all its rows. Arguments may be null, or arrays of strings or of {@code byte[]}. */
+  public static <T> List<T> query(Connection connection, Call<ResultSet, T> reader, String sql, Object... arguments)
+      throws SQLException {
+    try (PreparedStatement statement = connection.prepareStatement(sql)) {
+      for (int i = 0; i < arguments.length; i++) {
+        statement.setObject(i + 1, arguments[i]);
+      }
+      try (ResultSet rows = statement.executeQuery()) {
+        var result = new ArrayList<T>();
+        while (rows.next()) {
+          result.add(reader.apply(rows));
+        }
+        return result;
+      }
+    }
+  }
+
+  /** Rolls back after an error, without hiding that error behind another. */
+  public static void rollBack(Connection connection, Throwable error) {
+    try {
+      connection.rollback();
+    } catch (SQLException e) {
+      error.addSuppressed(e);
+    }
+  }
+
+  /** Returns a duration as {@code make_interval} takes it. */
+  public static double seconds(Duration duration) {
+    return duration.getSeconds() + duration.getNano() / 1e9;
+  }
+
+  /** A function that uses the database. */
+  @FunctionalInterface
+  public interface Call<A, R> {
+    /** Applies the function. */
+    R apply(A argument) throws SQLException;
+  }
+}

@@ -1,0 +1,151 @@
+package rdq.spring;
+
+import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Method;
+import java.lang.reflect.UndeclaredThrowableException;
+import java.util.Arrays;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.stream.IntStream;
+import javax.sql.DataSource;
+import org.springframework.aop.framework.autoproxy.AutoProxyUtils;
+import org.springframework.aop.scope.ScopedProxyUtils;
+import org.springframework.aop.support.AopUtils;
+import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.context.SmartLifecycle;
+import org.springframework.core.MethodIntrospector;
+import org.springframework.core.ResolvableType;
+import org.springframework.core.annotation.AnnotatedElementUtils;
+import org.springframework.core.annotation.AnnotationUtils;
+import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.support.TransactionTemplate;
+import org.springframework.util.ClassUtils;
+import org.springframework.util.ReflectionUtils;
+import rdq.JsonCodec;
+import rdq.TaskType;
+import rdq.worker.Handler;
+import rdq.worker.Middleware;
+import rdq.worker.Task;
+import rdq.worker.TaskContext;
+import rdq.worker.Worker;
+
+/**
+ * Runs the {@link RdqHandler} methods while the application runs, inside all beans of type {@link Middleware} in their
+ * order. Without such methods, it does nothing and takes no connection.
+ */
+public final class RdqWorker implements SmartLifecycle, SmartInitializingSingleton {
+  private final DataSource dataSource;
+  private final Worker.Builder builder;
+  private final boolean autoStartup;
+  private final ConfigurableListableBeanFactory beans;
+  private Optional<Worker> worker = Optional.empty();
+
+  RdqWorker(DataSource dataSource, JsonCodec codec, RdqProperties properties, ConfigurableListableBeanFactory beans) {
+    this.dataSource = dataSource;
+    this.beans = beans;
+    autoStartup = properties.autoStartup();
+    builder = Worker.builder(dataSource, codec);
+    Optional.ofNullable(properties.concurrency()).ifPresent(builder::concurrency);
+    Optional.ofNullable(properties.timeout()).ifPresent(builder::timeout);
+    Optional.ofNullable(properties.pollInterval()).ifPresent(builder::pollInterval);
+    Optional.ofNullable(properties.grace()).ifPresent(builder::grace);
+    Optional.ofNullable(properties.name()).ifPresent(builder::name);
+    Optional.ofNullable(properties.codeVersion()).ifPresent(builder::codeVersion);
+  }
+
+  /** For a test with {@code rdq.worker.auto-startup=false}: works until no task is running or due. */
+  public void runUntilIdle() throws InterruptedException {
+    worker.orElseThrow(() -> new IllegalStateException("no bean has a method with @RdqHandler")).runUntilIdle();
+  }
+
+  @Override
+  public void afterSingletonsInstantiated() {
+    boolean found = false;
+    for (String name : beans.getBeanNamesForType(Object.class, false, false)) {
+      Class<?> type = ScopedProxyUtils.isScopedTarget(name) ? null : AutoProxyUtils.determineTargetClass(beans, name);
+      if (type != null && AnnotationUtils.isCandidateClass(type, RdqHandler.class)) {
+        Map<Method, RdqHandler> methods = MethodIntrospector.selectMethods(type,
+            (Method method) -> AnnotatedElementUtils.findMergedAnnotation(method, RdqHandler.class));
+        methods.forEach((method, annotation) ->
+            register(beans.getBean(name), method, annotation, payloadType(method, type)));
+        found |= !methods.isEmpty();
+      }
+    }
+    if (found) {
+      beans.getBeanProvider(Middleware.class).orderedStream().forEach(builder::use);
+      worker = Optional.of(builder.build());
+    }
+  }
+
+  @Override
+  public boolean isAutoStartup() {
+    return autoStartup;
+  }
+
+  @Override
+  public void start() {
+    worker.ifPresent(Worker::start);
+  }
+
+  @Override
+  public void stop() {
+    worker.ifPresent(Worker::close);
+  }
+
+  @Override
+  public boolean isRunning() {
+    return worker.map(Worker::isRunning).orElse(false);
+  }
+
+  private static Class<?> payloadType(Method method, Class<?> bean) {
+    List<ResolvableType> payloads = IntStream.range(0, method.getParameterCount())
+        .mapToObj(index -> ResolvableType.forMethodParameter(method, index, bean))
+        .filter(type -> type.resolve() != TaskContext.class)
+        .map(type -> type.resolve() == Task.class ? type.getGeneric(0) : type)
+        .toList();
+    // A returned future would count as a success before its work is done, and a generic type would lose its arguments.
+    if (method.getReturnType() != void.class || payloads.size() != 1 || payloads.get(0).resolve() == null
+        || payloads.get(0).hasGenerics()) {
+      throw new IllegalStateException("@RdqHandler " + method.toGenericString() + " must return void, and take one payload"
+          + " or Task<payload> of a class that is not generic, and perhaps a TaskContext");
+    }
+    return ClassUtils.resolvePrimitiveIfNecessary(payloads.get(0).toClass());
+  }
+
+  private <T> void register(Object bean, Method method, RdqHandler annotation, Class<T> payloadType) {
+    // On the proxy, so that the method's other annotations apply.
+    Method invocable = AopUtils.selectInvocableMethod(method, bean.getClass());
+    ReflectionUtils.makeAccessible(invocable);
+    Handler<T> handler = (task, context) -> {
+      try {
+        invocable.invoke(bean, Arrays.stream(method.getParameterTypes())
+            .map(type -> type == Task.class ? task : type == TaskContext.class ? context : task.payload()).toArray());
+      } catch (InvocationTargetException e) {
+        ReflectionUtils.rethrowException(e.getCause());
+      }
+    };
+    var type = TaskType.of(
+        beans.resolveEmbeddedValue(annotation.queue()), beans.resolveEmbeddedValue(annotation.name()), payloadType);
+    builder.handle(type, annotation.transactional() ? inTransaction(handler) : handler);
+  }
+
+  private <T> Handler<T> inTransaction(Handler<T> handler) {
+    var template = new TransactionTemplate(beans.getBean(PlatformTransactionManager.class));
+    return (task, context) -> template.executeWithoutResult(status -> {
+      var connection = Transactions.current(dataSource).orElseThrow(() ->
+          new IllegalStateException("the primary transaction manager is not that of rdq's data source"));
+      try {
+        handler.handle(task, context);
+      } catch (RuntimeException e) {
+        throw e;
+      } catch (Exception e) {
+        throw new UndeclaredThrowableException(e);
+      }
+      // An ORM writes now, so that the lease is locked only for the commit.
+      status.flush();
+      context.complete(connection);
+    });
+  }
+}

@@ -1,0 +1,156 @@
+package tests;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.util.List;
+import java.util.Optional;
+import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
+import org.junit.jupiter.api.Test;
+import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.beans.factory.annotation.Value;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.boot.builder.SpringApplicationBuilder;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.annotation.Bean;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.transaction.annotation.Transactional;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.transaction.support.TransactionTemplate;
+import rdq.Envelope;
+import rdq.Rdq;
+import rdq.TaskType;
+import rdq.spring.RdqHandler;
+import rdq.spring.RdqTracing;
+import rdq.spring.RdqWorker;
+import rdq.worker.Middleware;
+import rdq.worker.Task;
+import rdq.worker.TaskContext;
+
+class StarterTest extends DatabaseTest {
+  private ConfigurableApplicationContext start(Class<?> beans, String... properties) {
+    return new SpringApplicationBuilder(Application.class, beans)
+        .initializers(context -> context.getBeanFactory().registerSingleton("dataSource", pool))
+        .properties("spring.main.banner-mode=off", "queue=" + queue, "ledger=" + ledger)
+        .properties(properties)
+        .run();
+  }
+
+  @Test
+  void submitsJoinTransactionalAndHandlersRunWithTheApplication() throws Exception {
+    try (var context = start(Shop.class, "rdq.worker.code-version=abc")) {
+      Shop shop = context.getBean(Shop.class);
+      assertThrows(IllegalStateException.class, () -> shop.order(charge, -1));
+      assertEquals(List.of(), tasks());
+
+      shop.order(charge, 1);
+      awaitOutcomes(tasks().get(0), "SUCCEEDED");
+      assertEquals(List.of(1), booked());
+      assertEquals(Optional.of("abc"), firstAttempt(tasks().get(0)).codeVersion());
+      assertEquals(List.of("00-trace"), shop.traces());
+
+      UUID outside = context.getBean(Rdq.class).submit(raw.with(new byte[] {2})).id();
+      awaitOutcomes(outside, "SUCCEEDED");
+      assertEquals(List.of(1, 2), booked());
+    }
+  }
+
+  @Test
+  void aTransactionalHandlerCommitsWithItsTaskOrNotAtAll() throws InterruptedException {
+    try (var context = start(Shop.class, "rdq.worker.auto-startup=false")) {
+      assertFalse(context.getBean(RdqWorker.class).isRunning());
+      List<UUID> ids = List.of(submit(1), submit(13), submit(99));
+      context.getBean(RdqWorker.class).runUntilIdle();
+      assertEquals(List.of(1), booked());
+      assertEquals(List.of(Envelope.Status.SUCCEEDED, Envelope.Status.PENDING, Envelope.Status.DEAD),
+          ids.stream().map(id -> rdq.envelope(id).status()).toList());
+      assertEquals(Optional.of("java.io.IOException"), firstAttempt(ids.get(1)).errorType());
+    }
+  }
+
+  @Test
+  void aHandOverSurvivesTheRollbackAroundItAndAProducerHasNoWorker() {
+    try (var context = start(Application.class)) {
+      assertFalse(context.getBean(RdqWorker.class).isRunning());
+      context.getBean(TransactionTemplate.class).executeWithoutResult(status -> {
+        context.getBean(Rdq.class).handOver(charge.with(new Charge(1)), new IOException());
+        status.setRollbackOnly();
+      });
+      assertEquals(1, tasks().size());
+    }
+  }
+
+  @Test
+  void aMethodThatCannotBeAHandlerStopsTheStart() {
+    var error = assertThrows(IllegalStateException.class, () -> start(Wrong.class, "logging.level.root=off").close());
+    assertTrue(error.getMessage().contains("Wrong.all"), error.getMessage());
+  }
+
+  @EnableAutoConfiguration
+  static class Application {}
+
+  static class Wrong {
+    @RdqHandler(queue = "${queue}", name = "all")
+    void all(List<Charge> charges) {}
+  }
+
+  static class Shop {
+    private static final List<String> TRACES = new CopyOnWriteArrayList<>();
+
+    @Autowired
+    private Rdq rdq;
+    @Autowired
+    private JdbcTemplate db;
+    @Value("insert into ${ledger} values (?)")
+    private String book;
+
+    @Bean
+    static RdqTracing tracing() {
+      return headers -> headers.put("traceparent", "00-trace");
+    }
+
+    @Bean
+    static Middleware middleware() {
+      TRACES.clear();
+      return (task, context, next) -> {
+        TRACES.add(task.headers().get("traceparent"));
+        next.run();
+      };
+    }
+
+    List<String> traces() {
+      return TRACES;
+    }
+
+    @Transactional
+    void order(TaskType<Charge> type, int order) {
+      rdq.submit(type.with(new Charge(order)));
+      if (order < 0) {
+        rdq.submitAll(List.of(type.with(new Charge(order))));
+        throw new IllegalStateException("no such order");
+      }
+    }
+
+    @RdqHandler(queue = "${queue}", name = "charge", transactional = true)
+    void charge(TaskContext context, Task<Charge> task) throws IOException {
+      db.update(book, task.payload().order());
+      if (task.payload().order() == 13) {
+        throw new IOException("after the write");
+      } else if (task.payload().order() == 99) {
+        CompletableFuture.runAsync(() -> db.queryForList("select rdq.cancel(?)", task.id())).join();
+      }
+    }
+
+    @Transactional
+    @RdqHandler(queue = "${queue}", name = "raw")
+    void raw(byte[] payload) {
+      assertTrue(TransactionSynchronizationManager.isActualTransactionActive());
+      db.update(book, payload[0]);
+    }
+  }
+}

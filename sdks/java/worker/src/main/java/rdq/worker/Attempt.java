@@ -1,0 +1,281 @@
+package rdq.worker;
+
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.ArrayDeque;
+import java.util.List;
+import java.util.Map;
+import java.util.Queue;
+import java.util.UUID;
+import java.util.concurrent.CancellationException;
+import javax.sql.DataSource;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+import rdq.Rdq;
+import rdq.RdqException;
+import rdq.internal.Failure;
+import rdq.internal.Sql;
+
+/**
+ * One claim of a task, known by its token: a worker may hold two of the same task, of which the older one is lost.
+ *
+ * <p>It has one outcome to report, or none if the handler's transaction has completed the task. After a timeout it has
+ * two: the timeout, which keeps the task's place in its lane, and then the handler's end, which frees that place.
+ */
+final class Attempt implements TaskContext {
+  private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
+  /** Even a long lease is renewed so often, because that is how a handler learns of an operator's cancel. */
+  private static final long LONGEST_RENEWAL = 5 * Clock.SECOND;
+  private static final Outcome CANCELLED = new Outcome.Released("the worker has stopped the handler", Duration.ZERO);
+
+  private final Task<byte[]> task;
+  private final UUID token;
+  private final long lease;
+  private final Queue<Outcome> outcomes = new ArrayDeque<>(2);
+  private volatile long renewedAt;
+  private volatile boolean cancelled;
+  private Thread thread;
+  private Connection transaction;
+  private boolean interrupted;
+  private boolean timedOut;
+  private boolean completing;
+  private boolean ended;
+
+  /** Takes the length of the lease and how much of it has passed, in nanoseconds. */
+  Attempt(Task<byte[]> task, UUID token, long lease, long passed) {
+    this.task = task;
+    this.token = token;
+    this.lease = lease;
+    this.renewedAt = Clock.now() - passed;
+  }
+
+  static String[] ids(List<Attempt> attempts) {
+    return attempts.stream().map(attempt -> attempt.task.id().toString()).toArray(String[]::new);
+  }
+
+  static String[] tokens(List<Attempt> attempts) {
+    return attempts.stream().map(attempt -> attempt.token.toString()).toArray(String[]::new);
+  }
+
+  Task<byte[]> task() {
+    return task;
+  }
+
+  long lease() {
+    return lease;
+  }
+
+  long renewAt() {
+    return renewedAt + Math.min(lease / 3, LONGEST_RENEWAL);
+  }
+
+  void renewed(long at) {
+    renewedAt = at;
+  }
+
+  /** Runs the handler in this thread, and ends the attempt whatever happens. */
+  void run(Rdq.Work handler) {
+    Outcome outcome = new Outcome.Failed(Map.of("type", "unknown", "message", "the error could not be described"));
+    try {
+      begin();
+      handler.run();
+      outcome = isCompleting() ? null : new Outcome.Succeeded();
+    } catch (Throwable error) {
+      outcome = judge(error);
+    } finally {
+      end(outcome);
+    }
+  }
+
+  /** Runs a handler in a transaction that also completes the task. */
+  <T> void runInTransaction(DataSource dataSource, TransactionalHandler<T> handler, Task<T> typed) throws Exception {
+    try (Connection connection = borrow(dataSource)) {
+      connection.setAutoCommit(false);
+      try {
+        setTransaction(connection);
+        // The handler may choose another level, as long as it does so first.
+        try (var statement = connection.createStatement()) {
+          statement.execute("set transaction isolation level read committed");
+        }
+        handler.handle(typed, this, connection);
+        complete(connection);
+        connection.commit();
+      } catch (Throwable error) {
+        Sql.rollBack(connection, error);
+        throw error;
+      } finally {
+        setTransaction(null);
+      }
+    }
+  }
+
+  @Override
+  public boolean isCancelled() {
+    // A lease that has run out unrenewed may be somebody else's by now. But its result may still count, so no interrupt.
+    if (Clock.now() > renewedAt + lease) {
+      cancelled = true;
+    }
+    return cancelled;
+  }
+
+  @Override
+  public void complete(Connection connection) {
+    try {
+      if (connection.getAutoCommit()) {
+        throw new IllegalStateException("complete needs a transaction, and the connection is in autocommit mode");
+      }
+      String sql = "select rdq.complete(?::uuid, ?::uuid)";
+      if (!beginCompleting() || !Sql.query(connection, row -> row.getBoolean(1), sql, task.id(), token).get(0)) {
+        cancelled = true;
+        throw new CancellationException("this attempt no longer holds the task");
+      }
+    } catch (SQLException e) {
+      throw new RdqException(e);
+    }
+  }
+
+  /** Asks the handler to stop. Its result still counts. */
+  void cancel() {
+    cancelled = true;
+  }
+
+  /** Makes the handler stop, as far as Java can. */
+  synchronized void interrupt() {
+    cancelled = true;
+    if (interrupted) {
+      return;
+    }
+    interrupted = true;
+    if (thread != null) {
+      thread.interrupt();
+    }
+    if (transaction != null) {
+      try {
+        // JDBC ignores interrupts.
+        transaction.abort(Runnable::run);
+      } catch (SQLException e) {
+        LOG.debug("Cannot abort the transaction of {}", task, e);
+      }
+    }
+  }
+
+  /** Notes that the lease is gone, which is no loss if this attempt has ended it. */
+  synchronized void lose() {
+    if (!ended && !completing && !interrupted) {
+      LOG.warn("Stopping {}, which was cancelled or has lost its lease", task);
+      interrupt();
+    }
+  }
+
+  /** Fails the attempt if its handler still runs, with the stack that shows where. */
+  synchronized void timeOut(Duration timeout) {
+    if (ended) {
+      return;
+    }
+    var where = new CancellationException("the handler has not ended within " + Sql.seconds(timeout) + " s");
+    where.setStackTrace(thread == null ? new StackTraceElement[0] : thread.getStackTrace());
+    Map<String, Object> failure = Failure.of(where);
+    // The type is that of every runner, so that one error rule fits all. The name keeps the stack from splitting the cause.
+    failure.putAll(Map.of("type", "rdq_runner.TimedOut", "class", "AMBIGUOUS", "cause", "timeout", "still_running", true));
+    outcomes.add(new Outcome.Failed(failure));
+    timedOut = true;
+    interrupt();
+  }
+
+  /** Gives up on a handler that still runs at the end of a shutdown. After a timeout, it keeps its place. */
+  synchronized void abandon() {
+    end(timedOut ? null : CANCELLED);
+  }
+
+  /** Ends the attempt, unless it has ended. A null outcome needs no report. */
+  synchronized void end(Outcome outcome) {
+    if (!ended && outcome != null) {
+      outcomes.add(outcome);
+    }
+    ended = true;
+    thread = null;
+  }
+
+  /** Returns what has to be reported next, or null. */
+  synchronized Outcome outcome() {
+    return outcomes.peek();
+  }
+
+  synchronized void reported() {
+    outcomes.remove();
+  }
+
+  synchronized boolean isRunning() {
+    return !ended;
+  }
+
+  synchronized boolean takesSlot() {
+    return !ended && !timedOut;
+  }
+
+  synchronized boolean isSettled() {
+    return ended && outcomes.isEmpty();
+  }
+
+  private synchronized void begin() {
+    throwIfInterrupted();
+    thread = Thread.currentThread();
+  }
+
+  private synchronized void setTransaction(Connection connection) {
+    if (connection != null) {
+      throwIfInterrupted();
+    }
+    transaction = connection;
+  }
+
+  private synchronized void throwIfInterrupted() {
+    if (interrupted) {
+      throw new CancellationException("the attempt is cancelled");
+    }
+  }
+
+  private synchronized boolean beginCompleting() {
+    completing = !interrupted;
+    return completing;
+  }
+
+  private synchronized boolean isCompleting() {
+    return completing;
+  }
+
+  private synchronized boolean isInterrupted() {
+    return interrupted;
+  }
+
+  private Outcome judge(Throwable error) {
+    List<Throwable> chain = Failure.chain(error);
+    // After an interrupt, libraries throw all kinds of exceptions, and none is the task's fault.
+    if (isInterrupted() || cancelled && chain.stream().anyMatch(CancellationException.class::isInstance)) {
+      return CANCELLED;
+    }
+    if (chain.stream().anyMatch(NoConnection.class::isInstance)) {
+      LOG.warn("Handing back {}: there is no connection for its transaction", task);
+      return new Outcome.Released("the worker had no connection for the handler", Duration.ofSeconds(10));
+    }
+    return new Outcome.Failed(Failure.of(error));
+  }
+
+  private static Connection borrow(DataSource dataSource) {
+    try {
+      return dataSource.getConnection();
+    } catch (SQLException e) {
+      throw new NoConnection(e);
+    }
+  }
+
+  /** A transactional handler could not start, which is not the task's fault. */
+  private static final class NoConnection extends RuntimeException {
+    private static final long serialVersionUID = 1;
+
+    NoConnection(SQLException cause) {
+      super(cause);
+    }
+  }
+}

@@ -1,0 +1,157 @@
+package rdq.worker;
+
+import java.net.InetAddress;
+import java.net.UnknownHostException;
+import java.sql.Array;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.time.OffsetDateTime;
+import java.util.Arrays;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.UUID;
+import java.util.stream.Collectors;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+import rdq.internal.Json;
+import rdq.internal.Sql;
+
+/** The SQL of the exchanger, with a method for each function. {@code spare} is in seconds, or null. */
+final class Calls {
+  private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
+  private static final String VERSION = "java " + Objects.toString(Calls.class.getPackage().getImplementationVersion(), "SDK");
+
+  // Spans of time come from the database, because our clock may differ.
+  private static final String EXCHANGE = """
+      select
+        task_id, claim_token, queue, handler, handler_version, payload, content_type, lane, attempt_no, attempt_count,
+        redrive_count, created_at, give_up_at, status, dead_reason, error_class, stale, claim_refused,
+        case when headers <> '{}' then array(select array[key, value] from jsonb_each_text(headers)) end as headers,
+        extract(epoch from lease_expires_at - claimed_at)::float8 as lease,
+        extract(epoch from clock_timestamp() - claimed_at)::float8 as passed
+      from rdq.exchange(
+        ?::text[]::uuid[], ?::text[]::uuid[], ?::text[]::jsonb[], ?::text[], ?::text, ?::integer,
+        code_version => ?::text, spare => make_interval(secs => ?::float8), request_id => ?::text
+      )""";
+
+  private final Session session;
+  private final Settings settings;
+  private final String[] queues;
+  private final String host = hostName();
+
+  Calls(Session session, Settings settings) {
+    this.session = session;
+    this.settings = settings;
+    this.queues = settings.queues();
+  }
+
+  static String hostName() {
+    try {
+      return InetAddress.getLocalHost().getHostName();
+    } catch (UnknownHostException e) {
+      return "unknown";
+    }
+  }
+
+  /** Reports the successes and failures of these attempts, and returns the attempts that it has claimed. */
+  List<Attempt> exchange(List<Attempt> reports, int room, Double spare, UUID request) throws SQLException {
+    String[] failures = reports.stream()
+        .map(attempt -> attempt.outcome() instanceof Outcome.Failed failed ? Json.write(failed.failure()) : null)
+        .toArray(String[]::new);
+    // With null for "all have succeeded", the database takes a faster path.
+    return session.query(Calls::answer, EXCHANGE, Attempt.ids(reports), Attempt.tokens(reports),
+        Arrays.stream(failures).allMatch(Objects::isNull) ? null : failures, queues, settings.name(), room,
+        settings.codeVersion(), spare, request.toString()).stream().filter(Objects::nonNull).toList();
+  }
+
+  /** Reports one outcome of any kind. */
+  void report(Attempt attempt, Outcome outcome) throws SQLException {
+    List<Attempt> one = List.of(attempt);
+    if (outcome instanceof Outcome.Released released) {
+      session.execute("select rdq.release(?::text[]::uuid[], ?::text[]::uuid[], ?::text, make_interval(secs => ?::float8))",
+          Attempt.ids(one), Attempt.tokens(one), released.reason(), Sql.seconds(released.delay()));
+    } else {
+      session.query(Calls::logReport, "select * from rdq.report(?::text[]::uuid[], ?::text[]::uuid[], array[?::jsonb])",
+          Attempt.ids(one), Attempt.tokens(one), outcome instanceof Outcome.Failed failed ? Json.write(failed.failure()) : null);
+    }
+  }
+
+  /** Returns the seconds until a task is due, which are negative if it is overdue, and infinite if none waits. */
+  double secondsUntilDue() throws SQLException {
+    return session.query(row -> row.getDouble(1),
+        "select coalesce(extract(epoch from rdq.next_due_at(?::text[]) - clock_timestamp())::float8, 'infinity')",
+        (Object) queues).get(0);
+  }
+
+  /** Returns the timeout of each queue that has one. */
+  Map<String, Duration> timeouts() throws SQLException {
+    return session.query(row -> Map.entry(row.getString(1), Duration.ofMillis(row.getLong(2))), """
+        select queue, ceil(extract(epoch from handler_timeout) * 1000)::bigint
+        from rdq.policies(?::text[])
+        where handler_timeout is not null""", (Object) queues)
+        .stream().collect(Collectors.toMap(Map.Entry::getKey, Map.Entry::getValue));
+  }
+
+  /** Does a step of the periodic work, and tells whether there was any. */
+  boolean tick(Double spare) throws SQLException {
+    return session.query(row -> {
+      if (row.getString("problems") != null) {
+        LOG.warn("Part of the periodic work has failed: {}", row.getString("problems"));
+      }
+      return row.getBoolean("busy");
+    }, """
+        select problems, reclaimed + given_up + redriven + purged > 0 as busy
+        from rdq.tick(spare => make_interval(secs => ?::float8))""", spare).get(0);
+  }
+
+  void runnerSeen(long inFlight, long unreported) throws SQLException {
+    session.execute("select rdq.runner_seen(?::text, ?::text, ?::text, ?::text, ?::text[], ?::integer, ?::integer, ?::integer)",
+        settings.name(), host, VERSION, settings.codeVersion(), queues, settings.concurrency(), inFlight, unreported);
+  }
+
+  void runnerGone() throws SQLException {
+    session.execute("select rdq.runner_gone(?::text)", settings.name());
+  }
+
+  /** Reads a row of an exchange. Only one with a token is a task; the others are logged, and give null. */
+  private static Attempt answer(ResultSet row) throws SQLException {
+    UUID token = row.getObject("claim_token", UUID.class);
+    if (token != null) {
+      return new Attempt(task(row), token, (long) (row.getDouble("lease") * Clock.SECOND),
+          (long) (row.getDouble("passed") * Clock.SECOND));
+    } else if (row.getString("claim_refused") != null) {
+      LOG.warn("Cannot claim: {}", row.getString("claim_refused"));
+    } else {
+      logReport(row);
+    }
+    return null;
+  }
+
+  /** Logs what has become of a report. The error is in the history, and not here, because it may quote the payload. */
+  private static Void logReport(ResultSet row) throws SQLException {
+    String id = row.getString("task_id");
+    if (row.getBoolean("stale")) {
+      LOG.debug("The report of task {} was stale", id);
+    } else if (row.getString("dead_reason") != null) {
+      LOG.warn("Task {} is a dead letter ({})", id, row.getString("dead_reason"));
+    } else if (row.getString("error_class") != null) {
+      LOG.info("Task {} has failed ({}), and will be retried", id, row.getString("error_class"));
+    }
+    return null;
+  }
+
+  private static Task<byte[]> task(ResultSet row) throws SQLException {
+    Array pairs = row.getArray("headers");
+    Map<String, String> headers = pairs == null ? Map.of() : Arrays.stream((String[][]) pairs.getArray())
+        .collect(Collectors.toUnmodifiableMap(pair -> pair[0], pair -> pair[1]));
+    return new Task<>(
+        row.getObject("task_id", UUID.class), row.getString("queue"), row.getString("handler"), row.getBytes("payload"),
+        row.getString("content_type"), headers, Optional.ofNullable(row.getString("lane")),
+        Optional.ofNullable(row.getString("handler_version")), row.getInt("attempt_no"), row.getInt("attempt_count"),
+        row.getInt("redrive_count"), row.getObject("created_at", OffsetDateTime.class).toInstant(),
+        Optional.ofNullable(row.getObject("give_up_at", OffsetDateTime.class)).map(OffsetDateTime::toInstant));
+  }
+}

@@ -1,0 +1,91 @@
+package rdq.worker;
+
+import java.time.Duration;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.ThreadFactory;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+import rdq.Rdq;
+
+/** Gives each attempt a thread and a timeout. It never uses the database, so timeouts also work in an outage. */
+final class Dispatcher implements AutoCloseable {
+  private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
+
+  private final Settings settings;
+  private final Runnable changed;
+  private final ExecutorService threads = Executors.newCachedThreadPool(daemons("rdq-handler"));
+  private final ScheduledThreadPoolExecutor timer = new ScheduledThreadPoolExecutor(1, daemons("rdq-timer"));
+
+  /** Calls {@code changed} whenever a handler has ended or timed out. */
+  Dispatcher(Settings settings, Runnable changed) {
+    this.settings = settings;
+    this.changed = changed;
+    timer.setRemoveOnCancelPolicy(true);
+  }
+
+  /** Daemons, so that a handler that never returns cannot keep the JVM from exiting. */
+  static ThreadFactory daemons(String name) {
+    var count = new AtomicInteger();
+    return work -> {
+      var thread = new Thread(work, name + "-" + count.incrementAndGet());
+      thread.setDaemon(true);
+      return thread;
+    };
+  }
+
+  /** Starts the handler, or ends the attempt if that is impossible. The timeout may be null. */
+  void start(Attempt attempt, Duration timeout) {
+    Task<byte[]> task = attempt.task();
+    Settings.Body body = settings.bodies().get(new Settings.Route(task.queue(), task.handler()));
+    if (body == null) {
+      // During a deploy, a newer worker may have it. Without the delay, we would claim the task again at once.
+      LOG.warn("Handing back {}: this worker has no such handler", task);
+      attempt.end(new Outcome.Released("no handler '" + task.handler() + "' in this worker", Duration.ofMinutes(1)));
+      return;
+    }
+    try {
+      threads.execute(() -> run(attempt, body, timeout));
+    } catch (OutOfMemoryError e) {
+      LOG.error("Handing back {}: there is no thread for it", task, e);
+      attempt.end(new Outcome.Released("the worker had no thread for the handler", Duration.ofSeconds(10)));
+    }
+  }
+
+  private void run(Attempt attempt, Settings.Body body, Duration timeout) {
+    try {
+      attempt.run(() -> {
+        Future<?> alarm = timeout == null ? null : timer.schedule(() -> {
+          attempt.timeOut(timeout);
+          changed.run();
+        }, timeout.toMillis(), TimeUnit.MILLISECONDS);
+        try {
+          from(0, attempt, body).run();
+        } finally {
+          if (alarm != null) {
+            alarm.cancel(false);
+          }
+        }
+      });
+    } finally {
+      changed.run();
+    }
+  }
+
+  /** Returns the middleware from this index on, with the handler inside. */
+  private Rdq.Work from(int index, Attempt attempt, Settings.Body body) {
+    return index == settings.middleware().size()
+        ? () -> body.run(attempt)
+        : () -> settings.middleware().get(index).around(attempt.task(), attempt, from(index + 1, attempt, body));
+  }
+
+  @Override
+  public void close() {
+    threads.shutdown();
+    timer.shutdownNow();
+  }
+}

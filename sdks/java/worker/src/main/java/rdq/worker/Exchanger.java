@@ -1,0 +1,346 @@
+package rdq.worker;
+
+import static rdq.worker.Clock.NEVER;
+import static rdq.worker.Clock.SECOND;
+import static rdq.worker.Clock.now;
+
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.UUID;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.stream.Collectors;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+import rdq.RdqException;
+
+/**
+ * The loop of a worker, from its start to the end of its shutdown. Each turn reports and claims in one round trip.
+ *
+ * <p>Any call may fail, or commit and lose its answer. Both are mended by repeating it: an outcome is kept until its
+ * report is answered, and a repeated report is merely stale; a claim keeps its request id until it has brought tasks,
+ * and a repeated claim brings the same ones.
+ */
+final class Exchanger implements Runnable {
+  /** After the grace: how long interrupted handlers have to end, and then how long the last reports may take. */
+  static final long INTERRUPT_GRACE = SECOND;
+  static final long REPORT_GRACE = 5 * SECOND;
+
+  private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
+  private static final long UPKEEP_INTERVAL = 5 * SECOND;
+  /** Submits skip their notification while workers are busy, so a busy worker looks again this soon. */
+  private static final long BUSY_POLL = SECOND / 10;
+  /** For so long after an outage, the leases that expired in it are left to their workers. */
+  private static final long SPARING = 20 * SECOND;
+  /** How many handlers may run on after their timeouts, beside the slots, before the worker claims less. */
+  private static final int MOST_HUNG = 64;
+
+  private final Settings settings;
+  private final boolean untilIdle;
+  private final Set<Attempt> held = ConcurrentHashMap.newKeySet();
+  private final Signal signal = new Signal();
+  private final AtomicBoolean notified = new AtomicBoolean();
+  private final AtomicLong graceEnd = new AtomicLong(NEVER);
+  private final Session session;
+  private final Calls calls;
+  private final Dispatcher dispatcher;
+  private final Renewer renewer;
+  private final Listener listener;
+
+  // Only the loop's thread uses the rest.
+  /** The attempts whose reports the database has refused, and when to try each again. */
+  private final Map<Attempt, Long> refused = new HashMap<>();
+  private Map<String, Duration> timeouts = Map.of();
+  private UUID request = UUID.randomUUID();
+  private boolean claimInDoubt;
+  private long claimAt;
+  private long upkeepAt;
+  private boolean cutOff;
+  private long outageBegan;
+  private long spareUntil;
+
+  Exchanger(Settings settings, boolean untilIdle) {
+    this.settings = settings;
+    this.untilIdle = untilIdle;
+    session = new Session(settings.dataSource());
+    calls = new Calls(session, settings);
+    dispatcher = new Dispatcher(settings, signal::raise);
+    renewer = new Renewer(settings, held);
+    listener = new Listener(settings, () -> {
+      notified.set(true);
+      signal.raise();
+    });
+  }
+
+  /** Fails while somebody is there to read the error: for a missing schema, queue or right, or a wrong login. */
+  void check() {
+    try {
+      timeouts = calls.timeouts();
+    } catch (SQLException e) {
+      if (untilIdle || session.isConnected() || String.valueOf(e.getSQLState()).matches("28.*|3D000")) {
+        session.close();
+        throw new RdqException(e);
+      }
+      noteOutage();
+    }
+  }
+
+  /** Begins the shutdown. Any thread may call this. */
+  void stop() {
+    graceEnd.compareAndSet(NEVER, now() + settings.grace().toNanos());
+    held.forEach(Attempt::cancel);
+    signal.raise();
+  }
+
+  @Override
+  public void run() {
+    List<Thread> helpers = List.of(
+        Dispatcher.daemons("rdq-renewer").newThread(renewer), Dispatcher.daemons("rdq-listener").newThread(listener));
+    boolean interrupted = false;
+    try (session; dispatcher) {
+      helpers.forEach(Thread::start);
+      while (true) {
+        // Both are read before the turn, so that each step of a shutdown gets a whole one.
+        boolean stopping = isStopping();
+        boolean last = now() - INTERRUPT_GRACE - REPORT_GRACE > graceEnd.get();
+        long sleep = Math.min(stopping ? drain() : NEVER, tryTurn());
+        if (last || stopping && held.isEmpty()) {
+          break;
+        }
+        if (!signal.await(sleep)) {
+          interrupted = true;
+          stop();
+        }
+      }
+      leave();
+    } finally {
+      renewer.stop();
+      listener.stop();
+      held.forEach(Attempt::interrupt);
+      // They return their connections before the application closes its pool.
+      if (!helpers.stream().allMatch(helper -> Worker.join(helper, SECOND)) || interrupted) {
+        Thread.currentThread().interrupt();
+      }
+    }
+  }
+
+  /** Takes a turn, and returns the nanoseconds until the next. */
+  private long tryTurn() {
+    try {
+      turn();
+      session.worked("report and claim");
+      long next = Math.min(upkeepAt, room() > 0 ? claimAt : NEVER);
+      return refused.values().stream().reduce(next, Math::min) - now();
+    } catch (SQLException | RuntimeException | OutOfMemoryError e) {
+      noteOutage();
+      return session.failed("report and claim", e);
+    }
+  }
+
+  private void noteOutage() {
+    if (!session.isConnected() && !cutOff) {
+      cutOff = true;
+      // An outage that follows another closely continues it.
+      outageBegan = now() < spareUntil ? outageBegan : session.answeredAt();
+    }
+  }
+
+  private void turn() throws SQLException {
+    reportSingly();
+    if (cutOff) {
+      // A claim or tick takes back expired leases, ours too. So first report and renew.
+      session.call(connection -> null);
+      exchange(0);
+      Renewer.renew(session, List.copyOf(held));
+      spareUntil = now() + SPARING;
+      cutOff = false;
+    }
+    if (now() >= upkeepAt) {
+      upkeep();
+    }
+    // In a shutdown, a claim whose answer was lost is still repeated, so that its tasks can be handed back.
+    exchange(isStopping() && claimInDoubt ? 1 : room());
+  }
+
+  /** Reports what can share a call, and claims for so many slots if there is a reason to expect tasks. */
+  private void exchange(int room) throws SQLException {
+    List<Attempt> reports = held.stream().filter(attempt -> attempt.outcome() != null && !goesSingly(attempt)).toList();
+    // Cleared before the claim, so that a notification that arrives during it leads to another.
+    boolean announced = room > 0 && notified.getAndSet(false);
+    // No notification announces the place that a report frees in a lane.
+    if (announced || claimInDoubt || !reports.isEmpty()) {
+      claimAt = 0;
+    }
+    int wanted = now() >= claimAt ? room : 0;
+    if (wanted == 0 && reports.isEmpty()) {
+      return;
+    }
+    boolean mayEnd = untilIdle && held.stream().allMatch(reports::contains);
+    List<Attempt> claimed;
+    try {
+      claimed = calls.exchange(reports, wanted, spare(), request);
+    } catch (SQLException e) {
+      claimInDoubt |= wanted > 0 && !session.isConnected();
+      if (session.isConnected()) {
+        // One report may have failed them all, for example because its task is locked.
+        reports.forEach(attempt -> refused.put(attempt, 0L));
+      }
+      throw e;
+    }
+    reports.forEach(this::reported);
+    if (wanted > 0) {
+      claimInDoubt = false;
+      accept(claimed);
+      if (mayEnd && claimed.isEmpty()) {
+        stop();
+      } else if (claimed.size() < wanted) {
+        claimAt = nextClaim(announced || !claimed.isEmpty());
+      }
+    }
+  }
+
+  private long nextClaim(boolean busy) throws SQLException {
+    double due = busy ? 0 : calls.secondsUntilDue();
+    // A task that is overdue but was not claimed is locked, or its queue is at its limit.
+    return now() + Math.min(due <= 0 ? BUSY_POLL : (long) Math.ceil(due * SECOND), settings.pollInterval().toNanos());
+  }
+
+  private void accept(List<Attempt> claimed) {
+    if (claimed.isEmpty()) {
+      return;
+    }
+    request = UUID.randomUUID();
+    // A heartbeat answers with ids, so it could not tell that an older claim of the same task is lost.
+    Set<UUID> ids = claimed.stream().map(attempt -> attempt.task().id()).collect(Collectors.toSet());
+    held.stream().filter(older -> ids.contains(older.task().id())).forEach(Attempt::lose);
+    held.addAll(claimed);
+    for (Attempt attempt : claimed) {
+      renewer.claimed(attempt);
+      if (isStopping()) {
+        attempt.abandon();
+      } else {
+        dispatcher.start(attempt, settings.timeout() != null ? settings.timeout() : timeouts.get(attempt.task().queue()));
+      }
+      if (!attempt.isRunning()) {
+        signal.raise();
+      }
+    }
+  }
+
+  private boolean goesSingly(Attempt attempt) {
+    return attempt.outcome() instanceof Outcome.Released || refused.containsKey(attempt);
+  }
+
+  /** Sends releases, and the reports that were refused, each in a call of its own. */
+  private void reportSingly() throws SQLException {
+    for (Attempt attempt : held) {
+      if (attempt.isSettled()) {
+        // Its own transaction has completed it, which has freed a place as a report does.
+        held.remove(attempt);
+        claimAt = 0;
+      } else if (goesSingly(attempt) && now() >= refused.getOrDefault(attempt, 0L)) {
+        try {
+          report(attempt);
+          reported(attempt);
+        } catch (SQLException e) {
+          if (!session.isConnected()) {
+            throw e;
+          }
+          LOG.warn("Cannot report {}, and will try again: {}", attempt.task(), new RdqException(e).getMessage());
+          refused.put(attempt, now() + UPKEEP_INTERVAL);
+        }
+      }
+    }
+  }
+
+  private void report(Attempt attempt) throws SQLException {
+    try {
+      calls.report(attempt, attempt.outcome());
+    } catch (SQLException e) {
+      if (!(attempt.outcome() instanceof Outcome.Failed failed && String.valueOf(e.getSQLState()).startsWith("22"))) {
+        throw e;
+      }
+      // The database's encoding lacks a character, and would refuse it for ever.
+      var plain = new HashMap<>(failed.failure());
+      plain.replaceAll((key, value) -> value instanceof String text ? text.replaceAll("\\P{ASCII}", "?") : value);
+      calls.report(attempt, new Outcome.Failed(plain));
+    }
+  }
+
+  private void reported(Attempt attempt) {
+    attempt.reported();
+    refused.remove(attempt);
+    claimAt = 0;
+    if (attempt.isSettled()) {
+      held.remove(attempt);
+    } else if (attempt.outcome() != null) {
+      signal.raise();
+    }
+  }
+
+  private void upkeep() throws SQLException {
+    long running = held.stream().filter(Attempt::isRunning).count();
+    if (running >= settings.concurrency() + MOST_HUNG) {
+      LOG.error("Claiming nothing, because {} handlers have not returned. Restart this process.", running);
+    }
+    boolean busy = false;
+    try {
+      timeouts = calls.timeouts();
+      busy = calls.tick(spare());
+      calls.runnerSeen(running, held.size() - running);
+    } catch (SQLException e) {
+      if (!session.isConnected()) {
+        throw e;
+      }
+      LOG.warn("Cannot do the periodic work: {}", new RdqException(e).getMessage());
+    }
+    upkeepAt = now() + (busy ? SECOND : UPKEEP_INTERVAL);
+  }
+
+  /** Returns how many tasks could start now. A handler that has timed out gives up its slot, since it may never end. */
+  private int room() {
+    long free = settings.concurrency() - held.stream().filter(Attempt::takesSlot).count();
+    long threads = settings.concurrency() + MOST_HUNG - held.stream().filter(Attempt::isRunning).count();
+    return isStopping() ? 0 : (int) Math.max(0, Math.min(free, threads));
+  }
+
+  private Double spare() {
+    return now() < spareUntil ? (Double) ((now() - outageBegan) / (double) SECOND) : null;
+  }
+
+  private boolean isStopping() {
+    return graceEnd.get() != NEVER;
+  }
+
+  /** Takes the step of the shutdown that is due, and returns the nanoseconds until the next. */
+  private long drain() {
+    long late = now() - graceEnd.get();
+    if (late < 0) {
+      return -late;
+    }
+    held.forEach(Attempt::interrupt);
+    if (late < INTERRUPT_GRACE) {
+      return INTERRUPT_GRACE - late;
+    }
+    held.forEach(Attempt::abandon);
+    return SECOND;
+  }
+
+  private void leave() {
+    if (!held.isEmpty()) {
+      LOG.warn("Stopping with {} attempts unreported. Their tasks will run again when the leases expire.", held.size());
+    }
+    try {
+      if (session.isConnected()) {
+        calls.runnerGone();
+      }
+    } catch (SQLException e) {
+      LOG.debug("Cannot leave rdq.runners", e);
+    }
+  }
+}

@@ -1,0 +1,73 @@
+package rdq.worker;
+
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.Arrays;
+import java.util.Set;
+import org.postgresql.PGConnection;
+import org.postgresql.PGNotification;
+
+/** Tells the exchanger when tasks may be due. Notifications are hints: without them, it still polls. */
+final class Listener implements Runnable {
+  /** A connection that only listens would never notice a network that has gone silent. */
+  private static final long PROBE_INTERVAL = 15 * Clock.SECOND;
+  /** The driver's wait cannot be interrupted. Waiting again costs no round trip. */
+  private static final int WAIT_MILLIS = 200;
+
+  private final Session session;
+  private final Set<String> queues;
+  private final Runnable notified;
+  private final Signal signal = new Signal();
+  private volatile boolean stopped;
+
+  Listener(Settings settings, Runnable notified) {
+    this.session = new Session(settings.dataSource());
+    this.queues = Set.of(settings.queues());
+    this.notified = notified;
+  }
+
+  void stop() {
+    stopped = true;
+    signal.raise();
+  }
+
+  @Override
+  public void run() {
+    try (session) {
+      while (!stopped) {
+        try {
+          session.call(this::listen);
+        } catch (SQLException | RuntimeException | OutOfMemoryError e) {
+          signal.await(session.failed("listen", e));
+        }
+      }
+    }
+  }
+
+  private Void listen(Connection connection) throws SQLException {
+    PGConnection driver = connection.unwrap(PGConnection.class);
+    try (Statement statement = connection.createStatement()) {
+      statement.execute("listen rdq_due");
+      try {
+        session.worked("listen");
+        // What was announced before this moment is lost.
+        notified.run();
+        long probeAt = Clock.now() + PROBE_INTERVAL;
+        while (!stopped) {
+          if (Arrays.stream(driver.getNotifications(WAIT_MILLIS)).map(PGNotification::getParameter).anyMatch(queues::contains)) {
+            notified.run();
+          }
+          if (Clock.now() >= probeAt) {
+            statement.execute("select");
+            probeAt = Clock.now() + PROBE_INTERVAL;
+          }
+        }
+        return null;
+      } finally {
+        // The connection may go back to a pool. If it is broken, this is also how the pool learns that.
+        statement.execute("unlisten rdq_due");
+      }
+    }
+  }
+}

@@ -1,0 +1,16 @@
+package rdq.worker;
+
+import java.time.Duration;
+import java.util.Map;
+
+/** What the database has to be told about an attempt. */
+sealed interface Outcome {
+  /** The handler has returned. */
+  record Succeeded() implements Outcome {}
+
+  /** The attempt has failed. The failure has the keys of {@code rdq.report}. */
+  record Failed(Map<String, Object> failure) implements Outcome {}
+
+  /** The task is handed back, which costs it no attempt. */
+  record Released(String reason, Duration delay) implements Outcome {}
+}

@@ -1,0 +1,128 @@
+"""What the tests of the SDKs share: a database by TCP, commands, and each SDK as a package."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+from urllib.parse import urlencode
+
+from psycopg.conninfo import conninfo_to_dict
+
+from tests.support.commands import ROOT
+from tests.support.documents import blocks
+from tests.support.networks import Network
+from tools.brokers.java import QUICK
+
+Environment = Mapping[str, str]
+
+
+def run(*command: str | Path, cwd: Path | None = None, env: Environment | None = None) -> str:
+    """Run a command that must succeed, with `env` added to ours, and return what it printed."""
+    variables = {**os.environ, **(env or {})}
+    result = subprocess.run(command, cwd=cwd, env=variables, capture_output=True, text=True)
+    assert result.returncode == 0, result.stdout + result.stderr
+    return result.stdout
+
+
+@contextmanager
+def pg_variables(dsn: str) -> Iterator[dict[str, str]]:
+    """Yield the PG variables that lead to a database by TCP, which is all that JDBC has."""
+    with Network(dsn).running() as network:
+        parts = conninfo_to_dict(network.dsn).items()
+        yield {f"PG{name.replace('dbname', 'database').upper()}": str(part) for name, part in parts}
+
+
+def certify(server_dsn: str, *command: str | Path) -> None:
+    """Put the worker that a command starts through every scenario of certify-worker."""
+    suite = ["-m", "rdq_runner", "certify-worker", "--extended", "--timeout", "60"]
+    run(sys.executable, *suite, "--dsn", server_dsn, "--", *command)
+
+
+def jdbc_url(variables: Environment) -> str:
+    """Return the URL of the database that `pg_variables` names."""
+    login = {"user": variables["PGUSER"], "password": variables.get("PGPASSWORD", "")}
+    place = "{PGHOST}:{PGPORT}/{PGDATABASE}".format_map(variables)
+    return f"jdbc:postgresql://{place}?{urlencode(login)}"
+
+
+class JavaSdk:
+    """A copy of the Java SDK, installed as its page says, and an empty project that uses it.
+
+    ``run(*JavaSdk(folder).program(source), jdbc_url(variables))`` runs a program against it.
+    """
+
+    PAGE: Final = "docs/sdks/java.md"
+    POM: Final = """
+        <project xmlns="http://maven.apache.org/POM/4.0.0">
+          <modelVersion>4.0.0</modelVersion>
+          {parent}
+          <groupId>shop</groupId><artifactId>shop</artifactId><version>1</version>
+          <properties><maven.compiler.release>17</maven.compiler.release></properties>
+          <dependencies>{dependencies}</dependencies>
+          <build><plugins>
+            <plugin><artifactId>maven-resources-plugin</artifactId><version>3.5.0</version></plugin>
+            <plugin><artifactId>maven-compiler-plugin</artifactId><version>3.16.0</version></plugin>
+            <plugin><artifactId>maven-dependency-plugin</artifactId><version>3.11.0</version></plugin>
+          </plugins></build>
+        </project>
+        """
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.sources = folder / "checkout/sdks/java"
+        for part in ("java", "fixtures"):
+            built = shutil.ignore_patterns("target")
+            shutil.copytree(ROOT / "sdks" / part, self.sources.with_name(part), ignore=built)
+        options = [os.environ.get("MAVEN_OPTS", ""), *QUICK, f"-Dmaven.repo.local={self._cache()}"]
+        self._env = {"MAVEN_OPTS": " ".join(options), "RDQ": str(folder / "checkout")}
+        run("sh", "-euc", blocks(self.PAGE, "sh")[0], env=self._env)
+        self.java = self.project("plain", blocks(self.PAGE, "xml")[0], blocks(self.PAGE, "java")[0])
+        """Starts a class with the worker, Jackson and the first program of the page."""
+
+    def maven(self, *arguments: str, cwd: Path, env: Environment | None = None) -> str:
+        """Run Maven on the repository that has this SDK."""
+        return run("mvn", "--batch-mode", *arguments, cwd=cwd, env={**self._env, **(env or {})})
+
+    def project(self, name: str, dependencies: str, *sources: str, parent: str = "") -> list[str]:
+        """Build a new project, and return the command that starts it, up to the class's name."""
+        folder = self.folder / name
+        for source in sources:
+            _write_class(folder / "src/main/java", source)
+        (folder / "pom.xml").write_text(self.POM.format(parent=parent, dependencies=dependencies))
+        self.maven("--quiet", "compile", "dependency:copy-dependencies", cwd=folder)
+        class_path = f"{folder}/target/classes{os.pathsep}{folder}/target/dependency/*"
+        return ["java", *QUICK, "-cp", class_path]
+
+    def program(self, source: str) -> list[str]:
+        """Compile a public class without a package, and return the command that runs it."""
+        file = _write_class(self.folder / "programs", source)
+        classes = self.folder / "plain/target/classes"
+        quick = [f"-J{option}" for option in QUICK]
+        run("javac", *quick, "-encoding", "UTF-8", "-cp", self.java[-1], "-d", classes, file)
+        return [*self.java, file.stem]
+
+    def _cache(self) -> Path:
+        """Make a local repository that shares the user's downloads, but keeps the group rdq.
+
+        In the user's own, an SDK that a test has installed would stay in use after it is stale.
+        """
+        own, shared = self.folder / "repository", Path.home() / ".m2/repository"
+        own.mkdir()
+        for group in ("com", "io", "org", "tools"):
+            (shared / group).mkdir(parents=True, exist_ok=True)
+        for path in shared.iterdir():
+            if path.name != "rdq":
+                (own / path.name).symlink_to(path)
+        return own
+
+
+def _write_class(folder: Path, source: str) -> Path:
+    [name] = re.findall(r"^public (?:final )?class (\w+)", source, re.MULTILINE)
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / f"{name}.java").write_text(source, encoding="utf-8")
+    return folder / f"{name}.java"

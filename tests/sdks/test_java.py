@@ -1,0 +1,125 @@
+"""The Java SDK, installed as its page says and used by projects outside the checkout."""
+
+import re
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
+
+from tests.conftest import Connection
+from tests.sdks.support import Environment, JavaSdk, certify, jdbc_url, pg_variables
+from tests.support.documents import blocks, statements
+from tests.support.waiting import wait_until
+from tools.brokers.java import running
+from tools.brokers.kafka import Kafka
+
+pytestmark = pytest.mark.timeout(1800)
+
+PROGRAMS: Final = Path(__file__).parent / "java"
+PATIENCE: Final = 300
+BOOT: Final = """
+    <parent>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-starter-parent</artifactId><version>4.2.0</version>
+    </parent>
+    """
+
+
+@pytest.fixture(scope="module")
+def sdk(tmp_path_factory: pytest.TempPathFactory) -> JavaSdk:
+    return JavaSdk(tmp_path_factory.mktemp("java"))
+
+
+@pytest.fixture
+def variables(database: str, db: Connection) -> Iterator[Environment]:
+    db.execute(statements(JavaSdk.PAGE).encode())
+    with pg_variables(database) as found:
+        yield found
+
+
+def test_the_sdk_passes_its_own_tests(sdk: JavaSdk, variables: Environment) -> None:
+    output = sdk.maven("--projects", "tests", "surefire:test", cwd=sdk.sources, env=variables)
+    assert re.search(r"Tests run: [1-9]\d+, Failures: 0, Errors: 0, Skipped: 0\S*\n", output)
+
+
+def test_a_worker_on_the_sdk_is_certified(sdk: JavaSdk, server_dsn: str) -> None:
+    certify(server_dsn, *sdk.program((PROGRAMS / "Certified.java").read_text()))
+
+
+def test_the_program_of_the_page_submits_with_its_order_and_works(
+    sdk: JavaSdk, variables: Environment, db: Connection, tmp_path: Path
+) -> None:
+    with running([*sdk.java, "Shop", jdbc_url(variables)], tmp_path / "log") as shop:
+        done = "select from rdq.tasks where status = 'SUCCEEDED'"
+        wait_until(lambda: db.execute(done).rowcount or shop.poll() is not None, PATIENCE)
+        assert "charged 42" in (tmp_path / "log").read_text()
+        runners = "select version = 'java ' || rdq.version(), concurrency from rdq.runners"
+        assert db.execute(runners).fetchall() == [(True, 50)]
+        shop.terminate()
+        assert shop.wait(PATIENCE) == 128 + signal.SIGTERM
+    assert db.execute("select payload, lane from rdq.task").fetchall() == [
+        (b'{"order":42}', "acme")
+    ]
+    assert db.execute("select id from orders").fetchall() == [(42,)]
+
+
+def test_a_spring_kafka_listener_hands_over_and_moves_on_and_a_rollback_leaves_no_task(
+    sdk: JavaSdk, variables: Environment, db: Connection, tmp_path: Path
+) -> None:
+    sources = blocks(sdk.PAGE, "java")[1], (PROGRAMS / "Bank.java").read_text()
+    java = sdk.project("spring", blocks(sdk.PAGE, "xml")[1], *sources, parent=BOOT)
+    # The retry comes at once, and no lease expires on a machine that stalls.
+    db.execute("""select rdq.alter_queue('payments', '{"backoff_base": 0, "lease": "1 hour"}')""")
+    tasks = """
+        select t.payload, t.headers ->> 'kafka.offset', s.status,
+          array(select coalesce(error_type, outcome) from rdq.history(t.id) order by attempt_no)
+        from rdq.task t join rdq.tasks s on s.task_id = t.id
+        order by 2
+        """
+    unfinished = "select from rdq.tasks where status in ('PENDING', 'IN_FLIGHT')"
+
+    with Kafka() as kafka:
+        producer = Producer({"bootstrap.servers": kafka.address})
+        odd = [("rdq.own", b"\0\xff"), ("null", None), ("huge", b"x" * 100_000)]
+        producer.produce("charges", b'{"order":  13}', key=b"\xff", headers=odd)
+        producer.produce("charges", None, key=b"gone")
+        producer.produce("charges", b'{"order": 7}')
+        assert producer.flush(PATIENCE) == 0
+        settings = {
+            "datasource.url": jdbc_url(variables),
+            "kafka.bootstrap-servers": kafka.address,
+            "kafka.consumer.auto-offset-reset": "earliest",
+        }
+        command = [*java, "shop.Bank", *(f"--spring.{k}={v}" for k, v in settings.items())]
+
+        def read_the_topic(log: Path) -> None:
+            with running(command, log) as shop:
+                lines = ("the listener has charged 7.", "an order was rolled back.")
+
+                def has_ended() -> bool:
+                    assert shop.poll() is None, log.read_text()
+                    printed = all(line in log.read_text() for line in lines)
+                    return printed and not db.execute(unfinished).rowcount
+
+                wait_until(has_ended, PATIENCE)
+                shop.terminate()
+                shop.wait(PATIENCE)
+            assert log.read_text().count("Handed a ") == 2
+
+        read_the_topic(tmp_path / "first.log")
+        failed, tombstone, ordered = first = db.execute(tasks).fetchall()
+        assert failed == (b'{"order":  13}', "0", "SUCCEEDED", ["java.io.IOException", "SUCCEEDED"])
+        assert tombstone[:3] == (b"", "1", "DEAD")
+        assert ordered == (b'{"order":42}', None, "SUCCEEDED", ["SUCCEEDED"])
+
+        # The group goes back, as if its offsets had not been committed.
+        group = Consumer({"bootstrap.servers": kafka.address, "group.id": "shop"})
+        [committed] = group.committed([TopicPartition("charges", 0)], PATIENCE)
+        assert committed.offset == 3
+        group.commit(offsets=[TopicPartition("charges", 0, 0)], asynchronous=False)
+        group.close()
+        read_the_topic(tmp_path / "second.log")
+    assert db.execute(tasks).fetchall() == first
