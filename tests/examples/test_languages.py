@@ -1,7 +1,6 @@
 """The examples in other languages work, if you type what their pages say into a clean copy."""
 
 import os
-import re
 import shutil
 import signal
 import socket
@@ -32,20 +31,22 @@ OVERVIEW: Final = "examples/README.md"
 RUNTIMES: Final = {
     "csharp": "dotnet --list-sdks | grep -E '^[1-9][0-9]'",
     "go": "go env GOTOOLCHAIN | grep .",
-    "java": "javac --version && test -e /usr/share/java/postgresql.jar",
+    "java": "javac --version",
     "node": "npm --version",
     "php": "php --ri pdo_pgsql && php --ri pcntl",
     "ruby": "ruby -r pg -r webrick -e 1",
 }
-# For each language, the command that runs its program in tours/.
+# For each language without an SDK, the command that runs its program in tours/.
 TOURS: Final = {
     "csharp": "dotnet run tour.cs -p:PublishAot=false",
     "go": "go run ./tour",
-    "java": "java -cp 'target/classes:target/dependency/*' Tour.java",
     "node": "node tour.js",
     "php": "php tour.php",
     "ruby": "ruby tour.rb",
 }
+# A language with an SDK has only a receiver here. These come last, so that each is built once.
+LANGUAGES: Final = [*TOURS, *(language for language in RUNTIMES if language not in TOURS)]
+without_sdk = pytest.mark.parametrize("example", TOURS, indirect=True)
 OTHER_SECRET: Final = "whsec_" + b64encode(b"another secret of 26 bytes").decode()
 
 
@@ -55,7 +56,9 @@ class Example:
     def __init__(self, language: str, folder: Path) -> None:
         self.page = f"examples/{language}/README.md"
         self.build, commands = blocks(self.page, "sh")
-        self.produce, self.work, self.certify, self.receive = commands.splitlines()
+        *others, self.receive = commands.splitlines()
+        if language in TOURS:
+            self.produce, self.work, self.certify = others
         built = shutil.ignore_patterns("bin", "dist", "node_modules", "target")
         self.folder = folder / language
         shutil.copytree(ROOT / "examples" / language, self.folder, ignore=built)
@@ -81,7 +84,7 @@ class Example:
                 process.kill()
 
 
-@pytest.fixture(scope="module", params=RUNTIMES)
+@pytest.fixture(scope="module", params=LANGUAGES)
 def example(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Example:
     language = request.param
     example = Example(language, tmp_path_factory.mktemp("examples"))
@@ -126,6 +129,7 @@ def signed(secret: str, minutes: int = 0, body: str = "{}") -> dict[str, str]:
     }
 
 
+@without_sdk
 def test_a_task_is_committed_or_rolled_back_with_its_order_and_then_done(
     example: Example, db: Connection
 ) -> None:
@@ -142,6 +146,7 @@ def test_a_task_is_committed_or_rolled_back_with_its_order_and_then_done(
 
 
 @pytest.mark.slow
+@without_sdk
 def test_the_worker_is_certified(example: Example) -> None:
     example.type(example.certify)
 
@@ -177,17 +182,8 @@ def test_the_receiver_accepts_the_callbacks_of_a_runner_and_no_forgery(
             wait_until(lambda: statuses(db) == ["SUCCEEDED"] * 3)
 
 
+@without_sdk
 def test_the_driver_behaves_as_the_page_says(example: Example) -> None:
     language = example.folder.name
     shutil.copytree(Path(__file__).parent / "tours" / language, example.folder, dirs_exist_ok=True)
     assert example.type(TOURS[language]) == (example.folder / "expected.txt").read_text()
-
-
-def test_maven_builds_the_java_example(tmp_path: Path, db: Connection) -> None:
-    example = Example("java", tmp_path)
-    if not shutil.which("mvn"):
-        pytest.skip("Maven is not installed")
-    [build] = re.findall(r"`(mvn .*?)`", (ROOT / example.page).read_text(encoding="utf-8"))
-    example.type(build)
-    example.type(example.produce)
-    assert statuses(db) == ["PENDING"]
