@@ -285,6 +285,7 @@ def test_every_public_function_is_called(db: psycopg.Connection[Any]) -> None:
     assert {name for (name,) in names} == STATEMENTS.keys()
 
 
+@pytest.mark.timeout(900)  # every call beside every other
 @pytest.mark.parametrize("capability", CALLS)
 def test_nobody_waits_without_bound_for_a_call_that_is_left_open(
     db: psycopg.Connection[Any], queues: dict[str, Ids], roles: Roles, capability: str
