@@ -101,6 +101,8 @@ class Broker:
     def receive(self, wait: float) -> list[Letter]:
         letters: list[Letter] = []
         size = 0
+        # The first letters must not become visible again while the batch is filled.
+        until = time.monotonic() + min(self._visibility / 3, TIMEOUT)
         while len(letters) < BATCH_LETTERS and size < BATCH_BYTES:
             found = self._sqs.receive_message(
                 QueueUrl=self._url(self._source.from_),
@@ -112,7 +114,7 @@ class Broker:
             ).get("Messages", [])
             letters += map(_letter, found)
             size += sum(_size(one["Body"], one.get("MessageAttributes", {})) for one in found)
-            if len(found) < MAX_ENTRIES:
+            if len(found) < MAX_ENTRIES or time.monotonic() > until:
                 break
         return letters
 

@@ -312,7 +312,8 @@ def test_letters_are_held_and_deleted_ten_at_a_time(driver, adapter):
         QueueUrl=driver.source_url, Attributes={"VisibilityTimeout": "900"}
     )
     broker = adapter()
-    held = broker.receive(0)
+    held = []
+    wait_until(lambda: held.extend(broker.receive(0)) or len(held) == 23, PATIENCE)
     broker.keep_alive(held)
     broker.keep_alive(held)
     assert broker.backlog().lag == 23

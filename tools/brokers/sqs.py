@@ -16,11 +16,13 @@ from typing import Any, Self
 
 import boto3
 from moto.moto_server.werkzeug_app import create_backend_app
+from moto.sqs.models import sqs_backends
 from werkzeug import Request, Response
 from werkzeug.serving import WSGIRequestHandler, make_server
 
 REGION = "us-east-1"
-ARN = f"arn:aws:sqs:{REGION}:123456789012:"
+ACCOUNT = "123456789012"
+ARN = f"arn:aws:sqs:{REGION}:{ACCOUNT}:"
 # For every process that uses boto3, so that none looks for real credentials or endpoints.
 ENVIRONMENT = {
     "AWS_ACCESS_KEY_ID": "dummy-key-id",
@@ -50,6 +52,9 @@ class SQS:
         # Answers in moto's place for an action, such as SendMessageBatch, to play a fault of SQS.
         self.instead: dict[str, Callable[[Json], Answer]] = {}
         self._moto = create_backend_app("sqs").test_client()
+        # Nothing gets four days old here, and to find that out moto counts the whole queue for
+        # each message that it delivers.
+        sqs_backends[ACCOUNT][REGION].is_message_valid_based_on_retention_period = lambda *_: True
         # moto loses messages when two threads change a queue.
         self._turn = threading.Condition()
         self._first_queues: dict[str, str] = {}
