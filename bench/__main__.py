@@ -28,6 +28,7 @@ from bench.workloads import (
     growth_scrape,
     growth_snapshot,
     growth_soak,
+    intake,
     lanes,
     memory,
     redrive,
@@ -46,6 +47,7 @@ WORKLOADS: Mapping[str, Cases] = {
     "wakeup": wakeup.cases,
     "redrive": redrive.cases,
     "lanes": lanes.cases,
+    "intake": intake.cases,
     "memory": memory.cases,
     "growth-tables": growth_claims.tables,
     "growth-queues": growth_claims.queues,
@@ -140,7 +142,7 @@ def _samples(options: argparse.Namespace) -> Iterator[Sample | None]:
         contenders = list(_prepared(theatre, cases, options.contender))
         figures.write(options.results, theatre.conditions(), [])
         for case in cases:
-            for pair in range(options.repeats):
+            for pair in range(1 if case.once else options.repeats):
                 # Each goes first in every other round.
                 for contender in contenders if pair % 2 == 0 else contenders[::-1]:
                     if case.takes(contender, options.contender):

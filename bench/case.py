@@ -41,6 +41,7 @@ class Case:
     :param requires: the protocols of the contenders that take part; one of them is enough.
     :param run: measures one of them, on a fresh database.
     :param peers: only these of other projects take part, unless some are named. None: all.
+    :param once: it has one round, since it takes long and compares within itself.
     """
 
     workload: str
@@ -48,6 +49,7 @@ class Case:
     requires: tuple[type[Any], ...]  # protocols; type[Contender] would mean what one can call
     run: Callable[[Any, Stage], Figures]
     peers: tuple[str, ...] | None = None
+    once: bool = False
 
     def takes(self, contender: Contender, named: Sequence[str]) -> bool:
         """Tell whether a contender takes part, where these were named on the command line."""

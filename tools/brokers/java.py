@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from tools.postgres import ServerError
+
 PROJECTS = Path(__file__).parent / "jvm"
 BUILD = Path(__file__).parents[2] / "build" / "jvm"
 # These programs live for a minute, so the optimizing compiler would cost more than it gains.
@@ -79,4 +81,4 @@ def _run(*command: str | Path) -> None:
     environment = {"MAVEN_OPTS": " ".join(QUICK), **os.environ}
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     if done.returncode:
-        raise RuntimeError(f"{command[0]} failed:\n{done.stdout}{done.stderr}")
+        raise ServerError(f"{command[0]} failed:\n{done.stdout}{done.stderr}")
