@@ -15,6 +15,7 @@ import pytest
 from tests.brokers import rabbits
 from tests.brokers.intakes import PATIENCE, Letters
 from tests.support.commands import ROOT
+from tests.support.documents import blocks
 from tests.support.waiting import wait_until
 from tools.brokers.java import java, running
 from tools.brokers.redis import Redis
@@ -149,6 +150,13 @@ def test_the_task_base_requeues_while_the_database_is_down_and_spares_the_exchan
         shop.app.send_task("shop.receipt", [0])
         wait_until(lambda: shop.journal, PATIENCE)
         assert driver.waiting(driver.dlq) == 0
+
+
+def test_the_guides_app_has_a_handler_for_its_task():
+    [snippet] = blocks("docs/guides/brokers.md", "python")
+    names = {"__name__": "shop"}
+    exec(snippet, names)
+    assert "shop.charge" in list(names["handlers"])
 
 
 def test_celery_on_redis_has_tracebacks_and_a_redrive_goes_on_with_the_chain(

@@ -20,7 +20,7 @@ from rdq_brokers.adapter import (
 from rdq_brokers.adapters.rabbitmq import properties
 from rdq_brokers.adapters.rabbitmq.connection import Connection, Session, parameters
 from rdq_brokers.adapters.rabbitmq.publisher import EXCHANGE_PREFIX, Publisher, is_unavailable
-from rdq_brokers.formats import text
+from rdq_brokers.formats import death_of, text
 from rdq_brokers.letters import Failure, Letter, Message, Outgoing
 
 # Half of the deliveries after which a quorum queue drops a message by default.
@@ -208,13 +208,7 @@ class Broker:
 
 def _original_key(headers: Mapping[str, Any], received: str | bytes) -> bytes:
     """Find the routing key that the consumer saw; a dead-letter exchange may have replaced it."""
-    deaths = headers.get("x-death")
-    deaths = [each for each in deaths if isinstance(each, dict)] if isinstance(deaths, list) else []
-    # A message that has expired may only have waited for its retry.
-    deaths.sort(key=lambda death: death.get("reason") == "expired")
-    keys = deaths[0].get("routing-keys") if deaths else None
-    recorded = keys[0] if isinstance(keys, list) and keys else None
-    for key in (headers.get("x-original-routingKey"), recorded, received):
+    for key in (headers.get("x-original-routingKey"), death_of(headers).get("key"), received):
         encoded = key.encode() if isinstance(key, str) else key
         if isinstance(encoded, bytes) and len(encoded) <= 255:
             return encoded
