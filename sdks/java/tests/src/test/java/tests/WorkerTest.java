@@ -22,6 +22,7 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.concurrent.locks.LockSupport;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -159,8 +160,8 @@ class WorkerTest extends DatabaseTest {
 
   @Test
   void aShutdownCostsNoAttemptWhetherAHandlerStopsIsInterruptedOrHangs() throws Exception {
-    List<UUID> ids = List.of(submit(0), submit(1), submit(2));
-    var all = new CountDownLatch(3);
+    List<UUID> ids = List.of(submit(0), submit(1), submit(2), submit(3));
+    var all = new CountDownLatch(ids.size());
     try (Worker worker = worker().grace(Duration.ofMillis(300)).handle(charge, (task, context) -> {
       all.countDown();
       switch (task.payload().order()) {
@@ -169,6 +170,12 @@ class WorkerTest extends DatabaseTest {
           return false;
         });
         case 1 -> await(finish);
+        case 2 -> {
+          // It swallows the interrupt, and returns as if it had finished.
+          while (!Thread.interrupted()) {
+            LockSupport.park();
+          }
+        }
         default -> hang(finish);
       }
     }).build()) {

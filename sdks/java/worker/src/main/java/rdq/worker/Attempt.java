@@ -80,7 +80,8 @@ final class Attempt implements TaskContext {
     try {
       begin();
       handler.run();
-      outcome = isCompleting() ? null : new Outcome.Succeeded();
+      // Many handlers answer an interrupt by returning, with their work half done.
+      outcome = isCompleting() ? null : isInterrupted() ? CANCELLED : new Outcome.Succeeded();
     } catch (Throwable error) {
       outcome = judge(error);
     } finally {

@@ -21,7 +21,7 @@ public interface TaskContext {
   /**
    * Tells whether the handler should stop: the worker is shutting down, the lease is lost or has run out, an operator
    * has cancelled the task, or the timeout has passed. Once the result can no longer count, the handler's thread is
-   * interrupted as well.
+   * interrupted as well. Until then, returning is a success, so stop with {@link #throwIfCancelled}.
    */
   boolean isCancelled();
 
