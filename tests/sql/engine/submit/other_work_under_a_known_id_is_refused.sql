@@ -1,5 +1,6 @@
 begin;
-select plan(7);
+\ir ../../helpers/roles.psql
+select plan(9);
 
 select rdq.create_queue('q');
 select rdq.submit('q', 'h', 'x') as id, gen_random_uuid() as twice \gset
@@ -21,7 +22,14 @@ select rdq.redrive_where('q', to_handler => 'j');
 select lives_ok($$execute again('h', 'x')$$, 'the first submit can be repeated after any number of edits');
 select throws_ok($$execute again('h', 'z')$$, 'RD011', null, 'another payload is still refused');
 select throws_ok($$execute again('j', 'x')$$, 'RD011', null, 'and another handler');
-select unalike(rdq.envelope(:'id')::text, '%' || encode(sha256('x'), 'hex') || '%', 'nobody is shown the hash of the payload');
+
+-- An export needs the hash, or a repeated submit would be refused after the import. But it confirms a guess.
+select pg_temp.create_role('viewer'), pg_temp.create_role('inspector');
+select format('select strpos(rdq.envelope(%L)::text, %L) > 0', :'id', encode(sha256('x'), 'hex')) as shows_hash \gset
+select is(pg_temp.as_role('rdq_test_inspector', :'shows_hash'), 'true', 'whoever may read the payload is shown its first hash');
+select is(pg_temp.as_role('rdq_test_viewer', :'shows_hash'), 'false', 'a viewer is not');
+select rdq.alter_queue('q', '{"redact": ["$.pin"]}');
+select is(pg_temp.as_role('rdq_test_inspector', :'shows_hash'), 'false', 'nor is anybody from whom a part is hidden');
 
 select * from finish();
 rollback;
