@@ -19,11 +19,11 @@ import psycopg
 from rdq_brokers.adapter import NotSent, Source
 from rdq_brokers.letters import Outgoing
 from rdq_brokers.parcels import Parcel
+from rdq_runner.database.arrays import UuidArray
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.mistakes import needs
 from rdq_runner.database.rows import Claim
 from rdq_runner.database.sessions import Database, Session, is_outage
-from rdq_runner.database.uuid_arrays import UuidArray
 from rdq_runner.database.version import SchemaError, check_schema
 from rdq_runner.text.logs import Rarely, say
 

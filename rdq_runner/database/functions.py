@@ -10,6 +10,7 @@ from uuid import UUID
 import psycopg
 from psycopg.rows import BaseRowFactory, class_row, scalar_row, tuple_row
 
+from rdq_runner.database.arrays import JsonbArray, JsonbArrayDumper, UuidArray, UuidArrayDumper
 from rdq_runner.database.queue_policies import Policy
 from rdq_runner.database.recovery import SILENT_SECONDS, Spare
 from rdq_runner.database.rows import (
@@ -22,7 +23,6 @@ from rdq_runner.database.rows import (
     Tick,
     tuple_of,
 )
-from rdq_runner.database.uuid_arrays import JsonbArray, JsonbArrayDumper, UuidArray, UuidArrayDumper
 from rdq_runner.text.storable import Json
 
 SUBMIT: Final = """
