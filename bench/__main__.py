@@ -23,6 +23,7 @@ from bench.stage import Theatre, TooSlow, server
 from bench.workloads import (
     callbacks,
     drain_runner,
+    drain_sdks,
     drain_sql,
     growth_claims,
     growth_scrape,
@@ -41,6 +42,7 @@ CONTENDERS: Sequence[Contender] = (BareSql(), SameWrites(), Rdq(), Pgmq(), *PEER
 WORKLOADS: Mapping[str, Cases] = {
     "drain-sql": drain_sql.cases,
     "drain-runner": drain_runner.cases,
+    "drain-sdks": drain_sdks.cases,
     "submit": submit.cases,
     "storm": storm.cases,
     "callbacks": callbacks.cases,

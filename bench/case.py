@@ -55,6 +55,8 @@ class Case:
         """Tell whether a contender takes part, where these were named on the command line."""
         if not isinstance(contender, self.requires) or (named and contender.name not in named):
             return False
+        if isinstance(contender, Peer) and contender.only_drains:
+            return contender.name in (self.peers or ())
         return (
             bool(named)
             or self.peers is None

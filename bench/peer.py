@@ -14,7 +14,7 @@ from typing import IO, Any, Final
 
 from psycopg.conninfo import conninfo_to_dict
 
-from bench.installations import Node, Python, missing
+from bench.installations import Go, Node, Python, missing
 from bench.processes import WorkerFailed, running
 from bench.stage import Stage
 
@@ -82,19 +82,23 @@ class Peer:
     :param keeps: of a task that fails and of one that succeeds, in a few words.
     :param share: of the tasks that others get in a drain or a storm, of which it does few a second.
     :param claims: a part of the statement that claims, as `pg_stat_statements` shows it.
+    :param only_drains: it takes part only in the cases that name it.
     """
 
     name: str
     module: str
-    installation: Python | Node
+    installation: Python | Node | Go
     drained: str
     keeps: str
     share: float = 1
     claims: str = ""
+    only_drains: bool = False
 
     @property
     def source(self) -> str:
         """The name of its module's file."""
+        if isinstance(self.installation, Go):
+            return f"go/{self.module}/main.go"
         return f"{self.module}.{'mjs' if isinstance(self.installation, Node) else 'py'}"
 
     def version(self) -> str:
@@ -135,7 +139,7 @@ class Peer:
         if isinstance(self.installation, Node):
             module = Path(__file__).parent / "contenders" / self.source
             command += [str(module), str(self.installation.folder)]
-        else:
+        elif isinstance(self.installation, Python):
             command += ["-m", f"bench.contenders.{self.module}"]
         parameters = conninfo_to_dict(dsn)
         environment = {

@@ -1,10 +1,19 @@
-"""The contenders of other projects, with their versions."""
+"""The contenders of other projects, and the SDKs, which run as those do; with their versions."""
 
 from collections.abc import Sequence
 from typing import Final
 
-from bench.installations import Node, Python
+from bench.contenders.rdq import Rdq
+from bench.installations import Go, Node, Python
 from bench.peer import Peer
+
+
+class Sdk(Peer):
+    """An SDK of rdq. Its name begins with "rdq-", so that the tables compare the others with it."""
+
+    def prepare(self, dsn: str) -> None:
+        Rdq().prepare(dsn)
+
 
 PEERS: Final[Sequence[Peer]] = (
     Peer(
@@ -98,5 +107,25 @@ PEERS: Final[Sequence[Peer]] = (
             """,
         keeps="the job, with the last error and its stack",
         claims="skip locked",
+    ),
+    Sdk(
+        name="rdq-go",
+        module="sdk",
+        installation=Go("sdk", "rdq"),
+        drained=Rdq.drained,
+        keeps="every attempt, with the message and the stack of each failure",
+        only_drains=True,
+    ),
+    Peer(
+        name="river",
+        module="river",
+        installation=Go("river", "github.com/riverqueue/river"),
+        drained="""
+            /* bench */ select not exists (
+              select from river_job where state in ('available', 'running', 'retryable')
+            )
+            """,
+        keeps="the job, with all errors in one array",
+        only_drains=True,
     ),
 )

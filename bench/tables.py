@@ -29,20 +29,21 @@ def comparisons(samples: Sequence[Sample], markdown: bool = False) -> str:
     Of latencies it is the latency instead.
     """
     cases = [
-        (workload, variant, contenders)
+        (workload, variant, ours, contenders)
         for workload, variant, contenders in by_case(samples)
-        if OURS in contenders and len(contenders) > 1 and not workload.startswith(GROWTH)
+        for ours in filter(_is_ours, contenders)
+        if len(contenders) > 1 and not workload.startswith(GROWTH)
     ]
-    others = list(dict.fromkeys(name for *_, found in cases for name in found if name != OURS))
+    others = list(dict.fromkeys(n for *_, found in cases for n in found if not _is_ours(n)))
     rows = [
         [
             workload,
             variant,
             figure or "tasks/s",
-            *(_ratio(ratios(found[OURS], found.get(name, []), figure)) for name in others),
+            *(_ratio(ratios(found[ours], found.get(name, []), figure)) for name in others),
         ]
-        for workload, variant, found in cases
-        for figure in [name for name in LATENCIES if name in found[OURS][0].figures.extra] or [""]
+        for workload, variant, ours, found in cases
+        for figure in [name for name in LATENCIES if name in found[ours][0].figures.extra] or [""]
     ]
     header = ("workload", "variant", "of", *others)
     return "\n".join(_aligned([header, *rows], 3, markdown)) if rows else ""
@@ -58,6 +59,11 @@ def growth(samples: Sequence[Sample], markdown: bool = False) -> str:
     ]
     header = ("workload", "variant", "contender", "what", "value")
     return "\n".join(_aligned([header, *rows], 4, markdown)) if rows else ""
+
+
+def _is_ours(name: str) -> bool:
+    """Whether a contender is rdq, or one of its SDKs."""
+    return name.partition("-")[0] == OURS
 
 
 def _grows(sample: Sample) -> bool:

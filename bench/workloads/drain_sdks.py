@@ -1,0 +1,24 @@
+"""Ready no-op tasks, through each SDK and the best-known queue of its language."""
+
+from collections.abc import Sequence
+
+from bench.case import Case, Options, run_peer
+from bench.figures import Figures
+from bench.peer import Peer
+from bench.stage import Stage
+
+
+def cases(options: Options) -> Sequence[Case]:
+    """One process each, with as many handlers at once as the other project advises."""
+
+    def case(language: str, peers: tuple[str, ...], concurrency: int, tasks: int) -> Case:
+        def run(peer: Peer, stage: Stage) -> Figures:
+            return run_peer(peer, stage, "no-op async", concurrency, options.tasks or tasks, 1)
+
+        return Case("drain, SDK", f"{language}, {concurrency:,} at once", (Peer,), run, peers)
+
+    return [
+        # River's guide has 100 workers, and its own benchmark 2,000.
+        case("Go", ("rdq-go", "river"), 100, 25_000),
+        case("Go", ("rdq-go", "river"), 2_000, 50_000),
+    ]
