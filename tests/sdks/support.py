@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -48,6 +49,27 @@ def jdbc_url(variables: Environment) -> str:
     login = {"user": variables["PGUSER"], "password": variables.get("PGPASSWORD", "")}
     place = "{PGHOST}:{PGPORT}/{PGDATABASE}".format_map(variables)
     return f"jdbc:postgresql://{place}?{urlencode(login)}"
+
+
+class GoSdk:
+    """Builds programs on the Go SDK as its page says, each in an empty project.
+
+    ``run(*GoSdk(folder).program(source), env=variables)`` runs one.
+    """
+
+    PAGE: Final = "docs/sdks/go.md"
+    SOURCES: Final = ROOT / "sdks/go"
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+
+    def program(self, source: str) -> list[str]:
+        """Build a package main with the race detector, and return the command that runs it."""
+        project = Path(tempfile.mkdtemp(prefix="go-", dir=self.folder))
+        (project / "main.go").write_text(source, encoding="utf-8")
+        env = {"RDQ": str(ROOT), "GOFLAGS": run("go", "env", "GOFLAGS").strip() + " -race"}
+        run("sh", "-euc", blocks(self.PAGE, "sh")[0], cwd=project, env=env)
+        return [str(project / "shop")]
 
 
 class JavaSdk:

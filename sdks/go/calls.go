@@ -1,0 +1,155 @@
+package rdq
+
+import (
+	"context"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgtype"
+)
+
+// calls is the SQL of the exchanger. Spans of time come from the database, whose clock may differ.
+type calls struct {
+	session
+	config *WorkerConfig
+}
+
+const exchangeSQL = `
+	select
+	  task_id, claim_token, queue, handler, handler_version, lane, content_type, payload, nullif(headers, '{}'),
+	  attempt_no, attempt_count, redrive_count, created_at, give_up_at, claimed_at, lease_expires_at, clock_timestamp(),
+	  dead_reason, error_class, stale, claim_refused
+	from rdq.exchange(
+	  $1::uuid[], $2::uuid[], $3::text[]::jsonb[], $4::text[], $5::text, $6::integer, code_version => nullif($7::text, ''),
+	  spare => make_interval(secs => $8::float8), request_id => $9::text
+	)`
+
+// exchange sends the first report of each claim, which is no release, and returns new claims.
+func (c *calls) exchange(ctx context.Context, reports []*claim, room int, spare *float64, request string) ([]*claim, error) {
+	// With null for "all have succeeded", the database takes a faster path.
+	var failures []*string
+	for i, reported := range reports {
+		if failure := reported.reports[0].failure; failure != nil {
+			if failures == nil {
+				failures = make([]*string, len(reports))
+			}
+			failures[i] = failure
+		}
+	}
+	var (
+		claims                                       []*claim
+		id, token                                    pgtype.UUID
+		queue, handler, version, lane, contentType   pgtype.Text
+		payload                                      []byte
+		headers                                      map[string]string
+		attemptNo, attemptCount, redriveCount        pgtype.Int4
+		createdAt, giveUpAt, claimedAt, expires, now pgtype.Timestamptz
+		deadReason, class, refusal                   pgtype.Text
+		stale                                        pgtype.Bool
+	)
+	columns := []any{
+		&id, &token, &queue, &handler, &version, &lane, &contentType, &payload, &headers,
+		&attemptNo, &attemptCount, &redriveCount, &createdAt, &giveUpAt, &claimedAt, &expires, &now,
+		&deadReason, &class, &stale, &refusal,
+	}
+	ids, tokens := keys(reports)
+	err := c.query(ctx, func(row scanner) error {
+		headers = nil
+		if err := row.Scan(columns...); err != nil {
+			return err
+		}
+		// A failure's text is in the history, and not in the log, because it may quote the payload.
+		switch {
+		case token.Valid:
+			claimed := &claim{
+				id: id, token: token, pool: c.pool,
+				lease: expires.Time.Sub(claimedAt.Time), renewedAt: time.Now().Add(claimedAt.Time.Sub(now.Time)),
+			}
+			claimed.task = Task[[]byte]{Payload: payload, TaskInfo: TaskInfo{
+				ID: id.String(), Queue: queue.String, Handler: handler.String, HandlerVersion: version.String,
+				Lane: lane.String, ContentType: contentType.String, Headers: headers, AttemptNo: int(attemptNo.Int32),
+				AttemptCount: int(attemptCount.Int32), RedriveCount: int(redriveCount.Int32),
+				CreatedAt: createdAt.Time, GiveUpAt: giveUpAt.Time, claim: claimed,
+			}}
+			claims = append(claims, claimed)
+		case refusal.Valid:
+			c.log.Warn("rdq: cannot claim", "error", refusal.String)
+		case stale.Bool:
+			c.log.Debug("rdq: a report was stale", "task_id", id.String())
+		case deadReason.Valid:
+			c.log.Warn("rdq: a task is a dead letter", "task_id", id.String(), "reason", deadReason.String)
+		default:
+			c.log.Info("rdq: a task has failed, and will be retried", "task_id", id.String(), "class", class.String)
+		}
+		return nil
+	}, exchangeSQL, ids, tokens, failures, c.config.Queues, c.config.Name, room, c.config.CodeVersion, spare, request)
+	return claims, err
+}
+
+var beyondASCII = regexp.MustCompile(`[^[:ascii:]]|\\u202[89]`)
+
+// report sends the first report of one claim, of any kind.
+func (c *calls) report(ctx context.Context, claimed *claim) error {
+	one, r := []*claim{claimed}, claimed.reports[0]
+	if r.release != "" {
+		ids, tokens := keys(one)
+		return c.query(ctx, nil, "select rdq.release($1::uuid[], $2::uuid[], $3::text, make_interval(secs => $4::float8))",
+			ids, tokens, r.release, r.delay.Seconds())
+	}
+	_, err := c.exchange(ctx, one, 0, nil, "")
+	if r.failure != nil && strings.HasPrefix(sqlState(err), "22") {
+		// The database's encoding lacks a character, and would refuse it for ever.
+		*r.failure = beyondASCII.ReplaceAllLiteralString(*r.failure, `\u003f`)
+		_, err = c.exchange(ctx, one, 0, nil, "")
+	}
+	return err
+}
+
+// untilDue returns the time until a task is due, at most the poll interval. It is negative if one
+// is overdue.
+func (c *calls) untilDue(ctx context.Context) (time.Duration, error) {
+	var seconds float64
+	err := c.query(ctx, into(&seconds),
+		"select least(extract(epoch from rdq.next_due_at($1::text[]) - clock_timestamp())::float8, $2::float8)",
+		c.config.Queues, c.config.PollInterval.Seconds())
+	return time.Duration(seconds * float64(time.Second)), err
+}
+
+// timeouts returns the handler_timeout of each queue that has one.
+func (c *calls) timeouts(ctx context.Context) (map[string]time.Duration, error) {
+	timeouts := map[string]time.Duration{}
+	err := c.query(ctx, func(row scanner) error {
+		var queue string
+		var seconds float64
+		err := row.Scan(&queue, &seconds)
+		timeouts[queue] = time.Duration(min(seconds, longestDuration.Seconds()) * float64(time.Second))
+		return err
+	}, `select queue, extract(epoch from handler_timeout)::float8 from rdq.policies($1::text[])
+		where handler_timeout is not null`, c.config.Queues)
+	return timeouts, err
+}
+
+// tick does a step of the periodic work, and tells whether there was any.
+func (c *calls) tick(ctx context.Context, spare *float64) (busy bool, err error) {
+	var problems pgtype.Text
+	err = c.query(ctx, into(&problems, &busy), `
+		select problems::text, reclaimed + given_up + redriven + purged > 0
+		from rdq.tick(spare => make_interval(secs => $1::float8))`, spare)
+	if problems.Valid {
+		c.log.Warn("rdq: part of the periodic work has failed", "error", problems.String)
+	}
+	return busy, err
+}
+
+func (c *calls) runnerSeen(ctx context.Context, inFlight, unreported int) error {
+	return c.query(ctx, nil, `
+		select rdq.runner_seen(
+		  $1::text, $2::text, $3::text, nullif($4::text, ''), $5::text[], $6::integer, $7::integer, $8::integer
+		)`,
+		c.config.Name, hostName(), "go "+Version, c.config.CodeVersion, c.config.Queues, c.config.Concurrency, inFlight, unreported)
+}
+
+func (c *calls) runnerGone(ctx context.Context) error {
+	return c.query(ctx, nil, "select rdq.runner_gone($1::text)", c.config.Name)
+}

@@ -1,0 +1,157 @@
+package rdq
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// A claim is one attempt at a task, known by its token: a worker may hold two of the same task, of
+// which the older one is lost.
+//
+// It has one report, or none if the handler's transaction has completed the task. After a timeout
+// it has two: the timeout, which keeps the task's place in its lane, and then the handler's end,
+// which frees that place.
+type claim struct {
+	id, token pgtype.UUID
+	task      Task[[]byte]
+	lease     time.Duration
+	pool      *pgxpool.Pool
+	ctx       context.Context
+	cancel    context.CancelCauseFunc
+
+	completed atomic.Bool // the handler's transaction completes the task
+	unstarted atomic.Bool // there was no connection for that transaction
+
+	renewedAt time.Time // guarded by leases.mu
+
+	// Only the exchanger uses the rest.
+	reports         []report
+	ended, timedOut bool
+	refused         bool // the database has refused its report, which now goes singly
+	retryAt         time.Time
+}
+
+// A report says how an attempt has ended. The zero value is a success.
+type report struct {
+	failure *string       // as JSON
+	release string        // why the task is handed back, which costs no attempt
+	delay   time.Duration // of a release
+}
+
+var stopped = report{release: "the worker has stopped the handler"}
+
+func failed(failure Failure) report {
+	text := failure.encode()
+	return report{failure: &text}
+}
+
+// timedOut has the type of every runner's timeouts, so that one error rule fits all. The type tells
+// the database that the handler may still run.
+func timedOut(timeout time.Duration, stack string) *report {
+	r := failed(Failure{
+		Type: "rdq_runner.TimedOut", Class: ClassAmbiguous, Cause: "timeout", Stack: stack,
+		Message: fmt.Sprintf("the handler has not ended within %g s", timeout.Seconds()),
+	})
+	return &r
+}
+
+// An event tells the exchanger that a handler has timed out, or ended, or both.
+type event struct {
+	claim   *claim
+	timeout *report
+	ended   bool
+	end     *report // nil if there is nothing to report
+}
+
+// run calls the handler, and tells of its end whatever happens. It never uses the database, so
+// timeouts also work in an outage.
+func (c *claim) run(handle handler, timeout time.Duration, tell func(event)) {
+	ctx := c.ctx
+	if timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, timeout, ErrTimedOut)
+		defer cancel()
+		// A handler that heeds its context gets to say where it was.
+		alarm := time.AfterFunc(timeout+cancelGrace, func() { tell(event{claim: c, timeout: timedOut(timeout, "")}) })
+		defer alarm.Stop()
+	}
+	err := errGoexit
+	defer func() {
+		e := c.judge(ctx, err, timeout)
+		c.cancel(nil)
+		tell(e)
+	}()
+	task := c.task
+	err = catching(ctx, func(ctx context.Context) error { return handle(ctx, &task) })
+}
+
+var errGoexit = errors.New("the handler has called runtime.Goexit")
+
+func (c *claim) judge(ctx context.Context, err error, timeout time.Duration) event {
+	e := event{claim: c, ended: true}
+	if err == nil && !c.completed.Load() {
+		// Many handlers answer the end of their context by returning nil, with their work half done.
+		err = context.Cause(ctx)
+	}
+	deadline, limited := ctx.Deadline()
+	switch {
+	case err == nil && c.completed.Load():
+		// If that transaction was rolled back, a success would lose the work. The lease expires then.
+	case err == nil:
+		e.end = &report{}
+	case c.unstarted.Load():
+		e.end = &report{release: "the worker had no connection for the handler", delay: 10 * time.Second}
+	case context.Cause(ctx) == ErrTimedOut, ctx.Err() == nil && limited && !time.Now().Before(deadline):
+		// A socket that has the context's deadline may notice it first.
+		e.timeout, e.end = timedOut(timeout, Describe(err).Stack), &stopped
+	case ctx.Err() != nil:
+		// After a cancellation, libraries return all kinds of errors, and none is the task's fault.
+		e.end = &stopped
+	default:
+		r := failed(Describe(err))
+		e.end = &r
+	}
+	return e
+}
+
+// lose stops the handler because the lease is gone, which is no loss if this attempt has ended it.
+func (c *claim) lose(log *slog.Logger) {
+	if c.ctx.Err() == nil && !c.completed.Load() {
+		log.Warn("rdq: stopping a task that was cancelled or has lost its lease", "task", c.task.TaskInfo)
+		c.cancel(ErrClaimLost)
+	}
+}
+
+func (c *claim) complete(ctx context.Context, db query) error {
+	if c == nil {
+		return nil
+	}
+	var held bool
+	err := db(ctx, into(&held), "select rdq.complete($1::text::uuid, $2::text::uuid)", c.id.String(), c.token.String())
+	if err != nil {
+		return err
+	}
+	if !held {
+		c.cancel(ErrClaimLost)
+		return ErrClaimLost
+	}
+	c.completed.Store(true)
+	return nil
+}
+
+type uuids = pgtype.FlatArray[pgtype.UUID]
+
+func keys(claims []*claim) (ids, tokens uuids) {
+	ids, tokens = make(uuids, len(claims)), make(uuids, len(claims))
+	for i, c := range claims {
+		ids[i], tokens[i] = c.id, c.token
+	}
+	return ids, tokens
+}

@@ -1,0 +1,66 @@
+package rdq
+
+import (
+	"fmt"
+	"runtime"
+	"time"
+)
+
+// Class says what a failure means for its task.
+type Class string
+
+// The classes of failures. Without one, the queue's error_rules decide by the error's type.
+const (
+	ClassTransient Class = "TRANSIENT"
+	ClassPermanent Class = "PERMANENT"
+	ClassAmbiguous Class = "AMBIGUOUS"
+)
+
+// Transient marks an error that will pass, such as an outage: the task is retried with its whole
+// budget. Like [Permanent] and [Ambiguous], it returns nil for nil, and its result may be wrapped
+// or joined. Of several marks, the first that [errors.As] would find counts.
+func Transient(err error, options ...FailureOption) error { return mark(ClassTransient, err, options) }
+
+// Permanent marks an error that no retry can mend: the task becomes a dead letter at once.
+func Permanent(err error, options ...FailureOption) error { return mark(ClassPermanent, err, options) }
+
+// Ambiguous marks an error after which the work may or may not be done: the task gets few retries.
+func Ambiguous(err error, options ...FailureOption) error { return mark(ClassAmbiguous, err, options) }
+
+// A FailureOption adds to what [Transient], [Permanent] or [Ambiguous] says.
+type FailureOption func(*Failure)
+
+// RetryAfter makes the task wait at least so long before its next attempt.
+func RetryAfter(wait time.Duration) FailureOption {
+	return func(f *Failure) { f.RetryAfter = max(wait, 0) }
+}
+
+// HoldLane makes the task's whole lane wait for [RetryAfter] too.
+func HoldLane() FailureOption {
+	return func(f *Failure) { f.HoldLane = true }
+}
+
+// GroupAs groups dead letters by this name of their cause, in place of the message.
+func GroupAs(name string) FailureOption {
+	return func(f *Failure) { f.Cause = name }
+}
+
+type marked struct {
+	error
+	says  Failure
+	where string
+}
+
+func (m *marked) Unwrap() error { return m.error }
+
+func mark(class Class, err error, options []FailureOption) error {
+	if err == nil {
+		return nil
+	}
+	_, file, line, _ := runtime.Caller(2)
+	m := &marked{error: err, says: Failure{Class: class}, where: fmt.Sprintf("%s:%d", file, line)}
+	for _, option := range options {
+		option(&m.says)
+	}
+	return m
+}

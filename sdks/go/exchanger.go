@@ -1,0 +1,406 @@
+package rdq
+
+import (
+	"context"
+	"crypto/rand"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	upkeepInterval = 5 * time.Second
+	// Submits skip their notification while workers are busy, so a busy worker looks again this soon.
+	busyPoll = 100 * time.Millisecond
+	// Short handlers that have started together get so long to end together, and share a call.
+	linger = time.Millisecond
+	// For so long after an outage, the leases that expired in it are left to their workers.
+	sparing = 20 * time.Second
+	// How many handlers may run on after their timeouts, beside the slots, before the worker claims less.
+	mostHung = 64
+)
+
+// The exchanger is the loop of a worker. Each turn reports and claims in one round trip.
+//
+// Any call may fail, or commit and lose its answer. Both are mended by repeating it: a report is
+// kept until it is answered, and a repeated one is merely stale; a claim keeps its request id until
+// it has brought tasks, and a repeated one brings the same.
+type exchanger struct {
+	calls
+	handlers           map[string]handler
+	claiming, handling context.Context
+	stop               context.CancelFunc // ends claiming
+	untilIdle          bool
+
+	// Other goroutines use only these.
+	leases  leases
+	events  chan event
+	done    <-chan struct{} // nobody reads events any more
+	due     signal          // a notification has arrived
+	overdue signal          // the shutdown waits for no handler any more
+
+	running, hung int      // handlers, and those of them that have timed out
+	fresh         int      // handlers that the last claim has started
+	unreported    []*claim // those that have reports
+	timeoutOf     map[string]time.Duration
+
+	request                 string
+	notified, claimInDoubt  bool
+	claimAt, upkeepAt       time.Time
+	cutOff                  bool
+	outageBegan, spareUntil time.Time
+}
+
+// check fails while somebody is there to read the error.
+func (x *exchanger) check() (err error) {
+	// A worker that starts in an outage does not know when that began.
+	x.answeredAt = time.Now().Add(-24 * time.Hour)
+	if x.timeoutOf, err = x.timeouts(x.claiming); err == nil {
+		err = x.runnerSeen(x.claiming, 0, 0)
+	}
+	if err == nil {
+		return nil
+	}
+	code := sqlState(err)
+	if x.untilIdle || x.conn != nil && code != ErrBusy.Code || strings.HasPrefix(code, "28") || code == "3D000" {
+		return err
+	}
+	x.noteOutage()
+	return nil
+}
+
+func (x *exchanger) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		// Read before the turn, so that a shutdown gets a whole one.
+		stopping := x.stopping()
+		var wait time.Duration
+		if err := x.turn(ctx); err != nil {
+			x.noteOutage()
+			wait = x.failed(ctx, err)
+		} else {
+			x.worked()
+			wait = x.untilNextTurn()
+		}
+		if stopping && x.running == 0 && len(x.unreported) == 0 {
+			break
+		}
+		x.sleep(wait, stopping)
+	}
+	if len(x.unreported) > 0 {
+		x.log.Warn("rdq: stopping with attempts unreported; their tasks will run again when the leases expire",
+			"count", len(x.unreported))
+	}
+	if x.conn != nil {
+		if err := x.runnerGone(ctx); err != nil {
+			x.log.Debug("rdq: cannot leave rdq.runners", "error", err.Error())
+		}
+	}
+}
+
+func (x *exchanger) turn(ctx context.Context) error {
+	if err := x.reportSingly(ctx); err != nil {
+		return err
+	}
+	if x.cutOff {
+		// A claim or tick takes back expired leases, ours too. So first report and renew.
+		if err := x.connect(ctx); err != nil {
+			return err
+		}
+		if err := x.reportAndClaim(ctx, 0); err != nil {
+			return err
+		}
+		if err := x.leases.renew(ctx, &x.session); err != nil {
+			return err
+		}
+		x.cutOff, x.spareUntil = false, time.Now().Add(sparing)
+	}
+	if !time.Now().Before(x.upkeepAt) {
+		if err := x.upkeep(ctx); err != nil {
+			return err
+		}
+	}
+	if x.stopping() && x.claimInDoubt {
+		// A claim whose answer was lost is still repeated, so that its tasks can be handed back.
+		return x.reportAndClaim(ctx, 1)
+	}
+	return x.reportAndClaim(ctx, x.room())
+}
+
+// reportAndClaim reports what can share a call, and claims for so many slots if there is a reason
+// to expect tasks.
+func (x *exchanger) reportAndClaim(ctx context.Context, room int) error {
+	reports := slices.DeleteFunc(slices.Clone(x.unreported), (*claim).goesSingly)
+	announced := x.notified
+	// No notification announces the place that a report frees in a lane.
+	if announced || x.claimInDoubt || len(reports) > 0 {
+		x.claimAt = time.Time{}
+	}
+	if time.Now().Before(x.claimAt) {
+		room = 0
+	}
+	if room == 0 && len(reports) == 0 {
+		return nil
+	}
+	x.notified = announced && room == 0
+	claims, err := x.exchange(ctx, reports, room, x.spare(), x.request)
+	if err != nil {
+		x.claimInDoubt = x.claimInDoubt || room > 0 && x.conn == nil
+		for _, c := range reports {
+			// One report may have failed them all, for example because its task is locked.
+			c.refused = x.conn != nil
+		}
+		return err
+	}
+	x.reported(reports...)
+	if room == 0 {
+		return nil
+	}
+	x.claimInDoubt = false
+	x.start(claims)
+	if x.untilIdle && x.running == 0 && len(x.unreported) == 0 {
+		x.stop()
+	} else if len(claims) < room {
+		var wait time.Duration
+		if !announced && len(claims) == 0 {
+			if wait, err = x.untilDue(ctx); err != nil {
+				return err
+			}
+		}
+		if wait <= 0 {
+			// If a task is overdue but was not claimed, it is locked, or its queue is at its limit.
+			wait = min(busyPoll, x.config.PollInterval)
+		}
+		x.claimAt = time.Now().Add(wait)
+	}
+	return nil
+}
+
+func (c *claim) goesSingly() bool { return c.refused || c.reports[0].release != "" }
+
+// reportSingly sends releases, and the reports that were refused, each in a call of its own.
+func (x *exchanger) reportSingly(ctx context.Context) error {
+	var answered []*claim
+	defer func() { x.reported(answered...) }()
+	for _, c := range x.unreported {
+		if !c.goesSingly() || time.Now().Before(c.retryAt) {
+			continue
+		}
+		switch err := x.report(ctx, c); {
+		case err == nil:
+			answered = append(answered, c)
+		case x.conn == nil:
+			return err
+		default:
+			x.log.Warn("rdq: cannot report a task, and will try again", "task", c.task.TaskInfo, "error", err.Error())
+			c.refused, c.retryAt = true, time.Now().Add(upkeepInterval)
+		}
+	}
+	return nil
+}
+
+func (x *exchanger) reported(claims ...*claim) {
+	for _, c := range claims {
+		c.reports, c.refused, c.retryAt = c.reports[1:], false, time.Time{}
+		x.settle(c)
+	}
+	x.unreported = slices.DeleteFunc(x.unreported, func(c *claim) bool { return len(c.reports) == 0 })
+}
+
+// settle follows whatever may have freed a place, and forgets a claim that needs nothing more.
+func (x *exchanger) settle(c *claim) {
+	x.claimAt = time.Time{}
+	if c.ended && len(c.reports) == 0 {
+		x.leases.remove(c)
+	}
+}
+
+func (x *exchanger) start(claims []*claim) {
+	if len(claims) == 0 {
+		return
+	}
+	x.request = rand.Text()
+	for _, c := range claims {
+		c.ctx, c.cancel = context.WithCancelCause(x.handling)
+	}
+	for _, older := range x.leases.add(claims) {
+		older.lose(x.log)
+	}
+	x.running += len(claims)
+	stopping, tell := x.stopping(), x.tell
+	for _, c := range claims {
+		timeout := x.config.Timeout
+		if timeout == 0 {
+			timeout = x.timeoutOf[c.task.Queue]
+		}
+		switch handle := x.handlers[c.task.Handler]; {
+		case stopping:
+			x.end(c, &stopped)
+		case handle == nil:
+			x.log.Warn("rdq: handing back a task, because this worker has no such handler", "task", c.task.TaskInfo)
+			x.end(c, &report{release: "no handler '" + c.task.Handler + "' in this worker", delay: time.Minute})
+		default:
+			x.fresh++
+			go c.run(handle, timeout, tell)
+		}
+	}
+}
+
+// tell is called by the goroutines of handlers and their timers.
+func (x *exchanger) tell(e event) {
+	select {
+	case x.events <- e:
+	case <-x.done:
+	}
+}
+
+func (x *exchanger) note(e event) {
+	c := e.claim
+	if e.timeout != nil && !c.ended && !c.timedOut {
+		c.timedOut = true
+		x.hung++
+		x.enqueue(c, e.timeout)
+	}
+	if e.ended {
+		x.end(c, e.end)
+	}
+}
+
+// end ends an attempt, unless it has ended. The report may be nil.
+func (x *exchanger) end(c *claim, r *report) {
+	if c.ended {
+		return
+	}
+	c.ended = true
+	c.cancel(nil)
+	x.running--
+	if c.timedOut {
+		x.hung--
+	}
+	if r == nil {
+		x.settle(c)
+	} else {
+		x.enqueue(c, r)
+	}
+}
+
+func (x *exchanger) enqueue(c *claim, r *report) {
+	if c.reports = append(c.reports, *r); len(c.reports) == 1 {
+		x.unreported = append(x.unreported, c)
+	}
+}
+
+// abandon gives up on the handlers that still run. One that has timed out keeps its place.
+func (x *exchanger) abandon() {
+	for _, c := range x.leases.all() {
+		if c.timedOut {
+			x.end(c, nil)
+		} else {
+			x.end(c, &stopped)
+		}
+	}
+}
+
+// sleep waits for a reason to take a turn, and notes all that has happened.
+func (x *exchanger) sleep(limit time.Duration, stopping bool) {
+	stop := x.claiming.Done()
+	if stopping {
+		stop = nil
+	}
+	if x.fresh > 0 {
+		gathered := time.After(linger)
+		for ; x.fresh > 0; x.fresh-- {
+			select {
+			case e := <-x.events:
+				x.note(e)
+				limit = 0
+			case <-gathered:
+				x.fresh = 0
+			}
+		}
+		x.fresh = 0
+	}
+	overdue := false
+	select {
+	case e := <-x.events:
+		x.note(e)
+	case <-x.due:
+		x.notified = true
+	case <-x.overdue:
+		overdue = true
+	case <-stop:
+	case <-x.done:
+	case <-time.After(limit):
+	}
+	for range len(x.events) {
+		x.note(<-x.events)
+	}
+	if overdue {
+		x.abandon()
+	}
+}
+
+func (x *exchanger) untilNextTurn() time.Duration {
+	wait := time.Until(x.upkeepAt)
+	if x.room() > 0 {
+		wait = min(wait, time.Until(x.claimAt))
+	}
+	for _, c := range x.unreported {
+		wait = min(wait, time.Until(c.retryAt))
+	}
+	return wait
+}
+
+func (x *exchanger) upkeep(ctx context.Context) error {
+	if x.running >= x.config.Concurrency+mostHung {
+		x.log.Error("rdq: claiming nothing, because handlers have not returned; restart this process", "count", x.running)
+	}
+	busy := false
+	timeouts, err := x.timeouts(ctx)
+	if err == nil {
+		x.timeoutOf = timeouts
+		busy, err = x.tick(ctx, x.spare())
+	}
+	if err == nil {
+		err = x.runnerSeen(ctx, x.running, len(x.unreported))
+	}
+	if err != nil && x.conn == nil {
+		return err
+	} else if err != nil {
+		x.log.Warn("rdq: cannot do the periodic work", "error", err.Error())
+	}
+	x.upkeepAt = time.Now().Add(upkeepInterval)
+	if busy {
+		x.upkeepAt = time.Now().Add(time.Second)
+	}
+	return nil
+}
+
+// room returns how many tasks could start now. A handler that has timed out gives up its slot,
+// since it may never end.
+func (x *exchanger) room() int {
+	if x.stopping() {
+		return 0
+	}
+	return max(0, x.config.Concurrency+min(x.hung, mostHung)-x.running)
+}
+
+func (x *exchanger) stopping() bool { return x.claiming.Err() != nil }
+
+func (x *exchanger) noteOutage() {
+	if x.conn == nil && !x.cutOff {
+		x.cutOff = true
+		// An outage that follows another closely continues it.
+		if x.spare() == nil {
+			x.outageBegan = x.answeredAt
+		}
+	}
+}
+
+// spare returns the seconds since a recent outage began, or nil.
+func (x *exchanger) spare() *float64 {
+	if !time.Now().Before(x.spareUntil) {
+		return nil
+	}
+	seconds := time.Since(x.outageBegan).Seconds()
+	return &seconds
+}

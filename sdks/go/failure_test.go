@@ -1,0 +1,133 @@
+package rdq_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"rdq"
+)
+
+var errDeclined = errors.New("the card is declined")
+
+// bankError does not repeat the text of its cause.
+type bankError struct{ cause error }
+
+func (e *bankError) Error() string { return "the bank has failed" }
+func (e *bankError) Unwrap() error { return e.cause }
+
+type cycle struct{}
+
+func (cycle) Error() string   { return "again" }
+func (cycle) Unwrap() []error { return []error{cycle{}, cycle{}} }
+
+func dialError(port int, errno syscall.Errno) error {
+	address := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port}
+	return &net.OpError{Op: "dial", Net: "tcp", Addr: address, Err: os.NewSyscallError("connect", errno)}
+}
+
+func TestTheTypeIsThatOfTheRootCause(t *testing.T) {
+	_, missing := os.Open(t.TempDir() + "/missing")
+	near, far := net.Pipe()
+	defer far.Close()
+	near.SetDeadline(time.Now())
+	_, late := near.Read(make([]byte, 1))
+	for want, err := range map[string]error{
+		"error":                    errDeclined,
+		"syscall.ECONNREFUSED":     dialError(1, syscall.ECONNREFUSED),
+		"net.DNSError":             &net.OpError{Op: "dial", Err: &net.DNSError{Err: "no such host"}},
+		"fs.ErrNotExist":           missing,
+		"os.ErrDeadlineExceeded":   late,
+		"sql.ErrNoRows":            pgx.ErrNoRows,
+		"json.SyntaxError":         json.Unmarshal([]byte("}"), new(any)),
+		"rdq_test.bankError":       &bankError{errDeclined},
+		"io.EOF":                   errors.Join(nil, io.EOF, context.Canceled),
+		"context.DeadlineExceeded": fmt.Errorf("%w: %w", errDeclined, context.DeadlineExceeded),
+		"rdq_test.cycle":           cycle{},
+	} {
+		equal(t, rdq.Describe(err).Type, want)
+		equal(t, rdq.Describe(fmt.Errorf("charge: %w", rdq.Transient(fmt.Errorf("call: %w", err)))).Type, want)
+	}
+	equal(t, rdq.Describe((*bankError)(nil)).Type, "rdq_test.bankError")
+}
+
+func TestTheOutermostMarkGivesTheClassAndTheStackHasEverything(t *testing.T) {
+	equal(t, rdq.Permanent(nil), nil)
+	err := rdq.Transient(rdq.Permanent(io.EOF), rdq.RetryAfter(time.Hour), rdq.HoldLane(), rdq.GroupAs("bank"))
+	got := rdq.Describe(errors.Join(fmt.Errorf("charge: %w", err), errDeclined))
+	equal(t, errors.Is(err, io.EOF), true)
+	for _, part := range []string{"the card is declined", "Marked TRANSIENT in ", "failure_test.go:", "Caused by: io.EOF: EOF"} {
+		contains(t, got.Stack, part)
+	}
+	equal(t, got, rdq.Failure{
+		Type: "io.EOF", Message: "charge: EOF", Stack: got.Stack, Class: rdq.ClassTransient, Cause: "bank",
+		RetryAfter: time.Hour, HoldLane: true,
+	})
+}
+
+func first(items []int, n int) int  { return items[n] }
+func second(items []int, n int) int { return items[n] }
+
+func TestFailuresOfOneCauseShareAFingerprintAndOthersDoNot(t *testing.T) {
+	b := newBed(t)
+	b.exec("insert into " + b.queue + " values (1), (2)")
+	run := func(format string, n int) error {
+		_, err := b.pool.Exec(b.ctx, fmt.Sprintf(format, b.queue, n))
+		return fmt.Errorf("save order %d: %w", n, err)
+	}
+	long := strings.Repeat("call the next layer: ", 30)
+	causes := []func(n int) error{
+		func(int) error { return errDeclined },
+		func(int) error { return errors.New("the card has expired") },
+		func(n int) error { return fmt.Errorf("charge order %d: %w", n, errDeclined) },
+		func(n int) error { return fmt.Errorf("order %d has no items", n) },
+		func(n int) error { return fmt.Errorf("call the bank: %w", dialError(5000+n, syscall.ECONNREFUSED)) },
+		func(n int) error { return fmt.Errorf("call the bank: %w", dialError(5000+n, syscall.ETIMEDOUT)) },
+		func(n int) error { return fmt.Errorf("send the mail: %w", dialError(5000+n, syscall.ECONNREFUSED)) },
+		func(int) error { return rdq.Transient(errors.New("cannot reach Stripe")) },
+		func(int) error { return rdq.Transient(errors.New("cannot reach Redis")) },
+		func(int) error { return &bankError{errDeclined} },
+		func(int) error { return &bankError{errors.New("the account is closed")} },
+		func(int) error { return fmt.Errorf("%s%w", long, errors.New("it is too hot")) },
+		func(int) error { return fmt.Errorf("%s%w", long, errors.New("it is too cold")) },
+		func(n int) error { return errors.Join([]error{io.EOF, net.ErrClosed}[:n]...) },
+		func(n int) error { return fmt.Errorf("close: %w", errors.Join([]error{net.ErrClosed, io.EOF}[:n]...)) },
+		func(n int) error { return run("insert into %s values (%d)", n) },
+		func(n int) error { return run("insert into %s values (%d / 0)", n) },
+		func(n int) error { return fmt.Errorf("%d", first(nil, n)) },
+		func(n int) error { return fmt.Errorf("%d", second(nil, n)) },
+	}
+	rdq.Handle(b.handlers, func(_ context.Context, task *rdq.Task[Charge]) error {
+		return causes[task.Payload.Order/2](1 + task.Payload.Order%2)
+	})
+	var ids []string
+	for order := range 2 * len(causes) {
+		ids = append(ids, b.submit(Charge{order}, &rdq.SubmitOpts{MaxAttempts: 1}))
+	}
+	b.drain(rdq.WorkerConfig{})
+
+	seen := map[string]string{}
+	for i := range causes {
+		one, other := b.envelope(ids[2*i]).Dead, b.envelope(ids[2*i+1]).Dead
+		if one.Fingerprint != other.Fingerprint {
+			t.Errorf("%q is split from %q", one.Message, other.Message)
+		}
+		if mixed, ok := seen[one.Fingerprint]; ok {
+			t.Errorf("%q is mixed with %q", one.Message, mixed)
+		}
+		seen[one.Fingerprint] = one.Message
+	}
+	stack := b.envelope(ids[len(ids)-1]).Attempts[0].Stack
+	contains(t, stack, "index out of range [2] with length 0\n\nrdq_test.second(...)\n\t/")
+	equal(t, strings.Contains(stack, "\nrdq.") || strings.Contains(stack, "\nruntime."), false)
+}

@@ -1,0 +1,145 @@
+package rdq
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+	"unicode/utf8"
+)
+
+// A Payload is what a task carries. It is stored as JSON, unless it is a [Raw].
+type Payload interface {
+	// Kind returns the name of the handler. It must not depend on the value, except in a Raw.
+	Kind() string
+}
+
+// Raw is a payload whose bytes are stored exactly as they are. [HandleRaw] receives them.
+type Raw struct {
+	Handler     string
+	Bytes       []byte
+	ContentType string // by default application/octet-stream
+}
+
+// Kind returns the name of the handler.
+func (r Raw) Kind() string { return r.Handler }
+
+// SubmitOpts are the options of a task. A zero field leaves the choice to the queue.
+type SubmitOpts struct {
+	// Queue is required, unless the client has a default.
+	Queue string `json:"-"`
+	// Lane names the customer, partner or entity whose tasks share limits and an order.
+	Lane string `json:"lane,omitzero"`
+	// ID is a UUID. A submit that repeats it changes nothing while the task is kept.
+	ID string `json:"task_id,omitzero"`
+	// DedupeKey makes the submit join a live task that has the same key.
+	DedupeKey string `json:"dedupe_key,omitzero"`
+	// Headers can be read by the handler, and by every viewer of the queue.
+	Headers map[string]string `json:"headers,omitempty"`
+	// RunAt is the earliest start.
+	RunAt time.Time `json:"run_at,omitzero"`
+	// Delay is the shortest wait, by the database's clock. With RunAt, the later one counts.
+	Delay time.Duration `json:"-"`
+	// GiveUpAt is the deadline, after which no attempt starts.
+	GiveUpAt time.Time `json:"give_up_at,omitzero"`
+	// MaxAttempts replaces the queue's budget.
+	MaxAttempts int `json:"max_attempts,omitzero"`
+	// HandlerVersion is the version of the handler that the payload was made for.
+	HandlerVersion string `json:"handler_version,omitzero"`
+	// Err hands over work that has already failed: it is recorded as the first attempt.
+	Err error `json:"-"`
+}
+
+// Submission is one task of [Client.SubmitMany]. Its options may be nil.
+type Submission struct {
+	Payload Payload
+	Opts    *SubmitOpts
+}
+
+// Submitted is the answer to a submit.
+type Submitted struct {
+	ID      string // of the task that stands for the work
+	Outcome Outcome
+}
+
+// Outcome says what a submit has done.
+type Outcome string
+
+// The outcomes of a submit.
+const (
+	OutcomeNew    Outcome = "new"    // it has stored the task
+	OutcomeKnown  Outcome = "known"  // nothing, because this id was submitted before
+	OutcomeJoined Outcome = "joined" // nothing, because a live task has this dedupe key
+)
+
+// encoded is a task as the database takes it.
+type encoded struct {
+	queue, handler, contentType string
+	payload                     []byte
+	options                     *string // JSON; without it, the database takes a faster path
+}
+
+func (c *Config) encode(ctx context.Context, payload Payload, given *SubmitOpts) (task encoded, err error) {
+	var opts SubmitOpts
+	if given != nil {
+		opts = *given
+	}
+	if task.queue = cmp.Or(opts.Queue, c.Queue); task.queue == "" {
+		return task, invalid("the task has no queue, and the client has no default")
+	}
+	if raw, ok := payload.(*Raw); ok && raw != nil {
+		payload = *raw
+	}
+	switch payload := payload.(type) {
+	case nil, *Raw:
+		return task, invalid("the payload is nil")
+	case Raw:
+		// A copy, which is never nil, and which guarded work cannot change.
+		task.payload = append([]byte{}, payload.Bytes...)
+		task.contentType = cmp.Or(payload.ContentType, "application/octet-stream")
+	default:
+		task.contentType = "application/json"
+		if task.payload, err = json.Marshal(payload); err != nil {
+			return task, fmt.Errorf("rdq: encode the payload: %w", err)
+		}
+	}
+	task.handler = payload.Kind()
+	if c.InjectHeaders != nil {
+		headers := map[string]string{}
+		c.InjectHeaders(ctx, headers)
+		maps.Copy(headers, opts.Headers)
+		opts.Headers = headers
+	}
+	task.options, err = opts.encode()
+	return task, err
+}
+
+func (o SubmitOpts) encode() (*string, error) {
+	// encoding/json would replace invalid bytes, and so could make one key of two.
+	texts := []string{o.Lane, o.DedupeKey, o.HandlerVersion}
+	for key, value := range o.Headers {
+		texts = append(texts, key, value)
+	}
+	if all := strings.Join(texts, " "); !utf8.ValidString(all) || strings.Contains(all, "\x00") {
+		return nil, invalid("the lane, dedupe key, handler version or a header has NUL or invalid UTF-8")
+	}
+	wire := struct {
+		SubmitOpts
+		Seconds float64         `json:"delay,omitzero"`
+		Error   json.RawMessage `json:"error,omitzero"`
+	}{SubmitOpts: o, Seconds: o.Delay.Seconds()}
+	if o.Err != nil {
+		wire.Error = json.RawMessage(Describe(o.Err).encode())
+	}
+	data, err := json.Marshal(wire)
+	if err != nil {
+		return nil, invalid("the options cannot be encoded: %v", err)
+	}
+	if text := string(data); text != "{}" {
+		return &text, nil
+	}
+	return nil, nil
+}

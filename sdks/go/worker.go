@@ -1,0 +1,154 @@
+package rdq
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+const (
+	mostConcurrency = 10_000
+	longestDuration = 365 * 24 * time.Hour
+	// How long a handler has to return after its context has ended.
+	cancelGrace = time.Second
+)
+
+// How long the last reports of a shutdown may take.
+var reportGrace = 5 * time.Second
+
+// WorkerConfig is the configuration of a [Worker]. Queues and Handlers are required.
+type WorkerConfig struct {
+	// Queues are those to claim from.
+	Queues []string
+	// Handlers do the work. A task of another kind is handed back for a minute, because during a
+	// deploy a newer worker may have its handler.
+	Handlers *Handlers
+	// Middleware runs around every handler, the first outermost.
+	Middleware []Middleware
+	// Concurrency is how many handlers run at once: 8 by default, and at most 10,000. Tasks are
+	// claimed and reported in batches up to this size, so short ones are cheaper with a high value.
+	Concurrency int
+	// Timeout replaces the queues' handler_timeout.
+	Timeout time.Duration
+	// Grace is how long a shutdown waits before it cancels the handlers: 20 seconds by default.
+	Grace time.Duration
+	// PollInterval is how often an idle worker claims without a notification: every 5 seconds by default.
+	PollInterval time.Duration
+	// Name identifies the worker in rdq.runners and in the history. The default is unique.
+	Name string
+	// CodeVersion is recorded with each attempt, so that a failure can be traced to a deploy.
+	CodeVersion string
+	// Logger is [slog.Default] by default. It never gets payloads, headers or the errors of handlers.
+	Logger *slog.Logger
+}
+
+// Worker claims tasks, runs their handlers, and reports how they ended.
+type Worker struct {
+	pool     *pgxpool.Pool
+	config   WorkerConfig
+	handlers map[string]handler
+}
+
+// NewWorker returns a worker with the handlers that are registered by now. It does not connect yet.
+//
+// A running worker opens up to three connections with the pool's configuration, beyond its MaxConns.
+// Only [HandleTx] borrows from the pool. A pooler must be in session mode.
+func NewWorker(pool *pgxpool.Pool, config *WorkerConfig) (*Worker, error) {
+	if pool == nil || config == nil || len(config.Queues) == 0 || config.Handlers == nil || len(config.Handlers.byKind) == 0 {
+		return nil, invalid("a worker needs a pool, a queue and a handler")
+	}
+	c := *config
+	if c.Concurrency < 0 || c.Concurrency > mostConcurrency {
+		return nil, invalid("Concurrency is %d, and not from 1 to %d", c.Concurrency, mostConcurrency)
+	}
+	if min(c.Timeout, c.Grace, c.PollInterval) < 0 || max(c.Timeout, c.Grace, c.PollInterval) > longestDuration {
+		return nil, invalid("Timeout, Grace or PollInterval is negative, or longer than a year")
+	}
+	c.Queues = slices.Compact(slices.Sorted(slices.Values(c.Queues)))
+	c.Concurrency = cmp.Or(c.Concurrency, 8)
+	c.Grace = cmp.Or(c.Grace, 20*time.Second)
+	c.PollInterval = cmp.Or(c.PollInterval, 5*time.Second)
+	c.Name = cmp.Or(c.Name, fmt.Sprintf("%s-%d-%s", hostName(), os.Getpid(), strings.ToLower(rand.Text()[:6])))
+	c.Logger = cmp.Or(c.Logger, slog.Default())
+
+	handlers := map[string]handler{}
+	for kind, handle := range c.Handlers.byKind {
+		for _, around := range slices.Backward(c.Middleware) {
+			inner := handle
+			handle = func(ctx context.Context, task *Task[[]byte]) error {
+				return around(ctx, task, func(ctx context.Context) error { return inner(ctx, task) })
+			}
+		}
+		handlers[kind] = handle
+	}
+	return &Worker{pool, c, handlers}, nil
+}
+
+// Run works until ctx ends, and then drains: it claims no more, waits for the handlers during the
+// grace, cancels the rest, and hands their tasks back, which costs no attempt. It returns at most
+// six seconds after the grace. Handlers get the values of ctx, but not its end.
+//
+// It outlasts any outage of the database, and fails only at its start: for a wrong login, or a
+// missing schema, queue or right.
+func (w *Worker) Run(ctx context.Context) error {
+	return w.run(ctx, false)
+}
+
+// RunUntilIdle works until no task is due or running, and is meant for tests. It does not wait for
+// a retry's backoff. It fails if the database cannot be reached at its start, or if ctx ends first.
+func (w *Worker) RunUntilIdle(ctx context.Context) error {
+	return cmp.Or(w.run(ctx, true), ctx.Err())
+}
+
+func (w *Worker) run(ctx context.Context, untilIdle bool) error {
+	// A shutdown has three steps, with a context for each: claims end, then handlers, then reports.
+	claiming, stop := context.WithCancel(ctx)
+	defer stop()
+	handling, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancel(ErrShutdown)
+	reporting, giveUp := context.WithCancel(context.WithoutCancel(ctx))
+	var helpers sync.WaitGroup
+	defer helpers.Wait()
+	defer giveUp()
+
+	newSession := func(job string) *session { return &session{pool: w.pool, log: w.config.Logger, job: job} }
+	x := &exchanger{
+		calls: calls{*newSession("report and claim"), &w.config}, handlers: w.handlers,
+		claiming: claiming, handling: handling, untilIdle: untilIdle, stop: stop,
+		leases: leases{held: map[*claim]struct{}{}, short: make(signal, 1)},
+		events: make(chan event, w.config.Concurrency), done: reporting.Done(),
+		due: make(signal, 1), overdue: make(signal, 1), request: rand.Text(),
+	}
+	defer x.close()
+	if err := x.check(); err != nil {
+		return err
+	}
+	helpers.Go(func() { x.leases.keep(reporting, newSession("renew leases")) })
+	helpers.Go(func() { listen(claiming, newSession("listen"), w.config.Queues, x.due) })
+	helpers.Go(func() {
+		<-claiming.Done()
+		signal(nil).await(reporting, w.config.Grace)
+		cancel(ErrShutdown)
+		signal(nil).await(reporting, cancelGrace)
+		x.overdue.raise()
+		signal(nil).await(reporting, reportGrace)
+		giveUp()
+	})
+	x.run(reporting)
+	stop()
+	return nil
+}
+
+var hostName = sync.OnceValue(func() string {
+	name, _ := os.Hostname()
+	return cmp.Or(name, "unknown")
+})
