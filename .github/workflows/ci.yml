@@ -41,7 +41,7 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-go@v5
         with:
-          go-version-file: examples/go/go.mod
+          go-version-file: bench/contenders/go/go.mod
           cache: false
       - uses: actions/setup-node@v4
         with:
