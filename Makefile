@@ -25,7 +25,7 @@ NEWEST_VERSION := 3.14
 # No version of a Python package changes the tests of SQL, and the references are made with the locked versions.
 NOT_ON_MINIMUM := tests/sql tests/docs/test_reference.py
 
-.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-all test-extended test-minimum lint lint-java lock bench docs reference rabbitmq clean
+.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-all test-extended test-minimum lint lint-go lint-java lock bench docs reference rabbitmq clean
 
 demo: .venv/demo
 	$(BIN)/python -m tools.demo $(ARGS)
@@ -58,12 +58,17 @@ test-extended: .venv/contributing $(NEWEST)/installed
 test-minimum: $(MINIMUM)/installed
 	$(MINIMUM)/bin/python -m tools.test --suite=core --no-skips $(NOT_ON_MINIMUM:%=--ignore=%) $(ARGS)
 
-lint: .venv/contributing lint-java
+lint: .venv/contributing lint-go lint-java
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports --no-logo --no-cache
 	$(BIN)/python -m tools.lint_sql
+
+lint-go:
+	@unformatted=$$(gofmt -d sdks/go bench/contenders/go tests/sdks/go examples/go); test -z "$$unformatted" || { echo "$$unformatted"; exit 1; }
+	go -C sdks/go vet ./...
+	go -C sdks/go run honnef.co/go/tools/cmd/staticcheck@v0.8.2 -checks=all ./...
 
 lint-java:
 	mvn --quiet --batch-mode --file sdks/java/pom.xml --activate-profiles lint test-compile
