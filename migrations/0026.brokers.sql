@@ -8,6 +8,7 @@ create table if not exists rdq.source (
   return_window interval not null,
   retry_within interval not null,
   seen_at timestamptz not null,
+  listening jsonb,
   random_id_at timestamptz,
   late_at timestamptz,
   late_after interval

@@ -174,6 +174,7 @@ class SourceLoop:
             if not self._store.is_recovering and (before := silence.settled(read_until)):
                 count = self._result(self._store.settle(destination, before))
                 self._metrics.presumed.labels(name).inc(count)
+        self._result(self._store.hears({to: each.is_listening for to, each in silences.items()}))
         if not self._is_connected:
             self._is_connected, self._pause = True, FIRST_PAUSE_SECONDS
             say(logging.INFO, "source is up", queue=name, broker=self.source.broker)

@@ -15,6 +15,7 @@ from typing import Final, TypeVar
 from uuid import UUID
 
 import psycopg
+from psycopg.types.json import Jsonb
 
 from rdq_brokers.adapter import NotSent, Source
 from rdq_brokers.letters import Outgoing
@@ -39,13 +40,14 @@ class Abandoned(Exception):
     """The process ends, and the database has not answered."""
 
 
-def announce(rdq: Functions, source: Source) -> None:
+def announce(rdq: Functions, source: Source, listening: dict[str, bool] | None = None) -> None:
     """Tell the database that the source lives, and with which settings."""
     rdq.connection.execute(
-        "select rdq.source_seen(%s, %s, %s, %s, %s)",
+        "select rdq.source_seen(%s, %s, %s, %s, %s, %s::jsonb)",
         [
             *(source.name, source.broker, bool(source.return_to)),
             *(timedelta(seconds=source.window), timedelta(seconds=source.retry_within)),
+            None if listening is None else Jsonb(listening),
         ],
     )
 
@@ -94,6 +96,7 @@ class Store:
         self._thread = ThreadPoolExecutor(1, f"rdq-store-{source.name}")
         self._rarely = Rarely()
         self._seen_at: float | None = None
+        self._listening: dict[str, bool] | None = None
         self.is_refused = False
 
     @property
@@ -104,6 +107,16 @@ class Store:
     def seen(self) -> Future[None]:
         """Announce the source, if that is due. Every other call does so too."""
         return self._start(lambda rdq: None)
+
+    def hears(self, listening: dict[str, bool]) -> Future[None]:
+        """Say which destinations have a consumer, so that people see why a letter waits."""
+
+        def call(rdq: Functions) -> None:
+            if listening != self._listening:
+                announce(rdq, self._source, listening)
+                self._listening = listening
+
+        return self._start(call)
 
     def take_in(self, parcel: Parcel) -> Future[Counter[str]]:
         """Commit a batch; count its outcomes."""
@@ -208,7 +221,10 @@ class Store:
     def _announce(self, rdq: Functions) -> None:
         now = time.monotonic()
         if self._seen_at is None or self.is_refused or now - self._seen_at > SEEN_SECONDS:
-            (begin if self._seen_at is None else announce)(rdq, self._source)
+            if self._seen_at is None:
+                begin(rdq, self._source)
+            else:
+                announce(rdq, self._source, self._listening)
             self._seen_at = now
 
     def _refused(self, error: psycopg.Error | SchemaError) -> None:

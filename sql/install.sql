@@ -208,6 +208,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir brokers/source.sql
 \ir brokers/comeback.sql
 \ir brokers/take_in.sql
+\ir brokers/redrive.sql
 
 -- What people and monitoring look at: runners, views, statistics, and the doctor.
 \ir watch/runner.sql

@@ -280,6 +280,9 @@ from rdq.redrive_status(:'redrive_id');
 -- rdq.redrive_progress
 select fail_fast, summary, retrying, failures from rdq.redrive_progress(:'redrive_id');
 
+-- rdq.redrive_outlook
+select still_dead, presumed, sent_to from rdq.redrive_outlook(:'redrive_id');
+
 -- rdq.cause_name
 select rdq.cause_name(jsonb_build_object('fingerprint', fingerprint)) from rdq.dead_letter_groups('payments');
 

@@ -14,6 +14,7 @@ as $$
       s.*, rdq._queue_block(q.settings) is not null as is_held,
       s.seen_at > statement_timestamp() - interval '30 seconds' as alive,
       'no intake was seen for ' || rdq._in_words(statement_timestamp() - s.seen_at) as absence,
+      (select rdq._one_line(string_agg(d.key, ', ')) from jsonb_each(s.listening) d where d.value = 'false' having count(*) > 0) as unheard,
       statement_timestamp() - least(o.due_at, case when o.laned_at is not null then rdq._lanes_ready_since(q.settings) end) as due_for,
       statement_timestamp() - rdq._sent_at((
         select l.expires_at from rdq.lease l where l.queue = s.queue and l.expires_at >= rdq._sent_from() order by l.expires_at limit 1
@@ -35,6 +36,7 @@ as $$
     'warning', s.queue,
     format('a message was sent back %s ago, and the window is %s, but nobody settles it: %s',
       rdq._in_words(s.sent_for), rdq._in_words(s.return_window), case
+        when s.alive and s.unheard is not null then 'no consumer listens on ' || s.unheard
         when s.alive then 'its consumer is not running, the intake lags, or return_to no longer has its destination'
         else s.absence
       end),

@@ -7,8 +7,9 @@
 -- worker, and rdq.policies refuses a runner that names it. A bare claim that names the queue gets them: to tell who is asking
 -- would slow down every claim of every queue.
 
-create or replace function rdq.source_seen(queue text, broker text, returns boolean, return_window interval, retry_within interval)
-returns timestamptz
+create or replace function rdq.source_seen(
+  queue text, broker text, returns boolean, return_window interval, retry_within interval, listening jsonb default null
+) returns timestamptz
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
@@ -22,23 +23,27 @@ begin
       message = 'returns, return_window or retry_within is null or out of bounds',
       hint = 'Give a window of up to 30 days, and a retry_within of up to 10 years.';
   end if;
+  if jsonb_typeof(listening) <> 'object' or listening @? 'strict $.* ? (@.type() != "boolean")' then
+    raise sqlstate 'RD002' using message = 'listening is not an object of booleans', hint = 'Give one such as {"orders": true}, or null.';
+  end if;
   if returns and not rdq._returns(queue) then
     -- Takes turns with a change of the settings. The update also fails one whose snapshot is older.
     update rdq.queue q set breaker = q.breaker where q.queue = source_seen.queue collate "C";
     perform rdq._refuse_breaker(queue) where (rdq._queue(queue)).breaker is not null;
     perform rdq._check_only_letters(queue collate "C");
   end if;
-  insert into rdq.source (queue, broker, returns, return_window, retry_within, seen_at)
-  values (queue, broker, returns, rdq._in_seconds(return_window), rdq._in_seconds(retry_within), clock_timestamp())
+  insert into rdq.source as s (queue, broker, returns, return_window, retry_within, seen_at, listening)
+  values (queue, broker, returns, rdq._in_seconds(return_window), rdq._in_seconds(retry_within), clock_timestamp(), listening)
   on conflict on constraint source_pkey do update
-  set (broker, returns, return_window, retry_within, seen_at) = (
-    excluded.broker, excluded.returns, excluded.return_window, excluded.retry_within, excluded.seen_at
+  set (broker, returns, return_window, retry_within, seen_at, listening) = (
+    excluded.broker, excluded.returns, excluded.return_window, excluded.retry_within, excluded.seen_at,
+    coalesce(excluded.listening, s.listening)
   );
   return clock_timestamp();
 end
 $$;
 
-comment on function rdq.source_seen(text, text, boolean, interval, interval) is
+comment on function rdq.source_seen(text, text, boolean, interval, interval, jsonb) is
 'Says that an intake fills this queue with the dead letters of a broker, and returns the database''s time. An intake calls it
 at its start, and then at least every ten seconds.
 
@@ -46,6 +51,8 @@ at its start, and then at least every ten seconds.
   queue, and the queue cannot have a `breaker`. Otherwise they run like any task.
 - `return_window`: how long a returned message has to fail again, up to 30 days
 - `retry_within`: older failures are not retried unless somebody redrives them
+- `listening`: each destination, and whether its consumer shows life: `{"orders": true}`. It is only shown to people. Null
+  keeps what was said last.
 
 A queue in which submitted tasks wait or run cannot begin to return, because the intake would take these.
 
@@ -58,7 +65,8 @@ select
   (select count(*) from rdq.lease l where l.queue = s.queue and l.expires_at >= rdq._sent_from()) as sent,
   statement_timestamp() - rdq._sent_at((
     select min(l.expires_at) from rdq.lease l where l.queue = s.queue and l.expires_at >= rdq._sent_from()
-  )) as oldest_sent_age
+  )) as oldest_sent_age,
+  array(select d.key from jsonb_each(s.listening) d where d.value = 'false' order by d.key collate "C") as unheard
 from rdq.source s
 where (select rdq._queue_patterns('viewer')) is null
   or s.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
@@ -66,7 +74,8 @@ where (select rdq._queue_patterns('viewer')) is null
 comment on view rdq.sources is
 'The queues that an intake fills with the dead letters of a broker, with the settings of `rdq.source_seen`. `alive` is true if
 an intake was seen in the last 30 seconds. `sent` counts the tasks in flight that are back at the broker and wait for their
-window, and `oldest_sent_age` says for how long the first of them has been.';
+window, and `oldest_sent_age` says for how long the first of them has been. `unheard` names the destinations whose
+consumers show no life.';
 
 create or replace function rdq._in_seconds(span interval) returns interval
 language sql immutable

@@ -40,6 +40,11 @@ declare
   -- Read again, because the task may have been sent to another queue.
   edited rdq.task := rdq._task(was.id);
 begin
+  if headers <> coalesce(was.headers, '{}') and rdq._returns(edited.queue) then
+    raise sqlstate 'RD002' using
+      message = 'a message goes back to its broker with its own headers, so they cannot be edited; nothing was changed',
+      hint = 'The headers of the task only say where it came from and where it will go. You can edit the payload.';
+  end if;
   if num_nonnulls(payload, content_type, headers) > 0 then
     perform rdq._renew_idempotency_key(edited, payload);
     edited.payload := coalesce(payload, was.payload);

@@ -74,7 +74,7 @@ unless you ask for them with `dead_reason` or `task_ids`.
 - `dry_run`: changes nothing; returns how many dead letters match, their largest groups with the most frequent messages
   and lanes of each, and warnings about those that are left out, that would probably die again, or that an unfinished
   redrive or purge is about to take. If more than 10,000 match, the warnings about deadlines and dedupe keys are estimated
-  from a sample of that size.
+  from a sample of that size. So are those that say where a broker''s letters will be sent, and how many cannot be.
 - `spread` or `per_second`: sends the tasks evenly over this time, or at this rate. It sends nothing while a task
   that it has sent is more than two seconds overdue.
 - `canary`: sends this many tasks first, some of each cause, and the rest only when they have succeeded
@@ -121,7 +121,7 @@ begin
     select
       null::uuid, 'DRY_RUN', run.matched, 0::bigint, 0::bigint,
       rdq._preview(rdq._redrivable(run.filter), run.queues),
-      rdq._overlaps(rdq._redrivable(run.filter), run.queues) || rdq._redrive_warnings(run);
+      rdq._overlaps(rdq._redrivable(run.filter), run.queues) || rdq._source_warnings(run) || rdq._redrive_warnings(run);
     return;
   end if;
   if rdq._store_redrive(run) then

@@ -303,7 +303,7 @@ as $$
     'warning', 'redrive ' || r.redrive_id,
     format('%s after %s of %s%s', r.what, r.sent + r.key_held + r.no_span + r.no_longer_dead, r.matched, ': ' || rdq._one_line(r.state_reason)),
     case r.state
-      when 'RUNNING' then 'select * from rdq.tick();  -- a runner does this, and so does rdq-server --upkeep'
+      when 'RUNNING' then 'select * from rdq.tick();  -- runners and intakes do this, and so does rdq-server --upkeep'
       when 'HALTED' then format('select * from rdq.dead_letter_groups(redrive_id => %1$L);'
         '  -- shows why; before you start a new redrive, end this one: select rdq.cancel_redrive(%1$L);', r.redrive_id)
       else format('select rdq.resume_redrive(%1$L);  -- or: select rdq.cancel_redrive(%1$L);', r.redrive_id)

@@ -56,7 +56,15 @@ select
   t.created_at,
   t.lane,
   rdq._sent_at(l.expires_at) as sent_at,
-  coalesce(a.outcome = 'SUCCEEDED' and a.detail ? 'presumed', false) as presumed
+  coalesce(a.outcome = 'SUCCEEDED' and a.detail ? 'presumed', false) as presumed,
+  (
+    select coalesce(
+      (select p.destination from rdq.trip p where p.task_id = t.id and p.attempt_no = l.attempt_no),
+      case when o.listening ? (t.headers ->> 'destination') is not false then t.headers ->> 'destination' end
+    )
+    from rdq.source o
+    where o.queue = t.queue and o.returns
+  ) as destination
 from rdq.task t
 left join rdq.queue q on q.queue = t.queue
 left join rdq.due d on d.task_id = t.id
@@ -78,7 +86,8 @@ budget is used up since the last redrive, including an attempt that is running. 
 has deleted rows by hand; `rdq.doctor(deep => true)` reports such tasks. An archived task is `DEAD`.
 
 `sent_at` is set while a task is back at its broker and waits for its window; its lease then ends a thousand years later.
-`presumed` is true if it has succeeded only in that it did not come back.';
+`presumed` is true if it has succeeded only in that it did not come back. `destination` is where it was sent, or else
+where a redrive would send it; null if it cannot go back to a broker.';
 
 create or replace view rdq._waiting as
 select d.task_id, d.queue, d.due_at from rdq.due d where d.lane_id is null

@@ -139,6 +139,7 @@ CALLS = {
         "archived_letters": "(jsonb_build_object('queue', %(q)s::text))",
         "fix_evidence": "(jsonb_build_object('queue', %(q)s::text), 'v')",
         "cause_name": """('{"fingerprint": "0123456789abcdef"}')""",
+        "redrive_outlook": "(%(running)s)",
         "redrive_progress": "(%(running)s)",
         "full_id": "(%(dead)s::text)",
         "grants": "",
