@@ -24,6 +24,7 @@ groups:
           max by (queue) (rdq_queue_due) > 0
           and on (queue) max by (queue) (rdq_queue_demand) > 0
           and on (queue) max by (queue) (rdq_queue_runners) == 0
+          unless on (queue) max by (queue) (rdq_queue_sent_back)
           unless on (queue) max by (queue) (rdq_queue_paused) == 1
         for: 5m
         labels: {severity: critical}
@@ -41,7 +42,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Queue {{ $labels.queue }}: the oldest due task has been waiting for {{ $value | humanizeDuration }}.'
-          action: Start more runners, raise --concurrency, or find out why the present runners are slow. If the queue has lanes, first look for blocked ones in rdq.lanes.
+          action: Start more runners, raise --concurrency, or find out why the present runners are slow. If the queue has lanes, first look for blocked ones in rdq.lanes. If it is a source, check its intake and broker instead.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#tasks-wait-too-long
           console_url: '{{ $externalLabels.rdq_console }}/queues/{{ $labels.queue | urlquery }}'
 
@@ -144,7 +145,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Queue {{ $labels.queue }}: {{ $value }} leases have expired, and no worker reclaims them.'
-          action: No worker claims from this queue any more. Start a runner, or select * from rdq.tick().
+          action: No worker claims from this queue any more. Start a runner or, for a source, an intake; or select * from rdq.tick().
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#nobody-works-on-a-queue
           console_url: '{{ $externalLabels.rdq_console }}/queues/{{ $labels.queue | urlquery }}'
 
@@ -196,6 +197,28 @@ groups:
           summary: '{{ $value }} dead letters of {{ $labels.queue }} wait at their broker.'
           action: Check that the database keeps up. A first start on a large backlog ends by itself.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#a-source-is-down-or-lags
+          console_url: '{{ $externalLabels.rdq_console }}/queues/{{ $labels.queue | urlquery }}'
+
+      - alert: RdqSourceWithoutIntake
+        expr: max by (queue) (rdq_queue_intake_alive) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: 'No intake of {{ $labels.queue }} is working, so no dead letter is taken in or sent back.'
+          action: Start rdq-runner intake with the file that has this source. If one runs, its log says why it cannot work.
+          runbook_url: https://docs.example.com/rdq/operate/runbook.html#a-source-is-down-or-lags
+          console_url: '{{ $externalLabels.rdq_console }}/queues/{{ $labels.queue | urlquery }}'
+
+      - alert: RdqSentLettersWait
+        expr: >-
+          max by (queue) (rdq_queue_oldest_sent_age_seconds)
+          > on (queue) 2 * max by (queue) (rdq_queue_window_seconds) + 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Queue {{ $labels.queue }}: a letter was sent back {{ $value | humanizeDuration }} ago, and still has no outcome.'
+          action: Check that its consumer runs and keeps up. rdq-runner doctor says who is missing.
+          runbook_url: https://docs.example.com/rdq/operate/runbook.html#sent-letters-have-no-outcome
           console_url: '{{ $externalLabels.rdq_console }}/queues/{{ $labels.queue | urlquery }}'
 
       - alert: RdqUpkeepFails

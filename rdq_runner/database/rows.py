@@ -131,6 +131,7 @@ class QueueStats:
 
     :param stats_age_seconds: how long ago `due`, `scheduled` and `dead` were counted.
     :param recount_due: these counts take long and should be refreshed now.
+    :param intake_alive: None unless a broker fills the queue; the rest, unless it sends back.
     """
 
     queue: str
@@ -149,6 +150,10 @@ class QueueStats:
     retrying: int
     in_backoff: int
     succeeded_per_minute: int
+    intake_alive: bool | None = None
+    sent_back: int | None = None
+    window_seconds: float | None = None
+    oldest_sent_age_seconds: float | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -108,7 +108,7 @@ _GAUGES: Final = {
     "scheduled": "Tasks that are due later, such as retries.",
     "retrying": "Due and scheduled tasks that have failed; an estimate if there are thousands.",
     "in_backoff": "Scheduled tasks that have failed; an estimate if there are thousands.",
-    "succeeded_per_minute": "Tasks that succeeded in the last minute, with any worker.",
+    "succeeded_per_minute": "Tasks that succeeded in the last minute, or are presumed to have.",
     "in_flight": "Tasks that a worker has claimed, including those with an expired lease.",
     "expired": "Tasks whose lease has expired and that nobody has reclaimed yet.",
     "demand": "Slots of workers that the queue can use now; 0 if it needs no worker.",
@@ -118,6 +118,10 @@ _GAUGES: Final = {
     "paused": "1 if the queue is paused.",
     "runners": "Runners of the queue that were seen in the last 30 seconds.",
     "stats_age_seconds": "Age of the numbers of due, scheduled and dead tasks; 0 if just counted.",
+    "intake_alive": "1 if an intake of this source was seen in the last 30 seconds.",
+    "sent_back": "Tasks in flight that are back at their broker, or on their way.",
+    "window_seconds": "How long a message that was sent back has to fail again.",
+    "oldest_sent_age_seconds": "How long the oldest of them has been back; 0 if there is none.",
 }
 
 
@@ -132,7 +136,8 @@ def _families(answer: _Answer | None) -> Iterator[Metric]:
     for name, text in _GAUGES.items():
         family = GaugeMetricFamily(f"rdq_queue_{name}", text, labels=["queue"])
         for stats in answer.queues if answer else ():
-            family.add_metric([stats.queue], getattr(stats, name))
+            if (value := getattr(stats, name)) is not None:
+                family.add_metric([stats.queue], value)
         yield family
     lanes = answer.lanes if answer else None
     yield from lane_gauges(lanes or [])

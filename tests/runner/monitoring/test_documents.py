@@ -57,6 +57,7 @@ def scrape(exported: Scrape, request: pytest.FixtureRequest) -> Scrape:
         queue: Queue = request.getfixturevalue("queue")
         watch: Watch = request.getfixturevalue("watch")
         hold: Hold = request.getfixturevalue("hold")
+        queue.db.execute("select rdq.create_queue('s'), rdq.source_seen('s', 'a', true, '0', '0')")
         site = watch("--code-version", "v7", "--concurrency", "1").site
         queue.wait_for("DEAD", queue.submit("fail", **{"class": "PERMANENT"}))
         queue.submit("hold", **hold.payload)
