@@ -34,6 +34,13 @@ def queue_settings(queue: str) -> Statement:
     return Statement(text, {"queue": queue}, "queue_settings")
 
 
+def sources(queue: str | None = None) -> Statement:
+    """Return the queues that a broker fills, or one. It counts nothing."""
+    columns = "queue, broker, returns, return_window, seen_at, alive, oldest_sent_age, unheard"
+    which = "order by queue" if queue is None else "where queue = %(queue)s"
+    return Statement(f"select {columns} from rdq.sources {which}", {"queue": queue}, "sources")
+
+
 def known_queue(queue: str) -> Statement:
     """Return a row if the queue exists, or if the audit mentions it."""
     return Statement(
@@ -84,7 +91,9 @@ def task(task_id: UUID) -> Statement:
 def tasks(queue: str, status: str, max_rows: int, after: str | None) -> Statement:
     """Return a page of the tasks of a queue that have a status."""
     page = query("tasks", queue=queue, status=status, max_rows=max_rows, after=after)
-    return replace(page, text=f"{page.text} t, rdq.attempt_limit(t.task_id)")
+    # The function is released, and cannot gain the later columns of the view.
+    later = "select sent_at, presumed, destination from rdq.tasks where task_id = t.task_id limit 1"
+    return replace(page, text=f"{page.text} t, rdq.attempt_limit(t.task_id), lateral ({later}) v")
 
 
 def attempts(task_id: UUID, max_rows: int, after: int | None) -> Statement:
@@ -129,9 +138,10 @@ def open_redrives(max_rows: int) -> Statement:
 def redrive_progress(redrive_id: UUID) -> Statement:
     """Return one bulk redrive, with what has gone wrong with its tasks."""
     status = query("redrive_status", redrive_id=redrive_id)
-    return replace(
-        status, text=status.text + ", rdq.redrive_progress(redrive_id => %(redrive_id)s)"
+    more = (
+        f", rdq.redrive_{part}(redrive_id => %(redrive_id)s)" for part in ("progress", "outlook")
     )
+    return replace(status, text=status.text + "".join(more))
 
 
 def audit_without_payloads(conditions: Arguments, max_rows: int, after: int | None) -> Statement:

@@ -14,6 +14,21 @@ from rdq_server.api.redrives import Seen
 from rdq_server.core.shapes import Input, Name, NonEmpty, Object, Reason, Time, arguments, shaped
 
 
+class Source(Struct):
+    """A row of `rdq.sources`. If it `returns`, its tasks in flight are back at the broker, and its
+    successes are presumed. Intervals are in seconds.
+    """
+
+    queue: str
+    broker: str
+    returns: bool
+    return_window: float
+    seen_at: Time
+    alive: bool
+    oldest_sent_age: float | None
+    unheard: list[str]
+
+
 class QueueStats(Struct):
     """A row of `rdq.queue_overview`. Large counts may be as old as `counted_at`."""
 
@@ -71,6 +86,7 @@ class Queue(QueueStats):
     redact: list[str] | None
     on_dead: Object | None = None
     on_event: Object | None = None
+    source: Source | None = None
 
 
 class Lane(Struct):
@@ -128,7 +144,8 @@ async def get_queue(call: Call, queue: Name) -> Queue:
     """Show the settings of a queue, and count its tasks."""
     row = await call.row(queries.queue_overview(queue))
     ladder = row["ladder"] and [step.total_seconds() for step in row["ladder"]]
-    return shaped(Queue, row, ladder=ladder)
+    sources = (shaped(Source, each) for each in await call.look(queries.sources(queue)))
+    return shaped(Queue, row, ladder=ladder, source=next(sources, None))
 
 
 @route("POST", "/queues/{queue}/pause", {204: None})

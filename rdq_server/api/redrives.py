@@ -51,7 +51,10 @@ class RedriveStart(Struct):
 
 
 class Redrive(Struct):
-    """A row of `rdq.redrives` and of `rdq.redrive_progress`. In a list, it ends with `cause`."""
+    """A row of `rdq.redrives`, `rdq.redrive_progress` and `rdq.redrive_outlook`.
+
+    In a list, it ends with `cause`.
+    """
 
     redrive_id: UUID
     state: str
@@ -85,6 +88,12 @@ class Redrive(Struct):
     retrying: int | UnsetType = UNSET
     next_attempt_at: Time | UnsetType | None = UNSET
     failures: list[Object] | UnsetType = UNSET
+    still_dead: int | UnsetType = UNSET
+    presumed: Literal["ALL", "SOME"] | UnsetType | None = UNSET
+    sent_to: list[str] | UnsetType | None = UNSET
+    window_ends_at: Time | UnsetType | None = UNSET
+    intake_missing: bool | UnsetType | None = UNSET
+    unheard: list[str] | UnsetType | None = UNSET
 
 
 class Event(Struct):

@@ -31,7 +31,11 @@ BYTES: Final = "application/octet-stream"
 
 
 class Task(Struct):
-    """A row of `rdq.tasks`, with the columns of `rdq.attempt_limit`."""
+    """A row of `rdq.tasks`, with the columns of `rdq.attempt_limit`.
+
+    A task with `sent_at` is back at its broker, at `destination`, and waits for its window. Ignore
+    its `lease_expires_at`. A success is `presumed` if the message did not come back.
+    """
 
     task_id: UUID
     queue: str
@@ -55,6 +59,9 @@ class Task(Struct):
     lane: str | None
     attempt_limit: int | None
     limit_reason: str | None
+    sent_at: Time | None
+    presumed: bool
+    destination: str | None
 
 
 class TaskDetails(Task):

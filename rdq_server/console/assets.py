@@ -13,7 +13,7 @@ from starlette.responses import Response
 from rdq_runner.database import enumerations
 from rdq_runner.operations import limits, statements
 from rdq_runner.operations.show_sql import pasteable
-from rdq_runner.operations.wording import stacks
+from rdq_runner.operations.wording import brokers, stacks
 from rdq_runner.operations.wording.groups import MESSAGE_HINT, without_lane
 from rdq_runner.operations.wording.waiting import OBSTACLES
 from rdq_runner.tasks.outcomes import ErrorClass
@@ -62,6 +62,7 @@ TEMPLATES.globals.update(
     limits=limits,
     obstacles=OBSTACLES,
     stacks=stacks,
+    brokers=brokers,
     message_hint=MESSAGE_HINT,
     without_lane=without_lane,
     hour=timedelta(hours=1),

@@ -18,6 +18,7 @@ from rdq_runner.cli.on_demand import OnDemand
 from rdq_runner.cli.options import after_option, limit_option
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.session import CommandSession, Row
+from rdq_runner.cli.sources import mention_way_back
 from rdq_runner.cli.typed import duration
 from rdq_runner.operations.statements import Arguments, filtered
 from rdq_runner.operations.wording import stacks
@@ -194,6 +195,7 @@ def _show(session: CommandSession, output: Output, task_id: UUID, payload: bool)
             click.echo("this is not the whole payload: the queue redacts it", err=True)
     elif output.is_table:
         _describe(envelope, output, session.now)
+        mention_way_back(session, task_id)
     else:
         output.record(envelope, session.now)
 
@@ -210,6 +212,8 @@ def _history(session: CommandSession, output: Output, task_id: UUID) -> None:
       rdq-runner dlq history 01980000-0000-7000-8000-000000000000
     """
     rows = session.query("history", task_id=task_id)
+    if output.is_table:
+        rows = [{**row, "message": row["message"] or _presumption(row)} for row in rows]
     output.table(rows, HISTORY_COLUMNS, session.now)
 
 
@@ -240,6 +244,16 @@ def readable(payload: bytes) -> str:
     return f"{text[:_PAYLOAD_CHARACTERS]}… ({len(payload)} bytes in total)"
 
 
+def _presumption(attempt: Row) -> str | None:
+    """Say that a success is only presumed, and which task has proved it wrong."""
+    detail = attempt["detail"] if attempt.get("outcome") == "SUCCEEDED" else None
+    if not (isinstance(detail, dict) and detail.get("presumed")):
+        return None
+    if late := detail.get("came_back_as"):
+        return f"presumed, but it failed later, as {late}"
+    return "presumed: it did not come back"
+
+
 def _describe(envelope: Row, output: Output, now: datetime) -> None:
     """Print a task for people, and below it the stack of its last attempt."""
     from rich.text import Text
@@ -254,6 +268,7 @@ def _describe(envelope: Row, output: Output, now: datetime) -> None:
         shown["error_type"] = shown["error_type"] or last["error_type"]
     for name in ("dead", "payload", "envelope_version", "edited", "origin", "withheld"):
         shown.pop(name, None)
+    shown["message"] = shown["message"] or _presumption(last)
     shown["attempts"] = len(envelope["attempts"])
     shown["payload"] = readable(payload_of(envelope)) if "payload" in envelope else _HIDDEN
     shown |= {n: datetime.fromisoformat(v) for n, v in shown.items() if v and n.endswith("_at")}

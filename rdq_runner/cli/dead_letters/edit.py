@@ -29,6 +29,7 @@ from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.output.tables import console
 from rdq_runner.cli.output.times import relative
 from rdq_runner.cli.session import CommandSession, Row
+from rdq_runner.cli.sources import mention_way_back
 from rdq_runner.cli.typed import audit_id
 from rdq_runner.operations import queries
 from rdq_runner.operations.parsing.payloads import is_json, text_or_bytes
@@ -211,6 +212,7 @@ class _DeadLetter:
             output.record({"task_id": self.task_id, **changes}, session.now)
         else:
             self.content.print_diff(new, err=not confirmation.dry_run)
+            mention_way_back(session, self.task_id)
         if confirmation.dry_run:
             return Exit.WOULD_CHANGE
         if not confirmation.ask(f"Redrive the task with this change{target}?"):

@@ -21,6 +21,7 @@ from rdq_runner.cli.operate.watch_redrive import watch
 from rdq_runner.cli.options import Confirmation, confirmation_options, optional_task_id
 from rdq_runner.cli.output.results import Output, counted
 from rdq_runner.cli.session import CommandSession, Row
+from rdq_runner.cli.sources import mention_way_back
 from rdq_runner.operations.statements import Arguments, bulk, query
 
 
@@ -85,6 +86,8 @@ def redrive_dead_letters(
         changes = {**edit.arguments(session), **vars(target), "reason": confirmation.reason}
         row = session.row(query("redrive", task_id=task_id, **changes, if_life=if_life))
         output.record({"task_id": task_id, **row}, session.now)
+        if output.is_table:
+            mention_way_back(session, task_id)
         return None
     if edit:
         raise click.UsageError("only one task can be edited; give its TASK_ID")

@@ -20,6 +20,7 @@ from rdq_runner.cli.exits import CommandError, Exit
 from rdq_runner.cli.options import task_id_argument
 from rdq_runner.cli.run import import_handlers
 from rdq_runner.cli.session import Row, connected
+from rdq_runner.cli.sources import mention_way_back
 from rdq_runner.database import conninfo
 from rdq_runner.tasks import hooks
 from rdq_runner.tasks.attempts import failure_of
@@ -59,6 +60,7 @@ def rehearse(task_id: UUID, handlers: str, debug: bool, dsn: str) -> None:
     try:
         with connected(dsn, actor=None, show_sql=False, needs="inspector") as session:
             task = _task(session.call("envelope", task_id=task_id))
+            mention_way_back(session, task_id)
         status = _rehearse(_handler(handlers, task), task, dsn, debug=debug)
     except KeyboardInterrupt:
         status = Exit.INTERRUPTED

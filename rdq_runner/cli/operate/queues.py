@@ -14,6 +14,7 @@ from rdq_runner.cli.options import reason_option
 from rdq_runner.cli.output.results import Output, warn
 from rdq_runner.cli.output.tables import console, is_screen
 from rdq_runner.cli.session import CommandSession, Row
+from rdq_runner.cli.sources import mention_sources
 from rdq_runner.operations import queries
 from rdq_runner.operations.parsing.payloads import is_too_deep
 from rdq_runner.text.storable import Json
@@ -49,6 +50,8 @@ def _list(session: CommandSession, output: Output) -> None:
       rdq-runner queue list
     """
     output.table(*table(session.rows(queries.QUEUES), output), session.now)
+    if output.is_table:
+        mention_sources(session)
 
 
 @command(queue, "show")
@@ -178,6 +181,8 @@ def show_queue(session: CommandSession, output: Output, queue: str) -> None:
     :raises CommandError: if it does not exist, or the role may not see it.
     """
     output.record(_find(session, queue), session.now)
+    if output.is_table:
+        mention_sources(session, queue)
 
 
 def _find(session: CommandSession, queue: str) -> Row:

@@ -11,6 +11,7 @@ from rdq_runner.cli.operate.watch_redrive import offer_to_send_again, show_failu
 from rdq_runner.cli.options import limit_option, reason_option, yes_option
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.session import CommandSession
+from rdq_runner.cli.sources import mention_sources
 from rdq_runner.cli.typed import Seconds, whole_id
 from rdq_runner.database.enumerations import REDRIVE_STATES
 from rdq_runner.operations import queries
@@ -24,6 +25,7 @@ COLUMNS: Final = (
 _IN_SUMMARY: Final = frozenset(
     {"state", "state_reason", "matched", "sent", "succeeded", "died", "undecided", "skipped"}
     | {"cause", "summary", "retrying", "next_attempt_at", "failures"}
+    | {"still_dead", "presumed", "sent_to", "window_ends_at", "intake_missing", "unheard"}
 )
 
 _id = click.argument("redrive_id", type=whole_id)
@@ -69,6 +71,8 @@ def _list(
     """
     rows = session.rows(queries.redrives([*states], limit, after))
     output.table(rows, COLUMNS, session.now)
+    if output.is_table and rows:
+        mention_sources(session)
     output.offer_more(rows, limit, "redrive_id")
 
 

@@ -22,10 +22,12 @@ from rdq_runner.cli.options import (
 from rdq_runner.cli.output.results import Output, counted
 from rdq_runner.cli.output.times import relative
 from rdq_runner.cli.session import CommandSession, Row
+from rdq_runner.cli.sources import mention_sources, mention_way_back
 from rdq_runner.cli.typed import past
 from rdq_runner.operations import queries
 from rdq_runner.operations.parsing.times import Moment
 from rdq_runner.operations.statements import query
+from rdq_runner.operations.wording import brokers
 from rdq_runner.operations.wording.waiting import advice
 
 _TIMES: Final = {
@@ -36,6 +38,7 @@ _TIMES: Final = {
 }
 """The column by which the tasks of each status are listed."""
 _LAST_ERROR: Final = ("last_error_type", "last_message")
+_OF_LETTERS: Final = ("sent_at", "presumed", "destination")
 
 
 @click.group()
@@ -60,10 +63,13 @@ def _list(
       rdq-runner task list payments PENDING
     """
     rows = session.rows(queries.tasks(queue, status, limit, after))
-    columns = ("task_id", _TIMES[status], "attempts", "handler", "lane", *_LAST_ERROR)
+    when = ("sent_at", "destination") if any(row["sent_at"] for row in rows) else (_TIMES[status],)
+    columns = ("task_id", *when, "presumed", "attempts", "handler", "lane", *_LAST_ERROR)
     if output.is_table:
-        rows = [{**row, "attempts": _attempts(row)} for row in rows]
+        rows = [{**_for_people(row), "attempts": _attempts(row)} for row in rows]
     output.table(rows, columns, session.now)
+    if output.is_table:
+        mention_sources(session, queue)
     output.offer_more(rows, limit)
 
 
@@ -110,11 +116,15 @@ def _show(session: CommandSession, output: Output, task_id: UUID) -> None:
     """
     row = _find(session, task_id)
     if output.is_table:
+        row = _for_people(row)
         row["attempt_count"] = _attempts(row)
         del row["attempt_limit"]
         if (reason := row.pop("limit_reason")) != "EXHAUSTED":
             row["attempt_count"] += f", the limit for {reason}"
+        row = {name: value for name, value in row.items() if value or name not in _OF_LETTERS}
     output.record(row, session.now)
+    if output.is_table:
+        mention_way_back(session, task_id)
 
 
 @command(task, "why")
@@ -136,6 +146,11 @@ def _why(session: CommandSession, output: Output, task_id: UUID) -> None:
             dead = session.call("envelope", task_id=task_id)["dead"]
             if dead and dead.get("archived_at"):
                 causes = [{"cause": "archived", "until": None, "detail": {}}]
+        elif row["presumed"]:
+            causes = [{"cause": "presumed", "until": None, "detail": {}}]
+        for source in session.rows(queries.sources(row["queue"])) if row["sent_at"] else ():
+            words = brokers.sent(row, source, session.now)
+            causes = [{"cause": "sent", "until": None, "detail": {"words": words}}]
         click.echo(f"\n{_explanation(row, causes, session.now)}")
     else:
         output.table(causes, (), session.now)
@@ -162,7 +177,8 @@ def _cancel(
 ) -> Exit | None:
     """Cancel tasks that wait or are running.
 
-    They become dead letters. A worker that runs such a task loses its claim.
+    They become dead letters. A worker that runs such a task loses its claim. A message that is
+    back at its broker is not recalled.
 
     With a filter, it shows how many tasks match and asks for confirmation. Tasks that are submitted
     after that are not cancelled.
@@ -204,6 +220,11 @@ def _explanation(task: Row, causes: Sequence[Row], now: datetime) -> str:
 
     causes = causes or [{"cause": task["status"], "until": None, "detail": {}}]
     return "\n\n".join("\n".join(lines(cause)) for cause in causes)
+
+
+def _for_people(row: Row) -> Row:
+    """Leave out the lease of a task that is back at its broker, which has no real end."""
+    return {**row, "lease_expires_at": None} if row["sent_at"] else row
 
 
 def _attempts(row: Row) -> str:

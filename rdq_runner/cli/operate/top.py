@@ -14,8 +14,10 @@ from rdq_runner.cli.output.results import Format, Output
 from rdq_runner.cli.output.tables import console, is_screen, present, screen_table
 from rdq_runner.cli.output.times import absolute
 from rdq_runner.cli.session import CommandSession, Row
+from rdq_runner.cli.sources import mention_sources, notes
 from rdq_runner.cli.typed import Seconds
 from rdq_runner.operations import queries
+from rdq_runner.text.terminal import visible
 
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType
@@ -88,11 +90,13 @@ def _print(session: CommandSession, output: Output) -> None:
         click.echo(name)
         output.table(rows, columns, session.now)
         click.echo()
+    mention_sources(session)
 
 
 def _snapshot(session: CommandSession) -> Snapshot:
     return {
         "queues": session.rows(queries.QUEUES),
+        "sources": session.rows(queries.sources()),
         "runners": session.rows(queries.RUNNERS),
         "redrives": session.rows(queries.open_redrives(_MOST_REDRIVES)),
     }
@@ -115,4 +119,4 @@ def _view(snapshot: Snapshot, output: Output, now: datetime, screen_width: int) 
         parts.append(Text(f"\n{name}", "bold"))
         chosen = present(rows, columns)
         parts.append(screen_table(rows, chosen, now, screen_width) if rows else Text("none", "dim"))
-    return Group(*parts)
+    return Group(*parts, *(Text(f"\n{visible(note)}") for note in notes(snapshot["sources"])))

@@ -14,7 +14,14 @@ from rdq_runner.cli.output.progress import Progress
 from rdq_runner.cli.output.results import Format, Output, wrapped
 from rdq_runner.cli.session import CommandSession, Row
 from rdq_runner.operations import queries
-from rdq_runner.operations.wording.redrives import fate, retries_canary, setback
+from rdq_runner.operations.wording.brokers import waits
+from rdq_runner.operations.wording.redrives import (
+    fate,
+    retries_canary,
+    setback,
+    still_dead,
+    succeeded,
+)
 from rdq_runner.operations.wording.waiting import obstacle
 from rdq_runner.text.terminal import visible
 
@@ -74,10 +81,12 @@ def show_failures(row: Row) -> None:
 
 def summary(row: Row, now: datetime) -> list[str]:
     """Return lines with the state of a redrive, its counts, and the tasks that are failing."""
-    counts = ["{sent} of {matched} sent: {succeeded} succeeded, {died} died again".format_map(row)]
+    counts = [f"{row['sent']} of {row['matched']} sent: {row['succeeded']} {succeeded(row)}"]
+    counts.append(f"{row['died']} died again")
     counts += [f"{row[name]} {name}" for name in ("undecided", "cancelled", "skipped") if row[name]]
     cause = row["cause"] and f"redriving {row['cause']}"
-    sentences = (cause, _state(row), ", ".join(counts), row["retrying"] and setback(row, now))
+    failing = row["retrying"] and setback(row, now)
+    sentences = (cause, _state(row), ", ".join(counts), failing, waits(row, now))
     return [line for each in sentences if each for line in wrapped(visible(each), 2).splitlines()]
 
 
@@ -117,7 +126,7 @@ def _follow(
             before, row = row, session.retry_outages(query_status, interval_seconds, show_outage)
             if row != before and output.format is Format.JSONL:
                 output.record(row, session.now)
-            if row != before or _backs_off(row, session.now):
+            if row != before or _backs_off(row, session.now) or waits(row, session.now):
                 changed_at = time.monotonic()
             elif time.monotonic() - changed_at >= NO_PROGRESS_SECONDS:
                 changed_at = time.monotonic()
@@ -136,6 +145,8 @@ def _advice(row: Row) -> str:
             f"The tasks are held up by {obstacle(row['held_up_by'])}; 'rdq-runner lane list"
             " --blocked' and 'rdq-runner queue list' show where."
         )
+    if row["presumed"] == "ALL":
+        return "An intake sends these letters; its log says whether the broker is down."
     return (
         "Runners send these tasks and work on them; 'rdq-runner top' shows whether any runner is"
         " alive."
@@ -148,21 +159,23 @@ def _finished(row: Row) -> int:
 
 
 def _progress(row: Row, now: datetime) -> str:
-    parts = [f"{row[name]} {name}" for name in ("sent", "succeeded", "died", "skipped")]
-    if row["canary_out"] and row["state"] == "RUNNING" and not row["summary"]:
+    parts = [f"{row['sent']} sent", f"{row['succeeded']} {succeeded(row)}"]
+    parts += [f"{row[name]} {name}" for name in ("died", "skipped")]
+    window = f"; {words}" if (words := waits(row, now)) else ""
+    if row["canary_out"] and row["state"] == "RUNNING" and not (row["summary"] or window):
         parts.append("waiting for the canary")
     held_up = f", held up by {obstacle(row['held_up_by'])}" if row["held_up_by"] else ""
     is_failing = row["summary"] and row["undecided"] and row["state"] not in _STOPPED
     failing = f"; {setback(row, now)}" if is_failing else ""
-    return f"{row['state']}{held_up}: {', '.join(parts)}{failing}"
+    return f"{row['state']}{held_up}: {', '.join(parts)}{failing}{window}"
 
 
 def offer_to_send_again(row: Row) -> None:
     """Say how to send the tasks that died again, which no resume does."""
-    if row["died"]:
+    if row["still_dead"]:
         click.echo(
-            f"a redrive sends no task twice; to send the {row['died']} that died, after a fix:\n"
-            f"  rdq-runner dlq redrive --redrive {row['redrive_id']}",
+            f"a redrive sends no task twice; to send the {still_dead(row)} that died,"
+            f" after a fix:\n  rdq-runner dlq redrive --redrive {row['redrive_id']}",
             err=True,
         )
 
@@ -170,7 +183,7 @@ def offer_to_send_again(row: Row) -> None:
 def _conclude(row: Row) -> Exit:
     """Say what to do next, and return the exit status."""
     redrive_id = row["redrive_id"]
-    if row["died"]:
+    if row["still_dead"]:
         click.echo(f"to list them: rdq-runner dlq list --redrive {redrive_id}", err=True)
     if row["state"] in {"HALTED", "PAUSED"}:
         click.echo(

@@ -35,6 +35,17 @@ def retries_canary(run: Mapping[str, Any]) -> bool:
     return bool(run["fail_fast"] and run["canary_out"])
 
 
+def succeeded(run: Mapping[str, Any]) -> str:
+    """Name the successes of a row of ``rdq.redrive_outlook``."""
+    marks = {"ALL": " (presumed)", "SOME": " (some presumed)"}
+    return f"succeeded{marks.get(run['presumed'], '')}"
+
+
+def still_dead(run: Mapping[str, Any]) -> str:
+    """Write how many of those that died again are left to redrive, which is counted up to 1,000."""
+    return f"{run['still_dead']}{'+' * (1000 == run['still_dead'] < run['died'])}"
+
+
 def unsent(run: Mapping[str, Any]) -> int:
     """Count the dead letters that a redrive has neither sent nor skipped."""
     return int(max(run["matched"] - run["sent"] - run["skipped"], 0))

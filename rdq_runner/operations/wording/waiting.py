@@ -47,6 +47,13 @@ _EXPLANATIONS: Final = {
         "Nothing holds it back, and it waits for a worker. To see the runners and their backlog:",
         "top",
     ),
+    "ready_to_send": (
+        "Nothing holds it back, and it waits for an intake to send it to {destination}. To see"
+        " whether one runs:",
+        "queue show {queue}",
+    ),
+    "sent": ("It was {words}.",),
+    "presumed": ("It does not wait: it did not come back, so its success is presumed.",),
     "IN_FLIGHT": ("It does not wait: {runner} is running it.",),
     "SUCCEEDED": ("It does not wait: it has succeeded.",),
     "DEAD": (
@@ -91,7 +98,8 @@ def advice(task: Mapping[str, Any], cause: Mapping[str, Any], when: str | None) 
         "when": when,
         "ends": f" This ends {when}." if when else "",
     }
-    for place, template in enumerate(_EXPLANATIONS.get(cause["cause"], _CHANGED)):
+    name = "ready_to_send" if cause["cause"] == "ready" and task["destination"] else cause["cause"]
+    for place, template in enumerate(_EXPLANATIONS.get(name, _CHANGED)):
         text = visible(template.format_map(values))
         yield f"rdq-runner {text}" if place % 2 else text
 

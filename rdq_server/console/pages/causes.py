@@ -73,18 +73,21 @@ async def cause(page: Page) -> View | Response:
         ran = await page.counted(query("code_versions", queue=queues[0], handler=known["handler"]))
         listed = await page.listed("dlq_list", filters, PAGE)
         letters = listed["rows"]
-        deaths, notes, runners, paused, redrives = await page.read(
+        deaths, notes, runners, paused, redrives, sources = await page.read(
             query("dead_letter_trends", **ever, bucket=DAY, group_by="code_version"),
             query("cause_notes", queue=queues[0], fingerprints=[whole]),
             queries.RUNNERS,
             queries.PAUSED_QUEUES,
             queries.open_redrives(50),
+            queries.sources(),
         )
         lanes = None
         if newest and (last := latest(ran.rows)):
             evidence = filtered("fix_evidence", which, code_version=last["code_version"])
             lanes = (await page.counted(evidence)).rows
-        alive = [r for r in runners if r["alive"] and set(r["queues"] or queues) & set(queues)]
+        # An intake that only collects works on no queue.
+        working = [r for r in runners if r["alive"] and r["queues"] != []]
+        alive = [r for r in working if set(r["queues"] or queues) & set(queues)]
         about = {**filters, "handler": known["handler"], "queue": None if queues[1:] else queues[0]}
         return {
             "group": next(iter(counted.rows), None),
@@ -98,6 +101,7 @@ async def cause(page: Page) -> View | Response:
             "verdict": verdict(deaths, ran.rows, alive, partial=len(queues) > 1, lanes=lanes),
             "note": next(iter(notes), {}),
             "runners": alive,
+            "sources": [source for source in sources if source["queue"] in queues],
             "paused": [row["queue"] for row in paused],
             "redrives": overlapping(redrives, about),
         }

@@ -20,7 +20,9 @@ async def overview(page: Page) -> View:
         )
         causes, _ = await page.counted(query("dead_letter_trends", max_rows=2 * CAUSES))
         groups = await _contents(page, causes)
-        redrives, runners = await page.read(queries.open_redrives(5), queries.RUNNERS)
+        redrives, runners, sources = await page.read(
+            queries.open_redrives(5), queries.RUNNERS, queries.sources()
+        )
         lanes = await _unless_slow(page, queries.lanes(None, False, 100))
         retries = filtered("retry_groups", {}, max_rows=CAUSES)
         may_retry = any(queue["retrying"] or queue["retrying_estimated"] for queue in queues)
@@ -35,6 +37,7 @@ async def overview(page: Page) -> View:
             "groups": groups,
             "retries": await _unless_slow(page, retries) if may_retry else [],
             "redrives": redrives,
+            "sources": sources,
             "runners": [runner for runner in runners if runner["alive"]],
             "lanes": lanes and list(filter(_is_stopped, lanes))[:5],
             "findings": await _unless_slow(page, query("doctor")),

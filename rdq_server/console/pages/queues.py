@@ -20,7 +20,8 @@ async def queues(page: Page) -> View:
     """List the queues with their recent counts."""
 
     async def count() -> Row:
-        return {"rows": (await page.counted(query("queue_overview"))).rows}
+        rows = (await page.counted(query("queue_overview"))).rows
+        return {"rows": rows, "sources": await page.rows(queries.sources())}
 
     return View("queues.html", "Queues", later=count, live=5)
 
@@ -35,7 +36,8 @@ async def queue(page: Page) -> View:
         rows = await page.rows(queries.tasks(name, status, ROWS + 1, page.get("after")))
         return {"counts": next((c for c in counts if c["queue"] == name), None), **paged(rows)}
 
-    return View("queue.html", name, later=read, queue=settings, status=status)
+    source = next(iter(await page.rows(queries.sources(name))), None)
+    return View("queue.html", name, later=read, queue=settings, status=status, source=source)
 
 
 async def pause_queue(page: Page) -> Response:

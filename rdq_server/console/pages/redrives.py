@@ -9,7 +9,14 @@ from rdq_runner.database.enumerations import OPEN_REDRIVE_STATES
 from rdq_runner.operations import queries
 from rdq_runner.operations.limits import HALT_AT
 from rdq_runner.operations.statements import NULL, as_seen, bulk, call, query
-from rdq_runner.operations.wording.redrives import fate, retries_canary, setback, unsent
+from rdq_runner.operations.wording.redrives import (
+    fate,
+    retries_canary,
+    setback,
+    still_dead,
+    succeeded,
+    unsent,
+)
 from rdq_server.console.page import Page, Routes, View, paged
 from rdq_server.console.selections import looked_at, seen_at, selection
 from rdq_server.console.text import decoded, plural
@@ -109,12 +116,14 @@ async def redrive(page: Page) -> View:
         unsent=unsent(run),
         is_open=run["state"] in OPEN_REDRIVE_STATES,
         is_moving=is_moving,
+        succeeded=succeeded(run),
+        still_dead=still_dead(run),
         setback=setback(run, page.now),
         failures=[{**failure, "fate": fate(failure)} for failure in decoded(run["failures"])],
         retries_canary=retries_canary(run),
         paused=[queue for queue in queues if queue["queue"] in targets],
         has_runner=any(
-            r["alive"] and (not r["queues"] or targets & {*r["queues"]}) for r in runners
+            r["alive"] and (r["queues"] is None or targets & {*r["queues"]}) for r in runners
         ),
     )
 

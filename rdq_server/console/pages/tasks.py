@@ -36,12 +36,13 @@ async def show(page: Page) -> View:
     """Show a task in any state."""
     task = await find(page)
     task_id = task["task_id"]
-    [brief], [queue], attempts, audit, causes = await page.read(
+    [brief], [queue], attempts, audit, causes, sources = await page.read(
         call("envelope", task_id=task_id, brief=True),
         queries.queue_settings(task["queue"]),
         query("history", task_id=task_id, max_rows=ATTEMPTS, before=page.parse("before", int)),
         queries.audit_without_payloads({"task_id": task_id}, AUDIT_ROWS, None),
         query("why_waiting", task_id=task_id),
+        queries.sources(task["queue"]),
     )
     return View(
         "task.html",
@@ -51,6 +52,7 @@ async def show(page: Page) -> View:
         task=task,
         envelope=decoded(brief["envelope"]),
         queue=queue,
+        source=next(iter(sources), None),
         attempts=attempts,
         audit=audit,
         causes=[_explained(page, task, cause) for cause in causes],

@@ -28,11 +28,12 @@ SOURCES: dict[type[msgspec.Struct], str] = {
     dead_letters.Bucket: "dead_letter_timeline()",
     dead_letters.Trend: "dead_letter_trends()",
     redrives.RedriveStart: "redrive_where()",
-    redrives.Redrive: "redrives, rdq.redrive_progress(null)",
+    redrives.Redrive: "redrives, rdq.redrive_progress(null), rdq.redrive_outlook(null)",
     purges.PurgeStart: "dlq_purge(null)",
     purges.Purge: "purges",
     queues.QueueStats: "queue_overview()",
-    queues.Queue: "queues, rdq.queue_overview()",
+    queues.Queue: "queues, rdq.queue_overview(), (select null as source) s",
+    queues.Source: "sources",
     queues.Lane: "lanes",
     watch.Runner: "runners",
     watch.AuditEntry: "audit_log",
@@ -58,6 +59,7 @@ def test_the_shapes_have_the_columns_and_parameters_of_the_catalogue(site: Site)
     for shape, source in SOURCES.items():
         columns = site.db.execute(f"select * from rdq.{source} limit 0").description or ()
         names = {column.name for column in columns} - {"page", "cut", "recount_due"}
+        names -= {"sent", "retry_within"} if shape is queues.Source else set()
         assert set(shape.__struct_fields__) == names, source
     for shape, function in FUNCTIONS.items():
         only_in_json = {"seen_at", "seen_count", "lane", "message", "fail_fast"}

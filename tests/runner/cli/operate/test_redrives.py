@@ -50,6 +50,9 @@ def test_a_watch_ends_with_7_when_some_died_again(rdq: Rdq, dead: Dead, begin: A
     done = rdq("redrive", "watch", redrive_id, exits=7)
     assert "10 of 10: DONE: 10 sent, 9 succeeded, 1 died, 0 skipped\n" in done.stderr
     assert f"rdq-runner dlq list --redrive {redrive_id}" in done.stderr
+    assert "to send the 1 that died" in done.stderr
+    rdq("dlq", "redrive", "--redrive", redrive_id, "--yes")
+    assert "--redrive" not in rdq("redrive", "watch", redrive_id, exits=7).stderr
 
 
 def test_a_watch_ends_with_6_when_it_halts_and_says_why(rdq: Rdq, dead: Dead, begin: Any) -> None:

@@ -1,0 +1,115 @@
+"""What an operator sees of a real broker's letters, at the console, in a shell and over HTTP."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from click.testing import CliRunner
+
+from rdq_runner.cli.program import main
+from rdq_runner.operations.wording import brokers
+from tests.brokers.contract import consumed, numbered
+from tests.brokers.intakes import PATIENCE, Intake, Letters
+from tests.brokers.test_redis import driver, redis_server  # noqa: F401
+from tests.support.browsers import visitor, words
+from tests.support.waiting import wait_until
+
+
+class Operator:
+    def __init__(self, console):
+        self.site, self.browser = console.site, visitor(console, "operator")
+        self._client = console.client("viewer")
+
+    def shell(self, line, exits=0):
+        result = CliRunner().invoke(main, line.split(), env={"RDQ_DSN": self.site.dsn})
+        assert result.exit_code == exits, result.output
+        return " ".join(result.output.split())
+
+    def page(self, path):
+        return words(self.browser.get(path).raise_for_status())
+
+    def api(self, path):
+        return self._client.get(f"/v1{path}").raise_for_status().json()
+
+    def wait(self, query):
+        wait_until(lambda: self.site.value(query), PATIENCE)
+
+
+@pytest.mark.timeout(600)
+def test_a_letter_is_followed_from_its_broker_and_back(console, driver, tmp_path):  # noqa: F811
+    me, letters, to = Operator(console), Letters(console.site.db), driver.destination
+    entries = driver.dead_letter(numbered(driver, range(3)))
+    driver.call("XDEL", driver.stream, entries[0])
+    with Intake(me.site.dsn, tmp_path, {"q": {**driver.settings, "window": "1s"}}) as intake:
+        lost, *_ = sorted(letters.wait_for_dead(3), key=lambda d: d.error_class != "PERMANENT")
+        wait_until(lambda: not driver.pending(), PATIENCE)
+        driver.call("XGROUP", "DELCONSUMER", driver.stream, "billing", "one")
+        me.wait("select unheard <> '{}' from rdq.sources")
+
+        preview = me.shell("dlq redrive --queue q --dry-run", exits=3)
+        for shown in (preview, me.page("/redrives/new?queue=q&until=0s")):
+            assert f"2 will be sent back to {to} (redis)" in shown
+            assert "1 cannot be sent back" in shown
+            assert "No consumer listens there now" in shown
+        assert "it cannot be sent back" in me.shell(f"dlq show {lost.task_id}")
+        assert "because its consumer gave up on it" in me.page(f"/tasks/{lost.task_id}")
+        assert len(me.api("/dead-letters?dead_reason=DEAD_LETTERED")["items"]) == 3
+        me.shell(f"dlq purge {lost.task_id} --reason lost --yes")
+
+        me.shell("dlq redrive --queue q --canary 1 --yes")
+        me.wait("select sent = 1 from rdq.sources")
+        run = me.site.value("select redrive_id from rdq.redrives")
+        canary = me.site.value("select task_id from rdq.lease")
+        silence = f"waiting for its window; no consumer listens on {to}"
+        for shown in (
+            *(me.shell(f"{command} {canary}") for command in ("task show", "task why", "dlq show")),
+            me.shell(f"redrive show {run}"),
+            me.page(f"/tasks/{canary}"),
+            me.page(f"/redrives/{run}"),
+        ):
+            assert f"ent back to {to}" in shown
+            assert silence in shown
+            assert "lease ends" not in shown
+        for shown in (me.shell("task list q IN_FLIGHT"), me.page("/queues/q?status=IN_FLIGHT")):
+            assert to in shown
+            assert "lease" not in shown.partition("Settings")[0].lower()
+        assert "lease_expires_at -" in me.shell(f"task show {canary}")
+        [listed] = me.api("/queues/q/tasks?status=IN_FLIGHT")["items"]
+        assert (listed["destination"], bool(listed["sent_at"])) == (to, True)
+        assert me.api("/queues/q")["source"]["unheard"] == [to]
+        wait_until(lambda: intake.metric("rdq_queue_sent_back") == 1, PATIENCE)
+
+        returned = consumed(driver, 2)
+        me.wait("select state = 'DONE' and undecided = 0 from rdq.redrives")
+        assert "2 succeeded (presumed)" in me.shell(f"redrive watch {run}")
+        assert "Every task has succeeded (presumed)" in me.page(f"/redrives/{run}")
+        assert me.api(f"/redrives/{run}")["presumed"] == "ALL"
+        assert me.api(f"/tasks/{canary}")["presumed"] is True
+        for line in ("queue list", "top --once", "redrive list", f"dlq history {canary}"):
+            assert "presumed" in me.shell(line)
+        for path in ("/", "/queues", "/queues/q", f"/tasks/{canary}"):
+            assert "presumed" in me.page(path)
+
+        driver.dead_letter(returned[:1])
+        [late] = letters.wait_for_dead(1)
+    assert f"failed later, as {late.task_id}" in me.shell(f"dlq history {canary}")
+    assert f'href="/tasks/{late.task_id}"' in me.browser.get(f"/tasks/{canary}").text
+    assert f'href="/tasks/{canary}"' in me.browser.get(f"/tasks/{late.task_id}").text
+    assert f"a redrive sends it back to {to} (redis)" in me.shell(f"dlq show {late.task_id}")
+    assert "sends dead letters back to redis" in me.page(f"/causes/{late.fingerprint}")
+
+
+@pytest.mark.parametrize(
+    ("alive", "unheard", "minutes", "end"),
+    [
+        (True, ["other"], 1, ", which ends in about 4 min at the earliest"),
+        (True, [], 6, ", which ends when consumer and intake have caught up"),
+        (True, ["orders"], 1, "; no consumer listens on orders, so no window begins"),
+        (False, ["orders"], 1, "; no intake is running, so nothing is sent back or presumed"),
+    ],
+)
+def test_a_sent_letter_says_how_long_it_waits_or_for_whom(alive, unheard, minutes, end):
+    at = datetime(2026, 1, 1, 12, tzinfo=UTC)
+    source = {"alive": alive, "unheard": unheard, "return_window": timedelta(minutes=5)}
+    task, now = {"sent_at": at, "destination": "orders"}, at + timedelta(minutes=minutes)
+    start = "sent back to orders at 2026-01-01 12:00:00 UTC, waiting for its window"
+    assert brokers.sent(task, source, now) == start + end
