@@ -80,7 +80,7 @@ def _show_live(
             live.update(Text(message), refresh=True)
 
         while True:
-            snapshot = session.retry_outages(_snapshot, interval_seconds, show_outage)
+            snapshot = session.retry_outages(_with_sources, interval_seconds, show_outage)
             live.update(_view(snapshot, output, session.now, screen.width), refresh=True)
             time.sleep(interval_seconds)
 
@@ -96,10 +96,13 @@ def _print(session: CommandSession, output: Output) -> None:
 def _snapshot(session: CommandSession) -> Snapshot:
     return {
         "queues": session.rows(queries.QUEUES),
-        "sources": session.rows(queries.sources()),
         "runners": session.rows(queries.RUNNERS),
         "redrives": session.rows(queries.open_redrives(_MOST_REDRIVES)),
     }
+
+
+def _with_sources(session: CommandSession) -> Snapshot:
+    return {**_snapshot(session), "sources": session.rows(queries.sources())}
 
 
 def _tables(
