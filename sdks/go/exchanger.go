@@ -2,7 +2,6 @@ package rdq
 
 import (
 	"context"
-	"crypto/rand"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +13,8 @@ const (
 	busyPoll = 100 * time.Millisecond
 	// Short handlers that have started together get so long to end together, and share a call.
 	linger = time.Millisecond
+	// From so many reports on, a call of their own saves more time than it costs.
+	manyReports = 50
 	// For so long after an outage, the leases that expired in it are left to their workers.
 	sparing = 20 * time.Second
 	// How many handlers may run on after their timeouts, beside the slots, before the worker claims less.
@@ -27,6 +28,7 @@ const (
 // it has brought tasks, and a repeated one brings the same.
 type exchanger struct {
 	calls
+	aside              calls // see reportBesideClaim
 	handlers           map[string]handler
 	claiming, handling context.Context
 	stop               context.CancelFunc // ends claiming
@@ -44,11 +46,12 @@ type exchanger struct {
 	unreported    []*claim // those that have reports
 	timeoutOf     map[string]time.Duration
 
-	request                 string
-	notified, claimInDoubt  bool
-	claimAt, upkeepAt       time.Time
-	cutOff                  bool
-	outageBegan, spareUntil time.Time
+	request                    string
+	notified, claimInDoubt     bool
+	backlog                    bool // the last claim has filled all slots
+	claimAt, upkeepAt, asideAt time.Time
+	cutOff                     bool
+	outageBegan, spareUntil    time.Time
 }
 
 // check fails while somebody is there to read the error.
@@ -142,6 +145,9 @@ func (x *exchanger) reportAndClaim(ctx context.Context, room int) error {
 		return nil
 	}
 	x.notified = announced && room == 0
+	if x.backlog && room > 0 && len(reports) >= manyReports && time.Now().After(x.asideAt) {
+		return x.reportBesideClaim(ctx, reports, room)
+	}
 	claims, err := x.exchange(ctx, reports, room, x.spare(), x.request)
 	if err != nil {
 		x.claimInDoubt = x.claimInDoubt || room > 0 && x.conn == nil
@@ -155,7 +161,7 @@ func (x *exchanger) reportAndClaim(ctx context.Context, room int) error {
 	if room == 0 {
 		return nil
 	}
-	x.claimInDoubt = false
+	x.claimInDoubt, x.backlog = false, len(claims) >= room
 	x.start(claims)
 	if x.untilIdle && x.running == 0 && len(x.unreported) == 0 {
 		x.stop()
@@ -173,6 +179,28 @@ func (x *exchanger) reportAndClaim(ctx context.Context, room int) error {
 		x.claimAt = time.Now().Add(wait)
 	}
 	return nil
+}
+
+// reportBesideClaim works on a backlog with two connections, and so with two of the server's cores.
+// This claim may miss the places that the reports free, so another follows if there is still room.
+func (x *exchanger) reportBesideClaim(ctx context.Context, reports []*claim, room int) error {
+	answer := make(chan error, 1)
+	go func() {
+		_, err := x.aside.exchange(ctx, reports, 0, nil, "")
+		answer <- err
+	}()
+	claims, err := x.exchange(ctx, nil, room, x.spare(), x.request)
+	x.claimInDoubt = err != nil && (x.claimInDoubt || x.conn == nil)
+	if x.backlog = err == nil && len(claims) >= room; err == nil {
+		x.start(claims)
+	}
+	if <-answer == nil {
+		x.reported(reports...)
+	} else {
+		// The next turn repeats them in the usual way, which deals with whatever is wrong.
+		x.asideAt = time.Now().Add(time.Minute)
+	}
+	return err
 }
 
 func (c *claim) goesSingly() bool { return c.refused || c.reports[0].release != "" }
@@ -211,131 +239,6 @@ func (x *exchanger) settle(c *claim) {
 	x.claimAt = time.Time{}
 	if c.ended && len(c.reports) == 0 {
 		x.leases.remove(c)
-	}
-}
-
-func (x *exchanger) start(claims []*claim) {
-	if len(claims) == 0 {
-		return
-	}
-	x.request = rand.Text()
-	for _, c := range claims {
-		c.ctx, c.cancel = context.WithCancelCause(x.handling)
-	}
-	for _, older := range x.leases.add(claims) {
-		older.lose(x.log)
-	}
-	x.running += len(claims)
-	stopping, tell := x.stopping(), x.tell
-	for _, c := range claims {
-		timeout := x.config.Timeout
-		if timeout == 0 {
-			timeout = x.timeoutOf[c.task.Queue]
-		}
-		switch handle := x.handlers[c.task.Handler]; {
-		case stopping:
-			x.end(c, &stopped)
-		case handle == nil:
-			x.log.Warn("rdq: handing back a task, because this worker has no such handler", "task", c.task.TaskInfo)
-			x.end(c, &report{release: "no handler '" + c.task.Handler + "' in this worker", delay: time.Minute})
-		default:
-			x.fresh++
-			go c.run(handle, timeout, tell)
-		}
-	}
-}
-
-// tell is called by the goroutines of handlers and their timers.
-func (x *exchanger) tell(e event) {
-	select {
-	case x.events <- e:
-	case <-x.done:
-	}
-}
-
-func (x *exchanger) note(e event) {
-	c := e.claim
-	if e.timeout != nil && !c.ended && !c.timedOut {
-		c.timedOut = true
-		x.hung++
-		x.enqueue(c, e.timeout)
-	}
-	if e.ended {
-		x.end(c, e.end)
-	}
-}
-
-// end ends an attempt, unless it has ended. The report may be nil.
-func (x *exchanger) end(c *claim, r *report) {
-	if c.ended {
-		return
-	}
-	c.ended = true
-	c.cancel(nil)
-	x.running--
-	if c.timedOut {
-		x.hung--
-	}
-	if r == nil {
-		x.settle(c)
-	} else {
-		x.enqueue(c, r)
-	}
-}
-
-func (x *exchanger) enqueue(c *claim, r *report) {
-	if c.reports = append(c.reports, *r); len(c.reports) == 1 {
-		x.unreported = append(x.unreported, c)
-	}
-}
-
-// abandon gives up on the handlers that still run. One that has timed out keeps its place.
-func (x *exchanger) abandon() {
-	for _, c := range x.leases.all() {
-		if c.timedOut {
-			x.end(c, nil)
-		} else {
-			x.end(c, &stopped)
-		}
-	}
-}
-
-// sleep waits for a reason to take a turn, and notes all that has happened.
-func (x *exchanger) sleep(limit time.Duration, stopping bool) {
-	stop := x.claiming.Done()
-	if stopping {
-		stop = nil
-	}
-	if x.fresh > 0 {
-		gathered := time.After(linger)
-		for ; x.fresh > 0; x.fresh-- {
-			select {
-			case e := <-x.events:
-				x.note(e)
-				limit = 0
-			case <-gathered:
-				x.fresh = 0
-			}
-		}
-		x.fresh = 0
-	}
-	overdue := false
-	select {
-	case e := <-x.events:
-		x.note(e)
-	case <-x.due:
-		x.notified = true
-	case <-x.overdue:
-		overdue = true
-	case <-stop:
-	case <-x.done:
-	case <-time.After(limit):
-	}
-	for range len(x.events) {
-		x.note(<-x.events)
-	}
-	if overdue {
-		x.abandon()
 	}
 }
 

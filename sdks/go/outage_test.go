@@ -25,6 +25,7 @@ type network struct {
 type lossyConn struct {
 	net.Conn
 	*network
+	tail []byte // of the last read, which may have ended within the secret
 }
 
 func (n *network) install(config *pgxpool.Config) {
@@ -36,13 +37,15 @@ func (n *network) install(config *pgxpool.Config) {
 			return nil, net.ErrClosed
 		}
 		conn, err := dial(ctx, kind, address)
-		return lossyConn{conn, n}, err
+		return &lossyConn{Conn: conn, network: n}, err
 	}
 }
 
-func (c lossyConn) Read(data []byte) (int, error) {
+func (c *lossyConn) Read(data []byte) (int, error) {
 	n, err := c.Conn.Read(data)
-	if bytes.Contains(data[:n], c.secret) && c.armed.CompareAndSwap(true, false) {
+	seen := append(c.tail, data[:n]...)
+	c.tail = seen[max(0, len(seen)-len(c.secret)):]
+	if bytes.Contains(seen, c.secret) && c.armed.CompareAndSwap(true, false) {
 		c.Close()
 		return 0, io.ErrUnexpectedEOF
 	}
@@ -58,6 +61,33 @@ func TestAClaimWhoseAnswerIsLostCostsNoAttempt(t *testing.T) {
 	b.drain(rdq.WorkerConfig{})
 	equal(t, n.armed.Load(), false)
 	equal(t, b.history(id), "SUCCEEDED")
+}
+
+func TestABacklogIsDrainedWhicheverOfItsTwoCallsLosesItsAnswer(t *testing.T) {
+	// A report is answered with its class, and a claim with its payloads.
+	for _, secret := range []string{"PERMANENT", `{"order":1500}`} {
+		t.Run(secret, func(t *testing.T) {
+			n := &network{secret: []byte(secret)}
+			b := newBed(t, n.install)
+			var runs atomic.Int32
+			rdq.Handle(b.handlers, func(_ context.Context, task charging) error {
+				if runs.Add(1); task.Payload.Order == 1000 {
+					return rdq.Permanent(io.EOF)
+				}
+				return nil
+			})
+			tasks := make([]rdq.Submission, 2500)
+			for i := range tasks {
+				tasks[i].Payload = Charge{i}
+			}
+			must(b.client.SubmitMany(b.ctx, tasks))
+			n.armed.Store(true)
+			b.drain(rdq.WorkerConfig{Concurrency: 400})
+			equal(t, n.armed.Load(), false)
+			equal(t, runs.Load(), 2500)
+			equal(t, b.number("select count(*) from rdq.tasks where queue = $1 and status = 'SUCCEEDED'", b.queue), 2499)
+		})
+	}
 }
 
 func TestAWorkerThatStartsInAnOutageWaitsForTheDatabase(t *testing.T) {

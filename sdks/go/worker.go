@@ -60,7 +60,7 @@ type Worker struct {
 
 // NewWorker returns a worker with the handlers that are registered by now. It does not connect yet.
 //
-// A running worker opens up to three connections with the pool's configuration, beyond its MaxConns.
+// A running worker opens up to four connections with the pool's configuration, beyond its MaxConns.
 // Only [HandleTx] borrows from the pool. A pooler must be in session mode.
 func NewWorker(pool *pgxpool.Pool, config *WorkerConfig) (*Worker, error) {
 	if pool == nil || config == nil || len(config.Queues) == 0 || config.Handlers == nil || len(config.Handlers.byKind) == 0 {
@@ -122,13 +122,15 @@ func (w *Worker) run(ctx context.Context, untilIdle bool) error {
 
 	newSession := func(job string) *session { return &session{pool: w.pool, log: w.config.Logger, job: job} }
 	x := &exchanger{
-		calls: calls{*newSession("report and claim"), &w.config}, handlers: w.handlers,
+		calls: calls{*newSession("report and claim"), &w.config}, aside: calls{*newSession("report"), &w.config},
+		handlers: w.handlers,
 		claiming: claiming, handling: handling, untilIdle: untilIdle, stop: stop,
 		leases: leases{held: map[*claim]struct{}{}, short: make(signal, 1)},
 		events: make(chan event, w.config.Concurrency), done: reporting.Done(),
 		due: make(signal, 1), overdue: make(signal, 1), request: rand.Text(),
 	}
 	defer x.close()
+	defer x.aside.close()
 	if err := x.check(); err != nil {
 		return err
 	}
