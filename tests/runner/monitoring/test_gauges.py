@@ -115,7 +115,8 @@ def test_a_runner_without_the_capability_viewer_reports_it_and_works(
         assert scrape.values_of("rdq_database_scrape_success") == [0]
         assert scrape.values_of("rdq_queue_due") == []
         assert scrape.value("rdq_database_outages_total") == 0
-        assert watched.site.status("/readyz") == 200
+        # It is ready only after its first tick, which may end after the task.
+        wait_until(lambda: watched.site.status("/readyz") == 200)
         watched.process.wait_for("no gauges of the queues")
         said = [e for e in watched.process.events if e["event"] == "no gauges of the queues"]
         assert [e["sqlstate"] for e in said] == ["42501"]
