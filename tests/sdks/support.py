@@ -143,6 +143,36 @@ class JavaSdk:
         return own
 
 
+class TypeScriptSdk:
+    """A copy of the TypeScript SDK, packed as its page says, and an empty project that has it.
+
+    ``run(*TypeScriptSdk(folder).program(source), env=variables)`` runs a program against it.
+    """
+
+    PAGE: Final = "docs/sdks/typescript.md"
+    SOURCES: Final = ROOT / "sdks/typescript"
+
+    def __init__(self, folder: Path) -> None:
+        self.sources = folder / "checkout/sdks/typescript"
+        self.project = folder / "shop"
+        built = shutil.ignore_patterns("build", "dist", "node_modules")
+        shutil.copytree(self.SOURCES, self.sources, ignore=built)
+        shutil.copytree(
+            ROOT / "sdks/fixtures", self.sources.parent / "fixtures", dirs_exist_ok=True
+        )
+        self.project.mkdir()
+        (self.project / "package.json").write_text("{}")
+        quick = {"npm_config_audit": "false", "npm_config_prefer_offline": "true"}
+        env = {"RDQ": str(folder / "checkout"), **quick}
+        run("sh", "-euc", blocks(self.PAGE, "sh")[0], cwd=self.project, env=env)
+
+    def program(self, source: str) -> list[str]:
+        """Store an ES module in plain JavaScript, and return the command that runs it."""
+        file = Path(tempfile.mkdtemp(dir=self.project), "main.mjs")
+        file.write_text(source, encoding="utf-8")
+        return ["node", str(file)]
+
+
 def _write_class(folder: Path, source: str) -> Path:
     [name] = re.findall(r"^public (?:final )?class (\w+)", source, re.MULTILINE)
     folder.mkdir(parents=True, exist_ok=True)

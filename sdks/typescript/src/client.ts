@@ -1,0 +1,209 @@
+import { call, codeOf, isPool, type Queryable, survivePoolErrors } from "./database.js";
+import { type Envelope, parseEnvelope } from "./envelope.js";
+import { describeFailure } from "./failure.js";
+import type { TaskType } from "./task.js";
+
+/** The options of a client. */
+export interface RdqOptions {
+  /**
+   * Adds headers to each task, whose own headers win. For OpenTelemetry, give
+   * `(headers) => propagation.inject(context.active(), headers)`.
+   */
+  inject?: ((headers: Record<string, string>) => void) | undefined;
+}
+
+/** The options of one task. */
+export interface SubmitOptions {
+  /** A UUID of your own, which makes the submit idempotent for as long as the task is kept. */
+  id?: string | undefined;
+  /** Submits nothing while a live task of the queue has the same key. */
+  dedupeKey?: string | undefined;
+  /** The lane, such as a tenant, whose limits, breaker and order the task shares. */
+  lane?: string | undefined;
+  /** The earliest start. */
+  runAt?: Date | undefined;
+  /** Puts off the start, by the database's clock. With `runAt` as well, the later time counts. */
+  delayMs?: number | undefined;
+  /** The deadline, in place of the queue's `give_up_after`. */
+  giveUpAt?: Date | undefined;
+  /** The budget, from 1 to 10,000, in place of the queue's. */
+  maxAttempts?: number | undefined;
+  /** The version of the handler that the task was made for. */
+  handlerVersion?: string | undefined;
+  /** The media type, in place of that of the task's type. */
+  contentType?: string | undefined;
+  /** Together they may have 16 KiB, and no name may begin with `rdq.`. */
+  headers?: Readonly<Record<string, string>> | undefined;
+  /** The failure that made you submit this work. It is recorded as attempt 1, and does not use up the budget. */
+  error?: unknown;
+}
+
+/** One task of a bulk submit. */
+export interface NewTask<T> extends SubmitOptions {
+  payload: T;
+}
+
+/** The answer to a submit. */
+export interface Submitted {
+  /** The task that stands for the work. */
+  id: string;
+  /** `new` if this submit has stored it, `known` if its id was submitted before, `joined` if it has the dedupe key. */
+  outcome: "new" | "known" | "joined";
+}
+
+const SUBMIT = `select json_build_object('id', h.task_id, 'outcome', h.outcome)::text
+from jsonb_to_record($1::text::jsonb) as o (
+  headers jsonb, run_at timestamptz, delay float8, give_up_at timestamptz, max_attempts integer, dedupe_key text,
+  handler_version text, task_id uuid, lane text, error jsonb
+)
+cross join rdq.hand_over(
+  $2::text, $3::text, decode($4::text, 'base64'), content_type => $5::text, error => o.error, headers => o.headers,
+  run_at => greatest(o.run_at, clock_timestamp() + make_interval(secs => o.delay)), give_up_at => o.give_up_at,
+  max_attempts => o.max_attempts, dedupe_key => o.dedupe_key, handler_version => o.handler_version,
+  task_id => o.task_id, lane => o.lane
+) h`;
+
+// With null for the options, the database takes a faster path.
+const SUBMIT_MANY = `select json_build_object('id', h.task_id, 'outcome', h.outcome)::text
+from (
+  select
+    array_agg($1::text) as handlers,
+    array_agg(decode(payload, 'base64') order by place) as payloads,
+    array_agg(content_type order by place) as content_types,
+    bool_or(o <> '{}') as has_options,
+    array_agg(case when o -> 'delay' is null then o else o - 'delay' || jsonb_build_object('run_at', greatest(
+      (o ->> 'run_at')::timestamptz, clock_timestamp() + make_interval(secs => (o -> 'delay')::float8)
+    )) end order by place) as options
+  from rows from (json_to_recordset($2::text::json) as (payload text, "contentType" text, options jsonb))
+    with ordinality as given (payload, content_type, o, place)
+) t
+cross join rdq.hand_over_many($3::text, handlers, payloads, content_types, case when has_options then options end)
+  with ordinality as h
+order by h.ordinality`;
+
+const NO_TRANSACTION = "25P01";
+
+/**
+ * Submits tasks. Every method rejects with an `RdqError` if rdq refuses the call.
+ *
+ * @example
+ * const rdq = new Rdq(pool);
+ * await rdq.within(client).submit(charge, { order: 42 }, { lane: "acme" });
+ */
+export class Rdq {
+  readonly #db: Queryable;
+  readonly #options: RdqOptions;
+
+  /** It neither connects nor closes `db`. A pool gets a listener, so that a lost connection cannot end the process. */
+  constructor(db: Queryable, options: RdqOptions = {}) {
+    survivePoolErrors(db);
+    this.#db = db;
+    this.#options = options;
+  }
+
+  /** Returns a client with the same options whose calls join this transaction. It neither commits nor rolls back. */
+  within(transaction: Queryable): Rdq {
+    return new Rdq(transaction, this.#options);
+  }
+
+  /** Submits a task. In a transaction, it exists once that commits. */
+  async submit<T>(type: TaskType<T>, payload: NoInfer<T>, options: SubmitOptions = {}): Promise<Submitted> {
+    return this.#submit(type, this.#encode(type, payload, options));
+  }
+
+  /** Submits tasks in one round trip, all or none, and answers in their order. */
+  async submitMany<T>(type: TaskType<T>, tasks: Iterable<NewTask<NoInfer<T>>>): Promise<Submitted[]> {
+    const all = Array.from(tasks, (task) => this.#encode(type, task.payload, task));
+    return all.length ? call(this.#db, SUBMIT_MANY, type.handler, JSON.stringify(all), type.queue) : [];
+  }
+
+  /**
+   * Does some work now, and submits it with its error only if it fails. If this resolves, the work is done or stored, and
+   * a consumer may acknowledge its message. Derive the `id` from the message, so that a redelivery makes no second task.
+   *
+   * In a transaction, the work runs in a savepoint, so a failure undoes its writes and leaves the transaction usable. Run
+   * one guard at a time there, and acknowledge after your commit.
+   *
+   * @returns the task, or undefined if the work has succeeded
+   */
+  async guard<T>(
+    type: TaskType<T>,
+    payload: NoInfer<T>,
+    work: (payload: T) => unknown,
+    options: Omit<SubmitOptions, "error"> = {},
+  ): Promise<Submitted | undefined> {
+    // First, because the work may change the payload.
+    const task = this.#encode(type, payload, options);
+    const hasSavepoint = await this.#savepoint();
+    let failure;
+    try {
+      await work(payload);
+    } catch (error) {
+      failure = describeFailure(error);
+    }
+    if (hasSavepoint) {
+      if (failure) await this.#db.query("rollback to savepoint rdq_guard", []);
+      await this.#db.query("release savepoint rdq_guard", []);
+    }
+    return failure && this.#submit(type, { ...task, options: { ...task.options, error: failure } });
+  }
+
+  /** Returns a task with its history. This needs the capability `viewer`, and the payload needs `inspector`. */
+  async envelope(id: string): Promise<Envelope> {
+    const [json] = await call(this.#db, "select rdq.envelope($1::text::uuid)::text", id);
+    return parseEnvelope(json);
+  }
+
+  async #submit(
+    type: { queue: string; handler: string },
+    { options, payload, contentType }: Encoded,
+  ): Promise<Submitted> {
+    const rows = await call(this.#db, SUBMIT, JSON.stringify(options), type.queue, type.handler, payload, contentType);
+    return rows[0] as Submitted;
+  }
+
+  async #savepoint(): Promise<boolean> {
+    if (isPool(this.#db)) return false;
+    try {
+      await this.#db.query("savepoint rdq_guard", []);
+      return true;
+    } catch (error) {
+      if (codeOf(error) === NO_TRANSACTION) return false;
+      throw error;
+    }
+  }
+
+  #encode<T>(type: TaskType<T>, payload: T, options: SubmitOptions): Encoded {
+    const headers: Record<string, string> = {};
+    this.#options.inject?.(headers);
+    Object.assign(headers, options.headers);
+    // JSON would turn these into null, and the option would be lost without a word.
+    for (const name of ["runAt", "delayMs", "giveUpAt", "maxAttempts"] as const) {
+      if (!Number.isFinite(Number(options[name] ?? 0))) throw new RangeError(`${name} is ${String(options[name])}`);
+    }
+    const bytes = type.encode(payload);
+    return {
+      payload: Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("base64"),
+      contentType: options.contentType ?? type.contentType,
+      options: {
+        task_id: options.id,
+        dedupe_key: options.dedupeKey,
+        lane: options.lane,
+        run_at: options.runAt,
+        delay: options.delayMs === undefined ? undefined : options.delayMs / 1000,
+        give_up_at: options.giveUpAt,
+        max_attempts: options.maxAttempts,
+        handler_version: options.handlerVersion,
+        headers: Object.keys(headers).length ? headers : undefined,
+        error: options.error === undefined ? undefined : describeFailure(options.error),
+      },
+    };
+  }
+}
+
+/** A task as the statements take it, with the payload in base64. */
+interface Encoded {
+  payload: string;
+  contentType: string;
+  options: object;
+}

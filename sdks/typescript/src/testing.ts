@@ -1,0 +1,33 @@
+// For tests that call a handler without a database. With one, use Worker.runUntilIdle.
+
+import { randomUUID } from "node:crypto";
+import type { Task, TaskContext, TaskType } from "./task.js";
+
+/** Makes a task in its first attempt. The payload is encoded and decoded, so that a `Date` in JSON becomes a string. */
+export function testTask<T>(
+  type: TaskType<T>,
+  payload: NoInfer<T>,
+  overrides: Partial<Omit<Task<T>, "payload">> = {},
+): Task<T> {
+  return {
+    id: randomUUID(),
+    queue: type.queue,
+    handler: type.handler,
+    payload: type.decode(Buffer.from(type.encode(payload))),
+    contentType: type.contentType,
+    headers: {},
+    lane: null,
+    handlerVersion: null,
+    attemptNo: 1,
+    attemptCount: 1,
+    redriveCount: 0,
+    createdAt: new Date(),
+    giveUpAt: null,
+    ...overrides,
+  };
+}
+
+/** Makes a context that completes nothing, and is cancelled only by the signal that you give it. */
+export function testContext(signal: AbortSignal = new AbortController().signal): TaskContext {
+  return { signal, stopping: signal, complete: () => Promise.resolve() };
+}

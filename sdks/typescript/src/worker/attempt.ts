@@ -1,0 +1,243 @@
+import type pg from "pg";
+import { call, ignore, isPool, type Queryable } from "../database.js";
+import { CancelledError } from "../errors.js";
+import { causes, describeFailure, type Failure } from "../failure.js";
+import type { Task, TaskContext } from "../task.js";
+import type { Body, Settings } from "./settings.js";
+
+export type Outcome =
+  { kind: "succeeded" } | { kind: "failed"; failure: Failure } | { kind: "released"; reason: string; delayMs: number };
+
+const SUCCEEDED: Outcome = { kind: "succeeded" };
+const CANCELLED: Outcome = { kind: "released", reason: "the worker has stopped the handler", delayMs: 0 };
+const NOT_HELD = "this attempt no longer holds the task";
+/** Even a long lease is renewed so often, because that is how a handler learns of an operator's cancel. */
+const LONGEST_RENEWAL_MS = 5000;
+
+/** An AbortSignal that is made only for a handler that asks for it, since it costs more than a short task. */
+class Cancellation {
+  reason: CancelledError | undefined;
+  #controller: AbortController | undefined;
+
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    if (this.reason) this.#controller.abort(this.reason);
+    return this.#controller.signal;
+  }
+
+  /** Whether the handler can have noticed it. */
+  get isSeen(): boolean {
+    return this.#controller?.signal.aborted ?? false;
+  }
+
+  abort(reason: CancelledError): void {
+    this.reason ??= reason;
+    this.#controller?.abort(this.reason);
+  }
+}
+
+/** A transactional handler could not start, which is not the task's fault. */
+class NoConnectionError extends Error {}
+
+/**
+ * One claim of a task, known by its token: a worker may hold two of the same task, of which the older one is lost.
+ *
+ * It has one outcome to report, or none if the handler's transaction has completed the task. After a timeout it has two:
+ * the timeout, which keeps the task's place in its lane, and then the handler's end, which frees that place.
+ */
+export class Attempt {
+  /** What is not reported yet, oldest first. */
+  readonly outcomes: Outcome[] = [];
+  /** If the database has refused its report: when to try again. */
+  refusedUntil: number | undefined;
+  isRunning = true;
+  timedOut = false;
+
+  readonly #hard = new Cancellation();
+  readonly #soft = new Cancellation();
+  #completing = false;
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(
+    readonly task: Task<Buffer>,
+    readonly token: string,
+    readonly leaseMs: number,
+    public renewedAt: number,
+    private readonly log: Settings["log"],
+  ) {}
+
+  get renewAt(): number {
+    return this.renewedAt + Math.min(this.leaseMs / 3, LONGEST_RENEWAL_MS);
+  }
+
+  get isSettled(): boolean {
+    return !this.isRunning && this.outcomes.length === 0;
+  }
+
+  get signal(): AbortSignal {
+    return this.#hard.signal;
+  }
+
+  get stopping(): AbortSignal {
+    return this.#soft.signal;
+  }
+
+  /** Names the attempt without its payload and headers, so that it is safe to log. */
+  get label(): string {
+    return `task ${this.task.id} (${this.task.queue}/${this.task.handler}, attempt ${this.task.attemptNo})`;
+  }
+
+  /** Runs the handler, and calls `changed` when it has timed out or ended. It never rejects. */
+  async run(body: Body, timeoutMs: number | undefined, changed: () => void): Promise<void> {
+    if (timeoutMs !== undefined) {
+      this.#timer = setTimeout(() => {
+        this.#timeOut(timeoutMs);
+        changed();
+      }, timeoutMs);
+    }
+    try {
+      await body(this.task, new Context(this));
+      // Many handlers answer an abort by returning, with their work half done.
+      this.end(this.#completing ? undefined : this.#wasInterrupted() ? CANCELLED : SUCCEEDED);
+    } catch (error) {
+      this.end(this.#judge(error));
+    }
+    changed();
+  }
+
+  async complete(transaction: Queryable): Promise<void> {
+    if (isPool(transaction)) throw new TypeError("complete needs the client of a transaction, and this is a pool");
+    if (this.#hard.reason) throw this.#hard.reason;
+    this.#completing = true;
+    try {
+      const sql = "select rdq.complete($1::text::uuid, $2::text::uuid)::text";
+      const [held] = await call<boolean>(transaction, sql, this.task.id, this.token);
+      if (!held) throw this.interrupt(NOT_HELD);
+    } catch (error) {
+      this.#completing = false;
+      throw error;
+    }
+  }
+
+  /** Asks the handler to stop. Its result still counts. */
+  cancel(why: string): void {
+    if (this.isRunning && !this.#soft.reason) this.#soft.abort(new CancelledError(why));
+  }
+
+  /** Tells the handler that its result no longer counts, and returns the reason of its signal. */
+  interrupt(why: string): CancelledError {
+    const reason = this.#hard.reason ?? new CancelledError(why);
+    this.#hard.abort(reason);
+    this.#soft.abort(reason);
+    return reason;
+  }
+
+  /** Notes that the lease is gone, which is no loss if this attempt has ended it. */
+  lose(): void {
+    if (!this.isRunning || this.#completing || this.#hard.reason) return;
+    this.log("warn", `Stopping ${this.label}, which was cancelled or has lost its lease`);
+    this.interrupt(NOT_HELD);
+  }
+
+  /** Gives up on a handler that still runs at the end of a shutdown. After a timeout, it keeps its place. */
+  abandon(): void {
+    this.end(this.timedOut ? undefined : CANCELLED);
+  }
+
+  /** Ends the attempt, unless it has ended. Without an outcome, it needs no report. */
+  end(outcome: Outcome | undefined): void {
+    if (this.isRunning && outcome) this.outcomes.push(outcome);
+    this.isRunning = false;
+    clearTimeout(this.#timer);
+  }
+
+  #timeOut(timeoutMs: number): void {
+    const message = `the handler has not ended within ${timeoutMs / 1000} s`;
+    // The type is that of every runner, so that one error rule fits all.
+    const failure: Failure = {
+      type: "rdq_runner.TimedOut",
+      message,
+      class: "AMBIGUOUS",
+      cause: "timeout",
+      still_running: true,
+    };
+    this.outcomes.push({ kind: "failed", failure });
+    this.timedOut = true;
+    this.interrupt(message);
+  }
+
+  #wasInterrupted(): boolean {
+    return this.#hard.isSeen || (this.#hard.reason !== undefined && this.#soft.isSeen);
+  }
+
+  #judge(error: unknown): Outcome {
+    const chain: unknown[] = causes(error);
+    // After an abort, libraries throw all kinds of errors, and none is the task's fault.
+    if (this.#wasInterrupted() || chain.includes(this.#soft.reason) || chain.includes(this.#hard.reason))
+      return CANCELLED;
+    if (chain.some((link) => link instanceof NoConnectionError)) {
+      this.log("warn", `Handing back ${this.label}: there is no connection for its transaction`);
+      return { kind: "released", reason: "the worker had no connection for the handler", delayMs: 10_000 };
+    }
+    return { kind: "failed", failure: describeFailure(error) };
+  }
+}
+
+/** What a handler sees of its attempt. A log of it shows neither payload nor token. */
+class Context implements TaskContext {
+  readonly #attempt: Attempt;
+
+  constructor(attempt: Attempt) {
+    this.#attempt = attempt;
+  }
+
+  get signal(): AbortSignal {
+    return this.#attempt.signal;
+  }
+
+  get stopping(): AbortSignal {
+    return this.#attempt.stopping;
+  }
+
+  get complete(): TaskContext["complete"] {
+    return (transaction) => this.#attempt.complete(transaction);
+  }
+}
+
+/** Does some work in a transaction that also completes the task. */
+export async function inTransaction(
+  pool: pg.Pool,
+  context: TaskContext,
+  work: (client: pg.PoolClient) => unknown,
+): Promise<void> {
+  const { signal } = context;
+  const client = await pool.connect().catch((cause: unknown) => {
+    throw new NoConnectionError("there is no connection for the transaction", { cause });
+  });
+  let released = false;
+  const release = (destroy: boolean) => {
+    if (!released) client.release(destroy);
+    released = true;
+  };
+  // pg knows no signals. Closing the connection rolls back, also under a handler that never returns.
+  const abort = () => release(true);
+  // The pool does not listen to a client that it has lent.
+  client.on("error", ignore);
+  signal.addEventListener("abort", abort);
+  try {
+    signal.throwIfAborted();
+    await client.query("begin isolation level read committed").catch((cause: unknown) => {
+      throw new NoConnectionError("the connection for the transaction is broken", { cause });
+    });
+    await work(client);
+    await context.complete(client);
+    await client.query("commit");
+  } catch (error) {
+    await client.query("rollback").catch(abort);
+    throw error;
+  } finally {
+    signal.removeEventListener("abort", abort);
+    release(false);
+    client.off("error", ignore);
+  }
+}

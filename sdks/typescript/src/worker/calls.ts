@@ -1,0 +1,180 @@
+// The SQL of a worker. Spans of time come from the database, because our clock may differ.
+
+import { hostname } from "node:os";
+import type { Task } from "../task.js";
+import { now } from "./alarm.js";
+import { Attempt, type Outcome } from "./attempt.js";
+import type { Row, Session } from "./session.js";
+import { LONGEST_TIMER_MS, type Settings } from "./settings.js";
+
+const VERSION = "ts 0.2.1";
+
+// A row without a token is no task, and has a note in its place. No column depends on DateStyle or bytea_output.
+const EXCHANGE = `
+  select
+    claim_token, task_id,
+    case when claim_token is null then json_build_array(claim_refused, stale, dead_reason, error_class) end,
+    queue, handler, encode(payload, 'base64'), content_type, nullif(headers, '{}'), lane, handler_version,
+    attempt_no, attempt_count, redrive_count, date_part('epoch', created_at), date_part('epoch', give_up_at),
+    date_part('epoch', lease_expires_at - claimed_at), date_part('epoch', statement_timestamp() - claimed_at)
+  from rdq.exchange(
+    $1::uuid[], $2::uuid[], $3::jsonb[], $4::text[], $5::text, $6::integer,
+    code_version => $7::text, spare => make_interval(secs => $8::float8), request_id => $9::text
+  )`;
+
+type Answer = [
+  token: string | null,
+  id: string,
+  note: string,
+  queue: string,
+  handler: string,
+  payload: string,
+  contentType: string,
+  headers: string | null,
+  lane: string | null,
+  handlerVersion: string | null,
+  attemptNo: string,
+  attemptCount: string,
+  redriveCount: string,
+  createdAt: string,
+  giveUpAt: string | null,
+  lease: string,
+  passed: string,
+];
+type Note = [claimRefused: string | null, stale: boolean | null, deadReason: string | null, errorClass: string | null];
+
+/** Returns the ids and the tokens as array literals. UUIDs need none of the escaping that pg would spend time on. */
+export function claimsOf(attempts: readonly Attempt[]): [string, string] {
+  return [`{${attempts.map(({ task }) => task.id).join()}}`, `{${attempts.map(({ token }) => token).join()}}`];
+}
+
+/** The calls of the exchanger, with a method for each function. `spare` is in seconds. */
+export class Calls {
+  constructor(
+    private readonly session: Session,
+    private readonly settings: Settings,
+    private readonly queues: readonly string[],
+  ) {}
+
+  /** Reports the next success or failure of these attempts, and returns the attempts that it has claimed. */
+  async exchange(reports: readonly Attempt[], room: number, spare?: number, request?: string): Promise<Attempt[]> {
+    const { name, codeVersion, log } = this.settings;
+    const failures = reports.map(({ outcomes: [next] }) =>
+      next?.kind === "failed" ? JSON.stringify(next.failure) : null,
+    );
+    // With null for "all have succeeded", the database takes a faster path.
+    const values = [
+      ...claimsOf(reports),
+      failures.some(Boolean) ? failures : null,
+      this.queues,
+      name,
+      room,
+      codeVersion,
+      spare,
+      request,
+    ];
+    const askedAt = now();
+    const claimed = [];
+    for (const row of await this.session.query<Answer>(EXCHANGE, values, "rdq_exchange")) {
+      const [token, id, note] = row;
+      if (token === null) this.#log(id, JSON.parse(note) as Note);
+      else claimed.push(new Attempt(taskOf(row), token, Number(row[15]) * 1000, askedAt - Number(row[16]) * 1000, log));
+    }
+    return claimed;
+  }
+
+  async release(attempt: Attempt, { reason, delayMs }: Outcome & { kind: "released" }): Promise<void> {
+    const sql = "select rdq.release($1::uuid[], $2::uuid[], $3::text, make_interval(secs => $4::float8))";
+    await this.session.query(sql, [...claimsOf([attempt]), reason, delayMs / 1000]);
+  }
+
+  /** Returns the milliseconds until a task is due, which are negative if it is overdue, and infinite if none waits. */
+  async untilDue(): Promise<number> {
+    const sql = "select date_part('epoch', rdq.next_due_at($1::text[]) - clock_timestamp())";
+    const [row] = await this.session.query(sql, [this.queues]);
+    return Number(row?.[0] ?? Infinity) * 1000;
+  }
+
+  /** Returns the timeout in milliseconds of each queue that has one. */
+  async timeouts(): Promise<Map<string, number>> {
+    const sql =
+      "select queue, date_part('epoch', handler_timeout) from rdq.policies($1::text[]) where handler_timeout is not null";
+    const rows = await this.session.query<[string, string]>(sql, [this.queues]);
+    return new Map(
+      rows.map(([queue, seconds]) => [queue, Math.min(Math.ceil(Number(seconds) * 1000), LONGEST_TIMER_MS)]),
+    );
+  }
+
+  /** Does a step of the periodic work, and tells whether there was any. */
+  async tick(spare: number | undefined): Promise<boolean> {
+    const sql =
+      "select problems, reclaimed + given_up + redriven + purged > 0 from rdq.tick(spare => make_interval(secs => $1::float8))";
+    const [[problems, busy] = [] as Row] = await this.session.query(sql, [spare]);
+    if (problems) this.settings.log("warn", `Part of the periodic work has failed: ${problems}`);
+    return busy === "t";
+  }
+
+  async runnerSeen(inFlight: number, unreported: number): Promise<void> {
+    const { name, codeVersion, concurrency } = this.settings;
+    const sql =
+      "select rdq.runner_seen($1::text, $2::text, $3::text, $4::text, $5::text[], $6::integer, $7::integer, $8::integer)";
+    await this.session.query(sql, [
+      name,
+      hostname(),
+      VERSION,
+      codeVersion,
+      this.queues,
+      concurrency,
+      inFlight,
+      unreported,
+    ]);
+  }
+
+  async runnerGone(): Promise<void> {
+    await this.session.query("select rdq.runner_gone($1::text)", [this.settings.name]);
+  }
+
+  /** A handler's error is in the history, and not here, because it may quote the payload. */
+  #log(id: string, [claimRefused, stale, deadReason, errorClass]: Note): void {
+    const { log } = this.settings;
+    if (claimRefused) log("warn", `Cannot claim: ${claimRefused}`);
+    else if (stale) log("debug", `The report of task ${id} was stale`);
+    else if (deadReason) log("warn", `Task ${id} is a dead letter (${deadReason})`);
+    else if (errorClass) log("info", `Task ${id} has failed (${errorClass}), and will be retried`);
+  }
+}
+
+function taskOf(row: Answer): Task<Buffer> {
+  const [
+    ,
+    id,
+    ,
+    queue,
+    handler,
+    payload,
+    contentType,
+    headers,
+    lane,
+    handlerVersion,
+    attemptNo,
+    attemptCount,
+    redriveCount,
+    createdAt,
+    giveUpAt,
+  ] = row;
+  return {
+    id,
+    queue,
+    handler,
+    payload: Buffer.from(payload, "base64"),
+    contentType,
+    headers: headers === null ? {} : (JSON.parse(headers) as Record<string, string>),
+    lane,
+    handlerVersion,
+    attemptNo: Number(attemptNo),
+    attemptCount: Number(attemptCount),
+    redriveCount: Number(redriveCount),
+    createdAt: new Date(Number(createdAt) * 1000),
+    giveUpAt: giveUpAt === null ? null : new Date(Number(giveUpAt) * 1000),
+  };
+}

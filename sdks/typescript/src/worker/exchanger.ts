@@ -1,0 +1,288 @@
+import { randomUUID } from "node:crypto";
+import { codeOf, ignore } from "../database.js";
+import type { Failure } from "../failure.js";
+import { Alarm, now } from "./alarm.js";
+import type { Attempt } from "./attempt.js";
+import { Calls } from "./calls.js";
+import { Listener } from "./listener.js";
+import { renew, Renewer } from "./renewer.js";
+import { Session, summary } from "./session.js";
+import type { Routes, Settings } from "./settings.js";
+
+/** After the grace: how long aborted handlers have to end, and then how long the last reports may take. */
+const ABORT_GRACE_MS = 1000;
+const REPORT_GRACE_MS = 5000;
+const UPKEEP_INTERVAL_MS = 5000;
+/** Submits skip their notification while workers are busy, so a busy worker looks again this soon. */
+const BUSY_POLL_MS = 100;
+/** For so long after an outage, the leases that expired in it are left to their workers. */
+const SPARING_MS = 20_000;
+/** How many handlers may run on after their timeouts, beside the slots, before the worker claims less. */
+const MOST_HUNG = 64;
+
+/**
+ * The loop of a worker, from its start to the end of its shutdown. Each turn reports and claims in one round trip.
+ *
+ * Any call may fail, or commit and lose its answer. Both are mended by repeating it: an outcome is kept until its report
+ * is answered, and a repeated report is merely stale; a claim keeps its request id until it has brought tasks, and a
+ * repeated claim brings the same ones.
+ */
+export class Exchanger {
+  readonly #held = new Set<Attempt>();
+  readonly #alarm = new Alarm();
+  readonly #session: Session;
+  readonly #calls: Calls;
+  readonly #renewer: Renewer;
+  readonly #listener: Listener;
+
+  #phase: "working" | "draining" | "over" = "working";
+  #shutdown: NodeJS.Timeout[] = [];
+  #timeouts = new Map<string, number>();
+  #request = randomUUID();
+  #notified = false;
+  #claimInDoubt = false;
+  #claimAt = 0;
+  #upkeepAt = 0;
+  #cutOff = false;
+  #outageBegan = 0;
+  #spareUntil = 0;
+
+  constructor(
+    private readonly settings: Settings,
+    private readonly routes: Routes,
+    private readonly untilIdle: boolean,
+  ) {
+    const queues = [...routes.keys()];
+    this.#session = new Session(settings);
+    this.#session.onBreak = () => {
+      // An outage that follows another closely continues it.
+      if (!this.#cutOff && now() >= this.#spareUntil) this.#outageBegan = this.#session.answeredAt;
+      this.#cutOff = true;
+    };
+    this.#calls = new Calls(this.#session, settings, queues);
+    this.#renewer = new Renewer(settings, this.#held);
+    this.#listener = new Listener(settings, queues, () => {
+      this.#notified = true;
+      this.#alarm.ring();
+    });
+  }
+
+  /** Resolves when the shutdown is over. */
+  async run(): Promise<void> {
+    const { name, concurrency, log } = this.settings;
+    const helpers = [];
+    try {
+      await this.#check();
+      log("info", `Worker ${name} serves ${[...this.routes.keys()].join(", ")} with ${concurrency} slots`);
+      helpers.push(this.#renewer.run(), this.#listener.run());
+      for (;;) {
+        // It is read before the turn, so that a shutdown gets a whole one.
+        const phase = this.#phase;
+        const wait = await this.#tryTurn();
+        if (phase === "over" || (phase === "draining" && this.#held.size === 0)) break;
+        await this.#alarm.sleep(wait);
+      }
+      if (this.#held.size > 0) {
+        log(
+          "warn",
+          `Stopping with ${this.#held.size} attempts unreported. Their tasks will run again when the leases expire.`,
+        );
+      }
+      if (this.#session.isConnected()) await this.#calls.runnerGone().catch(ignore);
+    } finally {
+      this.#phase = "over";
+      this.#shutdown.forEach(clearTimeout);
+      await Promise.all([this.#session.close(), this.#renewer.stop(), this.#listener.stop(), ...helpers]);
+    }
+  }
+
+  /** Begins the shutdown. Its steps are timers, so that they also happen while a call hangs. */
+  readonly stop = (): void => {
+    if (this.#phase !== "working") return;
+    this.#phase = "draining";
+    const step = (afterMs: number, action: () => void) =>
+      setTimeout(() => {
+        action();
+        this.#alarm.ring();
+      }, this.settings.graceMs + afterMs);
+    this.#shutdown = [
+      step(0, () => this.#held.forEach((attempt) => attempt.interrupt("the worker has shut down"))),
+      step(ABORT_GRACE_MS, () => this.#held.forEach((attempt) => attempt.abandon())),
+      step(ABORT_GRACE_MS + REPORT_GRACE_MS, () => {
+        this.#phase = "over";
+        void this.#session.close();
+      }),
+    ];
+    this.#held.forEach((attempt) => attempt.cancel("the worker is shutting down"));
+    this.#alarm.ring();
+  };
+
+  /** Fails while somebody is there to read the error: for a missing schema, queue or right, or a wrong login. */
+  async #check(): Promise<void> {
+    try {
+      this.#timeouts = await this.#calls.timeouts();
+    } catch (error) {
+      if (this.untilIdle || this.#session.isConnected() || /^(28|3D000|ERR_INVALID_URL)/.test(codeOf(error)))
+        throw error;
+    }
+  }
+
+  /** Takes a turn, and returns the milliseconds until the next. */
+  async #tryTurn(): Promise<number> {
+    try {
+      await this.#turn();
+    } catch (error) {
+      return this.#session.failed("report and claim", error);
+    }
+    this.#session.worked("report and claim");
+    let next = Math.min(this.#upkeepAt, this.#room() > 0 ? this.#claimAt : Infinity);
+    for (const { refusedUntil } of this.#held) next = Math.min(next, refusedUntil ?? Infinity);
+    return next - now();
+  }
+
+  async #turn(): Promise<void> {
+    await this.#reportSingly();
+    if (this.#cutOff) {
+      // A claim or tick takes back expired leases, ours too. So first report and renew.
+      await this.#session.query("select");
+      await this.#exchange(0);
+      await renew(this.#session, [...this.#held]);
+      this.#spareUntil = now() + SPARING_MS;
+      this.#cutOff = false;
+    }
+    if (now() >= this.#upkeepAt) await this.#upkeep();
+    // In a shutdown, a claim whose answer was lost is still repeated, so that its tasks can be handed back.
+    await this.#exchange(this.#phase !== "working" && this.#claimInDoubt ? 1 : this.#room());
+  }
+
+  /** Reports what can share a call, and claims for so many slots if there is a reason to expect tasks. */
+  async #exchange(room: number): Promise<void> {
+    const reports = [...this.#held].filter((attempt) => attempt.outcomes.length > 0 && !goesSingly(attempt));
+    const announced = room > 0 && this.#notified;
+    // Cleared before the claim, so that a notification that arrives during it leads to another.
+    if (announced) this.#notified = false;
+    // No notification announces the place that a report frees in a lane.
+    if (announced || this.#claimInDoubt || reports.length > 0) this.#claimAt = 0;
+    const wanted = now() >= this.#claimAt ? room : 0;
+    if (wanted === 0 && reports.length === 0) return;
+    const mayEnd = this.untilIdle && this.#held.size === reports.length;
+    let claimed;
+    try {
+      claimed = await this.#calls.exchange(reports, wanted, this.#spare(), this.#request);
+    } catch (error) {
+      // One report may have failed them all, for example because its task is locked.
+      if (this.#session.isConnected()) for (const attempt of reports) attempt.refusedUntil = 0;
+      else if (wanted > 0) this.#claimInDoubt = true;
+      throw error;
+    }
+    for (const attempt of reports) this.#reported(attempt);
+    if (wanted === 0) return;
+    this.#claimInDoubt = false;
+    if (claimed.length > 0) this.#accept(claimed);
+    if (mayEnd && claimed.length === 0) {
+      this.stop();
+    } else if (claimed.length < wanted) {
+      const due = announced || claimed.length > 0 ? 0 : await this.#calls.untilDue();
+      // A task that is overdue but was not claimed is locked, or its queue is at its limit.
+      this.#claimAt = now() + Math.min(due <= 0 ? BUSY_POLL_MS : due, this.settings.pollIntervalMs);
+    }
+  }
+
+  #accept(claimed: readonly Attempt[]): void {
+    this.#request = randomUUID();
+    if (this.#held.size > 0) {
+      // A heartbeat answers with ids, so it could not tell that an older claim of the same task is lost.
+      const ids = new Set(claimed.map(({ task }) => task.id));
+      for (const older of this.#held) if (ids.has(older.task.id)) older.lose();
+    }
+    this.#renewer.claimed(claimed);
+    for (const attempt of claimed) {
+      const { queue, handler } = attempt.task;
+      const body = this.routes.get(queue)?.get(handler);
+      this.#held.add(attempt);
+      if (this.#phase !== "working") {
+        attempt.abandon();
+      } else if (body) {
+        void attempt.run(body, this.settings.timeoutMs ?? this.#timeouts.get(queue), this.#alarm.ring);
+      } else {
+        // During a deploy, a newer worker may have it. Without the delay, we would claim the task again at once.
+        this.settings.log("warn", `Handing back ${attempt.label}: this worker has no such handler`);
+        attempt.end({ kind: "released", reason: `no handler '${handler}' in this worker`, delayMs: 60_000 });
+      }
+      if (!attempt.isRunning) this.#alarm.ring();
+    }
+  }
+
+  /** Sends releases, and the reports that were refused, each in a call of its own. */
+  async #reportSingly(): Promise<void> {
+    for (const attempt of this.#held) {
+      if (attempt.isSettled) {
+        // Its own transaction has completed it, which has freed a place as a report does.
+        this.#reported(attempt);
+      } else if (goesSingly(attempt) && now() >= (attempt.refusedUntil ?? 0)) {
+        const [outcome] = attempt.outcomes;
+        try {
+          await (outcome?.kind === "released"
+            ? this.#calls.release(attempt, outcome)
+            : this.#calls.exchange([attempt], 0));
+          this.#reported(attempt);
+        } catch (error) {
+          if (!this.#session.isConnected()) throw error;
+          this.settings.log("warn", `Cannot report ${attempt.label}, and will try again: ${summary(error)}`);
+          attempt.refusedUntil = now() + UPKEEP_INTERVAL_MS;
+          // The database's encoding lacks a character, and would refuse it for ever.
+          if (outcome?.kind === "failed" && codeOf(error).startsWith("22")) outcome.failure = inAscii(outcome.failure);
+        }
+      }
+    }
+  }
+
+  #reported(attempt: Attempt): void {
+    attempt.outcomes.shift();
+    attempt.refusedUntil = undefined;
+    this.#claimAt = 0;
+    if (attempt.isSettled) this.#held.delete(attempt);
+    else if (attempt.outcomes.length > 0) this.#alarm.ring();
+  }
+
+  async #upkeep(): Promise<void> {
+    const { concurrency, log } = this.settings;
+    const running = [...this.#held].filter(({ isRunning }) => isRunning).length;
+    const unreported = this.#held.size - running;
+    if (running >= concurrency + MOST_HUNG) {
+      log("error", `Claiming nothing, because ${running} handlers have not returned. Restart this process.`);
+    }
+    let busy = false;
+    try {
+      this.#timeouts = await this.#calls.timeouts();
+      busy = await this.#calls.tick(this.#spare());
+      await this.#calls.runnerSeen(running, unreported);
+    } catch (error) {
+      if (!this.#session.isConnected()) throw error;
+      log("warn", `Cannot do the periodic work: ${summary(error)}`);
+    }
+    this.#upkeepAt = now() + (busy ? 1000 : UPKEEP_INTERVAL_MS);
+  }
+
+  /** Returns how many tasks could start now. A handler that has timed out gives up its slot, since it may never end. */
+  #room(): number {
+    let [running, hung] = [0, 0];
+    for (const { isRunning, timedOut } of this.#held) {
+      if (isRunning) running++;
+      if (isRunning && timedOut) hung++;
+    }
+    return this.#phase === "working" ? Math.max(0, this.settings.concurrency - running + Math.min(hung, MOST_HUNG)) : 0;
+  }
+
+  #spare(): number | undefined {
+    return now() < this.#spareUntil ? (now() - this.#outageBegan) / 1000 : undefined;
+  }
+}
+
+function goesSingly({ outcomes, refusedUntil }: Attempt): boolean {
+  return outcomes[0]?.kind === "released" || refusedUntil !== undefined;
+}
+
+function inAscii(failure: Failure): Failure {
+  return JSON.parse(JSON.stringify(failure).replace(/\P{ASCII}/gu, "?")) as Failure;
+}

@@ -1,0 +1,122 @@
+import type pg from "pg";
+import { survivePoolErrors } from "../database.js";
+import { PermanentError } from "../errors.js";
+import type { Handler, Middleware, Task, TaskType, TransactionalHandler } from "../task.js";
+import { inTransaction } from "./attempt.js";
+import { Exchanger } from "./exchanger.js";
+import { type Body, type Settings, settingsOf, type WorkerOptions } from "./settings.js";
+
+const STOP_SIGNALS = ["SIGINT", "SIGTERM"] as const;
+
+/**
+ * Claims the tasks of its handlers' queues, runs them, and reports the results. While it runs, it has three connections
+ * of its own, and it outlasts any outage of the database.
+ *
+ * Handlers share the event loop with the renewal of their leases, so move long computations to a worker thread.
+ *
+ * @example
+ * await new Worker({ concurrency: 50 }).handle(charge, (task, { signal }) => bank.charge(task.payload, signal)).run();
+ */
+export class Worker {
+  readonly #settings: Settings;
+  readonly #bodies = new Map<string, Map<string, Body>>();
+  readonly #middleware: Middleware[] = [];
+  #running = false;
+
+  /** @throws RangeError if an option is out of its range */
+  constructor(options: WorkerOptions = {}) {
+    this.#settings = settingsOf(options);
+  }
+
+  /** Registers the handler of a type, and serves its queue. A payload that cannot be decoded is a dead letter. */
+  handle<T>(type: TaskType<T>, handler: Handler<NoInfer<T>>): this {
+    this.#requireIdle();
+    const bodies = this.#bodies.get(type.queue) ?? new Map<string, Body>();
+    if (typeof handler !== "function") throw new TypeError(`the handler ${type.handler} is no function`);
+    if (bodies.has(type.handler)) throw new Error(`the queue ${type.queue} has a handler ${type.handler} already`);
+    this.#bodies.set(
+      type.queue,
+      bodies.set(type.handler, (task, context) => handler(decode(type, task), context)),
+    );
+    return this;
+  }
+
+  /** Registers a handler that gets a client of your pool, in a transaction that also completes the task. */
+  handleInTransaction<T>(type: TaskType<T>, pool: pg.Pool, handler: TransactionalHandler<NoInfer<T>>): this {
+    survivePoolErrors(pool);
+    return this.handle(type, (task, context) =>
+      inTransaction(pool, context, (client) => handler(task, context, client)),
+    );
+  }
+
+  /** Wraps every attempt. The first middleware is the outermost, and all are outside a handler's transaction. */
+  use(middleware: Middleware): this {
+    this.#requireIdle();
+    this.#middleware.push(middleware);
+    return this;
+  }
+
+  /**
+   * Works until `signal` aborts; without one, until SIGINT or SIGTERM, of which a second one ends the process. Then it
+   * claims no more, and reports handlers as they end. After `graceMs`, it aborts the rest and hands their tasks back,
+   * which costs no attempt. It resolves at most seven seconds after that, even in an outage, and can then be run again.
+   *
+   * It rejects only at its start, if the login is refused, or the schema, a queue or a right is missing. If the database
+   * cannot be reached, it keeps trying.
+   */
+  async run({ signal }: { signal?: AbortSignal | undefined } = {}): Promise<void> {
+    if (signal) return this.#work(false, signal);
+    const controller = new AbortController();
+    const stop = () => {
+      for (const name of STOP_SIGNALS) process.off(name, stop);
+      controller.abort();
+    };
+    for (const name of STOP_SIGNALS) process.on(name, stop);
+    return this.#work(false, controller.signal).finally(stop);
+  }
+
+  /**
+   * Works until no task is running or due, and resolves when all results are recorded. It waits for no retry, so it suits
+   * tests and batch jobs. It rejects as `run` does, and if the database cannot be reached at the start.
+   */
+  async runUntilIdle({ signal }: { signal?: AbortSignal | undefined } = {}): Promise<void> {
+    return this.#work(true, signal);
+  }
+
+  async #work(untilIdle: boolean, signal: AbortSignal | undefined): Promise<void> {
+    this.#requireIdle();
+    if (this.#bodies.size === 0) throw new Error("a worker needs a handler");
+    if (signal?.aborted) return;
+    const wrapped = (bodies: Map<string, Body>) =>
+      new Map(Array.from(bodies, ([name, body]) => [name, this.#middleware.reduceRight(wrap, body)]));
+    const routes = new Map(Array.from(this.#bodies, ([queue, bodies]) => [queue, wrapped(bodies)]));
+    const exchanger = new Exchanger(this.#settings, routes, untilIdle);
+    this.#running = true;
+    signal?.addEventListener("abort", exchanger.stop);
+    try {
+      await exchanger.run();
+    } finally {
+      signal?.removeEventListener("abort", exchanger.stop);
+      this.#running = false;
+    }
+  }
+
+  #requireIdle(): void {
+    if (this.#running) throw new Error("the worker is running");
+  }
+}
+
+function wrap(inner: Body, middleware: Middleware): Body {
+  return (task, context) =>
+    middleware(task, context, async () => {
+      await inner(task, context);
+    });
+}
+
+function decode<T>(type: TaskType<T>, task: Task<Buffer>): Task<T> {
+  try {
+    return { ...task, payload: type.decode(task.payload) };
+  } catch (cause) {
+    throw new PermanentError("the payload is malformed", { cause });
+  }
+}

@@ -1,0 +1,72 @@
+// certify-worker stages most outages. These are the ones that it leaves out.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer, type Socket } from "node:net";
+import { test, type TestContext } from "node:test";
+import pg from "pg";
+import { gate, hasStatus, newType, newWorker, outcomes, rdq, start, until } from "./support.js";
+
+/** Starts a proxy to the database. `filter` sees each answer, and can swallow it or cut the connection. */
+async function proxy(t: TestContext, filter: (answer: Buffer) => "pass" | "swallow" | "cut"): Promise<pg.ClientConfig> {
+  const { host, port } = new pg.Client();
+  const sockets: Socket[] = [];
+  const server = createServer((near) => {
+    const far = host.startsWith("/") ? connect(`${host}/.s.PGSQL.${port}`) : connect(port, host);
+    sockets.push(near, far);
+    near.pipe(far);
+    for (const socket of [near, far])
+      socket.on("error", () => near.destroy()).on("close", () => (near.destroy(), far.destroy()));
+    far.on("data", (answer) => {
+      const verdict = filter(answer);
+      if (verdict === "pass") near.write(answer);
+      if (verdict === "cut") near.destroy();
+    });
+  }).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  t.after(() => {
+    server.close();
+    for (const socket of sockets) socket.destroy();
+  });
+  return { host: "127.0.0.1", port: (server.address() as AddressInfo).port, ssl: false };
+}
+
+test("a claim whose answer is lost is repeated, and costs no attempt", async (t) => {
+  const type = await newType();
+  const { id } = await rdq.submit(type, 0);
+  let answers = 0;
+  const connection = await proxy(t, (answer) => (answer.includes(id) && answers++ === 0 ? "cut" : "pass"));
+  await newWorker({ connection }).handle(type, String).runUntilIdle();
+  assert.deepEqual([answers >= 2, await outcomes(id)], [true, ["SUCCEEDED"]]);
+});
+
+test("a worker that starts in an outage waits for the database", async (t) => {
+  const type = await newType();
+  const { id } = await rdq.submit(type, 0);
+  const log: string[] = [];
+  const connection = await proxy(t, () =>
+    log.some((line) => line.startsWith("Cannot report and claim")) ? "pass" : "cut",
+  );
+  const stop = start(t, newWorker({ connection }, log).handle(type, String));
+  await until(() => hasStatus(id, "SUCCEEDED"));
+  await stop();
+  assert.ok(log.includes("Can report and claim again"));
+});
+
+test("on a silent network, a handler learns that its lease has run out, and a shutdown still ends", async (t) => {
+  const type = await newType({ lease: 1 });
+  await rdq.submit(type, 0);
+  const log: string[] = [];
+  const { opened, open } = gate();
+  let silent = false;
+  const connection = await proxy(t, () => (silent ? "swallow" : "pass"));
+  const worker = newWorker({ connection }, log).handle(type, async (_, { stopping }) => {
+    silent = true;
+    await once(stopping, "abort");
+    open();
+  });
+  const stop = start(t, worker);
+  await opened;
+  await stop();
+  assert.match(log.join("\n"), /Stopping with 1 attempts unreported/);
+});
