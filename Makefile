@@ -25,7 +25,7 @@ NEWEST_VERSION := 3.14
 # No version of a Python package changes the tests of SQL, and the references are made with the locked versions.
 NOT_ON_MINIMUM := tests/sql tests/docs/test_reference.py
 
-.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-all test-extended test-minimum lint lint-go lint-java lock bench docs reference rabbitmq clean
+.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-all test-extended test-minimum lint lint-go lint-java lint-typescript lock bench docs reference rabbitmq clean
 
 demo: .venv/demo
 	$(BIN)/python -m tools.demo $(ARGS)
@@ -58,7 +58,7 @@ test-extended: .venv/contributing $(NEWEST)/installed
 test-minimum: $(MINIMUM)/installed
 	$(MINIMUM)/bin/python -m tools.test --suite=core --no-skips $(NOT_ON_MINIMUM:%=--ignore=%) $(ARGS)
 
-lint: .venv/contributing lint-go lint-java
+lint: .venv/contributing lint-go lint-java lint-typescript
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
@@ -72,6 +72,11 @@ lint-go:
 
 lint-java:
 	mvn --quiet --batch-mode --file sdks/java/pom.xml --activate-profiles lint test-compile
+
+lint-typescript:
+	npm ci --prefer-offline --no-audit --no-fund --loglevel=error --prefix sdks/typescript
+	npm ci --prefer-offline --no-audit --no-fund --loglevel=error --prefix sdks/typescript/lint
+	npm run --silent --prefix sdks/typescript lint
 
 lock: | $(BIN)/uv
 	$(UV) pip compile pyproject.toml --all-extras --universal --python-version 3.11 --no-annotate \
