@@ -39,7 +39,6 @@ RUNTIMES: Final = {
 # For each language without an SDK, the command that runs its program in tours/.
 TOURS: Final = {
     "csharp": "dotnet run tour.cs -p:PublishAot=false",
-    "node": "node tour.js",
     "php": "php tour.php",
     "ruby": "ruby tour.rb",
 }
