@@ -119,6 +119,41 @@ class Node:
 
 
 @dataclass(frozen=True)
+class NodeSdk(Node):
+    """The TypeScript SDK of this checkout, on the same Node as the others."""
+
+    package: str = "rdq"
+
+    @property
+    def folder(self) -> Path:
+        """Where its copy is built."""
+        return _folder("typescript").absolute()
+
+    def command(self) -> list[str]:
+        """Return what runs Node; build the SDK once in each run, because it may have changed.
+
+        :raises NotInstallable: one of them cannot be had.
+        """
+        return [_compiled(self.folder)]
+
+    def versions(self) -> str:
+        """Return the versions of its driver and of Node, for the record."""
+        script = "`rdq of this checkout, pg ${require('pg/package.json').version}, Node `"
+        return _run([*self.command(), "-p", f"{script} + process.version"], self.folder)
+
+
+@cache
+def _compiled(folder: Path) -> str:
+    binaries = Path(Python((NODE,)).command()[0]).absolute().parent
+    built = shutil.ignore_patterns("build", "dist", "node_modules")
+    shutil.rmtree(folder, ignore_errors=True)
+    shutil.copytree(ROOT / "sdks" / "typescript", folder, ignore=built)
+    for arguments in (["ci", "--prefer-offline", "--no-audit", "--no-fund"], ["run", "build"]):
+        _run([binaries / "npm", *arguments], folder, before_path=binaries)
+    return str(binaries / "node")
+
+
+@dataclass(frozen=True)
 class Go:
     """A program of the module in `contenders/go`, whose `go.mod` has the versions.
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from bench.contenders.rdq import Rdq
-from bench.installations import Go, Node, Python
+from bench.installations import Go, Node, NodeSdk, Python
 from bench.peer import Peer
 
 
@@ -112,6 +112,14 @@ PEERS: Final[Sequence[Peer]] = (
         name="rdq-go",
         module="sdk",
         installation=Go("sdk", "rdq"),
+        drained=Rdq.drained,
+        keeps="every attempt, with the message and the stack of each failure",
+        only_drains=True,
+    ),
+    Sdk(
+        name="rdq-ts",
+        module="rdq_ts",
+        installation=NodeSdk(),
         drained=Rdq.drained,
         keeps="every attempt, with the message and the stack of each failure",
         only_drains=True,

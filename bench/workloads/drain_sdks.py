@@ -21,4 +21,8 @@ def cases(options: Options) -> Sequence[Case]:
         # River's guide has 100 workers, and its own benchmark 2,000.
         case("Go", ("rdq-go", "river"), 100, 25_000),
         case("Go", ("rdq-go", "river"), 2_000, 50_000),
+        # Graphile Worker claims 500 jobs at a time whatever its concurrency. The SDK claims only
+        # what it can start, so the second case gives both the same batches.
+        case("TypeScript", ("rdq-ts", "graphile-worker"), 100, 25_000),
+        case("TypeScript", ("rdq-ts", "graphile-worker"), 500, 50_000),
     ]
