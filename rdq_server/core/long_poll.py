@@ -164,11 +164,20 @@ class LongPoll:
                 return None
         if not self._wants_tasks():
             return None
+        await self._check_queues()
         ahead = Statement(_OUTLOOK, {"queues": asked.queues or NULL})
         rows, [outlook] = await self._client.run(self._exchange(), ahead)
         self._keep(rows)
         self._workers.clock.set(outlook["now"])
         return outlook if asked.wait and not rows else None
+
+    async def _check_queues(self) -> None:
+        """Refuse a queue whose tasks go back to a broker, which a bare claim would hand out."""
+        if queues := self._asked.queues:
+            checked_at, key, now = self._workers.checked_at, hash(tuple(queues)), time.monotonic()
+            if key not in checked_at or now - checked_at[key] >= reports.SEEN_SECONDS:
+                await self._client.run(statements.query("policies", queues=queues))
+                checked_at[key] = now
 
     def _wants_tasks(self) -> bool:
         return not (self._tasks or self._departure.done() or self._wakeups.stopping.is_set())

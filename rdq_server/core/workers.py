@@ -73,6 +73,8 @@ class Workers:
         self.unread_bytes = Tally()
         self.seen_at: Recent[tuple[Token, str], float] = Recent()
         """When each runner was last recorded in ``rdq.runners``."""
+        self.checked_at: Recent[int, float] = Recent()
+        """When a list of queues, by its hash, was last found to be open to workers."""
         self.in_lanes: Recent[UUID, str] = Recent()
         """The queues of the running tasks that have a lane, by claim token."""
 

@@ -15,7 +15,7 @@ declare
 begin
   -- A runner asks before its first claim.
   if returning_source is not null then
-    raise sqlstate 'RD007' using
+    raise sqlstate 'RD004' using
       message = format('the tasks of queue "%s" go back to a broker, so only an intake may run them', returning_source),
       hint = 'Leave this queue out. To run its tasks with handlers, remove return_to from its source, or redrive them with to_queue.';
   end if;
@@ -31,7 +31,7 @@ comment on function rdq.policies(text[]) is
 'Returns the settings that a runner applies itself: when to stop an attempt, and whether to run a task that was
 made for another handler version (`run`) or to make it a dead letter (`dead`). Null `queues` means every queue in
 which the caller may work. A queue whose tasks go back to a broker is left out then, and refused if you name it.
-Errors: RD001, RD002, RD007.';
+Errors: RD001, RD002, RD004, RD007.';
 
 create or replace function rdq.runner_seen(
   runner text,

@@ -219,3 +219,21 @@ def test_a_poll_wakes_when_the_rate_of_a_lane_allows_the_next_task(
             monkeypatch.undo()
 
     asyncio.run(story())
+
+
+def test_a_worker_that_names_a_source_gets_no_task_that_goes_back_to_a_broker(
+    site: Site, token: str
+) -> None:
+    queue = site.queue()
+    site.value("select rdq.source_seen(%s, 'kafka', true, '5 minutes', '1 hour')", queue)
+    site.value(SUBMIT, queue)
+
+    async def story() -> None:
+        async with never_polling(site, token) as (_, client):
+            for _ in range(2):
+                refused = await client.post("/claims", json={"runner": "w", "queues": [queue]})
+                problem(refused, 409)
+                assert "only an intake may run them" in refused.text
+
+    asyncio.run(story())
+    assert site.value("select status from rdq.tasks where queue = %s", queue) == "PENDING"

@@ -27,7 +27,7 @@ select is(pg_temp.send(), 0, 'the retry waits for its backoff');
 select pg_temp.pass('61 seconds');
 select is_empty($$ select from rdq.claim(null, 'runner', 10) $$, 'a runner of all queues leaves it to the intake');
 select is(rdq.next_due_at(null), null, 'and is not woken for it');
-select throws_ok($$ select rdq.policies('{billing}') $$, 'RD007', null, 'a runner that names the queue is refused');
+select throws_ok($$ select rdq.policies('{billing}') $$, 'RD004', null, 'a runner that names the queue is refused');
 select rdq.source_seen('billing', 'kafka', false, '5 minutes', '1 hour');
 select is(c.task_id, pg_temp.id('young'), 'unless the source only collects') from rdq.claim(null, 'runner', 10) c;
 select rdq.create_queue('jobs');
