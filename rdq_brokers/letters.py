@@ -75,3 +75,5 @@ class Outgoing:
     marker: str
     # The partition that it was read from, if that is known and belongs to this destination.
     partition: int | None = None
+    # For the loop: the fields by which the database will know it if it comes back.
+    likeness: Mapping[str, str] | None = None

@@ -13,12 +13,10 @@ import time
 from collections.abc import Sequence
 from concurrent.futures import Future, wait
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from rdq_brokers import credentials, parcels
 from rdq_brokers.adapter import (
-    BATCH_BYTES,
-    BATCH_LETTERS,
     Adapter,
     NotSent,
     Progress,
@@ -46,7 +44,6 @@ LOOK_SECONDS: Final = 1.0
 FRESH_SECONDS: Final = 2.0
 FIRST_PAUSE_SECONDS: Final = 0.2
 LONGEST_PAUSE_SECONDS: Final = 5.0
-FIRST_CLAIM: Final = 10
 
 
 class Unusable(Exception):
@@ -71,7 +68,6 @@ class SourceLoop:
         self._warned: set[str] = set()
         self._is_connected = False
         self._pause = FIRST_PAUSE_SECONDS
-        self._claim_size = FIRST_CLAIM
         self._held: list[Letter] = []
         self._broken: Exception | None = None
         metrics.up.labels(source.name).set_function(lambda: self.is_up)
@@ -189,14 +185,9 @@ class SourceLoop:
         store = self._store
         if not self._result(store.has_due()) or self._backlog().is_blocked:
             return False
-        claims = self._result(store.claim(self._claim_size, time.monotonic() + FRESH_SECONDS))
-        if not claims:
-            return False
-        # A claim has no limit in bytes, so the sizes of these payloads decide about the next.
-        fitting = BATCH_BYTES * len(claims) // (1 + sum(len(claim.payload) for claim in claims))
-        self._claim_size = max(1, min(fitting, 2 * self._claim_size, BATCH_LETTERS))
-
-        origins = self._result(store.origins(claims))
+        # Until `_record`, an error of the broker must wait, or these leases would expire.
+        claims = self._answer(store.claim(time.monotonic() + FRESH_SECONDS))
+        origins = self._answer(store.origins(claims)) if claims else {}
         trips: list[tuple[Claim, Outgoing]] = []
         failures: list[tuple[Claim, NotSent]] = []
         for claim in claims:
@@ -205,41 +196,50 @@ class SourceLoop:
                     trips.append((claim, parcels.outgoing(self.source, claim, *origin)))
             except Unroutable as error:
                 failures.append((claim, error))
-        results = list(zip(trips, self._publish([message for _, message in trips]), strict=True))
+        if trips:
+            self._answer(store.expect(trips))
+        if trips and self._broken:
+            store.release([claim for claim, _ in trips])
+            trips = []
+        results = list(zip(trips, self._publish(trips) if trips else [], strict=True))
         confirmed = [trip for trip, error in results if error is None]
         failures += [(claim, error) for (claim, _), error in results if error]
         self._record(confirmed, failures)
-        return True
+        return bool(claims)
 
-    def _publish(self, messages: Sequence[Outgoing]) -> Sequence[NotSent | None]:
+    def _publish(self, trips: Sequence[tuple[Claim, Outgoing]]) -> Sequence[NotSent | None]:
         try:
-            return self._adapter.send(messages) if messages else []
+            with self._store.renewing([claim for claim, _ in trips]):
+                return self._adapter.send([message for _, message in trips])
         except Exception as error:
             self._broken = error
-            return [Unconfirmed(str(error) or repr(error))] * len(messages)
+            return [Unconfirmed(str(error) or repr(error))] * len(trips)
 
     def _record(
         self, confirmed: list[tuple[Claim, Outgoing]], failures: list[tuple[Claim, NotSent]]
     ) -> None:
         source, store = self.source, self._store
-        calls = [store.sent(confirmed)] if confirmed else []
+        last: Future[Any] = store.sent(confirmed) if confirmed else store.seen()
         worded = [(claim, error, credentials.described(source, error)) for claim, error in failures]
         if worded:
-            calls.append(store.fail(worded))
+            last = store.fail(worded)
         for _, error, text in worded:
             kind = type(error).__name__
             self._metrics.sends.labels(source.name, kind.lower()).inc()
             if self._rarely.allows(kind):
                 say(logging.WARNING, "not sent", queue=source.name, error_type=kind, reason=text)
-        if calls:
-            self._result(calls[-1])  # they are made in their order
+        self._result(last)  # calls are made in their order
         self._metrics.sends.labels(source.name, "confirmed").inc(len(confirmed))
 
     def _result(self, call: Future[T]) -> T:
-        """Wait for the database, however long it takes, and keep the broker's connection meanwhile.
+        """Wait for the database, and only then raise what the broker has raised meanwhile."""
+        result = self._answer(call)
+        if self._broken:
+            raise self._broken
+        return result
 
-        An error of the broker is raised only afterwards, so that no confirm is forgotten.
-        """
+    def _answer(self, call: Future[T]) -> T:
+        """Wait for the database, however long it takes, and keep the broker's connection."""
         while wait([call], LOOK_SECONDS).not_done:
             try:
                 if not self._broken:
@@ -248,10 +248,7 @@ class SourceLoop:
             except Exception as error:
                 self._broken = error
             self._is_connected &= not self._broken
-        result = call.result()
-        if self._broken:
-            raise self._broken
-        return result
+        return call.result()
 
     def _failed(self, error: Exception, event: str) -> None:
         source, kind = self.source, type(error).__name__

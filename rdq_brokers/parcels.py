@@ -51,10 +51,7 @@ def _described(source: Source, letter: Letter) -> tuple[dict[str, Any], bytes]:
     is_gone = formats.is_gone(letter, headers)
     marker = _name(formats.text(headers.get(MARKER)))
     named, group = _name(failure.origin), _name(failure.group)
-    consumer = _consumer(source, named)
-    destination = None if is_gone else source.return_to.get(consumer or "")
-    if destination and destination != consumer:
-        group = None  # the consumers of a retry topic have a group of their own
+    destination = None if is_gone else source.return_to.get(_consumer(source, named) or "")
     key = _latin(message.key)
 
     error: dict[str, str] = {"type": _name(failure.type) or "DeadLettered"}
@@ -76,8 +73,7 @@ def _described(source: Source, letter: Letter) -> tuple[dict[str, Any], bytes]:
     }
     description = {
         "id": _identity(source, letter, marker),
-        "consumer": consumer or source.from_,
-        "likeness": ascii((consumer, group, key)),
+        **_likeness(source, named, group, key),
         "marker": marker,
         "failed_at": letter.time if failure.time is None else failure.time,
         "destination": destination,
@@ -89,6 +85,7 @@ def _described(source: Source, letter: Letter) -> tuple[dict[str, Any], bytes]:
         "version": VERSION,
         "broker": source.broker,
         "named": named,
+        "group": group,
         "partition": failure.partition,
         "key": key,
         "headers": [(_latin_name(name), _latin(value)) for name, value in message.headers],
@@ -119,6 +116,16 @@ def _consumer(source: Source, named: str | None) -> str | None:
     if named in return_to:
         return named
     return next((origin for origin, retries in return_to.items() if retries == named), named)
+
+
+def _likeness(
+    source: Source, named: str | None, group: str | None, key: str | None
+) -> dict[str, str]:
+    """Return what a letter and its comeback have in common. It depends on `return_to`."""
+    consumer = _consumer(source, named)
+    if consumer and source.return_to.get(consumer, consumer) != consumer:
+        group = None  # the consumers of a retry topic have a group of their own
+    return {"consumer": consumer or source.from_, "likeness": ascii((consumer, group, key))}
 
 
 def _content_type(body: bytes | None) -> str:
@@ -160,7 +167,9 @@ def outgoing(source: Source, claim: Claim, stored: bytes | None, is_edited: bool
             else "the letter names no origin, and return_to has more than one"
         )
     marker = f"{claim.task_id}/{claim.attempt_no}"
-    return Outgoing(message, destination, marker, partition if destination == named else None)
+    partition = partition if destination == named else None
+    likeness = _likeness(source, named, origin.get("group"), origin["key"])
+    return Outgoing(message, destination, marker, partition, likeness)
 
 
 def _name(value: str | None) -> str | None:

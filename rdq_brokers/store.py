@@ -8,8 +8,9 @@ import logging
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import contextmanager
 from datetime import timedelta
 from typing import Final, TypeVar
 from uuid import UUID
@@ -17,7 +18,7 @@ from uuid import UUID
 import psycopg
 from psycopg.types.json import Jsonb
 
-from rdq_brokers.adapter import NotSent, Source
+from rdq_brokers.adapter import BATCH_BYTES, BATCH_LETTERS, NotSent, Source
 from rdq_brokers.letters import Outgoing
 from rdq_brokers.parcels import Parcel
 from rdq_runner.database.arrays import UuidArray
@@ -32,6 +33,7 @@ T = TypeVar("T")
 
 SEEN_SECONDS: Final = 5.0
 REFUSED_SECONDS: Final = 1.0
+RENEW_SECONDS: Final = 1.0
 SETTLE_TASKS: Final = 1000
 _NO_QUEUE: Final = "RD001"
 
@@ -138,7 +140,7 @@ class Store:
         """Say whether a claim is worth its price, which is a question to the broker."""
         return self._start(lambda rdq: rdq.seconds_until_due([self._source.name]) <= 0)
 
-    def claim(self, count: int, not_after: float) -> Future[list[Claim]]:
+    def claim(self, not_after: float) -> Future[list[Claim]]:
         """Claim tasks, unless it is too late by `time.monotonic` to trust that the broker is up."""
 
         def call(rdq: Functions) -> list[Claim]:
@@ -147,7 +149,10 @@ class Store:
             ahead = clock_ahead(rdq)
             spare = self._database.recovery.spare(ahead)
             late = ahead + time.monotonic() + self._session.patience
-            return rdq.claim([self._source.name], self._runner, count, None, None, late, spare)
+            queues, runner = [self._source.name], self._runner
+            return rdq.claim(
+                queues, runner, BATCH_LETTERS, None, None, late, spare, (), BATCH_BYTES
+            )
 
         return self._start(call)
 
@@ -161,6 +166,32 @@ class Store:
 
         return self._start(call)
 
+    def expect(self, pairs: Sequence[tuple[Claim, Outgoing]]) -> Future[object]:
+        """Say how these messages will look if they come back, by today's `return_to`."""
+        arguments = [*_keys([claim for claim, _ in pairs]), [Jsonb(o.likeness) for _, o in pairs]]
+        query = "select count(*) from rdq.origins(%b::uuid[], %b::uuid[], %b::jsonb[])"
+        return self._start(lambda rdq: rdq.connection.execute(query, arguments))
+
+    @contextmanager
+    def renewing(self, claims: Sequence[Claim]) -> Iterator[None]:
+        """Keep the leases during the block, which must not wait for another call."""
+        ended = threading.Event()
+
+        def call(rdq: Functions) -> None:
+            while not ended.wait(min(claims[0].lease_seconds / 3, RENEW_SECONDS)):
+                rdq.heartbeat(*_lists(claims), None)
+
+        self._start(call)
+        try:
+            yield
+        finally:
+            ended.set()
+
+    def release(self, claims: Sequence[Claim]) -> Future[object]:
+        """Hand back tasks that were not sent."""
+        why = "the broker is down"
+        return self._start(lambda rdq: rdq.release(*_lists(claims), why, timedelta()))
+
     def sent(self, pairs: Sequence[tuple[Claim, Outgoing]]) -> Future[object]:
         """Record the broker's confirms."""
         arguments = [*_keys([claim for claim, _ in pairs]), [o.destination for _, o in pairs]]
@@ -173,7 +204,7 @@ class Store:
             {"type": type(error).__name__, "message": message, "class": error.error_class}
             for _, error, message in failures
         ]
-        ids, tokens = [c.task_id for c, *_ in failures], [c.claim_token for c, *_ in failures]
+        ids, tokens = _lists([claim for claim, *_ in failures])
         return self._start(lambda rdq: rdq.report(ids, tokens, documents))
 
     def settle(self, destination: str, sent_before: float) -> Future[int]:
@@ -238,5 +269,9 @@ def clock_ahead(rdq: Functions) -> float:
     return rdq.clock() - time.monotonic()
 
 
+def _lists(claims: Sequence[Claim]) -> tuple[list[UUID], list[UUID]]:
+    return [claim.task_id for claim in claims], [claim.claim_token for claim in claims]
+
+
 def _keys(claims: Sequence[Claim]) -> list[UuidArray]:
-    return [UuidArray([c.task_id for c in claims]), UuidArray([c.claim_token for c in claims])]
+    return [UuidArray(values) for values in _lists(claims)]

@@ -159,6 +159,7 @@ class Functions:
         not_after: float,
         spare: Spare,
         functions: Sequence[str] = (),
+        max_bytes: int | None = None,
     ) -> list[Claim]:
         """Claim up to `max_tasks` due tasks.
 
@@ -182,7 +183,7 @@ class Functions:
             from rdq.exchange(
               task_ids => '{{}}', claim_tokens => '{{}}', failures => null,
               queues => %b::text[], runner => %s, max_tasks => %s, lease => %s::interval,
-              code_version => %s, not_after => to_timestamp(%s), spare => {SPARE}
+              code_version => %s, not_after => to_timestamp(%s), spare => {SPARE}, max_bytes => %s
             ) e
             left join lateral (
               select * from rdq.redelivery(e.task_id, e.claim_token)
@@ -190,7 +191,17 @@ class Functions:
               offset 0
             ) r on true
             """,
-            [queues, runner, max_tasks, lease, code_version, not_after, *spare, [*functions]],
+            [
+                queues,
+                runner,
+                max_tasks,
+                lease,
+                code_version,
+                not_after,
+                *spare,
+                max_bytes,
+                [*functions],
+            ],
             tuple_of(Claim),
         )
 

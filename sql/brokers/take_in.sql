@@ -127,7 +127,7 @@ begin
     -- By position, because a payload must not pass through JSON.
     select row(
       g.place, g.id, g.letter, coalesce(g.payload, ''), coalesce(g.origin, ''),
-      sha256(convert_to(jsonb_build_array(g.letter -> 'consumer', g.letter -> 'likeness')::text, 'UTF8')), g.letter ->> 'marker',
+      rdq._likeness(g.letter), g.letter ->> 'marker',
       -- Brokers write 0 or -1 for a time that they do not know.
       coalesce(case when jsonb_typeof(g.letter -> 'failed_at') = 'number' and g.letter -> 'failed_at' > '0' then
         to_timestamp(round(least((g.letter -> 'failed_at')::numeric, extract(epoch from moment)), 6))

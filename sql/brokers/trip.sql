@@ -12,7 +12,7 @@
 -- lease_by_expiry has the sent leases of a queue together and in their order, and no claim pays for a column or an index.
 -- It counts for max_running, the limits of lanes and strict order, since the consumer may be working on the message.
 
-create or replace function rdq.origins(task_ids uuid[], claim_tokens uuid[])
+create or replace function rdq.origins(task_ids uuid[], claim_tokens uuid[], letters jsonb[] default null)
 returns table (task_id uuid, origin bytea, edited boolean)
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -29,7 +29,11 @@ begin
   return query
   with held as materialized (
     select l.task_id, l.attempt_no, l.queue, l.claimed_at, o.likeness, o.content
-    from (select distinct g.task_id, g.claim_token from unnest(task_ids, claim_tokens) as g (task_id, claim_token) order by g.task_id) g
+    from (
+      select distinct on (g.task_id, g.claim_token) g.*
+      from unnest(task_ids, claim_tokens, letters) as g (task_id, claim_token, letter)
+      order by g.task_id, g.claim_token
+    ) g
     cross join lateral (
       select l.task_id, l.attempt_no, l.queue, l.claimed_at
       from rdq.lease l
@@ -38,24 +42,34 @@ begin
       -- Otherwise the task could be cancelled and purged meanwhile, and its trip would stay.
       for key share
     ) l
-    left join lateral (select o.likeness, o.content from rdq.origin o where o.task_id = l.task_id limit 1) o on true
+    left join lateral (
+      select case when g.letter is null then o.likeness else rdq._likeness(g.letter) end as likeness, o.content
+      from rdq.origin o
+      where o.task_id = l.task_id
+      limit 1
+    ) o on true
   ),
   opened as (
-    insert into rdq.trip (task_id, attempt_no, queue, claimed_at, digest, full_digest)
+    insert into rdq.trip as p (task_id, attempt_no, queue, claimed_at, digest, full_digest)
     select h.task_id, h.attempt_no, h.queue, h.claimed_at, t.digest, sha256(t.digest || h.content)
     from held h
     cross join lateral (select rdq._digest(h.queue, h.likeness, t.payload) as digest from rdq.task t where t.id = h.task_id limit 1) t
     where h.likeness is not null
-    on conflict do nothing
+    on conflict on constraint trip_pkey do update
+    set (digest, full_digest) = (excluded.digest, excluded.full_digest)
+    where letters is not null and p.digest <> excluded.digest
   )
   select h.task_id, h.content, (select e.task_id from rdq.edited e where e.task_id = h.task_id) is not null from held h;
 end
 $$;
 
-comment on function rdq.origins(uuid[], uuid[]) is
+comment on function rdq.origins(uuid[], uuid[], jsonb[]) is
 'Returns what an intake needs to send claimed tasks back to their broker, with a row for each claim that you still hold.
 Call it before you publish: it notes what is sent, so that `rdq.take_in` recognises a message that comes back. Publish with
 the header `rdq-attempt: <task_id>/<attempt_no>`.
+
+A comeback must have the `consumer` and `likeness` that the letter had in `rdq.take_in`. If your settings may have changed
+them since, call it again with `letters`, which has an object with these two fields for each task.
 
 - `origin`: as it was given to `rdq.take_in`; null if the task did not come from a broker
 - `edited`: a redrive has replaced the payload
@@ -203,6 +217,12 @@ end
 $$;
 
 comment on function rdq._presume(rdq.lease[], timestamptz) is 'Records presumed successes. The caller has taken the leases.';
+
+create or replace function rdq._likeness(letter jsonb) returns bytea
+language sql stable
+return sha256(convert_to(jsonb_build_array(letter -> 'consumer', letter -> 'likeness')::text, 'UTF8'));
+
+comment on function rdq._likeness(jsonb) is 'Returns a hash of the consumer and the key of a letter.';
 
 create or replace function rdq._digest(queue text, likeness bytea, payload bytea) returns bytea
 language sql stable

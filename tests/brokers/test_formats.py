@@ -248,6 +248,20 @@ def test_a_letter_from_a_retry_topic_is_like_the_one_that_was_sent_there():
     assert described(again, retries)["consumer"] == "orders"
 
 
+def test_a_comeback_is_expected_by_the_return_to_of_today():
+    retries = {"orders": "orders.retry"}
+    first = parcels.packed(source({}), [letter_of(spring("kafka_dlt-") | GROUP)])
+    claim = SimpleNamespace(task_id=UUID(int=1), attempt_no=2, payload=first.payloads[0])
+    comebacks = [
+        ({"orders": "orders"}, spring("kafka_dlt-") | GROUP),
+        (retries, spring("kafka_dlt-", **{"original-topic": "orders.retry"})),
+    ]
+    for return_to, headers in comebacks:
+        expected = parcels.outgoing(source(return_to), claim, first.origins[0], False).likeness
+        comeback = described(letter_of(headers), return_to)
+        assert expected == {name: comeback[name] for name in ("consumer", "likeness")}
+
+
 def test_a_tombstone_stays_one_until_it_is_edited():
     tombstone = letter_of({}, body=None, key=b"k")
     assert returned(tombstone, {"a": "a"}).message.body is None

@@ -349,3 +349,18 @@ def test_a_source_that_is_deleted_is_an_error_and_not_silence(driver, adapter):
 def test_there_is_no_default_host_user_or_password(url):
     with pytest.raises(ValueError, match="USER:PASSWORD@HOST"):
         connection.parameters(Source("q", "rabbitmq", url, "dlq"))
+
+
+def test_a_letter_that_was_collected_before_there_was_a_return_to_joins_its_task(
+    driver, intake, letters
+):
+    letters.alter(max_attempts=1, ambiguous_attempts=1)
+    driver.publish(encoded(message_id="names no queue"), exchange=driver.dlx)
+    process = intake(return_to=None)
+    [letter] = letters.wait_for_dead(1)
+    assert process.stop() == 0
+    intake()
+    letters.send_back()
+    driver.take(fails=True)
+    assert [dead.task_id for dead in letters.wait_for_dead(1)] == [letter.task_id]
+    assert letters.outcomes(letter.task_id) == ["FAILED", "FAILED"]

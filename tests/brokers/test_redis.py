@@ -4,6 +4,7 @@ from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from uuid import uuid4
 
+import psycopg
 import pytest
 import redis
 from psycopg.conninfo import make_conninfo
@@ -279,3 +280,51 @@ def test_a_check_takes_no_letter_and_changes_nothing(driver, database, db, tmp_p
         assert (process.ended(PATIENCE), process.output.splitlines()[-1]) == (0, "q: ok")
     assert len(driver.pending()) == 1
     assert db.execute("select queue from rdq.queues").fetchall() == []
+
+
+def test_tasks_that_were_claimed_as_the_broker_went_down_are_handed_back(
+    driver, intake, letters, database
+):
+    letters.alter(lease="1 hour")
+    driver.dead_letter(numbered(driver, range(1)))
+    process = intake(window="1 day")
+    [letter] = letters.wait_for_dead(1)
+    with psycopg.connect(database) as holder:
+        holder.execute("lock table rdq.trip in exclusive mode")
+        letters.send_back()
+        letters.wait_for("IN_FLIGHT", letter.task_id, seconds=PATIENCE)
+        driver.stop()
+        try:
+            wait_until(lambda: process.metric("rdq_source_up") == 0, PATIENCE)
+            holder.rollback()
+            letters.wait_for("PENDING", letter.task_id, seconds=PATIENCE)
+        finally:
+            driver.start()
+    assert len(consumed(driver, 1)) == 1
+    assert letters.outcomes(letter.task_id) == ["FAILED", "RELEASED"]
+
+
+def test_leases_are_renewed_during_a_slow_send(driver, intake, letters):
+    letters.alter(lease="1 hour")
+    driver.dead_letter(numbered(driver, range(1)))
+    process = intake(client={"socket_timeout": 600})
+    letters.wait_for_dead(1)
+    wait_until(lambda: process.metric("rdq_source_lag") == 0, PATIENCE)
+    driver.call("CLIENT", "PAUSE", HOUR_MS, "WRITE")
+    try:
+        letters.send_back()
+        renewed = "select 1 from rdq.lease where expires_at > claimed_at + '3600.5 seconds'"
+        wait_until(lambda: letters.db.execute(renewed).fetchall(), PATIENCE)
+        assert driver.call("XLEN", driver.stream) == 1
+    finally:
+        driver.call("CLIENT", "UNPAUSE")
+    assert len(consumed(driver, 1)) == 1
+
+
+def test_a_claim_ends_at_the_bytes_of_a_batch(driver, intake, letters):
+    driver.dead_letter([driver.message(b"x" * (BATCH_BYTES // 2 + 1))] * 2)
+    intake()
+    letters.wait_for_dead(2)
+    letters.send_back()
+    consumed(driver, 2)
+    assert letters.db.execute("select count(distinct claimed_at) from rdq.lease").fetchone() == (2,)
