@@ -69,7 +69,7 @@ def _source(
     try:
         own = adapter_of(broker).OPTIONS
     except ModuleNotFoundError as error:
-        advice = f"this broker needs an extra: pip install 'rdq-runner[{broker}]'"
+        advice = f"this broker needs an extra: pip install '.[{broker}]' in rdq's checkout"
         problems.append(_Problem(f"{error.name} is not installed; {advice}", "broker"))
         return None
     # boto3 knows the address of SQS.
@@ -88,6 +88,10 @@ def _source(
                 values[key] = option.default
         except _Problem as problem:
             problems.append(problem)
+    # In Redis, the consumer's own stream is the source.
+    if not problems and broker != "redis" and values["from"] in values["return_to"].values():
+        advice = "name the queue or topic that the consumer reads"
+        problems.append(_Problem(f"names the source itself; {advice}", "return_to"))
     if problems:
         return None
     return Source(

@@ -14,7 +14,9 @@ try:
     from opentelemetry.trace import Link, Span, SpanKind, StatusCode
     from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 except ModuleNotFoundError as error:
-    raise ImportError("tracing needs OpenTelemetry: pip install 'rdq-runner[otel]'") from error
+    raise ImportError(
+        "tracing needs OpenTelemetry: pip install '.[otel]' in rdq's checkout"
+    ) from error
 
 from rdq_runner.producers import tracing
 from rdq_runner.tasks.attempts import stopped_when_cancelled

@@ -40,5 +40,5 @@ def require(extra: str) -> None:
     """Raise an ImportError that says what to install, unless the packages of an extra are there."""
     if missing := [name for name in _EXTRAS[extra] if find_spec(name) is None]:
         raise ImportError(
-            f"the server needs {', '.join(missing)}: run pip install 'rdq-runner[{extra}]'"
+            f"the server needs {', '.join(missing)}: run pip install '.[{extra}]' in rdq's checkout"
         )

@@ -73,7 +73,9 @@ def _adapter(kind: Any) -> "TypeAdapter[Any]":
     try:
         from pydantic import PydanticUserError, TypeAdapter
     except ImportError as error:
-        raise ImportError("payload= needs an extra: pip install 'rdq-runner[pydantic]'") from error
+        raise ImportError(
+            "payload= needs an extra: pip install '.[pydantic]' in rdq's checkout"
+        ) from error
     try:
         return TypeAdapter(kind)
     except PydanticUserError as error:

@@ -5,4 +5,4 @@ try:
 
     main()
 except ImportError:
-    print("To get the web console here too, run pip install 'rdq-runner[server]'", flush=True)
+    print("To get the web console here too, pip install '.[server]' in rdq's checkout", flush=True)

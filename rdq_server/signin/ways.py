@@ -35,8 +35,8 @@ def check(settings: Settings) -> None:
         raise ValueError("--proxy-groups-separator is empty")
     if settings.oidc_issuer and not find_spec("joserfc"):
         raise ImportError(
-            "OpenID Connect needs an extra: run pip install 'rdq-runner[oidc]',"
-            " or 'rdq-runner[mount-oidc]' if you mount the server"
+            "OpenID Connect needs an extra: run pip install '.[oidc]' in rdq's checkout,"
+            " or '.[mount-oidc]' if you mount the server"
         )
 
 

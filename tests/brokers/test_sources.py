@@ -64,6 +64,7 @@ def test_unquoted_names_of_kafka_s_settings_keep_their_dots(read):
         (KAFKA + 'return_to = "a"', 'return_to: expected a list such as ["orders"]'),
         (KAFKA + 'return_to = { orders.eu = "a" }', "a name with a dot is in quotes"),
         (KAFKA + 'return_to = { a = "r", b = "r" }', "a destination of its own"),
+        (KAFKA + 'return_to = ["dlt"]', "return_to: names the source itself"),
         (KAFKA + "window = 5", "window: expected a duration with its unit"),
         (KAFKA + 'window = "0s"', "more than 0 seconds, and at most 30 days"),
         (KAFKA + 'retry_within = "6M"', "minutes or months"),
@@ -99,7 +100,7 @@ def test_a_password_in_the_file_is_refused_and_not_repeated(read, line):
 def test_a_missing_extra_is_named(read, monkeypatch):
     monkeypatch.delitem(sys.modules, "rdq_brokers.adapters.kafka", raising=False)
     monkeypatch.setitem(sys.modules, "confluent_kafka", None)
-    with pytest.raises(ConfigurationError, match=r"pip install 'rdq-runner\[kafka\]'"):
+    with pytest.raises(ConfigurationError, match=r"pip install '\.\[kafka\]' in rdq's checkout"):
         read(KAFKA)
 
 

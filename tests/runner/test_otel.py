@@ -207,4 +207,4 @@ def test_only_tracing_needs_opentelemetry_and_says_how_to_get_it() -> None:
         "import rdq_runner.runner; from rdq_runner import otel"
     )
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
-    assert result.stderr.endswith("pip install 'rdq-runner[otel]'\n")
+    assert result.stderr.endswith("pip install '.[otel]' in rdq's checkout\n")

@@ -34,9 +34,11 @@ def test_the_api_and_the_console_can_be_mounted_without_uvicorn(site: Site) -> N
 def test_the_command_names_the_extra_that_has_uvicorn() -> None:
     ended = run("import rdq_server.__main__")
     assert ended.returncode == 1
-    assert ended.stderr.endswith("httptools, uvicorn: run pip install 'rdq-runner[server]'\n")
+    assert ended.stderr.endswith(
+        "httptools, uvicorn: run pip install '.[server]' in rdq's checkout\n"
+    )
 
 
 def test_a_mount_names_its_own_extra() -> None:
     ended = run("sys.modules['msgspec'] = None; import rdq_server; rdq_server.app()")
-    assert ended.stderr.endswith("needs msgspec: run pip install 'rdq-runner[mount]'\n")
+    assert ended.stderr.endswith("needs msgspec: run pip install '.[mount]' in rdq's checkout\n")

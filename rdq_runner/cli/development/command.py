@@ -61,7 +61,9 @@ def dev(dsn: str, handlers: str | None, names: tuple[str, ...], console: bool) -
     --queue: there it calls the HTTP endpoints.
     """
     if not importlib.util.find_spec("watchfiles"):
-        raise click.ClickException("this command needs an extra: pip install 'rdq-runner[dev]'")
+        raise click.ClickException(
+            "this command needs an extra: pip install '.[dev]' in rdq's checkout"
+        )
     from rdq_runner.cli.development.database import prepared
     from rdq_runner.schema.migrate import MigrationError
     from rdq_runner.testing.private_server import ServerError

@@ -32,7 +32,7 @@ def console(dsn: str, port: int, read_only: bool, actor: str | None) -> None:
         # By name, because this package does not depend on the server.
         serve = resolve_name("rdq_server.development.console:serve_privately")
     except ImportError as error:
-        message = "this command needs an extra: pip install 'rdq-runner[server]'"
+        message = "this command needs an extra: pip install '.[server]' in rdq's checkout"
         raise click.ClickException(message) from error
     try:
         _check_access(dsn)

@@ -64,7 +64,7 @@ def _own() -> Iterator[str]:
     binaries = embedded_binaries()
     if binaries is None:
         raise click.ClickException(
-            "there is no embedded PostgreSQL: pip install 'rdq-runner[dev]', or give --dsn"
+            "there is no embedded PostgreSQL: give --dsn, or pip install '.[dev]' in rdq's checkout"
         )
     FOLDER.mkdir(exist_ok=True)
     (FOLDER / ".gitignore").write_text("*\n")

@@ -86,4 +86,4 @@ def test_what_keeps_it_from_serving_is_said_at_the_start(bare, database, role_wi
         said = rdq_runner("console", "--port", port, RDQ_DSN=database).stderr
         assert f"cannot serve on port {port}: Address already in use" in said
     monkeypatch.setitem(sys.modules, "rdq_server.development.console", None)
-    assert "pip install 'rdq-runner[server]'" in refusal(database)
+    assert "pip install '.[server]' in rdq's checkout" in refusal(database)
