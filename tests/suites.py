@@ -21,6 +21,7 @@ PATTERNS = (
     "docs/test_http.py",
     "docs/test_site.py",
     "examples",
+    "runner/callbacks/test_grpc.py",
     "runner/cli/doctor/test_command.py::*behind_a_pooler",
     "runner/database/test_pgbouncer.py",
     "runner/database/test_pooler_modes.py",
@@ -35,6 +36,7 @@ PATTERNS = (
     "server/console/test_script.py",
     "server/console/test_updates.py",
     "server/core/*::test_behind_a*_pooler_*",
+    "server/grpc",
     "server/signin/test_browser.py",
     # They need plpgsql_check, ICU, XML, IPv6 or Linux.
     "runner/cli/output/test_streams.py::test_a_full_disk_*",

@@ -436,6 +436,9 @@ select queue, handler, url, timeout, secret from rdq.endpoints;
 -- rdq.callbacks
 select handler, url, timeout from rdq.callbacks('{payments}');
 
+-- rdq.callbacks_by_protocol
+select handler, url from rdq.callbacks_by_protocol('{payments}', '{http,grpc}');
+
 -- rdq.drop_endpoint
 select rdq.drop_endpoint('payments', 'receipt');
 

@@ -1,1 +1,1 @@
-"""Runs handlers that are HTTP endpoints: sends requests, and turns responses into outcomes."""
+"""Runs handlers that are HTTP or gRPC endpoints: calls them, and turns responses into outcomes."""

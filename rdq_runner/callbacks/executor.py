@@ -1,4 +1,4 @@
-"""Runs the attempts of HTTP endpoints: each is a POST request, and its response is the outcome.
+"""Runs the attempts of endpoints: each is a POST request or a gRPC call, whose response decides.
 
 All requests are coroutines of one event loop. It has a thread of its own, so that no code of a
 handler can block it.
@@ -13,14 +13,14 @@ import socket
 import threading
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from importlib.metadata import version
 from typing import Final
 from urllib.parse import urlsplit
 
-from rdq_runner.callbacks import requests, secret_urls, signatures, verdicts
+from rdq_runner.callbacks import grpc_calls, requests, secret_urls, signatures, verdicts
 from rdq_runner.callbacks.destinations import Destinations, entry_for
 from rdq_runner.callbacks.name_lookup import Resolver
 from rdq_runner.callbacks.verdicts import Exchange, Trouble
@@ -67,6 +67,7 @@ class Callbacks:
         self._rarely = Rarely()
         self._destinations = destinations
         self._client = requests.Client(destinations, requests.tls_context())
+        self._grpc = grpc_calls.Client(destinations)
         self._ready = threading.Event()
         self._thread = threading.Thread(target=self._run, name="rdq-callbacks", daemon=True)
         self._loop: asyncio.AbstractEventLoop
@@ -117,7 +118,7 @@ class Callbacks:
         self._serving = serving
         self._loop = asyncio.get_running_loop()
         # When `stop` cancels this task, the attempts are cancelled before the client is closed.
-        async with self._client, asyncio.TaskGroup() as self._group:
+        async with self._client, aclosing(self._grpc), asyncio.TaskGroup() as self._group:
             self._ready.set()
             await asyncio.Event().wait()
 
@@ -125,6 +126,12 @@ class Callbacks:
         """Warn of endpoints that this runner may not reach, before a task has to find that out."""
         resolver = Resolver()
         for endpoint in endpoints:
+            if grpc_calls.is_grpc(endpoint.url) and not grpc_calls.is_installed():
+                labels = {"queue": endpoint.queue, "handler": endpoint.handler}
+                say(
+                    logging.WARNING, "endpoint is out of reach", **labels, reason=grpc_calls.MISSING
+                )
+                continue
             try:
                 host = (
                     urlsplit(secret_urls.resolved(endpoint.url, self._environment)).hostname or ""
@@ -149,7 +156,7 @@ class Callbacks:
             self._group.create_task(self._attempt(one))
 
     async def _attempt(self, work: _Work) -> None:
-        exchange = Exchange()
+        exchange = Exchange("grpc" if grpc_calls.is_grpc(work.endpoint.url) else "http")
         try:
             outcome = await self._exchange(work, exchange)
         except asyncio.CancelledError:
@@ -166,6 +173,8 @@ class Callbacks:
             fields = request_fields(work.lease.claim, endpoint, self._environment, now)
         except signatures.SecretError as error:
             return self._handed_back("cannot sign", work.lease, str(error))
+        if exchange.protocol == "grpc":
+            return await self._call(work, exchange, fields)
         try:
             url = secret_urls.resolved(endpoint.url, self._environment)
         except signatures.SecretError as error:
@@ -185,6 +194,16 @@ class Callbacks:
             if url != endpoint.url:
                 secret_urls.hide(url, exchange)
         return _outcome(work, exchange, trouble)
+
+    async def _call(self, work: _Work, exchange: Exchange, fields: dict[str, str]) -> Outcome:
+        endpoint = work.endpoint
+        try:
+            ending = await self._grpc.call(exchange, endpoint, fields, work.lease.claim.payload)
+        except grpc_calls.CannotSend as error:
+            return self._handed_back("cannot send", work.lease, str(error))
+        if isinstance(ending, Trouble):
+            return _outcome(work, exchange, ending)
+        return verdicts.grpc_outcome(exchange, ending, verdicts.rules(endpoint.response_rules))
 
     def _handed_back(self, event: str, lease: Lease, reason: str) -> Release:
         """Release a task that this runner cannot send; perhaps another runner can."""

@@ -187,7 +187,7 @@ class Client:
         if refused := self._destinations.refusal(post.host, address[0]):
             post.exchange.refused = refused
             raise DestinationRefused(errno.EACCES, refused)
-        post.exchange.address = _spelled(address)
+        post.exchange.address = spelled(address)
         post.sockets.append(socket.socket(family, kind, protocol))
         return post.sockets[-1]
 
@@ -198,7 +198,7 @@ async def _begin(*_: object) -> None:
     post.exchange.sent = True
     for connected in post.sockets:
         try:
-            post.exchange.address = _spelled(connected.getpeername())
+            post.exchange.address = spelled(connected.getpeername())
         except OSError:
             continue
 
@@ -254,7 +254,8 @@ def trouble(error: Exception, exchange: Exchange, timeout: float) -> Trouble:
             return Trouble("connect", f"no connection: {_message(error)}", "TRANSIENT")
 
 
-def _spelled(address: tuple[Any, ...]) -> str:
+def spelled(address: tuple[Any, ...]) -> str:
+    """Return the address of a socket as in a URL."""
     host, port = address[:2]
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 

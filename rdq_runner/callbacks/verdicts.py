@@ -38,13 +38,21 @@ _FIELD_BYTES: Final = 256
 # while an earlier request with the key is running, and the client repeats the request unchanged.
 _STILL_RUNNING: Final = 409
 
+# Any other gRPC status is PERMANENT. UNAVAILABLE may come from a server that died in its handler.
+_GRPC: Final[dict[str, Verdict]] = {
+    "OK": "SUCCEEDED",
+    **dict.fromkeys(("ABORTED", "RESOURCE_EXHAUSTED"), "TRANSIENT"),
+    **dict.fromkeys(("CANCELLED", "DATA_LOSS", "DEADLINE_EXCEEDED"), "AMBIGUOUS"),
+    **dict.fromkeys(("INTERNAL", "UNAVAILABLE", "UNKNOWN"), "AMBIGUOUS"),
+}
+
 _KEPT_FIELDS: Final = ("content-type", "date", "location", "retry-after", "server")
 _CONTROLS: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """What a status, such as ``409`` or ``4xx``, means for one endpoint."""
+    """What a status, such as ``409``, ``4xx`` or ``NOT_FOUND``, means for one endpoint."""
 
     status: str
     verdict: Verdict
@@ -66,6 +74,7 @@ class Trouble:
 class Exchange:
     """One request and its response; it is filled in while the request is under way.
 
+    :param protocol: begins the error type.
     :param seconds: the duration.
     :param address: the address that the request was sent to, or that was tried last.
     :param refused: why the runner does not allow an address of the host.
@@ -73,6 +82,7 @@ class Exchange:
     :param fields: all values of each response header, by name in lower case.
     """
 
+    protocol: Literal["http", "grpc"] = "http"
     seconds: float = 0.0
     address: str | None = None
     refused: str | None = None
@@ -84,10 +94,23 @@ class Exchange:
     body_ended: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class GrpcStatus:
+    """How a gRPC call has ended.
+
+    :param code: a name such as ``NOT_FOUND``.
+    :param pushback: the milliseconds to wait. If they are negative, the server wants no retry.
+    """
+
+    code: str
+    message: str = ""
+    pushback: int | None = None
+
+
 def rules(documents: Iterable[Mapping[str, str]]) -> tuple[Rule, ...]:
     """Read the rules of an endpoint, which ``rdq.set_endpoint`` has validated."""
     return tuple(
-        Rule(document["status"], cast(Verdict, document["class"])) for document in documents
+        Rule(str(document["status"]), cast(Verdict, document["class"])) for document in documents
     )
 
 
@@ -123,7 +146,7 @@ def outcome(
     if exchange.status is None:
         assert trouble, "an exchange without an answer broke off"
         return Failure(
-            type=f"http.{trouble.kind}",
+            type=f"{exchange.protocol}.{trouble.kind}",
             message=storable.text(trouble.message),
             detail=_detail(exchange),
             error_class=trouble.error_class,
@@ -140,7 +163,32 @@ def outcome(
     )
 
 
-def _detail(exchange: Exchange) -> Json:
+def grpc_outcome(exchange: Exchange, status: GrpcStatus, rules: Sequence[Rule]) -> Outcome:
+    """Return the outcome of a gRPC call that was sent; the first matching rule decides."""
+    means, wait = _GRPC.get(status.code, "PERMANENT"), None
+    if status.pushback is not None and means != "SUCCEEDED":
+        if status.pushback < 0:
+            means = "PERMANENT"
+        else:
+            wait = min(status.pushback / 1000, retry_after.LONGEST_SECONDS)
+            means = "TRANSIENT" if status.code == "UNAVAILABLE" else means
+    means = next((rule.verdict for rule in rules if rule.status == status.code), means)
+    if means == "SUCCEEDED":
+        return Success()
+    # The server's message may quote the payload, so it goes where the body of a response goes.
+    body = _text(status.message, BODY_BYTES)
+    return Failure(
+        type=f"grpc.{status.code}",
+        message=f"gRPC {status.code}",
+        detail={**_detail(exchange), "status": status.code, "body": body},
+        error_class=means,
+        retry_after=wait,
+        # As with 429 and 503, these speak of the service and not of one task.
+        hold_lane=bool(wait) and status.code in ("RESOURCE_EXHAUSTED", "UNAVAILABLE"),
+    )
+
+
+def _detail(exchange: Exchange) -> dict[str, Json]:
     detail: dict[str, Json] = {"seconds": round(exchange.seconds, 3), "sent": exchange.sent}
     if exchange.address:
         detail["address"] = exchange.address

@@ -206,11 +206,11 @@ class Functions:
         )
 
     def callbacks(self, queues: Sequence[str] | None) -> list[Endpoint]:
-        """Return the HTTP callbacks of the queues."""
+        """Return the endpoints of the queues."""
         return self._rows(
             """
             select queue, handler, url, timeout, headers, secret, response_rules
-            from rdq.callbacks(queues => %s::text[])
+            from rdq.callbacks_by_protocol(queues => %s::text[], protocols => '{http,grpc}')
             """,
             [queues],
             class_row(Endpoint),

@@ -84,7 +84,7 @@ def tuple_of(kind: type[R]) -> BaseRowFactory[R]:
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """A handler that is an HTTP callback. Its `repr` leaves out what may hold secrets.
+    """A handler that is a callback. Its `repr` leaves out what may hold secrets.
 
     :param timeout: limits the whole exchange, from connecting to the end of the answer.
     :param secret: a reference ``env:NAME`` to the variable with the signing secret. None means that

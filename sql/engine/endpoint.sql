@@ -1,4 +1,4 @@
--- Endpoints: handlers that are HTTP callbacks.
+-- Endpoints: handlers that are HTTP or gRPC callbacks.
 --
 -- An endpoint gives the URL for a handler of a queue. A runner sends the payload there, and the response decides the
 -- outcome of the attempt. These functions check only the form of the URL. The runner decides at each attempt whether it
@@ -67,17 +67,19 @@ end
 $$;
 
 comment on function rdq.set_endpoint(text, text, text, interval, jsonb, text, jsonb) is
-'Makes a handler of a queue an HTTP callback: for each attempt, a runner sends the payload to the URL in a POST
-request. If the endpoint exists, the call replaces all of its settings.
+'Makes a handler of a queue a callback: for each attempt, a runner sends the payload to the URL in a POST
+request, or as the request of a unary gRPC call. If the endpoint exists, the call replaces all of its settings.
 
-- `url`: if it is a secret, as that of a chat is, give `env:NAME`: a variable of the runner whose name ends in `WEBHOOK_URL`
+- `url`: an http or https URL, or `grpc://` or `grpcs://host:port/package.Service/Method`. If an HTTP URL is a secret, as
+  that of a chat is, give `env:NAME`: a variable of the runner whose name ends in `WEBHOOK_URL`
 - `timeout`: how long the whole exchange may take
-- `headers`: header fields to send along
+- `headers`: header fields, or gRPC metadata, to send along
 - `secret`: `env:NAME`, the name of an environment variable of the runner. The variable holds a Standard Webhooks
   secret: `whsec_` and at least 24 bytes in base64.
 - `response_rules`: what a response status means, where you want to change the default. The first rule that matches
   decides. Example:
-  `[{"status": "410", "class": "PERMANENT"}, {"status": "4xx", "class": "TRANSIENT"}]`
+  `[{"status": "410", "class": "PERMANENT"}, {"status": "4xx", "class": "TRANSIENT"}]`. A gRPC status is a name, such as
+  `ALREADY_EXISTS`.
 
 A queue can have 1,000 endpoints.
 
@@ -110,7 +112,7 @@ comment on function rdq.drop_endpoint(text, text) is
 'Removes the endpoint of a handler. Its tasks then need a runner that has a handler of this name. Errors: RD003,
 RD007, RD010.';
 
-create or replace function rdq.callbacks(queues text[])
+create or replace function rdq.callbacks_by_protocol(queues text[], protocols text[])
 returns table (queue text, handler text, url text, timeout interval, headers jsonb, secret text, response_rules jsonb)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -121,14 +123,34 @@ begin
   return query
   select e.queue, e.handler, e.url, e.timeout, e.headers, e.secret, e.response_rules
   from rdq.endpoint e
-  where e.queue = any (chosen)
+  where e.queue = any (chosen) and rdq._protocol(e.url) = any (protocols collate "C")
   order by e.queue, e.handler;
 end
 $$;
 
+comment on function rdq.callbacks_by_protocol(text[], text[]) is
+'Returns the endpoints of the queues that have one of the `protocols`, `http` or `grpc`, for a runner. Null `queues` means
+every queue in which the caller may work. Errors: RD001, RD002, RD007.';
+
+create or replace function rdq.callbacks(queues text[])
+returns table (queue text, handler text, url text, timeout interval, headers jsonb, secret text, response_rules jsonb)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  return query select * from rdq.callbacks_by_protocol(queues, '{http}');
+end
+$$;
+
 comment on function rdq.callbacks(text[]) is
-'Returns the endpoints of the queues, for a runner. Null `queues` means every queue in which the caller may work.
-Errors: RD001, RD002, RD007.';
+'Returns the HTTP endpoints of the queues, as `rdq.callbacks_by_protocol` does. A runner that knows only HTTP thus releases
+the tasks of other endpoints, instead of failing them. Errors: RD001, RD002, RD007.';
+
+create or replace function rdq._protocol(url text) returns text
+language sql immutable
+return case when url collate "C" ~ '^grpcs?:' then 'grpc' else 'http' end;
+
+comment on function rdq._protocol(text) is 'Returns the protocol of an endpoint: http or grpc.';
 
 create or replace function rdq._audited_endpoint(endpoint rdq.endpoint, was rdq.endpoint default null) returns jsonb
 language sql immutable
@@ -151,17 +173,21 @@ returns void
 language plpgsql immutable
 as $$
 declare
+  is_grpc constant boolean := rdq._protocol(url) = 'grpc';
   problem text[];
 begin
   problem := case
+    when is_grpc and (length(url) > 2000
+        or url collate "C" !~ '^grpcs?://([A-Za-z0-9._-]+|[[][0-9A-Fa-f:.]+])(:[0-9]{1,5})?/[A-Za-z0-9_.]+/[A-Za-z0-9_]+$') then
+      array['url is not valid for gRPC', 'Give grpc://host:port/package.Service/Method, or grpcs:// for TLS, in at most 2000 ASCII characters.']
     -- A URL contains blanks and control characters only in encoded form, such as %20 (RFC 3986, section 2).
     when not coalesce(
-        length(url) <= 240 and url collate "C" ~ '^env:[A-Za-z0-9_]*WEBHOOK_URL$' or length(url) <= 2000
+        is_grpc or length(url) <= 240 and url collate "C" ~ '^env:[A-Za-z0-9_]*WEBHOOK_URL$' or length(url) <= 2000
           and url collate "C" ~ '^https?://[^/?#@[:space:][:cntrl:]]+([/?][^#[:space:][:cntrl:]]*)?$'
           and url collate "C" !~ E'[\\u0080-\\u009f\\u200b-\\u200f\\u2028-\\u202e\\u2066-\\u2069\\ufeff]', false) then
       array[format('url is not valid: %s', coalesce(
           quote_literal(left(regexp_replace(left(url, 2000) collate "C", '//[^/]*@', '//...@'), 80)), 'null')),
-        'Give an absolute http or https URL of at most 2000 characters, without user, password, fragment, blanks or control characters. '
+        'Give an absolute http, https, grpc or grpcs URL of at most 2000 characters, without user, password, fragment, blanks or control characters. '
         'If it is a secret, give env:NAME, a variable of the runner whose name ends in WEBHOOK_URL.']
     when timeout is null or extract(epoch from timeout) not between 0.001 and 86400 then
       array[format('timeout is %s', coalesce(timeout::text, 'null')), 'Give an interval from 1 millisecond to 1 day.']
@@ -169,11 +195,20 @@ begin
       array['headers is not valid',
         'Give a flat object of strings without control characters, at most 16 KiB. Content-Type, Content-Length, Host, '
         'Idempotency-Key, webhook-* and rdq-* are set by the runner.']
+    when is_grpc and exists (
+      select from jsonb_each_text(headers) as field (name, value)
+      where lower(field.name collate "C") !~ '^(?!grpc-|te$|.*-bin$)[a-z0-9_.-]+$' or strpos(field.value collate "C", E'\t') > 0
+    ) then
+      array['headers is not valid for gRPC',
+        'Names of metadata have only letters, digits and _.- and cannot be te, grpc-* or *-bin. Values cannot contain tabs.']
     when length(secret) > 240 or secret collate "C" !~ '^env:[A-Za-z_][A-Za-z0-9_]*$' then
       array['secret is not a reference', 'Give env:NAME, the name of an environment variable of the runner. The secret itself is never stored.']
     when not rdq._are_response_rules(response_rules) then
       array['response_rules is not valid',
-        'Give an array of {"status": "409" or "4xx", "class": "SUCCEEDED", "TRANSIENT", "PERMANENT" or "AMBIGUOUS"}, at most 16 KiB.']
+        'Give an array of {"status": "409" or "4xx", "class": "SUCCEEDED", "TRANSIENT", "PERMANENT" or "AMBIGUOUS"}, at most 16 KiB. '
+        'For gRPC, the status is a name such as "NOT_FOUND".']
+    when exists (select from jsonb_array_elements(response_rules) as rule (content) where (rule.content ->> 'status' ~ '^[1-5]') = is_grpc) then
+      array['response_rules has a status of another protocol', 'Give a status such as "404" for HTTP, and such as "NOT_FOUND" for gRPC.']
   end;
   if problem is not null then
     raise sqlstate 'RD002' using message = problem[1], hint = problem[2];
@@ -205,7 +240,9 @@ return coalesce(pg_column_size(rules) <= 16384 and jsonb_typeof(rules) = 'array'
   select
   from jsonb_path_query(rules, 'lax $[*]') as rule (content)
   where jsonb_typeof(rule.content) <> 'object'
-    or coalesce(rule.content ->> 'status', '') !~ '^[1-5]([0-9][0-9]|xx)$'
+    or coalesce(rule.content ->> 'status', '') !~ ('^([1-5]([0-9][0-9]|xx)|OK|CANCELLED|UNKNOWN|INVALID_ARGUMENT|DEADLINE_EXCEEDED|'
+      'NOT_FOUND|ALREADY_EXISTS|PERMISSION_DENIED|RESOURCE_EXHAUSTED|FAILED_PRECONDITION|ABORTED|OUT_OF_RANGE|UNIMPLEMENTED|INTERNAL|'
+      'UNAVAILABLE|DATA_LOSS|UNAUTHENTICATED)$')
     or coalesce(rule.content ->> 'class', '') not in ('SUCCEEDED', 'TRANSIENT', 'PERMANENT', 'AMBIGUOUS')
     or rule.content - '{status,class}'::text[] <> '{}'
 ), false);

@@ -99,7 +99,7 @@ class Definitions:
         row = self._connection.execute(
             """
             select to_json(c)
-            from rdq.callbacks(queues => null) c
+            from rdq.callbacks_by_protocol(queues => null, protocols => '{http,grpc}') c
             where c.queue = %s and c.handler = %s
             """,
             [queue, handler],

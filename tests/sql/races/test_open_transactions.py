@@ -113,6 +113,7 @@ CALLS = {
         "tick": "(10, array[%(q)s])",
         "policies": "(array[%(q)s])",
         "callbacks": "(array[%(q)s])",
+        "callbacks_by_protocol": "(array[%(q)s], '{grpc}')",
         "runner_seen": "('new runner of ' || %(q)s, 'host', '1', 'v', array[%(q)s])",
         "runner_gone": "('old runner of ' || %(q)s)",
     },
