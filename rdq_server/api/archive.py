@@ -10,10 +10,10 @@ from starlette.responses import Response
 from rdq_runner.operations import statements
 from rdq_server.api.calls import Call
 from rdq_server.api.contract import route
-from rdq_server.api.dead_letters import Filter
-from rdq_server.api.lists import MaxRows, Page, Top, listing, paged, top
-from rdq_server.api.redrives import Start
-from rdq_server.core.shapes import Object, Reason, Text, Time, arguments, shaped
+from rdq_server.api.lists import Page, Top, listing, paged, top
+from rdq_server.core.dead_letters import Filter
+from rdq_server.core.redrives import Start
+from rdq_server.core.shapes import MaxRows, Object, Reason, Text, Time, arguments, shaped
 
 
 class Archived(Struct):

@@ -8,10 +8,8 @@ from urllib.parse import quote
 from starlette.requests import Request
 from starlette.types import Receive, Scope
 
-from rdq_runner.operations.statements import Statement
+from rdq_server.core import memory
 from rdq_server.core.client import Client
-from rdq_server.core.database import Row
-from rdq_server.core.errors import Error
 from rdq_server.http import bodies
 from rdq_server.http.problems import Problem
 from rdq_server.http.service import Service
@@ -22,6 +20,7 @@ PREFIX: Final = "/v1"
 class Call(Client):
     """An HTTP request with a bearer token."""
 
+    queues_hint = "GET /v1/queues lists yours."
     _departure: asyncio.Task[None] | None = None
 
     def __init__(self, service: Service, scope: Scope, receive: Receive) -> None:
@@ -48,22 +47,12 @@ class Call(Client):
         if self._departure:
             self._departure.cancel()
 
-    async def look(self, statement: Statement) -> list[Row]:
-        """Run one statement of a viewer. A hidden queue gets the same 404 as an unknown one."""
-        try:
-            return await self.rows(statement)
-        except Error as error:
-            if error.code in ("RD001", "RD007"):
-                detail = "the queue does not exist, or you have no access to it"
-                raise Problem(404, detail, "GET /v1/queues lists yours.", code="RD001") from None
-            raise
-
     def has_large_body(self) -> bool:
         """Whether the body is, or may be, too large to be read from a stranger."""
         size = bodies.declared_size(self.scope)
-        return size is None or size > bodies.SMALL_BYTES
+        return size is None or size > memory.SMALL_BYTES
 
-    async def body(self, limit: int = bodies.MOST_BYTES) -> bytes:
+    async def body(self, limit: int = memory.MOST_BYTES) -> bytes:
         """Read the body, once. Before a large one, the token is checked."""
         if self.has_large_body():
             await self.verify()

@@ -2,10 +2,10 @@
 
 from collections.abc import Callable
 from functools import partial
-from typing import Annotated, Any, Generic
+from typing import Any, Generic
 from urllib.parse import urlencode
 
-from msgspec import Meta, Struct
+from msgspec import Struct
 from starlette.responses import Response
 
 from rdq_runner.operations.statements import Statement
@@ -13,8 +13,6 @@ from rdq_server.api.calls import Call
 from rdq_server.api.encoding import JSON, NDJSON, answer, lines
 from rdq_server.core.database import Row
 from rdq_server.core.shapes import S, shaped
-
-MaxRows = Annotated[int, Meta(ge=1, le=1000)]
 
 
 class Page(Struct, Generic[S]):
@@ -51,9 +49,8 @@ async def listing(
         pages = streams.pages(lambda at: call.look(page(after=at)), key, query.after)
         chunks = (lines(shaped(shape, row) for row in rows) async for rows in pages)
         return await streams.answer(call.token, chunks, NDJSON, lambda p: lines([p.details()]))
-    rows = await call.look(read(max_rows=query.max_rows + 1, after=query.after))
-    after = str(rows[-2][key]) if len(rows) > query.max_rows else None
-    return linked(call, Page([shaped(shape, row) for row in rows[: query.max_rows]], after))
+    rows, after = await call.page(read, query.max_rows, query.after, key)
+    return linked(call, Page([shaped(shape, row) for row in rows], after))
 
 
 def whole(shape: type[S], rows: list[Row]) -> Page[S]:

@@ -9,9 +9,9 @@ from rdq_runner.operations import queries, statements
 from rdq_server.api.calls import Call
 from rdq_server.api.contract import route
 from rdq_server.api.encoding import answer
-from rdq_server.api.lists import MaxRows, Page, listing, paged
-from rdq_server.api.redrives import Start
-from rdq_server.core.shapes import Count, Input, Object, Reason, Time, arguments, shaped
+from rdq_server.api.lists import Page, listing, paged
+from rdq_server.core.redrives import Start
+from rdq_server.core.shapes import Count, Input, MaxRows, Object, Reason, Time, arguments, shaped
 
 
 class PurgeStart(Struct):

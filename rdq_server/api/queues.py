@@ -9,9 +9,19 @@ from msgspec import Meta, Struct
 from rdq_runner.operations import queries, statements
 from rdq_server.api.calls import Call
 from rdq_server.api.contract import route
-from rdq_server.api.lists import MaxRows, Page, Top, top, whole
+from rdq_server.api.lists import Page, Top, top, whole
 from rdq_server.api.redrives import Seen
-from rdq_server.core.shapes import Input, Name, NonEmpty, Object, Reason, Time, arguments, shaped
+from rdq_server.core.shapes import (
+    Input,
+    MaxRows,
+    Name,
+    NonEmpty,
+    Object,
+    Reason,
+    Time,
+    arguments,
+    shaped,
+)
 
 
 class Source(Struct):

@@ -8,46 +8,25 @@ from msgspec import UNSET, Meta, Struct, UnsetType, field
 from starlette.responses import Response
 
 from rdq_runner.operations import queries, statements
-from rdq_runner.operations.limits import LEAST_PER_SECOND, MOST_CANARY, MOST_PER_SECOND
 from rdq_runner.operations.statements import NULL, Statement
 from rdq_server.api import idempotency
 from rdq_server.api.calls import Call
 from rdq_server.api.contract import route
-from rdq_server.api.dead_letters import Selection
 from rdq_server.api.encoding import answer, invalid
-from rdq_server.api.lists import MaxRows, Page, listing, paged
+from rdq_server.api.lists import Page, listing, paged
 from rdq_server.core import exact_json
+from rdq_server.core.redrives import NewRedrive, Rate, RedriveStart, start
 from rdq_server.core.shapes import (
-    Count,
     Input,
-    Name,
+    MaxRows,
     Object,
     Reason,
     ShortText,
     Time,
-    arguments,
-    interval,
     shaped,
 )
 from rdq_server.http.problems import Problem
 from rdq_server.http.streams import EVENTS, event
-
-Rate = Annotated[
-    float, Meta(ge=LEAST_PER_SECOND, le=MOST_PER_SECOND, description="Tasks per second.")
-]
-Positive = Annotated[int, Meta(ge=1, le=2**31 - 1)]
-
-
-class RedriveStart(Struct):
-    """A row of `rdq.redrive_where`."""
-
-    redrive_id: UUID | None
-    state: str
-    matched: int
-    sent: int
-    skipped: int
-    groups: list[Object] | None
-    warnings: list[str] | None
 
 
 class Redrive(Struct):
@@ -103,37 +82,12 @@ class Event(Struct):
     data: str
 
 
-class Start(Selection, kw_only=True):
-    """What the caller of a bulk action has seen."""
-
-    seen_at: Annotated[Time, Meta(description="When your dry run began.")] | None = None
-    seen_count: Annotated[Count, Meta(description="How many matched then.")] | None = None
-
-
 class Seen(Input):
     """The precondition of a pause or a resume."""
 
     seen_at: (
         Annotated[Time, Meta(description="When you looked. A later pause or halt is a 409.")] | None
     ) = None
-
-
-class NewRedrive(Start, kw_only=True):
-    """The filter and options of `rdq.dlq_redrive`. A `halt_at` of null never halts."""
-
-    spread: Annotated[float, Meta(ge=0, le=360 * 86400, description="In seconds.")] | None = None
-    per_second: Rate | None = None
-    canary: Annotated[int, Meta(ge=0, le=MOST_CANARY)] | None = None
-    fail_fast: (
-        Annotated[bool, Meta(description="Halt at the canary's first failed attempt.")] | None
-    ) = None
-    halt_at: Annotated[float, Meta(gt=0, le=1)] | UnsetType | None = UNSET
-    halt_min: Positive | None = None
-    to_queue: Name | None = None
-    to_handler: Name | None = None
-    to_handler_version: ShortText | None = None
-    out_of_order: bool = False
-    request_id: ShortText | None = None
 
 
 class RedriveHeaders(Input):
@@ -174,13 +128,7 @@ async def start_redrive(call: Call, body: NewRedrive, headers: RedriveHeaders) -
         raise invalid("Idempotency-Key and request_id differ; give only one of them")
     if headers.key and not body.request_id:
         body.request_id = await idempotency.request_id(call, headers.key)
-    how = {
-        "request_id": body.request_id,
-        "spread": interval(body.spread),
-        "halt_at": None if body.halt_at is UNSET else body.halt_at or NULL,
-    }
-    row = await call.row(statements.bulk("dlq_redrive", arguments(body) | how))
-    started = shaped(RedriveStart, row)
+    started = await start(call, body)
     if body.dry_run:
         return answer(started)
     return answer(started, 202, location=call.url(f"/redrives/{started.redrive_id}"))

@@ -5,8 +5,7 @@ from msgspec import Struct
 from rdq_runner.operations import statements
 from rdq_server.api.calls import Call
 from rdq_server.api.contract import route
-from rdq_server.api.lists import MaxRows
-from rdq_server.core.shapes import Input, Name, arguments, shaped
+from rdq_server.core.shapes import Input, MaxRows, Name, arguments, shaped
 
 
 class Regroup(Input):

@@ -11,9 +11,19 @@ from rdq_runner.operations import statements
 from rdq_runner.operations.limits import LEAST_PER_SECOND, MOST_PER_SECOND
 from rdq_server.api.calls import Call
 from rdq_server.api.contract import route
-from rdq_server.api.dead_letters import Fingerprint
-from rdq_server.api.lists import MaxRows, Page, Top, listing, paged, top
-from rdq_server.core.shapes import Input, Name, NonEmpty, Reason, Text, Time, arguments, shaped
+from rdq_server.api.lists import Page, Top, listing, paged, top
+from rdq_server.core.dead_letters import Fingerprint
+from rdq_server.core.shapes import (
+    Input,
+    MaxRows,
+    Name,
+    NonEmpty,
+    Reason,
+    Text,
+    Time,
+    arguments,
+    shaped,
+)
 
 
 class RetryGroup(Struct):

@@ -4,9 +4,8 @@ import asyncio
 from codecs import BOM_UTF8
 from datetime import timedelta
 from typing import Annotated, Final
-from uuid import UUID
 
-from msgspec import Meta, Raw, field, structs
+from msgspec import Meta, field, structs
 from starlette.responses import Response
 
 from rdq_runner.operations import statements
@@ -17,17 +16,21 @@ from rdq_server.api.encoding import JSON, NDJSON, answer, invalid, lines
 from rdq_server.core import exact_json, large_json
 from rdq_server.core import submit as core
 from rdq_server.core.errors import Error
-from rdq_server.core.shapes import Input, MediaType, Name, NonEmpty, Seconds, Time
-from rdq_server.core.submit import Batch, Submitted, Task
-from rdq_server.http.bodies import SMALL_BYTES
+from rdq_server.core.memory import SMALL_BYTES
+from rdq_server.core.shapes import Input, Name, NonEmpty, Seconds, Time
+from rdq_server.core.submit import (
+    MOST_TASKS,
+    Attempts,
+    Batch,
+    Key,
+    NewTask,
+    Submitted,
+    Task,
+    Version,
+)
 from rdq_server.http.problems import Problem, ProblemDetails, explained
 
-MOST_LINES: Final = 1000
 _ABOUT_A_TASK: Final = (400, 409, 413, 422)
-
-Attempts = Annotated[int, Meta(ge=1, le=10_000)]
-Key = Annotated[str, Meta(min_length=1, max_length=1024)]
-Version = Annotated[str, Meta(max_length=240)]
 
 
 class RequestHeaders(Input):
@@ -50,29 +53,6 @@ class TaskHeaders(RequestHeaders):
     lane: NonEmpty | None = field(default=None, name="Rdq-Lane")
     handler_version: Version | None = field(default=None, name="Rdq-Handler-Version")
     headers: dict[str, str] | None = field(default=None, name="Rdq-Forward-*")
-
-
-class NewTask(Input):
-    """A task, with the parameters of `rdq.submit`. Give either `payload` or `payload_base64`.
-
-    A `payload` that is a string is stored as text, any other as JSON, exactly as it was written.
-    `error` is the failure that you hand over: `type`, `message`, `stack`, `class`, `at`, `detail`
-    and `retry_after`.
-    """
-
-    handler: Name
-    payload: Raw = field(default_factory=Raw)
-    payload_base64: bytes | None = None
-    content_type: MediaType | None = None
-    headers: dict[str, str] | None = None
-    run_at: Time | None = None
-    give_up_at: Time | None = None
-    max_attempts: Attempts | None = None
-    dedupe_key: NonEmpty | None = None
-    handler_version: Version | None = None
-    error: dict[str, Raw] | None = None
-    task_id: UUID | None = None
-    lane: NonEmpty | None = None
 
 
 class BatchQuery(Input):
@@ -182,9 +162,9 @@ async def _task(text: bytes) -> Task:
 
 
 async def _batch(body: bytes, atomic: bool) -> tuple[Batch, dict[int, Error]]:
-    texts = body.rstrip().split(b"\n", MOST_LINES)
-    if len(texts) > MOST_LINES:
-        raise Problem(413, f"the batch has more than {MOST_LINES} lines", "Split it.", code="RD006")
+    texts = body.rstrip().split(b"\n", MOST_TASKS)
+    if len(texts) > MOST_TASKS:
+        raise Problem(413, f"the batch has more than {MOST_TASKS} lines", "Split it.", code="RD006")
     tasks, refused = {}, {}
     for index, text in enumerate(texts):
         if index % 50 == 49:  # short lines add up too

@@ -4,71 +4,28 @@ from functools import partial
 from typing import Annotated, Any, Final
 from uuid import UUID
 
-from msgspec import Meta, Raw, Struct, field
+from msgspec import Meta, Struct
 from starlette.responses import Response
 
 from rdq_runner.operations import queries, statements
 from rdq_server.api.calls import Call
 from rdq_server.api.contract import route
 from rdq_server.api.encoding import payload_bytes
-from rdq_server.api.lists import MaxRows, Page, listing, paged, whole
-from rdq_server.core import exact_json
+from rdq_server.api.lists import Page, listing, paged, whole
 from rdq_server.core.shapes import (
     Count,
     Input,
-    MediaType,
+    MaxRows,
     Name,
     Reason,
-    ShortText,
     Status,
     Text,
     Time,
-    arguments,
     shaped,
 )
+from rdq_server.core.tasks import Edit, Task, TaskDetails, details, redrive
 
 BYTES: Final = "application/octet-stream"
-
-
-class Task(Struct):
-    """A row of `rdq.tasks`, with the columns of `rdq.attempt_limit`.
-
-    A task with `sent_at` is back at its broker, at `destination`, and waits for its window. Ignore
-    its `lease_expires_at`. A success is `presumed` if the message did not come back.
-    """
-
-    task_id: UUID
-    queue: str
-    handler: str
-    handler_version: str | None
-    status: str | None
-    attempt_count: int | None
-    max_attempts: int | None
-    redrive_count: int
-    next_attempt_at: Time | None
-    lease_expires_at: Time | None
-    runner: str | None
-    give_up_at: Time | None
-    finished_at: Time | None
-    dead_reason: str | None
-    last_error_class: str | None
-    last_error_type: str | None
-    last_message: str | None
-    dedupe_key: str | None
-    created_at: Time
-    lane: str | None
-    attempt_limit: int | None
-    limit_reason: str | None
-    sent_at: Time | None
-    presumed: bool
-    destination: str | None
-
-
-class TaskDetails(Task):
-    """A task, with what was submitted beside its payload."""
-
-    content_type: str
-    headers: dict[str, str] | None
 
 
 class Attempt(Struct):
@@ -113,27 +70,6 @@ class HistoryQuery(Input):
     after: Count | None = None
 
 
-class Edit(Reason):
-    """The parameters of `rdq.redrive`. Give at most one of `payload`, `payload_base64` and `patch`.
-
-    What you leave out stays the same, also the content type. `patch` is a JSON merge patch (RFC
-    7396). `if_life` is the `redrive_count` that you have seen: if it has changed, you get a 409.
-    """
-
-    payload: Raw = field(default_factory=Raw)
-    payload_base64: bytes | None = None
-    patch: dict[str, Raw] | None = None
-    content_type: MediaType | None = None
-    headers: dict[str, Text] | None = None
-    if_life: Count | None = None
-    run_at: Time | None = None
-    give_up_at: Time | None = None
-    to_queue: Name | None = None
-    to_handler: Name | None = None
-    to_handler_version: ShortText | None = None
-    out_of_order: bool = False
-
-
 @route("GET", "/queues/{queue}/tasks", paged(Page[Task]), errors=[429])
 async def list_tasks(call: Call, queue: Name, query: TaskQuery) -> Response:
     """List the tasks of a queue that have a status."""
@@ -143,10 +79,7 @@ async def list_tasks(call: Call, queue: Name, query: TaskQuery) -> Response:
 @route("GET", "/tasks/{task_id}", {200: TaskDetails})
 async def get_task(call: Call, task_id: UUID) -> TaskDetails:
     """Show the status of a task, and its last failure."""
-    rows, [brief] = await call.run(
-        queries.task(task_id), statements.call("envelope", task_id=task_id, brief=True)
-    )
-    return shaped(TaskDetails, exact_json.decode(brief["envelope"]) | rows[0])
+    return await details(call, task_id)
 
 
 @route("GET", "/tasks/{task_id}/history", paged(Page[Attempt]), errors=[429])
@@ -182,11 +115,8 @@ async def why_waiting(call: Call, task_id: UUID) -> Page[Wait]:
 @route("POST", "/tasks/{task_id}/redrive", {200: Task}, errors=[409])
 async def redrive_task(call: Call, task_id: UUID, body: Edit) -> Task:
     """Put a dead letter back into its queue, with or without changes."""
-    changes = arguments(body, "payload_base64")
-    changes["payload"] = payload_bytes(bytes(body.payload), body.payload_base64)
-    redrive = statements.query("redrive", task_id=task_id, **changes)
-    _, [row] = await call.run(redrive, queries.task(task_id))
-    return shaped(Task, row)
+    payload = payload_bytes(bytes(body.payload), body.payload_base64)
+    return await redrive(call, task_id, body, payload)
 
 
 @route("POST", "/tasks/{task_id}/cancel", {200: Task}, errors=[409])

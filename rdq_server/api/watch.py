@@ -10,8 +10,18 @@ from starlette.responses import Response
 from rdq_runner.operations import queries, statements
 from rdq_server.api.calls import Call
 from rdq_server.api.contract import route
-from rdq_server.api.lists import MaxRows, Page, linked, listing, paged, whole
-from rdq_server.core.shapes import Input, Name, Object, Status, Text, Time, arguments, shaped
+from rdq_server.api.lists import Page, linked, listing, paged, whole
+from rdq_server.core.shapes import (
+    Input,
+    MaxRows,
+    Name,
+    Object,
+    Status,
+    Text,
+    Time,
+    arguments,
+    shaped,
+)
 
 
 class Runner(Struct):

@@ -16,7 +16,7 @@ from rdq_server.console.counts import Counts
 from rdq_server.console.page import Handler, Page, Preview, View
 from rdq_server.console.pages import sessions
 from rdq_server.core.errors import Error
-from rdq_server.http.bodies import MOST_BYTES
+from rdq_server.core.memory import MOST_BYTES
 from rdq_server.http.problems import Problem, explained
 from rdq_server.http.service import Service
 from rdq_server.signin import SignIn, check_origin

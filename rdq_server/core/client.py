@@ -1,6 +1,6 @@
 """One request of a token's holder, in any protocol."""
 
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from functools import cached_property
 from typing import TypeVar
 
@@ -22,6 +22,8 @@ class Client:
 
     token_id: str | None = None
     """Set when the database has accepted the token."""
+    queues_hint: str | None = None
+    """How the caller can find their queues in this protocol."""
 
     def __init__(self, runtime: Runtime, token: str, host: str) -> None:
         self.runtime, self.database, self.host = runtime, runtime.database, host
@@ -41,6 +43,8 @@ class Client:
         try:
             results = await transaction
         except errors.Error as error:
+            if isinstance(error, errors.Unauthenticated):
+                self.runtime.roles.pop(self.token, None)  # so that `role` refuses it from now on
             self._asked |= not isinstance(error, errors.Invalid)  # it may never have been sent
             raise
         self._asked, self.token_id = True, self.token.id
@@ -55,6 +59,23 @@ class Client:
         for row in await self.rows(statement):
             return row
         raise errors.not_found()
+
+    async def look(self, statement: Statement) -> list[Row]:
+        """Run one statement of a viewer. A hidden queue gets the same answer as an unknown one."""
+        try:
+            return await self.rows(statement)
+        except errors.Error as error:
+            if error.code in ("RD001", "RD007"):
+                detail = "the queue does not exist, or you have no access to it"
+                raise errors.NotFound(detail, self.queues_hint, code="RD001") from None
+            raise
+
+    async def page(
+        self, read: Callable[..., Statement], max_rows: int, after: object, key: str = "page"
+    ) -> tuple[list[Row], str | None]:
+        """Return a page of `read(max_rows, after)`, and if more follow, its last row's `key`."""
+        rows = await self.look(read(max_rows=max_rows + 1, after=after))
+        return rows[:max_rows], str(rows[-2][key]) if len(rows) > max_rows else None
 
     async def verify(self) -> None:
         """Check the token, unless the database has been asked with it already."""

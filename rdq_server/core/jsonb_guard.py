@@ -27,6 +27,12 @@ async def check_body(text: bytes, payload: bytes) -> None:
         _refuse(_TOO_MANY)
 
 
+def check_count(values: int) -> None:
+    """Do the same for a request that is not JSON, and has about so many values."""
+    if values > MOST_VALUES:
+        _refuse(f"more than {MOST_VALUES} values")
+
+
 def check(arguments: Iterable[object]) -> None:
     """Raise `Invalid` unless all the JSON in the arguments of a statement is harmless."""
     values = digits = 0

@@ -11,6 +11,7 @@ from prometheus_client import CollectorRegistry, Gauge, ProcessCollector
 from rdq_server.core import errors
 from rdq_server.core.database import Database, Token
 from rdq_server.core.group_commit import GroupCommit
+from rdq_server.core.memory import Memory
 from rdq_server.core.upkeep import keep_counts, keep_up
 from rdq_server.core.wakeups import Wakeups
 from rdq_server.core.workers import Recent, Workers
@@ -25,6 +26,7 @@ class Runtime:
         self.database = Database(settings)
         self.wakeups = Wakeups()
         self.group_commit = GroupCommit()
+        self.memory = Memory()
         self.roles: Recent[Token, str] = Recent()  # the role of a token never changes
         self.registry = CollectorRegistry()
         """Everybody can read the metrics, so no label may come from a request or the database."""

@@ -4,26 +4,55 @@ import hashlib
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, Literal, NamedTuple
+from typing import Annotated, Any, Final, Literal, NamedTuple
 from uuid import UUID
 
-from msgspec import Struct
+from msgspec import Meta, Raw, Struct, field
 from psycopg.types.json import Jsonb
 
 from rdq_runner.operations import statements
 from rdq_server.core import errors
 from rdq_server.core.client import Client
+from rdq_server.core.shapes import Input, MediaType, Name, NonEmpty, Time
 
+MOST_TASKS: Final = 1000
+"""In one batch."""
 MOST_SHARED_BYTES: Final = 16 * 1024
 # One task can cause these. Any other error is about the whole request.
 _ABOUT_A_TASK: Final = (errors.Invalid, errors.Conflict, errors.TooLarge, errors.KeyReused)
 # Bytes 4 to 7 of an id that comes from a key. Anybody can compute one, so nobody may give it.
 _FROM_A_KEY: Final = bytes.fromhex("7264 8710")
 
+Attempts = Annotated[int, Meta(ge=1, le=10_000)]
+Key = Annotated[str, Meta(min_length=1, max_length=1024)]
+Version = Annotated[str, Meta(max_length=240)]
 Task = dict[str, Any]
 """Arguments of ``rdq.hand_over``, without the queue. Check a `task_id` with `check_task_id`."""
 Batch = dict[int, Task]
 """Tasks by their places in the request, on which their ids depend."""
+
+
+class NewTask(Input):
+    """A task, with the parameters of `rdq.submit`. Give either `payload` or `payload_base64`.
+
+    A `payload` that is a string is stored as text, any other as JSON, exactly as it was written.
+    `error` is the failure that you hand over: `type`, `message`, `stack`, `class`, `at`, `detail`
+    and `retry_after`.
+    """
+
+    handler: Name
+    payload: Raw = field(default_factory=Raw)
+    payload_base64: bytes | None = None
+    content_type: MediaType | None = None
+    headers: dict[str, str] | None = None
+    run_at: Time | None = None
+    give_up_at: Time | None = None
+    max_attempts: Attempts | None = None
+    dedupe_key: NonEmpty | None = None
+    handler_version: Version | None = None
+    error: dict[str, Raw] | None = None
+    task_id: UUID | None = None
+    lane: NonEmpty | None = None
 
 
 class Submission(NamedTuple):

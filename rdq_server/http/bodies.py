@@ -1,19 +1,12 @@
 """Reads request bodies within limits: of size, of time, and of the memory of all together."""
 
 import asyncio
-from collections import Counter
 from collections.abc import Hashable
-from typing import Final
 
 from starlette.types import Receive, Scope
 
+from rdq_server.core.memory import MOST_BYTES_OF_A_CALLER, SMALL_BYTES, Memory
 from rdq_server.http.problems import Problem
-
-# A body up to this size costs no more than headers do, so it may be read from anybody.
-SMALL_BYTES: Final = 16 * 1024
-MOST_BYTES: Final = 8 * 2**20
-MOST_BYTES_OF_A_CALLER: Final = 32 * 2**20
-MOST_BYTES_IN_FLIGHT: Final = 64 * 2**20
 
 
 def declared_size(scope: Scope) -> int | None:
@@ -39,9 +32,8 @@ async def departure(receive: Receive) -> None:
 class Bodies:
     """Counts the bytes that have arrived, so that a false Content-Length reserves nothing."""
 
-    def __init__(self, seconds: float) -> None:
-        self._seconds = seconds
-        self.held: Counter[Hashable] = Counter()
+    def __init__(self, seconds: float, memory: Memory) -> None:
+        self._seconds, self._memory = seconds, memory
 
     async def read(self, scope: Scope, receive: Receive, limit: int, caller: Hashable) -> bytes:
         """Return a body of at most `limit` bytes. It counts for `caller` until the request ends.
@@ -70,16 +62,12 @@ class Bodies:
     def release(self, scope: Scope) -> None:
         """Stop counting the body of a request. The application calls this."""
         if "rdq.body" in scope:
-            self.held -= scope.pop("rdq.body")
+            self._memory.release(*scope.pop("rdq.body"))
 
     def _hold(self, scope: Scope, caller: Hashable, size: int) -> None:
         self.release(scope)
-        if self.held[caller] + size > MOST_BYTES_OF_A_CALLER:
-            raise Problem(429, "you are sending too many large bodies at once", "Try again.")
-        if self.held.total() + size > MOST_BYTES_IN_FLIGHT:
-            raise Problem(503, "the server is receiving too many large bodies", "Try again.")
-        scope["rdq.body"] = Counter({caller: size})
-        self.held[caller] += size
+        self._memory.hold(caller, size)
+        scope["rdq.body"] = caller, size
 
 
 def _check_size(size: int, limit: int) -> None:

@@ -12,6 +12,6 @@ class Service(Runtime):
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings)
         self.streams = Streams(self.wakeups)
-        self.bodies = Bodies(settings.client_timeout)
-        self.gauge("body_bytes", "Bytes of large bodies in memory.", self.bodies.held.total)
+        self.bodies = Bodies(settings.client_timeout, self.memory)
+        self.gauge("body_bytes", "Bytes of large bodies in memory.", self.memory.held.total)
         self.gauge("streams", "Open exports and event streams.", self.streams.held.total)

@@ -12,7 +12,7 @@ from starlette.responses import RedirectResponse, Response
 
 from rdq_server.console.page import Page, Routes, View
 from rdq_server.core.errors import Error
-from rdq_server.http.bodies import SMALL_BYTES
+from rdq_server.core.memory import SMALL_BYTES
 from rdq_server.http.problems import Problem, explained
 from rdq_server.signin import origins
 
