@@ -14,7 +14,11 @@ if TYPE_CHECKING:
 __all__ = ["app"]
 
 _MOUNT = ("itsdangerous", "jinja2", "msgspec", "psycopg_pool", "starlette")
-_EXTRAS = {"mount": _MOUNT, "server": ("httptools", *_MOUNT, "uvicorn")}
+_EXTRAS = {
+    "mount": _MOUNT,
+    "server": ("httptools", *_MOUNT, "uvicorn"),
+    "grpc": ("grpc", "grpc_health", "grpc_reflection", "grpc_status"),
+}
 
 
 def app(dsn: str | Callable[[], str] = "", **settings: Any) -> "Application":

@@ -27,6 +27,7 @@ _option = partial(click.option, show_envvar=True, show_default=True)
     help="Shell command that prints the password of the database. It runs before each connect.",
 )
 @_option("--listen", default="127.0.0.1:8080", help="HOST:PORT or unix:PATH. Port 0 is a free one.")
+@_option("--grpc-listen", help="Also serve gRPC, on HOST:PORT. It needs the extra grpc.")
 @_option("--console/--no-console", default=Settings.console, help="Serve the web console.")
 @_option(
     "--upkeep/--no-upkeep",
@@ -35,7 +36,7 @@ _option = partial(click.option, show_envvar=True, show_default=True)
 )
 @_option("--read-only", is_flag=True, help="Refuse every change.")
 @_option("--prefix", default="", help="Path under which a proxy publishes the server, like /rdq.")
-@_option("--tls-cert", type=_FILE, help="Serve HTTPS with this certificate chain (PEM).")
+@_option("--tls-cert", type=_FILE, help="Serve TLS with this certificate chain (PEM).")
 @_option("--tls-key", type=_FILE, help="The private key of the certificate (PEM).")
 @_option(
     "--trusted-proxy",
@@ -121,6 +122,7 @@ _option = partial(click.option, show_envvar=True, show_default=True)
 def main(
     password_command: str | None,
     listen: str,
+    grpc_listen: str | None,
     tls_cert: str | None,
     tls_key: str | None,
     trusted_proxies: tuple[str, ...],
@@ -153,8 +155,17 @@ def main(
         application = rdq_server.app(**settings)
         from rdq_server.http.serving import serve
 
-        serve(application, application.service, listen, tls_cert, tls_key, trusted_proxies)
+        service, grpc = application.service, None
+        if grpc_listen:
+            rdq_server.require("grpc")
+            os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # its lines would break a log in JSON
+            os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")  # for --password-command
+            from rdq_server.grpc.server import Server
+
+            grpc = grpc_listen, Server(service, tls_cert, tls_key)
+        serve(application, service, listen, tls_cert, tls_key, trusted_proxies, grpc=grpc)
     except (ImportError, ValueError, psycopg.ProgrammingError) as error:
         raise click.ClickException(str(error)) from error
     except OSError as error:
-        raise click.ClickException(f"cannot serve on {listen}: {error}") from error
+        addresses = f"{listen} and {grpc_listen}" if grpc_listen else listen
+        raise click.ClickException(f"cannot serve on {addresses}: {error}") from error

@@ -1,11 +1,13 @@
 """Runs the application in uvicorn."""
 
+import asyncio
 import gc
 import ipaddress
 import logging
 import resource
 import signal
 import socket
+import typing
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -23,6 +25,16 @@ KEEP_ALIVE_SECONDS: Final = 75
 DRAIN_SECONDS: Final = 20
 
 
+class Listener(typing.Protocol):
+    """Serves another protocol on the same event loop."""
+
+    async def start(self, address: str) -> int:
+        """Begin to serve, and return the port."""
+
+    async def stop(self, seconds: float) -> None:
+        """Refuse new requests, and give the open ones so long to finish."""
+
+
 def serve(
     application: ASGIApp,
     service: Service,
@@ -31,9 +43,11 @@ def serve(
     tls_key: str | None,
     trusted_proxies: Sequence[str],
     announcement: str = "rdq-server listens on {}",
+    grpc: tuple[str, Listener] | None = None,
 ) -> None:
     """Print the address, and serve until SIGTERM or SIGINT. Then finish the open requests.
 
+    :param grpc: the address for gRPC, and what serves it.
     :raises ValueError: `listen` or a proxy is not an address.
     :raises OSError: the address is taken, or the certificate cannot be used.
     """
@@ -61,11 +75,17 @@ def serve(
     listener = _unix_socket(Path(listen.removeprefix("unix:"))) if on_unix else _tcp_socket(listen)
     if not on_unix:
         host, port = listener.getsockname()[:2]
-        if not (ipaddress.ip_address(host).is_loopback or tls_cert or proxies):
-            hint = "Give --tls-cert and --tls-key, or name the proxy in front with --trusted-proxy."
-            say(logging.WARNING, "tokens may cross the network without TLS", hint=hint)
+        if not (tls_cert or proxies):
+            _warn_unless_loopback(host)
         listen = f"http{'s' if tls_cert else ''}://{f'[{host}]' if ':' in host else host}:{port}"
-    server = _Server(config, service)
+    if grpc:
+        # grpcio says neither what is wrong with an address, nor to which one a name has led.
+        with _tcp_socket(grpc[0], "--grpc-listen") as probe:
+            host = probe.getsockname()[0]
+        if not (tls_cert or proxies):
+            _warn_unless_loopback(host)
+        grpc = f"{f'[{host}]' if ':' in host else host}:{grpc[0].rpartition(':')[2]}", grpc[1]
+    server = _Server(config, service, grpc)
     # uvicorn raises the signal again when it has drained, which would be an exit status of 143.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, server.handle_exit)
@@ -73,6 +93,12 @@ def serve(
     gc.freeze()
     print(announcement.format(listen), flush=True)
     server.run([listener])
+
+
+def _warn_unless_loopback(host: str) -> None:
+    if not ipaddress.ip_address(host).is_loopback:
+        hint = "Give --tls-cert and --tls-key, or name the proxy in front with --trusted-proxy."
+        say(logging.WARNING, "tokens may cross the network without TLS", hint=hint)
 
 
 def _allow_enough_files() -> None:
@@ -83,10 +109,11 @@ def _allow_enough_files() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard if 0 <= hard < wanted else wanted, hard))
 
 
-def _tcp_socket(listen: str) -> socket.socket:
+def _tcp_socket(listen: str, option: str = "--listen") -> socket.socket:
     host, _, port = listen.rpartition(":")
     if not (host and port.isdecimal() and int(port) < 2**16):
-        raise ValueError("--listen takes an address like 127.0.0.1:8080, [::1]:8080 or unix:PATH")
+        last = ", [::1]:8080 or unix:PATH" if option == "--listen" else " or [::1]:8080"
+        raise ValueError(f"{option} takes an address like 127.0.0.1:8080{last}")
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     return socket.create_server((host.strip("[]"), int(port)), family=family)
 
@@ -103,12 +130,26 @@ def _unix_socket(path: Path) -> socket.socket:
 
 
 class _Server(uvicorn.Server):
-    def __init__(self, config: uvicorn.Config, service: Service) -> None:
+    def __init__(
+        self, config: uvicorn.Config, service: Service, grpc: tuple[str, Listener] | None
+    ) -> None:
         super().__init__(config)
-        self._service = service
+        self._service, self._grpc = service, grpc
+
+    async def startup(self, sockets: list[socket.socket] | None = None) -> None:
+        if self._grpc:
+            address, listener = self._grpc
+            port, scheme = await listener.start(address), "grpcs" if self.config.is_ssl else "grpc"
+            host = address.rpartition(":")[0]
+            print(f"rdq-server listens on {scheme}://{host}:{port}", flush=True)
+        await super().startup(sockets)
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
         # The lifespan ends only after the last request, which is too late for those that wait.
         # uvicorn has no hook here. A signal handler would run before it stops keeping connections.
         self._service.wakeups.stop()
+        if self._grpc:  # uvicorn waits for these tasks before it ends the lifespan
+            stopping = asyncio.create_task(self._grpc[1].stop(DRAIN_SECONDS))
+            self.server_state.tasks.add(stopping)
+            stopping.add_done_callback(self.server_state.tasks.discard)
         await super().shutdown(sockets)

@@ -1,0 +1,74 @@
+"""The messages of rdq.v1, and how they become the shapes of the core and come from them.
+
+``rdq.binpb`` is the compiled .proto. Generated code would tie rdq to one version of protobuf.
+"""
+
+from importlib import import_module
+from importlib.resources import files
+from typing import Any, Final
+
+import msgspec
+from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory
+
+from rdq_server.core import errors, exact_json
+from rdq_server.core.shapes import S
+
+
+def _load() -> Any:
+    compiled = files(__package__).joinpath("rdq.binpb").read_bytes()
+    [file] = descriptor_pb2.FileDescriptorSet.FromString(compiled).file
+    for name in file.dependency:
+        import_module(name.removesuffix(".proto").replace("/", ".") + "_pb2")
+    return descriptor_pool.Default().AddSerializedFile(file.SerializeToString())
+
+
+SERVICE: Final = _load().services_by_name["TaskService"]
+
+Fields = dict[str, Any]
+"""What is set in a message, in the JSON form of protobuf."""
+
+
+def invalid(detail: str) -> errors.Error:
+    """Return the answer to a request that does not fit the contract."""
+    return errors.Invalid(detail, code="RD002")
+
+
+def parsed(descriptor: Any, data: bytes) -> Any:
+    """Read a message. An unknown field is refused, because it might have narrowed a filter."""
+    try:
+        message = message_factory.GetMessageClass(descriptor).FromString(data)
+    except Exception:  # each implementation of protobuf has errors of its own
+        raise invalid(f"the request is not a {descriptor.full_name}") from None
+    size = message.ByteSize()
+    message.DiscardUnknownFields()
+    if message.ByteSize() != size:
+        raise invalid("the request has a field that this server does not know")
+    return message
+
+
+def fields(message: Any) -> Fields:
+    """Return what is set in a message."""
+    try:
+        return dict(json_format.MessageToDict(message, preserving_proto_field_name=True))
+    except (json_format.Error, ValueError):
+        raise invalid("a time, a duration or a number is out of range") from None
+
+
+def seconds(duration: str) -> float:
+    """Read a duration of `fields`."""
+    return float(duration.removesuffix("s"))
+
+
+def checked(shape: type[S], given: Fields) -> S:
+    """Make a shape of the core, which has the same bounds for every protocol."""
+    try:
+        return msgspec.convert(given, shape)
+    except msgspec.ValidationError as error:
+        raise invalid(str(error)) from None
+
+
+def serialized(descriptor: Any, content: object) -> bytes:
+    """Return a message with those fields of a shape that it has."""
+    message = message_factory.GetMessageClass(descriptor)()
+    plain = msgspec.json.decode(exact_json.encode(content))
+    return bytes(json_format.ParseDict(plain, message, True).SerializeToString())
