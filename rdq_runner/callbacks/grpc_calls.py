@@ -29,7 +29,7 @@ from rdq_runner.callbacks.verdicts import Exchange, GrpcStatus, Trouble, Trouble
 from rdq_runner.database.rows import Endpoint
 from rdq_runner.tasks import shortages
 
-MISSING: Final = "a gRPC endpoint needs the extra grpc: run pip install 'rdq-runner[grpc]'"
+MISSING: Final = "a gRPC endpoint needs the extra grpc: pip install '.[grpc]' in rdq's checkout"
 MOST_CHANNELS: Final = 100
 """So many are kept. Any other is closed when its calls have ended."""
 

@@ -343,7 +343,7 @@ def test_a_runner_without_the_extra_releases_and_names_it(queue, service, databa
         attempt = first(queue, queue.send())
         assert (attempt.outcome, attempt.message) == ("RELEASED", grpc_calls.MISSING)
         runner.wait_for("endpoint is out of reach")
-        assert "rdq-runner[grpc]" in runner.line("endpoint is out of reach")["reason"]
+        assert ".[grpc]" in runner.line("endpoint is out of reach")["reason"]
 
 
 def test_a_runner_of_0_2_0_releases_the_task(queue, service, database, tmp_path):

@@ -307,7 +307,7 @@ def test_the_command_explains_a_taken_port_a_bad_address_and_a_missing_extra(api
     for before, address, message in (
         ("", api.address, "Address already in use"),
         ("", "9090", "--grpc-listen takes an address like"),
-        ("sys.modules['grpc'] = None;", "127.0.0.1:0", "pip install 'rdq-runner[grpc]'"),
+        ("sys.modules['grpc'] = None;", "127.0.0.1:0", "pip install '.[grpc]'"),
     ):
         code = f"import sys; {before} from rdq_server.command import main; main()"
         options = ["--dsn", api.site.login_dsn, "--listen", "127.0.0.1:0", "--grpc-listen", address]
