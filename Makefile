@@ -10,6 +10,8 @@
 #   make test-extended   the tests that the core suite leaves out
 #   make test-minimum    the core suite's tests of Python, on the oldest versions that pyproject.toml allows
 #   make rabbitmq        RabbitMQ 4 in build/, unless it is on PATH; what needs it does this by itself
+#   make grpcurl         the same for grpcurl
+#   make proto           compiles proto/ for the server, after a change
 #   make lint            what can be seen without running it
 #   make lock            requirements.lock, after a change of dependencies; ARGS=--upgrade for the newest
 #   make bench           how fast it is, on a private PostgreSQL; ARGS="--only wakeup" for some of it
@@ -25,7 +27,7 @@ NEWEST_VERSION := 3.14
 # No version of a Python package changes the tests of SQL, and the references are made with the locked versions.
 NOT_ON_MINIMUM := tests/sql tests/docs/test_reference.py
 
-.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-all test-extended test-minimum lint lint-go lint-java lint-typescript lock bench docs reference rabbitmq clean
+.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-all test-extended test-minimum lint lint-go lint-java lint-typescript lock bench docs reference rabbitmq grpcurl proto clean
 
 demo: .venv/demo
 	$(BIN)/python -m tools.demo $(ARGS)
@@ -48,6 +50,7 @@ test: .venv/test
 test-all test-extended: export RDQ_TEST_NEWEST_PYTHON := $(CURDIR)/$(NEWEST)/bin/python
 
 test-all test-extended bench: rabbitmq
+test-all test-extended: grpcurl
 
 test-all: .venv/contributing $(NEWEST)/installed
 	$(BIN)/python -m tools.test $(ARGS)
@@ -100,6 +103,15 @@ rabbitmq: .venv/demo
 	  command -v micromamba >/dev/null || { \
 	    echo "This needs RabbitMQ 4: put rabbitmq-server on PATH, or micromamba to install it in build/." >&2; exit 1; }; \
 	  micromamba create --yes --quiet --prefix $(CURDIR)/build/rabbitmq --channel conda-forge 'rabbitmq-server=4.*'; }
+
+grpcurl:
+	@command -v grpcurl >/dev/null || test -x build/grpcurl/bin/grpcurl || { \
+	  command -v micromamba >/dev/null || { \
+	    echo "This needs grpcurl: put it on PATH, or micromamba to install it in build/." >&2; exit 1; }; \
+	  micromamba create --yes --quiet --prefix $(CURDIR)/build/grpcurl --channel conda-forge grpcurl; }
+
+proto: .venv/contributing
+	$(BIN)/python -m grpc_tools.protoc -Iproto --descriptor_set_out=rdq_server/grpc/rdq.binpb rdq/v1/rdq.proto
 
 clean:
 	rm -rf .venv build dist .mypy_cache .pytest_cache .ruff_cache .hypothesis
