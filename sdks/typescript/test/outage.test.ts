@@ -5,10 +5,13 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { test, type TestContext } from "node:test";
 import pg from "pg";
-import { gate, hasStatus, newType, newWorker, outcomes, rdq, start, until } from "./support.js";
+import { gate, hasStatus, newType, newWorker, outcomes, rdq, rows, start, until } from "./support.js";
 
 /** Starts a proxy to the database. `filter` sees each answer, and can swallow it or cut the connection. */
-async function proxy(t: TestContext, filter: (answer: Buffer) => "pass" | "swallow" | "cut"): Promise<pg.ClientConfig> {
+async function proxy(
+  t: TestContext,
+  filter: (answer: Buffer, connection: Socket) => "pass" | "swallow" | "cut",
+): Promise<pg.ClientConfig> {
   const { host, port } = new pg.Client();
   const sockets: Socket[] = [];
   const server = createServer((near) => {
@@ -18,7 +21,7 @@ async function proxy(t: TestContext, filter: (answer: Buffer) => "pass" | "swall
     for (const socket of [near, far])
       socket.on("error", () => near.destroy()).on("close", () => (near.destroy(), far.destroy()));
     far.on("data", (answer) => {
-      const verdict = filter(answer);
+      const verdict = filter(answer, near);
       if (verdict === "pass") near.write(answer);
       if (verdict === "cut") near.destroy();
     });
@@ -39,6 +42,28 @@ test("a claim whose answer is lost is repeated, and costs no attempt", async (t)
   await newWorker({ connection }).handle(type, String).runUntilIdle();
   assert.deepEqual([answers >= 2, await outcomes(id)], [true, ["SUCCEEDED"]]);
 });
+
+for (const lost of [1, 2]) {
+  test(`a split exchange that loses ${lost} of its answers runs each task once`, async (t) => {
+    const type = await newType<number>();
+    await rdq.submitMany(
+      type,
+      Array.from({ length: 600 }, (_, payload) => ({ payload })),
+    );
+    const ran: number[] = [];
+    const cut = new Set<Socket>();
+    const connection = await proxy(t, (answer, socket) => {
+      // A long answer begins before its commit, so this swallows it up to its end.
+      if (ran.length >= 200 && cut.size < lost && answer.includes("application/json")) cut.add(socket);
+      return !cut.has(socket) ? "pass" : answer.includes("Z\0\0\0\x05I") ? "cut" : "swallow";
+    });
+    await newWorker({ connection, concurrency: 200 })
+      .handle(type, ({ payload }) => ran.push(payload))
+      .runUntilIdle();
+    const done = "select from rdq.tasks where queue = $1 and status = 'SUCCEEDED' and attempt_count = 1";
+    assert.deepEqual([cut.size, ran.length, (await rows(done, type.queue)).length], [lost, 600, 600]);
+  });
+}
 
 test("a worker that starts in an outage waits for the database", async (t) => {
   const type = await newType();

@@ -51,7 +51,7 @@ export function claimsOf(attempts: readonly Attempt[]): [string, string] {
 /** The calls of the exchanger, with a method for each function. `spare` is in seconds. */
 export class Calls {
   constructor(
-    private readonly session: Session,
+    readonly session: Session,
     private readonly settings: Settings,
     private readonly queues: readonly string[],
   ) {}

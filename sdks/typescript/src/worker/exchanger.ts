@@ -19,6 +19,10 @@ const BUSY_POLL_MS = 100;
 const SPARING_MS = 20_000;
 /** How many handlers may run on after their timeouts, beside the slots, before the worker claims less. */
 const MOST_HUNG = 64;
+/** An exchange of so many tasks is split between two connections, so that the database gives it two cores. */
+const LEAST_TO_SPLIT = 200;
+/** If the second connection fails, perhaps because the database has none to spare, one has to do for so long. */
+const SPLIT_PAUSE_MS = 60_000;
 
 /**
  * The loop of a worker, from its start to the end of its shutdown. Each turn reports and claims in one round trip.
@@ -32,16 +36,19 @@ export class Exchanger {
   readonly #alarm = new Alarm();
   readonly #session: Session;
   readonly #calls: Calls;
+  readonly #second: Calls;
+  /** The request ids that have brought no tasks yet. Those whose answers were lost come first. */
+  readonly #requests: string[] = [];
+  readonly #inDoubt = new Set<string>();
   readonly #renewer: Renewer;
   readonly #listener: Listener;
 
   #phase: "working" | "draining" | "over" = "working";
   #shutdown: NodeJS.Timeout[] = [];
   #timeouts = new Map<string, number>();
-  #request = randomUUID();
   #notified = false;
-  #claimInDoubt = false;
   #claimAt = 0;
+  #splitAt = 0;
   #upkeepAt = 0;
   #cutOff = false;
   #outageBegan = 0;
@@ -60,6 +67,7 @@ export class Exchanger {
       this.#cutOff = true;
     };
     this.#calls = new Calls(this.#session, settings, queues);
+    this.#second = new Calls(new Session(settings), settings, queues);
     this.#renewer = new Renewer(settings, this.#held);
     this.#listener = new Listener(settings, queues, () => {
       this.#notified = true;
@@ -92,7 +100,7 @@ export class Exchanger {
     } finally {
       this.#phase = "over";
       this.#shutdown.forEach(clearTimeout);
-      await Promise.all([this.#session.close(), this.#renewer.stop(), this.#listener.stop(), ...helpers]);
+      await Promise.all([this.#close(), this.#renewer.stop(), this.#listener.stop(), ...helpers]);
     }
   }
 
@@ -110,12 +118,16 @@ export class Exchanger {
       step(ABORT_GRACE_MS, () => this.#held.forEach((attempt) => attempt.abandon())),
       step(ABORT_GRACE_MS + REPORT_GRACE_MS, () => {
         this.#phase = "over";
-        void this.#session.close();
+        void this.#close();
       }),
     ];
     this.#held.forEach((attempt) => attempt.cancel("the worker is shutting down"));
     this.#alarm.ring();
   };
+
+  async #close(): Promise<void> {
+    await Promise.all([this.#session.close(), this.#second.session.close()]);
+  }
 
   /** Fails while somebody is there to read the error: for a missing schema, queue or right, or a wrong login. */
   async #check(): Promise<void> {
@@ -152,7 +164,7 @@ export class Exchanger {
     }
     if (now() >= this.#upkeepAt) await this.#upkeep();
     // In a shutdown, a claim whose answer was lost is still repeated, so that its tasks can be handed back.
-    await this.#exchange(this.#phase !== "working" && this.#claimInDoubt ? 1 : this.#room());
+    await this.#exchange(this.#phase !== "working" && this.#inDoubt.size > 0 ? 1 : this.#room());
   }
 
   /** Reports what can share a call, and claims for so many slots if there is a reason to expect tasks. */
@@ -162,34 +174,56 @@ export class Exchanger {
     // Cleared before the claim, so that a notification that arrives during it leads to another.
     if (announced) this.#notified = false;
     // No notification announces the place that a report frees in a lane.
-    if (announced || this.#claimInDoubt || reports.length > 0) this.#claimAt = 0;
+    if (announced || this.#inDoubt.size > 0 || reports.length > 0) this.#claimAt = 0;
     const wanted = now() >= this.#claimAt ? room : 0;
     if (wanted === 0 && reports.length === 0) return;
     const mayEnd = this.untilIdle && this.#held.size === reports.length;
-    let claimed;
-    try {
-      claimed = await this.#calls.exchange(reports, wanted, this.#spare(), this.#request);
-    } catch (error) {
-      // One report may have failed them all, for example because its task is locked.
-      if (this.#session.isConnected()) for (const attempt of reports) attempt.refusedUntil = 0;
-      else if (wanted > 0) this.#claimInDoubt = true;
-      throw error;
-    }
-    for (const attempt of reports) this.#reported(attempt);
+    const splits =
+      Math.min(wanted, reports.length) >= LEAST_TO_SPLIT && this.#inDoubt.size === 0 && now() >= this.#splitAt;
+    const claimed = await (splits ? this.#sendHalves(reports, wanted) : this.#send(this.#calls, reports, wanted));
     if (wanted === 0) return;
-    this.#claimInDoubt = false;
-    if (claimed.length > 0) this.#accept(claimed);
-    if (mayEnd && claimed.length === 0) {
+    if (mayEnd && claimed === 0 && this.#inDoubt.size === 0) {
       this.stop();
-    } else if (claimed.length < wanted) {
-      const due = announced || claimed.length > 0 ? 0 : await this.#calls.untilDue();
+    } else if (claimed < wanted && this.#inDoubt.size === 0) {
+      const due = announced || claimed > 0 ? 0 : await this.#calls.untilDue();
       // A task that is overdue but was not claimed is locked, or its queue is at its limit.
       this.#claimAt = now() + Math.min(due <= 0 ? BUSY_POLL_MS : due, this.settings.pollIntervalMs);
     }
   }
 
+  async #sendHalves(reports: readonly Attempt[], wanted: number): Promise<number> {
+    const [middle, half] = [reports.length >> 1, wanted >> 1];
+    const [first, second] = await Promise.allSettled([
+      this.#send(this.#calls, reports.slice(0, middle), half),
+      this.#send(this.#second, reports.slice(middle), wanted - half),
+    ]);
+    if (second.status === "rejected") this.#splitAt = now() + SPLIT_PAUSE_MS;
+    if (first.status === "rejected") throw first.reason;
+    if (second.status === "rejected") throw second.reason;
+    return first.value + second.value;
+  }
+
+  /** Makes one call, starts the tasks that it has claimed, and returns their number. */
+  async #send(calls: Calls, reports: readonly Attempt[], wanted: number): Promise<number> {
+    const request = wanted > 0 ? (this.#requests.shift() ?? randomUUID()) : undefined;
+    let claimed;
+    try {
+      claimed = await calls.exchange(reports, wanted, this.#spare(), request);
+    } catch (error) {
+      // One report may have failed them all, for example because its task is locked.
+      if (calls.session.isConnected()) for (const attempt of reports) attempt.refusedUntil = 0;
+      else if (request) this.#inDoubt.add(request);
+      if (request) this.#requests.splice(this.#inDoubt.has(request) ? 0 : Infinity, 0, request);
+      throw error;
+    }
+    for (const attempt of reports) this.#reported(attempt);
+    if (request) this.#inDoubt.delete(request);
+    if (claimed.length > 0) this.#accept(claimed);
+    else if (request) this.#requests.push(request);
+    return claimed.length;
+  }
+
   #accept(claimed: readonly Attempt[]): void {
-    this.#request = randomUUID();
     if (this.#held.size > 0) {
       // A heartbeat answers with ids, so it could not tell that an older claim of the same task is lost.
       const ids = new Set(claimed.map(({ task }) => task.id));
