@@ -3,6 +3,8 @@
 create or replace function rdq.redrive_outlook(redrive_id uuid)
 returns table (still_dead bigint, presumed text, sent_to text[], window_ends_at timestamptz, intake_missing boolean, unheard text[])
 language plpgsql stable security definer
+-- With the default of 1,000, its join with rdq.redrive_status and rdq.redrive_progress would be compiled by JIT at each call.
+rows 1
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
 set enable_bitmapscan = off
