@@ -2,6 +2,7 @@ package tests;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import java.io.IOException;
 import java.lang.reflect.InvocationTargetException;
@@ -20,8 +21,10 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
+import org.postgresql.PGConnection;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
 import rdq.Envelope;
+import rdq.RdqException;
 import rdq.worker.Worker;
 
 /** What certify-worker does not stage. The database is real; only the way to it breaks. */
@@ -95,6 +98,36 @@ class OutageTest extends DatabaseTest {
       down.set(false);
       awaitOutcomes(id, "SUCCEEDED");
     }
+  }
+
+  @Test
+  void aLoginThatTheDriverGivesUpIsNoOutage() {
+    DataSource rejecting = new DelegatingDataSource() {
+      @Override
+      public Connection getConnection() throws SQLException {
+        throw new SQLException("The server requested SCRAM-based authentication, but no password was provided.", "08004");
+      }
+    };
+    try (Worker worker = Worker.builder(rejecting, CODEC).handle(charge, (task, context) -> {}).build()) {
+      assertThrows(RdqException.class, worker::start);
+    }
+  }
+
+  @Test
+  void aConnectionThatHasDiedInItsPoolCostsATransactionalHandlerNoAttempt() throws InterruptedException {
+    UUID id = submit(1);
+    DataSource stale = new DelegatingDataSource(direct(queue)) {
+      @Override
+      public Connection getConnection() throws SQLException {
+        Connection connection = super.getConnection();
+        if (Thread.currentThread().getName().startsWith("rdq-handler")) {
+          db.queryForList("select pg_terminate_backend(?, 90000)", connection.unwrap(PGConnection.class).getBackendPID());
+        }
+        return connection;
+      }
+    };
+    Worker.builder(stale, CODEC).handleInTransaction(charge, (task, context, connection) -> {}).build().runUntilIdle();
+    assertEquals(List.of("RELEASED", 0), List.of(outcomes(id).get(0), rdq.envelope(id).attemptCount()));
   }
 
   @Test

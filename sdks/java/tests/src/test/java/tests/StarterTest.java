@@ -19,6 +19,7 @@ import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.scheduling.annotation.Async;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
@@ -89,6 +90,8 @@ class StarterTest extends DatabaseTest {
   void aMethodThatCannotBeAHandlerStopsTheStart() {
     var error = assertThrows(IllegalStateException.class, () -> start(Wrong.class, "logging.level.root=off").close());
     assertTrue(error.getMessage().contains("Wrong.all"), error.getMessage());
+    error = assertThrows(IllegalStateException.class, () -> start(Hasty.class, "logging.level.root=off").close());
+    assertTrue(error.getMessage().contains("Hasty.later"), error.getMessage());
   }
 
   @EnableAutoConfiguration
@@ -97,6 +100,12 @@ class StarterTest extends DatabaseTest {
   static class Wrong {
     @RdqHandler(queue = "${queue}", name = "all")
     void all(List<Charge> charges) {}
+  }
+
+  static class Hasty {
+    @Async
+    @RdqHandler(queue = "${queue}", name = "later")
+    void later(Charge charge) {}
   }
 
   static class Shop {

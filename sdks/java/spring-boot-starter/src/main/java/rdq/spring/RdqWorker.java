@@ -19,6 +19,7 @@ import org.springframework.core.MethodIntrospector;
 import org.springframework.core.ResolvableType;
 import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.core.annotation.AnnotationUtils;
+import org.springframework.scheduling.annotation.Async;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionTemplate;
 import org.springframework.util.ClassUtils;
@@ -110,6 +111,10 @@ public final class RdqWorker implements SmartLifecycle, SmartInitializingSinglet
         || payloads.get(0).hasGenerics()) {
       throw new IllegalStateException("@RdqHandler " + method.toGenericString() + " must return void, and take one payload"
           + " or Task<payload> of a class that is not generic, and perhaps a TaskContext");
+    }
+    if (AnnotatedElementUtils.hasAnnotation(method, Async.class) || AnnotatedElementUtils.hasAnnotation(bean, Async.class)) {
+      throw new IllegalStateException("@RdqHandler " + method.toGenericString() + " must not be @Async, because its task"
+          + " would succeed before the work is done");
     }
     return ClassUtils.resolvePrimitiveIfNecessary(payloads.get(0).toClass());
   }

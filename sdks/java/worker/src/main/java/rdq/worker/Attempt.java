@@ -92,13 +92,9 @@ final class Attempt implements TaskContext {
   /** Runs a handler in a transaction that also completes the task. */
   <T> void runInTransaction(DataSource dataSource, TransactionalHandler<T> handler, Task<T> typed) throws Exception {
     try (Connection connection = borrow(dataSource)) {
-      connection.setAutoCommit(false);
       try {
         setTransaction(connection);
-        // The handler may choose another level, as long as it does so first.
-        try (var statement = connection.createStatement()) {
-          statement.execute("set transaction isolation level read committed");
-        }
+        beginTransaction(connection);
         handler.handle(typed, this, connection);
         complete(connection);
         connection.commit();
@@ -266,6 +262,17 @@ final class Attempt implements TaskContext {
   private static Connection borrow(DataSource dataSource) {
     try {
       return dataSource.getConnection();
+    } catch (SQLException e) {
+      throw new NoConnection(e);
+    }
+  }
+
+  /** This is where a connection fails that has died in its pool. */
+  private static void beginTransaction(Connection connection) {
+    try (var statement = connection.createStatement()) {
+      connection.setAutoCommit(false);
+      // The handler may choose another level, as long as it does so first.
+      statement.execute("set transaction isolation level read committed");
     } catch (SQLException e) {
       throw new NoConnection(e);
     }

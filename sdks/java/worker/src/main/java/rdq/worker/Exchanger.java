@@ -82,7 +82,8 @@ final class Exchanger implements Runnable {
     try {
       timeouts = calls.timeouts();
     } catch (SQLException e) {
-      if (untilIdle || session.isConnected() || String.valueOf(e.getSQLState()).matches("28.*|3D000")) {
+      // With 08004 the driver gives up a login, as when it has no password.
+      if (untilIdle || session.isConnected() || String.valueOf(e.getSQLState()).matches("28.*|3D000|08004")) {
         session.close();
         throw new RdqException(e);
       }
