@@ -150,8 +150,14 @@ begin
   if not rdq._permitted(queue, patterns) then
     raise sqlstate 'RD007' using
       message = format('role "%s" is not permitted to act as %s in queue "%s"', rdq._caller(), capability, left(queue, 240)),
-      hint = format('The owner or an admin of rdq can permit it: select rdq.grant_access(%L, %L, array[%L]);',
-        rdq._caller(), capability, left(queue, 240));
+      -- A grant replaces the earlier one, so it repeats its globs.
+      hint = format('The owner or an admin of rdq can permit it: select rdq.grant_access(%L, %L, array[%s%L]);',
+        rdq._caller(), capability, (
+          select string_agg(format('%L, ', q.glob), '')
+          from rdq.access a
+          cross join unnest(a.queues) q (glob)
+          where a.role = rdq._role(rdq._caller()) and a.capability = _require.capability collate "C"
+        ), left(queue, 240));
   end if;
 end
 $$;

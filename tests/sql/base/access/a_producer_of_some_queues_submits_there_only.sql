@@ -58,7 +58,9 @@ begin
   return hint;
 end
 $$;
-select ok(pg_temp.hint() like '%rdq.grant_access%', 'the hint says how to permit it: ' || pg_temp.hint());
+select is(
+  split_part(pg_temp.hint(), ': ', 2), $$select rdq.grant_access('rdq_test_producer', 'producer', array['payments.*', 'mails']);$$,
+  'the hint says how to permit it, and takes no queue away');
 
 select rdq.grant_access('rdq_test_producer', 'producer', '{mails,payments_?}');
 select is(
