@@ -78,6 +78,25 @@ test("a worker that starts in an outage waits for the database", async (t) => {
   assert.ok(log.includes("Can report and claim again"));
 });
 
+test("a missing password is no outage", async (t) => {
+  // The first two steps of SCRAM, after which pg looks for the password.
+  const steps = ["R\0\0\0\x17\0\0\0\x0aSCRAM-SHA-256\0\0", "R\0\0\0\x09\0\0\0\x0br"];
+  const server = createServer((socket) => {
+    let step = 0;
+    socket.on("error", String).on("data", () => socket.write(steps[step++] ?? ""));
+  }).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  t.after(() => server.close());
+  const connection = {
+    host: "127.0.0.1",
+    port: (server.address() as AddressInfo).port,
+    ssl: false,
+    password: () => "",
+  };
+  const worker = newWorker({ connection }).handle(await newType(), String);
+  await assert.rejects(worker.run({ signal: AbortSignal.timeout(120_000) }), /password must be/);
+});
+
 test("on a silent network, a handler learns that its lease has run out, and a shutdown still ends", async (t) => {
   const type = await newType({ lease: 1 });
   await rdq.submit(type, 0);

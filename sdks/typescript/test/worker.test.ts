@@ -55,6 +55,16 @@ test("middleware wraps the handler, the first outermost, and sees its errors", a
   assert.deepEqual([steps, await outcomes(id)], [['outer "x"', "inner", "x", "caught"], ["SUCCEEDED"]]);
 });
 
+test("a middleware that does not wait for the handler is no success", async () => {
+  const type = await newType();
+  const { id } = await rdq.submit(type, 0);
+  await newWorker()
+    .use((_task, _context, next) => void next())
+    .handle(type, () => gate().opened)
+    .runUntilIdle();
+  assert.deepEqual(await outcomes(id), ["FAILED"]);
+});
+
 test("a malformed payload is a dead letter that is quoted nowhere, and an unknown handler costs no attempt", async () => {
   const { queue } = await newType();
   const raw = defineBytesTask(queue, "work");

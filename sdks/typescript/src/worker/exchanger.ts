@@ -134,8 +134,9 @@ export class Exchanger {
     try {
       this.#timeouts = await this.#calls.timeouts();
     } catch (error) {
-      if (this.untilIdle || this.#session.isConnected() || /^(28|3D000|ERR_INVALID_URL)/.test(codeOf(error)))
-        throw error;
+      // If pg gives up a login itself, as when it has no password, there is only a message.
+      const isWrong = /^(28|3D000|ERR_INVALID_URL|SASL:)/.test(codeOf(error) || summary(error));
+      if (this.untilIdle || this.#session.isConnected() || isWrong) throw error;
     }
   }
 

@@ -107,10 +107,19 @@ export class Worker {
 }
 
 function wrap(inner: Body, middleware: Middleware): Body {
-  return (task, context) =>
-    middleware(task, context, async () => {
-      await inner(task, context);
+  return async (task, context) => {
+    let running = 0;
+    await middleware(task, context, async () => {
+      running++;
+      try {
+        await inner(task, context);
+      } finally {
+        running--;
+      }
     });
+    // Otherwise the task would succeed before its work is done.
+    if (running > 0) throw new TypeError("a middleware has returned without awaiting next()");
+  };
 }
 
 function decode<T>(type: TaskType<T>, task: Task<Buffer>): Task<T> {
