@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import unquote
+from weakref import WeakValueDictionary
 
 import grpc
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
@@ -24,6 +25,8 @@ from rdq_server.grpc.methods import METHODS, Call
 HEALTH_SECONDS: Final = 2.0
 # After the last call, for responses that are still on their way.
 _FLUSH_SECONDS: Final = 1.0
+# A request's size is known only once it is in memory, so a connection sends only so many at once.
+_MOST_READS: Final = memory.MOST_BYTES_OF_A_CALLER // memory.MOST_BYTES
 _OPTIONS: Final = {
     "grpc.so_reuseport": 0,  # or a second server would silently share the port
     "grpc.max_receive_message_length": memory.MOST_BYTES,
@@ -45,6 +48,7 @@ class Server:
             pair = Path(tls_key).read_bytes(), Path(tls_cert).read_bytes()
             self._credentials = grpc.ssl_server_credentials([pair])
         self._calls: set[asyncio.Task[Any]] = set()
+        self._reads: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
         self._is_ready: bool | None = None
         self._durations = Histogram(
             "rdq_server_grpc_duration_seconds",
@@ -133,9 +137,10 @@ class Server:
         except Exception as error:
             if not isinstance(error, errors.Error):
                 errors.log_failure("a request failed", error)
-            known = error if isinstance(error, errors.Error) else errors.internal()
-            answer = statuses.status(known)
-            name, code = answer.code.name, known.code or None
+                error = errors.internal()
+            # Under a second name it would outlive this block, and its traceback has the request.
+            answer = statuses.status(error)
+            name, code = answer.code.name, error.code or None
         seconds = time.perf_counter() - began
         self._durations.labels(method.name, name).observe(seconds)
         line = {"route": method.full_name, "status": name, "code": code, "client": host}
@@ -147,8 +152,9 @@ class Server:
         if len(self._calls) > MOST_WAITING:
             raise errors.Unavailable("the server has too many open calls", "Try again.")
         limit = self._runtime.settings.client_timeout
+        turn = self._reads.setdefault(context.peer(), asyncio.Semaphore(_MOST_READS))
         try:
-            async with asyncio.timeout(limit):
+            async with turn, asyncio.timeout(limit):
                 data = await context.read()
         except (TimeoutError, grpc.aio.BaseError):
             data = None

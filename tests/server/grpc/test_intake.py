@@ -218,6 +218,19 @@ def test_bad_requests_and_those_over_a_limit_store_nothing(stub, site, api):
     assert "a request failed" not in api.log
 
 
+def test_the_requests_of_a_busy_connection_are_not_all_in_memory_at_once(stub, api):
+    def peak_mib():
+        status = Path(f"/proc/{api.process.pid}/status").read_text()
+        return int(status.partition("VmHWM:")[2].split()[0]) / 1024
+
+    call, data = stub("producer"), b"\xff" * 4 * 2**20
+    assert call.refusal("Submit", data=data) == "INVALID_ARGUMENT RD002"
+    before = peak_mib()
+    calls = [call.begin("Submit", data=data) for _ in range(120)]
+    assert {one.code() for one in calls} == {grpc.StatusCode.INVALID_ARGUMENT}
+    assert peak_mib() - before < 300  # of 480; the allocator keeps some for each thread
+
+
 def test_calls_that_are_cancelled_do_not_harm_the_others(stub, site, api):
     call, queue = stub("producer"), site.queue()
     calls = []
