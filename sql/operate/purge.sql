@@ -131,8 +131,11 @@ begin
     ) a;
     delete from rdq.attempt a where a.task_id = any (dead || succeeded);
     delete from rdq.tally s where s.task_id = any (dead || succeeded);
-    with origin as (delete from rdq.origin o where o.task_id = any (dead || succeeded)),
-    trip as (delete from rdq.trip p where p.task_id = any (dead || succeeded))
+    -- One look spares an installation without brokers two for each task.
+    if exists (select from rdq.origin) then
+      with origin as (delete from rdq.origin o where o.task_id = any (dead || succeeded))
+      delete from rdq.trip p where p.task_id = any (dead || succeeded);
+    end if;
     delete from rdq.edited e where e.task_id = any (dead || succeeded);
     delete from rdq.task t where t.id = any (dead || succeeded);
   end loop;
