@@ -52,7 +52,8 @@ def let_counting_take(db: psycopg.Connection[object], seconds: float) -> None:
           0::bigint as scheduled,
           0::bigint as dead,
           null::timestamptz as oldest_dead_at,
-          statement_timestamp() as counted_at
+          statement_timestamp() as counted_at,
+          0::bigint as sent
         from rdq.queue q
         """
     )

@@ -257,6 +257,7 @@ def test_after_a_pause_or_a_cancel_no_sweep_sends(
             first.execute("select rdq.pause_redrive(%s)", redrive_id)
             assert_nothing_is_sent(first, redrive_id, sweeps)
             first.execute("select rdq.resume_redrive(%s)", redrive_id)
+        wait_until_sent(first, redrive_id, sent(first, redrive_id) + 5)
         first.execute("select rdq.cancel_redrive(%s)", redrive_id)
         assert_nothing_is_sent(first, redrive_id, sweeps)
     assert 0 < sent(first, redrive_id) < 3000
