@@ -91,8 +91,13 @@ def task(task_id: UUID) -> Statement:
 def tasks(queue: str, status: str, max_rows: int, after: str | None) -> Statement:
     """Return a page of the tasks of a queue that have a status."""
     page = query("tasks", queue=queue, status=status, max_rows=max_rows, after=after)
-    # The function is released, and cannot gain the later columns of the view.
-    later = "select sent_at, presumed, destination from rdq.tasks where task_id = t.task_id limit 1"
+    # The function is released, and cannot gain the later columns of the view. Only the tasks of a
+    # source are looked up for them; the aggregates give the others their row.
+    later = (
+        "select max(sent_at) as sent_at, coalesce(bool_or(presumed), false) as presumed,"
+        " max(destination) as destination from rdq.tasks"
+        " where task_id = t.task_id and (select true from rdq.sources s where s.queue = t.queue)"
+    )
     return replace(page, text=f"{page.text} t, rdq.attempt_limit(t.task_id), lateral ({later}) v")
 
 
