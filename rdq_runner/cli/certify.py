@@ -17,6 +17,7 @@ from rdq_runner.certify.scenarios import SCENARIOS
 from rdq_runner.certify.suite import Verdict, certify
 from rdq_runner.cli.configuration.options import connection_options
 from rdq_runner.cli.exits import Exit, refusal
+from rdq_runner.cli.output.tables import broken
 from rdq_runner.cli.typed import Seconds
 from rdq_runner.database import conninfo
 from rdq_runner.text.terminal import visible
@@ -115,8 +116,8 @@ def _show(verdict: Verdict, *, brief: bool) -> None:
     if not verdict.mistake:
         return
     width = _WIDTH - len(_INDENT)
-    lines = textwrap.wrap(visible(verdict.mistake), width)
-    lines += textwrap.wrap(f"What to do: {verdict.advice}", width)
+    lines = broken(visible(verdict.mistake), width)
+    lines += broken(f"What to do: {verdict.advice}", width)
     output = [f"| {visible(line.expandtabs(4))}" for line in verdict.output.strip().splitlines()]
     if brief and verdict.name != "start":
         # A worker that tries again and again repeats itself.

@@ -61,16 +61,13 @@ def test_a_letter_is_followed_from_its_broker_and_back(console, driver, tmp_path
         canary = me.site.value("select task_id from rdq.lease")
         silence = f"waiting for its window; no consumer listens on {to}"
 
-        def looks():
-            return [
-                *(me.shell(f"{verb} {canary}") for verb in ("task show", "task why", "dlq show")),
-                me.shell(f"redrive show {run}"),
-                me.page(f"/tasks/{canary}"),
-                me.page(f"/redrives/{run}"),
-            ]
-
-        wait_until(lambda: all(silence in shown for shown in looks()), PATIENCE)
-        for shown in looks():
+        for shown in (
+            *(me.shell(f"{verb} {canary}") for verb in ("task show", "task why", "dlq show")),
+            me.shell(f"redrive show {run}"),
+            me.page(f"/tasks/{canary}"),
+            me.page(f"/redrives/{run}"),
+        ):
+            assert silence in shown
             assert f"ent back to {to}" in shown
             assert "lease ends" not in shown
         for shown in (me.shell("task list q IN_FLIGHT"), me.page("/queues/q?status=IN_FLIGHT")):

@@ -27,7 +27,8 @@ class Driver:
         self.closed_port = closed_port
         self.stop, self.start = server.stop, server.start
         self.server, self.secrets = server, [server.password, "wrong-password"]
-        self.destination = self.stream = f"orders-{uuid4().hex}"
+        # Letters on both sides of the hyphen invite a line break, which no front end may make.
+        self.destination = self.stream = f"orders-eu{uuid4().hex}"
         self.client = redis.Redis.from_url(server.url, protocol=2)
         self.client.response_callbacks.clear()
         self.call = self.client.execute_command

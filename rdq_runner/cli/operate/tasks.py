@@ -1,6 +1,5 @@
 """``rdq-runner task``: shows a task in any state, says why it waits, and cancels tasks."""
 
-import textwrap
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 from shutil import get_terminal_size
@@ -20,6 +19,7 @@ from rdq_runner.cli.options import (
     optional_task_id,
 )
 from rdq_runner.cli.output.results import Output, counted
+from rdq_runner.cli.output.tables import broken
 from rdq_runner.cli.output.times import relative
 from rdq_runner.cli.session import CommandSession, Row
 from rdq_runner.cli.sources import mention_sources, mention_way_back
@@ -216,7 +216,7 @@ def _explanation(task: Row, causes: Sequence[Row], now: datetime) -> str:
     def lines(cause: Row) -> Iterator[str]:
         when, width = cause["until"] and relative(cause["until"], now), get_terminal_size().columns
         for place, text in enumerate(advice(task, cause, when)):
-            yield f"  {text}" if place % 2 else textwrap.fill(text, width)
+            yield from [f"  {text}"] if place % 2 else broken(text, width)
 
     causes = causes or [{"cause": task["status"], "until": None, "detail": {}}]
     return "\n\n".join("\n".join(lines(cause)) for cause in causes)
