@@ -17,6 +17,7 @@ FIXTURES = {"chromium", "hostile_database", "release_of", "start_pooler"}
 PATTERNS = (
     # They need a browser, a proxy, another program, or the newest Python.
     "brokers",
+    "cluster/citus",
     "deploy",
     "docs/test_http.py",
     "docs/test_site.py",
@@ -141,8 +142,8 @@ PATTERNS = (
     "sql/races/test_statistics.py",
     "sql/races/test_strangers.py",
 )
-# The only skip that --no-skips lets pass: Debian has no package of .NET.
-MAY_SKIP = "examples/test_languages.py::*[[]csharp]"
+# The only skips that --no-skips lets pass: Debian has no package of .NET, and none of Citus.
+MAY_SKIP = ("examples/test_languages.py::*[[]csharp]", "cluster/citus/*")
 
 
 def pytest_addoption(parser):
@@ -187,7 +188,8 @@ def pytest_collection_modifyitems(config, items):
 
 def _refuse_skip(report, config):
     is_skip = report.skipped and not hasattr(report, "wasxfail")
-    if is_skip and config.option.no_skips and not fnmatchcase(report.nodeid, f"tests/{MAY_SKIP}"):
+    may_skip = any(fnmatchcase(report.nodeid, f"tests/{pattern}") for pattern in MAY_SKIP)
+    if is_skip and config.option.no_skips and not may_skip:
         report.outcome = "failed"
         report.longrepr = f"{report.longrepr[-1]} (a skip is a failure under --no-skips)"
     return report
