@@ -54,12 +54,14 @@ language plpgsql
 as $$
 declare
   holder uuid;
+  is_lent boolean;
 begin
   loop
     insert into rdq.dedupe (queue, key_hash, task_id)
     values (_hold_key.queue, _hold_key.key_hash, _hold_key.task_id)
-    on conflict do nothing;
-    if found then
+    on conflict do nothing
+    returning (select true from rdq._lenders(_hold_key.queue, _hold_key.key_hash) limit 1) into is_lent;
+    if found and (is_lent is null or not rdq._return_key(queue, key_hash, task_id)) then
       return null;
     end if;
     -- If the holder has ended in the meantime, the key is free, and the next round takes it. A row with the same id and
@@ -89,7 +91,8 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
-  -- A task that has lent its key gets it back, unless it is ending too: then its row is among these, or locked.
+  -- A task that has lent its key gets it back, unless it is ending too: then its row is among these, or locked. Waiting
+  -- would let an open cancel hold up claims. If that cancel rolls back, _return_key() makes up for it.
   with freed as (
     delete from rdq.dedupe d where d.task_id = any (task_ids) returning d.*
   )
@@ -108,6 +111,44 @@ $$;
 
 comment on function rdq._free_keys(uuid[]) is
 'Releases the dedupe keys of these tasks. A key that was borrowed by _borrow_key() goes back to its lender.';
+
+create or replace function rdq._lenders(queue text, key_hash bytea) returns setof rdq.dedupe
+language sql stable
+-- Inlined into its callers. Reads dedupe_pkey, where a lent key follows the key itself.
+as $$
+  select d.*
+  from rdq.dedupe d
+  where d.queue = _lenders.queue collate "C" and d.key_hash > _lenders.key_hash
+    and d.key_hash <= rdq._lent_key(_lenders.key_hash, 'ffffffff-ffff-ffff-ffff-ffffffffffff')
+$$;
+
+comment on function rdq._lenders(text, bytea) is 'Returns the rows of the live tasks that have lent a dedupe key.';
+
+create or replace function rdq._return_key(queue text, key_hash bytea, task_id uuid) returns boolean
+language plpgsql
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  lender uuid;
+begin
+  -- Waits for those who are ending a lender, so that the next statement sees who is left.
+  perform from rdq._lenders(queue, key_hash) l join rdq.dedupe d on d.task_id = l.task_id order by d.task_id for update of d;
+  select l.task_id into lender
+  from rdq._lenders(queue, key_hash) l
+  where (select true from rdq.dedupe b where b.task_id = encode(substring(l.key_hash from 33), 'hex')::uuid) is null
+  limit 1;
+  if not found then
+    return false;
+  end if;
+  delete from rdq.dedupe d where d.task_id = _return_key.task_id;
+  update rdq.dedupe d set key_hash = _return_key.key_hash where d.task_id = lender;
+  return true;
+end
+$$;
+
+comment on function rdq._return_key(text, bytea, uuid) is
+'Passes a key that a task has just taken on to a lender whose borrower has ended. Returns whether there was one.';
 
 create or replace function rdq._bury_doomed(task_id uuid) returns boolean
 language plpgsql

@@ -230,7 +230,10 @@ begin
     begin
       with given as (
         insert into rdq.dedupe (queue, key_hash, task_id)
-        select k.queue, k.key_hash, k.task_id from unnest(batch) with ordinality k order by k.ordinality
+        select k.queue, k.key_hash, k.task_id
+        from unnest(batch) with ordinality k
+        where (select true from rdq._lenders(k.queue, k.key_hash) limit 1) is null
+        order by k.ordinality
         on conflict do nothing
         returning dedupe.task_id
       )
@@ -238,7 +241,7 @@ begin
     exception when lock_not_available or deadlock_detected then
       taken := null;
     end;
-    -- Then, one by one, the keys that another task has, or all if one of them was locked.
+    -- Then, one by one, the keys that another task has or has lent, or all if one of them was locked.
     foreach keyed in array batch loop
       continue when keyed.task_id = any (taken);
       begin
