@@ -14,7 +14,7 @@
  *   if :: a :: b fi     chooses once. If several options are possible, Spin tries them all.
  *   atomic { c -> s }   one step, which waits until c holds. So "waits for a lock" is a condition before the first arrow,
  *                       and SKIP LOCKED is an "if" after it.
- *   d_step { c -> s }   the same, for a step without a choice
+ *   d_step { c -> s }   the same but faster, for Commit and Crash. Spin does not report what is unreached in it.
  *   (c -> a : b)        case when c then a else b end
  *   inline              a macro
  *
@@ -153,8 +153,9 @@ inline bury() { to = DEAD; gives_turn = (LANE > 0); step = (KEYS -> FREE_KEY : C
 #define next_number ((MUTANT == COUNTER_RESET -> counter[t] : attempts[t]) + HISTORY)
 
 inline unlock_rows(k) {
-  if :: ticket_lock[k] == me -> ticket_lock[k] = NOBODY :: else fi;
-  if :: key_lock[k] == me -> key_lock[k] = NOBODY; new_key[k] = 0 :: else fi
+  ticket_lock[k] = (ticket_lock[k] == me -> NOBODY : ticket_lock[k]);
+  new_key[k] = (key_lock[k] == me -> 0 : new_key[k]);
+  key_lock[k] = (key_lock[k] == me -> NOBODY : key_lock[k])
 }
 
 /* Releases all locks. Writes that COMMIT has not applied are gone, and turns that were taken are back. */
@@ -188,7 +189,7 @@ active [3] proctype session() {
   /* ---- Submit ---- */
 
   /* rdq.hand_over, rdq._admit: a second submit of the same id waits, and then changes nothing. */
-  :: d_step { is_idle && !submitted[1] ->
+  :: atomic { is_idle && !submitted[1] ->
        t = (submitted[0] || ticket_lock[0]);
        if
        :: !ticket_lock[t] ->
@@ -198,7 +199,7 @@ active [3] proctype session() {
        fi }
 
   /* rdq._join_by_key: does one more submit with the key find the task that is live? */
-  :: d_step { is_idle && KEYS && !ticket_lock[TWIN] -> t = TWIN; lock_ticket(0); begin(HOLD_KEY) }
+  :: atomic { is_idle && KEYS && !ticket_lock[TWIN] -> t = TWIN; lock_ticket(0); begin(HOLD_KEY) }
 
   /* ---- Claim ---- */
 
@@ -214,7 +215,7 @@ active [3] proctype session() {
   :: atomic { is_idle && turn -> took_turns[me] = 1; if :: turn = 0 :: skip fi; begin(LOCK_GATE) }
 
   /* rdq._lock_gate, rdq._create_gates: skip locked. A claim that does not get the gate leaves a turn. */
-  :: d_step { step == LOCK_GATE ->
+  :: atomic { step == LOCK_GATE ->
        if
        :: !gate_lock -> gate_lock = (MUTANT == NO_GATE -> NOBODY : me); step = ROOM
        :: else -> gives_turn = (MUTANT != BUSY_GATE_DROPS_TURN); step = COMMIT
@@ -233,22 +234,22 @@ active [3] proctype session() {
        fi }
 
   /* rdq._take_of_lane: skip locked. The lane is then full, and needs no turn. rdq.exchange writes the lease. */
-  :: d_step { step == TAKE_TICKET ->
+  :: atomic { step == TAKE_TICKET ->
        if
        :: due[t] && !ticket_lock[t] -> lock_ticket(DUE); to = LEASE; number = next_number; step = COMMIT
        :: else -> t = 0; step = NEXT_TURN
        fi }
 
   /* rdq._next_turn_at: sees locked tickets too. */
-  :: d_step { step == NEXT_TURN -> gives_turn = (due[0] || due[1]); step = COMMIT }
+  :: atomic { step == NEXT_TURN -> gives_turn = (due[0] || due[1]); step = COMMIT }
 
   /* ---- While the handler runs ---- */
 
   /* Time passes: the worker stalls, and will report late. */
-  :: d_step { step == RUN && runs(me) -> expire(); worker[me] = LATE }
+  :: atomic { step == RUN && runs(me) -> expire(); worker[me] = LATE }
 
   /* rdq.heartbeat: skip locked. It renews even a lease that has expired. */
-  :: d_step { step == RUN && worker[me] == LATE && has_my_lease && !ticket_lock[t] ->
+  :: atomic { step == RUN && worker[me] == LATE && has_my_lease && !ticket_lock[t] ->
        expired[t] = 0; worker[me] = HOLDS; check_invariants() }
 
   /* rdq.complete, rdq.fail, rdq.release: wait for the lease, and take it if the token is right. */
@@ -263,7 +264,7 @@ active [3] proctype session() {
        fi }
 
   /* rdq._free_places: the report was stale. */
-  :: d_step { step == FREE_PLACE -> gives_turn = place[me]; step = COMMIT }
+  :: atomic { step == FREE_PLACE -> gives_turn = place[me]; step = COMMIT }
 
   /* rdq._conclude, rdq._schedule: records the attempt, and retries or buries. */
   :: atomic { step == CONCLUDE ->
@@ -280,7 +281,7 @@ active [3] proctype session() {
        if :: expired[0] -> t = 0 :: expired[1] -> t = 1 fi; begin(LOCK_EXPIRED) }
 
   /* rdq._reclaim: skip locked. Takes the token of a lease that is still expired; the mutant goes by the task's id. */
-  :: d_step { step == LOCK_EXPIRED ->
+  :: atomic { step == LOCK_EXPIRED ->
        if
        :: lease[t] && !ticket_lock[t] && (expired[t] || MUTANT == RECLAIM_WITHOUT_TOKEN) -> take_lease(); step = CONCLUDE
        :: else -> become_idle()
@@ -302,7 +303,7 @@ active [3] proctype session() {
   /* ---- Brokers ---- */
 
   /* rdq.sent: waits for the lease, and makes it endless if the token is right. */
-  :: d_step { BROKER && step == RUN && lease[t] && !ticket_lock[t] && (token[t] == me || MUTANT == SENT_WITHOUT_TOKEN) ->
+  :: atomic { BROKER && step == RUN && lease[t] && !ticket_lock[t] && (token[t] == me || MUTANT == SENT_WITHOUT_TOKEN) ->
        lock_ticket(0); confirms = 1; step = COMMIT }
 
   /* rdq.settle ends a sent lease. rdq.take_in, rdq._fail_trips: a message may be back even before it was confirmed. */
@@ -319,7 +320,7 @@ active [3] proctype session() {
   /* ---- Dedupe keys ---- */
 
   /* rdq._hold_key, rdq._blocked_by_key: "on conflict do nothing" waits for whoever inserts or deletes the key. */
-  :: d_step { step == HOLD_KEY && !key_in_doubt(0) && !key_in_doubt(1) && !key_in_doubt(TWIN) ->
+  :: atomic { step == HOLD_KEY && !key_in_doubt(0) && !key_in_doubt(1) && !key_in_doubt(TWIN) ->
        if
        :: seen_key(0) != HELD && seen_key(1) != HELD -> write_key(t, HELD); step = RETURN_KEY
        :: else ->
@@ -330,7 +331,7 @@ active [3] proctype session() {
        fi }
 
   /* rdq._return_key: the key was free, but it belongs to a lender whose borrower has ended. Waits for the lender's row. */
-  :: d_step { step == RETURN_KEY && (!is_owed || may_lock(key_lock[1])) ->
+  :: atomic { step == RETURN_KEY && (!is_owed || may_lock(key_lock[1])) ->
        if
        :: is_owed -> write_key(t, 0); write_key(1, HELD); step = COMMIT
        :: !is_owed && from == DEAD -> step = COMMIT
@@ -340,7 +341,7 @@ active [3] proctype session() {
        fi }
 
   /* rdq._may_borrow_key: a snapshot, no locks. A refusal must not leave two tasks that wait for each other. */
-  :: d_step { step == MAY_BORROW ->
+  :: atomic { step == MAY_BORROW ->
        if
        :: LANE == STRICT && t == 0 && due[1] && MUTANT != KEY_NEVER_LENT -> step = LEND_KEY
        :: else ->
@@ -349,14 +350,14 @@ active [3] proctype session() {
        fi }
 
   /* rdq._borrow_key: waits for the holder's row, which may be gone by then. */
-  :: d_step { step == LEND_KEY && may_lock(key_lock[1]) ->
+  :: atomic { step == LEND_KEY && may_lock(key_lock[1]) ->
        if :: key[1] == HELD -> write_key(1, LENT) :: else fi; step = HOLD_KEY }
 
   /* rdq._free_keys: waits for the task's own row. */
-  :: d_step { step == FREE_KEY && may_lock(key_lock[t]) -> write_key(t, 0); step = (t == 0 && key[1] == LENT -> REPAY_KEY : COMMIT) }
+  :: atomic { step == FREE_KEY && may_lock(key_lock[t]) -> write_key(t, 0); step = (t == 0 && key[1] == LENT -> REPAY_KEY : COMMIT) }
 
   /* rdq._free_keys: skips a lender that is locked, although whoever is ending it may still roll back. */
-  :: d_step { step == REPAY_KEY -> if :: key[1] == LENT && !key_lock[1] -> write_key(1, HELD) :: else fi; step = COMMIT }
+  :: atomic { step == REPAY_KEY -> if :: key[1] == LENT && !key_lock[1] -> write_key(1, HELD) :: else fi; step = COMMIT }
 
   /* ---- The end of a transaction ---- */
 

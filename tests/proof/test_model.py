@@ -74,7 +74,9 @@ def test_every_state_is_explored_and_keeps_the_invariants(
     print(f"{name}: {int(states):,} states")
 
 
-def test_every_statement_is_reached_in_some_configuration(reports: dict[str, str]) -> None:
+def test_every_step_is_reached_in_some_configuration(reports: dict[str, str]) -> None:
+    # Spin does not look into a d_step, so only Commit and Crash may be one.
+    assert SOURCE.count(":: d_step") == 2
     # Configurations differ only in constants, so a statement has the same number in all.
     totals = {re.findall(r"\(\d+ of (\d+) states\)", report)[0] for report in reports.values()}
     assert len(totals) == 1
