@@ -30,4 +30,4 @@ def include_name(name: str | None, type_: str, parent_names: object) -> bool:
 
     Give it to ``context.configure``, or call it from your own function of this name.
     """
-    return not (type_ == "schema" and name in ("rdq", BOOKKEEPING))
+    return not (type_ == "schema" and name in ("rdq", "rdq_citus", BOOKKEEPING))

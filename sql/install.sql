@@ -48,6 +48,7 @@
 --   when a circuit breaker opens and closes            lanes/breaker.sql, _judged()
 --   which dead letters a filter matches                operate/filter.sql, _matches()
 --   what the audit records                             base/audit.sql
+--   how a task commits on Citus, and on which node     cluster/commit.sql, cluster/front.sql
 --   what an upgrade may change, and how it locks       upgrade/begin.sql
 --
 -- Lock order. Whoever moves a task locks its ticket first and its dedupe key afterwards. Leases and dead letters are
@@ -126,6 +127,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir upgrade/reshape.sql
 \ir base/mutex.sql
 \ir base/storable.sql
+\ir cluster/commit.sql
 \ir base/identity.sql
 \ir base/typed.sql
 \ir base/audit.sql

@@ -26,10 +26,14 @@ _YOYO_LOCK_SECONDS = 5.0
 taken for one that a killed process has left behind."""
 
 # Functions may call each other, and the meaning of their strings depends on the second setting.
+# Citus must not copy the records to other nodes, which have their own.
 _SETTINGS: Final = """
 set local check_function_bodies = off;
 set local standard_conforming_strings = on;
 set local client_min_messages = warning;
+set local citus.enable_ddl_propagation = off;
+set local citus.enable_schema_based_sharding = off;
+set local citus.use_citus_managed_tables = off;
 set local application_name = 'rdq-runner migrate'"""
 
 Report = Callable[[str], None]

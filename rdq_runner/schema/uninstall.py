@@ -12,6 +12,18 @@ from rdq_runner.schema.bookkeeping import BOOKKEEPING
 # How long to wait for other sessions that use the schema.
 LOCK_SECONDS = 5.0
 
+# This schema belongs to the whole cluster, so it stays when rdq is removed from one worker.
+_DROP_FROM_CITUS = """
+do $$
+begin
+  if to_regnamespace('rdq_citus') is not null and to_regclass('pg_dist_node') is not null then
+    if citus_is_coordinator() then
+      drop schema rdq_citus cascade;
+    end if;
+  end if;
+end
+$$"""
+
 
 @dataclass(frozen=True)
 class Holdings:
@@ -85,6 +97,7 @@ def _drop(connection: psycopg.Connection) -> None:
         _refuse_dependents(connection)
         connection.execute("drop schema if exists rdq cascade")
         connection.execute(f"drop schema if exists {BOOKKEEPING} cascade".encode())
+        connection.execute(_DROP_FROM_CITUS)
 
 
 def _refuse_dependents(connection: psycopg.Connection) -> None:

@@ -168,12 +168,12 @@ comment on function rdq._require(text, text) is
 create or replace function rdq._notify(channel text, payload text) returns void
 language sql volatile
 -- It is one expression, so that it is inlined.
-return case when pg_notification_queue_usage() < 0.5 then pg_notify(channel, payload) end;
+return case when pg_notification_queue_usage() < 0.5 and not rdq._called_by_citus() then pg_notify(channel, payload) end;
 
 comment on function rdq._notify(text, text) is
 'Sends a notification, unless the server''s notification queue is half full. Any role that can connect can fill that
 queue, and every transaction that notifies fails once it is full. Without notifications, runners find their work
-by polling.';
+by polling. Nor is one sent for another node of Citus, because a transaction that has notified cannot be prepared.';
 
 create or replace function rdq._check_count(argument text, count integer) returns void
 language plpgsql immutable

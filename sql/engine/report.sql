@@ -18,7 +18,7 @@ declare
 begin
   if leases <> '{}' then
     perform rdq._record_successes(leases, clock_timestamp());
-    return true;
+    return rdq._commit_together();
   end if;
   perform rdq._check_claims(array[task_id], array[claim_token]);
   perform rdq._note_late(array[task_id], array[claim_token], array['SUCCEEDED']), rdq._free_places(array[claim_token]);

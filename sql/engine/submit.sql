@@ -41,7 +41,7 @@ declare
 begin
   -- Half of the time of this call is spent on preparing plans and expressions, again in each transaction. So there are
   -- few of them.
-  while rdq._hold_queue(queue) loop
+  while rdq._commit_together() and rdq._hold_queue(queue) loop
     select
       coalesce(hand_over.give_up_at, rdq._default_deadline(greatest(run_at, moment), q.give_up_after)), q.max_payload_bytes,
       q.notify and coalesce(run_at <= moment + interval '1 minute', true) and not b.busy,

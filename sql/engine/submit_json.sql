@@ -65,7 +65,7 @@ declare
   settings rdq.queue;
   parsed record;
 begin
-  perform rdq._require('producer', queue), rdq._hold_queue(queue);
+  perform rdq._require('producer', queue), rdq._commit_together() and rdq._hold_queue(queue);
   settings := rdq._queue(queue);
   if tasks is null or jsonb_typeof(tasks) <> 'array' then
     raise sqlstate 'RD002' using

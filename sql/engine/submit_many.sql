@@ -80,7 +80,7 @@ declare
   settings rdq.queue;
   deadline timestamptz;
 begin
-  perform rdq._require('producer', queue), rdq._hold_queue(queue);
+  perform rdq._require('producer', queue), rdq._commit_together() and rdq._hold_queue(queue);
   settings := rdq._queue(queue);
   perform rdq._check_arrays(handlers, payloads, content_types, options);
   if options is not null or settings.lane_by = 'handler' then

@@ -20,6 +20,17 @@ begin
   perform pg_advisory_xact_lock(hashtextextended('rdq_migrations', 0));
   perform set_config('lock_timeout', case patience when '0' then '5s' else patience end, true);
 
+  if to_regclass('rdq.spread') is not null then
+    raise sqlstate 'RD004' using
+      message = 'this is the front of a cluster, whose tasks are on its nodes',
+      hint = 'Upgrade the nodes and the front with: rdq-runner cluster install';
+  end if;
+  -- Citus must neither copy nor distribute what is installed here. finish.sql restores the settings of the transaction.
+  perform set_config('rdq.citus_before', coalesce(jsonb_object_agg(s.name, current_setting(s.name)), '{}')::text, true)
+  from unnest('{citus.enable_ddl_propagation,citus.enable_schema_based_sharding,citus.use_citus_managed_tables}'::text[]) s (name)
+  where current_setting('citus.version', true) is not null;
+  perform set_config(s.name, 'off', true) from jsonb_object_keys(current_setting('rdq.citus_before')::jsonb) s (name);
+
   -- New objects must have the owner of the old ones, whose functions could not use them otherwise.
   perform set_config('role', pg_get_userbyid(c.relowner), true)
   from pg_class c

@@ -59,6 +59,7 @@ as $$
     union all select * from rdq._doctor_access() where v.patterns is null or '%' = any (v.patterns)
     union all select * from rdq._doctor_readers() where v.patterns is null or '%' = any (v.patterns)
     union all select * from rdq._doctor_settings()
+    union all select * from rdq._doctor_citus()
     union all select * from rdq._doctor_locks()
     union all select * from rdq._doctor_notices(pg_notification_queue_usage()) where not pg_is_in_recovery()
     union all select * from rdq._doctor_sessions(sessions)

@@ -1,0 +1,135 @@
+-- Commit on Citus: a submit or a completion commits together with the application's distributed writes, or is refused.
+--
+-- If a transaction has written to one other node, Citus commits there first and here afterwards, without two-phase
+-- commit: it does not count writes to plain tables, such as ours. A crash in between would keep the application's row and
+-- lose its task. Citus does use two-phase commit after any INSERT ... SELECT that passes through this node, even one of no
+-- rows, which opens no connection and writes nothing. The empty distributed table rdq_citus.anchor is there for that.
+--
+-- Citus knows the schema rdq_citus, and must not know the schema rdq: it would copy it over that of the other nodes, and
+-- drop theirs with it. So every installation switches the propagation of DDL off; see upgrade/begin.sql.
+--
+-- The pragmas are for plpgsql_check, which runs without Citus and so does not find its tables.
+
+create or replace function rdq._citus_is_loaded() returns boolean
+language sql immutable
+-- Only a restart loads Citus. So the planner folds this, and without Citus no trace of this file is left in a plan.
+return pg_catalog.current_setting('citus.version', true) is not null;
+
+comment on function rdq._citus_is_loaded() is 'Tells whether the server has loaded the library of Citus.';
+
+create or replace function rdq._called_by_citus() returns boolean
+language sql stable
+return rdq._citus_is_loaded() and pg_catalog.starts_with(pg_catalog.current_setting('application_name'), 'citus_internal');
+
+comment on function rdq._called_by_citus() is 'Tells whether this session does a part of the transaction of another node.';
+
+create or replace function rdq._has_anchor() returns boolean
+language plpgsql stable
+as $$
+begin
+  perform 'pragma:disable:check';
+  return exists (select from pg_dist_partition p where p.logicalrelid = to_regclass('rdq_citus.anchor'));
+end
+$$;
+
+comment on function rdq._has_anchor() is 'Tells whether two-phase commit can be forced. It needs the extension citus.';
+
+create or replace function rdq._anchor_advice() returns text
+language sql immutable
+return 'rdq-runner migrate --reload  # on the coordinator; if rdq runs on the workers: rdq-runner cluster install';
+
+comment on function rdq._anchor_advice() is 'Returns the command that creates a missing anchor.';
+
+create or replace function rdq._force_two_phase_commit() returns boolean
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  perform 'pragma:disable:check';
+  if to_regclass('pg_catalog.pg_dist_partition') is null then
+    return true;
+  elsif rdq._called_by_citus() then
+    if current_setting('rdq.routed', true) is distinct from 'on' then
+      raise sqlstate 'RD004' using
+        message = 'Citus has pushed this call of rdq down to the node of a shard, which may not own the queue',
+        hint = 'Call rdq on the coordinator. Read distributed tables in a materialized CTE, and do not call it in their triggers.';
+    end if;
+  elsif rdq._has_anchor() then
+    insert into rdq_citus.anchor select generate_series(1, 0);
+  elsif exists (select from pg_dist_partition) and exists (select from pg_dist_node n where n.groupid <> 0) then
+    raise sqlstate 'RD004' using
+      message = 'rdq is not set up for Citus: a crash could commit distributed writes without this call',
+      hint = 'Run once: ' || rdq._anchor_advice();
+  end if;
+  return true;
+end
+$$;
+
+comment on function rdq._force_two_phase_commit() is
+'Makes Citus commit this transaction in two phases. Refuses (RD004) if it cannot, and a call that bypasses the front.';
+
+create or replace function rdq._commit_together() returns boolean
+language sql volatile
+-- Inlined, and then the constant true on a plain PostgreSQL.
+return not rdq._citus_is_loaded() or rdq._force_two_phase_commit();
+
+comment on function rdq._commit_together() is
+'Returns true once it is certain that the transaction commits on all nodes or on none.';
+
+create or replace function rdq._set_up_citus() returns void
+language plpgsql
+as $$
+declare
+  propagation constant text := current_setting('citus.enable_ddl_propagation', true);
+begin
+  perform 'pragma:disable:check';
+  if to_regclass('pg_catalog.pg_dist_partition') is null then
+    return;
+  end if;
+  perform set_config('citus.enable_ddl_propagation', 'on', true);
+  -- Without workers, Citus would place the shard on "localhost", and then refuse to add any.
+  if citus_is_coordinator() and not rdq._has_anchor() and exists (select from pg_dist_node n where n.groupid <> 0 and n.isactive) then
+    create schema if not exists rdq_citus;
+    create table if not exists rdq_citus.anchor (id integer primary key check (false));
+    perform create_distributed_table('rdq_citus.anchor', 'id', colocate_with => 'none', shard_count => 1);
+  end if;
+  -- Citus has copied functions of 0.2.0 to the workers, some with EXECUTE for PUBLIC. Objects of the application may
+  -- depend on the copies, so they stay. But they are closed, and Citus forgets them, so that it makes no more.
+  if citus_is_coordinator() and to_regclass('rdq.task') is not null and exists (
+    select from pg_dist_object o where (pg_identify_object(o.classid, o.objid, o.objsubid)).schema = 'rdq'
+  ) then
+    revoke all on all functions in schema rdq from public;
+    -- The first one has also copied the new functions that the old ones call.
+    revoke all on all functions in schema rdq from public;
+    -- Older versions of Citus can only forget what has been dropped.
+    if to_regprocedure('citus_unmark_object_distributed(oid, oid, integer, boolean)') is not null then
+      perform citus_unmark_object_distributed(o.classid, o.objid, o.objsubid, false)
+      from pg_dist_object o
+      where (pg_identify_object(o.classid, o.objid, o.objsubid)).schema = 'rdq';
+    end if;
+  end if;
+  perform set_config('citus.enable_ddl_propagation', propagation, true);
+end
+$$;
+
+comment on function rdq._set_up_citus() is
+'On a coordinator: creates the anchor if there are workers, and closes the copies that Citus has made of 0.2.0.';
+
+create or replace function rdq._doctor_citus()
+returns table (severity text, subject text, finding text, advice text)
+language plpgsql stable
+as $$
+begin
+  perform 'pragma:disable:check';
+  if to_regclass('pg_catalog.pg_dist_partition') is not null then
+    return query
+    select
+      case when exists (select from pg_dist_partition) then 'error' else 'warning' end, 'database',
+      'rdq is not set up for Citus: once there is a distributed table, submits and transactional completions are refused',
+      rdq._anchor_advice()
+    where not rdq._has_anchor() and exists (select from pg_dist_node n where n.groupid <> 0);
+  end if;
+end
+$$;
+
+comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq cannot force two-phase commit.';
