@@ -1,0 +1,1 @@
+"""Runs real clients under real faults, and records a history for proof/checker."""
