@@ -174,7 +174,8 @@ def connected(
     :param needs: the capability to suggest if the role lacks a privilege.
     """
     try:
-        session = CommandSession(partial(_connect, dsn), actor=actor, show_sql=show_sql)
+        connect = partial(_connect, dsn, only_submits=needs == "producer")
+        session = CommandSession(connect, actor=actor, show_sql=show_sql)
         with contextlib.closing(session):
             yield session
     except SchemaError as error:
@@ -189,10 +190,10 @@ def connected(
         raise explained(error) from error
 
 
-def _connect(dsn: str) -> psycopg.Connection[Any]:
+def _connect(dsn: str, *, only_submits: bool = False) -> psycopg.Connection[Any]:
     connection = conninfo.connect(dsn)
     try:
-        check_schema(Functions(connection))
+        check_schema(Functions(connection), only_submits=only_submits)
     except BaseException:
         connection.close()
         raise

@@ -149,6 +149,11 @@ class Functions:
         [(version,)] = self._rows("select rdq.version()")
         return str(version)
 
+    def is_front(self) -> bool:
+        """Whether this is the coordinator of a Citus cluster whose tasks are on the workers."""
+        [(found,)] = self._rows("select to_regclass('rdq.spread') is not null")
+        return bool(found)
+
     def claim(
         self,
         queues: Sequence[str] | None,

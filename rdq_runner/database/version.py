@@ -21,15 +21,21 @@ class SchemaError(Exception):
     """
 
 
-def check_schema(rdq: Functions) -> None:
+def check_schema(rdq: Functions, *, only_submits: bool = False) -> None:
     """Check that rdq is installed, in the version of this package or a newer one.
 
+    :param only_submits: the front of a cluster will do.
     :raises SchemaError: it is not.
     """
     try:
         version = rdq.version()
     except (psycopg.errors.InvalidSchemaName, psycopg.errors.UndefinedFunction) as error:
         raise SchemaError("there is no rdq in this database: run rdq-runner migrate") from error
+    if not only_submits and rdq.is_front():
+        raise SchemaError(
+            "this is the front of a cluster, which only takes submits: use --all-nodes, or connect"
+            " to a node"
+        )
     require_schema(version)
 
 

@@ -1,0 +1,1 @@
+"""Several servers, each with a whole rdq: the workers of Citus, or plain PostgreSQL servers."""

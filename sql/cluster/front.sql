@@ -1,0 +1,220 @@
+-- Front: the schema rdq of a Citus coordinator whose workers each run a whole rdq. It stores no task.
+--
+-- It has the functions of producers, with their signatures, and sends each call to the node that owns its routing key.
+-- The key is the name of the queue, so all rules of a queue hold as on one server. For a queue in rdq.spread it is the
+-- queue and the lane. All of this runs with the caller's rights, and the node checks them; so PUBLIC may call it.
+--
+-- Every submit first reads rdq.spread, and so holds a lock on it until it has committed on the nodes too. Whoever changes
+-- where a key belongs locks that table: Citus itself does not wait for delegated calls when it moves a shard.
+--
+-- The forms of submit that only call these functions are copied from a node, by rdq_runner/cluster/install.py.
+
+create table if not exists rdq.spread (queue text collate "C" primary key);
+
+comment on table rdq.spread is 'The queues whose tasks are placed by lane.';
+
+create or replace function rdq._key(queue text, lane text, handler text) returns text
+language sql stable
+-- A task without a lane goes by its handler, which is its lane if the queue's lane_by says so.
+return concat(queue, (select concat('/', coalesce(lane, handler)) from rdq.spread s where s.queue = _key.queue collate "C"));
+
+comment on function rdq._key(text, text, text) is 'Returns the routing key of a task.';
+
+create or replace function rdq.node_of(queue text, lane text default null, handler text default null) returns text
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+  select n.nodename || ':' || n.nodeport
+  from pg_dist_node n
+  where n.groupid = (select rdq_citus.group_of(rdq._key(queue, lane, handler))) and n.noderole = 'primary'
+$$;
+
+comment on function rdq.node_of(text, text, text) is
+'Returns the node, as `host:port`, to which a task with this queue, lane and handler is submitted.';
+
+create or replace function rdq._send(
+  key text,
+  form text,
+  queue text,
+  handlers text[] default null,
+  payloads bytea[] default null,
+  content_types text[] default null,
+  options jsonb[] default null,
+  tasks text default null
+) returns jsonb
+language plpgsql
+set search_path = pg_catalog, pg_temp
+-- Citus delegates only a call whose arguments are constants, and writes them into a statement as strings.
+set plan_cache_mode = force_custom_plan
+set standard_conforming_strings = on
+set citus.function_opens_transaction_block = on
+as $$
+declare
+  answer jsonb;
+begin
+  perform rdq._force_two_phase_commit();
+  -- Only this form of a statement is delegated. Citus takes it for a write only inside another statement, which is why
+  -- the public functions are in SQL.
+  select * into answer from rdq_citus.deliver(key, form, queue, handlers, payloads, content_types, options, tasks);
+  return answer;
+end
+$$;
+
+comment on function rdq._send(text, text, text, text[], bytea[], text[], jsonb[], text) is
+'Has Citus call rdq_citus.deliver() on the node of the key, as a part of this transaction.';
+
+create or replace function rdq._keys(queue text, handlers text[], payloads bytea[], content_types text[], options jsonb[], tasks text)
+returns text[]
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  if tasks is not null then
+    return array(select rdq._key(queue, t ->> 'lane', t ->> 'handler') from jsonb_array_elements(tasks::jsonb) t);
+  elsif cardinality(handlers) = all (array[
+    cardinality(payloads), cardinality(coalesce(content_types, handlers)), coalesce(cardinality(options), cardinality(handlers))
+  ]) then
+    return array(select rdq._key(queue, t.option ->> 'lane', t.handler) from unnest(handlers, options) t (handler, option));
+  end if;
+  return null;
+exception when data_exception then
+  return null;
+end
+$$;
+
+comment on function rdq._keys(text, text[], bytea[], text[], jsonb[], text) is
+'Returns the routing key of each task of a batch; null if the batch is malformed, so that a node will refuse it.';
+
+create or replace function rdq._send_many(
+  form text,
+  queue text,
+  handlers text[] default null,
+  payloads bytea[] default null,
+  content_types text[] default null,
+  options jsonb[] default null,
+  tasks text default null
+) returns jsonb
+language plpgsql
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  keys text[];
+  part record;
+  places bigint[];
+  answers jsonb := '[]';
+  complaint text;
+  advice text;
+begin
+  if exists (select from rdq.spread s where s.queue = _send_many.queue collate "C") then
+    keys := rdq._keys(queue, handlers, payloads, content_types, options, tasks);
+  end if;
+  if coalesce(keys, '{}') = '{}' then
+    return rdq._send(rdq._key(queue, null, null), form, queue, handlers, payloads, content_types, options, tasks);
+  end if;
+  -- One call for each node, always in the same order, so that two batches do not deadlock across nodes.
+  for part in
+    select
+      min(t.key) as key, array_agg(t.place order by t.place) as places,
+      array_agg(t.handler order by t.place) as handlers, array_agg(t.payload order by t.place) as payloads,
+      array_agg(t.content_type order by t.place) as content_types,
+      array_agg(t.option order by t.place) filter (where options is not null) as options,
+      json_agg(t.task order by t.place) filter (where tasks is not null)::text as tasks
+    from rows from (
+      unnest(keys), unnest(handlers), unnest(payloads), unnest(content_types), unnest(options), json_array_elements(tasks::json)
+    ) with ordinality as t (key, handler, payload, content_type, option, task, place)
+    group by rdq_citus.group_of(t.key)
+    order by rdq_citus.group_of(t.key)
+  loop
+    begin
+      answers := answers || rdq._send(part.key, form, queue, part.handlers, part.payloads, part.content_types, part.options, part.tasks);
+      places := places || part.places;
+    exception when others then
+      -- The node has counted the tasks of its part.
+      get stacked diagnostics complaint = message_text, advice = pg_exception_hint;
+      if complaint not like 'tasks[%' then
+        raise;
+      end if;
+      raise using errcode = sqlstate, hint = advice, message = regexp_replace(
+        complaint, '[0-9]+', (part.places[substring(complaint from '[0-9]+')::integer + 1] - 1)::text
+      );
+    end;
+  end loop;
+  return (select jsonb_agg(a.answer order by a.place) from rows from (jsonb_array_elements(answers), unnest(places)) a (answer, place));
+end
+$$;
+
+comment on function rdq._send_many(text, text, text[], bytea[], text[], jsonb[], text) is
+'Sends a batch to its node, or the parts of a spread one to theirs. Returns the answers in the order of the tasks.';
+
+create or replace function rdq.hand_over(
+  queue text,
+  handler text,
+  payload bytea,
+  headers jsonb default null,
+  run_at timestamptz default null,
+  give_up_at timestamptz default null,
+  max_attempts integer default null,
+  dedupe_key text default null,
+  handler_version text default null,
+  error jsonb default null,
+  inout task_id uuid default null,
+  content_type text default null,
+  lane text default null,
+  out outcome text
+)
+language sql
+set search_path = pg_catalog, pg_temp
+begin atomic
+  select a.task_id, a.outcome
+  from jsonb_to_recordset(rdq._send(
+    rdq._key(queue, lane, handler), 'one', queue, array[handler], array[payload], array[content_type],
+    array[jsonb_build_object(
+      'headers', headers::text, 'run_at', run_at, 'give_up_at', give_up_at, 'max_attempts', max_attempts, 'dedupe_key', dedupe_key,
+      'handler_version', handler_version, 'error', error::text, 'task_id', hand_over.task_id, 'lane', lane
+    )]
+  )) as a (task_id uuid, outcome text);
+end;
+
+create or replace function rdq.hand_over_many(
+  queue text,
+  handlers text[],
+  payloads bytea[],
+  content_types text[] default null,
+  options jsonb[] default null
+) returns table (task_id uuid, outcome text)
+language sql
+set search_path = pg_catalog, pg_temp
+as $$
+  select * from jsonb_to_recordset(rdq._send_many('arrays', queue, handlers, payloads, content_types, options)) as a (task_id uuid, outcome text)
+$$;
+
+create or replace function rdq.submit_many(queue text, tasks text) returns setof uuid
+language sql
+set search_path = pg_catalog, pg_temp
+as $$
+  select * from jsonb_to_recordset(rdq._send_many('json', queue, tasks => tasks)) as a (task_id uuid)
+$$;
+
+create or replace function rdq.submit_many(queue text, tasks jsonb) returns setof uuid
+language sql
+set search_path = pg_catalog, pg_temp
+as $$
+  select * from rdq.submit_many(queue, tasks::text)
+$$;
+
+create or replace function rdq.max_payload_bytes(queue text) returns integer
+language sql
+set search_path = pg_catalog, pg_temp
+return rdq._send(rdq._key(queue, null, null), 'limit', queue)::integer;
+
+create or replace function rdq._refuse_front() returns void
+language plpgsql
+as $$
+begin
+  raise sqlstate 'RD004' using
+    message = 'this is the front of a cluster, which only takes submits: the tasks are on its nodes',
+    hint = 'Connect to a node, or give rdq-runner the option --all-nodes.';
+end
+$$;
+
+comment on function rdq._refuse_front() is 'Refuses (RD004) a call that only a node can answer.';
