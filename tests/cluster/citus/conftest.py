@@ -4,6 +4,7 @@ from uuid import uuid4
 
 import pytest
 
+from rdq_runner.cluster.install import install
 from tools import citus as private
 
 
@@ -12,7 +13,9 @@ def citus_servers():
     folder = private.binaries()
     if folder is None:
         pytest.skip(f"{private.VARIABLE} does not name the programs of a PostgreSQL with Citus")
-    with private.servers(folder) as servers:
+    # A session that sets synchronous_commit stops in its commit, right after that is on disk.
+    stalling = {"synchronous_standby_names": "nobody", "synchronous_commit": "local"}
+    with private.servers(folder, stalling) as servers:
         yield servers
 
 
@@ -30,3 +33,10 @@ def citus(before_citus):
     """A coordinator and two workers, without rdq."""
     before_citus.join()
     return before_citus
+
+
+@pytest.fixture
+def front(citus):
+    """The same after ``rdq-runner cluster install``."""
+    install(citus.dsn)
+    return citus
