@@ -1,1 +1,1 @@
-"""The conformance suite for workers: puts any worker process through trouble, and judges it."""
+"""The conformance suites: one judges any worker process, the other any PostgreSQL."""

@@ -1,4 +1,4 @@
-"""The scratch database of a run, and all SQL that the suite sends to it."""
+"""The scratch database of a run, and all SQL that the suite for workers sends to it."""
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -48,13 +48,30 @@ create trigger refuse before insert on rdq.attempt
 for each row when (strpos(new.message, {}) > 0) execute function certify.refuse();
 """).format(REFUSED_ONCE)
 
+_SCHEMAS: Final = "rdq_certify, rdq, rdq_migrations"
+# Managed servers put extensions into every database.
+_CONTENTS: Final = """
+    select 'the schema ' || nspname from pg_namespace
+    where nspname in ('rdq_certify', 'rdq', 'rdq_migrations')
+    union all
+    select 'the table ' || c.oid::regclass from pg_class c
+    where c.relkind in ('r', 'p') and c.relpersistence <> 't'
+      and c.relnamespace not in ('pg_catalog'::regnamespace, 'information_schema'::regnamespace)
+      and not exists (
+        select from pg_depend d
+        where d.classid = 'pg_class'::regclass and d.objid = c.oid and d.deptype = 'e'
+      )
+"""
+
+
+class Unusable(psycopg.OperationalError):
+    """The database cannot be reached, or is not ours to write to."""
+
 
 @contextmanager
-def scratch_database(dsn: str) -> Iterator[str]:
-    """Create a database with rdq on the server that `dsn` names, yield its DSN, and drop it."""
-    # --help need not import yoyo.
-    from rdq_runner.schema.migrate import migrate
-    from rdq_runner.testing.databases import drop_database
+def empty_database(dsn: str) -> Iterator[str]:
+    """Create a database on the server that `dsn` names, yield its DSN, and drop it."""
+    from rdq_runner.testing.databases import drop_database  # --help need not import yoyo
 
     name = f"rdq_certify_{uuid4().hex[:12]}"
     create = SQL("create database {} template template0 encoding 'UTF8' locale 'C'")
@@ -62,12 +79,58 @@ def scratch_database(dsn: str) -> Iterator[str]:
         server.execute(create.format(Identifier(name)))
     try:
         scratch = make_conninfo(dsn, dbname=name)
+        try:
+            with conninfo.connect(scratch) as connection:
+                [(reached,)] = connection.execute("select current_database()")
+        except psycopg.OperationalError as error:
+            raise Unusable(f"the scratch database cannot be reached: {error}") from error
+        if reached != name:  # a pooler may send every name to one database
+            raise Unusable(f"connections to the scratch database arrive in {reached}")
+        yield scratch
+    finally:
+        drop_database(dsn, name)
+
+
+@contextmanager
+def borrowed_database(dsn: str) -> Iterator[str]:
+    """Yield the DSN of a database that is empty, and drop our schemas from it afterwards."""
+    with conninfo.connect(dsn) as connection:
+        contents = [what for (what,) in connection.execute(_CONTENTS)]
+        if "the schema rdq_certify" in contents:
+            raise Unusable(
+                "another run is using this database, or was killed. If it has ended and nobody"
+                f" uses rdq here, run: drop schema if exists {_SCHEMAS} cascade;"
+            )
+        if contents:
+            raise Unusable(f"the database is not empty: it has {contents[0]}")
+        # Only one of two runs can create it.
+        connection.execute("create schema rdq_certify")
+    try:
+        yield dsn
+    finally:
+        with conninfo.connect(dsn) as connection:
+            connection.execute(f"drop schema if exists {_SCHEMAS} cascade".encode())
+
+
+def other_scratch_databases(dsn: str) -> list[str]:
+    """Name the databases of runs that are under way or were killed. They look the same."""
+    query = (
+        "select datname from pg_database where datname ~ '^rdq_certify_[0-9a-f]{12}$' order by 1"
+    )
+    with conninfo.connect(dsn) as server:
+        return [name for (name,) in server.execute(query)]
+
+
+@contextmanager
+def scratch_database(dsn: str) -> Iterator[str]:
+    """Yield the DSN of an `empty_database` that has got rdq, with the instruments for workers."""
+    from rdq_runner.schema.migrate import migrate  # --help need not import yoyo
+
+    with empty_database(dsn) as scratch:
         migrate(scratch)
         with conninfo.connect(scratch) as connection:
             connection.execute(_INSTRUMENTS)
         yield scratch
-    finally:
-        drop_database(dsn, name)
 
 
 @contextmanager

@@ -29,13 +29,21 @@ _CONTRACT: Final = (
 
 @dataclass(frozen=True)
 class Verdict:
-    """The result of a scenario. The worker has passed if `mistake` is empty."""
+    """The result of a scenario or check. It has passed if `mistake` is empty."""
 
     name: str
     rule: str
     mistake: str = ""
     advice: str = ""
     output: str = ""
+    is_tolerable: bool = False
+
+    @property
+    def status(self) -> str:
+        """``ok``, ``degraded`` or ``failed``."""
+        if not self.mistake:
+            return "ok"
+        return "degraded" if self.is_tolerable else "failed"
 
 
 async def certify(

@@ -1,4 +1,4 @@
-"""``rdq-runner certify-worker``: runs the conformance suite on a worker, and shows its verdicts."""
+"""``rdq-runner certify`` and ``certify-worker``: run a conformance suite, and show its verdicts."""
 
 import asyncio
 import shutil
@@ -11,12 +11,15 @@ from typing import Final
 import click
 import psycopg
 
+from rdq_runner.certify import postgres
 from rdq_runner.certify.extended import EXTENDED
 from rdq_runner.certify.over_http import HTTP_SCENARIOS
 from rdq_runner.certify.scenarios import SCENARIOS
+from rdq_runner.certify.scratch import Unusable, other_scratch_databases
 from rdq_runner.certify.suite import Verdict, certify
 from rdq_runner.cli.configuration.options import connection_options
-from rdq_runner.cli.exits import Exit, refusal
+from rdq_runner.cli.exits import CommandError, Exit, refusal
+from rdq_runner.cli.output.json_text import json_text
 from rdq_runner.cli.output.tables import broken
 from rdq_runner.cli.typed import Seconds
 from rdq_runner.database import conninfo
@@ -25,6 +28,74 @@ from rdq_runner.text.terminal import visible
 _INDENT: Final = " " * 6
 _WIDTH: Final = 80
 _OUTPUT_LINES: Final = 4
+_MARKS: Final = {"ok": ("ok  ", "green"), "degraded": ("warn", "yellow"), "failed": ("FAIL", "red")}
+
+
+@click.command("certify")
+@click.option(
+    "--in-place",
+    is_flag=True,
+    help="Use the given database, which must be empty, instead of creating one.",
+)
+@click.option(
+    "--timeout",
+    type=Seconds(min=1, max=3600),
+    default=20.0,
+    show_default=True,
+    help="Seconds after which a check has failed.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+@connection_options
+def certify_postgres(dsn: str, in_place: bool, timeout: float, as_json: bool) -> None:
+    """Test whether rdq's guarantees hold on a PostgreSQL.
+
+    It checks the features that rdq relies on, and then its promises, with concurrent connections
+    and a client that is killed. It works in a scratch database, which it creates on the given
+    server and drops at the end.
+
+    The exit status is 0 if nothing has failed, even if something is degraded; 8 if a check has
+    failed; and 1 if the checks could not begin, or their database could not be removed.
+
+    \b
+    Example:
+      rdq-runner certify --dsn postgresql://owner@db.example/shop
+    """
+
+    def show(verdict: Verdict) -> None:
+        if not as_json:
+            _show(verdict, brief=True)
+
+    try:
+        for name in (leftovers := other_scratch_databases(dsn)):
+            note = (
+                f"Another run is under way, or was killed. If it has ended: drop database {name};"
+            )
+            click.echo(note, err=True)
+        run = postgres.certify(conninfo.current(dsn), timeout, show, in_place=in_place)
+        verdicts = asyncio.run(_until_signal(run))
+    except asyncio.CancelledError:
+        sys.exit(Exit.INTERRUPTED)
+    except (Unusable, psycopg.errors.InsufficientPrivilege) as error:
+        hint = "Without CREATEDB, or behind a pooler, name an empty database and add --in-place."
+        if in_place:
+            hint = "--in-place needs an empty database in which the role may create schemas."
+        raise CommandError(str(error), hint=hint) from error
+    except (psycopg.Error, OSError) as error:
+        raise refusal(error) from error
+    ok, degraded, failed = (sum(v.status == status for v in verdicts) for status in _MARKS)
+    if as_json:
+        checks = [
+            {"name": v.name, "rule": v.rule, "status": v.status}
+            | {"finding": v.mistake or None, "advice": v.advice or None}
+            for v in verdicts
+        ]
+        result = {"certified": not failed, "checks": checks, "leftovers": leftovers}
+        click.echo(json_text(result, indent=2))
+    else:
+        outcome = "Not certified" if failed else "Certified"
+        click.echo(f"\n{outcome}: {ok} ok, {degraded} degraded, {failed} failed.")
+    if failed:
+        sys.exit(Exit.FOUND)
 
 
 @click.command("certify-worker", context_settings={"allow_interspersed_args": False})
@@ -111,13 +182,16 @@ async def _until_signal(run: Awaitable[list[Verdict]]) -> list[Verdict]:
 
 
 def _show(verdict: Verdict, *, brief: bool) -> None:
-    mark = click.style("FAIL", fg="red") if verdict.mistake else click.style("ok  ", fg="green")
-    click.echo(f"{mark}  {verdict.name:<16} {verdict.rule}")
+    mark, color = _MARKS[verdict.status]
+    click.echo(f"{click.style(mark, fg=color)}  {verdict.name:<16} {verdict.rule}")
     if not verdict.mistake:
         return
     width = _WIDTH - len(_INDENT)
-    lines = broken(visible(verdict.mistake), width)
-    lines += broken(f"What to do: {verdict.advice}", width)
+    # The doctor's findings and statements each have a line of their own.
+    texts = verdict.mistake.splitlines() if verdict.is_tolerable else [verdict.mistake]
+    if verdict.advice:
+        texts += f"What to do: {verdict.advice}".splitlines()
+    lines = [line for text in texts for line in broken(visible(text), width)]
     output = [f"| {visible(line.expandtabs(4))}" for line in verdict.output.strip().splitlines()]
     if brief and verdict.name != "start":
         # A worker that tries again and again repeats itself.

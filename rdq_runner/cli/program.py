@@ -20,6 +20,7 @@ COMMANDS = OnDemand(
     migrate="rdq_runner.cli.schema:migrate",
     apply="rdq_runner.cli.configuration.apply:apply",
     doctor="rdq_runner.cli.doctor.command:doctor",
+    certify="rdq_runner.cli.certify:certify_postgres",
     queue="rdq_runner.cli.operate.queues:queue",
     lane="rdq_runner.cli.operate.lanes:lane",
     retries="rdq_runner.cli.operate.retries:retries",

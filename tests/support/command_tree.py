@@ -31,6 +31,7 @@ RUNNING = (
     "apply",
     "doctor",
     "uninstall",
+    "certify",
     "certify-worker",
 )
 OURS = {

@@ -121,6 +121,7 @@ COMMANDS = """
     token revoke <id>
     audit --limit 1000
     doctor
+    certify
 """
 # They run before the commands. What is JSON in other views is printed by a command.
 QUERIES = """
