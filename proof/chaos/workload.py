@@ -1,0 +1,125 @@
+"""The queues, their producers and an operator, who record each call that changes a task."""
+
+import json
+import time
+from random import Random
+from threading import Event
+from typing import Final
+from uuid import UUID
+
+import psycopg
+
+from proof.chaos.client import UNKNOWN, Client, record
+from proof.chaos.system import Plan
+
+LEASE_SECONDS: Final = 2
+PRODUCERS: Final = 2
+RECORDED: Final = "recorded"
+"""Only the SQL worker serves this queue, so all calls about its tasks are in the history."""
+QUEUES: Final[dict[str, dict[str, object]]] = {
+    "plain": {},
+    "keyed": {},
+    "limited": {"lane_max_running": 2},
+    "strict": {"lane_order": "strict", "lane_max_running": 1},
+    RECORDED: {},
+}
+SHARES: Final = {"plain": 0.8, "keyed": 0.06, "limited": 0.1, "strict": 0.04}
+SCRIPTS: Final = {"": 93, "t": 4, "p": 2, "ttt": 0.7, "tptp": 0.3}
+_SOME_DEAD: Final = """
+    (select task_id::text from rdq.dead where queue = 'strict' limit 50)
+    union all (select task_id::text from rdq.dead where queue <> 'strict' and %s limit 2)"""
+_SOME_LIVE: Final = """
+    (select task_id::text from rdq.lease order by claim_token limit 1)
+    union all (select task_id::text from rdq.due limit 1)"""
+
+
+class Workload:
+    def __init__(self, plan: Plan) -> None:
+        self._plan = plan
+        self._file = plan.folder / "history/workload.jsonl"
+        self._backlog = 0
+        self.submitted = [0] * PRODUCERS
+        self.draining = Event()
+        """Ends the producers. The operator then only unblocks the strict lanes."""
+        self.ended = Event()
+
+    def create_queues(self, db: psycopg.Connection) -> None:
+        for queue, own in QUEUES.items():
+            settings = {"lease": f"{LEASE_SECONDS} s", "max_attempts": 3, "backoff_base": "50 ms"}
+            db.execute("select rdq.create_queue(%s, %s)", [queue, json.dumps(settings | own)])
+            rules = {"limit": own.get("lane_max_running"), "strict": "lane_order" in own}
+            lease = LEASE_SECONDS * 1_000_000
+            record(self._file, {"op": "queue", "queue": queue, "lease": lease, **rules})
+
+    def produce(self, client: Client, number: int) -> None:
+        random, rate = Random(f"{self._plan.seed} producer {number}"), self._plan.rate
+        period, due = min(1, 500 / rate), time.monotonic()
+        sizes = {q: max(3, round(rate * period * s / PRODUCERS)) for q, s in SHARES.items()}
+        while not self.draining.wait(due - time.monotonic()):
+            due = max(due + period, time.monotonic() - period)
+            if self._backlog < 10 * rate:
+                for queue, size in (sizes | {RECORDED: 2}).items():
+                    tasks = [self._task(random, queue) for _ in range(size)]
+                    self.submitted[number] += self._submit(client, queue, tasks)
+
+    def operate(self, client: Client) -> None:
+        random = Random(f"{self._plan.seed} operator")
+        while not self.ended.wait(0.5):
+            meddles = not self.draining.is_set() and random.random() < 0.4
+            if backlog := client.call("select count(*) from rdq.due").rows:
+                self._backlog = backlog[0][0]
+            for (task,) in client.call(_SOME_DEAD, meddles).rows or []:
+                self._change(client, "redrive", task)
+            if meddles:
+                for (task,) in client.call(_SOME_LIVE).rows or []:
+                    for op in random.choices(["cancel", "redrive"], k=2):
+                        self._change(client, op, task)
+            if meddles and random.random() < 0.3:
+                queue = random.choice(list(SHARES))
+                call = client.call("select from rdq.redrive_where(%s, halt_at => null)", queue)
+                answer = UNKNOWN if call.rows is None else "yes"
+                record(self._file, {"op": "bulk", "queue": queue, "answer": answer, **call.times})
+
+    def _task(self, random: Random, queue: str) -> dict[str, str]:
+        outlasts_lease = random.random() < (0.08 if queue == RECORDED else 0.002)
+        milliseconds = int(random.expovariate(1 / 20)) + outlasts_lease * LEASE_SECONDS * 1500
+        [script] = random.choices(list(SCRIPTS), list(SCRIPTS.values()))
+        task = {
+            "task_id": str(UUID(int=random.getrandbits(128), version=4)),
+            "handler": "work",
+            "payload": f"{milliseconds},{script}",
+        }
+        name = str(random.randrange(max(3, int(self._plan.rate) // 30)))
+        if queue in ("limited", "strict"):
+            task["lane"] = name
+        elif queue == "keyed":
+            task["dedupe_key"] = name
+        return task
+
+    def _submit(self, client: Client, queue: str, tasks: list[dict[str, str]]) -> int:
+        """Repeat a submit until it is acknowledged, and return how many tasks it has made."""
+        statement = "select id::text from rdq.submit_many(%s, %s::jsonb) id"
+        while not self.ended.is_set():
+            call = client.call(statement, queue, json.dumps(tasks))
+            answers = [row[0] for row in call.rows] if call.rows else [UNKNOWN] * len(tasks)
+            lines: list[dict[str, object]] = [
+                {"op": "submit", "task": task["task_id"], "queue": queue, "answer": answer}
+                | {"lane": task.get("lane"), "key": task.get("dedupe_key"), **call.times}
+                for task, answer in zip(tasks, answers, strict=True)
+            ]
+            record(self._file, *lines)
+            if call.rows:
+                return sum(line["task"] == line["answer"] for line in lines)
+        return 0
+
+    def _change(self, client: Client, op: str, task: str) -> None:
+        life = "redrive_count" if op == "redrive" else "0"
+        call = client.call(f"select {life} from rdq.{op}(%s::uuid)", task)
+        line: dict[str, object] = {"op": op, "task": task, "answer": UNKNOWN, **call.times}
+        if call.rows:
+            line |= {"answer": "yes", "life": call.rows[0][0]}
+        elif call.sqlstate == "RD004":
+            line["answer"] = "no"
+        elif call.sqlstate == "RD008":  # a live task has its key, so nothing has changed
+            return
+        record(self._file, line)

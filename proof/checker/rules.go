@@ -1,0 +1,230 @@
+package main
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+type rule string
+
+const (
+	lostSubmit   rule = "lost-submit"   // a submit was acknowledged, and the tables lack the task
+	fromNowhere  rule = "from-nowhere"  // nobody submitted the task like this
+	hole         rule = "hole"          // a number, a handler's run or an accepted report is no attempt
+	unfinished   rule = "unfinished"    // the task has neither succeeded nor died
+	falseSuccess rule = "false-success" // an attempt has succeeded before its handler did
+	earlyExpiry  rule = "early-expiry"  // a lease was taken back before its time
+	twoHolders   rule = "two-holders"   // no order of the calls, one at a time, explains their answers
+	undecided    rule = "undecided"     // Porcupine ran out of time
+	laneLimit    rule = "lane-limit"    // a lane had more holders than its limit
+	laneOrder    rule = "lane-order"    // a task of a strict lane ran before an earlier one had succeeded
+	dedupe       rule = "dedupe"        // a key had two live tasks, or a submit joined a wrong one
+)
+
+type verdict struct {
+	Tasks      int               `json:"tasks"`
+	Violations map[rule]int      `json:"violations"` // how many tasks break each rule
+	Examples   map[rule][]string `json:"examples"`   // the ids of some
+	Seen       map[string]int    `json:"seen"`       // how often each rare thing happened
+}
+
+// check counts each task under the first rule that it breaks. Patience is for each task.
+func check(records []*record, patience time.Duration) verdict {
+	v := verdict{Violations: map[rule]int{}, Examples: map[rule][]string{}, Seen: seen(records)}
+	h := group(records)
+	blamed := map[*task]bool{}
+	blame := func(broken rule, tasks ...*task) {
+		for _, t := range tasks {
+			if !blamed[t] {
+				blamed[t] = true
+				if v.Violations[broken]++; v.Violations[broken] <= 5 {
+					v.Examples[broken] = append(v.Examples[broken], t.id)
+				}
+			}
+		}
+	}
+	type place struct{ queue, name string }
+	lanes, keys := map[place][]*task{}, map[place][]*task{}
+	for _, t := range h.tasks {
+		if broken := h.checkTask(t, patience); broken != "" {
+			blame(broken, t)
+		}
+		if t.row == nil {
+			continue
+		}
+		v.Tasks++
+		if lane := (place{t.row.Queue, t.row.Lane}); lane.name != "" && !blamed[t] {
+			lanes[lane] = append(lanes[lane], t)
+		}
+		if key := (place{t.row.Queue, t.row.Key}); key.name != "" && !blamed[t] {
+			keys[key] = append(keys[key], t)
+		}
+	}
+	for lane, tasks := range lanes {
+		queue := h.queues[lane.queue]
+		if queue.Strict {
+			blame(laneOrder, overtakers(tasks)...)
+		}
+		if queue.Limit > 0 {
+			blame(laneLimit, beyond(int(queue.Limit), tasks, (*task).holds)...)
+		}
+	}
+	for _, tasks := range keys {
+		blame(dedupe, beyond(1, tasks, (*task).lives)...)
+	}
+	return v
+}
+
+func (h history) checkTask(t *task, patience time.Duration) rule {
+	_, acknowledged := t.submitted()
+	switch {
+	case t.row == nil && (acknowledged != never || len(t.joins) > 0):
+		return lostSubmit
+	case t.row != nil && !t.has(func(c *record) bool { return c.Op == "submit" && c.isLike(t.row) }):
+		return fromNowhere
+	case t.hasHole():
+		return hole
+	case t.row == nil:
+		return ""
+	case statuses[t.row.Outcome]&(succeeded|dead) == 0:
+		return unfinished
+	case slices.ContainsFunc(t.joins, func(j *record) bool { return j.Key == "" || !j.isLike(t.row) }):
+		return dedupe
+	}
+	for _, a := range t.attempts {
+		if a.Outcome == "SUCCEEDED" && !t.has(func(c *record) bool {
+			return c.Op == "end" && c.Attempt == a.Attempt && c.Client == a.Client && c.Outcome == a.Outcome && c.End <= a.End
+		}) {
+			return falseSuccess
+		}
+		if a.Outcome == "LEASE_EXPIRED" && a.End-a.Start < int64(h.queues[t.row.Queue].Lease) {
+			return earlyExpiry
+		}
+	}
+	return t.linearize(h.firstBulk[t.row.Queue], patience)
+}
+
+func (r *record) isLike(row *record) bool {
+	return r.Queue == row.Queue && r.Lane == row.Lane && r.Key == row.Key
+}
+
+func (t *task) hasHole() bool {
+	for i, a := range t.attempts {
+		if t.row == nil || int(a.Attempt) != i+1 {
+			return true
+		}
+	}
+	return t.has(func(c *record) bool {
+		if c.Op != "claim" && c.Op != "begin" && c.Op != "end" && !c.isAcceptedReport() {
+			return false
+		}
+		if c.Attempt < 1 || int(c.Attempt) > len(t.attempts) {
+			return true
+		}
+		// If somebody else has ended the attempt, to accept the report was to have two holders.
+		stored := t.attempts[c.Attempt-1].Outcome
+		return c.Op == "report" && stored != c.Outcome && stored != "LEASE_EXPIRED" && stored != "CANCELLED"
+	})
+}
+
+// A span is a time in which something was certainly so. It is empty unless from is before to.
+type span struct{ from, to int64 }
+
+// holds returns when the task was held. A handler that runs on after its lease is no holder.
+func (t *task) holds() (spans []span) {
+	for _, a := range t.attempts {
+		spans = append(spans, span{t.heldBy(a), a.End})
+	}
+	return spans
+}
+
+// lives returns when the task was live.
+func (t *task) lives() []span {
+	spans := slices.Repeat([]span{{never, 0}}, int(t.row.Life)+1)
+	_, spans[0].from = t.submitted()
+	for _, a := range t.attempts {
+		spans[a.Life] = span{min(spans[a.Life].from, t.heldBy(a)), a.End}
+	}
+	return spans
+}
+
+// beyond returns the tasks with a span that began while as many as the limit were open.
+func beyond(limit int, tasks []*task, spansOf func(*task) []span) (found []*task) {
+	type edge struct {
+		at     int64
+		change int
+		task   *task
+	}
+	var edges []edge
+	for _, t := range tasks {
+		for _, s := range spansOf(t) {
+			if s.from < s.to {
+				edges = append(edges, edge{s.from, 1, t}, edge{s.to, -1, t})
+			}
+		}
+	}
+	slices.SortFunc(edges, func(a, b edge) int { return cmp.Or(cmp.Compare(a.at, b.at), a.change-b.change) })
+	open := 0
+	for _, e := range edges {
+		if open += e.change; e.change > 0 && open > limit {
+			found = append(found, e.task)
+		}
+	}
+	return found
+}
+
+// overtakers returns the tasks of a strict lane that ran before the success of one that was
+// acknowledged before their submit began. A dead letter blocks its lane.
+func overtakers(tasks []*task) (found []*task) {
+	type edge struct {
+		at             int64
+		isAcknowledged bool
+		task           *task
+	}
+	var edges []edge
+	for _, t := range tasks {
+		began, acknowledged := t.submitted()
+		edges = append(edges, edge{began, false, t}, edge{min(acknowledged, never-1) + 1, true, t})
+	}
+	slices.SortFunc(edges, func(a, b edge) int { return cmp.Compare(a.at, b.at) })
+	var blockedUntil int64
+	for _, e := range edges {
+		switch t := e.task; {
+		case !e.isAcknowledged:
+			if slices.ContainsFunc(t.holds(), func(s span) bool { return s.from < blockedUntil }) {
+				found = append(found, t)
+			}
+		case t.row.Outcome == "SUCCEEDED":
+			blockedUntil = max(blockedUntil, t.attempts[len(t.attempts)-1].End)
+		default:
+			blockedUntil = never
+		}
+	}
+	return found
+}
+
+func seen(records []*record) map[string]int {
+	counts := map[string]int{}
+	for _, r := range records {
+		switch {
+		case r.Answer == unknown:
+			counts["unknown answers"]++
+		case r.Op == "submit" && r.Answer != r.Task:
+			counts["joined submits"]++
+		case r.Op == "report" && r.Answer == "no":
+			counts["refused reports"]++
+		case r.Op == "attempt" && r.Outcome == "LEASE_EXPIRED":
+			counts["expired leases"]++
+		case r.Op == "cancel" && r.Answer == "yes":
+			counts["cancels"]++
+		case r.Op == "redrive" && r.Answer == "yes":
+			counts["single redrives"]++
+		case r.Op == "bulk":
+			counts["bulk redrives"]++
+		case r.Op == "task" && r.Life > 0:
+			counts["redriven tasks"]++
+		}
+	}
+	return counts
+}

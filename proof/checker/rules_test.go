@@ -1,0 +1,224 @@
+package main
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+const late = never / 2
+
+// good returns a small history that fits the contract.
+func good() []*record {
+	all := []*record{
+		{Op: "queue", Queue: "plain", Lease: 5}, {Op: "queue", Queue: "limited", Limit: 2},
+		{Op: "queue", Queue: "strict", Limit: 1, Strict: true},
+	}
+	// A lease expires, and its handler runs on beside the next. That fails, and a redrive helps.
+	for _, r := range []record{
+		{Op: "submit", Start: 10, End: 11, Answer: unknown},
+		{Op: "submit", Start: 12, End: 13, Answer: "eventful"},
+		{Op: "claim", Client: "a", Attempt: 1, Start: 14, End: 16},
+		{Op: "renew", Attempt: 1, Start: 17, End: 18, Answer: "yes"},
+		{Op: "attempt", Client: "a", Attempt: 1, Start: 15, End: 25, Outcome: "LEASE_EXPIRED"},
+		{Op: "begin", Client: "b", Attempt: 2, End: 27},
+		{Op: "end", Client: "a", Attempt: 1, End: 28, Outcome: "SUCCEEDED"},
+		{Op: "report", Attempt: 1, Start: 28, End: 29, Outcome: "SUCCEEDED", Answer: "no"},
+		{Op: "attempt", Client: "b", Attempt: 2, Start: 26, End: 30, Outcome: "FAILED"},
+		{Op: "redrive", Life: 1, Start: 31, End: 32, Answer: "yes"},
+		{Op: "cancel", Start: 33, End: 34, Answer: unknown},
+		{Op: "attempt", Client: "c", Attempt: 3, Life: 1, Start: 35, End: 36, Outcome: "CANCELLED"},
+		{Op: "task", Life: 1, Outcome: "DEAD"},
+	} {
+		r.Task, r.Queue = "eventful", "plain"
+		all = append(all, &r)
+	}
+	for i, like := range []record{
+		{Queue: "plain"}, {Queue: "keyed", Key: "k"}, {Queue: "keyed", Key: "k"},
+		{Queue: "strict", Lane: "l"}, {Queue: "strict", Lane: "l"},
+		{Queue: "limited", Lane: "l"}, {Queue: "limited", Lane: "l"}, {Queue: "limited", Lane: "l"},
+	} {
+		id, at := string(rune('a'+i)), int64(100+10*i)
+		for _, r := range []record{
+			{Op: "submit", Start: at, End: at + 1, Answer: id},
+			{Op: "begin", Attempt: 1, End: at + 3},
+			{Op: "end", Attempt: 1, End: at + 4, Outcome: "SUCCEEDED"},
+			{Op: "attempt", Attempt: 1, Start: at + 2, End: at + 5, Outcome: "SUCCEEDED"},
+			{Op: "task", Outcome: "SUCCEEDED"},
+		} {
+			r.Task, r.Queue, r.Lane, r.Key = id, like.Queue, like.Lane, like.Key
+			all = append(all, &r)
+		}
+	}
+	return append(all, &record{Op: "submit", Task: "z", Queue: "keyed", Key: "k", Start: 112, End: 113, Answer: "b"})
+}
+
+// A forger corrupts a copy of any history in which enough has happened.
+type forger struct {
+	*testing.T
+	history
+	records []*record
+}
+
+// some returns n matching tasks with the same queue, lane and key, in the order of their runs.
+func (f *forger) some(n int, match func(*task) bool) []*task {
+	alike := map[[3]string][]*task{}
+	for _, id := range slices.Sorted(maps.Keys(f.tasks)) {
+		if t := f.tasks[id]; t.row != nil && len(t.attempts) > 0 && match(t) {
+			place := [3]string{t.row.Queue, t.row.Lane, t.row.Key}
+			if alike[place] = append(alike[place], t); len(alike[place]) == n {
+				slices.SortFunc(alike[place], func(a, b *task) int { return int(a.attempts[0].End - b.attempts[0].End) })
+				return alike[place]
+			}
+		}
+	}
+	f.Fatal("the history has no such tasks")
+	return nil
+}
+
+// smooth returns tasks that have succeeded at once, and met no other call.
+func (f *forger) smooth(n int, queue string) []*task {
+	return f.some(n, func(t *task) bool {
+		return t.row.Queue == queue && t.attempts[0].Outcome == "SUCCEEDED" && t.row.Life == 0 && len(t.calls) == 3
+	})
+}
+
+func (f *forger) plain() *task { return f.smooth(1, "plain")[0] }
+
+// expired returns a task whose first lease has expired, and which had another attempt.
+func (f *forger) expired() *task {
+	return f.some(1, func(t *task) bool { return len(t.attempts) > 1 && t.attempts[0].Outcome == "LEASE_EXPIRED" })[0]
+}
+
+func (f *forger) drop(t *task, ops ...string) {
+	f.records = slices.DeleteFunc(f.records, func(r *record) bool { return r.Task == t.id && slices.Contains(ops, r.Op) })
+}
+
+func (f *forger) add(t *task, r record) {
+	r.Task = t.id
+	f.records = append(f.records, &r)
+}
+
+var corruptions = []struct {
+	breaks  rule
+	name    string
+	corrupt func(*forger)
+}{
+	{lostSubmit, "a task is gone", func(f *forger) { f.drop(f.plain(), "task", "attempt") }},
+	{fromNowhere, "a task has no submit", func(f *forger) { f.drop(f.plain(), "submit") }},
+	{fromNowhere, "a task is in another queue", func(f *forger) { f.plain().row.Queue = "other" }},
+	{hole, "a run is no attempt", func(f *forger) { f.drop(f.plain(), "attempt") }},
+	{hole, "a number is used twice", func(f *forger) { f.expired().attempts[1].Attempt = 1 }},
+	{hole, "an accepted failure is stored as a success", func(f *forger) {
+		f.add(f.plain(), record{Op: "report", Attempt: 1, Start: 1, End: late, Outcome: "FAILED", Answer: "DEAD"})
+	}},
+	{unfinished, "a task still waits", func(f *forger) { f.plain().row.Outcome = "PENDING" }},
+	{falseSuccess, "a handler never ended", func(f *forger) { f.drop(f.plain(), "end") }},
+	{earlyExpiry, "a lease expires at once", func(f *forger) {
+		a := f.expired().attempts[0]
+		a.End = a.Start + 1
+	}},
+	{twoHolders, "two workers run one attempt", func(f *forger) {
+		f.add(f.plain(), record{Op: "begin", Client: "other", Attempt: 1, End: late})
+	}},
+	{twoHolders, "a task is claimed before its lease has ended", func(f *forger) {
+		t := f.some(1, func(t *task) bool {
+			return len(t.attempts) > 1 && t.attempts[0].Outcome == "LEASE_EXPIRED" && t.heldBy(t.attempts[1]) != never
+		})[0]
+		t.attempts[0].End = late
+	}},
+	{twoHolders, "a late report is accepted", func(f *forger) {
+		f.add(f.expired(), record{Op: "report", Attempt: 1, Start: 1, End: late, Outcome: "FAILED", Answer: "PENDING"})
+	}},
+	{twoHolders, "a lease is renewed after the next claim", func(f *forger) {
+		f.add(f.expired(), record{Op: "renew", Attempt: 1, Start: late, End: late, Answer: "yes"})
+		f.add(f.expired(), record{Op: "renew", Attempt: 2, Start: 1, End: late - 1, Answer: "yes"})
+	}},
+	{twoHolders, "a cancelled task succeeds", func(f *forger) {
+		f.add(f.plain(), record{Op: "cancel", Start: 1, End: late, Answer: "yes"})
+	}},
+	{twoHolders, "a redrive is lost", func(f *forger) {
+		f.add(f.plain(), record{Op: "redrive", Life: 1, Start: 1, End: late, Answer: "yes"})
+	}},
+	{laneLimit, "three tasks of a lane are held at once", func(f *forger) {
+		for _, t := range f.smooth(3, "limited") {
+			t.attempts[0].End = late
+		}
+	}},
+	{laneOrder, "the later task was submitted first", func(f *forger) {
+		t := f.smooth(2, "strict")[1]
+		f.add(t, record{Op: "submit", Queue: "strict", Lane: t.row.Lane, Start: 1, End: 2, Answer: t.id})
+	}},
+	{dedupe, "two tasks with one key are live", func(f *forger) { f.smooth(2, "keyed")[0].attempts[0].End = late }},
+	{dedupe, "a submit joins a task that is not live", func(f *forger) {
+		t := f.smooth(1, "keyed")[0]
+		f.add(&task{id: "new"}, record{Op: "submit", Queue: "keyed", Key: t.row.Key, Start: 1, End: 2, Answer: t.id})
+	}},
+	{dedupe, "a submit joins a task with another key", func(f *forger) {
+		t := f.smooth(1, "keyed")[0]
+		f.add(&task{id: "new"}, record{Op: "submit", Queue: "keyed", Key: "other", Start: 1, End: late, Answer: t.id})
+	}},
+}
+
+func expect(t *testing.T, v verdict, broken ...rule) {
+	t.Helper()
+	if got := slices.Sorted(maps.Keys(v.Violations)); !slices.Equal(got, broken) {
+		t.Fatalf("broken rules: %v, expected: %v", v.Examples, broken)
+	}
+}
+
+// RDQ_TEST_HISTORY names the history of a real run, which then takes the place of the small one.
+func TestEachCorruptionBreaksExactlyItsRule(t *testing.T) {
+	records := good()
+	if folder := os.Getenv("RDQ_TEST_HISTORY"); folder != "" {
+		var err error
+		if records, err = read(folder); err != nil {
+			t.Fatal(err)
+		}
+	}
+	expect(t, check(records, time.Hour))
+	for _, c := range corruptions {
+		t.Run(c.name, func(t *testing.T) {
+			f := &forger{T: t}
+			for _, r := range records {
+				clone := *r
+				f.records = append(f.records, &clone)
+			}
+			f.history = group(f.records)
+			c.corrupt(f)
+			expect(t, check(f.records, time.Hour), c.breaks)
+		})
+	}
+}
+
+func TestASearchThatRunsOutOfTimeIsAViolation(t *testing.T) {
+	records := []*record{
+		{Op: "submit", Task: "a", Answer: "a"}, {Op: "task", Task: "a", Outcome: "SUCCEEDED"},
+	}
+	for range 60 { // each subset of them is tried
+		records = append(records, &record{Op: "renew", Task: "a", Attempt: 1, End: late, Answer: "no"})
+	}
+	expect(t, check(records, time.Millisecond), undecided)
+}
+
+func TestOnlyATornLastLineIsForgiven(t *testing.T) {
+	const submit = `{"op": "submit"}` + "\n"
+	for text, problem := range map[string]string{
+		submit + `{"op": "be`:           "",
+		`{"op": "be` + "\n" + submit:    "a.jsonl:1: ",
+		submit + `{"op": "bgn"}` + "\n": "a.jsonl:2: no such op",
+		"":                              "no history",
+	} {
+		folder := t.TempDir()
+		if err := os.WriteFile(filepath.Join(folder, "a.jsonl"), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := read(folder); (err == nil) != (problem == "") || err != nil && !strings.Contains(err.Error(), problem) {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+}
