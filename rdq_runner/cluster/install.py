@@ -159,7 +159,7 @@ def _load_front(db: Connection, node: Node) -> None:
         derived = there.execute(_DERIVED).fetchall()
     if not _value(db, "select to_regnamespace('rdq')"):
         db.execute("create schema rdq")
-    for name in ("cluster/commit.sql", "cluster/front.sql"):
+    for name in ("cluster/commit.sql", "cluster/coordinator/front.sql"):
         db.execute(schema_files.text(name).encode())
     written = {signature for (signature,) in db.execute(_WRITTEN)}
     for signature, statement in derived:
@@ -171,7 +171,7 @@ def _load_front(db: Connection, node: Node) -> None:
         "revoke execute on function rdq._set_up_citus() from public;"
         "select rdq._set_up_citus(); set local citus.enable_ddl_propagation = on"
     )
-    db.execute(schema_files.text("cluster/node.sql").encode())
+    db.execute(schema_files.text("cluster/coordinator/route.sql").encode())
 
 
 def _front_version(db: Connection) -> str | None:

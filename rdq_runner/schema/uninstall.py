@@ -12,12 +12,19 @@ from rdq_runner.schema.bookkeeping import BOOKKEEPING
 # How long to wait for other sessions that use the schema.
 LOCK_SECONDS = 5.0
 
+# Citus learns of the schema rdq when a distributed object uses one of its functions. Dropping the
+# front would then drop the rdq of every node.
+_SPARE_THE_NODES = """
+select set_config('citus.enable_ddl_propagation', 'off', true)
+where to_regclass('rdq_citus.route') is not null"""
+
 # This schema belongs to the whole cluster, so it stays when rdq is removed from one worker.
 _DROP_FROM_CITUS = """
 do $$
 begin
   if to_regnamespace('rdq_citus') is not null and to_regclass('pg_dist_node') is not null then
     if citus_is_coordinator() then
+      set local citus.enable_ddl_propagation = on;
       drop schema rdq_citus cascade;
     end if;
   end if;
@@ -95,6 +102,7 @@ def _drop(connection: psycopg.Connection) -> None:
             "select set_config('lock_timeout', %s, true)", [f"{LOCK_SECONDS * 1000:.0f}ms"]
         )
         _refuse_dependents(connection)
+        connection.execute(_SPARE_THE_NODES)
         connection.execute("drop schema if exists rdq cascade")
         connection.execute(f"drop schema if exists {BOOKKEEPING} cascade".encode())
         connection.execute(_DROP_FROM_CITUS)

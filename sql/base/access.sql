@@ -2,7 +2,7 @@
 --
 -- A capability is a set of functions and views. Granting one gives a role EXECUTE or SELECT on them, and stores the
 -- queues in which it may use them; the functions check that. rdq grants nothing on its tables, and nothing to
--- PUBLIC.
+-- PUBLIC. On Citus, grants stay on this node, as its rdq does.
 
 create or replace function rdq.grant_access(role text, capability text, queues text[] default '{*}') returns void
 language plpgsql security definer
@@ -12,6 +12,7 @@ declare
   before jsonb;
   after jsonb;
   object text;
+  propagation constant text := rdq._propagate_ddl('off');
 begin
   perform rdq._require_all_queues('admin');
   perform rdq._check_access(role, capability);
@@ -40,6 +41,7 @@ begin
     execute format('revoke all on %s from public', object);
   end loop;
   perform rdq._grant(role, capability);
+  perform rdq._propagate_ddl(propagation);
   if after is distinct from before then
     perform rdq._audit('grant_access', before => before, after => after);
   end if;
@@ -71,6 +73,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   was rdq.access;
+  propagation constant text := rdq._propagate_ddl('off');
 begin
   perform rdq._require_all_queues('admin');
   perform rdq._take_mutex('rdq.access', 'who may do what');
@@ -89,6 +92,7 @@ begin
   execute format('revoke all on all tables in schema rdq from %s', was.role);
   execute format('revoke all on schema rdq from %s', was.role);
   perform rdq._grant(revoke_access.role, a.capability) from rdq.access a where a.role = was.role;
+  perform rdq._propagate_ddl(propagation);
   perform rdq._audit('revoke_access', before => to_jsonb(was));
 end
 $$;

@@ -23,6 +23,22 @@ return rdq._citus_is_loaded() and pg_catalog.starts_with(pg_catalog.current_sett
 
 comment on function rdq._called_by_citus() is 'Tells whether this session does a part of the transaction of another node.';
 
+create or replace function rdq._propagate_ddl(setting text) returns text
+language plpgsql
+as $$
+declare
+  before constant text := current_setting('citus.enable_ddl_propagation', true);
+begin
+  if rdq._citus_is_loaded() then
+    perform set_config('citus.enable_ddl_propagation', setting, true);
+  end if;
+  return before;
+end
+$$;
+
+comment on function rdq._propagate_ddl(text) is
+'Sets whether Citus repeats the DDL and grants of this transaction on the other nodes. Returns the setting before.';
+
 create or replace function rdq._has_anchor() returns boolean
 language plpgsql stable
 as $$
@@ -80,13 +96,13 @@ create or replace function rdq._set_up_citus() returns void
 language plpgsql
 as $$
 declare
-  propagation constant text := current_setting('citus.enable_ddl_propagation', true);
+  propagation text;
 begin
   perform 'pragma:disable:check';
   if to_regclass('pg_catalog.pg_dist_partition') is null then
     return;
   end if;
-  perform set_config('citus.enable_ddl_propagation', 'on', true);
+  propagation := rdq._propagate_ddl('on');
   -- Without workers, Citus would place the shard on "localhost", and then refuse to add any.
   if citus_is_coordinator() and not rdq._has_anchor() and exists (select from pg_dist_node n where n.groupid <> 0 and n.isactive) then
     create schema if not exists rdq_citus;
@@ -108,7 +124,7 @@ begin
       where (pg_identify_object(o.classid, o.objid, o.objsubid)).schema = 'rdq';
     end if;
   end if;
-  perform set_config('citus.enable_ddl_propagation', propagation, true);
+  perform rdq._propagate_ddl(propagation);
 end
 $$;
 

@@ -14,6 +14,7 @@ import rdq_runner as rdq
 from rdq_runner.cluster.install import ClusterError, install, spread
 from rdq_runner.schema.install_statement import install_statement
 from rdq_runner.schema.migrate import migrate
+from rdq_runner.schema.uninstall import uninstall
 from tests.cluster.citus.shop import (
     as_role,
     ask,
@@ -358,3 +359,26 @@ def test_install_refuses_where_a_front_cannot_work_and_changes_no_node(citus):
     with pytest.raises(ClusterError, match="the coordinator has a whole rdq"):
         install(citus.dsn)
     assert on_nodes(citus, "select to_regnamespace('rdq')") == [[(None,)], [(None,)]]
+
+
+def test_objects_of_the_application_that_use_the_front_do_not_harm_the_nodes(front):
+    role, queue = open_shop(front), queue_on(front, front.workers[0])
+    functions = "select pg_get_functiondef(oid) from pg_proc where proname ~ 'submit|hand_over'"
+    before = on_nodes(front, f"{functions} order by 1")
+    ask(
+        front.dsn,
+        f"""
+        alter table orders add column key uuid default rdq.uuid_v7();
+        create view one as select rdq.submit_many('{queue}', '[]'::jsonb);
+        create view two as select * from rdq.hand_over_many('{queue}', '{{}}', '{{}}')""",
+    )
+    assert on_nodes(front, f"{functions} order by 1") == before
+    on_nodes(front, "select rdq.grant_access(%s, 'producer')", role)
+    on_nodes(front, "select rdq.revoke_access(%s, 'producer')", role)
+    for dsn in front.node_dsns:
+        migrate(dsn, reload=True)
+    install(front.dsn)
+    ask(front.dsn, "select rdq.submit(%s, 'h', '')", queue)
+    ask(front.dsn, "drop view one, two; drop table orders")
+    uninstall(front.dsn)
+    assert tasks_by_node(front) == [1, 0]

@@ -1,4 +1,4 @@
--- Node: what Citus places. "rdq-runner cluster install" runs this on the coordinator, and Citus copies it to every node.
+-- Route: what Citus places. "rdq-runner cluster install" runs this on the coordinator, and Citus copies it to every node.
 --
 -- rdq_citus.route has no rows. A routing key belongs to the node that has its shard, and Citus delegates a call of
 -- deliver() to that node, within the caller's transaction and with the caller's role. There, the unchanged engine decides

@@ -7,16 +7,25 @@
 -- Every submit first reads rdq.spread, and so holds a lock on it until it has committed on the nodes too. Whoever changes
 -- where a key belongs locks that table: Citus itself does not wait for delegated calls when it moves a shard.
 --
+-- Citus copies what an application's view or function depends on to the nodes, over their own functions, unless it depends
+-- on a plain table. So the public functions have SQL-standard bodies, through which they depend on rdq.spread.
+--
 -- The forms of submit that only call these functions are copied from a node, by rdq_runner/cluster/install.py.
 
 create table if not exists rdq.spread (queue text collate "C" primary key);
 
 comment on table rdq.spread is 'The queues whose tasks are placed by lane.';
 
+create or replace function rdq._is_spread(queue text) returns boolean
+language sql stable
+return exists (select from rdq.spread s where s.queue = _is_spread.queue collate "C");
+
+comment on function rdq._is_spread(text) is 'Tells whether the tasks of a queue are placed by lane.';
+
 create or replace function rdq._key(queue text, lane text, handler text) returns text
 language sql stable
 -- A task without a lane goes by its handler, which is its lane if the queue's lane_by says so.
-return concat(queue, (select concat('/', coalesce(lane, handler)) from rdq.spread s where s.queue = _key.queue collate "C"));
+return concat(queue, case when rdq._is_spread(queue) then concat('/', coalesce(lane, handler)) end);
 
 comment on function rdq._key(text, text, text) is 'Returns the routing key of a task.';
 
@@ -86,6 +95,7 @@ comment on function rdq._keys(text, text[], bytea[], text[], jsonb[], text) is
 'Returns the routing key of each task of a batch; null if the batch is malformed, so that a node will refuse it.';
 
 create or replace function rdq._send_many(
+  is_spread boolean,
   form text,
   queue text,
   handlers text[] default null,
@@ -105,7 +115,7 @@ declare
   complaint text;
   advice text;
 begin
-  if exists (select from rdq.spread s where s.queue = _send_many.queue collate "C") then
+  if is_spread then
     keys := rdq._keys(queue, handlers, payloads, content_types, options, tasks);
   end if;
   if coalesce(keys, '{}') = '{}' then
@@ -143,7 +153,7 @@ begin
 end
 $$;
 
-comment on function rdq._send_many(text, text, text[], bytea[], text[], jsonb[], text) is
+comment on function rdq._send_many(boolean, text, text, text[], bytea[], text[], jsonb[], text) is
 'Sends a batch to its node, or the parts of a spread one to theirs. Returns the answers in the order of the tasks.';
 
 create or replace function rdq.hand_over(
@@ -184,23 +194,25 @@ create or replace function rdq.hand_over_many(
 ) returns table (task_id uuid, outcome text)
 language sql
 set search_path = pg_catalog, pg_temp
-as $$
-  select * from jsonb_to_recordset(rdq._send_many('arrays', queue, handlers, payloads, content_types, options)) as a (task_id uuid, outcome text)
-$$;
+begin atomic
+  select *
+  from jsonb_to_recordset(rdq._send_many(rdq._is_spread(queue), 'arrays', queue, handlers, payloads, content_types, options))
+    as a (task_id uuid, outcome text);
+end;
 
 create or replace function rdq.submit_many(queue text, tasks text) returns setof uuid
 language sql
 set search_path = pg_catalog, pg_temp
-as $$
-  select * from jsonb_to_recordset(rdq._send_many('json', queue, tasks => tasks)) as a (task_id uuid)
-$$;
+begin atomic
+  select * from jsonb_to_recordset(rdq._send_many(rdq._is_spread(queue), 'json', queue, tasks => tasks)) as a (task_id uuid);
+end;
 
 create or replace function rdq.submit_many(queue text, tasks jsonb) returns setof uuid
 language sql
 set search_path = pg_catalog, pg_temp
-as $$
-  select * from rdq.submit_many(queue, tasks::text)
-$$;
+begin atomic
+  select * from rdq.submit_many(queue, tasks::text);
+end;
 
 create or replace function rdq.max_payload_bytes(queue text) returns integer
 language sql
