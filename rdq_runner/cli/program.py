@@ -18,6 +18,7 @@ COMMANDS = OnDemand(
     console="rdq_runner.cli.development.console:console",
     submit="rdq_runner.cli.operate.submit:submit",
     migrate="rdq_runner.cli.schema:migrate",
+    cluster="rdq_runner.cli.cluster:cluster",
     apply="rdq_runner.cli.configuration.apply:apply",
     doctor="rdq_runner.cli.doctor.command:doctor",
     certify="rdq_runner.cli.certify:certify_postgres",
