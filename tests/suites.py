@@ -22,6 +22,7 @@ PATTERNS = (
     "docs/test_http.py",
     "docs/test_site.py",
     "examples",
+    "proof/test_chaos.py",
     "proof/test_model.py",
     "runner/callbacks/test_grpc.py",
     "runner/cli/doctor/test_command.py::*behind_a_pooler",

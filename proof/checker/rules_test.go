@@ -153,7 +153,11 @@ var corruptions = []struct {
 		t := f.smooth(2, "strict")[1]
 		f.add(t, record{Op: "submit", Queue: "strict", Lane: t.row.Lane, Start: 1, End: 2, Answer: t.id})
 	}},
-	{dedupe, "two tasks with one key are live", func(f *forger) { f.smooth(2, "keyed")[0].attempts[0].End = late }},
+	{dedupe, "two tasks with one key are live", func(f *forger) {
+		for _, t := range f.smooth(2, "keyed") {
+			t.attempts[0].End = late
+		}
+	}},
 	{dedupe, "a submit joins a task that is not live", func(f *forger) {
 		t := f.smooth(1, "keyed")[0]
 		f.add(&task{id: "new"}, record{Op: "submit", Queue: "keyed", Key: t.row.Key, Start: 1, End: 2, Answer: t.id})

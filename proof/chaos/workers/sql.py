@@ -29,7 +29,7 @@ def work(client: Client) -> None:
 
     milliseconds, script = payload.decode().split(",")
     time.sleep(int(milliseconds) / 1000)
-    if attempt > 1 or int(milliseconds) % 2:
+    if int(milliseconds) % 2:  # half of the reports come without a renewal
         renewal = client.call(RENEW, task, token)
         answer = UNKNOWN if renewal.rows is None else "yes" if renewal.rows else "no"
         record_own("renew", **which, **renewal.times, answer=answer)
