@@ -22,7 +22,7 @@ _lock_timeout = click.option(
 @connection_options
 @_lock_timeout
 def install(dsn: str, lock_timeout: float) -> None:
-    """Install rdq on every worker of Citus, and the front on the coordinator.
+    """Install rdq on every worker, and a front on the coordinator.
 
     Run it again to upgrade, and after adding a worker. Work goes on meanwhile. Queues and grants
     are stored on the workers: create them with 'rdq-runner apply --all-nodes'.

@@ -28,6 +28,7 @@ RUNNING = (
     "exporter",
     "intake",
     "migrate",
+    "cluster",
     "apply",
     "doctor",
     "uninstall",
