@@ -13,9 +13,10 @@ def citus_servers():
     folder = private.binaries()
     if folder is None:
         pytest.skip(f"{private.VARIABLE} does not name the programs of a PostgreSQL with Citus")
-    # A session that sets synchronous_commit stops in its commit, right after that is on disk.
+    # A session that sets synchronous_commit stops in its commit, right after that is in the WAL.
     stalling = {"synchronous_standby_names": "nobody", "synchronous_commit": "local"}
-    with private.servers(folder, stalling) as servers:
+    # Only processes crash here, and a restart would spend seconds on syncing every file.
+    with private.servers(folder, {**stalling, "fsync": "off"}) as servers:
         yield servers
 
 

@@ -69,7 +69,7 @@ def completion_on_a_node(cluster):
 
 
 def crash(cluster, at, role, order, stalled):
-    """Crash the origin once `stalled` has its part of the commit on disk.
+    """Crash the origin once `stalled` has written its part of the commit.
 
     :returns: whether the row exists afterwards, and whether the call of rdq has had its effect.
     """
