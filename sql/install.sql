@@ -38,6 +38,7 @@
 --   class of an error, backoff, when a task dies       base/policy.sql
 --   which failures have the same cause                 base/fingerprint.sql
 --   what is kept of long texts                         base/storable.sql
+--   how long a stack is kept, and where                base/stack.sql
 --   who may do what in which queue                     base/access.sql, base/identity.sql
 --   who sees what of a payload                         operate/payload.sql
 --   what each setting of a queue may be                engine/settings.sql, _setting_rules()
@@ -89,7 +90,7 @@ set local client_encoding = 'UTF8';
 
 -- One installation at a time, which yields to running work. The tables are those that the steps after 0015 change.
 \ir upgrade/begin.sql
-do $$ begin perform rdq._lock_for_upgrade('{dead,redriven}'); end $$;
+do $$ begin perform rdq._lock_for_upgrade('{attempt,dead,redriven}'); end $$;
 
 -- Tables and indexes. The steps up to 0015 would stop all work, so they run only where they are missing.
 select to_regclass('rdq.cause_note') is null as rdq_before_0_2
@@ -122,6 +123,8 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir ../migrations/0024.dead_by_lane_cause.sql
 \ir ../migrations/0025.dead_lettered.sql
 \ir ../migrations/0026.brokers.sql
+\ir ../migrations/0027.stacks.sql
+\ir ../migrations/0028.attempt_by_stack.sql
 
 -- What everything else uses: callers and their rights, the audit, limits of texts, decisions about failures.
 \ir upgrade/reshape.sql
@@ -135,6 +138,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir base/server.sql
 \ir base/compression.sql
 \ir base/policy.sql
+\ir base/stack.sql
 \ir base/fingerprint.sql
 
 -- The life of a task, from submit to its end.

@@ -57,7 +57,7 @@ comment on function rdq._fingerprint(text, text, text, text, text) is
 create or replace function rdq._cause_of(handler text, attempt rdq.attempt, reason text) returns text
 language sql stable parallel safe
 return rdq._fingerprint(
-  handler, coalesce(attempt.error_type, nullif(attempt.outcome, 'FAILED'), reason), attempt.message, attempt.stack,
+  handler, coalesce(attempt.error_type, nullif(attempt.outcome, 'FAILED'), reason), attempt.message, rdq._stack(attempt),
   nullif(attempt.detail ->> 'rdq_cause', '')
 );
 

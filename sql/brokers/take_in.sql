@@ -191,7 +191,7 @@ begin
   ),
   recorded as (
     insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at)
-    select a.task_id, 1, 0, a.queue, a.outcome, j.class, a.error_type, a.message, a.stack, a.detail, a.finished_at
+    select a.task_id, 1, 0, a.queue, a.outcome, j.class, a.error_type, a.message, rdq._store_stack(a.queue, a.stack), a.detail, a.finished_at
     from judged j
     cross join lateral rdq._failed_attempt(j.id, source.queue, 0, j.failure, j.failed_at) a
     where not j.is_retried

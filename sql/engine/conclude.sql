@@ -64,19 +64,18 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
+  stacks constant text[] := rdq._store_stacks(endings);
   retries rdq.due[];
   retry_classes text[];
   deaths rdq.dead[];
   death_classes text[];
-  long_lives uuid[];
-  their_eleventh integer[];
   to_tally uuid[];
   their_lives integer[];
   guarded_lanes uuid[];
 begin
   with judged as materialized (
     select
-      e.task_id, h.next_no, h.first_no, e.life, e.queue, e.outcome, c.error_class, e.error_type, e.message, e.stack,
+      e.task_id, h.next_no, e.life, e.queue, e.outcome, c.error_class, e.error_type, e.message, e.stored_stack as stack,
       e.detail, e.runner, e.code_version, e.started_at, e.finished_at, e.claim_token, e.give_up_at, n.next_at,
       rdq._lane_id(e.queue, t.lane) as lane_id, t.seq, q.breaker is not null as has_breaker,
       coalesce(forced_reason, rdq._verdict(
@@ -91,7 +90,7 @@ begin
         h.vanished + 1, q.vanish_limit,
         n.next_at, e.give_up_at
       )) as verdict
-    from unnest(give_up_ats, not_befores, endings) as e (give_up_at, not_before)
+    from unnest(give_up_ats, not_befores, stacks, endings) as e (give_up_at, not_before, stored_stack)
     cross join lateral (select q.* from rdq.queue q where q.queue = e.queue limit 1) q
     cross join lateral (select t.max_attempts, t.lane, t.seq from rdq.task t where t.id = e.task_id limit 1) t
     -- The offset makes plain columns of the counts. With expressions as arguments, _verdict() and _delay() are not inlined.
@@ -140,12 +139,10 @@ begin
     array_agg(j.error_class) filter (where j.verdict is null),
     array_agg(rdq._death(j.task_id, j.queue, j.life, j.verdict)) filter (where j.verdict is not null),
     array_agg(j.error_class) filter (where j.verdict is not null),
-    array_agg(j.task_id) filter (where j.next_no - j.first_no > 10),
-    array_agg(j.next_no - 10) filter (where j.next_no - j.first_no > 10),
     array_agg(j.task_id) filter (where j.next_no % 32 = 0),
     array_agg(j.life) filter (where j.next_no % 32 = 0),
     array_agg(j.lane_id) filter (where j.has_breaker and j.started_at is not null)
-  into retries, retry_classes, deaths, death_classes, long_lives, their_eleventh, to_tally, their_lives, guarded_lanes
+  into retries, retry_classes, deaths, death_classes, to_tally, their_lives, guarded_lanes
   from judged j;
 
   if coalesce(cardinality(retries), 0) + coalesce(cardinality(deaths), 0) < cardinality(endings) then
@@ -153,10 +150,7 @@ begin
       array(select e.task_id from unnest(endings) e),
       coalesce(cardinality(retries), 0) + coalesce(cardinality(deaths), 0)
     );
-  end if;
-  if long_lives is not null then
-    -- Keeps the stacks of the first attempt and the last ten since a redrive.
-    perform rdq._drop_stacks(long_lives, their_eleventh);
+    perform rdq._sweep_stacks(stacks);
   end if;
   if to_tally is not null then
     perform rdq._save_tallies(to_tally, their_lives);
@@ -231,28 +225,6 @@ return row(
 comment on function rdq._failed_attempt(uuid, text, integer, jsonb, timestamptz, text, text, timestamptz) is
 'Returns an attempt for a failure that a worker reported or a producer submitted, with its texts cut to their
 limits. _conclude() gives it its number and stores it.';
-
-create or replace function rdq._drop_stacks(task_ids uuid[], attempt_nos integer[]) returns void
-language plpgsql
--- Runs with the settings of _conclude().
-as $$
-begin
-  update rdq.attempt a
-  set stack = null
-  where a.ctid = any (array(
-    select o.row
-    from unnest(task_ids, attempt_nos) as g (task_id, attempt_no)
-    cross join lateral (
-      select a.ctid as row
-      from rdq.attempt a
-      where a.task_id = g.task_id and a.attempt_no = g.attempt_no and a.stack is not null
-      limit 1
-    ) o
-  ));
-end
-$$;
-
-comment on function rdq._drop_stacks(uuid[], integer[]) is 'Deletes the stacks of these attempts.';
 
 create or replace function rdq._end_redriven(task_ids uuid[], lives integer[], outcomes text[]) returns void
 language plpgsql

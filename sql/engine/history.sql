@@ -30,7 +30,7 @@ begin
   perform rdq._task(task_id, 'viewer'), rdq._check_count('max_rows', coalesce(max_rows, 1));
   return query
   select
-    a.attempt_no, a.life, a.outcome, a.error_class, a.error_type, a.message, a.stack,
+    a.attempt_no, a.life, a.outcome, a.error_class, a.error_type, a.message, rdq._stack(a),
     -- Earlier versions stored a detail at any depth.
     rdq._clip_detail(a.detail), a.runner, a.code_version, a.started_at, a.finished_at, a.late_outcome, a.late_at
   from rdq.attempt a

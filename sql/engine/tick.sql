@@ -23,7 +23,7 @@ begin
   purged := 0;
   -- Redrives come first, because they take dedupe keys, and the other parts release some. A submit that waits for a
   -- released key may hold one that a redrive needs.
-  foreach part in array '{redrives,leases,deadlines,retention,claim requests,trends,events,purges,low water}'::text[] loop
+  foreach part in array '{redrives,leases,deadlines,retention,claim requests,trends,events,purges,stacks,low water}'::text[] loop
     begin
       case part
         when 'redrives' then redriven := rdq._advance_redrives(max_tasks, rdq._queue_patterns('upkeep'));
@@ -38,6 +38,7 @@ begin
         when 'trends' then perform rdq._fold_deaths(10 * max_tasks, chosen);
         when 'events' then perform rdq._send_outboxes(max_tasks, chosen);
         when 'purges' then purged := purged + rdq._advance_purges(max_tasks, rdq._queue_patterns('upkeep'));
+        when 'stacks' then perform rdq._sweep_loose_stacks(10 * max_tasks);
         when 'low water' then perform rdq._raise_low_water(chosen);
       end case;
     exception when others then
@@ -58,7 +59,7 @@ comment on function rdq.tick(integer, text[], interval) is
 - forgets the `request_id` of claims that have ended, up to ten times `max_tasks` of them,
 - adds up the counts of deaths, which keeps `rdq.dead_letter_trends` fast,
 - submits the events of `on_dead` and `on_event` that could not be submitted at once,
-- deletes ended tasks whose retention has passed.
+- deletes ended tasks whose retention has passed, and the stacks that a purge had to leave.
 
 It returns how many tasks each part changed. `max_tasks` limits each part, and `spare` is that of `rdq.claim`.
 

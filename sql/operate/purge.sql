@@ -83,6 +83,7 @@ declare
   batch uuid[];
   dead uuid[];
   succeeded uuid[];
+  stacks text[];
 begin
   for place in 1 .. cardinality(ids) by step loop
     exit when place > 1 and clock_timestamp() > until;
@@ -129,7 +130,8 @@ begin
     cross join lateral (
       select a.queue from rdq.attempt a where a.task_id = s.id and a.outcome = 'SUCCEEDED' limit 1
     ) a;
-    delete from rdq.attempt a where a.task_id = any (dead || succeeded);
+    with gone as (delete from rdq.attempt a where a.task_id = any (dead || succeeded) returning a.stack)
+    select stacks || array_agg(g.stack) into stacks from gone g where octet_length(g.stack) = 23;
     delete from rdq.tally s where s.task_id = any (dead || succeeded);
     -- One look spares an installation without brokers two for each task.
     if exists (select from rdq.origin) then
@@ -139,6 +141,9 @@ begin
     delete from rdq.edited e where e.task_id = any (dead || succeeded);
     delete from rdq.task t where t.id = any (dead || succeeded);
   end loop;
+  if stacks is not null then
+    perform rdq._sweep_stacks(stacks);
+  end if;
 end
 $$;
 

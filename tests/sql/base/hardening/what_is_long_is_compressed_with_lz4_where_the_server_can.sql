@@ -17,13 +17,13 @@ select rdq.fail(:'task_id', :'claim_token', 'Error', repeat('long ', 800), repea
 select is(pg_column_compression(t.payload), pg_temp.method(), 'a payload') from rdq.task t;
 select is(pg_column_compression(t.headers), pg_temp.method(), 'headers') from rdq.task t;
 select is(pg_column_compression(a.message), pg_temp.method(), 'a message') from rdq.attempt a;
-select is(pg_column_compression(a.stack), pg_temp.method(), 'a stack') from rdq.attempt a;
+select is(pg_column_compression(s.content), pg_temp.method(), 'a stack') from rdq.stack s;
 select is(pg_column_compression(a.detail), pg_temp.method(), 'details') from rdq.attempt a;
 
-alter table rdq.attempt alter column stack set compression pglz;
+alter table rdq.attempt alter column message set compression pglz;
 \ir ../../../../sql/base/compression.sql
 select is(a.attcompression, 'p', 'a method that was chosen stays when the schema is installed again')
-from pg_attribute a where a.attrelid = 'rdq.attempt'::regclass and a.attname = 'stack';
+from pg_attribute a where a.attrelid = 'rdq.attempt'::regclass and a.attname = 'message';
 
 select * from finish();
 rollback;

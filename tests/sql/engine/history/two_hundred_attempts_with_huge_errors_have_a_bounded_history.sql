@@ -30,12 +30,9 @@ select pg_temp.fail_hugely(200);
 
 select is(count(*), 200::bigint, 'each attempt is recorded') from rdq.history(:'task');
 select is(pg_temp.status_of(:'task'), 'PENDING', 'and the task goes on');
-select is(count(*), 11::bigint, 'eleven stacks are kept') from rdq.history(:'task') where stack is not null;
--- Eleven stacks of 64 KiB, and 4 KiB of message, 4 of detail and a type for each attempt.
-select cmp_ok(
-  sum(octet_length(stack)), '<=', 11 * 65536::bigint, 'their size has a bound'
-)
-from rdq.history(:'task');
+select is(count(*), 200::bigint, 'each has its stack') from rdq.history(:'task') where octet_length(stack) = 65536;
+-- One stack of 64 KiB, and 4 KiB of message, 4 of detail and a type for each attempt.
+select is(sum(octet_length(s.content)), 65536::bigint, 'which is stored once') from rdq.stack s;
 select cmp_ok(
   sum(octet_length(message) + octet_length(detail::text) + octet_length(error_type)), '<=', 200 * 9216::bigint,
   'and that of the rest'
