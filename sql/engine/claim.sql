@@ -131,8 +131,9 @@ begin
       select q.queue
       from rdq.queue q
       where rdq._permitted(q.queue, patterns)
-        -- These tasks are for an intake, which names its queues.
-        and (capability <> 'worker' or q.queue not in (select s.queue from rdq.source s where s.returns))
+        -- These tasks are for an intake, which names its queues. With "not in", the plan would need a sequential scan, and
+        -- seem so expensive that it is compiled at each call.
+        and (capability <> 'worker' or (select s.returns from rdq.source s where s.queue = q.queue) is not true)
     );
   end if;
   if cardinality(queues) not between 1 and 10000 then
