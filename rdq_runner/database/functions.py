@@ -1,7 +1,7 @@
 """The SQL that a runner sends: one method for each function of the schema ``rdq``."""
 
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from datetime import timedelta
 from typing import Any, Final, LiteralString
@@ -250,12 +250,12 @@ class Functions:
         self,
         task_ids: list[UUID],
         claim_tokens: list[UUID],
-        failures: Sequence[Mapping[str, Json] | None],
+        failures: Sequence[Json],
     ) -> list[ReportResult]:
         """Report the outcomes of attempts; return what became of each that did not just succeed.
 
         :param task_ids: different tasks, since the answer names only the task.
-        :param failures: for each attempt a JSON object, or None if it succeeded.
+        :param failures: for each attempt what ``rdq.report`` takes; None if it succeeded.
         """
         return self._rows(
             """

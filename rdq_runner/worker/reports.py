@@ -12,7 +12,7 @@ tried again after a pause, and delays the others by no more than one such wait.
 import logging
 import time
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
@@ -28,6 +28,7 @@ from rdq_runner.monitoring.counters import Metrics
 from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens
 from rdq_runner.tasks.outcomes import Committed, Failure, Release
 from rdq_runner.text.logs import say, say_each
+from rdq_runner.text.storable import Json
 from rdq_runner.worker.claim_schedule import ClaimSchedule
 from rdq_runner.worker.heartbeat import Heartbeat
 
@@ -188,12 +189,8 @@ class Reports(Loop):
         """Report attempts; return the error if the database will never accept one of them."""
         # A task that this runner has claimed again may have two. The other is reported next time.
         leases = list({lease.key: lease for lease in leases}.values())
-        failures = [
-            lease.outcome.document() if isinstance(lease.outcome, Failure) else None
-            for lease in leases
-        ]
         try:
-            answer = rdq.report(*ids_and_tokens(leases), failures)
+            answer = rdq.report(*ids_and_tokens(leases), [*_failures(leases)])
         except psycopg.Error as error:
             if is_outage(error):  # includes a locked lease, which `_separating` handles
                 raise
@@ -268,3 +265,20 @@ class Reports(Loop):
                     if bool(fields.get("stale")) is is_stale
                 ),
             )
+
+
+def _failures(leases: Iterable[Lease]) -> Iterator[Json]:
+    """Yield the failures of a report. One that repeats is sent as the position of the first."""
+    firsts: dict[str | None, tuple[Failure, int]] = {}
+    for place, lease in enumerate(leases, 1):
+        failure = lease.outcome
+        if not isinstance(failure, Failure):
+            yield None
+            continue
+        first = firsts.get(failure.stack)
+        # In Python, details can be equal that differ in JSON, such as 1 and True.
+        if first and failure.detail is None and first[0] == failure:
+            yield first[1]
+        else:
+            firsts[failure.stack] = failure, place
+            yield failure.document()

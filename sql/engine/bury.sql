@@ -32,22 +32,14 @@ declare
   lane_ids uuid[];
   has_events boolean;
 begin
-  with buried as (
-    insert into rdq.dead (
-      task_id, queue, handler, life, dead_at, reason, error_class, error_type, message, fingerprint, code_version,
-      redrive_id, lane_id, seq, blocks
-    )
+  with judged as (
     select
-      d.task_id, d.queue, t.handler, d.life, coalesce(d.dead_at, moment), d.reason, a.error_class, e.error_type, left(a.message, 200),
-      rdq._cause_of(t.handler, a::rdq.attempt, d.reason), a.code_version,
-      case when d.life > 0 then (
-        select r.redrive_id
-        from rdq.redriven r
-        where r.task_id = d.task_id and r.life = d.life and r.outcome is null
-        limit 1
-      ) end,
-      rdq._lane_id(d.queue, t.lane), t.seq,
-      case when t.lane is not null then (select rdq._waits_for_dead(q) from rdq.queue q where q.queue = d.queue) end
+      d.task_id, d.queue, d.life, d.dead_at, d.reason, t.*, a.error_class, a.code_version, left(a.message, 200) as message,
+      coalesce(a.error_type, nullif(a.outcome, 'FAILED')) as error_type,
+      -- A fingerprint takes longer than all the rest, so only the first of equal failures gets one here.
+      rank() over alike as kind, case when row_number() over alike = rank() over alike then
+        rdq._cause_of(t.handler, a::rdq.attempt, d.reason)
+      end collate "C" as fingerprint
     from unnest(deaths) d
     cross join lateral (select t.handler, t.lane, t.seq from rdq.task t where t.id = d.task_id limit 1) t
     -- The last attempt that says something about the cause. A release counts only if releases were the cause.
@@ -59,7 +51,28 @@ begin
       order by a.attempt_no desc
       limit 1
     ) a on true
-    cross join lateral (select coalesce(a.error_type, nullif(a.outcome, 'FAILED')) as error_type) e
+    window alike as (
+      order by a.stack collate "C", a.message collate "C", a.error_type, a.outcome, a.detail ->> 'rdq_cause' collate "C",
+        t.handler, d.queue, d.reason
+    )
+  ),
+  buried as (
+    insert into rdq.dead (
+      task_id, queue, handler, life, dead_at, reason, error_class, error_type, message, fingerprint, code_version,
+      redrive_id, lane_id, seq, blocks
+    )
+    select
+      d.task_id, d.queue, d.handler, d.life, coalesce(d.dead_at, moment), d.reason, d.error_class, d.error_type, d.message,
+      max(d.fingerprint) over (partition by d.kind), d.code_version,
+      case when d.life > 0 then (
+        select r.redrive_id
+        from rdq.redriven r
+        where r.task_id = d.task_id and r.life = d.life and r.outcome is null
+        limit 1
+      ) end,
+      rdq._lane_id(d.queue, d.lane), d.seq,
+      case when d.lane is not null then (select rdq._waits_for_dead(q) from rdq.queue q where q.queue = d.queue) end
+    from judged d
     returning dead.*
   ),
   counted as (

@@ -118,7 +118,8 @@ comment on function rdq.report(uuid[], uuid[], jsonb[]) is
 'Reports how many attempts ended, in one round trip, and answers in the same order. A null failure is a success.
 Any other is an object `{"type", "message", "stack", "detail", "class", "retry_after"}`; `retry_after` is in
 seconds or an interval. `cause` names the cause, in up to 255 bytes: it replaces message and stack in the fingerprint, and
-is stored as the key `rdq_cause` of the detail. Two more keys may be true:
+is stored as the key `rdq_cause` of the detail. To send a failure only once, give the number `n` where the earlier
+`failures[n]` repeats. Two more keys may be true:
 
 - `hold_lane`: the whole lane of the task waits for `retry_after`
 - `still_running`: the handler could not be stopped, as after a timeout. It counts for limits and strict order until
@@ -310,17 +311,22 @@ begin
   elsif ('null' <> any (failures)) is not true then
     return null;
   end if;
-  -- Called only for what is wrong. Calling it for each failure would take a tenth of the time of the report.
-  perform rdq._check_failure(format('failures[%s]', f.place), f.failure)
-  from unnest(failures) with ordinality as f (failure, place)
-  where f.failure <> 'null' and (jsonb_typeof(f.failure) <> 'object' or not rdq._is_class(f.failure ->> 'class'));
-  return failures;
+  return array(
+    select case
+      when f.failure = 'null' or jsonb_typeof(f.failure) = 'object' and rdq._is_class(f.failure ->> 'class') then f.failure
+      when jsonb_typeof(f.failure) = 'number' and f.failure >= '1' and f.failure < to_jsonb(f.place)
+        and jsonb_typeof(failures[f.failure::integer]) = 'object' then failures[f.failure::integer]
+      -- Called only for what is wrong. Calling it for each failure would take a tenth of the time of the report.
+      when f.failure is not null then (select f.failure from rdq._check_failure(format('failures[%s]', f.place), f.failure))
+    end
+    from unnest(failures) with ordinality as f (failure, place)
+  );
 end
 $$;
 
 comment on function rdq._checked_failures(jsonb[], integer) is
-'Returns the failures of a report of so many tasks, with long texts cut, or null if all attempts have succeeded. Refuses
-(RD002) invalid ones, and another number of them.';
+'Returns the failures of a report of so many tasks, with repeats spelled out and long texts cut, or null if all attempts have
+succeeded. Refuses (RD002) invalid ones, and another number of them.';
 
 create or replace function rdq._check_failure(argument text, failure jsonb) returns void
 language plpgsql

@@ -136,7 +136,9 @@ begin
       case when rdq._is_plain(
           (n.task).handler, (n.task).payload, (n.task).content_type, settings.max_payload_bytes, num_nonnulls(
             nullif((n.task).headers, '{}'), n.run_at, (n.task).give_up_at, (n.task).max_attempts, (n.task).dedupe_key,
-            (n.task).handler_version, n.error, nullif(rdq._is_lane(i.lane), true)
+            (n.task).handler_version, nullif(rdq._is_lane(i.lane), true), nullif(
+              jsonb_typeof(n.error) = 'object' and rdq._is_class(n.error ->> 'class') and not n.error ? 'at', true
+            )
           )
         ) is not true
         then rdq._check_task(n.task, n.run_at, n.error, settings.max_payload_bytes)

@@ -22,6 +22,7 @@ select set_eq(
     values
       ('purge_run.actor'), ('purge_run.reason'),
       ('archived.message'),
+      ('stack.content'),
       ('attempt.message'), ('attempt.stack'), ('audit.actor'), ('audit.reason'), ('dead.message'), ('queue.pause_reason'),
       ('lane.pause_reason'), ('redrive_run.actor'), ('redrive_run.reason'), ('redrive_run.state_reason')
   $$,

@@ -33,7 +33,7 @@ select rdq.purge(:'task');
 select is(h.stack, :'stack', 'a purge leaves the stack to the other attempts') from rdq.history(:'twin') h;
 select rdq.purge(:'twin');
 select is(array_agg(s.queue), '{other}', 'and takes it with the last one') from rdq.stack s;
-select rdq.configure_queue('other', '{"keep_dead": "1 day"}');
+select rdq.alter_queue('other', '{"keep_dead": "1 day"}');
 select pg_temp.pass('2 days');
 select is(t.purged, 1::bigint, 'retention') from rdq.tick() t;
 select is_empty('select from rdq.stack union all select from rdq.loose_stack', 'does too');
