@@ -25,6 +25,7 @@ from bench.workloads import (
     drain_runner,
     drain_sdks,
     drain_sql,
+    failures,
     growth_claims,
     growth_scrape,
     growth_snapshot,
@@ -45,6 +46,7 @@ WORKLOADS: Mapping[str, Cases] = {
     "drain-sdks": drain_sdks.cases,
     "submit": submit.cases,
     "storm": storm.cases,
+    "failures": failures.cases,
     "callbacks": callbacks.cases,
     "wakeup": wakeup.cases,
     "redrive": redrive.cases,
@@ -56,6 +58,7 @@ WORKLOADS: Mapping[str, Cases] = {
     "growth-history": growth_claims.history,
     "growth-claimers": growth_claims.claimers,
     "growth-snapshot": growth_snapshot.cases,
+    "growth-storm": storm.growth,
     "growth-soak": growth_soak.cases,
     "growth-scrape": growth_scrape.cases,
 }

@@ -107,6 +107,7 @@ def run_worker(
     texts: Sequence[str],
     watch: Callable[[int], None] | None = None,
     workers: int = 1,
+    drained: Callable[[int], None] | None = None,
     **options: str,
 ) -> Figures:
     """Measure workers from the moment at which all tasks are there to that of the last success.
@@ -114,6 +115,7 @@ def run_worker(
     The workers have started and wait; the tasks come to be in one commit.
 
     :param watch: is called with the first worker's process id, right after the commit.
+    :param drained: is called with it after the last success.
     :raises Miscounted: handlers ran more or less often than they should have.
     """
     with ExitStack() as stack:
@@ -131,6 +133,8 @@ def run_worker(
             watch(processes[0].pid)
         wait_for(stage, contender.drained)
         figures = stage.meter.end(len(texts))
+        if drained:
+            drained(processes[0].pid)
         if work != "mostly":
             check_executions(contender.executions(connection), work, len(texts))
         return figures

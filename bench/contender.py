@@ -1,10 +1,11 @@
 """What a contender can do. It takes part in each workload whose protocol it fulfils."""
 
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Any, Final, Literal, Protocol, runtime_checkable
+from uuid import UUID
 
 import psycopg
 
@@ -55,6 +56,20 @@ class Submits(Contender, Protocol):
 
     def executions(self, connection: Connection) -> int:
         """Return how often a task has run to its end, as the contender's own tables tell."""
+
+
+@runtime_checkable
+class TakesFailures(Submits, Protocol):
+    """Takes work that has failed elsewhere."""
+
+    def hand_over(
+        self,
+        connection: Connection,
+        ids: Sequence[UUID],
+        payloads: Sequence[str],
+        failures: Sequence[Mapping[str, str]],
+    ) -> None:
+        """Submit tasks under their ids, each with the type, message and stack of its failure."""
 
 
 @runtime_checkable

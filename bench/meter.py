@@ -163,10 +163,10 @@ class Meter:
         return answer
 
 
-def resident_bytes(pid: int) -> int:
-    """Return the memory that a process has now (VmRSS)."""
+def resident_bytes(pid: int, peak: bool = False) -> int:
+    """Return the memory that a process has now (VmRSS), or the most that it has had (VmHWM)."""
     status = Path(f"/proc/{pid}/status").read_text()
-    found = re.search(r"^VmRSS:\s+(\d+) kB", status, re.MULTILINE)
+    found = re.search(rf"^Vm{'HWM' if peak else 'RSS'}:\s+(\d+) kB", status, re.MULTILINE)
     return int(found[1]) * 1024 if found else 0
 
 

@@ -3,13 +3,14 @@
 import json
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from importlib.metadata import version
 from typing import Any
 from uuid import UUID
 from weakref import WeakKeyDictionary
 
+import orjson
 from psycopg.types.json import Jsonb
 
 from bench import copies
@@ -70,6 +71,22 @@ class Rdq:
                 ["text/plain; charset=utf-8"] * len(payloads),
                 options,
             ],
+        )
+
+    def hand_over(
+        self,
+        connection: Connection,
+        ids: Sequence[UUID],
+        payloads: Sequence[str],
+        failures: Sequence[Mapping[str, str]],
+    ) -> None:
+        options = [
+            Jsonb({"task_id": task_id, "error": failure}, dumps=orjson.dumps)
+            for task_id, failure in zip(ids, failures, strict=True)
+        ]
+        connection.execute(
+            "select count(*) from rdq.hand_over_many(%s, %b::text[], %b::bytea[], null, %b)",
+            [QUEUE, ["no-op"] * len(ids), [payload.encode() for payload in payloads], options],
         )
 
     def drain(self, connection: Connection, batch: int) -> int:

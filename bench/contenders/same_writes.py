@@ -8,11 +8,11 @@ attempt is the first); claim tokens, which are written and not compared; expired
 queues, turns of several queues, the low water; dedupe keys; whether a ticket has its task.
 
 Three things differ besides. A notice is given with every submit, as bare SQL does, while rdq is
-silent where runners are busy. A bulk submit is an array of texts, not of JSON. Of a bulk redrive
-there is no record of its own, and nobody may cancel it or submit beside it.
+silent where runners are busy. A bulk submit or hand-over is arrays of texts, not of JSON. Of a bulk
+redrive there is no record of its own, and nobody may cancel it or submit beside it.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 from uuid import UUID, uuid4
 from weakref import WeakSet
@@ -39,6 +39,34 @@ ANNOUNCE_ONE: Final = SUBMIT.format(
     payloads="(values (%(payload)s))", answer="task_id, pg_notify('rdq_due', queue)"
 )
 SUBMIT_MANY: Final = SUBMIT.format(payloads="unnest(%(payloads)b::text[])", answer="count(*)")
+HAND_OVER: Final = """
+    with given as (
+      select g.*, '#' || left(encode(sha256(convert_to(g.stack, 'UTF8')), 'base64'), 22) as key
+      from unnest(
+        %(ids)b::uuid[], %(payloads)b::text[], %(type)b::text[], %(message)b::text[],
+        %(stack)b::text[]
+      ) g (id, payload, type, message, stack)
+    ),
+    tasks as (
+      insert into rdq.task (id, queue, handler, payload, created_at)
+      select id, %(queue)s, 'no-op', convert_to(payload, 'UTF8'), now() from given
+      on conflict do nothing
+    ),
+    stacks as (
+      insert into rdq.stack (key, queue, content)
+      select key, %(queue)s, any_stack
+      from (select key, min(stack collate "C") as any_stack from given group by key) g
+      where not exists (select from rdq.stack s where s.key = g.key)
+    ),
+    attempts as (
+      insert into rdq.attempt (
+        task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack,
+        finished_at
+      )
+      select id, 1, 0, %(queue)s, 'FAILED', 'AMBIGUOUS', type, message, key, now() from given
+    )
+    insert into rdq.due (task_id, queue, due_at, life) select id, %(queue)s, now(), 0 from given
+    """
 SETTINGS: Final = """
     set enable_seqscan = off; set enable_bitmapscan = off; set enable_sort = off; set jit = off;
     set plan_cache_mode = force_generic_plan
@@ -97,7 +125,7 @@ REDRIVE_BATCH: Final = 10_000
 
 
 class SameWrites:
-    """Three statements: a submit, a claim, a completion; and one to redrive."""
+    """One statement for each of a submit, a hand-over, a claim, a completion and a redrive."""
 
     name = "same writes"
 
@@ -130,6 +158,18 @@ class SameWrites:
         )
         if self._announces:
             connection.execute("select pg_notify('rdq_due', %s)", [QUEUE])
+
+    def hand_over(
+        self,
+        connection: Connection,
+        ids: Sequence[UUID],
+        payloads: Sequence[str],
+        failures: Sequence[Mapping[str, str]],
+    ) -> None:
+        texts = {key: [one[key] for one in failures] for key in ("type", "message", "stack")}
+        connection.execute(
+            HAND_OVER, {"queue": QUEUE, "ids": list(ids), "payloads": list(payloads), **texts}
+        )
 
     def drain(self, connection: Connection, batch: int) -> int:
         if connection not in self._set:

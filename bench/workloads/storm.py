@@ -1,11 +1,15 @@
 """A retry storm: each task fails with a stack of some twenty lines, and is retried at once."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
-from bench.case import Case, Options, run_workers
+from bench.case import Case, Options, run_worker, run_workers
 from bench.contender import Work, Works
+from bench.contenders.rdq import Rdq
 from bench.figures import Figures
+from bench.meter import resident_bytes
+from bench.payloads import payloads
 from bench.peer import Peer
 from bench.stage import Stage
 
@@ -28,3 +32,34 @@ def cases(options: Options) -> Sequence[Case]:
         case(f"to success, {CONCURRENCY} coroutines", "storm async", Works, Peer),
         case(f"to death, {CONCURRENCY} threads", "doom", Works),
     ]
+
+
+def growth(options: Options) -> Sequence[Case]:
+    """A storm, and then one of ten times the tasks."""
+    tasks = options.tasks or TASKS
+
+    def measure(contender: Works, stage: Stage, count: int) -> tuple[Figures, int]:
+        peaks: list[int] = []
+        figures = run_worker(
+            contender,
+            stage,
+            "storm async",
+            CONCURRENCY,
+            payloads(count),
+            drained=lambda pid: peaks.append(resident_bytes(pid, peak=True)),
+        )
+        return figures, peaks[0]
+
+    def run(contender: Works, stage: Stage) -> Figures:
+        few, few_bytes = measure(contender, stage, tasks)
+        with stage.another() as other:
+            many, many_bytes = measure(contender, other, 10 * tasks)
+        extra = {
+            "time, as a multiple": many.seconds / few.seconds,
+            "server's processor time, as a multiple": many.server_cpu / few.server_cpu,
+            "runner's peak RSS before, MiB": few_bytes / 1024**2,
+            "runner's peak RSS after, MiB": many_bytes / 1024**2,
+        }
+        return replace(many, extra=extra)
+
+    return [Case("growth, storm", f"{tasks:,} tasks, then {10 * tasks:,}", (Rdq,), run)]

@@ -4,6 +4,7 @@ The bounds are some way above what is measured now: they catch a step back of an
 a statement for each task of a batch, not one of a few percent.
 """
 
+import json
 import statistics
 from collections.abc import Iterator
 from datetime import datetime
@@ -13,10 +14,12 @@ from uuid import UUID
 import psycopg
 import pytest
 from psycopg.rows import dict_row
+from psycopg.sql import quote
 
 from bench.contenders.rdq import QUEUE, Rdq
 from bench.contenders.same_writes import CLAIM, SameWrites
 from bench.payloads import payloads
+from bench.workloads.failures import FAILURE
 from rdq_runner import Handlers, Runner, Task
 from tests.support.waiting import wait_until
 
@@ -70,6 +73,31 @@ def test_a_task_writes_little_from_its_submit_to_its_success(
     # The median: a checkpoint makes a batch dearer, where pages are logged whole.
     assert statistics.median(submits) / BATCH < 700
     assert statistics.median(rest) / BATCH < 830
+
+
+def test_a_stack_that_repeats_is_not_logged_again(session: psycopg.Connection[Any]) -> None:
+    report = f"""
+        select * from rdq.report(array(select task_id from rdq.lease order by task_id),
+          array(select claim_token from rdq.lease order by task_id),
+          array_fill({quote(json.dumps(FAILURE))}::jsonb, array[{BATCH}]))
+    """
+    session.execute("select rdq.alter_queue(%s, '{\"backoff_base\": 600}')", [QUEUE])
+    logged = []
+    for _ in range(5):
+        _wal(session, _submit(BATCH))
+        claim = _wal(session, f"select * from rdq.claim(array['{QUEUE}'], 'guard', {BATCH})")
+        logged.append(claim + _wal(session, report))
+    assert statistics.median(logged) / BATCH < 1200
+
+
+def test_nothing_that_a_runner_calls_is_compiled(session: psycopg.Connection[Any]) -> None:
+    """A plan with a disabled step is compiled at each call, which takes a tenth of a second."""
+    session.execute("set jit = on")
+    for call in ("tick()", "policies(null)", "callbacks(null)", "claim(null, 'guard')"):
+        session.execute(f"select from rdq.{call}".encode())
+    # The compiler is loaded when it is first needed. Only Linux has this file.
+    loaded = "select strpos(pg_read_file('/proc/self/maps', 0, 10000000, true), 'llvmjit') > 0"
+    assert session.execute(loaded).fetchone() != (True,)
 
 
 @pytest.mark.parametrize("lane", [None, "acme"])
