@@ -76,6 +76,7 @@ PATTERNS = (
     "runner/cli/test_show_sql.py",
     "runner/database/test_outages.py",
     "runner/database/test_silence.py",
+    "runner/database/test_standby.py",
     "runner/execution/test_around.py",
     "runner/execution/test_blocked_loops.py",
     "runner/execution/test_children.py",

@@ -16,6 +16,7 @@ import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from rdq_runner.database.mistakes import NO_CREDENTIALS, CannotConnect, diagnosed
+from rdq_runner.database.watchdog import Connection
 
 Dsn = str | Callable[[], str]
 """A connection string or URI, or a function that returns the one for the next connection."""
@@ -132,7 +133,7 @@ def connect(dsn: Dsn) -> psycopg.Connection[Any]:
     :raises psycopg.Error: the connection cannot be opened, or `dsn` is malformed.
     """
     with diagnosed(dsn):
-        connection = psycopg.connect(**parameters(dsn), autocommit=True, prepare_threshold=None)
+        connection = Connection.connect(**parameters(dsn), autocommit=True, prepare_threshold=None)
     connection.isolation_level = ISOLATION
     return connection
 

@@ -6,6 +6,10 @@ After two thirds of it, the server is asked to cancel the statement. This helps 
 alive but waits for a lock: it would otherwise go on working for a client that has left. At the end
 of the limit another thread shuts down the socket, and the wait fails like any lost connection.
 
+A cancel that meets a commit while it waits for a synchronous standby brings only a warning. The
+commit is visible, but a failover can undo it. So that answer fails like a lost connection too,
+whoever has cancelled.
+
 psycopg has no time limit for an answer, and no hook around one. So the connections override
 ``wait``, which it does not document, but through which all its calls go. The tests notice a change.
 """
@@ -35,6 +39,26 @@ class NoAnswer(psycopg.OperationalError):
 
     # Histories of transactional handlers contain this name, and error rules may match it.
     __module__ = "rdq_runner.silence"
+
+
+class Doubt:
+    """Hears whether a commit of a connection has stopped waiting for its standby."""
+
+    def __init__(self, connection: psycopg.BaseConnection[Any]) -> None:
+        self._is_heard = False
+        connection.add_notice_handler(self._hear)
+
+    def check(self) -> None:
+        """Raise `psycopg.OperationalError` if that has happened since the last check."""
+        if self._is_heard:
+            self._is_heard = False
+            raise psycopg.OperationalError(
+                "the commit was cancelled before the standby had it: a failover can undo it"
+            )
+
+    def _hear(self, notice: psycopg.errors.Diagnostic) -> None:
+        # The warning has no SQLSTATE of its own, and its text is translated.
+        self._is_heard |= notice.source_function == "SyncRepWaitForLSN"
 
 
 def shut(connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any]) -> None:
@@ -123,11 +147,21 @@ class Connection(psycopg.Connection[Any]):
 
     watch: Watch | None = None
 
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._doubt = Doubt(self)
+
     def wait(self, *args: Any, **kwargs: Any) -> Any:
         """Wait for the server.
 
         :raises NoAnswer: the server did not answer within the time limit.
+        :raises psycopg.OperationalError: a commit may not have reached the standby.
         """
+        result = self._wait_in_time(*args, **kwargs)
+        self._doubt.check()
+        return result
+
+    def _wait_in_time(self, *args: Any, **kwargs: Any) -> Any:
         if self.watch is None:
             return super().wait(*args, **kwargs)
         wait = _Wait(self.watch, self._cancel_in_thread, lambda: shut(self))
@@ -158,11 +192,21 @@ class AsyncConnection(psycopg.AsyncConnection[Any]):
 
     watch: Watch | None = None
 
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._doubt = Doubt(self)
+
     async def wait(self, *args: Any, **kwargs: Any) -> Any:
         """Wait for the server.
 
         :raises NoAnswer: the server did not answer within the time limit.
+        :raises psycopg.OperationalError: a commit may not have reached the standby.
         """
+        result = await self._wait_in_time(*args, **kwargs)
+        self._doubt.check()
+        return result
+
+    async def _wait_in_time(self, *args: Any, **kwargs: Any) -> Any:
         if self.watch is None:
             return await super().wait(*args, **kwargs)
         loop = asyncio.get_running_loop()

@@ -200,6 +200,9 @@ class Database:
         if _field(results[place], DiagnosticField.SOURCE_FUNCTION) == "RevalidateCachedQuery":
             await self.pool.drain()
             raise errors.Unavailable("the schema has just been upgraded", "Try again.")
+        is_read_only = _field(results[place], DiagnosticField.SQLSTATE) == "25006"
+        if is_read_only and not self._settings.read_only:
+            await self.pool.drain()  # after a failover, only a new connection finds the primary
         raise self._explained(results[place], caller if place == 1 else None)
 
     def _explained(self, result: PGresult, refused: Caller) -> errors.Error:

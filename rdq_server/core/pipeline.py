@@ -20,6 +20,7 @@ from psycopg.pq import ExecStatus, Format
 from psycopg.pq.abc import PGresult
 from psycopg.types.json import Jsonb, set_json_dumps
 
+from rdq_runner.database.watchdog import Doubt
 from rdq_runner.operations import loaders
 from rdq_runner.operations.statements import NULL, Statement
 from rdq_server.core import exact_json, jsonb_guard
@@ -53,6 +54,7 @@ class Pipeline(psycopg.AsyncConnection[Any]):
             self.adapters.register_loader(name, _RawJson)
         for number in (int, float):
             self.adapters.register_dumper(number, _Number)
+        self._doubt = Doubt(self)
         self._transformer = Transformer(self)
         self._names: dict[object, bytes] = {}
         self._most_names = 0
@@ -82,7 +84,8 @@ class Pipeline(psycopg.AsyncConnection[Any]):
 
         If this raises or is cancelled, the connection is closed, so nothing is left for others.
 
-        :raises psycopg.OperationalError: the connection was lost, or silent for `seconds`.
+        :raises psycopg.OperationalError: the connection was lost, or silent for `seconds`, or the
+            commit may not have reached the standby.
         """
         self._answered = self._loop.create_future()
         timer = self._loop.call_later(seconds, self.abort)
@@ -91,6 +94,7 @@ class Pipeline(psycopg.AsyncConnection[Any]):
             await self._answered
             if self.closed:
                 raise psycopg.OperationalError("the connection was lost")
+            self._doubt.check()
         except BaseException:
             self.abort()
             raise

@@ -140,6 +140,7 @@ begin
       outcomes[places[fresh[i]]] := 'new';
     end loop;
     exit when cardinality(fresh) = cardinality(tasks);
+    perform rdq._await_standby();
     again := rdq._known_no_more(tasks, ids, taken_keys, fresh, case when is_batch then places end);
     exit when again = '{}';
     -- Submits the rest again, as if it had arrived a moment later.
@@ -231,3 +232,20 @@ $$;
 
 comment on function rdq._refuse_id(uuid, text, text, bigint) is
 'Refuses an id that belongs to a task of another queue (RD005), or to one with another handler or payload (RD011).';
+
+create or replace function rdq._await_standby() returns void
+language plpgsql
+as $$
+begin
+  -- A commit is visible before the standby has it if its wait was cancelled, or the server has crashed and restarted. The
+  -- client then repeats its call, which finds the row, and PostgreSQL waits only for transactions that have written. WAL is
+  -- replicated in order, so any record will do. This one touches no table, and locks nothing.
+  if current_setting('synchronous_standby_names') <> '' then
+    perform pg_logical_emit_message(true, 'rdq', ''::text);
+  end if;
+end
+$$;
+
+comment on function rdq._await_standby() is
+'Makes the commit of this transaction wait until the synchronous standbys have all that it has seen. Call it before you
+answer that something is stored already.';

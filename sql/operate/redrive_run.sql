@@ -142,6 +142,7 @@ begin
     insert into rdq.fail_fast (redrive_id, tried_at) select run.redrive_id, run.began_at where fails_fast;
   else
     run := rdq._requested_before(run);
+    perform rdq._await_standby();
   end if;
   return query
   select

@@ -51,6 +51,8 @@ as $$
         then format('transactions are %s: concurrent claims fail with serialization errors and must be repeated', value)
       when name = 'synchronous_commit' and value in ('off', 'false', 'no', '0')
         then 'commits do not wait for the disk: a crash can lose tasks whose submit had succeeded'
+      when name = 'client_min_messages' and value = 'error' and current_setting('synchronous_standby_names') <> ''
+        then 'warnings are hidden: clients cannot tell that a commit was cancelled before the standby had it'
       when name in ('autovacuum', 'track_counts') and value in ('off', 'false', 'no', '0')
         then 'deleted rows are never cleaned up, so every claim becomes slower'
       when name = 'statement_timeout' and rdq._timeout(value) < interval '5 seconds'
