@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"rdq"
@@ -109,5 +110,28 @@ func TestHandlersThatDrainThePoolDoNotStopTheWorker(t *testing.T) {
 	conn := must(b.pool.Acquire(b.ctx))
 	b.drain(rdq.WorkerConfig{PollInterval: time.Hour})
 	conn.Release()
+	equal(t, b.history(id), "SUCCEEDED")
+}
+
+func TestAFrozenFirstHostLeavesTimeForTheSecond(t *testing.T) {
+	var limited atomic.Bool
+	b := newBed(t, func(c *pgxpool.Config) {
+		config, dial := c.ConnConfig, c.ConnConfig.DialFunc
+		config.Fallbacks = []*pgconn.FallbackConfig{{Host: config.Host, Port: config.Port}}
+		config.Host, config.Port, config.TLSConfig = "127.0.0.1", 1, nil
+		config.DialFunc = func(ctx context.Context, kind, address string) (net.Conn, error) {
+			if address != "127.0.0.1:1" {
+				return dial(ctx, kind, address)
+			}
+			if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= 10*time.Second {
+				limited.Store(true)
+			}
+			return nil, context.DeadlineExceeded
+		}
+	})
+	rdq.Handle(b.handlers, succeed)
+	id := b.submit(Charge{}, nil)
+	b.drain(rdq.WorkerConfig{})
+	equal(t, limited.Load(), true)
 	equal(t, b.history(id), "SUCCEEDED")
 }

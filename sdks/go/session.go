@@ -2,17 +2,21 @@ package rdq
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
 // Without a limit, a network that goes silent would block a call for ever.
 const patience = 30 * time.Second
+
+var errUnreplicated = errors.New("the commit was cancelled before the standby had it")
 
 // A session is the connection of one goroutine, which is opened again after it has broken. It is
 // made like those of the pool but outside it, so that handlers that drain the pool cannot keep the
@@ -27,6 +31,8 @@ type session struct {
 	conn       *pgx.Conn
 	answeredAt time.Time
 	failures   int
+	// PostgreSQL has warned that a failover can undo the last commit.
+	inDoubt bool
 }
 
 func (s *session) connect(ctx context.Context) (err error) {
@@ -42,6 +48,18 @@ func (s *session) connect(ctx context.Context) (err error) {
 		}
 	}
 	config.ConnConfig.OnNotification = nil
+	s.inDoubt = false
+	onNotice := config.ConnConfig.OnNotice
+	config.ConnConfig.OnNotice = func(conn *pgconn.PgConn, notice *pgconn.Notice) {
+		s.inDoubt = s.inDoubt || notice.Routine == "SyncRepWaitForLSN"
+		if onNotice != nil {
+			onNotice(conn, notice)
+		}
+	}
+	if config.ConnConfig.ConnectTimeout == 0 {
+		// It counts for each host. Without it, a frozen first host would use up the time of all.
+		config.ConnConfig.ConnectTimeout = patience / 3
+	}
 	if s.conn, err = pgx.ConnectConfig(ctx, config.ConnConfig); err != nil {
 		return err
 	}
@@ -66,6 +84,9 @@ func (s *session) query(ctx context.Context, row func(scanner) error, statement 
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	err := viaPgx(s.conn)(ctx, row, statement, args...)
+	if err == nil && s.inDoubt {
+		err = errUnreplicated
+	}
 	if err == nil {
 		s.answeredAt = time.Now()
 		return nil

@@ -12,11 +12,15 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlencode
 
+import psycopg
 from psycopg.conninfo import conninfo_to_dict
 
+from rdq_runner.certify.process import environment
 from tests.support.commands import ROOT
 from tests.support.documents import blocks
 from tests.support.networks import Network
+from tests.support.standbys import absent_standby, cancel_commit, first_claim_waits
+from tests.support.waiting import wait_until
 from tools.brokers.java import QUICK
 
 Environment = Mapping[str, str]
@@ -42,6 +46,21 @@ def certify(server_dsn: str, *command: str | Path) -> None:
     """Put the worker that a command starts through every scenario of certify-worker."""
     suite = ["-m", "rdq_runner", "certify-worker", "--extended", "--timeout", "60"]
     run(sys.executable, *suite, "--dsn", server_dsn, "--", *command)
+
+
+def replays_a_cancelled_claim(*command: str | Path) -> None:
+    """Check that a certified worker does not trust a claim that the standby may lack."""
+    with absent_standby() as dsn, psycopg.connect(dsn, autocommit=True) as db:
+        db.execute("select rdq.create_queue('q'); select rdq.submit('q', 'fetch', 'no URL'::text)")
+        first_claim_waits(db)
+        env = environment(db.info, db.info.port, "q", poll_seconds=1)
+        with subprocess.Popen(command, env=env) as worker:
+            try:
+                cancel_commit(db)
+                wait_until(lambda: db.execute("select from rdq.attempt").rowcount)
+            finally:
+                worker.kill()
+        assert db.execute("select from rdq.claim_request where is_replayed").rowcount == 1
 
 
 def jdbc_url(variables: Environment) -> str:

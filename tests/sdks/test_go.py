@@ -8,7 +8,14 @@ from typing import Final
 import pytest
 
 from tests.conftest import Connection
-from tests.sdks.support import Environment, GoSdk, certify, pg_variables, run
+from tests.sdks.support import (
+    Environment,
+    GoSdk,
+    certify,
+    pg_variables,
+    replays_a_cancelled_claim,
+    run,
+)
 from tests.support.documents import blocks, statements
 from tests.support.waiting import wait_until
 from tools.brokers.java import running
@@ -36,6 +43,11 @@ def test_a_worker_on_the_sdk_is_certified(server_dsn: str, tmp_path: Path) -> No
     on_race = f"GORACE=halt_on_error=1 atexit_sleep_ms=0 log_path={tmp_path}/race"
     certify(server_dsn, "env", on_race, *GoSdk(tmp_path).program(source))
     assert [report.read_text() for report in tmp_path.glob("race.*")] == []
+
+
+def test_a_worker_repeats_a_claim_whose_commit_was_cancelled(tmp_path: Path) -> None:
+    source = (Path(__file__).parent / "go/certified.go").read_text()
+    replays_a_cancelled_claim(*GoSdk(tmp_path).program(source))
 
 
 def test_the_program_of_the_page_submits_with_its_order_and_works(

@@ -10,7 +10,14 @@ import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from tests.conftest import Connection
-from tests.sdks.support import Environment, JavaSdk, certify, jdbc_url, pg_variables
+from tests.sdks.support import (
+    Environment,
+    JavaSdk,
+    certify,
+    jdbc_url,
+    pg_variables,
+    replays_a_cancelled_claim,
+)
 from tests.support.documents import blocks, statements
 from tests.support.waiting import wait_until
 from tools.brokers.java import running
@@ -47,6 +54,10 @@ def test_the_sdk_passes_its_own_tests(sdk: JavaSdk, variables: Environment) -> N
 
 def test_a_worker_on_the_sdk_is_certified(sdk: JavaSdk, server_dsn: str) -> None:
     certify(server_dsn, *sdk.program((PROGRAMS / "Certified.java").read_text()))
+
+
+def test_a_worker_repeats_a_claim_whose_commit_was_cancelled(sdk: JavaSdk) -> None:
+    replays_a_cancelled_claim(*sdk.program((PROGRAMS / "Certified.java").read_text()))
 
 
 def test_the_program_of_the_page_submits_with_its_order_and_works(

@@ -11,7 +11,14 @@ from typing import Final
 import pytest
 
 from tests.conftest import Connection
-from tests.sdks.support import Environment, TypeScriptSdk, certify, pg_variables, run
+from tests.sdks.support import (
+    Environment,
+    TypeScriptSdk,
+    certify,
+    pg_variables,
+    replays_a_cancelled_claim,
+    run,
+)
 from tests.support.documents import blocks, statements
 from tests.support.waiting import wait_until
 
@@ -41,6 +48,10 @@ def test_the_sdk_passes_its_own_tests(sdk: TypeScriptSdk, variables: Environment
 
 def test_a_worker_on_the_sdk_is_certified(sdk: TypeScriptSdk, server_dsn: str) -> None:
     certify(server_dsn, *sdk.program((PROGRAMS / "certified.mjs").read_text()))
+
+
+def test_a_worker_repeats_a_claim_whose_commit_was_cancelled(sdk: TypeScriptSdk) -> None:
+    replays_a_cancelled_claim(*sdk.program((PROGRAMS / "certified.mjs").read_text()))
 
 
 def test_the_program_of_the_page_submits_with_its_order_and_works(

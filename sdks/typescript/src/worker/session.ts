@@ -17,6 +17,7 @@ export class Session {
   onNotification: (payload: string) => void = ignore;
 
   readonly #settings: Settings;
+  readonly #inDoubt = new WeakSet<pg.Client>();
   #client: pg.Client | undefined;
   #calls = 0;
   #closed = false;
@@ -47,6 +48,7 @@ export class Session {
         opening = false;
       }
       const { rows } = await client.query({ text, values, name, rowMode: "array", types: UNPARSED });
+      if (this.#inDoubt.has(client)) throw new Error("the commit was cancelled before the standby had it");
       this.answeredAt = now();
       return rows as R[];
     } catch (error) {
@@ -95,6 +97,10 @@ export class Session {
     });
     // The listener stays for ever: a client may emit several errors, and one without a listener ends the process.
     client.on("error", () => this.#drop(client));
+    // A failover can undo a commit that was cancelled while it waited for the standby, so its fate is unknown.
+    client.on("notice", ({ routine }) => {
+      if (routine === "SyncRepWaitForLSN") this.#inDoubt.add(client);
+    });
     client.on("notification", ({ payload }) => this.onNotification(payload ?? ""));
     return client;
   }

@@ -4,9 +4,11 @@ import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.SQLWarning;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import org.postgresql.util.PSQLWarning;
 
 /** Calls rdq's functions through JDBC. */
 public final class Sql {
@@ -20,11 +22,21 @@ public final class Sql {
         statement.setObject(i + 1, arguments[i]);
       }
       try (ResultSet rows = statement.executeQuery()) {
+        requireReplicated(statement.getWarnings());
         var result = new ArrayList<T>();
         while (rows.next()) {
           result.add(reader.apply(rows));
         }
         return result;
+      }
+    }
+  }
+
+  /** A failover can undo a commit that was cancelled while it waited for the standby, so its fate is unknown. */
+  private static void requireReplicated(SQLWarning first) throws SQLException {
+    for (SQLWarning warning = first; warning != null; warning = warning.getNextWarning()) {
+      if (warning instanceof PSQLWarning ours && "SyncRepWaitForLSN".equals(ours.getServerErrorMessage().getRoutine())) {
+        throw new SQLException("the commit was cancelled before the standby had it", "08007");
       }
     }
   }
