@@ -15,6 +15,7 @@
 #   make lint            what can be seen without running it
 #   make lock            requirements.lock, after a change of dependencies; ARGS=--upgrade for the newest
 #   make bench           how fast it is, on a private PostgreSQL; ARGS="--only wakeup" for some of it
+#   make chaos           a million tasks through faults and failovers, checked; ARGS=--help for shorter runs
 #   make docs            the documentation as a site, in build/site
 #   make reference       the references of SQL and the server, and the pictures of the command line and the console
 
@@ -27,7 +28,7 @@ NEWEST_VERSION := 3.14
 # No version of a Python package changes the tests of SQL, and the references are made with the locked versions.
 NOT_ON_MINIMUM := tests/sql tests/docs/test_reference.py
 
-.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-all test-extended test-minimum lint lint-go lint-java lint-typescript lock bench docs reference rabbitmq grpcurl proto clean
+.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-all test-extended test-minimum lint lint-go lint-java lint-typescript lock bench chaos etcd docs reference rabbitmq grpcurl proto clean
 
 demo: .venv/demo
 	$(BIN)/python -m tools.demo $(ARGS)
@@ -90,6 +91,9 @@ lock: | $(BIN)/uv
 bench: .venv/bench
 	$(BIN)/python -m bench $(ARGS)
 
+chaos: .venv/test etcd
+	PATH="$$PATH:$(CURDIR)/build/etcd/bin" $(BIN)/python -m proof.chaos.failover $(ARGS)
+
 docs: .venv/docs
 	rm -rf build/site build/doctrees
 	$(BIN)/sphinx-build --quiet --fail-on-warning --doctree-dir build/doctrees docs build/site
@@ -111,6 +115,12 @@ grpcurl:
 	  command -v micromamba >/dev/null || { \
 	    echo "This needs grpcurl: put it on PATH, or micromamba to install it in build/." >&2; exit 1; }; \
 	  micromamba create --yes --quiet --prefix $(CURDIR)/build/grpcurl --channel conda-forge grpcurl; }
+
+etcd:
+	@command -v etcd >/dev/null || test -x build/etcd/bin/etcd || { \
+	  command -v micromamba >/dev/null || { \
+	    echo "This needs etcd: put it on PATH, or micromamba to install it in build/." >&2; exit 1; }; \
+	  micromamba create --yes --quiet --prefix $(CURDIR)/build/etcd --channel conda-forge etcd; }
 
 proto: .venv/contributing
 	$(BIN)/python -m grpc_tools.protoc -Iproto --descriptor_set_out=rdq_server/grpc/rdq.binpb rdq/v1/rdq.proto

@@ -52,7 +52,7 @@ class Server:
         self.data = self.folder / "data"
         self.log = self.folder / "log"
         self.port: int | None = None
-        self._user = _unprivileged_user()
+        self._user = unprivileged_user()
         self._give_away(self.folder)
         self._process: dict[str, Any] = {
             "cwd": self.folder,
@@ -239,7 +239,7 @@ def major_version(binaries: Path) -> int:
     return int(re.findall(r"\d+", answer.stdout)[0])
 
 
-def _unprivileged_user() -> dict[str, Any]:
+def unprivileged_user() -> dict[str, Any]:
     """Say what subprocess.run needs to drop root's privileges: nothing where we are not root."""
     if os.geteuid() != 0:
         return {}
