@@ -22,6 +22,7 @@ from bench.processes import WorkerFailed
 from bench.stage import Theatre, TooSlow, server
 from bench.workloads import (
     callbacks,
+    citus,
     drain_runner,
     drain_sdks,
     drain_sql,
@@ -52,6 +53,7 @@ WORKLOADS: Mapping[str, Cases] = {
     "redrive": redrive.cases,
     "lanes": lanes.cases,
     "intake": intake.cases,
+    "citus": citus.cases,
     "memory": memory.cases,
     "growth-tables": growth_claims.tables,
     "growth-queues": growth_claims.queues,
