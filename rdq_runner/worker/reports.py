@@ -96,8 +96,8 @@ class Reports(Loop):
             self._free_places(rdq)
         if not self._leases.finished_count:
             return None
-        if self._leases.finished_count < BATCH and not self._is_lane_waiting():
-            time.sleep(LINGER_SECONDS)
+        if self._leases.finished_count < BATCH:
+            self._linger()
         leases = self._leases.finished(limit=BATCH + len(self._alone))
         refused = self._deliver(rdq, [lease for lease in leases if lease not in self._alone])
         now = time.monotonic()
@@ -123,10 +123,13 @@ class Reports(Loop):
                 self._stopped.remove(lease)
             self._schedule.reported(in_lanes=any(lease.claim.lane for lease in leases))
 
-    def _is_lane_waiting(self) -> bool:
-        """Whether a lane may be waiting for this report, which no other outcome can join."""
+    def _linger(self) -> None:
+        """Wait for more outcomes; if a lane may be waiting for these, only while some can come."""
         leases = self._leases
-        return not leases.running_count and any(lease.claim.lane for lease in leases.finished())
+        if any(lease.claim.lane for lease in leases.finished()):
+            leases.wait_for(lambda: not leases.running_count, LINGER_SECONDS)
+        else:
+            time.sleep(LINGER_SECONDS)
 
     def _deliver(self, rdq: Functions, leases: Sequence[Lease]) -> psycopg.Error | None:
         """Report leases; return the error if the database will never accept one of the reports."""
