@@ -59,6 +59,7 @@ WORKLOADS: Mapping[str, Cases] = {
     "growth-queues": growth_claims.queues,
     "growth-history": growth_claims.history,
     "growth-claimers": growth_claims.claimers,
+    "growth-lanes": lanes.growth,
     "growth-snapshot": growth_snapshot.cases,
     "growth-storm": storm.growth,
     "growth-soak": growth_soak.cases,

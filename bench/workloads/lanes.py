@@ -3,12 +3,14 @@
 import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from typing import Final
 
 from bench.case import LOAD_BATCH, READY_SECONDS, Case, Options, check_executions, run_peer
 from bench.contender import Groups
 from bench.contenders.rdq import Rdq
 from bench.figures import Figures
+from bench.meter import resident_bytes
 from bench.payloads import batches, payloads
 from bench.peer import Peer
 from bench.stage import DRAIN_SECONDS, Stage, TooSlow, wait_for
@@ -39,6 +41,29 @@ def cases(options: Options) -> Sequence[Case]:
     return found
 
 
+def growth(options: Options) -> Sequence[Case]:
+    """A runner in strict lanes, then with ten times the tasks: in longer lanes, or in more."""
+    tasks = options.tasks or TASKS
+
+    def case(lanes: int, more_lanes: int) -> Case:
+        def run(rdq: Rdq, stage: Stage) -> Figures:
+            few, few_bytes = _run_in_order(rdq, stage, lanes, tasks)
+            with stage.another() as other:
+                many, many_bytes = _run_in_order(rdq, other, more_lanes, 10 * tasks)
+            extra = {
+                "time, as a multiple": many.seconds / few.seconds,
+                "server's processor time, as a multiple": many.server_cpu / few.server_cpu,
+                "runner's peak RSS before, MiB": few_bytes / 1024**2,
+                "runner's peak RSS after, MiB": many_bytes / 1024**2,
+            }
+            return replace(many, extra=extra)
+
+        variant = f"{tasks:,} tasks in {lanes:,} lanes, then {10 * tasks:,} in {more_lanes:,}"
+        return Case("growth, lanes", variant, (Rdq,), run)
+
+    return [case(50, 50), case(50, 500), case(tasks, 10 * tasks)]
+
+
 def _with_policy(variant: str, settings: Mapping[str, object], lanes: int, tasks: int) -> Case:
     def run(rdq: Rdq, stage: Stage) -> Figures:
         with stage.session() as connection:
@@ -59,21 +84,26 @@ def _one_at_a_time(variant: str, lanes: int, tasks: int) -> list[Case]:
     def by_worker(contender: Rdq | Peer, stage: Stage) -> Figures:
         if isinstance(contender, Peer):
             return run_peer(contender, stage, "no-op async", BATCH, tasks, 1, lanes)
-        with contender.worker(stage, "no-op async", BATCH), stage.session() as connection:
-            contender.keep_order(connection)
-            wait_for(stage, contender.ready(1), READY_SECONDS)
-            with connection.transaction():
-                contender.submit_to_lanes(connection, payloads(tasks), _names(lanes, tasks))
-                stage.meter.begin(stage.name)
-            wait_for(stage, contender.drained)
-            figures = stage.meter.end(tasks)
-            check_executions(contender.executions(connection), "no-op", tasks)
-            return figures
+        return _run_in_order(contender, stage, lanes, tasks)[0]
 
     return [
         Case("lanes, SQL", variant, (Groups,), by_sql),
         Case("lanes, worker", variant, (Rdq, Peer), by_worker, ("graphile-worker", "pg-boss")),
     ]
+
+
+def _run_in_order(rdq: Rdq, stage: Stage, lanes: int, tasks: int) -> tuple[Figures, int]:
+    """Measure a runner in strict lanes; also return the most memory that it has had."""
+    with rdq.worker(stage, "no-op async", BATCH) as process, stage.session() as connection:
+        rdq.keep_order(connection)
+        wait_for(stage, rdq.ready(1), READY_SECONDS)
+        with connection.transaction():
+            rdq.submit_to_lanes(connection, payloads(tasks), _names(lanes, tasks))
+            stage.meter.begin(stage.name)
+        wait_for(stage, rdq.drained)
+        figures = stage.meter.end(tasks)
+        check_executions(rdq.executions(connection), "no-op", tasks)
+        return figures, resident_bytes(process.pid, peak=True)
 
 
 def _names(lanes: int, tasks: int) -> list[str]:
