@@ -173,6 +173,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir lanes/gate.sql
 \ir lanes/breaker.sql
 \ir lanes/order.sql
+\ir lanes/heads.sql
 \ir lanes/serve.sql
 
 -- What operators do: look at dead letters, redrive, cancel and purge.

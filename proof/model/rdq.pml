@@ -221,7 +221,7 @@ active [3] proctype session() {
        :: else -> gives_turn = (MUTANT != BUSY_GATE_DROPS_TURN); step = COMMIT
        fi }
 
-  /* rdq._room, rdq._head: one snapshot, no locks. A lane that waits for a kept place gets a turn for its expiry. */
+  /* rdq._room, rdq._head_of: one snapshot, no locks. A lane that waits for a kept place gets a turn for its expiry. */
   :: atomic { step == ROOM ->
        if
        :: lease[0] || lease[1] || has_dead_head && MUTANT != DEAD_HEAD_IGNORED -> step = COMMIT
@@ -233,7 +233,7 @@ active [3] proctype session() {
           fi
        fi }
 
-  /* rdq._take_of_lane: skip locked. The lane is then full, and needs no turn. rdq.exchange writes the lease. */
+  /* rdq._take_of_lane, rdq._start_heads: skip locked. The lane is then full, and needs no turn. rdq.exchange writes the lease. */
   :: atomic { step == TAKE_TICKET ->
        if
        :: due[t] && !ticket_lock[t] -> lock_ticket(DUE); to = LEASE; number = next_number; step = COMMIT

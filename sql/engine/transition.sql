@@ -74,7 +74,7 @@ begin
   )
   select array_agg(t.lease), count(t.lane_id) into leases, laned from taken t;
   if laned > 0 then
-    perform rdq._give_turns(array_agg(l.queue), array_agg(l.lane_id)) from unnest(leases) l;
+    perform rdq._give_turns_after(leases);
   end if;
   return coalesce(leases, '{}');
 end

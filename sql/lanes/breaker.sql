@@ -187,6 +187,10 @@ declare
   lane record;
   gate rdq.gate;
 begin
+  -- A success can only close a breaker, and usually none is open. Reads one entry of gate_open.
+  if not has_failed and (select g.queue from rdq.gate g where g.open_until is not null order by g.queue limit 1) is null then
+    return;
+  end if;
   -- Locks a gate only if its breaker has to switch, so that a report in a long transaction holds up no healthy lane.
   for lane in
     select i.lane_id, q.settings

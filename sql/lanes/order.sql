@@ -139,39 +139,46 @@ comment on function rdq._pass_dead(text) is
 'Skips all dead letters of a queue whose lanes no longer wait for them, so that they do not block again if the setting
 is changed back.';
 
-create or replace function rdq._head(settings rdq.queue, lane_id uuid, out task_id uuid, out status text, out due_at timestamptz)
-language plpgsql stable
--- Runs with the settings of its callers.
+create or replace function rdq._head_of(settings rdq.queue, lane_id uuid)
+returns table (task_id uuid, status text, due_at timestamptz, ticket tid)
+language sql stable
+-- Inlined into its callers. Reads one entry each of lease_by_lane, due_by_seq, dead_blocking and stopping_by_lane.
 as $$
-begin
-  select coalesce(s.task_id, h.task_id), case when s.task_id is null then h.status else 'IN_FLIGHT' end, coalesce(s.expires_at, h.due_at)
-  into task_id, status, due_at
-  from (
-    (select l.task_id, 'IN_FLIGHT', null::timestamptz, 0::bigint from rdq.lease l where l.lane_id = _head.lane_id order by l.seq limit 1)
-    union all
-    (select d.task_id, 'PENDING', d.due_at, d.seq from rdq.due d where d.lane_id = _head.lane_id order by d.seq limit 1)
-    union all (
-      select x.task_id, 'DEAD', null, x.seq
-      from rdq.dead x
-      where x.lane_id = _head.lane_id and x.blocks and rdq._waits_for_dead(settings)
-      order by x.seq
-      limit 1
-    )
-  ) h (task_id, status, due_at, seq)
+  select
+    coalesce(l.task_id, x.task_id, s.task_id, d.task_id),
+    case
+      when l.task_id is not null or s.task_id is not null then 'IN_FLIGHT'
+      when x.task_id is not null then 'DEAD'
+      when d.task_id is not null then 'PENDING'
+    end,
+    case when x.task_id is null then coalesce(s.expires_at, d.due_at) end,
+    d.ctid
+  from (select) one
+  left join (select l.task_id from rdq.lease l where l.lane_id = _head_of.lane_id order by l.seq limit 1) l on true
+  left join lateral (
+    select d.ctid, d.task_id, d.due_at, d.seq from rdq.due d where l.task_id is null and d.lane_id = _head_of.lane_id order by d.seq limit 1
+  ) d on true
+  left join lateral (
+    select x.task_id
+    from rdq.dead x
+    where l.task_id is null and rdq._waits_for_dead(settings)
+      and x.lane_id = _head_of.lane_id and x.blocks and x.seq < coalesce(d.seq, 9223372036854775807)
+    order by x.seq
+    limit 1
+  ) x on true
   left join lateral (
     select s.task_id, s.expires_at
     from rdq.stopping s
-    where h.status = 'PENDING' and s.queue = settings.queue and s.lane_id = _head.lane_id and s.expires_at > clock_timestamp()
+    where d.task_id is not null and x.task_id is null
+      and s.queue = settings.queue and s.lane_id = _head_of.lane_id and s.expires_at > clock_timestamp()
     limit 1
   ) s on true
-  order by h.seq
-  limit 1;
-end
 $$;
 
-comment on function rdq._head(rdq.queue, uuid) is
-'Returns the task that the others of a strict lane wait for: the one that runs, otherwise the one with the lowest seq.
-If that could start, but an attempt is still stopping, the latter counts as IN_FLIGHT until due_at.';
+comment on function rdq._head_of(rdq.queue, uuid) is
+'Returns one row with the task that the others of a strict lane wait for: the one that runs, otherwise the one with the
+lowest seq; nulls if there is none. If that could start, but an attempt is still stopping, the latter counts as
+IN_FLIGHT until due_at. ticket is the row of a PENDING head in rdq.due.';
 
 create or replace function rdq._park(head_id uuid) returns integer
 language plpgsql

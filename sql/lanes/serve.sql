@@ -2,7 +2,8 @@
 --
 --   _take_fairly    shares the claim between the queues, and in each between its lanes and its other tasks
 --   _serve_lanes    takes turns until the claim is full
---   _serve_turns    shares what is wanted between these lanes, and writes their next turns
+--   _start_heads    serves most strict lanes, all at once (heads.sql)
+--   _serve_each     shares what is wanted between the other lanes, and writes their next turns
 --   _serve_lane     takes the tickets that the gate of one lane lets through
 --
 -- Lanes are served by deficit round robin: each starts quantum * weight tasks, and then goes to the end of the line. A
@@ -82,17 +83,30 @@ declare
   patience integer := 2000;
   tickets rdq.due[] := '{}';
   postponed rdq.turn[];
+  batch rdq.due[];
+  settings rdq.queue;
   line record;
+  heads record;
   served record;
 begin
   while wanted > 0 and patience > 0 loop
     line := rdq._take_turns(queue, turns_from, wanted);
     exit when line.turns is null;
-    served := rdq._serve_turns(line.turns, line.is_whole_line, laned_from, wanted, taken || tickets, patience);
-    tickets := tickets || served.tickets;
-    wanted := wanted - cardinality(served.tickets);
-    patience := served.patience - greatest(line.deleted - cardinality(served.tickets), 0);
-    postponed := postponed || served.postponed;
+    settings := rdq._queue(queue);
+    heads := rdq._start_heads(settings, line.turns, taken || tickets);
+    batch := heads.tickets;
+    if heads.others is not null then
+      served := rdq._serve_each(
+        settings, heads.others, line.is_whole_line, laned_from, wanted - cardinality(batch), taken || tickets, patience
+      );
+      batch := batch || served.tickets;
+      patience := served.patience;
+      postponed := postponed || served.postponed;
+    end if;
+    tickets := tickets || batch;
+    exit when line.is_whole_line and heads.others is null;
+    wanted := wanted - cardinality(batch);
+    patience := patience - greatest(line.deleted - cardinality(batch), 0);
   end loop;
   -- Only now, or a long claim would come back to these lanes: it would wait for a gate, or take a burst, again and again.
   if postponed is not null then
@@ -105,7 +119,8 @@ $$;
 comment on function rdq._serve_lanes(text, timestamptz, timestamptz, integer, rdq.due[]) is
 'Deletes and returns up to the wanted number of tickets from the lanes of one queue.';
 
-create or replace function rdq._serve_turns(
+create or replace function rdq._serve_each(
+  settings rdq.queue,
   turns rdq.turn[],
   is_whole_line boolean,
   laned_from timestamptz,
@@ -118,7 +133,6 @@ create or replace function rdq._serve_turns(
 language plpgsql
 as $$
 declare
-  settings constant rdq.queue := rdq._queue(turns[1].queue);
   lanes constant record := rdq._prepare_lanes(settings, turns);
   -- If no other lane waits, several rounds are served at once. So a lone lane fills a claim with one statement.
   rounds constant integer := case when is_whole_line then greatest(wanted / lanes.round_size, 1) else 1 end;
@@ -163,7 +177,7 @@ begin
 end
 $$;
 
-comment on function rdq._serve_turns(rdq.turn[], boolean, timestamptz, integer, rdq.due[], integer) is
+comment on function rdq._serve_each(rdq.queue, rdq.turn[], boolean, timestamptz, integer, rdq.due[], integer) is
 'Serves lanes whose turns the caller has taken, in their order, and writes their next turns. Those that lie in the
 future are returned instead, for the caller to write.';
 

@@ -67,6 +67,29 @@ comment on function rdq._give_turns(text[], uuid[], timestamptz[]) is
 'Leaves a turn for each lane, at the earliest of its times or now. Ignores null lanes. Returns false if all of them
 had turns to spare: workers have been told of these lanes, and have not come yet.';
 
+create or replace function rdq._give_turns_after(leases rdq.lease[]) returns void
+language plpgsql
+-- Runs with the settings of _take().
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  may_borrow constant boolean := current_setting('transaction_isolation') = 'read committed';
+  us constant xid8 := pg_current_xact_id();
+  -- The lanes differ, so they can share it.
+  turn_id constant uuid := gen_random_uuid();
+begin
+  insert into rdq.turn (lane_id, at, id, queue, given_in, missed_in)
+  select l.lane_id, rdq._not_past(moment), turn_id, l.queue, case when may_borrow then us end, case when not may_borrow then us end
+  from unnest(leases) l
+  where l.lane_id is not null
+  group by l.queue, l.lane_id;
+end
+$$;
+
+comment on function rdq._give_turns_after(rdq.lease[]) is
+'Does what _give_turns() does for the lanes of leases that have ended, but does not look for turns to borrow: only claims
+make leases, so these turns cannot pile up while nobody claims.';
+
 create or replace function rdq._wake_lanes(queues text[], lane_ids uuid[]) returns void
 language plpgsql
 as $$

@@ -81,6 +81,26 @@ def test_the_low_water_hides_the_turns_that_an_old_snapshot_keeps(
     wait_until(is_cheap, 120)
 
 
+def test_a_claim_serves_all_its_strict_lanes_with_the_same_few_calls(db: Connection) -> None:
+    _create(db, {"lane_order": "strict"})
+    _submit(db, 2_000, lanes=200)
+    db.execute("set track_functions = 'pl'")
+    # Only functions that are not immutable have statements.
+    calls = """
+        select coalesce(sum(pg_stat_get_xact_function_calls(oid)), 0)
+        from pg_proc
+        where pronamespace = 'rdq'::regnamespace and provolatile <> 'i'
+        """
+    counts = []
+    for lanes in (2, 200):
+        with db.transaction(force_rollback=True):
+            [(before,)] = db.execute(calls).fetchall()
+            assert db.execute("select from rdq.claim('{q}', 'w', %s)", [lanes]).rowcount == lanes
+            [(after,)] = db.execute(calls).fetchall()
+        counts.append(after - before)
+    assert counts[0] == counts[1] > 0
+
+
 def test_an_empty_claim_without_lanes_reads_eight_pages_at_most(db: Connection) -> None:
     _create(db, {})
     costs = [explain(db, "select * from rdq.claim('{q}', 'w')") for _ in range(9)]

@@ -89,6 +89,47 @@ def test_a_claim_whose_snapshot_misses_a_lease_fails(
         first.claim()
 
 
+@pytest.mark.parametrize("has_gate", [False, True])
+def test_a_claim_whose_snapshot_misses_an_earlier_head_fails(
+    first: Session, second: Session, open_session: OpenSession, has_gate: bool
+) -> None:
+    first.alter(lane_order="strict")
+    claim_all(first)
+    if has_gate:
+        first.execute("select rdq._create_gates('q', array[rdq._lane_id('q', 'a')])")
+    second.execute("begin")
+    [earlier] = submit(second)
+    submit(first)
+    with pytest.raises(SerializationFailure), first.transaction():  # noqa: PT012
+        take_snapshot(first)
+        with (holder := open_session()).transaction():
+            holder.execute("select from rdq.turn for update")
+            second.execute("commit")
+            assert second.claim_one().task_id == earlier
+        first.claim()
+
+
+@pytest.mark.parametrize("has_gate", [False, True])
+def test_an_earlier_head_that_appears_during_a_claim_waits_for_the_task_of_that_claim(
+    first: Session, second: Session, has_gate: bool
+) -> None:
+    first.alter(lane_order="strict")
+    claim_all(first)
+    if has_gate:
+        first.execute("select rdq._create_gates('q', array[rdq._lane_id('q', 'a')])")
+    second.execute("begin")
+    earlier = submit(second)
+    submit(first)
+    with first.transaction():
+        running = first.claim_one()
+        second.execute("commit")
+        with at_once():
+            assert second.claim() == []
+    assert claim_all(second) == []
+    first.complete(running)
+    assert ids(claim_all(second)) == earlier
+
+
 @pytest.mark.parametrize("level", ["repeatable read", "serializable"])
 def test_a_claim_with_an_old_snapshot_does_not_use_up_a_borrowed_turn(
     first: Session, second: Session, level: str

@@ -1,0 +1,100 @@
+-- Heads: serves the strict lanes of a claim together.
+--
+-- A strict lane starts one task at most, so statements for each lane would be statements for each task. These are the
+-- steps of _serve_lane(), each as one statement for all lanes that nothing but their order restricts: lock the gates, find
+-- the heads with a newer snapshot, take those that are due, and write their gates. Every lane that needs more, or a next
+-- turn, is left to _serve_lane().
+
+create or replace function rdq._start_heads(
+  settings rdq.queue,
+  turns rdq.turn[],
+  taken rdq.due[],
+  out tickets rdq.due[],
+  out others rdq.turn[]
+)
+language plpgsql
+-- Runs with the settings of exchange().
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  locked uuid[];
+  missing uuid[];
+  created uuid[];
+  started uuid[];
+  running uuid[];
+  empty uuid[];
+  served uuid[];
+begin
+  tickets := '{}';
+  if settings.lane_order <> 'strict' or settings.lane_per_second is not null or settings.breaker is not null then
+    others := turns;
+    return;
+  end if;
+  -- Tickets in "taken" have no leases yet, so their lanes would seem free.
+  select
+    array_agg(g.lane_id) filter (where g.is_blank),
+    array_agg(t.lane_id) filter (where g.lane_id is null and (select o.lane_id from rdq.gate o where o.lane_id = t.lane_id) is null)
+  into locked, missing
+  from unnest(turns) t
+  left join lateral (
+    select g.lane_id, num_nonnulls(g.tat, g.open_until, g.cooldown, g.judged_from) = 0 as is_blank
+    from rdq.gate g
+    where g.lane_id = t.lane_id
+    for update skip locked
+  ) g on true
+  where t.sweep_after is null and t.hold_until is null
+    and (select l.lane_id from rdq.lane l where l.lane_id = t.lane_id) is null
+    and t.lane_id not in (select d.lane_id from unnest(taken) d where d.lane_id is not null);
+  if missing is not null then
+    created := rdq._create_gates(settings.queue, missing);
+  end if;
+
+  with head as materialized (
+    select i.lane_id, h.status, h.due_at, h.ticket
+    from unnest(locked || created) i (lane_id)
+    cross join lateral rdq._head_of(settings, i.lane_id) h
+  ),
+  picked as (
+    delete from rdq.due d
+    where d.ctid = any (array(
+      select due.ctid
+      from rdq.due
+      where due.ctid = any (array(select h.ticket from head h where h.status = 'PENDING' and h.due_at <= moment))
+      for update skip locked
+    ))
+    returning d as ticket, d.lane_id
+  )
+  select
+    coalesce(array_agg(p.ticket), '{}'), array_agg(p.lane_id),
+    array(select h.lane_id from head h where h.status = 'IN_FLIGHT' and h.due_at is null),
+    array(select h.lane_id from head h where h.status is null)
+  into tickets, started, running, empty
+  from picked p;
+
+  -- Changes nothing; gate.sql says why it is written. A new gate has been written already.
+  if started is not null and locked is not null then
+    update rdq.gate g set tat = null where g.lane_id = any (started);
+  end if;
+  -- A lane in which a task runs gets a turn when that attempt ends.
+  served := started || running;
+  if empty <> '{}' then
+    with retired as (
+      delete from rdq.gate g
+      where g.lane_id = any (array(
+        select e.lane_id
+        from unnest(empty) e (lane_id)
+        where (select true from rdq._running(settings.queue, e.lane_id, moment) limit 1) is null
+      ))
+      returning g.lane_id
+    )
+    select served || array_agg(r.lane_id) into served from retired r;
+  end if;
+  if cardinality(served) < cardinality(turns) then
+    others := array(select t::rdq.turn from unnest(turns) t where t.lane_id not in (select unnest(served)));
+  end if;
+end
+$$;
+
+comment on function rdq._start_heads(rdq.queue, rdq.turn[], rdq.due[]) is
+'Deletes and returns the heads that may start, of lanes whose turns the caller has taken. Returns the turns of the lanes
+that it has not dealt with as others, in their order; null if there are none.';
