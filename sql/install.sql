@@ -49,7 +49,7 @@
 --   when a circuit breaker opens and closes            lanes/breaker.sql, _judged()
 --   which dead letters a filter matches                operate/filter.sql, _matches()
 --   what the audit records                             base/audit.sql
---   how a task commits on Citus, and on which node     cluster/commit.sql, cluster/front.sql
+--   how a task commits on Citus, and on which node     cluster/commit.sql, coordinator/front.sql
 --   what an upgrade may change, and how it locks       upgrade/begin.sql
 --
 -- Lock order. Whoever moves a task locks its ticket first and its dedupe key afterwards. Leases and dead letters are
@@ -205,6 +205,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir operate/purge_run.sql
 \ir operate/archive.sql
 \ir operate/import.sql
+\ir cluster/move.sql
 \ir operate/sample.sql
 \ir operate/retrying.sql
 \ir operate/retry_now.sql

@@ -3,23 +3,26 @@
 import contextlib
 import functools
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Final, Literal, NamedTuple
 from uuid import UUID
 
 import click
 
+from rdq_runner.cli.all_nodes import Tour, all_nodes_options, chosen
 from rdq_runner.cli.configuration.options import connection_options, option
 from rdq_runner.cli.exits import Exit
+from rdq_runner.cli.output.joined import Joined
 from rdq_runner.cli.output.results import Format, Output
 from rdq_runner.cli.session import CommandSession, connected
+from rdq_runner.cluster.nodes import Node
 from rdq_runner.operations.parsing import ids
 
 Action = Callable[..., Exit | None]
 
 _COMMON: Final = (
     *("as_json", "as_jsonl", "wide", "show_sql", "actor"),
-    *("dsn", "password_command", "config", "help"),
+    *("all_nodes", "nodes", "dsn", "password_command", "config", "help"),
 )
 
 
@@ -67,7 +70,12 @@ def _completed(session: CommandSession, value: object) -> object:
 
 
 def command(
-    group: click.Group | None, name: str, *, changes: bool = False, needs: str = "viewer"
+    group: click.Group | None,
+    name: str,
+    *,
+    changes: bool = False,
+    needs: str = "viewer",
+    one_node: bool = False,
 ) -> Callable[[Action], click.Command]:
     """Turn a function into a command.
 
@@ -78,6 +86,7 @@ def command(
     :param changes: whether the command changes something, and so takes ``--actor``, and never
         waits in a pager.
     :param needs: the capability that a command needs if it only looks.
+    :param one_node: whether the command lacks ``--all-nodes``, because it must not be repeated.
     """
 
     def register(action: Action) -> click.Command:
@@ -92,17 +101,27 @@ def command(
             wide: bool,
             show_sql: bool,
             actor: str | None = None,
+            all_nodes: bool = False,
+            nodes: Sequence[str] = (),
             **parameters: Any,
         ) -> None:
             if as_json and as_jsonl:
                 raise click.UsageError("--json and --jsonl cannot be used together")
             format_ = Format.JSON if as_json else Format.JSONL if as_jsonl else Format.TABLE
-            try:
+            output = Output(format_, wide, paged=not changes)
+
+            def on(dsn: str, output: Output) -> Exit | None:
                 with connected(
                     dsn, actor=actor, show_sql=show_sql, needs=None if changes else needs
                 ) as session:
                     given = {name: _completed(session, value) for name, value in parameters.items()}
-                    status = action(session, Output(format_, wide, paged=not changes), **given)
+                    return action(session, output, **given)
+
+            try:
+                if cluster := chosen(dsn, all_nodes, nodes):
+                    status = _on_all(cluster, on, output, changes=changes)
+                else:
+                    status = on(dsn, output)
             except KeyboardInterrupt:
                 status = Exit.INTERRUPTED
             context.exit(status or Exit.DONE)
@@ -116,6 +135,7 @@ def command(
             click.option(
                 "--show-sql", is_flag=True, help="Also print the SQL statements, to stderr."
             ),
+            *([] if one_node else [all_nodes_options]),
             connection_options,
         ]
         if changes:
@@ -130,6 +150,30 @@ def command(
         return made
 
     return register
+
+
+def _on_all(
+    nodes: Sequence[Node], on: Callable[[str, Output], Exit | None], output: Output, changes: bool
+) -> Exit | None:
+    context = click.get_current_context()
+    for name, flag in (("after", "--after"), ("path", "--output")):
+        if context.params.get(name) is not None:
+            raise click.UsageError(f"{flag} and --all-nodes cannot be used together")
+    joined = Joined(output, by_cause=context.command.name == "groups")
+    by_id = context.params.get("task_id") or context.params.get("redrive_id")
+
+    def visit(node: Node) -> Exit | None:
+        if changes and not by_id:
+            tour.name_node()
+        return on(node.dsn, joined.of(node.name))
+
+    tour = Tour(nodes, visit)
+    try:
+        status = tour.run()
+    except KeyboardInterrupt:
+        status = Exit.INTERRUPTED
+    joined.print()
+    return status
 
 
 def option_group(
@@ -170,6 +214,11 @@ def ask(question: str, *, yes: bool) -> bool:
     """
     if yes:
         return True
+    tour = Tour.current()
+    return tour.ask(question, _ask) if tour else _ask(question)
+
+
+def _ask(question: str) -> bool:
     if not on_terminal():
         click.echo("not confirmed: there is no terminal to ask on; use --yes to confirm", err=True)
         return False

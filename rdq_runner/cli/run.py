@@ -13,7 +13,9 @@ from typing import Any, Final, NoReturn
 
 import click
 import psycopg
+from click.core import ParameterSource
 
+from rdq_runner.cli.all_nodes import all_nodes_options, chosen
 from rdq_runner.cli.caller import Caller
 from rdq_runner.cli.configuration.options import connection_options, option, queue_and_bound
 from rdq_runner.cli.exits import refusal
@@ -29,6 +31,9 @@ COLLECTOR_THRESHOLD: Final = 5_000
 A batch of attempts creates a few thousand objects, and reference counting frees all of them. The
 higher threshold and gc.freeze() save a tenth of a runner's CPU time.
 """
+
+CITUS_POLL_SECONDS: Final = 0.5
+"""The default of ``--poll-interval`` on Citus, where a submit sends no notification."""
 
 EXIT_HOOKS_SECONDS: Final = 5.0
 """How long functions that others have registered with `atexit` may take."""
@@ -52,6 +57,7 @@ log_format_option = option(
 
 @click.command()
 @connection_options
+@all_nodes_options
 @option(
     "--queue",
     "RDQ_QUEUES",
@@ -156,6 +162,8 @@ log_format_option = option(
 )
 def run(
     dsn: str,
+    all_nodes: bool,
+    nodes: list[str],
     queues: tuple[tuple[str, int | None], ...],
     handlers: str | None,
     until_idle: bool,
@@ -176,6 +184,7 @@ def run(
     # This comes first because the process with id 1, as in a container, ignores signals without a
     # handler. Until the runner replaces these handlers there is no work to finish.
     with signals.taken(signals.to_stop(), lambda: sys.exit(0)):
+        from rdq_runner.cluster.runners import Runners
         from rdq_runner.execution.timeouts import TooManyOverdue
         from rdq_runner.monitoring import systemd
         from rdq_runner.runner import Runner
@@ -185,8 +194,13 @@ def run(
             # Before the handlers are imported, so that their modules can set another threshold.
             gc.set_threshold(COLLECTOR_THRESHOLD)
         registered = import_handlers(handlers) if handlers else Handlers()
+        cluster = chosen(dsn, all_nodes, nodes)
+        is_default = context.get_parameter_source("poll_interval") is ParameterSource.DEFAULT
+        if cluster and not nodes and is_default:
+            options["poll_interval"] = CITUS_POLL_SECONDS
+        options |= {"queues": dict(queues), "handlers": registered}
         try:
-            runner = Runner(dsn, queues=dict(queues), handlers=registered, **options)
+            runner = Runners(cluster, **options) if cluster else Runner(dsn, **options)
         except (HandlersError, ValueError, psycopg.Error) as error:
             raise refusal(error) from error
         code = 0

@@ -3,8 +3,9 @@
 import click
 import psycopg
 
+from rdq_runner.cli.all_nodes import Tour, all_nodes_options, chosen
 from rdq_runner.cli.configuration import changes
-from rdq_runner.cli.configuration.config_file import ConfigurationError
+from rdq_runner.cli.configuration.config_file import Configuration, ConfigurationError
 from rdq_runner.cli.configuration.options import CONFIGURATION, connection_options
 from rdq_runner.cli.exits import Exit, refusal
 from rdq_runner.database import conninfo
@@ -15,8 +16,9 @@ from rdq_runner.text.terminal import visible
 
 @click.command("apply")
 @connection_options
+@all_nodes_options
 @click.option("--dry-run", is_flag=True, help="Show the changes, and change nothing.")
-def apply(dsn: str, dry_run: bool) -> None:
+def apply(dsn: str, all_nodes: bool, nodes: list[str], dry_run: bool) -> None:
     """Apply a file of queues, lanes, endpoints and access.
 
     It creates them in the database or changes their settings, and prints what it changes. A second
@@ -25,21 +27,29 @@ def apply(dsn: str, dry_run: bool) -> None:
     """
     if (config := click.get_current_context().meta.get(CONFIGURATION)) is None:
         raise click.UsageError("name the configuration file, such as --config rdq.toml")
+    if cluster := chosen(dsn, all_nodes, nodes):
+        status = Tour(
+            cluster, lambda node: _apply(node.dsn, config, dry_run, f"{node.name}: ")
+        ).run()
+    else:
+        status = _apply(dsn, config, dry_run, "")
+    if status:
+        raise SystemExit(status)
+
+
+def _apply(dsn: str, config: Configuration, dry_run: bool, prefix: str) -> Exit:
+    def show(line: str) -> None:
+        # Names and values may contain control characters.
+        click.echo(visible(prefix + line))
+
     try:
         with conninfo.connect(dsn) as connection:
             check_schema(Functions(connection))
-            found = changes.apply(connection, config, dry_run=dry_run, show=_show)
+            found = changes.apply(connection, config, dry_run=dry_run, show=show)
     except (ConfigurationError, SchemaError, psycopg.Error) as error:
         raise refusal(error) from error
-    if not found.made:
-        click.echo("nothing to change")
-    elif dry_run:
-        click.echo(f"{len(found.made)} would be changed; nothing was changed")
-        raise SystemExit(Exit.WOULD_CHANGE)
-    else:
-        click.echo(f"{len(found.made)} changed")
-
-
-def _show(line: str) -> None:
-    """Print a line; names and values in it may contain control characters."""
-    click.echo(visible(line))
+    if found.made and dry_run:
+        show(f"{len(found.made)} would be changed; nothing was changed")
+        return Exit.WOULD_CHANGE
+    show(f"{len(found.made)} changed" if found.made else "nothing to change")
+    return Exit.DONE

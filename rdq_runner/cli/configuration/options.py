@@ -101,18 +101,23 @@ def warn_of_misspelt_variables(commands: Iterable[click.Command]) -> None:
             click.echo(f"warning: {name} has no effect; did you mean {similar}?", err=True)
 
 
-def _check_dsn(context: click.Context, parameter: click.Parameter, dsn: str) -> str:
+def checked_dsn(context: click.Context, parameter: click.Parameter, dsn: str) -> str:
+    """Refuse a malformed connection string without showing it, and warn of a password in it."""
     try:
         secret = has_password(dsn)
     except ConfigurationError as error:
         raise click.BadParameter(str(error)) from None
-    if secret and context.get_parameter_source("dsn") is ParameterSource.COMMANDLINE:
+    if secret and context.get_parameter_source(str(parameter.name)) is ParameterSource.COMMANDLINE:
         click.echo(
-            "warning: --dsn contains a password, which every user of this machine can see; use"
-            " RDQ_DSN, PGPASSWORD, a password file or a service instead",
+            f"warning: {parameter.opts[0]} contains a password, which every user of this machine"
+            f" can see; use {parameter.envvar}, PGPASSWORD, a password file or a service instead",
             err=True,
         )
-    dsn = context.ensure_object(Caller).renewable(dsn)
+    return dsn
+
+
+def _check_dsn(context: click.Context, parameter: click.Parameter, dsn: str) -> str:
+    dsn = context.ensure_object(Caller).renewable(checked_dsn(context, parameter, dsn))
     command = context.meta.get(_PASSWORD_COMMAND)
     return conninfo.with_password_from(command, dsn) if command else dsn
 

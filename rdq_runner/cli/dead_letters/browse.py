@@ -94,7 +94,7 @@ def _list(
     """
     read = partial(filtered, "dlq_list", session.resolved(filter_))
     rows: Iterable[Row] = session.pages(read, "page", _PAGE_ROWS, limit, after)
-    if output.is_table:
+    if output.is_table or output.node:
         rows = list(rows)
     output.table(rows, LIST_COLUMNS, session.now)
     if isinstance(rows, list):
@@ -132,7 +132,7 @@ def _groups(
     if by is None:
         rows = session.rows(filtered("dlq_groups", filters, max_rows=limit, after=after))
         output.table(rows, GROUP_COLUMNS, session.now)
-        if output.is_table:
+        if output.is_table and not output.node:
             show_contents(output, rows, err=True)
         output.offer_more(rows, limit)
         return
@@ -144,6 +144,8 @@ def _groups(
         nameless = "(no lane)" if by == "lane" else None
         rows = [{key: row.pop("name") or nameless, **row} for row in rows]
     output.table(rows, [key, *(name for name in TOTAL_COLUMNS if name != f"{key}s")], session.now)
+    if output.node:
+        output.offer_more(rows, limit)
 
 
 @command(dlq, "timeline")

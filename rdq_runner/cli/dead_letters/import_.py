@@ -29,7 +29,7 @@ _LINE_CHARACTERS: Final = 250_000_000
 Line = tuple[int, str]
 
 
-@command(None, "import", changes=True)
+@command(None, "import", changes=True, one_node=True)
 @click.argument("file", type=click.Path(dir_okay=False, allow_dash=True))
 @click.option(
     "--allow-pending", is_flag=True, help="Also import tasks that are PENDING. They will run."

@@ -16,10 +16,13 @@ import click
 import psycopg
 from psycopg.conninfo import conninfo_to_dict
 
+from rdq_runner.cli.all_nodes import all_nodes_options, chosen
 from rdq_runner.cli.configuration.options import connection_options
 from rdq_runner.cli.doctor.advice import for_shell
 from rdq_runner.cli.exits import Exit
 from rdq_runner.cli.output.results import page, wrapped
+from rdq_runner.cluster.findings import between
+from rdq_runner.cluster.nodes import Node
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.mistakes import Misconfigured
 from rdq_runner.database.rows import Finding
@@ -51,10 +54,13 @@ class Unreachable(Exception):
 
 @click.command("doctor")
 @connection_options
+@all_nodes_options
 @click.option("--deep", is_flag=True, help="Also check every task; this can take minutes.")
 @click.option("--json", "as_json", is_flag=True, help="Print the findings as a JSON array.")
 @click.option("--show-sql", is_flag=True, help="Also print the SQL statement, to stderr.")
-def doctor(dsn: str, deep: bool, as_json: bool, show_sql: bool) -> None:
+def doctor(
+    dsn: str, all_nodes: bool, nodes: list[str], deep: bool, as_json: bool, show_sql: bool
+) -> None:
     """Look for problems, and say how to solve them.
 
     It checks the database and the connection to it. The exit status is 0 if there are no warnings
@@ -62,16 +68,29 @@ def doctor(dsn: str, deep: bool, as_json: bool, show_sql: bool) -> None:
     """
     if show_sql:
         click.echo(f"select * from rdq.doctor(deep => {str(deep).lower()});", err=True)
-    try:
-        findings = examine(dsn, deep=deep)
-        status = Exit.FOUND if any(f.severity != "info" for f in findings) else Exit.DONE
-    except Unreachable as error:
-        findings, status = [error.finding], Exit.ERROR
+    cluster = chosen(dsn, all_nodes, nodes)
+    found: list[tuple[str, Finding]] = []
+    unreachable = []
+    for node in cluster or [Node("", dsn)]:
+        try:
+            found += [(node.name, finding) for finding in examine(node.dsn, deep=deep)]
+        except Unreachable as error:
+            found.append((node.name, error.finding))
+            unreachable.append(node)
+    if cluster:
+        try:
+            found += between([n for n in cluster if n not in unreachable], None if nodes else dsn)
+        except psycopg.Error as error:
+            found.append(("coordinator", _unreachable(dsn, error)))
+        found.sort(key=lambda pair: (list(_COLOURS).index(pair[1].severity), pair[0]))
     if as_json:
-        click.echo(json.dumps([asdict(f) for f in findings], indent=2))
+        rows = [({"node": name} if name else {}) | asdict(finding) for name, finding in found]
+        click.echo(json.dumps(rows, indent=2))
     else:
-        page("\n".join(_lines(findings)))
-    raise SystemExit(status)
+        named = [replace(f, subject=f"{name}, {f.subject}") if name else f for name, f in found]
+        page("\n".join(_lines(named)))
+    is_well = all(finding.severity == "info" for _, finding in found)
+    raise SystemExit(Exit.ERROR if unreachable else Exit.DONE if is_well else Exit.FOUND)
 
 
 def examine(

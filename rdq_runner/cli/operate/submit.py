@@ -21,7 +21,7 @@ _NOT_NEW: Final = {
 }
 
 
-@command(None, "submit", needs="producer")
+@command(None, "submit", needs="producer", one_node=True)
 @click.argument("queue")
 @click.argument("handler")
 @click.argument("payload", required=False)

@@ -27,7 +27,7 @@ def token() -> None:
     """Create, list and revoke tokens for the server."""
 
 
-@command(token, "create", changes=True)
+@command(token, "create", changes=True, one_node=True)
 @click.argument("role")
 @click.option(
     "--for",
@@ -59,7 +59,7 @@ def _create(
     click.echo("store the token now; it cannot be shown again", err=True)
 
 
-@command(token, "list", needs="admin")
+@command(token, "list", needs="admin", one_node=True)
 def _list(session: CommandSession, output: Output) -> None:
     """List the tokens, and when each was last used.
 
@@ -70,7 +70,7 @@ def _list(session: CommandSession, output: Output) -> None:
     output.table(session.rows(queries.TOKENS), COLUMNS, session.now)
 
 
-@command(token, "revoke", changes=True)
+@command(token, "revoke", changes=True, one_node=True)
 @click.argument("token_id", type=_id)
 def _revoke(session: CommandSession, output: Output, token_id: str) -> None:
     """Revoke a token, so that its next request is refused.

@@ -34,7 +34,7 @@ _COLUMNS: Final = {
 _MOST_REDRIVES: Final = 20
 
 
-@command(None, "top")
+@command(None, "top", one_node=True)
 @click.option("--once", is_flag=True, help="Print one snapshot and exit.")
 @click.option(
     "--interval",

@@ -48,11 +48,13 @@ class Output:
 
     :param wide: print every column on a line of its own, with whole texts and absolute times.
     :param paged: show a result that is longer than the screen in the pager.
+    :param node: with ``--all-nodes``, the node whose part of the result this is.
     """
 
     format: Format
     wide: bool = False
     paged: bool = False
+    node: str | None = None
 
     @property
     def is_table(self) -> bool:

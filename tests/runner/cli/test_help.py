@@ -39,7 +39,8 @@ def test_every_command_has_the_common_options(path: tuple[str, ...]) -> None:
 
 
 def test_no_command_shares_an_option_name_with_run() -> None:
-    common = {"dsn", "password_command", "config", "help"}
+    # These say where the database is, so a configuration file sets them for all commands.
+    common = {"dsn", "all_nodes", "nodes", "password_command", "config", "help"}
     runner = {option.name for option in EVERYTHING["run",].params} - common
     for path, command in OURS.items():
         assert runner.isdisjoint(option.name for option in command.params), path

@@ -1,0 +1,198 @@
+-- Move: what "rdq-runner cluster drain" does on each node. Only the owner of rdq can call these functions.
+--
+-- A drain needs no commit protocol, because nothing of a queue runs while one of its tasks may be on two nodes:
+--
+--   step                                                    what a death after it leaves
+--   1. pause the queues on all nodes, as this drain's       paused queues, which take submits
+--   2. wait for claims that have not seen the pause         the same
+--   3. on Citus: move the shards of the routing keys        new tasks wait on the new node, behind the pause
+--   4. _take_out() a batch, in a transaction that stays     nothing: it is rolled back
+--      open and holds the locks of the tickets
+--   5. _receive() it on its node, and commit there          a batch on both nodes; the next run finds it known
+--   6. commit on the old node; go back to 4                 each task on one node
+--   7. resume the queues that step 1 has paused             some of them paused
+--
+-- Every step can be repeated. A task that runs is not taken until it has ended. A strict lane keeps its order, because seq
+-- comes from the clock and moves with the task, and the lane starts again only when all of it has arrived.
+
+create or replace function rdq._drain_reason(node text) returns text
+language sql immutable
+return 'tasks are being moved; do not resume, but finish with: rdq-runner cluster drain ' || node;
+
+comment on function rdq._drain_reason(text) is 'Returns the pause_reason by which a drain knows its own pauses.';
+
+create or replace function rdq._drain_obstacles(node text, queues text[]) returns setof text
+language sql stable
+as $$
+  select format('queue "%s" is paused for another drain: %s', q.queue, q.pause_reason)
+  from rdq.queue q
+  where starts_with(q.pause_reason, rdq._drain_reason('')) and q.pause_reason <> rdq._drain_reason(node)
+  union all
+  select format('queue "%s" has the letters of a broker, which are not moved: use dlq export and dlq import', s.queue)
+  from rdq.source s
+  where s.queue = any (queues)
+  union all
+  select format('redrive %s has not ended: wait for it, or cancel it and the tasks that it has sent', r.redrive_id)
+  from rdq.redrive_run r
+  where r.settled_at is null and (r.finished_at is null or exists (
+    select from rdq.redriven o join rdq.task t on t.id = o.task_id
+    where o.redrive_id = r.redrive_id and o.outcome is null and t.queue = any (queues)
+  ))
+  union all
+  select format('purge %s has not ended: wait for it, or cancel it', p.purge_id) from rdq.purge_run p where p.state = 'RUNNING'
+$$;
+
+comment on function rdq._drain_obstacles(text, text[]) is 'Returns why this node cannot take part in a drain of these queues now.';
+
+create or replace function rdq._pause_for_drain(node text, queue text, own_reason text) returns void
+language plpgsql
+as $$
+begin
+  perform from rdq.queue q where q.queue = _pause_for_drain.queue collate "C" and q.paused_at is null for no key update;
+  if found then
+    perform rdq._set_pause(queue, true, coalesce(own_reason, rdq._drain_reason(node)));
+  end if;
+end
+$$;
+
+comment on function rdq._pause_for_drain(text, text, text) is
+'Pauses a queue that is not paused. own_reason is that of an operator''s pause on the old node, which outlasts the drain.';
+
+create or replace function rdq._take_out(task_ids uuid[]) returns jsonb
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  locked uuid;
+  envelope jsonb;
+  envelopes jsonb[] := '{}';
+  taken uuid[] := '{}';
+  bytes bigint := 0;
+begin
+  foreach locked in array array(
+    with
+      due as (select d.task_id from rdq.due d where d.task_id = any (task_ids) for update skip locked),
+      dead as (select d.task_id from rdq.dead d where d.task_id = any (task_ids) for update skip locked),
+      archived as (select a.task_id from rdq.archived a where a.task_id = any (task_ids) for update skip locked),
+      succeeded as (select a.task_id from rdq.attempt a where a.task_id = any (task_ids) and a.outcome = 'SUCCEEDED' for update skip locked)
+    (table due union table dead union table archived union table succeeded)
+    except select s.task_id from rdq.stopping s where s.expires_at > clock_timestamp()
+  ) loop
+    envelope := rdq.envelope(locked);
+    continue when envelope ->> 'status' = 'IN_FLIGHT';
+    envelopes := envelopes || envelope;
+    taken := taken || locked;
+    bytes := bytes + pg_column_size(envelope);
+    exit when bytes > 4194304;
+  end loop;
+  -- _purge() deletes every task, but only one that has ended. Nobody else ever sees these dead letters.
+  with waiting as (delete from rdq.due d where d.task_id = any (taken) returning d.*)
+  insert into rdq.dead (task_id, queue, handler, life, dead_at, reason, fingerprint)
+  select w.task_id, w.queue, '', w.life, clock_timestamp(), 'CANCELLED', '' from waiting w;
+  perform rdq._free_keys(taken);
+  perform rdq._check_conserved(taken, (select count(*) from rdq._purge(taken)));
+  perform rdq._audit('drain', queue => e.queue, affected => e.tasks, reason => 'moved to another node')
+  from (select e ->> 'queue', count(*) from unnest(envelopes) e group by 1) e (queue, tasks);
+  return to_jsonb(envelopes);
+end
+$$;
+
+comment on function rdq._take_out(uuid[]) is
+'Deletes some 4 MiB of these tasks, and returns their envelopes. Leaves those that are locked, or whose handler may still run.';
+
+create or replace function rdq._progress(envelope jsonb) returns numeric[]
+language sql stable
+return array[
+  (envelope ->> 'status' = 'SUCCEEDED')::integer, (envelope ->> 'redrive_count')::integer, jsonb_array_length(envelope -> 'attempts'),
+  (envelope ->> 'status' = 'DEAD')::integer, -extract(epoch from (envelope ->> 'created_at')::timestamptz)
+];
+
+comment on function rdq._progress(jsonb) is 'Orders the copies of a task: the greatest has come furthest, or was submitted first.';
+
+create or replace function rdq._receive(envelopes jsonb) returns void
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  envelope jsonb;
+  id uuid;
+  stored uuid[] := '{}';
+  run record;
+begin
+  perform rdq._hold_queue(q.queue), rdq._lock_selected_queues(jsonb_build_object('queue', q.queue))
+  from (select distinct (e ->> 'queue') collate "C" as queue from jsonb_array_elements(envelopes) e order by 1) q;
+  for envelope in select e from jsonb_array_elements(envelopes) e order by (e ->> 'seq')::bigint loop
+    perform rdq._check_envelope(envelope);
+    id := envelope ->> 'id';
+    -- Retention was about to delete it on the old node.
+    continue when (envelope #>> '{dead,dead_at}')::timestamptz < clock_timestamp() - (rdq._queue(envelope ->> 'queue')).keep_dead;
+    -- A known id is the copy of an interrupted run, or a submit that a producer has repeated since the key moved.
+    if not rdq._import_task(envelope) then
+      continue when rdq._progress(envelope) <= rdq._progress(rdq.envelope(id));
+      continue when rdq._take_out(array[id]) = '[]';
+      perform rdq._import_task(envelope);
+    end if;
+    perform rdq._import_state(envelope, true);
+    stored := stored || id;
+    -- Both tasks with one key were acknowledged, so both run. The newcomer gets the key when the holder ends.
+    if envelope ->> 'status' = 'PENDING' and envelope ->> 'dedupe_key' is not null then
+      insert into rdq.dedupe (queue, key_hash, task_id)
+      select k.queue, rdq._lent_key(k.hash, h.holder), id
+      from (values (envelope ->> 'queue', sha256(convert_to(envelope ->> 'dedupe_key', 'UTF8')))) k (queue, hash)
+      cross join rdq._hold_key(k.queue, k.hash, id) h (holder)
+      where h.holder is not null
+      on conflict do nothing;
+    end if;
+  end loop;
+  for run in select o.* from rdq._overlapping(jsonb_build_object('task_ids', stored), null, '-infinity') o where stored <> '{}' loop
+    raise sqlstate 'RD004' using
+      message = format('%s %s has not finished, and would take moved dead letters that it has never counted', run.kind, run.id),
+      hint = format('Cancel that %s.', run.kind);
+  end loop;
+  perform rdq._audit('drain', queue => t.queue, affected => t.tasks, reason => 'moved here from another node')
+  from (select t.queue, count(*) as tasks from rdq.task t where t.id = any (stored) group by t.queue) t;
+end
+$$;
+
+comment on function rdq._receive(jsonb) is
+'Stores what _take_out() has returned on another node. Refuses (RD005, RD011) an id that belongs to other work.';
+
+create or replace function rdq._queue_state(queues text[]) returns table (queue text, lane text, kind text, content jsonb)
+language sql stable
+as $$
+  select l.queue, l.lane, 'lane', to_jsonb(l) from rdq.lane l where l.queue = any (queues)
+  union all
+  select g.queue, g.lane, 'gate', to_jsonb(g) from rdq.gate g where g.queue = any (queues) and g.open_until is not null
+  union all
+  select n.queue, null, 'note', to_jsonb(n) from rdq.cause_note n where n.queue = any (queues)
+$$;
+
+comment on function rdq._queue_state(text[]) is 'Returns what moves besides tasks: pauses and settings of lanes, open breakers, notes on causes.';
+
+create or replace function rdq._receive_state(kind text, content jsonb) returns void
+language sql
+as $$
+  insert into rdq.lane as l
+  select r.* from jsonb_populate_record(null::rdq.lane, content) r where kind = 'lane'
+  on conflict on constraint lane_pkey do update
+  set paused_until = excluded.paused_until, pause_reason = excluded.pause_reason
+  where excluded.paused_until > coalesce(l.paused_until, '-infinity');
+
+  insert into rdq.gate as g
+  select r.* from jsonb_populate_record(null::rdq.gate, content) r where kind = 'gate'
+  on conflict on constraint gate_pkey do update
+  set open_until = excluded.open_until, cooldown = excluded.cooldown, lane = excluded.lane
+  where g.open_until is null;
+
+  insert into rdq.cause_note
+  select r.* from jsonb_populate_record(null::rdq.cause_note, content) r where kind = 'note'
+  on conflict do nothing;
+$$;
+
+comment on function rdq._receive_state(text, jsonb) is 'Stores a row of _queue_state(). What this node has stays, except that a stop wins.';
