@@ -148,7 +148,12 @@ class Node:
                 "authentication": {"superuser": login, "replication": login},
                 "basebackup": {"checkpoint": "fast"},
                 "remove_data_directory_on_rewind_failure": True,
-                "parameters": {"unix_socket_directories": "", "log_line_prefix": "%n "},
+                "parameters": {
+                    "unix_socket_directories": "",
+                    "log_line_prefix": "%n ",
+                    # A standby's first try at a new leader fails, and commits wait for its second.
+                    "wal_retrieve_retry_interval": "200ms",
+                },
             },
         }
         (self._home / f"{self.name}.yml").write_text(json.dumps(settings))
@@ -259,7 +264,7 @@ class Cluster:
             f" --initial-cluster=default={peers}"
         )
         # A copy, because the checkout may be out of reach for the user who runs it.
-        store = shutil.copy(_find("etcd"), home)
+        store = str(shutil.copy(_find("etcd"), home))
         return [
             Program(home, logs / "etcd.log", store, *etcd.split()),
             Program(home, logs / "haproxy.log", "haproxy", "-f", "front.cfg"),

@@ -37,7 +37,7 @@ class Workload:
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
         self._file = plan.folder / "history/workload.jsonl"
-        self._backlog = 0
+        self._backlog: dict[str, int] = {}
         self.submitted = [0] * PRODUCERS
         self.draining = Event()
         """Ends the producers. The operator then only unblocks the strict lanes."""
@@ -57,17 +57,21 @@ class Workload:
         sizes = {q: max(3, round(rate * period * s / PRODUCERS)) for q, s in SHARES.items()}
         while not self.draining.wait(due - time.monotonic()):
             due = max(due + period, time.monotonic() - period)
-            if self._backlog < 10 * rate:
-                for queue, size in (sizes | {RECORDED: 2}).items():
-                    tasks = [self._task(random, queue) for _ in range(size)]
-                    self.submitted[number] += self._submit(client, queue, tasks)
+            # If the workers fall behind, a trickle goes on, so that every fault meets submits.
+            wanted = sizes if sum(self._backlog.values()) < 10 * rate else {"plain": 1}
+            if self._backlog.get(RECORDED, 0) < 20:  # its worker does a few tasks a second
+                wanted = wanted | {RECORDED: 2}
+            for queue, size in wanted.items():
+                tasks = [self._task(random, queue) for _ in range(size)]
+                self.submitted[number] += self._submit(client, queue, tasks)
 
     def operate(self, client: Client) -> None:
         random = Random(f"{self._plan.seed} operator")
         while not self.ended.wait(0.5):
             meddles = not self.draining.is_set() and random.random() < 0.4
-            if backlog := client.call("select count(*) from rdq.due").rows:
-                self._backlog = backlog[0][0]
+            backlog = client.call("select queue, count(*) from rdq.due group by queue").rows
+            if backlog is not None:
+                self._backlog = dict(backlog)
             for (task,) in client.call(_SOME_DEAD, meddles).rows or []:
                 self._change(client, "redrive", task)
             if meddles:
