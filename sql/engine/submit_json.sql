@@ -4,7 +4,7 @@ create or replace function rdq.submit_many(queue text, tasks jsonb) returns seto
 language sql security definer
 set search_path = pg_catalog, pg_temp
 as $$
-  select s.task_id from rdq._submit_many(queue, tasks, null) s
+  select s.task_id from rdq._submit_many(queue, tasks, null, null) s
 $$;
 
 comment on function rdq.submit_many(text, jsonb) is
@@ -49,7 +49,7 @@ begin
       order by t.place
     );
   end if;
-  return query select s.task_id from rdq._submit_many(queue, items, payloads) s;
+  return query select s.task_id from rdq._submit_many(queue, items, payloads, null) s;
 end
 $$;
 
@@ -57,7 +57,7 @@ comment on function rdq.submit_many(text, text) is
 'Takes the tasks as text, so that a JSON payload is stored exactly as it was written. If PostgreSQL cannot convert
 an item to `jsonb`, for example because it contains a NUL character, the error names that item.';
 
-create or replace function rdq._submit_many(queue text, tasks jsonb, payloads text[])
+create or replace function rdq._submit_many(queue text, tasks jsonb, payloads text[], errors jsonb[])
 returns table (task_id uuid, outcome text)
 language plpgsql
 as $$
@@ -73,12 +73,12 @@ begin
       hint = 'Give an array of objects such as {"handler": "charge", "payload": {"order": 42}}.';
   end if;
   begin
-    select * into parsed from rdq._parse_tasks(tasks, payloads, settings);
+    select * into parsed from rdq._parse_tasks(tasks, payloads, errors, settings);
   exception when others then
-    perform rdq._refuse_item(tasks, settings);
+    perform rdq._refuse_item(tasks, errors, settings);
     raise;
   end;
-  if jsonb_path_exists(tasks, '$[*] ? (@.task_id != null || @.dedupe_key != null || @.error != null)') then
+  if 'null' <> any (parsed.errors) or jsonb_path_exists(tasks, '$[*] ? (@.task_id != null || @.dedupe_key != null)') then
     return query
     select unnest(a.answers), unnest(a.outcomes) from rdq._admit(parsed.tasks, parsed.run_ats, parsed.errors, is_batch => true) a;
   else
@@ -87,12 +87,14 @@ begin
 end
 $$;
 
-comment on function rdq._submit_many(text, jsonb, text[]) is
-'Does the work of submit_many(). payloads are the JSON payloads as they were written, if that is known.';
+comment on function rdq._submit_many(text, jsonb, text[], jsonb[]) is
+'Does the work of submit_many(). payloads are the JSON payloads as they were written, if that is known. errors are those
+of the tasks, if they come apart from them.';
 
 create or replace function rdq._parse_tasks(
   items jsonb,
   payloads text[],
+  given_errors jsonb[],
   settings rdq.queue,
   out tasks rdq.task[],
   out run_ats timestamptz[],
@@ -126,13 +128,11 @@ begin
       hint = 'Give payload for text or JSON, payload_base64 for bytes.';
   end if;
   select
-    array_agg(checked.task order by checked.place),
-    array_agg(checked.run_at order by checked.place),
-    array_agg(checked.error order by checked.place)
+    array_agg(checked.task), array_agg(checked.run_at), array_agg(checked.error)
   into tasks, run_ats, errors
   from (
     select
-      i.place, n.run_at, n.error, n.task,
+      n.run_at, n.error, n.task,
       case when rdq._is_plain(
           (n.task).handler, (n.task).payload, (n.task).content_type, settings.max_payload_bytes, num_nonnulls(
             nullif((n.task).headers, '{}'), n.run_at, (n.task).give_up_at, (n.task).max_attempts, (n.task).dedupe_key,
@@ -148,17 +148,17 @@ begin
         handler text, payload jsonb, payload_base64 text, content_type text, headers jsonb, run_at text,
         give_up_at text, max_attempts integer, dedupe_key text, handler_version text, error jsonb, task_id uuid, lane text
       ),
-      unnest(payloads)
+      unnest(payloads), unnest(given_errors)
     ) with ordinality as i (
       handler, payload, payload_base64, content_type, headers, run_at, give_up_at, max_attempts, dedupe_key,
-      handler_version, error, task_id, lane, payload_text, place
+      handler_version, error, task_id, lane, payload_text, given_error, place
     )
     cross join lateral (
       select rdq._zoned_time('run_at', i.run_at) as run_at, rdq._zoned_time('give_up_at', i.give_up_at) as give_up_at offset 0
     ) at
     cross join lateral (select rdq._lane_of(i.lane, i.handler, settings.lane_by) as lane) l
     cross join lateral (
-      select at.run_at, rdq._clip_failure(nullif(i.error, 'null')) as error, rdq._new_task(
+      select at.run_at, rdq._clip_failure(nullif(coalesce(i.given_error, i.error), 'null')) as error, rdq._new_task(
         id => coalesce(i.task_id, rdq.uuid_v7()),
         queue => settings.queue,
         handler => i.handler,
@@ -186,15 +186,15 @@ begin
       ) as task
       offset 0
     ) n
+    order by i.place
   ) checked;
 end
 $$;
 
-comment on function rdq._parse_tasks(jsonb, text[], rdq.queue) is
-'Reads and checks the tasks of submit_many(). payloads are the JSON payloads as they were written, if that is
-known. Its errors do not name the item; _refuse_item() does that.';
+comment on function rdq._parse_tasks(jsonb, text[], jsonb[], rdq.queue) is
+'Reads and checks the tasks of _submit_many(). Its errors do not name the item; _refuse_item() does that.';
 
-create or replace function rdq._refuse_item(items jsonb, settings rdq.queue) returns void
+create or replace function rdq._refuse_item(items jsonb, errors jsonb[], settings rdq.queue) returns void
 language plpgsql
 as $$
 declare
@@ -204,7 +204,7 @@ declare
 begin
   for item in select i.value, i.place - 1 as index from jsonb_array_elements(items) with ordinality as i (value, place) loop
     begin
-      perform rdq._parse_tasks(jsonb_build_array(item.value), null, settings);
+      perform rdq._parse_tasks(jsonb_build_array(item.value), null, array[errors[item.index + 1]], settings);
     exception when others then
       get stacked diagnostics complaint = message_text, advice = pg_exception_hint;
       raise using
@@ -216,7 +216,7 @@ begin
 end
 $$;
 
-comment on function rdq._refuse_item(jsonb, rdq.queue) is
+comment on function rdq._refuse_item(jsonb, jsonb[], rdq.queue) is
 'Raises the error of the first wrong item of submit_many(), and names the item.';
 
 create or replace function rdq._refuse_text(tasks text) returns void

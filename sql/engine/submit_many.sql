@@ -79,12 +79,17 @@ declare
     and rdq._is_plain(handlers[1], '', content_types[1], 0, 0);
   settings rdq.queue;
   deadline timestamptz;
+  errors jsonb[];
 begin
   perform rdq._require('producer', queue), rdq._commit_together() and rdq._hold_queue(queue);
   settings := rdq._queue(queue);
   perform rdq._check_arrays(handlers, payloads, content_types, options);
   if options is not null or settings.lane_by = 'handler' then
-    return query select s.* from rdq._submit_many(queue, rdq._as_json(handlers, payloads, content_types, options), null) s;
+    -- The errors stay apart, because to copy their stacks into one document would take a third of the time of the call.
+    select array_agg(case jsonb_typeof(o) when 'object' then o - 'error' else o end), array_agg(o -> 'error')
+    into options, errors
+    from unnest(options) o;
+    return query select s.* from rdq._submit_many(queue, rdq._as_json(handlers, payloads, content_types, options), null, errors) s;
     return;
   end if;
   deadline := rdq._default_deadline(moment, settings.give_up_after);
