@@ -127,30 +127,29 @@ class Metrics:
 
     def ended(
         self,
-        lease: Lease,
+        leases: Iterable[Lease],
         outcome: str,
-        *,
+        stale: bool,
         error_class: str | None = None,
         dead_reason: str | None = None,
-        stale: bool = False,
     ) -> None:
-        """Count an attempt that did not just succeed, after the database has answered its report.
+        """Count attempts that did not just succeed, after the database has answered their report.
 
         :param outcome: the outcome in the history.
         :param stale: whether the report had no effect, because the claim was no longer held.
         """
-        claim = lease.claim
-        pair = self._pair(claim.queue, claim.handler)
-        if outcome != "RELEASED":
-            pair.duration([lease.seconds])
-        if stale:
-            pair.attempts("STALE", "").inc()
-            return
-        pair.attempts(outcome, error_class or "").inc()
-        if dead_reason:
-            pair.dead(dead_reason).inc()
-        elif outcome == "FAILED":
-            pair.retries.inc()
+        for names, group in by_handler(leases):
+            pair = self._pair(*names)
+            if outcome != "RELEASED":
+                pair.duration([lease.seconds for lease in group])
+            if stale:
+                pair.attempts("STALE", "").inc(len(group))
+                continue
+            pair.attempts(outcome, error_class or "").inc(len(group))
+            if dead_reason:
+                pair.dead(dead_reason).inc(len(group))
+            elif outcome == "FAILED":
+                pair.retries.inc(len(group))
 
     def lost(self, lease: Lease) -> None:
         """Count a lease that was lost while the handler was still running."""

@@ -182,7 +182,7 @@ class Reports(Loop):
         settled: list[_Settled] = []
         for lease in leases:
             stale = lease.claim.task_id not in released
-            self._metrics.ended(lease, "RELEASED", stale=stale)
+            self._metrics.ended([lease], "RELEASED", stale)
             fields = {"outcome": "RELEASED", "reason": release.reason, "stale": stale or None}
             settled.append((lease, fields))
         self._settle(settled)
@@ -200,9 +200,7 @@ class Reports(Loop):
             return self._find_refused(rdq, leases, error)
         results = {result.task_id.int: result for result in answer}
         settled = self._succeeded([lease for lease in leases if lease.key not in results])
-        for lease in leases:
-            if result := results.get(lease.key):
-                settled.append((lease, self._ended(lease, result)))
+        settled += self._ended([lease for lease in leases if lease.key in results], results)
         self._settle(settled)
         retries = [result.retry_in for result in answer if result.retry_in is not None]
         if retries:
@@ -213,26 +211,29 @@ class Reports(Loop):
         self._metrics.succeeded(leases)
         return [(lease, _SUCCEEDED) for lease in leases]
 
-    def _ended(self, lease: Lease, result: ReportResult) -> Mapping[str, object]:
-        """Count an attempt that did not just succeed; return what the log says about it."""
-        failure = lease.outcome if isinstance(lease.outcome, Failure) else None
-        outcome = "FAILED" if failure else "SUCCEEDED"
-        self._metrics.ended(
-            lease,
-            outcome,
-            error_class=result.error_class,
-            dead_reason=result.dead_reason,
-            stale=result.stale,
-        )
-        return {
-            "outcome": outcome,
-            "error_type": failure and failure.type,
-            "error_class": result.error_class,
-            "status": result.status,
-            "next_attempt_at": result.next_attempt_at,
-            "dead_reason": result.dead_reason,
-            "stale": result.stale or None,
-        }
+    def _ended(self, leases: list[Lease], results: Mapping[int, ReportResult]) -> list[_Settled]:
+        """Count attempts that did not just succeed; return what the log says about them."""
+        settled: list[_Settled] = []
+        alike: dict[tuple[str, bool, str | None, str | None], list[Lease]] = {}
+        for lease in leases:
+            result = results[lease.key]
+            failure = lease.outcome if isinstance(lease.outcome, Failure) else None
+            outcome = "FAILED" if failure else "SUCCEEDED"
+            kind = outcome, result.stale, result.error_class, result.dead_reason
+            alike.setdefault(kind, []).append(lease)
+            fields = {
+                "outcome": outcome,
+                "error_type": failure and failure.type,
+                "error_class": result.error_class,
+                "status": result.status,
+                "next_attempt_at": result.next_attempt_at,
+                "dead_reason": result.dead_reason,
+                "stale": result.stale or None,
+            }
+            settled.append((lease, fields))
+        for kind, group in alike.items():
+            self._metrics.ended(group, *kind)
+        return settled
 
     def _find_refused(
         self, rdq: Functions, leases: list[Lease], error: psycopg.Error

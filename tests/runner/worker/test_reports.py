@@ -10,7 +10,7 @@ from uuid import UUID
 import psycopg
 import pytest
 
-from rdq_runner import Handlers, Task
+from rdq_runner import Handlers, Permanent, Task
 from rdq_runner.tuning import Tuning
 from tests.conftest import Connect
 from tests.support.logs import events
@@ -178,3 +178,19 @@ def test_a_report_that_waits_does_not_prevent_the_renewal_of_other_leases(
     hold.end()
     queue.wait_for("SUCCEEDED", running, reported)
     assert queue.outcomes(running) == queue.outcomes(reported) == ["SUCCEEDED"]
+
+
+def test_failures_with_one_stack_keep_their_own_details(queue: Queue, start: Start) -> None:
+    handlers = Handlers()
+
+    @handlers.handler("refuse")
+    async def refuse(task: Task) -> None:
+        raise Permanent("no", detail=task.json())
+
+    details = ["null", "null", "1", "true", "null", "1"]
+    tasks = [queue.submit_text("refuse", detail) for detail in details]
+    start(handlers=handlers)
+    wait_until(lambda: queue.db.execute("select count(*) from rdq.dead").fetchone() == (6,))
+    history = "select coalesce(detail::text, 'null'), stack ~ 'in refuse' from rdq.history(%s)"
+    for task, detail in zip(tasks, details, strict=True):
+        assert queue.db.execute(history, [task]).fetchall() == [(detail, True)]
