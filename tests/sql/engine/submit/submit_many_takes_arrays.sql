@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/common.psql
-select plan(22);
+select plan(26);
 
 select rdq.create_queue('q', '{"give_up_after": "1 hour", "max_payload_bytes": 10}');
 
@@ -56,6 +56,13 @@ from rdq.submit_many('q', '{a}', array['9']::bytea[], null, array['{"dedupe_key"
 
 select is(count(*), 0::bigint, 'empty arrays have no answer') from rdq.submit_many('q', '{}', '{}'::bytea[]);
 
+select array(
+  select rdq.submit_many('q', '{a,b,c}', '{1,2,3}'::bytea[], null, array['{"error": {"stack": "s"}}', null, '{"error": {"type": "E"}}']::jsonb[])
+) as failed \gset
+select is(array_agg(coalesce(h.stack, h.error_type) order by t.place), '{s,null,E}', 'an error in the options is attempt 1 of its own task')
+from unnest(:'failed'::uuid[]) with ordinality t (id, place)
+left join rdq.history(t.id) h on true;
+
 select pg_temp.stored() as before \gset
 create temporary table sample (call text, code text, named text);
 insert into sample values
@@ -67,6 +74,9 @@ insert into sample values
   ($$ '{a,a}', array['x', 'y']::bytea[], array[null, E'a\nb'] $$, 'RD002', 'tasks[1]: %content_type%'),
   ($$ '{a}', array['x']::text[], null, array['{"max_attempts": 0}']::jsonb[] $$, 'RD002', 'tasks[0]: %max_attempts%'),
   ($$ '{a}', array['x']::text[], null, array['5']::jsonb[] $$, 'RD002', 'tasks[0]: %object%'),
+  ($$ '{a,b}', array['x', 'y']::text[], null, array[null, '{"error": {"class": "ODD"}}']::jsonb[] $$, 'RD002', 'tasks[1]: error.class%'),
+  ($$ '{a,b}', array['x', 'y']::text[], null, array['{"error": {}}', '{"error": 1}']::jsonb[] $$, 'RD002', 'tasks[1]: error is not%'),
+  ($$ '{a,b}', array['x', 'y']::text[], null, array['{"error": null}', '{"error": {"at": "x"}}']::jsonb[] $$, 'RD002', 'tasks[1]: error.at%'),
   ($$ '{a,b,c}', array['x', 'y', 'z']::text[], '{application/json}' $$, 'RD002', '%payloads 3, content_types 1,%'),
   ($$ '{a}', array[null]::bytea[], null, array['{"payload": "x"}']::jsonb[] $$, 'RD002', 'options has a key%'),
   ($$ '{null}', array['x']::text[], null, array['{"handler": "a"}']::jsonb[] $$, 'RD002', 'options has a key%'),
