@@ -44,12 +44,11 @@ declare
   moment constant timestamptz := clock_timestamp();
   tickets tid[];
   locked uuid[];
-  starts timestamptz[];
-  spans interval[];
   keyed uuid[];
   spent uuid[];
   blocked uuid[] := '{}';
   late uuid[] := '{}';
+  staying uuid[];
   due_again rdq.due[];
   any_strict boolean;
   any_by_handler boolean;
@@ -58,19 +57,22 @@ begin
     perform rdq._hold_queue(to_queue), rdq._queue(to_queue);
   end if;
   -- Locks the dead letters in the order of their ids, and skips those that another transaction has locked. While a
-  -- ticket is locked, nobody changes its task. Reading the tasks again after the delete took 1.08 times as long.
-  -- Deleting by key without locking first took 0.98 of the time and 35 bytes of WAL less, but then dedupe keys would
-  -- have to be taken before it is known who has the ticket.
-  with taken (tickets, locked, starts, spans, keyed, spent, targets) as (
+  -- ticket is locked, nobody changes it or its task, so the next ticket is made at once. Deleting without locking first
+  -- would be faster, but then dedupe keys would have to be taken before it is known who has the ticket.
+  with taken (tickets, locked, due_again, keyed, spent, targets) as (
     select
-      array_agg(d.ticket), array_agg(g.task_id), array_agg(greatest(g.run_at, moment)), array_agg(t.span),
+      array_agg(d.ticket), array_agg(g.task_id),
+      array_agg(rdq._ticket(
+        g.task_id, d.queue, g.start_at, d.life + 1,
+        coalesce(_redrive.give_up_at, case when t.span > interval '0' then g.start_at + t.span end), d.lane_id, d.seq
+      )),
       array_agg(g.task_id) filter (where t.has_key), array_agg(g.task_id) filter (where t.span <= interval '0'),
       array_agg(distinct coalesce(to_queue collate "C", d.queue))
     from (
-      select g.task_id, g.run_at from unnest(task_ids, run_ats) as g (task_id, run_at) order by g.task_id
+      select g.task_id, greatest(g.run_at, moment) as start_at from unnest(task_ids, run_ats) as g (task_id, run_at) order by g.task_id
     ) g
     cross join lateral (
-      select d.ctid as ticket, d.queue
+      select d.ctid as ticket, d.queue, d.life, d.lane_id, d.seq
       from rdq.dead d
       -- Somebody else may have redriven it since it was chosen, and it may have died again.
       where d.task_id = g.task_id and (died_until is null or d.dead_at <= died_until)
@@ -84,8 +86,8 @@ begin
       limit 1
     ) t
   )
-  select t.tickets, t.locked, t.starts, t.spans, t.keyed, t.spent, q.*
-  into tickets, locked, starts, spans, keyed, spent, any_strict, any_by_handler
+  select t.tickets, t.locked, t.due_again, t.keyed, t.spent, q.*
+  into tickets, locked, due_again, keyed, spent, any_strict, any_by_handler
   from taken t
   cross join lateral (
     select bool_or(q.lane_order = 'strict'), bool_or(q.lane_by = 'handler') from rdq.queue q where q.queue = any (t.targets)
@@ -99,17 +101,11 @@ begin
   if keyed is not null then
     blocked := rdq._blocked_by_key(array(select unnest(keyed) except select unnest(spent || late)), to_queue);
   end if;
-  with moved as (
-    delete from rdq.dead d
-    using unnest(tickets, locked, starts, spans) as h (ticket, task_id, start_at, span)
-    where d.ctid = h.ticket and h.task_id <> all (blocked) and h.task_id <> all (spent) and h.task_id <> all (late)
-    returning d.task_id, d.queue, d.life, d.lane_id, d.seq, h.start_at, h.span
-  )
-  select array_agg(rdq._ticket(
-    m.task_id, m.queue, m.start_at, m.life + 1, coalesce(_redrive.give_up_at, m.start_at + m.span), m.lane_id, m.seq
-  ))
-  into due_again
-  from moved m;
+  staying := blocked || spent || late;
+  if staying <> '{}' then
+    due_again := (select array_agg(d) from unnest(due_again) d where d.task_id <> all (staying));
+  end if;
+  delete from rdq.dead d where d.ctid = any (tickets) and d.task_id <> all (staying);
   if num_nonnulls(to_queue, to_handler, to_handler_version) > 0 or any_by_handler then
     due_again := rdq._reroute(due_again, to_queue, to_handler, to_handler_version);
   end if;

@@ -16,28 +16,22 @@ as $$
 declare
   run constant rdq.redrive_run := rdq._redrive_run(redrive_id, 'viewer');
   is_any_queue_held constant boolean := exists (select from rdq.queue q where rdq._queue_block(q) is not null);
+  causes text[] := array(
+    select (select w.cause from rdq._causes_of_waiting(o.task_id) w limit 1)
+    from (select o.task_id from rdq.redriven o where o.redrive_id = run.redrive_id and o.outcome is null limit 200) o
+    where is_any_queue_held or (select d.lane_id from rdq.due d where d.task_id = o.task_id) is not null
+  );
 begin
+  -- A canary that cannot be sent. It has a statement of its own, because a filter is planned at each call.
+  if run.state = 'RUNNING' and (run.sent = 0 or rdq._needs_canary(run)) then
+    causes := causes || array(
+      select case when d.queue = any (rdq._closed_queues(run)) then 'queue_paused' when rdq._is_behind(d) then 'dead_head' end
+      from (select d.* from rdq._dead_matching(rdq._redrivable(run.filter), run.queues) d where d.dead_at <= run.began_at limit 200) d
+    );
+  end if;
   return (
     select jsonb_object_agg(c.cause, c.tasks)
-    from (
-      select w.cause, count(*) as tasks
-      from (
-        select (select w.cause from rdq._causes_of_waiting(o.task_id) w limit 1)
-        from (select o.task_id from rdq.redriven o where o.redrive_id = run.redrive_id and o.outcome is null limit 200) o
-        where is_any_queue_held or (select d.lane_id from rdq.due d where d.task_id = o.task_id) is not null
-        union all
-        -- A canary that cannot be sent.
-        select case when d.queue = any (rdq._closed_queues(run)) then 'queue_paused' when rdq._is_behind(d) then 'dead_head' end
-        from (
-          select d.* from rdq._dead_matching(rdq._redrivable(run.filter), run.queues) d
-          where run.state = 'RUNNING' and (run.sent = 0 or rdq._needs_canary(run)) and d.dead_at <= run.began_at
-          limit 200
-        ) d
-        offset 0
-      ) w (cause)
-      where w.cause not in ('ready', 'scheduled', 'backoff')
-      group by w.cause
-    ) c
+    from (select w.cause, count(*) as tasks from unnest(causes) w (cause) where w.cause not in ('ready', 'scheduled', 'backoff') group by 1) c
   );
 end
 $$;

@@ -79,43 +79,17 @@ $$;
 comment on function rdq._count_redriven(rdq.redrive_run) is
 'Adds the outcomes in rdq.redriven to the counts of their redrive, and deletes those rows.';
 
-create or replace function rdq._next_dead(run rdq.redrive_run, batch integer)
-returns table (task_ids uuid[], last_at timestamptz, last_id uuid, waits boolean)
+create or replace function rdq._closed_queues(run rdq.redrive_run) returns text[]
 language plpgsql stable
 as $$
-declare
-  closed constant text[] := rdq._closed_queues(run);
 begin
-  return query
-  select
-    array_agg(d.task_id order by d.place) filter (where not d.waits),
-    (array_agg(d.dead_at order by d.place desc) filter (where not d.waits))[1],
-    (array_agg(d.task_id order by d.place desc) filter (where not d.waits))[1],
-    coalesce(bool_or(d.waits), false)
-  from (
-    select
-      m.task_id, m.dead_at, m.ordinality as place,
-      bool_or(m.queue = any (closed)) over in_order as waits
-    from rdq._oldest_selected(rdq._redrivable(run.filter), run.queues, run.began_at, batch, run.cursor_at, run.cursor_id)
-      with ordinality m
-    window in_order as (order by m.ordinality)
-  ) d;
-end
-$$;
-
-comment on function rdq._next_dead(rdq.redrive_run, integer) is
-'Returns the next dead letters that a redrive has to send, in the order of their deaths, and the last of them.
-waits is true if the next one belongs to a queue that is closed for now.';
-
-create or replace function rdq._closed_queues(run rdq.redrive_run) returns text[]
-language sql stable
-as $$
-  select array(
+  return array(
     select q.queue
     from rdq.queue q
     join rdq.queue t on t.queue = coalesce(run.to_queue, q.queue)
     where t.paused_at is not null
-  )
+  );
+end
 $$;
 
 comment on function rdq._closed_queues(rdq.redrive_run) is
@@ -133,10 +107,10 @@ declare
     else least(max_tasks, greatest(0, floor(extract(epoch from moment + interval '10 seconds' - start_at) * run.per_second) + 1))
   end;
   overdue constant text := 'it waits for tasks that are overdue';
+  closed text[];
   task_ids uuid[];
-  last_at timestamptz;
-  last_id uuid;
-  waits boolean;
+  deaths timestamptz[];
+  first_closed integer;
   done boolean;
 begin
   if batch = 0 then
@@ -147,10 +121,15 @@ begin
     return run;
   end if;
   run.state_reason := nullif(run.state_reason, overdue);
-  select n.* into task_ids, last_at, last_id, waits from rdq._next_dead(run, batch) n;
-  run.cursor_at := coalesce(last_at, run.cursor_at);
-  run.cursor_id := coalesce(last_id, run.cursor_id);
-  done := coalesce(cardinality(task_ids), 0) < batch and not waits;
+  closed := rdq._closed_queues(run);
+  select array_agg(d.task_id), array_agg(d.dead_at), min(d.ordinality) filter (where d.queue = any (closed))
+  into task_ids, deaths, first_closed
+  from rdq._oldest_selected(rdq._redrivable(run.filter), run.queues, run.began_at, batch, run.cursor_at, run.cursor_id) with ordinality d;
+  -- The cursor stops before a dead letter whose queue is closed.
+  task_ids := nullif(task_ids[:coalesce(first_closed - 1, batch)], '{}');
+  run.cursor_at := coalesce(deaths[cardinality(task_ids)], run.cursor_at);
+  run.cursor_id := coalesce(task_ids[cardinality(task_ids)], run.cursor_id);
+  done := coalesce(cardinality(task_ids), 0) < batch and first_closed is null;
   if done and task_ids is null then
     -- Goes back to the dead letters that were locked, if they match. A row whose task is no longer dead is deleted by _send().
     delete from rdq.redrive_passed p
@@ -160,7 +139,7 @@ begin
       select p.task_id
       from rdq.redrive_passed p
       left join rdq.dead d on d.task_id = p.task_id
-      where p.redrive_id = run.redrive_id and coalesce(d.queue <> all (rdq._closed_queues(run)), true)
+      where p.redrive_id = run.redrive_id and coalesce(d.queue <> all (closed), true)
       limit batch
     );
   end if;
@@ -226,7 +205,7 @@ begin
     coalesce(array_agg(r.task_id) filter (where r.skipped = 'no_span'), '{}')
   into moved, locked, held, spent
   from rdq._redrive(
-    task_ids, array(select start_at + step * (t.place - 1) from unnest(task_ids) with ordinality t (id, place)),
+    task_ids, array(select start_at + step * n from generate_series(0, cardinality(task_ids) - 1) n),
     died_until => run.began_at, redrive_id => run.redrive_id,
     to_queue => run.to_queue, to_handler => run.to_handler, to_handler_version => run.to_handler_version,
     out_of_order => run.out_of_order
@@ -234,7 +213,9 @@ begin
   run.sent := run.sent + moved;
   run.next_due_at := start_at + step * cardinality(task_ids);
   delete from rdq.redrive_passed p
-  where p.redrive_id = run.redrive_id and p.task_id = any (task_ids) and p.task_id <> all (locked);
+  where p.redrive_id = run.redrive_id and p.task_id = any (task_ids) and p.task_id <> all (locked)
+    -- Saves a lookup for each task.
+    and exists (select from rdq.redrive_passed o where o.redrive_id = run.redrive_id);
   insert into rdq.redrive_passed (redrive_id, task_id)
   select run.redrive_id, l.task_id from unnest(locked) l (task_id)
   on conflict do nothing;
