@@ -273,7 +273,7 @@ begin
   if given.dry_run then
     groups := case
       when restores then (select coalesce(jsonb_agg(g), '[]') from rdq.archived_groups(selection) g)
-      else rdq._preview(selection, patterns)
+      else (rdq._preview(selection, patterns)).groups
     end;
     return next;
     return;

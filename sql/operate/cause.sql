@@ -39,7 +39,7 @@ declare
 begin
   return query
   with cause as materialized (
-    select g.* from rdq._dead_letter_groups(visible, patterns, max_rows, after collate "C") g
+    select g.* from rdq._count_groups(visible, patterns, max_rows, after collate "C") n, rdq._dead_letter_groups(visible, patterns, n) g
   )
   select c.*, s.messages, s.other_messages, s.lanes, s.other_lanes, s.sampled
   from cause c
@@ -183,11 +183,11 @@ create or replace function rdq.dead_letter_groups(
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
-  select *
-  from rdq._dead_letter_groups(
-    rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until), redrive_id),
-    rdq._queue_patterns('viewer'), max_rows, after collate "C"
-  )
+  select g.*
+  from rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until), redrive_id) v (filter)
+  cross join rdq._queue_patterns('viewer') p (patterns)
+  cross join rdq._count_groups(v.filter, p.patterns, max_rows, after collate "C") n (counts)
+  cross join rdq._dead_letter_groups(v.filter, p.patterns, n.counts) g
 $$;
 
 comment on function rdq.dead_letter_groups(text, text, text, text, text, text, timestamptz, timestamptz, integer, uuid, text) is
@@ -233,7 +233,7 @@ comment on function rdq.dead_letter_totals(text, text, text, text, text, text, t
 
 Errors: RD001, RD002, RD003, RD007.';
 
-create or replace function rdq._dead_letter_groups(filter jsonb, patterns text[], max_rows integer, after text)
+create or replace function rdq._dead_letter_groups(filter jsonb, patterns text[], counts jsonb)
 returns table (
   fingerprint text,
   handler text,
@@ -252,6 +252,40 @@ returns table (
   page text
 )
 language plpgsql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+begin
+  return query
+  select
+    g.fingerprint, e.handler, e.error_type, g.size, e.first_at, e.last_at, g.queues, g.reasons, g.classes, g.versions,
+    e.task_id, e.message, g.share::double precision, rdq._is_growing(e.last_at), g.size || ' ' || g.fingerprint
+  from (
+    select
+      c.fingerprint, sum(c.size)::bigint as size, sum(c.size) / sum(sum(c.size)) over () as share,
+      array_agg(distinct c.queue) as queues, array_agg(distinct c.reason) as reasons,
+      array_agg(distinct c.error_class) filter (where c.error_class is not null) as classes,
+      array_agg(distinct c.code_version) filter (where c.code_version is not null) as versions,
+      min(c.first_at) as first_at, max(c.last_at) as last_at
+    from jsonb_to_recordset(counts) c (
+      fingerprint text collate "C", queue text collate "C", reason text collate "C", error_class text collate "C",
+      code_version text collate "C", size bigint, first_at timestamptz, last_at timestamptz
+    )
+    group by c.fingerprint
+  ) g
+  cross join lateral rdq._group_ends(g.fingerprint, g.queues, g.reasons, g.size, filter, patterns, g.first_at, g.last_at) e
+  where g.fingerprint is not null
+  order by g.size desc, g.fingerprint;
+end
+$$;
+
+comment on function rdq._dead_letter_groups(jsonb, text[], jsonb) is
+'Returns the rows of dead_letter_groups(), from what _count_groups() has counted for the same filter and patterns.';
+
+create or replace function rdq._count_groups(filter jsonb, patterns text[], max_rows integer, after text) returns setof jsonb
+language plpgsql stable rows 1
+-- Returns a set of one row, because only "return query" may use parallel workers in every version.
 set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_custom_plan
@@ -280,35 +314,27 @@ begin
     where in_index
   ),
   biggest as materialized (
-    select c.fingerprint, sum(c.size)::bigint as size, sum(c.size) / (select sum(a.size) from cause a) as share
+    select c.fingerprint
     from cause c
     group by c.fingerprint
     having after is null or (-sum(c.size), c.fingerprint) > (-split_part(after, ' ', 1)::bigint, split_part(after, ' ', 2))
     order by sum(c.size) desc, c.fingerprint
     limit max_rows
-  ),
-  grouped as (
-    select
-      b.fingerprint, b.size, b.share,
-      array_agg(distinct c.queue) as queues, array_agg(distinct c.reason) as reasons,
-      array_agg(distinct c.error_class) filter (where c.error_class is not null) as classes,
-      array_agg(distinct c.code_version) filter (where c.code_version is not null) as versions,
-      min(c.first_at) as first_at, max(c.last_at) as last_at
-    from biggest b
-    join cause c on c.fingerprint = b.fingerprint
-    group by b.fingerprint, b.size, b.share
   )
-  select
-    g.fingerprint, e.handler, e.error_type, g.size, e.first_at, e.last_at, g.queues, g.reasons, g.classes, g.versions,
-    e.task_id, e.message, g.share::double precision, rdq._is_growing(e.last_at), g.size || ' ' || g.fingerprint
-  from grouped g
-  cross join lateral rdq._group_ends(g.fingerprint, g.queues, g.reasons, g.size, filter, patterns, g.first_at, g.last_at) e
-  order by g.size desc, g.fingerprint;
+  select coalesce(jsonb_agg(c), '[]')
+  from (
+    select
+      case when c.fingerprint in (select b.fingerprint from biggest b) then c.fingerprint end as fingerprint,
+      c.queue, c.reason, c.error_class, c.code_version, sum(c.size) as size, min(c.first_at) as first_at, max(c.last_at) as last_at
+    from cause c
+    group by 1, 2, 3, 4, 5
+  ) c;
 end
 $$;
 
-comment on function rdq._dead_letter_groups(jsonb, text[], integer, text) is
-'Does the work of dead_letter_groups() for a filter, in the queues that match patterns.';
+comment on function rdq._count_groups(jsonb, text[], integer, text) is
+'Counts all matching dead letters in one pass, by fingerprint, queue, reason, error_class and code_version. The
+fingerprint is null for the groups that are not on this page.';
 
 create or replace function rdq._is_growing(last_dead_at timestamptz) returns boolean
 language sql volatile
@@ -349,14 +375,10 @@ declare
 begin
   return query
   select d.queue, d.fingerprint, d.reason, d.error_class, d.code_version, d.handler, d.error_type, count(*)
-  from (
-    select d.queue, d.fingerprint, d.reason, d.error_class, d.code_version, d.handler, d.error_type
-    from rdq._dead_matching(filter, null) d
-    where queues is null or d.queue = any (queues)
-    order by 1, 2, 3, 4, 5, 6, 7
-    offset 0
-  ) d
-  group by 1, 2, 3, 4, 5, 6, 7;
+  from rdq._dead_matching(filter, null) d
+  where queues is null or d.queue = any (queues)
+  group by 1, 2, 3, 4, 5, 6, 7
+  order by 1, 2, 3, 4, 5, 6, 7;
 end
 $$;
 

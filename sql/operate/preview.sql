@@ -36,17 +36,18 @@ comment on function rdq.dlq_recent(text[]) is
 'Shows what is in some causes without counting them. For each fingerprint that has dead letters, it reads the newest 250,
 and returns their messages and lanes as `rdq.dlq_groups` does. `cut` is true if there may be more. Errors: RD002, RD003.';
 
-create or replace function rdq._preview(filter jsonb, patterns text[]) returns jsonb
+create or replace function rdq._preview(filter jsonb, patterns text[], out groups jsonb, out counts jsonb)
 language plpgsql stable
 set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
 begin
-  filter := rdq._as_ids_if_few(filter, patterns);
-  return (
+  filter := rdq._as_ids_if_few(rdq._without_idle_bounds(filter), patterns);
+  counts := rdq._count_groups(filter, patterns, 100, null);
+  groups := (
     with cause as materialized (
-      select g.* from rdq._dead_letter_groups(filter, patterns, 100, null) g
+      select g.* from rdq._dead_letter_groups(filter, patterns, counts) g
     )
     select coalesce(jsonb_agg(to_jsonb(g) order by g.count desc, g.fingerprint collate "C"), '[]')
     from (
@@ -59,7 +60,8 @@ end
 $$;
 
 comment on function rdq._preview(jsonb, text[]) is
-'Returns the hundred largest groups of the matching dead letters with their contents, as a dry run shows them.';
+'Returns the hundred largest groups of the matching dead letters with their contents, as a dry run shows them, and
+the counts of _count_groups().';
 
 create or replace function rdq._as_ids_if_few(filter jsonb, patterns text[]) returns jsonb
 language plpgsql stable

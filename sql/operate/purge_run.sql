@@ -21,7 +21,7 @@ begin
   -- One statement, so that the groups add up to the count.
   select
     rdq._count_selected(selection, patterns, moment, given.expected),
-    case when given.dry_run then rdq._preview(selection, patterns) end
+    case when given.dry_run then (rdq._preview(selection, patterns)).groups end
   into matched, groups;
   perform rdq._check_seen_count(matched, given.seen_count);
   if given.dry_run then

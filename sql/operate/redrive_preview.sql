@@ -1,13 +1,12 @@
 -- The dry run of a bulk redrive: what it would send, and what could go wrong.
 
-create or replace function rdq._redrive_warnings(run rdq.redrive_run) returns text[]
+create or replace function rdq._redrive_warnings(run rdq.redrive_run, counts jsonb) returns text[]
 language plpgsql stable
 set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
 declare
-  -- As a join, this was computed for each dead letter of a cause that is too new for the statistics.
   newest constant jsonb := (
     select jsonb_object_agg(q.queue, rdq._newest_code_version(q.queue))
     from rdq.queue q
@@ -30,10 +29,9 @@ begin
         sum(d.size) filter (where d.is_newest) as same_version,
         string_agg(distinct d.code_version, ', ') filter (where d.is_newest) as versions
       from (
-        select d.error_class, d.code_version, d.code_version = newest ->> coalesce(run.to_queue, d.queue), count(*)
-        from rdq._dead_matching(selection, run.queues) d
+        select d.error_class, d.code_version, d.code_version = newest ->> coalesce(run.to_queue, d.queue), d.size
+        from jsonb_to_recordset(counts) d (queue text, error_class text, code_version text collate "C", size bigint)
         where d.error_class in ('PERMANENT', 'AMBIGUOUS')
-        group by d.queue, 1, 2
       ) d (error_class, code_version, is_newest, size)
     ) c
     cross join (
@@ -103,8 +101,9 @@ begin
 end
 $$;
 
-comment on function rdq._redrive_warnings(rdq.redrive_run) is
-'Returns warnings about what could go wrong if a bulk redrive started now, one sentence each.';
+comment on function rdq._redrive_warnings(rdq.redrive_run, jsonb) is
+'Returns warnings about what could go wrong if a bulk redrive started now, one sentence each. counts are those of
+_preview().';
 
 create or replace function rdq._inflected(words text, count bigint) returns text
 language sql immutable

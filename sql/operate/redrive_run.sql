@@ -104,9 +104,16 @@ as $$
 declare
   given constant record := rdq._read_action(filter, options, '{spread, per_second, dry_run, reason, canary, fail_fast, halt_at,
     halt_min, to_queue, to_handler, to_handler_version, out_of_order, request_id, seen_at, seen_count}');
-  run rdq.redrive_run := rdq._requested_redrive(given.selection, options);
+  run rdq.redrive_run := rdq._requested_redrive(given.selection, options, not given.dry_run);
   fails_fast constant boolean := options ->> 'fail_fast';
+  counts jsonb;
 begin
+  if given.dry_run then
+    -- One pass over the dead letters gives their number, the groups and most warnings.
+    select p.* into groups, counts
+    from rdq._preview(rdq._until(rdq._redrivable(run.filter), run.began_at + interval '1 microsecond'), run.queues) p;
+    run.matched := (select coalesce(sum(c.size), 0) from jsonb_to_recordset(counts) c (size bigint));
+  end if;
   -- A request that is repeated gets its own redrive again, which is no rival.
   if not exists (select from rdq.redrive_run r where r.request_hash = run.request_hash) then
     perform rdq._check_no_rival(rdq._redrivable(run.filter), given.seen_at);
@@ -119,9 +126,8 @@ begin
     perform rdq._check_order(run);
     return query
     select
-      null::uuid, 'DRY_RUN', run.matched, 0::bigint, 0::bigint,
-      rdq._preview(rdq._redrivable(run.filter), run.queues),
-      rdq._overlaps(rdq._redrivable(run.filter), run.queues) || rdq._source_warnings(run) || rdq._redrive_warnings(run);
+      null::uuid, 'DRY_RUN', run.matched, 0::bigint, 0::bigint, groups,
+      rdq._overlaps(rdq._redrivable(run.filter), run.queues) || rdq._source_warnings(run) || rdq._redrive_warnings(run, counts);
     return;
   end if;
   if rdq._store_redrive(run) then
@@ -282,7 +288,7 @@ $$;
 comment on function rdq._check_order(rdq.redrive_run) is
 'Refuses (RD004) a bulk redrive that would break a strict order, unless that was allowed.';
 
-create or replace function rdq._requested_redrive(selection jsonb, options jsonb) returns rdq.redrive_run
+create or replace function rdq._requested_redrive(selection jsonb, options jsonb, counted boolean) returns rdq.redrive_run
 language plpgsql
 as $$
 declare
@@ -311,7 +317,7 @@ begin
   run.queues := rdq._queue_patterns('operator');
   run.reason := rdq._clip_message(run.reason);
   run.actor := rdq._actor();
-  run.matched := rdq._count_selected(rdq._redrivable(selection), run.queues, run.began_at);
+  run.matched := case when counted then rdq._count_selected(rdq._redrivable(selection), run.queues, run.began_at) end;
   if spread > interval '0' and run.matched > 0 then
     run.per_second := run.matched / extract(epoch from spread);
   end if;
@@ -326,6 +332,6 @@ begin
 end
 $$;
 
-comment on function rdq._requested_redrive(jsonb, jsonb) is
-'Returns a bulk redrive that has not sent anything yet, with the number of dead letters that match. The caller has checked
-the keys of options.';
+comment on function rdq._requested_redrive(jsonb, jsonb, boolean) is
+'Returns a bulk redrive that has not sent anything yet, if counted with the number of dead letters that match. The caller
+has checked the keys of options.';

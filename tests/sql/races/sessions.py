@@ -255,7 +255,7 @@ class Session:
             insert into rdq.redrive_run select r.*
             from rdq._requested_redrive(
               rdq._filter('q', %s, null, null, null, null, null, null),
-              '{"reason": "test", "halt_at": null}'
+              '{"reason": "test", "halt_at": null}', true
             ) r
             """,
             handler,
