@@ -292,13 +292,14 @@ def test_a_redrive_is_stopped_beside_a_forgotten_purge_of_its_next_letter(
     first: Session, second: Session, open_session: OpenSession
 ) -> None:
     # https://github.com/riverqueue/river/issues/1059
-    task_ids = die(first, 30)
+    die(first, 30)
+    oldest = first.value("select task_id from rdq.dead order by dead_at, task_id limit 1")
     first.leave_a_redrive_to_the_sweeps()
     redrive_id = first.value("select redrive_id from rdq.redrives")
     forgotten = open_session()
     second.execute("set statement_timeout = '4900ms'")
     with forgotten.transaction():
-        forgotten.execute("select rdq.purge(%s)", task_ids[0])
+        forgotten.execute("select rdq.purge(%s)", oldest)
         assert second.tick(20)[2] == 19
         for call in ("pause_redrive", "resume_redrive", "pause_redrive", "cancel_redrive"):
             second.execute(f"select rdq.{call}(%s)", redrive_id)
