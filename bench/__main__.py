@@ -51,6 +51,7 @@ WORKLOADS: Mapping[str, Cases] = {
     "callbacks": callbacks.cases,
     "wakeup": wakeup.cases,
     "redrive": redrive.cases,
+    "dry-run": redrive.dry_run,
     "lanes": lanes.cases,
     "intake": intake.cases,
     "citus": citus.cases,
@@ -63,6 +64,7 @@ WORKLOADS: Mapping[str, Cases] = {
     "growth-snapshot": growth_snapshot.cases,
     "growth-storm": storm.growth,
     "growth-soak": growth_soak.cases,
+    "growth-redrive": redrive.growth,
     "growth-scrape": growth_scrape.cases,
 }
 LONG = tuple(name for name in WORKLOADS if name == "memory" or name.startswith("growth"))
@@ -114,7 +116,10 @@ def options_of(arguments: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--tasks", type=int, help="another number of tasks than the workload's own")
     parser.add_argument("--seconds", type=float, help="of growth-snapshot and growth-soak")
     parser.add_argument(
-        "--rows", type=int, default=1_000_000, help="the most in growth-tables and growth-scrape"
+        "--rows",
+        type=int,
+        default=1_000_000,
+        help="the most in dry-run, growth-tables and growth-scrape",
     )
     parser.add_argument("--results", type=Path, default=Path("build/bench/results.jsonl"))
     parser.add_argument("--append", action="store_true", help="keep what is in the results")

@@ -1,14 +1,29 @@
-"""A hundred thousand dead letters go back to work."""
+"""Dead letters of one cause go back to work, or a dry run looks at them."""
 
-from collections.abc import Sequence
+import os
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from statistics import median
+from typing import Final
 
-from bench.case import Case, Options
-from bench.contender import Redrives
+from psycopg.conninfo import make_conninfo
+
+from bench.case import Case, Miscounted, Options
+from bench.contender import Connection, Redrives
+from bench.contenders.rdq import QUEUE, Rdq
 from bench.figures import Figures
+from bench.processes import ROOT, WorkerFailed
 from bench.stage import Stage
 
-TASKS = 100_000
-BURY_BATCH = 10_000
+TASKS: Final = 100_000
+DRY_RUNS: Final = 5
+RELEASE: Final = "da8fc4f"
+"""The commit of 0.2.0."""
 
 
 def cases(options: Options) -> Sequence[Case]:
@@ -18,9 +33,103 @@ def cases(options: Options) -> Sequence[Case]:
     def run(contender: Redrives, stage: Stage) -> Figures:
         with stage.session() as connection:
             contender.bury(connection, count)
-            stage.meter.begin(stage.name)
-            moved = contender.redrive_all(connection)
-            assert moved == count, f"{moved} of {count} were redriven"
-            return stage.meter.end(count)
+            return _redrive_all(contender, stage, connection, count)
 
     return [Case("redrive, bulk", f"{count:,} dead letters", (Redrives,), run)]
+
+
+def dry_run(options: Options) -> Sequence[Case]:
+    """This checkout and the release take turns. Each has one database, which is slow to fill."""
+
+    def run(rdq: Rdq, stage: Stage) -> Figures:
+        with _released(stage) as theirs, stage.session() as ours:
+            count = _pile_up(rdq, ours, options.rows)
+            _pile_up(rdq, theirs, options.rows)
+            stage.meter.begin(stage.name)
+            _time_dry_run(ours, count)
+            figures = stage.meter.end(count)
+            _time_dry_run(theirs, count)
+            pairs = [
+                (_time_dry_run(ours, count), _time_dry_run(theirs, count)) for _ in range(DRY_RUNS)
+            ]
+        extra = {
+            "seconds": median(now for now, _ in pairs),
+            "seconds of 0.2.0": median(then for _, then in pairs),
+            "time ÷ that of 0.2.0": median(now / then for now, then in pairs),
+        }
+        return replace(figures, extra=extra)
+
+    return [Case("redrive, dry run", f"{options.rows:,} dead letters", (Rdq,), run, once=True)]
+
+
+def growth(options: Options) -> Sequence[Case]:
+    """A dry run and a redrive, then both with ten times the dead letters."""
+    tasks = options.tasks or TASKS // 2
+
+    def measure(rdq: Rdq, stage: Stage, size: int) -> tuple[float, Figures]:
+        with stage.session() as connection:
+            count = _pile_up(rdq, connection, size)
+            seconds = median(_time_dry_run(connection, count) for _ in range(DRY_RUNS))
+            return seconds, _redrive_all(rdq, stage, connection, count)
+
+    def run(rdq: Rdq, stage: Stage) -> Figures:
+        few_seconds, few = measure(rdq, stage, tasks)
+        with stage.another() as other:
+            many_seconds, many = measure(rdq, other, 10 * tasks)
+        extra = {
+            "time, as a multiple": many.seconds / few.seconds,
+            "server's processor time, as a multiple": many.server_cpu / few.server_cpu,
+            "time of a dry run, as a multiple": many_seconds / few_seconds,
+        }
+        return replace(many, extra=extra)
+
+    return [Case("growth, redrive", f"{tasks:,} dead letters, then {10 * tasks:,}", (Rdq,), run)]
+
+
+def _redrive_all(contender: Redrives, stage: Stage, connection: Connection, count: int) -> Figures:
+    stage.meter.begin(stage.name)
+    moved = contender.redrive_all(connection)
+    if moved != count:
+        raise Miscounted(f"{moved} of {count} were redriven")
+    return stage.meter.end(count)
+
+
+def _pile_up(rdq: Rdq, connection: Connection, size: int) -> int:
+    """Have about so many dead letters, vacuumed as old ones are; return how many."""
+    rdq.pile_up(connection, ["dead"], size)
+    connection.execute("vacuum analyze")
+    [(count,)] = connection.execute("select count(*) from rdq.dead").fetchall()
+    return int(count)
+
+
+def _time_dry_run(connection: Connection, count: int) -> float:
+    began = time.monotonic()
+    [(matched, _, _)] = connection.execute(
+        "select matched, groups, warnings from rdq.redrive_where(%s, dry_run => true)", [QUEUE]
+    ).fetchall()
+    if matched != count:
+        raise Miscounted(f"{matched} of {count} matched")
+    return time.monotonic() - began
+
+
+@contextmanager
+def _released(stage: Stage) -> Iterator[Connection]:
+    """Open a session in a database of the release, which comes from the repository's history."""
+    dsn = make_conninfo(stage.dsn, dbname="release")
+    with stage.session() as owner, tempfile.TemporaryDirectory() as folder:
+        owner.execute("create database release")
+        try:
+            archive = subprocess.check_output(["git", "archive", RELEASE], cwd=ROOT)
+            subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
+            subprocess.check_output(
+                [sys.executable, "-m", "rdq_runner", "migrate"],
+                env={**os.environ, "PYTHONPATH": folder, "RDQ_DSN": dsn},
+                cwd=folder,
+            )
+            with Connection.connect(dsn, autocommit=True) as connection:
+                connection.execute("select rdq.create_queue(%s)", [QUEUE])
+                yield connection
+        except subprocess.CalledProcessError as error:
+            raise WorkerFailed(f"0.2.0 needs a clone with its history: {error}") from error
+        finally:
+            owner.execute("drop database release with (force)")
