@@ -15,7 +15,7 @@ begin
     join pg_attribute a on a.attrelid = c.oid
     where a.attcompression = ''
       and (a.attrelid = 'rdq.task'::regclass and a.attname in ('payload', 'headers')
-        or a.attrelid = 'rdq.attempt'::regclass and a.attname in ('message', 'detail')
+        or a.attrelid = 'rdq.attempt'::regclass and a.attname in ('message', 'stack', 'detail')
         or a.attrelid = 'rdq.stack'::regclass and a.attname = 'content')
       and 'lz4' = any ((
         select s.enumvals from pg_settings s where s.name = 'default_toast_compression'
