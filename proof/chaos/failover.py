@@ -60,7 +60,7 @@ def resumption(cluster: Cluster, history: Path) -> dict[str, list[float]]:
 @click.option("--tasks", default=1_000_000, help="Submit at least this many tasks.")
 @click.option("--rounds", default=7, help="Of all faults; each has 3 failovers and a switchover.")
 @click.option("--rate", default=2000.0, type=_POSITIVE, help="Submits a second, at most.")
-@click.option("--pause", default=1.0, type=_POSITIVE, help="Seconds between faults.")
+@click.option("--pause", default=5.0, type=_POSITIVE, help="Seconds between faults.")
 @click.option("--ttl", default=SHORTEST_TTL, type=click.IntRange(8), help="Patroni's ttl.")
 @click.option("--asynchronous", is_flag=True, help="Report what lagging standbys lose.")
 @click.option("--folder", type=Path, help="A new folder for history and logs.")
