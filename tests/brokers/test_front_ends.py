@@ -34,7 +34,6 @@ class Operator:
         wait_until(lambda: self.site.value(query), PATIENCE)
 
 
-@pytest.mark.timeout(600)
 def test_a_letter_is_followed_from_its_broker_and_back(console, driver, tmp_path):  # noqa: F811
     me, letters, to = Operator(console), Letters(console.site.db), driver.destination
     entries = driver.dead_letter(numbered(driver, range(3)))

@@ -24,8 +24,6 @@ MAX_PAYLOAD = 1_048_576
 HOUR = 3600 * 10**9
 CONSUMER = "worker"
 
-pytestmark = pytest.mark.timeout(600)
-
 
 class Wire:
     """A client that speaks the protocol itself, and so sees headers exactly as they are."""

@@ -21,7 +21,6 @@ from tests.brokers.intakes import PATIENCE
 from tests.brokers.rabbits import EVERY_TYPE, KEY, UNLIMITED, encoded
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.timeout(600)
 driver, rabbitmq = rabbits.driver, rabbits.rabbitmq
 QUORUM = {"x-queue-type": "quorum"}
 

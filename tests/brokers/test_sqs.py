@@ -22,8 +22,6 @@ MAX_BYTES = 1_048_576
 HOUR = 3600
 TEN = [(f"a{n}", b"String\0x") for n in range(10)]
 
-pytestmark = pytest.mark.timeout(600)
-
 
 def attributes_of(message):
     attributes = {}

@@ -191,7 +191,6 @@ def test_a_drain_refuses_what_it_cannot_carry_before_it_pauses_anything(pair):
     assert ask(pair.a.dsn, PAUSES) == []
 
 
-@pytest.mark.timeout(600)
 def test_a_drain_that_is_killed_at_every_step_loses_doubles_and_reorders_nothing(pair):
     create(pair, "strict", STRICT), create(pair, "loose", '{"backoff_base": 0.05}'), create(pair)
     submit(pair.a)

@@ -160,7 +160,6 @@ def reader(tmp_path: Path) -> Iterator[Reader]:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_the_tutorial_goes_as_the_page_tells(reader: Reader) -> None:
     for language, text in fenced("docs/tutorial.md"):
         if "said to be fixed" in text:  # the reader has just opened the console

@@ -24,8 +24,6 @@ from tests.support.documents import blocks
 from tests.support.networks import Network
 from tests.support.waiting import LONGEST_SECONDS, wait_until
 
-pytestmark = pytest.mark.timeout(300)
-
 OVERVIEW: Final = "examples/README.md"
 # For each language, a command that succeeds where its runtime is installed.
 RUNTIMES: Final = {

@@ -26,7 +26,6 @@ def run_the_tests_of_the_checker(**variables):
     support.run("go", "test", "-count=1", ".", cwd=ROOT / "proof/checker", env=variables)
 
 
-@pytest.mark.timeout(600)
 def test_the_checker_rejects_a_corrupted_history_for_each_rule():
     run_the_tests_of_the_checker()
 

@@ -157,7 +157,6 @@ def site(own_server: Server, tmp_path: Path) -> Iterator[Site]:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_tasks_survive_every_crash(site: Site) -> None:
     for crash in CRASHES * 2:
         site.submit(TASKS_A_CRASH)

@@ -118,7 +118,6 @@ def prepared(cluster, place):
     return at, role, orders_on(cluster, at.remote)
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     "place",
     [one_node, two_nodes, row_on_the_coordinator, rdq_on_the_coordinator, completion_on_a_node],

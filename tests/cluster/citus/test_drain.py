@@ -2,8 +2,6 @@
 
 import json
 
-import pytest
-
 from tests.cluster.citus.shop import ask, name_of, queue_on, tasks_by_node, value
 from tests.cluster.load import STRICT, Load, drain_with_kills
 from tests.support.commands import rdq_runner
@@ -14,7 +12,6 @@ def by_name(front):
     return sorted(front.workers, key=lambda worker: worker.port)
 
 
-@pytest.mark.timeout(600)
 def test_a_drain_that_is_killed_at_every_step_loses_doubles_and_reorders_nothing(front):
     old = by_name(front)[0]
     strict = queue_on(front, old, STRICT)

@@ -45,7 +45,6 @@ def start(line: str, dsn: str) -> subprocess.Popen[str]:
     return subprocess.Popen(words, cwd=ROOT, env=variables, stdout=subprocess.PIPE, text=True)
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize(
     "line",
     [

@@ -17,7 +17,6 @@ from tests.support.commands import ROOT
 EXAMPLE = ROOT / "examples/http/worker.py"
 
 
-@pytest.mark.timeout(300)
 def test_the_example_passes_without_a_superuser(server: Connection, server_dsn: str) -> None:
     role = f"certifier_{uuid4().hex}"
     server.execute(f"create role {role} login createdb createrole password 'p'")

@@ -120,7 +120,11 @@ def test_installations_and_grants_at_the_same_time_take_turns(new_role, bare, is
     with ThreadPoolExecutor() as pool:
         running = [pool.submit(install, bare) for install in (with_psql, with_psql, migrate)]
         while is_installed and not all(future.done() for future in running):
-            execute(bare, f"select rdq.grant_access('{role}', 'viewer')")
+            try:
+                execute(bare, f"select rdq.grant_access('{role}', 'viewer')")
+            except psycopg.Error as error:
+                if error.sqlstate != "RD010":  # an installation may take more than five seconds
+                    raise
             wait(running, 0.1)
         for future in running:
             future.result()

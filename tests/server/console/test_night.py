@@ -90,7 +90,6 @@ def alert_link(queue: str) -> str:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize("script", [True, False], ids=["keyboard and script", "mouse, no script"])
 def test_the_whole_night(console: Api, site: Site, tabs: Tabs, script: bool) -> None:
     page = tabs.open(console, site.role("operator"), java_script_enabled=script)

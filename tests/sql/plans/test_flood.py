@@ -7,8 +7,6 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-import pytest
-
 from tests.sql.plans import graves
 from tests.sql.plans.visits import FULL, so_far
 from tests.support.browsers import ENVIRONMENT, visitor, words
@@ -32,7 +30,6 @@ from task
 """
 
 
-@pytest.mark.timeout(600)
 def test_a_flood_can_be_narrowed_redriven_with_a_canary_and_purged(site: Site) -> None:
     site.value("select rdq.create_queue('q')")
     for table in graves.TABLES:

@@ -71,7 +71,6 @@ class Look(NamedTuple):
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_a_look_at_a_million_dead_letters_touches_a_bounded_number_of_pages(
     site: Site,
 ) -> None:

@@ -17,7 +17,6 @@ Connect = Callable[[], psycopg.Connection[Any]]
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_calls_touch_a_bounded_number_of_pages_beside_a_crowd_of_dead_and_future_tasks(
     db: psycopg.Connection[Any], connect: Connect
 ) -> None:

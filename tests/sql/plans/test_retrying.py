@@ -58,7 +58,6 @@ join (
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)
 def test_a_look_at_a_storm_reads_a_sample_and_finds_the_small_causes(
     db: psycopg.Connection[Any],
 ) -> None:

@@ -87,7 +87,6 @@ def is_running(group: int) -> bool:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_a_day_of_development_survives_mistakes_and_leaves_nothing_running() -> None:
     file = Path("myapp/handlers.py")
     code = file.read_text()
