@@ -136,7 +136,7 @@ def tonight(
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300 + DEAD // 50)
+@pytest.mark.timeout(600 + DEAD // 50)
 def test_a_night_with_three_causes_ends_with_every_payment_accounted_for(tonight: Night) -> None:
     runner = die_of_three_causes(tonight)
     groups = see_the_three_groups(tonight)

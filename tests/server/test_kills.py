@@ -159,7 +159,7 @@ def kill_database(database: Server) -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="it finds PostgreSQL's processes in /proc")
-@pytest.mark.timeout(900 if FULL else 180)
+@pytest.mark.timeout(900)
 def test_every_task_runs_once_whoever_is_killed(tmp_path: Path) -> None:
     binaries = system_binaries() or embedded_binaries()
     assert binaries

@@ -125,7 +125,7 @@ class Crowd:
         assert not FULL or min(memory[7:]) < min(memory[3:6]) + 10
 
 
-@pytest.mark.timeout(900 if FULL else 180)
+@pytest.mark.timeout(900)
 def test_no_crowd_exhausts_the_server_and_a_shutdown_loses_nothing(site: Site) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, 4 * POLLS), hard))

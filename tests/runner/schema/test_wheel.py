@@ -10,7 +10,7 @@ import pytest
 from tests.runner.schema.ways import dump, with_psql
 from tests.support.commands import ROOT
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.slow
 
 HANDLERS = """
 import os

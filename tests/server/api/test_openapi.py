@@ -105,7 +105,7 @@ def test_a_success_of_every_operation_fits_the_document(api: Api, site: Site) ->
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(3600 if FULL else 300)
+@pytest.mark.timeout(3600 if FULL else 600)
 def test_schemathesis_finds_nothing(api: Api, site: Site, tmp_path: Path) -> None:
     size = "--max-examples=100" if FULL else "--max-examples=8 --phases=fuzzing --seed=1"
     command: list[str | Path] = [

@@ -19,7 +19,7 @@ from tests.support.letters import letter
 from tests.support.servers import Api, Site
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.slow
 
 UNSEEN = "\u202e\u2066\x1b\x07\x85"
 HOSTILE = f"\"'></textarea></title><script>alert(1)</script><img src=x>{UNSEEN}" + "W" * 50

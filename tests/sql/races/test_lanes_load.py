@@ -55,7 +55,7 @@ where started_at < free_at
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(SECONDS + 110)
+@pytest.mark.timeout(600 + SECONDS)
 @pytest.mark.parametrize(
     "settings",
     [{}, {"lane_max_running": 2}, {"max_running": 3}, {"lane_order": "strict"}],

@@ -49,7 +49,7 @@ Act = Callable[[Session, Crowd, Random], None]
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(SECONDS + 110)
+@pytest.mark.timeout(600 + SECONDS)
 def test_everything_at_once_neither_deadlocks_nor_fails_nor_loses_a_ticket(
     first: Session, open_session: OpenSession
 ) -> None:

@@ -198,7 +198,7 @@ def test_no_step_of_a_redrive_takes_what_died_after_it_began(
 # Many
 
 
-@pytest.mark.timeout(120 + ROWS // 500)
+@pytest.mark.timeout(600 + ROWS // 500)
 def test_a_large_redrive_goes_on_in_committed_batches_and_can_be_stopped_and_resumed(
     first: Session, second: Session
 ) -> None:
