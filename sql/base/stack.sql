@@ -10,7 +10,7 @@
 --               before it sees the attempt too.
 --   a sweep     looks for attempts only with the exclusive lock, so it sees all that rely on a row. Without it, it leaves
 --               the key in rdq.loose_stack for a tick. Of two purges of the last two attempts, one so leaves the key or
---               sees what the other has deleted.
+--               sees what the other has deleted. Of a stack that is still in use, it keeps one copy.
 --
 -- Any role can take advisory locks, but with these it can only cause copies and delay sweeps.
 
@@ -114,23 +114,30 @@ begin
   )
   select array_agg(t.key) into locked from tried t where t.is_locked;
   delete from rdq.stack s
-  where s.key = any (array(
-    select k.key
+  where s.ctid = any (array(
+    select surplus.row
     from unnest(locked) k (key)
-    -- Reads attempt_by_stack backwards, because purges leave their dead entries at its beginning.
-    where (
-      select true
-      from rdq.attempt a
-      where octet_length(a.stack) = 23 and a.stack collate "C" between k.key and k.key
-      order by a.stack collate "C" desc
-      limit 1
-    ) is null
+    cross join lateral (
+      select c.ctid as row
+      from rdq.stack c
+      where c.key = k.key
+      order by c.copy
+      -- Reads attempt_by_stack backwards, because purges leave their dead entries at its beginning.
+      offset coalesce((
+        select 1
+        from rdq.attempt a
+        where octet_length(a.stack) = 23 and a.stack collate "C" between k.key and k.key
+        order by a.stack collate "C" desc
+        limit 1
+      ), 0)
+    ) surplus
   ));
 end
 $$;
 
 comment on function rdq._sweep_stacks(text[]) is
-'Deletes those of the stacks that no attempt has, or leaves them to a tick. Whoever deletes attempts calls it.';
+'Deletes those of the stacks that no attempt has, and the spare copies of the others, or leaves them to a tick. Whoever
+deletes attempts calls it.';
 
 create or replace function rdq._sweep_loose_stacks(max_stacks integer) returns void
 language plpgsql

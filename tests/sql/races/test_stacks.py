@@ -48,6 +48,16 @@ def test_two_first_failures_store_a_copy_each_and_both_go(first: Session, second
     assert stored(first) == (0, 0)
 
 
+def test_copies_do_not_pile_up_while_a_stack_stays_in_use(first: Session, second: Session) -> None:
+    tasks = [die(first), die(first)]
+    for _ in range(3):
+        with first.transaction():
+            first.purge(tasks.pop(0))
+            tasks.append(die(second))
+        assert stored(first) == (2, 0)
+        assert all(has_its_stack(first, task) for task in tasks)
+
+
 def test_a_purge_leaves_a_stack_that_an_open_report_relies_on(
     first: Session, second: Session
 ) -> None:
