@@ -240,8 +240,16 @@ begin
   -- A commit is visible before the standby has it if its wait was cancelled, or the server has crashed and restarted. The
   -- client then repeats its call, which finds the row, and PostgreSQL waits only for transactions that have written. WAL is
   -- replicated in order, so any record will do. This one touches no table, and locks nothing.
-  if current_setting('synchronous_standby_names') <> '' then
+  if current_setting('synchronous_standby_names') = '' then
+    return;
+  elsif has_function_privilege(coalesce(
+    to_regprocedure('pg_logical_emit_message(boolean, text, text)'),
+    to_regprocedure('pg_logical_emit_message(boolean, text, text, boolean)')  -- since PostgreSQL 17
+  ), 'execute') then
     perform pg_logical_emit_message(true, 'rdq', ''::text);
+  else
+    -- A managed server may withhold the function. This row names no stack, and the next tick deletes it.
+    insert into rdq.loose_stack (id, key) values (rdq.uuid_v7(), '');
   end if;
 end
 $$;

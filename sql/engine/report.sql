@@ -315,7 +315,7 @@ begin
     select case
       when f.failure = 'null' or jsonb_typeof(f.failure) = 'object' and rdq._is_class(f.failure ->> 'class') then f.failure
       when jsonb_typeof(f.failure) = 'number' and f.failure >= '1' and f.failure < to_jsonb(f.place)
-        and jsonb_typeof(failures[f.failure::integer]) = 'object' then failures[f.failure::integer]
+        and f.failure::numeric % 1 = 0 and jsonb_typeof(failures[f.failure::integer]) = 'object' then failures[f.failure::integer]
       -- Called only for what is wrong. Calling it for each failure would take a tenth of the time of the report.
       when f.failure is not null then (select f.failure from rdq._check_failure(format('failures[%s]', f.place), f.failure))
     end
@@ -395,6 +395,8 @@ begin
   set late_outcome = l.outcome, late_at = clock_timestamp()
   from late l
   where a.ctid = l.row;
+  -- This may be the repeat of a report whose commit was cancelled, and the worker will not send it a third time.
+  perform rdq._await_standby();
 end
 $$;
 

@@ -291,6 +291,7 @@ begin
   elsif coalesce(known.first_payload_hash, sha256(known.payload)) <> coalesce(task.first_payload_hash, sha256(task.payload)) then
     perform rdq._refuse_id(task.id, null, 'payload', null);
   end if;
+  perform rdq._await_standby();
   return false;
 end
 $$;

@@ -13,6 +13,7 @@ from psycopg.conninfo import make_conninfo
 from rdq_runner import Handlers, Runner
 from rdq_runner.database import conninfo
 from rdq_runner.database.sessions import Database, is_outage
+from rdq_runner.schema.migrate import migrate
 from tests.support.servers import Site, problem
 from tests.support.standbys import WAITING, absent_standby, cancel_commit, first_claim_waits
 from tests.support.waiting import wait_until
@@ -65,6 +66,41 @@ def test_a_repeated_call_that_finds_its_own_row_waits_for_the_standby(dsn, db, c
     with psycopg.connect(waiting(dsn), autocommit=True) as client:
         first, again = (cancelled(db, lambda: client.execute(query).fetchall()) for _ in range(2))
     assert first == again
+
+
+def test_a_repeated_report_waits_for_the_standby(dsn, db):
+    db.execute("select rdq.create_queue('reported'), rdq.submit('reported', 'h', 'x'::text)")
+    [claim] = db.execute("select task_id, claim_token from rdq.claim('{reported}', 'w')")
+    query = "select status, stale from rdq.report(array[%s], array[%s], '{null}')"
+    with psycopg.connect(waiting(dsn), autocommit=True) as client:
+        answers = [cancelled(db, lambda: client.execute(query, claim).fetchone()) for _ in range(2)]
+    assert answers == [("SUCCEEDED", False), ("SUCCEEDED", True)]
+
+
+def test_an_import_that_finds_its_task_waits_for_the_standby(dsn, db):
+    [(task,)] = db.execute(SUBMIT)
+    query = "select rdq._import_task(rdq.envelope(%s))"
+    with psycopg.connect(waiting(dsn), autocommit=True) as client:
+        assert cancelled(db, lambda: client.execute(query, [task]).fetchone()) == (False,)
+
+
+def test_a_repeated_submit_waits_although_logical_messages_are_withheld(dsn, db):
+    db.execute("create role tenant login")
+    db.execute("create database managed owner tenant")
+    managed = make_conninfo(dsn, dbname="managed")
+    with psycopg.connect(managed) as provider:
+        functions = "select oid::regprocedure from pg_proc where proname ~ '^pg_logical_emit_m'"
+        for (function,) in provider.execute(functions).fetchall():
+            provider.execute(f"revoke execute on function {function} from public")
+    migrate(tenant := make_conninfo(managed, user="tenant"))
+    query = f"select rdq.submit('q', 'h', 'x'::text, task_id => '{uuid4()}')"
+    with psycopg.connect(tenant, autocommit=True) as client:
+        client.execute("select rdq.create_queue('q')")
+        first = client.execute(query).fetchall()
+        client.execute("set synchronous_commit = on")
+        assert cancelled(db, lambda: client.execute(query).fetchall()) == first
+        client.execute("reset synchronous_commit; select rdq.tick()")
+        assert client.execute("select from rdq.loose_stack").rowcount == 0
 
 
 def by_a_command(dsn):

@@ -1,5 +1,5 @@
 begin;
-select plan(8);
+select plan(10);
 \ir ../../helpers/common.psql
 
 select rdq.create_queue('q', '{"max_attempts": 1}');
@@ -10,7 +10,10 @@ select throws_ok(
   format($$ select rdq.report(%L, %L, array['null', '{}', '2', %L, '{}', '{}']::jsonb[]) $$, :'ids', :'tokens', w.number),
   'RD002', 'failures[4] is not an object: number', 'a number is refused that names ' || w.what
 )
-from (values ('1', 'a success'), ('3', 'a number'), ('5', 'a later failure'), ('0', 'nothing'), ('1e30', 'what no array has')) w (number, what);
+from (values
+  ('1', 'a success'), ('3', 'a number'), ('4', 'itself'), ('5', 'a later failure'), ('0', 'nothing'), ('1e30', 'what no array has'),
+  ('2.4', 'a fraction')
+) w (number, what);
 
 select is(array_agg(r.status), '{DEAD,SUCCEEDED,DEAD,DEAD,DEAD,DEAD}', 'a repeated failure is a failure')
 from rdq.report(:'ids', :'tokens', array[
