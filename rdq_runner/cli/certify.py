@@ -1,10 +1,12 @@
 """``rdq-runner certify`` and ``certify-worker``: run a conformance suite, and show its verdicts."""
 
 import asyncio
+import os
 import shutil
 import signal
 import sys
 import textwrap
+import time
 from collections.abc import Awaitable
 from typing import Final
 
@@ -79,6 +81,9 @@ def certify_postgres(dsn: str, in_place: bool, timeout: float, as_json: bool) ->
         hint = "Without CREATEDB, or behind a pooler, name an empty database and add --in-place."
         if in_place:
             hint = "--in-place needs an empty database in which the role may create schemas."
+        raise CommandError(str(error), hint=hint) from error
+    except psycopg.errors.ReadOnlySqlTransaction as error:
+        hint = "The checks have to write: name the primary, not a standby, and a role that may."
         raise CommandError(str(error), hint=hint) from error
     except (psycopg.Error, OSError) as error:
         raise refusal(error) from error
@@ -174,10 +179,27 @@ def certify_worker(
 
 
 async def _until_signal(run: Awaitable[list[Verdict]]) -> list[Verdict]:
-    """Cancel the run on a signal, so that it kills its workers and drops its database."""
+    """Cancel the run on a signal, so that it kills its workers and drops its database.
+
+    Creating, installing and dropping block the loop, for ever if a synchronous standby is absent.
+    No worker runs meanwhile, so a further signal ends the process. That must come a second later,
+    because wrappers such as ``timeout`` send each signal twice.
+    """
     task = asyncio.ensure_future(run)
+    unheard: list[float] = []
+
+    def cancel() -> None:
+        unheard.clear()
+        task.cancel()
+
+    def insist(*_: object) -> None:
+        unheard.append(time.monotonic())
+        if unheard[-1] > unheard[0] + 1:
+            os._exit(Exit.INTERRUPTED)
+
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        asyncio.get_running_loop().add_signal_handler(number, task.cancel)
+        asyncio.get_running_loop().add_signal_handler(number, cancel)
+        signal.signal(number, insist)  # the loop still learns of it, by its wakeup descriptor
     return await task
 
 

@@ -17,6 +17,7 @@ from rdq_runner.certify.contract import CONTRACT
 from rdq_runner.certify.postgres import judge
 from rdq_runner.certify.sessions import Check
 from tests.support.poolers import Pooler
+from tests.support.standbys import WAITING
 from tests.support.waiting import wait_until
 from tools.postgres import Server
 from tools.testbed import chosen_binaries
@@ -212,6 +213,26 @@ def test_a_signal_leaves_nothing_behind(own, number):
     before = run(own.dsn(), TRACES)
     assert stopped(own.dsn(user="creator"), number) == 130
     assert run(own.dsn(), TRACES) == before
+
+
+def test_a_further_signal_ends_a_run_that_waits_for_an_absent_standby():
+    with Server(chosen_binaries(), {"fsync": "off", "synchronous_standby_names": "absent"}) as own:
+        process = subprocess.Popen([*COMMAND, "--dsn", own.dsn()])
+        try:
+            wait_until(lambda: run(own.dsn(), f"select pid {WAITING}"), 90)
+            while process.poll() is None:
+                process.send_signal(signal.SIGINT)
+                with suppress(subprocess.TimeoutExpired):
+                    process.wait(0.5)  # psycopg sees signals only in a pause between them
+        finally:
+            process.kill()
+        assert process.wait() == 130
+
+
+def test_a_server_that_is_read_only_is_refused_with_a_hint(own):
+    done = certify(make_conninfo(own.dsn(), options="-c default_transaction_read_only=on"))
+    assert done.returncode == 1
+    assert "name the primary" in done.stderr
 
 
 def test_the_next_run_names_what_a_killed_one_has_left(own, empty):
