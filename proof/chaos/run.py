@@ -21,12 +21,15 @@ from proof.chaos.system import Fault, Plan, System, address
 from proof.chaos.workload import PRODUCERS, Workload
 
 # Lost connections, full disks, shutdowns, standbys, lock timeouts, and rdq's refusals of operators.
-_EXPECTED_ERRORS: Final = ("08", "53", "57", "58", "25006", "55P03", "RD004", "RD008")
+# RD010 is a lock timeout too: a stopped backend keeps its locks.
+_EXPECTED_ERRORS: Final = ("08", "53", "57", "58", "25006", "55P03", "RD004", "RD008", "RD010")
 _WORK: Final = """
     select split_part(runner, '-', 1), count(*) from rdq.attempt where outcome = 'SUCCEEDED'
     group by 1 order by 1"""
+# The operator redrives the dead letters of strict lanes to the very end.
 _LIVE: Final = """
     select (select count(*) from rdq.due) + (select count(*) from rdq.lease)
+      + (select count(*) from rdq.dead where queue = 'strict')
       + (select count(*) from rdq.redrives where state = 'RUNNING')"""
 _DUMP: Final = """copy (
     select json_build_object(
@@ -121,6 +124,9 @@ def run(system: System, plan: Plan) -> Outcome:
         for thread in producing:
             thread.result(PATIENCE_SECONDS)
         _wait_while_it_falls(lambda: ask(_LIVE)[0][0])
+        workload.ended.set()
+        operating.result(PATIENCE_SECONDS)
+        _wait_while_it_falls(lambda: ask(_LIVE)[0][0])  # for what the operator has sent last
         outcome.work = dict(ask(_WORK))
         for kind, worker in workers.items():
             if kind not in outcome.work:
@@ -128,7 +134,6 @@ def run(system: System, plan: Plan) -> Outcome:
             if worker.process.poll() is not None:
                 outcome.problems.append(f"{worker.name} has ended by itself")
 
-    operating.result()
     for client in clients:
         client.close()
         errors = client.errors.items()
