@@ -83,7 +83,7 @@ from rdq_runner.tasks.handlers import Handlers
 from rdq_runner.tasks.leases import Lease, Leases
 from rdq_runner.tasks.outcomes import Failure, Outcome, Release
 from rdq_runner.text import storable
-from rdq_runner.text.logs import Rarely, say
+from rdq_runner.text.logs import Rarely, on_node, say
 from rdq_runner.tuning import DEFAULTS, Tuning
 from rdq_runner.worker.claim_plan import ClaimPlan
 from rdq_runner.worker.claim_schedule import ClaimSchedule
@@ -318,7 +318,9 @@ class Runner:
             executor.start()
         for loop in (self._heartbeat, self._reports, self._claims, self._listener):
             name = f"rdq-{type(loop).__name__.lower()}"
-            thread = threading.Thread(target=self._guard, args=[loop], name=name, daemon=True)
+            thread = threading.Thread(
+                target=on_node(self._guard), args=[loop], name=name, daemon=True
+            )
             self._threads[loop] = thread
             thread.start()
 
@@ -388,7 +390,9 @@ class Runner:
                 if stopper:
                     self.hurry()
                 else:
-                    stopper = threading.Thread(target=self.stop, name="rdq-stop", daemon=True)
+                    stopper = threading.Thread(
+                        target=on_node(self.stop), name="rdq-stop", daemon=True
+                    )
                     stopper.start()
         if self.error:
             raise self.error

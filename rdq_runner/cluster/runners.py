@@ -13,7 +13,7 @@ from rdq_runner.execution import signals
 from rdq_runner.execution.timeouts import TooManyOverdue
 from rdq_runner.monitoring.health import HealthServer
 from rdq_runner.runner import SIGNAL_SECONDS, Runner
-from rdq_runner.text.logs import say
+from rdq_runner.text.logs import on_node, say
 
 RESTART_SECONDS: Final = 10.0
 """How long a node waits for a new runner after one has given up, as on a node without rdq."""
@@ -56,7 +56,7 @@ class Runners:
             server = HealthServer(address, port, registry, self)
             server.start()
         with signals.taken(signals.to_stop(), lambda: self._stops.put(None)):
-            threads = [_started(self._work, node, until_idle) for node in self._nodes]
+            threads = [_started(node.name, self._work, node, until_idle) for node in self._nodes]
             while any(thread.is_alive() for thread in threads):
                 try:
                     self._stops.get(timeout=SIGNAL_SECONDS)
@@ -64,8 +64,8 @@ class Runners:
                     continue
                 again = self._stopping.is_set()
                 self._stopping.set()
-                for runner, _ in [*self._current.values()]:
-                    _started(runner.hurry if again else runner.stop)
+                for name, (runner, _) in [*self._current.items()]:
+                    _started(name, runner.hurry if again else runner.stop)
         if server:
             server.stop()
         for error in self._errors.values():
@@ -106,7 +106,7 @@ class Runners:
                 if self._stopping.is_set() and runner.error is None:
                     return  # it was stopped before it could start
                 self._errors[node.name] = error
-                say(logging.ERROR, "node has no runner", node=node.name)
+                say(logging.ERROR, "node has no runner")
                 if isinstance(error, TooManyOverdue) and not self._stopping.is_set():
                     self._stops.put(None)  # only a new process gets rid of those handlers
             if until_idle or self._stopping.wait(RESTART_SECONDS):
@@ -122,7 +122,9 @@ class Runners:
         return named if all(found.values()) else []
 
 
-def _started(target: Any, *arguments: object) -> threading.Thread:
-    thread = threading.Thread(target=target, args=arguments, name="rdq-node", daemon=True)
+def _started(node: str, target: Any, *arguments: object) -> threading.Thread:
+    thread = threading.Thread(
+        target=on_node(target, node), args=arguments, name="rdq-node", daemon=True
+    )
     thread.start()
     return thread

@@ -17,7 +17,7 @@ import logging
 import sys
 import threading
 import time
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final, Literal
 
@@ -37,6 +37,9 @@ MOST_WARNINGS: Final = 10
 # Text for what JSON cannot express, such as dates.
 _ENCODER: Final = json.JSONEncoder(default=str)
 
+# Not a context variable: passing that on would also hand the application's context to handlers.
+_THREAD: Final = threading.local()
+
 
 def say(level: int, event: str, **fields: object) -> None:
     """Log an event. Fields that are None are left out."""
@@ -50,6 +53,8 @@ def say_each(level: int, event: str, each: Iterable[Fields]) -> None:
     """
     if not LOGGER.isEnabledFor(level) or not (lines := list(each)):
         return
+    if node := getattr(_THREAD, "node", None):
+        lines = [{"node": node, **fields} for fields in lines]
     if own := _only_handler(level):
         own.write(level, event, lines)
         return
@@ -60,6 +65,17 @@ def say_each(level: int, event: str, each: Iterable[Fields]) -> None:
         LOGGER.handle(
             LOGGER.makeRecord(LOGGER.name, level, __file__, 0, message, (), None, "say", extra)
         )
+
+
+def on_node(target: Callable[..., object], node: str | None = None) -> Callable[..., None]:
+    """Return the target for a new thread whose events name a node, by default this thread's."""
+    name = node or getattr(_THREAD, "node", None)
+
+    def run(*arguments: object) -> None:
+        _THREAD.node = name
+        target(*arguments)
+
+    return run
 
 
 def configure(log_format: LogFormat, log_level: LogLevel) -> None:
