@@ -14,7 +14,7 @@ from rdq_runner.database.rows import Finding
 
 Connection = psycopg.Connection[Any]
 Settings = dict[str, dict[str, Any]]
-"""The settings of each queue or endpoint."""
+"""The settings of each queue, endpoint or producer."""
 
 _SETTINGS: Final = """
 select subject, settings
@@ -27,7 +27,12 @@ from (
     to_jsonb(e) - 'created_at'
   from rdq.endpoints e
 ) s (subject, queue, settings)
-where queue = any (coalesce(%s::text[], array[queue]))"""
+where queue = any (coalesce(%s::text[], array[queue]))
+union all
+select format('producer "%%s"', g.role),
+  jsonb_build_object('queues', array(select unnest(g.queues) collate "C" order by 1))
+from rdq.grants g
+where g.capability = 'producer'"""
 
 _OWNERS: Final = """
 select rdq.node_of(k.queue, k.lane, k.handler)
@@ -52,7 +57,7 @@ where pause_reason like 'tasks are being moved; %'"""
 
 
 def settings(db: Connection, queues: Sequence[str] | None = None) -> Settings:
-    """Return what should be the same on all nodes, of these queues or of all."""
+    """Return what should be the same on all nodes: these queues or all, and who may submit."""
     db.execute("set intervalstyle = 'postgres'")
     return dict(db.execute(_SETTINGS, [queues]).fetchall())
 
