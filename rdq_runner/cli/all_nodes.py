@@ -1,5 +1,6 @@
 """``--all-nodes``: runs a command on one node after the other, and joins what they say."""
 
+import re
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final
@@ -18,6 +19,10 @@ _TOUR: Final = "rdq.tour"
 _WORST_FIRST: Final = (
     *(Exit.INTERRUPTED, Exit.ERROR, Exit.REFUSED, Exit.STOPPED, Exit.DIED_AGAIN, Exit.FOUND),
     *(Exit.WOULD_CHANGE, Exit.DONE, Exit.NOTHING),
+)
+# Quoted text is skipped: it is somebody's name for a lane.
+_COMMAND: Final = re.compile(
+    r"'[^']*'|(rdq-runner (?:audit|run|(?:dlq|lane|queue|redrive) [a-z]+)\b)"
 )
 
 node_option = option(
@@ -47,6 +52,14 @@ def chosen(dsn: str, all_nodes: bool, servers: Sequence[str]) -> list[Node]:
         return listed(dsn, servers)
     except (NodesError, psycopg.Error) as error:
         raise refusal(error) from error
+
+
+def for_all_nodes(advice: str) -> str:
+    """Return the advice of one node with commands that work where ``--dsn`` points."""
+    if not click.get_current_context().params["nodes"]:
+        # On a coordinator, "migrate" would install a whole rdq where the front belongs.
+        advice = re.sub("rdq-runner migrate(?! --reload)", "rdq-runner cluster install", advice)
+    return _COMMAND.sub(lambda found: f"{found[1]} --all-nodes" if found[1] else found[0], advice)
 
 
 class Tour:
@@ -114,7 +127,8 @@ class Tour:
                 if (status := error.exit_code) == Exit.NOTHING:
                     self._missing.append(error)
                 else:
-                    click.echo(f"Error: {visible(node.name)}: {error.message}", err=True)
+                    message = for_all_nodes(error.message)
+                    click.echo(f"Error: {visible(node.name)}: {message}", err=True)
             if status == Exit.INTERRUPTED:  # a watch has caught Ctrl-C
                 raise KeyboardInterrupt
             self._statuses.append(status)

@@ -38,8 +38,14 @@ class Holdings:
 
     tasks: dict[str, int]
     roles: int
+    is_front: bool = False
 
     def __str__(self) -> str:
+        if self.is_front:
+            return (
+                "the front of a cluster, so submits on the coordinator will fail. Each node keeps"
+                " its rdq and its tasks until you uninstall it there"
+            )
         tasks = ", ".join(f"{count} {status}" for status, count in self.tasks.items()) or "no tasks"
         return f"{tasks}; the access of {self.roles} roles, all queues and the audit"
 
@@ -52,14 +58,14 @@ def holdings(dsn: str) -> Holdings | None:
     with closing(conninfo.connect(dsn)) as connection:
         row = connection.execute(
             "select to_regnamespace('rdq') is not null or to_regnamespace(%s) is not null,"
-            " to_regclass('rdq.task') is not null",
+            " to_regclass('rdq.task') is not null, to_regclass('rdq.spread') is not null",
             [BOOKKEEPING],
         ).fetchone()
         assert row
         if not row[0]:
             return None
         if not row[1]:
-            return Holdings({}, 0)
+            return Holdings({}, 0, is_front=row[2])
         # DEAD is what is left, because older schemas have no table of archived dead letters.
         counts = connection.execute(
             """

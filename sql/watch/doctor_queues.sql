@@ -14,6 +14,10 @@ as $$
     select
       q.queue, q.paused_at, statement_timestamp() - q.paused_at as paused_for,
       coalesce(' (' || rdq._one_line(q.pause_reason) || ')', '') as why,
+      case when starts_with(q.pause_reason, rdq._drain_reason(''))
+        then 'rdq-runner doctor --all-nodes  # finish the drain; resuming now could run a task on two nodes'
+        else format('select rdq.resume_queue(%L);', q.queue)
+      end as resume,
       statement_timestamp() - least(o.due_at, o.laned_at) as due_for, statement_timestamp() - o.expires_at as expired_for,
       statement_timestamp() - o.due_at as unlaned_for,
       statement_timestamp() - case when o.laned_at is not null then rdq._lanes_ready_since(q) end as lanes_for,
@@ -53,13 +57,13 @@ as $$
     'warning', q.queue,
     format('paused for %s%s while %s due, the oldest for %s',
       rdq._in_words(q.paused_for), q.why, rdq._due_tasks(q.queue, true), rdq._in_words(q.due_for)),
-    format('select rdq.resume_queue(%L);', q.queue)
+    q.resume
   from queue q
   where least(q.paused_for, q.due_for) > interval '1 minute' and q.due_for is not null and q.paused_at is not null
   union all
   select
     'info', q.queue, format('paused for %s%s; nothing in it is due', rdq._in_words(q.paused_for), q.why),
-    format('select rdq.resume_queue(%L);', q.queue)
+    q.resume
   from queue q
   where q.paused_for > interval '1 day' and (q.due_for is null or q.due_for < interval '0')
   union all

@@ -16,7 +16,7 @@ import click
 import psycopg
 from psycopg.conninfo import conninfo_to_dict
 
-from rdq_runner.cli.all_nodes import all_nodes_options, chosen
+from rdq_runner.cli.all_nodes import all_nodes_options, chosen, for_all_nodes
 from rdq_runner.cli.configuration.options import connection_options
 from rdq_runner.cli.doctor.advice import for_shell
 from rdq_runner.cli.exits import Exit
@@ -78,6 +78,10 @@ def doctor(
             found.append((node.name, error.finding))
             unreachable.append(node)
     if cluster:
+        found = [
+            (name, replace(f, finding=for_all_nodes(f.finding), advice=for_all_nodes(f.advice)))
+            for name, f in found
+        ]
         try:
             found += between([n for n in cluster if n not in unreachable], None if nodes else dsn)
         except psycopg.Error as error:
@@ -128,7 +132,8 @@ def _of_schema(rdq: Functions, role: str, deep: bool) -> Iterator[Finding]:
         check_schema(rdq)
         yield from rdq.doctor(deep)
     except SchemaError as error:
-        yield Finding("error", "schema", str(error), "rdq-runner migrate")
+        advice = "rdq-runner doctor --all-nodes" if rdq.is_front() else "rdq-runner migrate"
+        yield Finding("error", "schema", str(error), advice)
     except psycopg.errors.UndefinedFunction:
         yield Finding(
             "error",
