@@ -98,7 +98,8 @@ log_format_option = option(
     type=Seconds(min=0.05, max=3600),
     default=5.0,
     show_default=True,
-    help="Seconds between two searches for tasks that no notification has announced.",
+    help="Seconds between two searches for tasks that no notification has announced. With"
+    f" --all-nodes on Citus, the default is {CITUS_POLL_SECONDS}.",
 )
 @option(
     "--grace",

@@ -19,6 +19,7 @@ Connection = psycopg.Connection[Any]
 
 BATCH: Final = 200
 PAUSE_SECONDS: Final = 0.2
+LOCK_SECONDS: Final = 5
 
 # The session of a killed drain keeps the lock until its last statement has ended. The old node
 # deletes a task only when the new one has it on disk.
@@ -27,7 +28,7 @@ select set_config('synchronous_commit', 'on', false)
 where current_setting('synchronous_commit') = 'off';
 set default_transaction_isolation = 'read committed';
 set intervalstyle = 'postgres';
-set lock_timeout = '5s';
+set lock_timeout = '{}s';
 select pg_advisory_lock(hashtextextended('rdq drain', 0))"""
 
 _QUEUES: Final = """
@@ -221,7 +222,7 @@ def drain(
         def session(name: str, dsn: str) -> Connection:
             try:
                 db = stack.enter_context(conninfo.connect(dsn))
-                db.execute(_BEGIN)
+                db.execute(_BEGIN.format(LOCK_SECONDS).encode())
             except psycopg.errors.LockNotAvailable:
                 raise DrainError(
                     f"{name} takes part in another drain, or has two names in this one"

@@ -23,7 +23,7 @@ def die_after(steps):
 
     def counted(db, statement, *arguments):
         cursor = execute(db, statement, *arguments)
-        if any(step in statement for step in STEPS) and next(counter) == steps:
+        if any(step in str(statement) for step in STEPS) and next(counter) == steps:
             os.kill(os.getpid(), signal.SIGKILL)
         return cursor
 
@@ -33,6 +33,7 @@ def die_after(steps):
 def main(dsn, servers):
     source, *others = listed(dsn, servers)
     drain.BATCH = 5
+    drain.LOCK_SECONDS = 60  # on a busy machine, the sessions of a killed drain linger
     for steps in itertools.count(1):
         if os.fork() == 0:
             try:

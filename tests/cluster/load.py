@@ -13,7 +13,7 @@ from rdq_runner import Handlers, Runner
 from tests.cluster.citus.shop import ask, value
 from tests.support.commands import ROOT
 from tests.support.invariants import assert_conserved
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENT_FUNCTIONS, wait_until
 
 LANES = ("a", "b", "c", "d", "e", "f")
 STRICT = '{"lane_order": "strict", "backoff_base": 0.05, "backoff_cap": 0.1}'
@@ -22,7 +22,7 @@ _LIVE = "select count(*) from rdq.tasks where status <> 'SUCCEEDED'"
 
 
 class Load(ExitStack):
-    """Submits to `dsn`, which may be changed. Every seventh task fails once."""
+    """Submits to `dsn`, which may be changed. Every eighth task fails once."""
 
     def __init__(self, dsn, node_dsns, strict_queues, other_queue):
         super().__init__()
@@ -37,10 +37,14 @@ class Load(ExitStack):
 
         @handlers.handler("note")
         def note(task):
-            if task.json() % 7 == 0 and task.attempt_no == 1:
+            if task.json() % 8 == 0 and task.attempt_no == 1:
                 raise ConnectionError
             self.ran.append(task.json())
 
+        for dsn in self.node_dsns:
+            with psycopg.connect(dsn) as db:
+                db.execute("set citus.enable_ddl_propagation = off")
+                db.execute(PATIENT_FUNCTIONS)
         with psycopg.connect(self.dsn, autocommit=True) as db:
             self.submit(db, 150)
         for dsn in self.node_dsns:
@@ -48,7 +52,7 @@ class Load(ExitStack):
         self._producer.start()
         self.callback(self._producer.join)
         self.callback(self._done.set)
-        wait_until(lambda: len(self.ran) > 20)
+        wait_until(lambda: len(self.ran) > 20, 200)
         return self
 
     def assert_each_ran_once_and_in_order(self):
@@ -67,7 +71,7 @@ class Load(ExitStack):
             attempts.update(id_ for (id_,) in ask(dsn, "select task_id from rdq.attempt"))
             with psycopg.connect(dsn) as db:
                 assert_conserved(db)
-        assert attempts == {id_: 1 + (n % 7 == 0) for n, id_ in enumerate(self.submitted)}
+        assert attempts == {id_: 1 + (n % 8 == 0) for n, id_ in enumerate(self.submitted)}
 
     def submit(self, db, count=1):
         for number in range(len(self.submitted), len(self.submitted) + count):

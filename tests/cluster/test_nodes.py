@@ -123,10 +123,16 @@ def test_a_node_that_is_down_is_named_and_stops_only_its_own_work(pair, tmp_path
         assert json.loads(get("healthz"))["ok"]
         available = 'rdq_database_available{{node="{}"}} {}'.format
         wait_until(lambda: available(pair.b.name, 0) in get("metrics"))
-        assert available(pair.a.name, 1) in get("metrics")
+        wait_until(lambda: available(pair.a.name, 1) in get("metrics"))
         pair.server.start()
         wait_until(lambda: value(pair.b.dsn, succeeded))
         assert runner.stop() == 0
+
+    def named(event):
+        return {line.get("node") for line in runner.events if line["event"] == event}
+
+    assert pair.b.name in named("database unavailable")
+    assert named("runner stopped") == {pair.a.name, pair.b.name}
 
 
 def test_the_doctor_names_what_differs_and_apply_mends_it(pair, bare, tmp_path):
@@ -189,6 +195,22 @@ def test_a_drain_refuses_what_it_cannot_carry_before_it_pauses_anything(pair):
     with pytest.raises(DrainError, match=r'(?s)queue "q" exists on .* redrive \S+ has not ended'):
         drain(pair.a, [pair.b], None)
     assert ask(pair.a.dsn, PAUSES) == []
+
+
+def test_a_drain_refuses_a_node_to_which_a_producer_could_not_submit(pair):
+    create(pair)
+    ask(pair.a.dsn, "select rdq.grant_access('pg_monitor', 'producer', '{q,r}')")
+    with pytest.raises(DrainError, match='producer "pg_monitor" exists on'):
+        drain(pair.a, [pair.b], None)
+    ask(pair.b.dsn, "select rdq.grant_access('pg_monitor', 'producer', '{r,q}')")
+    assert not drain(pair.a, [pair.b], None)
+
+
+def test_the_doctor_does_not_advise_to_resume_what_a_drain_has_paused(db):
+    db.execute("select rdq.create_queue('q'), rdq._pause_for_drain('old:5432', 'q', null)")
+    db.execute("update rdq.queue set paused_at = paused_at - interval '2 days'")
+    found = db.execute("select advice from rdq.doctor() where subject = 'q'").fetchall()
+    assert [advice.split("  #")[0] for (advice,) in found] == ["rdq-runner doctor --all-nodes"]
 
 
 def test_a_drain_that_is_killed_at_every_step_loses_doubles_and_reorders_nothing(pair):

@@ -1,9 +1,12 @@
 """What a plain PostgreSQL notices of rdq's support for Citus."""
 
+import click
 import psycopg
 import pytest
 
+from rdq_runner.cli.all_nodes import for_all_nodes
 from rdq_runner.schema.migrate import migrate
+from rdq_runner.schema.uninstall import holdings
 from tests.support.commands import rdq_runner
 
 
@@ -29,3 +32,28 @@ def test_what_looks_like_a_front_is_neither_migrated_nor_browsed(database, db):
     with pytest.raises(psycopg.Error, match="rdq-runner cluster install"):
         migrate(database, reload=True)
     assert "--all-nodes" in rdq_runner("dlq", "list", RDQ_DSN=database).stderr
+    assert "rdq-runner doctor --all-nodes" in rdq_runner("doctor", RDQ_DSN=database).stdout
+
+
+def test_uninstall_says_that_the_nodes_of_a_front_keep_their_tasks(bare):
+    with psycopg.connect(bare) as db:
+        db.execute("create schema rdq; create table rdq.spread (queue text)")
+    assert "Each node keeps its rdq and its tasks" in str(holdings(bare))
+
+
+@pytest.mark.parametrize(
+    ("advice", "expected"),
+    [
+        ("run rdq-runner migrate", "run rdq-runner cluster install"),
+        ("rdq-runner dlq groups --queue q", "rdq-runner dlq groups --all-nodes --queue q"),
+        (
+            "rdq-runner lane resume q 'rdq-runner audit'",
+            "rdq-runner lane resume --all-nodes q 'rdq-runner audit'",
+        ),
+        ("rdq-runner top", "rdq-runner top"),
+    ],
+)
+def test_the_advice_of_a_worker_of_citus_works_on_the_coordinator(advice, expected):
+    with click.Context(click.Command("doctor")) as context:
+        context.params["nodes"] = []
+        assert for_all_nodes(advice) == expected
