@@ -91,7 +91,7 @@ lock: | $(BIN)/uv
 bench: .venv/bench
 	$(BIN)/python -m bench $(ARGS)
 
-chaos: .venv/test etcd
+chaos: .venv/test etcd build/patroni
 	PATH="$$PATH:$(CURDIR)/build/etcd/bin" $(BIN)/python -m proof.chaos.failover $(ARGS)
 
 docs: .venv/docs
@@ -115,6 +115,10 @@ grpcurl:
 	  command -v micromamba >/dev/null || { \
 	    echo "This needs grpcurl: put it on PATH, or micromamba to install it in build/." >&2; exit 1; }; \
 	  micromamba create --yes --quiet --prefix $(CURDIR)/build/grpcurl --channel conda-forge grpcurl; }
+
+# Not Debian 12's 3.0.2, whose leader overwrites its successor's key in etcd when it thaws.
+build/patroni: | $(BIN)/uv
+	$(UV) pip install --compile-bytecode --python /usr/bin/python3 --target $@ 'patroni[etcd3,psycopg3]==4.1.*' 'psycopg[binary]'
 
 etcd:
 	@command -v etcd >/dev/null || test -x build/etcd/bin/etcd || { \

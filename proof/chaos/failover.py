@@ -14,7 +14,7 @@ from typing import Any
 
 import click
 
-from proof.chaos.patroni import SHORTEST_TTL, Cluster
+from proof.chaos.patroni import Cluster
 from proof.chaos.run import run
 from proof.chaos.system import Plan
 
@@ -61,10 +61,9 @@ def resumption(cluster: Cluster, history: Path) -> dict[str, list[float]]:
 @click.option("--rounds", default=7, help="Of all faults; each has 3 failovers and a switchover.")
 @click.option("--rate", default=2000.0, type=_POSITIVE, help="Submits a second, at most.")
 @click.option("--pause", default=5.0, type=_POSITIVE, help="Seconds between faults.")
-@click.option("--ttl", default=SHORTEST_TTL, type=click.IntRange(8), help="Patroni's ttl.")
 @click.option("--asynchronous", is_flag=True, help="Report what lagging standbys lose.")
 @click.option("--folder", type=Path, help="A new folder for history and logs.")
-def main(folder: Path | None, ttl: int, asynchronous: bool, **options: Any) -> None:
+def main(folder: Path | None, asynchronous: bool, **options: Any) -> None:
     """Work under every kind of fault on three nodes under Patroni, and check the history."""
     if folder and folder.exists():
         raise click.UsageError(f"{folder} exists already")
@@ -73,7 +72,7 @@ def main(folder: Path | None, ttl: int, asynchronous: bool, **options: Any) -> N
     folder = (folder or Path(tempfile.mkdtemp(prefix="rdq-chaos-"))).resolve()
     plan, began = Plan(folder, seconds=0, **options), time.monotonic()
     print(f"seed {plan.seed}; history and logs are in {folder}", flush=True)
-    with Cluster(folder / "cluster", synchronous=not asynchronous, ttl=ttl) as cluster:
+    with Cluster(folder / "cluster", synchronous=not asynchronous) as cluster:
         if "full disk" not in cluster.faults:
             print("NOT TESTED: a full disk, which needs the right to mount a tmpfs", flush=True)
         outcome = run(cluster, plan)

@@ -30,8 +30,10 @@ from tools.postgres import free_ports, system_binaries
 
 T = TypeVar("T")
 
-SHORTEST_TTL: Final = 20
-"""Seconds until a silent leader loses its key. Newer releases of Patroni allow no less."""
+PATRONI: Final = Path(__file__).parents[2] / "build/patroni"
+"""Where `make chaos` installs it, for the system's Python."""
+TTL: Final = 20
+"""Seconds until a silent leader loses its key. Patroni allows no less."""
 PATIENCE_SECONDS: Final = 600
 REJOIN_SECONDS: Final = 120
 _HAPROXY: Final = "defaults\n timeout connect 10s\n timeout client 1d\n timeout server 1d\n"
@@ -76,7 +78,8 @@ class Program:
                 self._command,
                 cwd=self._home,
                 # Variables such as PGHOST and PATRONI_* would override the configuration.
-                env={"PATH": os.defpath, "HOME": str(self._home), "LANG": "C.UTF-8"},
+                env={"PATH": os.defpath, "HOME": str(self._home), "LANG": "C.UTF-8"}
+                | {"PYTHONPATH": str(self._home / "packages")},
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -117,7 +120,8 @@ class Node:
     def __init__(self, name: str, home: Path, logs: Path, ports: list[int]) -> None:
         self.name, self._home = name, home
         self.port, self.api, *self._linked = ports
-        self.patroni = Program(home, logs / f"{name}.log", "patroni", f"{name}.yml")
+        patroni = ("/usr/bin/python3", "-m", "patroni", f"{name}.yml")
+        self.patroni = Program(home, logs / f"{name}.log", *patroni)
         self.link = Program(home, logs / f"{name}-link.log", "haproxy", "-f", f"{name}.cfg")
         (home / name).mkdir()
         self.disk, self.data = Disk(home / name), home / name / "data"
@@ -190,8 +194,8 @@ class Node:
 class Cluster:
     """The system under test. It leaves only its logs behind."""
 
-    def __init__(self, logs: Path, *, synchronous: bool, ttl: int = SHORTEST_TTL) -> None:
-        self._logs, self._synchronous, self._ttl = logs.resolve(), synchronous, ttl
+    def __init__(self, logs: Path, *, synchronous: bool) -> None:
+        self._logs, self._synchronous = logs.resolve(), synchronous
         self.port, self._etcd, self._peers, *self._ports = free_ports(18)
         self._nodes: list[Node] = []
         self.began: list[tuple[float, str]] = []
@@ -237,9 +241,9 @@ class Cluster:
     def _programs(self) -> list[Program]:
         home, logs = self._home, self._logs
         shared = {
-            "ttl": self._ttl,
+            "ttl": TTL,
             "loop_wait": 2,
-            "retry_timeout": (self._ttl - 2) // 2,
+            "retry_timeout": (TTL - 2) // 2,
             "synchronous_mode": self._synchronous,
             "synchronous_mode_strict": self._synchronous,
             "maximum_lag_on_failover": 2**40,
@@ -263,7 +267,8 @@ class Cluster:
             f" --listen-peer-urls={peers} --initial-advertise-peer-urls={peers}"
             f" --initial-cluster=default={peers}"
         )
-        # A copy, because the checkout may be out of reach for the user who runs it.
+        # Copies, because the checkout may be out of reach for the user who runs them.
+        shutil.copytree(PATRONI, home / "packages")
         store = str(shutil.copy(_find("etcd"), home))
         return [
             Program(home, logs / "etcd.log", store, *etcd.split()),
@@ -348,8 +353,7 @@ class Cluster:
             return self._is_replaced(node)
 
         until("a promotion", is_over)
-        # It has stepped down by now. Patroni 3.0 may do that twice, and then rewinds a live server.
-        node.reboot()
+        node.reboot()  # it has stepped down by now
 
     def _switch_over(self, _: Random) -> None:
         def attempt() -> bool:
