@@ -28,6 +28,7 @@ from rdq_runner.database.rows import Claim
 from rdq_runner.database.sessions import Database, Session, is_outage
 from rdq_runner.database.version import SchemaError, check_schema
 from rdq_runner.text.logs import Rarely, say
+from rdq_runner.text.storable import Json
 
 T = TypeVar("T")
 
@@ -200,7 +201,7 @@ class Store:
 
     def fail(self, failures: Sequence[tuple[Claim, NotSent, str]]) -> Future[object]:
         """End the attempts that were not sent, each with its message."""
-        documents = [
+        documents: list[Json] = [
             {"type": type(error).__name__, "message": message, "class": error.error_class}
             for _, error, message in failures
         ]

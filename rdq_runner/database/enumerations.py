@@ -30,6 +30,7 @@ AUDIT_ACTIONS: Final = (
     "close_breaker",
     "create_queue",
     "create_token",
+    "drain",
     "drop_endpoint",
     "drop_queue",
     "drop_ticket",
