@@ -32,11 +32,12 @@ class Unavailable(Exception):
 
 def install(dsn: str) -> None:
     """Load pgTAP into the new schema `tap`, which everybody may use."""
+    source = script().read_bytes()  # may download, which no transaction should wait for
     with psycopg.connect(dsn, client_encoding="utf8") as database:
         database.execute("create schema tap; grant usage on schema tap to public")
         # The settings of "create extension".
         database.execute("set search_path = tap; set check_function_bodies = off")
-        database.execute(script().read_bytes())
+        database.execute(source)
 
 
 def script() -> Path:

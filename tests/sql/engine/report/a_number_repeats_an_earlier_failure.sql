@@ -17,7 +17,7 @@ from (values
 
 select is(array_agg(r.status), '{DEAD,SUCCEEDED,DEAD,DEAD,DEAD,DEAD}', 'a repeated failure is a failure')
 from rdq.report(:'ids', :'tokens', array[
-  '{"type": "A", "stack": "  File \"a.py\""}', null, '{"type": "A", "stack": "  File \"b.py\""}', '1', '3', '{"type": "B"}'
+  E'{"type": "A", "stack": "  File \\"a.py\\""}', null, E'{"type": "A", "stack": "  File \\"b.py\\""}', '1', '3', '{"type": "B"}'
 ]::jsonb[]) r;
 select is(
   array_agg(concat(h.error_type, substr(h.stack, 9, 1)) order by t.place), '{Aa,"",Ab,Aa,Ab,B}', 'with the texts of the one it names'
