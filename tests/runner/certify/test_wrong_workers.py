@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 import pytest
 
+from rdq_runner.certify import trial
 from rdq_runner.certify.extended import EXTENDED
 from rdq_runner.certify.scenarios import SCENARIOS
 from rdq_runner.certify.suite import certify
@@ -113,16 +114,18 @@ WRONG: Final = {
 
 @pytest.mark.parametrize("name", WRONG)
 def test_a_wrong_worker_fails_for_the_right_reason(
-    name: str, server_dsn: str, tmp_path: Path
+    name: str, server_dsn: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     wrong = WRONG[name]
     (worker := tmp_path / "worker.py").write_text(wrong.source())
     command, scenarios = [sys.executable, str(worker)], [(SCENARIOS | EXTENDED)[wrong.scenario]]
-    # On a busy machine, the short timeout may end an earlier step, or a race may not happen.
-    for timeout in (wrong.timeout_seconds, 5, 10, 20):
+    # On a busy machine, the short timeout may end an earlier step, or a slow worker may be taken
+    # for a sleeping one, so that a race does not happen.
+    for timeout in (wrong.timeout_seconds, 5, 10, 20, 20):
         [verdict] = asyncio.run(certify(server_dsn, command, scenarios, timeout, print))
         if wrong.mistake in verdict.mistake:
             break
+        monkeypatch.setattr(trial, "_QUIET_SECONDS", 2 * trial._QUIET_SECONDS)
     assert verdict.name == wrong.scenario
     assert wrong.mistake in verdict.mistake
 
