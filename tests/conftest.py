@@ -1,5 +1,6 @@
 """Fixtures for all tests: a server for the run, and a database for each test that asks for one."""
 
+import gc
 import os
 import signal
 import sys
@@ -60,6 +61,12 @@ def pytest_configure(config: pytest.Config) -> None:
         stack = ExitStack()
         os.environ["RDQ_TEST_DSN"] = stack.enter_context(obtain())
         config.add_cleanup(stack.close)
+
+
+def pytest_collection_finish() -> None:
+    """Spare the collector all modules and tests: looking through them stalls every thread."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture(scope="session")
