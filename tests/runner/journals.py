@@ -1,6 +1,7 @@
 """Handlers that take a moment, and record in a journal when they started and ended."""
 
 import asyncio
+import os
 import random
 import time
 from collections.abc import Iterator
@@ -68,6 +69,16 @@ def in_thread(task: Task) -> None:
 
 
 handlers.handler("process", isolation="process")(in_thread)
+
+
+@handlers.handler("stuck")
+def stuck(task: Task) -> None:
+    """Hang the first time, after writing the process id into the payload's file."""
+    file = Path(task.json()["file"])
+    with noted(task):
+        if not file.read_text():
+            file.write_text(str(os.getpid()))
+            time.sleep(600)
 
 
 @handlers.handler("async")

@@ -3,7 +3,7 @@
 import os
 import signal
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from itertools import pairwise
 from pathlib import Path
 from random import choice
@@ -21,6 +21,7 @@ from tests.support.waiting import wait_until
 from tools.postgres import Server
 
 TASKS_A_CRASH = 50
+PATIENCE = 180
 OPTIONS = ("--handlers", "tests.runner.journals", "--poll-interval", "0.5")
 
 
@@ -31,6 +32,7 @@ class Site:
         self.server = server
         self.journal = folder / "journal"
         self.tasks: dict[UUID, bool] = {}
+        self.orphans: list[UUID] = []
         self._folder = folder
         self.runners = [self._run(), self._run()]
 
@@ -49,7 +51,7 @@ class Site:
                 return False
             return True
 
-        wait_until(are_answered)
+        wait_until(are_answered, PATIENCE)
         return answers
 
     def submit(self, count: int) -> None:
@@ -90,17 +92,27 @@ class Site:
 
     def children(self) -> list[int]:
         """Return the ids of the runners' child processes."""
-        return [
-            int(pid)
-            for runner in self.runners
-            for children in Path(f"/proc/{runner.process.pid}/task").glob("*/children")
-            for pid in children.read_text().split()
-        ]
+        found: list[int] = []
+        for runner in self.runners:
+            with suppress(FileNotFoundError, ProcessLookupError):  # a thread has just ended
+                for children in Path(f"/proc/{runner.process.pid}/task").glob("*/children"):
+                    found += map(int, children.read_text().split())
+        return found
 
-    def replace_runner(self) -> None:
+    def stick_a_runner(self) -> RunnerProcess:
+        """Submit a task whose first execution never ends, and return the runner that has it."""
+        self.orphans.append(task_id := uuid4())
+        self.tasks[task_id] = False
+        (file := self._folder / str(task_id)).touch()
+        payload = Jsonb({"journal": str(self.journal), "file": str(file)})
+        self.ask(("select rdq.submit('q', 'stuck', %s, task_id => %s)", [payload, task_id]))
+        pid = int(wait_until(file.read_text, PATIENCE))
+        return next(runner for runner in self.runners if runner.process.pid == pid)
+
+    def replace(self, runner: RunnerProcess) -> None:
         """Kill a runner and start another one, as a service manager does."""
-        self.runners.pop(0).kill()
-        self.runners.append(self._run())
+        runner.kill()
+        self.runners[self.runners.index(runner)] = self._run()
 
     def stop(self) -> None:
         """End the runners."""
@@ -111,12 +123,26 @@ class Site:
         return RunnerProcess(self.server.dsn(), self._folder, *OPTIONS)
 
 
+def kill_one(find: Callable[[], list[int]]) -> None:
+    """Kill one of some processes, which may end by themselves at any moment."""
+
+    def has_killed() -> bool:
+        with suppress(ProcessLookupError):
+            os.kill(choice(wait_until(find, PATIENCE)), signal.SIGKILL)
+            return True
+        return False
+
+    wait_until(has_killed, PATIENCE)
+
+
 def kill_a_runner(site: Site) -> None:
-    site.replace_runner()
+    runner = site.stick_a_runner()
+    wait_until(site.is_busy, PATIENCE)
+    site.replace(runner)
 
 
 def kill_a_child(site: Site) -> None:
-    os.kill(choice(wait_until(site.children)), signal.SIGKILL)
+    kill_one(site.children)
 
 
 def end_the_listeners(site: Site) -> None:
@@ -125,9 +151,8 @@ def end_the_listeners(site: Site) -> None:
 
 
 def kill_a_backend(site: Site) -> None:
-    pids = wait_until(lambda: site.backends("true"))
     # The server then ends all other sessions and recovers.
-    os.kill(choice(pids), signal.SIGKILL)
+    kill_one(lambda: site.backends("true"))
 
 
 def kill_the_server(site: Site) -> None:
@@ -160,13 +185,13 @@ def site(own_server: Server, tmp_path: Path) -> Iterator[Site]:
 def test_tasks_survive_every_crash(site: Site) -> None:
     for crash in CRASHES * 2:
         site.submit(TASKS_A_CRASH)
-        wait_until(site.is_busy)
+        wait_until(site.is_busy, PATIENCE)
         crash(site)
     site.submit(TASKS_A_CRASH)
     with psycopg.connect(site.server.dsn(), autocommit=True) as db:
         # One statement, because a task may move from one table to the other between two.
         live = "(select from rdq.due union all select from rdq.lease) live"
-        wait_until(lambda: count(db, live) == 0, 120)
+        wait_until(lambda: count(db, live) == 0, PATIENCE)
         check(site, Queue(db))
     assert all(runner.process.poll() is None for runner in site.runners)
 
@@ -181,10 +206,8 @@ def check(site: Site, queue: Queue) -> None:
     """Compare the journal of the handlers with the history in the database."""
     assert count(queue.db, "rdq.task") == len(site.tasks) >= TASKS_A_CRASH * (2 * len(CRASHES) + 1)
     executions = read(site.journal)
-    attempts = []
     for task_id, fails in site.tasks.items():
         history = queue.history(task_id)
-        attempts += history
         *earlier, last = queue.outcomes(task_id)
         assert queue.status(task_id) == ("DEAD" if fails else "SUCCEEDED")
         assert last == ("FAILED" if fails else "SUCCEEDED")
@@ -193,8 +216,10 @@ def check(site: Site, queue: Queue) -> None:
         for one, next_one in pairwise(history):
             assert one.finished_at <= next_one.started_at
         check_that_none_was_run_by_two(executions[task_id], history)
-    found = {(attempt.outcome, attempt.error_type) for attempt in attempts}
-    assert ("LEASE_EXPIRED", None) in found
+    assert len(site.orphans) == 2
+    for task_id in site.orphans:
+        killed = queue.history(task_id)[executions[task_id][0].attempt_no - 1]
+        assert (killed.outcome, killed.error_type) == ("LEASE_EXPIRED", None)
     # The effects of a transactional handler happen once, however often it was attempted.
     traces = queue.db.execute(
         """
