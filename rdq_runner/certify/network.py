@@ -86,13 +86,25 @@ class Proxy(_Server):
             database.write_eof()
 
     async def _answer(self, answers: StreamReader, client: StreamWriter) -> None:
-        with closing(client), suppress(OSError):
-            while data := await answers.read(_CHUNK_BYTES):
-                # A NotificationResponse begins with A, and has its channel as a C string.
-                self.answers += not data.startswith(b"A")
-                self.notices += b"rdq_due\0" in data
-                if (self.gate is None or await self.gate()) and not client.is_closing():
-                    client.write(data)
+        passed = bytearray()
+
+        # What has queued up behind a held answer must arrive with it, or a quick worker gets it
+        # only after it has dealt with the answer.
+        def send() -> None:
+            if not client.is_closing():
+                client.write(bytes(passed))
+            passed.clear()
+
+        with closing(client):
+            with suppress(OSError):
+                while data := await answers.read(_CHUNK_BYTES):
+                    # A NotificationResponse begins with A, and has its channel as a C string.
+                    self.answers += not data.startswith(b"A")
+                    self.notices += b"rdq_due\0" in data
+                    if self.gate is None or await self.gate():
+                        passed += data
+                        asyncio.get_running_loop().call_soon(send)
+            send()
 
 
 class Run:

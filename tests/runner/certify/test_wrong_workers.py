@@ -25,7 +25,9 @@ class Wrong(NamedTuple):
     def source(self) -> str:
         example = (ROOT / "examples/python/worker.py").read_text(encoding="utf-8")
         assert example.count(self.right) == 1
-        return example.replace(self.right, self.wrong)
+        # Preparing a statement costs one more answer, at a moment that nobody can foresee.
+        unprepared = example.replace("**TIMEOUTS", "prepare_threshold=None, **TIMEOUTS")
+        return unprepared.replace(self.right, self.wrong)
 
 
 WRONG: Final = {
