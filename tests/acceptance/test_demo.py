@@ -19,7 +19,7 @@ from tests.support.waiting import FULL, wait_until
 ROOT = Path(__file__).parents[2]
 PROC = Path("/proc")
 linux = pytest.mark.skipif(not PROC.exists(), reason="looks at processes as Linux shows them")
-LONGEST_SECONDS = 150
+LONGEST_SECONDS = 300
 pytestmark = pytest.mark.timeout(2 * LONGEST_SECONDS)
 
 # Of the end: task, number of the attempt, life, outcome, and what matters of the rest.

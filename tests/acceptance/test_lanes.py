@@ -26,7 +26,7 @@ from tests.support.runners import Run, RunnerProcess
 from tests.support.waiting import wait_until
 
 FULL = os.environ.get("RDQ_TEST_FULL") == "1"
-PATIENCE_SECONDS = 1200 if FULL else 60
+PATIENCE_SECONDS = 1200 if FULL else 300
 SURVIVES_CRASHES = {"lease": "1 second", "max_attempts": 100, "vanish_limit": 100}
 
 pytestmark = pytest.mark.timeout(2 * PATIENCE_SECONDS)

@@ -35,7 +35,7 @@ class Pair:
 
 @pytest.fixture(scope="session")
 def second_server():
-    with Server(chosen_binaries()) as server:
+    with Server(chosen_binaries(), {"fsync": "off"}) as server:
         ensure_template(server.dsn())
         yield server
 

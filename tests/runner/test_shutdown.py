@@ -3,13 +3,11 @@
 import asyncio
 import signal
 import threading
-import time
 from pathlib import Path
 
 import pytest
 
 from rdq_runner import Handlers, Task
-from rdq_runner.cli.run import EXIT_HOOKS_SECONDS
 from tests.runner.execution.test_children import is_alive, pids
 from tests.support.queues import Queue
 from tests.support.runners import Hold, Run, Start
@@ -22,7 +20,7 @@ def test_a_shutdown_commits_what_finishes_and_hands_back_the_rest(
     finishing = queue.submit("finish")
     heeding = queue.submit("heed")
     deaf = queue.submit("hold", **hold.payload)
-    runner = run("--concurrency", "3", "--grace", "5")
+    runner = run("--concurrency", "3", "--grace", "10")
     queue.wait_for("IN_FLIGHT", finishing, heeding, deaf)
     # A task whose handler has not started yet would be handed back.
     wait_until(lambda: [e["event"] for e in runner.events].count("attempt begins") == 3)
@@ -122,18 +120,21 @@ def test_a_closed_terminal_stops_the_runner(queue: Queue, run: Run, hold: Hold) 
 
 
 def test_a_thread_that_a_timed_out_coroutine_left_behind_does_not_delay_the_end(
-    queue: Queue, run: Run
+    queue: Queue, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # https://github.com/python/cpython/issues/111358
+    (tmp_path / "patient.py").write_text(
+        "import importlib\nfrom tests.runner.ordeals import handlers\n"
+        "importlib.import_module('rdq_runner.cli.run').EXIT_HOOKS_SECONDS *= 1000\n"
+    )
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     queue.alter(ladder=["1 hour"])
-    runner = run("--handlers", "tests.runner.ordeals", "--grace", "600")
+    runner = run("--handlers", "patient", "--grace", "600")
     task = queue.submit("async-timed", do="sleep in a thread")
     queue.wait_for_outcomes("FAILED", task)
     runner.signal(signal.SIGTERM)
     runner.wait_for("runner stopped")
-    stopped_at = time.monotonic()
     assert runner.ended() == 0
-    assert time.monotonic() - stopped_at < EXIT_HOOKS_SECONDS
 
 
 def test_a_runner_does_not_wait_for_what_a_timed_out_coroutine_left_in_a_thread(

@@ -70,7 +70,8 @@ class Queue:
 
     def wait_for(self, status: str, *task_ids: UUID, seconds: float = LONGEST_SECONDS) -> None:
         """Wait until the tasks have a status."""
-        wait_until(lambda: {self.status(task_id) for task_id in task_ids} == {status}, seconds)
+        assert task_ids
+        wait_until(lambda: all(self.status(task_id) == status for task_id in task_ids), seconds)
 
     def in_flight(self) -> int:
         """Return how many tasks are in flight."""

@@ -36,8 +36,11 @@ def wait_until(predicate: Callable[[], Result], seconds: float = LONGEST_SECONDS
 
     :raises AssertionError: it was not true within the seconds.
     """
-    deadline = time.monotonic() + seconds
+    began, is_over = time.monotonic(), False
     while not (result := predicate()):
-        assert time.monotonic() < deadline, f"not within {seconds} s"
-        time.sleep(0.02)
+        assert not is_over, f"not within {seconds} s"
+        # One more look follows, since this one may be from before a stall.
+        is_over = (waited := time.monotonic() - began) > seconds
+        # Fifty queries a second take a tenth of a core from what we wait for.
+        time.sleep(min(max(0.02, waited / 20), 0.1))
     return result

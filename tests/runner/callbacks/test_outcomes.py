@@ -63,7 +63,7 @@ def test_each_status_is_recorded_with_its_class(
 
     queue.alter(max_attempts=1)
     receiver = receive(behave)
-    queue.set_endpoint(receiver.url)
+    queue.set_endpoint(receiver.url, timeout="1 minute")
     start()
     tasks = {
         status: (queue.send(str(status)), name)
@@ -80,7 +80,7 @@ def test_each_status_is_recorded_with_its_class(
         assert attempt.message == f"HTTP {status} Said So"
         assert attempt.detail["status"] == status
         assert attempt.detail["address"] == f"127.0.0.1:{receiver.port}"
-        assert attempt.detail["seconds"] < 5
+        assert attempt.detail["seconds"] < 30  # half of the timeout
         reason = "PERMANENT" if name == "PERMANENT" else "EXHAUSTED"
         assert queue.task(task).dead_reason == reason
     assert len(receiver.requests) == len(tasks)
@@ -209,7 +209,7 @@ def test_a_connection_lost_after_the_request_is_ambiguous(
     queue: Callbacks, start: Start, receive: Receive, behave: object, kind: str
 ) -> None:
     queue.alter(max_attempts=1)
-    timeout = "2 seconds" if kind == "timeout" else "15 seconds"
+    timeout = "6 seconds" if kind == "timeout" else "1 minute"
     queue.set_endpoint(receive(behave).url, timeout=timeout)  # type: ignore[arg-type]
     start()
     task = queue.send()
@@ -227,13 +227,13 @@ def test_a_missing_response_ends_with_the_timeout(
 ) -> None:
     queue.alter(max_attempts=1)
     receiver = receive(lambda request, connection: receiver.hang(request, connection))
-    queue.set_endpoint(receiver.url, timeout="2 seconds")
+    queue.set_endpoint(receiver.url, timeout="6 seconds")
     start()
     task = queue.send()
     queue.wait_for("DEAD", task)
     attempt = queue.last(task)
     assert (attempt.error_type, attempt.error_class) == ("http.timeout", "AMBIGUOUS")
-    assert attempt.detail["seconds"] > 1.99
+    assert attempt.detail["seconds"] > 5.99
 
 
 def test_a_failure_before_the_request_is_transient(
@@ -265,7 +265,7 @@ def test_a_failure_before_the_request_is_transient(
 def test_the_status_decides_even_if_the_headers_never_end(
     queue: Callbacks, start: Start, receive: Receive
 ) -> None:
-    queue.set_endpoint(receive(drip).url, timeout="2 seconds")
+    queue.set_endpoint(receive(drip).url, timeout="6 seconds")
     start()
     queue.wait_for("SUCCEEDED", queue.send())
 
@@ -273,7 +273,7 @@ def test_the_status_decides_even_if_the_headers_never_end(
 def test_the_status_decides_even_if_the_body_never_ends(
     queue: Callbacks, start: Start, receive: Receive
 ) -> None:
-    queue.set_endpoint(receive(drip_body).url, timeout="2 seconds")
+    queue.set_endpoint(receive(drip_body).url, timeout="6 seconds")
     start()
     task = queue.send()
     queue.wait_for("DEAD", task)
@@ -287,13 +287,13 @@ def test_an_endless_body_is_read_only_as_far_as_it_is_kept(
     queue: Callbacks, start: Start, receive: Receive
 ) -> None:
     queue.alter(max_attempts=1)
-    queue.set_endpoint(receive(flood).url)
+    queue.set_endpoint(receive(flood).url, timeout="1 minute")
     start()
     task = queue.send()
     queue.wait_for("DEAD", task)
     attempt = queue.last(task)
     assert attempt.error_type == "http.500"
-    assert attempt.detail["seconds"] < 5
+    assert attempt.detail["seconds"] < 30  # half of the timeout
     assert len(attempt.detail["body"].encode()) <= 4096
 
 

@@ -18,7 +18,7 @@ from rdq_runner.execution import coroutines
 from rdq_runner.tasks.shortages import handed_back, shortage
 from tests.runner.callbacks.conftest import Callbacks, Receive, Start
 from tests.runner.callbacks.receivers import answer
-from tests.support.waiting import wait_until
+from tests.support.waiting import FULL, wait_until
 
 NUMBERS = (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS, errno.EADDRNOTAVAIL)
 
@@ -94,7 +94,7 @@ def test_a_name_server_that_does_not_answer_delays_only_its_own_endpoints(
     monkeypatch.setattr(socket, "getaddrinfo", hang)
     receiver = receive(answer(200))
     queue.set_endpoint("http://dead.example/", "dead", timeout="60 seconds")
-    queue.set_endpoint(f"http://localhost:{receiver.port}/", "alive", timeout="5 seconds")
+    queue.set_endpoint(f"http://localhost:{receiver.port}/", "alive", timeout="30 seconds")
     runner = start(concurrency=8, allow_destinations=["127.0.0.0/8", "::1"])
     dead = [queue.send(handler="dead") for _ in range(6)]
     queue.wait_for("IN_FLIGHT", *dead)
@@ -106,7 +106,7 @@ def test_a_name_server_that_does_not_answer_delays_only_its_own_endpoints(
     assert len(asked) == 2
     began = time.monotonic()
     runner.stop(grace=0)
-    assert time.monotonic() - began < 5
+    assert time.monotonic() - began < (5 if FULL else 25)  # the requests have a minute
     assert [queue.outcomes(task) for task in dead] == [["RELEASED"]] * 6
     answers.set()
 

@@ -12,7 +12,7 @@ from tests.support.waiting import wait_until
 def test_the_idempotency_key_survives_a_killed_runner_a_retry_and_a_redrive(
     queue: Callbacks, receive: Receive, database: str, tmp_path: Path
 ) -> None:
-    queue.alter(lease="2 seconds")
+    queue.alter(lease="6 seconds")
     receiver = receive(
         in_turn(
             lambda request, connection: receiver.hang(request, connection),

@@ -110,10 +110,10 @@ def test_the_settings_of_a_database_do_not_change_what_a_runner_reads(
         [endpoint] = rdq.callbacks(["q"])
         assert endpoint.timeout.total_seconds() == 90
         assert rdq.policies(["q"])["q"].handler_timeout == 90
-        [(moment,)] = hostile_queue.db.execute(
-            "select extract(epoch from clock_timestamp())"
-        ).fetchall()
-        assert abs(rdq.clock() - float(moment)) < 5
+        now = "select extract(epoch from clock_timestamp())::float8"
+        [(before,)], moment = hostile_queue.db.execute(now), rdq.clock()
+        [(after,)] = hostile_queue.db.execute(now)
+        assert before - 1 < moment < after + 1
 
 
 @pytest.fixture

@@ -106,7 +106,7 @@ def test_an_outage_that_is_longer_than_the_lease_cancels_the_task(
 ) -> None:
     with psycopg.connect(own_server.dsn(), autocommit=True) as db:
         queue = Queue(db)
-        queue.alter(lease="1 second", ladder=["1 hour"])
+        queue.alter(lease="5 seconds", ladder=["1 hour"])
         task = queue.submit("heed")
         runner = RunnerProcess(own_server.dsn(), tmp_path)
         try:

@@ -143,7 +143,7 @@ def test_a_runner_replaces_sessions_whose_server_process_is_stopped(
 def test_results_of_leases_that_expired_in_a_silence_are_refused(
     queue: Queue, start: Start, network: Network, hold: Hold, caplog: pytest.LogCaptureFixture
 ) -> None:
-    queue.alter(lease="1 second", ladder=["1 hour"])
+    queue.alter(lease="5 seconds", ladder=["1 hour"])
     start(dsn=network.dsn)
     deaf = queue.submit("hold", **hold.payload)
     heeding = queue.submit("heed")
@@ -152,7 +152,13 @@ def test_results_of_leases_that_expired_in_a_silence_are_refused(
     network.silence()
     wait_until(lambda: events(caplog).count("lease ended unrenewed") == 2)
     hold.end()
-    queue.db.execute("select rdq.reclaim(10)")
+
+    # The runner counts from before its last heartbeat, so in the database a lease lasts longer.
+    def are_reclaimed() -> bool:
+        queue.db.execute("select rdq.reclaim(10)")
+        return not queue.in_flight()
+
+    wait_until(are_reclaimed)
     assert queue.outcomes(deaf) == queue.outcomes(heeding) == ["LEASE_EXPIRED"]
     network.restore()
     for task, late in ((deaf, "SUCCEEDED"), (heeding, "RELEASED")):
@@ -186,7 +192,7 @@ def test_a_transaction_in_a_silence_ends_after_its_lease(
     function: Callable[..., object],
 ) -> None:
     queue.db.execute("create table public.trace (task_id uuid)")
-    queue.alter(lease="1 second")
+    queue.alter(lease="5 seconds")
     own = Handlers()
     own.handler("note", transactional=True)(function)
     start(dsn=network.dsn, handlers=own, concurrency=1, poll_interval=0.2)
@@ -195,6 +201,7 @@ def test_a_transaction_in_a_silence_ends_after_its_lease(
     network.silence()
     hold.end()
     wait_until(lambda: "lease ended unrenewed" in events(caplog))
+    queue.alter(lease="1 minute")
     network.forget()
     network.restore()
     # There is one slot, so the retry can run only after the statement has ended.

@@ -121,7 +121,7 @@ def test_a_message_of_300_megabytes_is_cut_and_recorded(queue: Queue, run: Run) 
     run()
     task = queue.submit("raise-huge")
     neighbour = queue.submit("ok")
-    queue.wait_for("DEAD", task, seconds=40)
+    queue.wait_for("DEAD", task, seconds=300)
     queue.wait_for("SUCCEEDED", neighbour)
     for attempt in queue.history(task):
         assert attempt.error_type == "ValueError"

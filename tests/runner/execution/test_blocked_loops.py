@@ -82,7 +82,7 @@ def test_a_loop_that_stays_blocked_ends_the_runner_and_costs_the_others_nothing(
 
 
 def test_a_task_that_was_taken_over_while_it_waited_does_not_start(queue, start, scene, caplog):
-    queue.alter(lease="2 seconds")
+    queue.alter(lease="6 seconds")
     start(handlers=scene.handlers)
     blocking = queue.submit("block-long")
     assert scene.blocked.wait(30)

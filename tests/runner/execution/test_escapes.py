@@ -88,4 +88,4 @@ def test_what_children_print_arrives_and_the_last_one_calls_its_exit_functions(
 def test_a_child_that_is_replaced_calls_its_exit_functions(queue, submit, start, tmp_path):
     start(handlers=handlers, tuning=Tuning(attempts_per_child=1))
     queue.wait_for("SUCCEEDED", submit("process", "print"))
-    wait_until(lambda: "exit function called" in (tmp_path / "print").read_text(), 10)
+    wait_until(lambda: "exit function called" in (tmp_path / "print").read_text())

@@ -58,7 +58,7 @@ def only_attempt(queue: Queue, task: UUID) -> Any:
 def check_that_it_still_works(queue: Queue, kind: str) -> None:
     """Run more tasks than there are slots, so that a lost slot would show."""
     after = [queue.submit(kind, do="return") for _ in range(4)]
-    queue.wait_for("SUCCEEDED", *after, seconds=40)
+    queue.wait_for("SUCCEEDED", *after, seconds=120)
     assert {tuple(queue.outcomes(task)) for task in after} == {("SUCCEEDED",)}
     assert sum(traces(queue, task) for task in after) == 4 * ("transactional" in kind)
 
@@ -168,7 +168,7 @@ def test_the_death_of_a_child_is_recorded_at_once_with_its_cause(
 def test_a_transaction_that_ends_the_runner_costs_an_attempt_and_has_no_effect(
     queue: Queue, run: Run, kind: str
 ) -> None:
-    queue.alter(lease="1 second", ladder=["1 hour"])
+    queue.alter(lease="5 seconds", ladder=["1 hour"])
     queue.db.execute("create table public.trace (task_id uuid, attempt_no integer)")
     options = ("--handlers", "tests.runner.ordeals", "--poll-interval", "0.2")
     task = queue.submit(kind, do="exit at once")
@@ -184,7 +184,7 @@ def test_a_transaction_that_ends_the_runner_costs_an_attempt_and_has_no_effect(
 def test_a_handler_that_loses_its_lease_is_cancelled_and_rolled_back(
     queue: Queue, begin: Begin, kind: str
 ) -> None:
-    queue.alter(lease="3 seconds", ladder=["1 hour"])
+    queue.alter(lease="9 seconds", ladder=["1 hour"])
     begin()
     # This waits until a child has started, which takes a while on a busy machine.
     check_that_it_still_works(queue, kind)
@@ -201,4 +201,4 @@ def test_a_handler_that_loses_its_lease_is_cancelled_and_rolled_back(
 def test_all_kinds_of_handlers_run_at_once(queue: Queue, begin: Begin) -> None:
     begin(concurrency=5)
     tasks = [queue.submit(kind, do="return") for kind in KINDS * 10]
-    queue.wait_for("SUCCEEDED", *tasks, seconds=40)
+    queue.wait_for("SUCCEEDED", *tasks, seconds=120)

@@ -146,7 +146,7 @@ class Crowd:
             self.most = max(self.most, self.now)
             if self.now == self.expected:
                 self.complete.set()
-        self.complete.wait(10)
+        self.complete.wait(LONGEST_SECONDS)
         time.sleep(0.05)
         with self.lock:
             self.now -= 1
@@ -201,7 +201,7 @@ def test_async_handlers_use_all_slots_at_the_same_time(queue: Queue, start: Star
         most = max(most, len(now))
         if most == 5:
             complete.set()
-        await asyncio.wait_for(complete.wait(), 10)
+        await asyncio.wait_for(complete.wait(), LONGEST_SECONDS)
         await asyncio.sleep(0.05)
         now.discard(task.id)
 

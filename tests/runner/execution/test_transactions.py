@@ -20,7 +20,7 @@ from tests.support.waiting import wait_until
 def test_a_transaction_is_rolled_back_if_the_lease_was_lost(
     queue: Queue, start: Start, hold: Hold
 ) -> None:
-    queue.alter(lease="3 seconds", ladder=["1 hour"])
+    queue.alter(lease="9 seconds", ladder=["1 hour"])
     queue.db.execute("create table public.trace (task_id uuid)")
 
     def act(task: Task, connection: psycopg.Connection[Any]) -> None:

@@ -68,7 +68,7 @@ def test_a_success_after_a_failure_counts_as_one_after_a_retry(queue: Queue, wat
 def test_a_lost_lease_is_counted_when_it_is_lost_and_its_report_as_stale(
     queue: Queue, watch: Watch, hold: Hold
 ) -> None:
-    queue.alter(lease="3 seconds", **HOUR)
+    queue.alter(lease="9 seconds", **HOUR)
     site = watch().site
     task = queue.submit("hold", **hold.payload)
     hold.wait_until_begun()
@@ -85,7 +85,7 @@ def test_a_lost_lease_is_counted_when_it_is_lost_and_its_report_as_stale(
 def test_a_death_during_a_claim_is_counted_only_by_that_runner(
     queue: Queue, watch: Watch, hold: Hold
 ) -> None:
-    queue.alter(lease="3 seconds", max_attempts=1)
+    queue.alter(lease="9 seconds", max_attempts=1)
     victim = watch()
     task = queue.submit("hold", **hold.payload)
     hold.wait_until_begun()

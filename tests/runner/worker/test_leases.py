@@ -52,7 +52,7 @@ def test_a_task_that_is_not_due_yet_is_not_claimed(queue: Queue, start: Start) -
 def test_a_task_of_a_killed_runner_is_taken_up_by_another(
     queue: Queue, run: Run, hold: Hold
 ) -> None:
-    queue.alter(lease="2 seconds")
+    queue.alter(lease="6 seconds")
     task = queue.submit("hold", **hold.payload)
     victim = run("--name", "victim")
     hold.wait_until_begun()
@@ -69,7 +69,7 @@ def test_a_task_of_a_killed_runner_is_taken_up_by_another(
 def test_after_a_redrive_a_killed_runner_leaves_one_more_attempt(
     queue: Queue, run: Run, hold: Hold
 ) -> None:
-    queue.alter(lease="2 seconds", max_attempts=1)
+    queue.alter(lease="6 seconds", max_attempts=1)
     task = queue.submit_text("hold", "{")
     first = run()
     queue.wait_for("DEAD", task)
@@ -88,7 +88,7 @@ def test_after_a_redrive_a_killed_runner_leaves_one_more_attempt(
 def test_a_task_that_kills_its_process_is_dead_when_its_budget_is_spent(
     queue: Queue, run: Run
 ) -> None:
-    queue.alter(lease="1 second", max_attempts=3)
+    queue.alter(lease="5 seconds", max_attempts=3)
     task = queue.submit("vanish")
     for _ in range(3):
         assert run("--poll-interval", "0.2").ended() == 9
@@ -101,7 +101,7 @@ def test_a_task_that_kills_its_process_is_dead_when_its_budget_is_spent(
 def test_the_neighbour_of_a_task_that_kills_its_process_succeeds_later(
     queue: Queue, run: Run, hold: Hold
 ) -> None:
-    queue.alter(lease="1 second")
+    queue.alter(lease="5 seconds")
     neighbour = queue.submit("hold", **hold.payload)
     task = queue.submit("vanish", neighbour=hold.payload["began"])
     assert run().ended() == 9
@@ -142,7 +142,7 @@ def a_claim(number: int) -> Claim:
 
 
 def test_a_handler_is_told_that_its_lease_is_lost(queue: Queue, start: Start) -> None:
-    queue.alter(lease="3 seconds", ladder=["1 hour"])
+    queue.alter(lease="9 seconds", ladder=["1 hour"])
     start()
     task = queue.submit("heed")
     queue.wait_for("IN_FLIGHT", task)

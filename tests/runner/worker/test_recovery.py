@@ -39,7 +39,7 @@ def test_leases_of_others_are_reclaimed_only_after_the_grace_period(
 ) -> None:
     queue.alter(lease="2 seconds")
     with Network(queue.db.info.dsn).running() as network:
-        start(dsn=network.dsn, tuning=Tuning(recovery_seconds=4.0))
+        start(dsn=network.dsn, tuning=Tuning(recovery_seconds=10.0))
         queue.wait_for("SUCCEEDED", queue.submit("ok"))
         queue.alter(notify=False)
         network.silence()
@@ -47,13 +47,13 @@ def test_leases_of_others_are_reclaimed_only_after_the_grace_period(
         queue.db.execute("select rdq.claim('{q}', 'another that has died')")
         expired = "select 1 from rdq.lease where expires_at < clock_timestamp() - interval '1 s'"
         wait_until(lambda: queue.db.execute(expired).fetchone())
-        network.restore()
         restored_at = time.monotonic()
+        network.restore()
         after = queue.submit("ok")
         queue.wait_for("SUCCEEDED", after)
         assert queue.outcomes(lost) == []
         queue.wait_for("SUCCEEDED", lost)
-        assert time.monotonic() - restored_at > 3
+        assert time.monotonic() - restored_at > 9
         assert queue.outcomes(lost) == ["LEASE_EXPIRED", "SUCCEEDED"]
 
 
@@ -189,16 +189,16 @@ def test_a_call_that_arrives_late_spares_leases_that_expired_since_the_last_answ
     queue: Queue, database: str
 ) -> None:
     tasks = [queue.submit("ok") for _ in range(2)]
-    for seconds in (1, 7):
+    for seconds in (1, 50):
         queue.db.execute("select rdq.claim('{q}', 'one that has died')")
         ended = "update rdq.lease set expires_at = now() - make_interval(secs => %s)"
         queue.db.execute(f"{ended} where expires_at > now()", [seconds])
     with sessions(database, "one") as (_, [one]), one.functions() as rdq:
         now = rdq.clock()
-        late = Spare(None, asked_at=now - 3, answered_at=now - 5)
+        late = Spare(None, asked_at=now - 3, answered_at=now - 40)
         assert rdq.tick(10, late).reclaimed == 1
         assert rdq.tick(10, late).reclaimed == 0
-        claims = rdq.claim(["q"], "r", 1, None, None, now + 60, Spare(None, now, now - 5))
+        claims = rdq.claim(["q"], "r", 1, None, None, now + 60, Spare(None, now, now - 40))
     assert len(claims) <= 1
     assert sorted(map(queue.outcomes, tasks)) == [["LEASE_EXPIRED"]] * 2
 

@@ -144,7 +144,7 @@ def test_a_transaction_whose_task_is_locked_is_rolled_back_and_costs_no_attempt(
 def test_a_late_report_is_recorded_with_the_attempt_whose_lease_expired(
     queue: Queue, start: Start, caplog: pytest.LogCaptureFixture
 ) -> None:
-    queue.alter(lease="3 seconds", ladder=["1 hour"])
+    queue.alter(lease="9 seconds", ladder=["1 hour"])
     queue.db.execute("alter function rdq._record_successes rename to _record_successes_away")
     start()
     task = queue.submit("ok")

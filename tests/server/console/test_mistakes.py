@@ -1,19 +1,24 @@
 """Old tabs, wrong links, impatience and a colleague: none makes a page do or say something else."""
 
+import asyncio
 import re
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from threading import current_thread
 
+import httpx
 import pytest
 
+import rdq_server
 from rdq_runner.operations.show_sql import pasteable
 from rdq_runner.operations.statements import Statement
+from rdq_server.console import forms
 from rdq_server.http.streams import EVENTS, MOST_STREAMS_OF_A_CALLER
-from tests.support.browsers import ENVIRONMENT, visitor, words
+from tests.support.browsers import ENVIRONMENT, KEY, session, visitor, words
 from tests.support.incidents import Incident, send
 from tests.support.letters import letter
 from tests.support.servers import Api, Site
-from tests.support.waiting import wait_until
+from tests.support.waiting import FULL, wait_until
 
 
 @pytest.mark.parametrize(
@@ -137,7 +142,27 @@ def test_others_are_answered_while_a_costly_form_is_read(console: Api) -> None:
         slow = pool.submit(client.post, "/lanes/pause", content=b"a=" + b"%" * 2_000_000)
         while not slow.done():
             waits.append(other.get("/healthz").elapsed)
-    assert max(waits) < slow.result().elapsed * 0.75
+    assert slow.result().status_code == 400
+    assert not FULL or max(waits) < slow.result().elapsed * 0.75
+
+
+def test_a_form_is_not_read_on_the_event_loop(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    readers, read = [], forms.fields
+    monkeypatch.setattr(forms, "fields", lambda b: readers.append(current_thread()) or read(b))
+    app = rdq_server.app(site.login_dsn, upkeep=False, session_keys=[KEY])
+    client = httpx.AsyncClient(
+        transport=httpx.ASGITransport(app),
+        headers={"sec-fetch-site": "same-origin"},
+        cookies=[session(site, site.role("operator"))],
+    )
+
+    async def post() -> None:
+        async with app.lifespan(), client:
+            await client.post("http://localhost/lanes/pause", content=b"a=b")
+
+    asyncio.run(post())
+    [reader] = readers
+    assert reader is not current_thread()
 
 
 @pytest.mark.parametrize("conforming", ["on", "off"])

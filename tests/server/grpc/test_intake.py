@@ -271,13 +271,13 @@ def test_dead_letters_are_listed_in_pages_and_redriven(stub, site):
 
 
 def test_a_request_must_arrive_in_time_and_health_follows_the_database(site):
-    with site.serve(*LISTEN, "--client-timeout", "0.2") as api, connect(api) as channel:
+    with site.serve(*LISTEN, "--client-timeout", "5") as api, connect(api) as channel:
         check = HealthStub(channel).Check
         wait_until(lambda: check(HealthCheckRequest(service=SERVICE.full_name)).status == SERVING)
         token, ended = site.token(site.role("producer")), threading.Event()
         submit = channel.stream_unary(f"/{SERVICE.full_name}/Submit")
         late = submit.future(iter(ended.wait, True), metadata=Stub(channel, token).metadata)
-        assert "within 0.2 seconds" in late.exception(LONGEST_SECONDS).details()
+        assert "within 5 seconds" in late.exception(LONGEST_SECONDS).details()
         ended.set()
         site.value("select rdq.revoke_access(%s, 'server')", site.login)
         try:

@@ -77,7 +77,7 @@ def test_a_client_that_does_not_read_is_dropped(site: Site, tmp_path: Path) -> N
     token, path = site.token(site.role("producer")), str(tmp_path / "s")
     body = f'{{"{"x" * 900}": 1}}\n' * 1000  # each is answered with a long problem
     with (
-        site.serve("--client-timeout", "1", "--listen", f"unix:{path}"),
+        site.serve("--client-timeout", "5", "--listen", f"unix:{path}"),
         socket.socket(socket.AF_UNIX) as stuck,
     ):
         stuck.connect(path)

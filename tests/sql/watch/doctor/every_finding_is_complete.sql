@@ -28,10 +28,16 @@ alter role "rdq_test_it's" set statement_timeout = '1s';
 grant execute on function rdq.version() to public;
 set local default_transaction_isolation = 'serializable';
 set local default_transaction_read_only = on;
-set local statement_timeout = '4s';
 
-create temporary table told as
-select d.*, d.advice !~ '^rdq-runner ' as is_sql, row_number() over () as place from rdq.doctor(deep => true) d;
+-- A timeout is armed when a statement begins, so this one is seen by the doctor and ends nothing.
+do $$
+begin
+  set local statement_timeout = '4s';
+  create temporary table told as
+  select d.*, d.advice !~ '^rdq-runner ' as is_sql, row_number() over () as place from rdq.doctor(deep => true) d;
+  set local statement_timeout = 0;
+end
+$$;
 select plan(8 + count(*) filter (where t.is_sql)::integer) from told t;
 
 select cmp_ok(count(*), '>=', 20::bigint, 'there are many') from told t;

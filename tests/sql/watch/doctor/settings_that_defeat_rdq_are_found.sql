@@ -37,12 +37,18 @@ select plan(count(*)::integer + 4) from sample;
 
 select is(substring(pg_temp.found_with(s.name, s.value) from E'^\\w+'), s.severity, format('%s = %s', s.name, s.value)) from sample s;
 
-set local statement_timeout = '4s';
 select is(
-  pg_temp.found('setting statement_timeout'), 'warning: statements are cancelled after 4s: a large redrive, purge or tick may never finish',
+  pg_temp.found_with('statement_timeout', '4s'), 'warning: statements are cancelled after 4s: a large redrive, purge or tick may never finish',
   'in words');
-select is(d.advice, 'reset statement_timeout;', 'the advice') from rdq.doctor() d where d.subject like 'setting%';
-set local statement_timeout = 0;
+-- A timeout is armed when a statement begins, so this one ends nothing.
+do $$
+begin
+  set local statement_timeout = '4s';
+  create temporary table told as select * from rdq.doctor();
+  set local statement_timeout = 0;
+end
+$$;
+select is(d.advice, 'reset statement_timeout;', 'the advice') from told d where d.subject like 'setting%';
 select is_empty($$ select * from rdq.doctor() $$, 'and nothing else');
 
 set local intervalstyle = 'postgres';
