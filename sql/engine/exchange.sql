@@ -159,10 +159,10 @@ begin
       with judged as materialized (
         select
           d.task_id, gen_random_uuid() as claim_token, d.queue, t.handler, t.handler_version, t.payload,
-          rdq._content_type(t.content_type) as content_type, coalesce(t.headers, '{}') as headers, h.next_no, s.spent,
+          rdq._content_type(t.content_type) as content_type, coalesce(t.headers, '{}') as headers, s.next_no, s.spent,
           d.life, moment + coalesce(exchange.lease, lease_spans[q.place]) as expires_at, d.give_up_at, t.created_at, d.due_at,
           t.dedupe_key is not null as has_key, t.lane, d.lane_id, d.seq
-        from unnest(tickets) d
+        from unnest(tickets) with ordinality d
         cross join lateral (
           -- Not "t.*": each column is prepared again in each transaction.
           select
@@ -172,9 +172,16 @@ begin
           where t.id = d.task_id
           limit 1
         ) t
-        cross join lateral (select array_position(open_queues, d.queue) as place offset 0) q
-        cross join lateral rdq._tally(d.task_id, d.life, d.has_history) h
-        cross join lateral (select rdq._spent(h.runs, h.releases, free_releases[q.place]) as spent) s
+        cross join lateral (
+          -- One call for the whole batch, and none if all are first attempts: the plan of _tally() is slow to start.
+          select array_position(open_queues, d.queue) as place, case when d.has_history then (select rdq._tallies(tickets)) end as tallies
+          offset 0
+        ) q
+        cross join lateral (
+          select
+            coalesce(q.tallies[d.ordinality][1], 1)::integer as next_no,
+            coalesce(rdq._spent(q.tallies[d.ordinality][2], q.tallies[d.ordinality][3], free_releases[q.place]), 0) as spent
+        ) s
         where s.spent < coalesce(t.max_attempts, budgets[q.place])
           and (d.give_up_at is null or d.give_up_at > moment)
       ),

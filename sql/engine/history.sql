@@ -152,9 +152,6 @@ language sql stable
 -- Inlined into its callers, so that it uses their snapshot: if they see a ticket, they see the attempts that were
 -- written with it. Reads the task's own rows by attempt_pkey.
 as $$
-  -- A first attempt skips the join and the aggregate, which cost time even without rows.
-  select 1, null::integer, 0::bigint, 0::bigint, 0::bigint, 0::bigint, 0::bigint where has_history is not true
-  union all
   select
     coalesce(n.last_no, s.attempt_no, 0) + 1,
     coalesce(case when s.life = _tally.life then s.first_no end, n.first_no),
@@ -172,7 +169,7 @@ as $$
     select s.*
     from rdq.tally s
     -- Somebody may have deleted the task and its history by hand, and submitted its id again.
-    where s.task_id = _tally.task_id
+    where has_history and s.task_id = _tally.task_id
       and (select true from rdq.attempt a where a.task_id = s.task_id and a.attempt_no = s.attempt_no)
     limit 1
   ) s on true
@@ -186,15 +183,27 @@ as $$
       count(*) filter (where a.life = _tally.life and a.error_class = 'AMBIGUOUS' and a.started_at is not null) as ambiguous,
       max(a.attempt_no) filter (where a.life <> _tally.life or a.outcome <> 'LEASE_EXPIRED') as last_reported_no
     from rdq.attempt a
-    where a.task_id = _tally.task_id and a.attempt_no > coalesce(s.attempt_no, 0)
+    where has_history and a.task_id = _tally.task_id and a.attempt_no > coalesce(s.attempt_no, 0)
   ) n
-  where has_history
 $$;
 
 comment on function rdq._tally(uuid, integer, boolean) is
 'Counts the attempts of a task since its last redrive: runs, releases, ambiguous failures, failures that climbed
 the ladder (rungs), and attempts that vanished in a row. Also returns the next attempt number and the first one of
 this life. If has_history is false, it does not read the history.';
+
+create or replace function rdq._tallies(tickets rdq.due[]) returns bigint[]
+language plpgsql stable
+-- Runs with the settings of exchange().
+as $$
+begin
+  return array(
+    select array[h.next_no, h.runs, h.releases] from unnest(tickets) d cross join lateral rdq._tally(d.task_id, d.life, d.has_history) h
+  );
+end
+$$;
+
+comment on function rdq._tallies(rdq.due[]) is 'Returns a row of _tally() for each ticket: the next attempt number, the runs and the releases.';
 
 create or replace function rdq._save_tallies(task_ids uuid[], lives integer[]) returns void
 language plpgsql
