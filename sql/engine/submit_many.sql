@@ -1,7 +1,7 @@
 -- Submit many: stores the tasks of one queue in one round trip, all or none.
 --
 -- Tasks come as arrays or as JSON. Arrays are faster, because drivers can send them in binary. Those with options are
--- converted to JSON and read by submit_json.sql, so that each rule has one place.
+-- read by submit_json.sql, so that each rule has one place.
 
 create or replace function rdq.submit_many(
   queue text,
@@ -79,17 +79,12 @@ declare
     and rdq._is_plain(handlers[1], '', content_types[1], 0, 0);
   settings rdq.queue;
   deadline timestamptz;
-  errors jsonb[];
 begin
   perform rdq._require('producer', queue), rdq._commit_together() and rdq._hold_queue(queue);
   settings := rdq._queue(queue);
   perform rdq._check_arrays(handlers, payloads, content_types, options);
   if options is not null or settings.lane_by = 'handler' then
-    -- The errors stay apart, because to copy their stacks into one document would take a third of the time of the call.
-    select array_agg(case jsonb_typeof(o) when 'object' then o - 'error' else o end), array_agg(o -> 'error')
-    into options, errors
-    from unnest(options) o;
-    return query select s.* from rdq._submit_many(queue, rdq._as_json(handlers, payloads, content_types, options), null, errors) s;
+    return query select s.* from rdq._submit_many(queue, options, handlers, payloads, content_types) s;
     return;
   end if;
   deadline := rdq._default_deadline(moment, settings.give_up_after);
@@ -170,16 +165,3 @@ $$;
 
 comment on function rdq._check_arrays(text[], bytea[], text[], jsonb[]) is
 'Refuses (RD002) the arrays of submit_many() if their lengths differ, or if options repeat what is in another array.';
-
-create or replace function rdq._as_json(handlers text[], payloads bytea[], content_types text[], options jsonb[])
-returns jsonb
-language sql immutable
-return (
-  select coalesce(jsonb_agg(coalesce(nullif(t.option, 'null'), '{}') || jsonb_strip_nulls(jsonb_build_object(
-    'handler', t.handler, 'payload_base64', encode(t.payload, 'base64'), 'content_type', t.content_type
-  )) order by t.place), '[]')
-  from unnest(handlers, payloads, content_types, options) with ordinality as t (handler, payload, content_type, option, place)
-);
-
-comment on function rdq._as_json(text[], bytea[], text[], jsonb[]) is
-'Returns the tasks of submit_many() in the form that _submit_many() takes.';

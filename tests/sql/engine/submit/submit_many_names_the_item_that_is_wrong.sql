@@ -9,7 +9,6 @@ insert into sample (item, named) values
   ('{"handler": "H", "payload": "x"}', 'handler'),
   ('{"handler": 7, "payload": {"a": 1}, "max_attempts": 0}', 'max_attempts'),
   ('{"handler": "h"}', 'payload'),
-  ('{"handler": "h", "payload": null}', 'payload'),
   ('{"handler": "h", "payload_base64": "%%"}', 'base64'),
   ('{"handler": "h", "payload": "x", "payload_base64": "eA=="}', 'payload'),
   ('{"handler": "h", "payload": "x", "queue": "other"}', '"queue"'),
@@ -39,7 +38,7 @@ insert into sample (item, named) values
   (E'{"handler": "h", "payload": "\\ud800"}', ''),
   (E'{"handler": "h", "payload": {"a": "\\udc00\\ud800"}}', '');
 
-select plan(3 * count(*)::integer + 5) from sample;
+select plan(3 * count(*)::integer + 7) from sample;
 
 select rdq.create_queue('q');
 select pg_temp.stored() as before \gset
@@ -55,6 +54,12 @@ select ok(r.message like '%tasks[2]%' || r.named || '%', 'the message names it: 
 select ok(length(r.hint) > 20, 'a hint says what to do: ' || r.hint) from refused r;
 
 select is(pg_temp.stored(), :'before', 'all or nothing');
+
+select '[{"handler": "h", "payload": null}, {"handler": "", "payload": ""}]' as tasks \gset
+select alike(e.message, 'tasks[1]: handler%', 'as text, null is a JSON payload, and the item that is wrong is named')
+from pg_temp.error_of(format('select rdq.submit_many(%L, %L::text)', 'q', :'tasks')) e;
+select alike(e.message, 'tasks[0]: payload%', 'as jsonb, it is no payload')
+from pg_temp.error_of(format('select rdq.submit_many(%L, %L::jsonb)', 'q', :'tasks')) e;
 
 select is(e.code, 'RD002', 'not an array: ' || coalesce(s.given, 'null'))
 from (values ('{"handler": "h"}'), ('"x"'), ('null'), (null)) s (given)
