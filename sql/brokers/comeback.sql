@@ -166,7 +166,8 @@ declare
 begin
   select
     array_agg(m::rdq._arrival), array_agg(l.give_up_at), array_agg(rdq._failed_attempt(
-      l.task_id, l.queue, l.life, rdq._failure_of(m.letter), greatest(m.failed_at, l.claimed_at), l.runner, l.code_version, l.claimed_at
+      l.task_id, l.attempt_no, l.queue, l.life, rdq._failure_of(m.letter), greatest(m.failed_at, l.claimed_at), l.runner,
+      l.code_version, l.claimed_at
     ))
   into returned, give_up_ats, endings
   from unnest(leases) l

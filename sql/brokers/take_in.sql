@@ -193,12 +193,12 @@ begin
     insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at)
     select a.task_id, 1, 0, a.queue, a.outcome, j.class, a.error_type, a.message, rdq._store_stack(a.queue, a.stack), a.detail, a.finished_at
     from judged j
-    cross join lateral rdq._failed_attempt(j.id, source.queue, 0, j.failure, j.failed_at) a
+    cross join lateral rdq._failed_attempt(j.id, 1, source.queue, 0, j.failure, j.failed_at) a
     where not j.is_retried
     on conflict do nothing
   )
   select
-    array_agg(rdq._failed_attempt(j.id, source.queue, 0, j.failure, j.failed_at)) filter (where j.is_retried),
+    array_agg(rdq._failed_attempt(j.id, 1, source.queue, 0, j.failure, j.failed_at)) filter (where j.is_retried),
     array_agg(rdq._parked(j.id, source.queue, greatest(j.failed_at, earliest))) filter (where not j.is_retried),
     jsonb_object_agg(j.place, jsonb_build_array(j.id, coalesce(j.outcome, 'new'), 'DEAD'))
   into retries, deaths, answers

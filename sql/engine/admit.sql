@@ -76,17 +76,24 @@ declare
   fresh bigint[];
   again bigint[];
   own_ids uuid[];
+  has_keys boolean;
+  tickets rdq.due[];
+  endings rdq.attempt[];
+  give_up_ats timestamptz[];
+  not_befores timestamptz[];
 begin
   loop
-    own_ids := array(select t.id from unnest(tasks) t);
+    select array_agg(t.id), count(t.dedupe_key) > 0 into own_ids, has_keys from unnest(tasks) t;
     ids := own_ids;
-    if exists (select from unnest(tasks) t where t.dedupe_key is not null) then
+    if has_keys then
       select j.ids, j.taken_keys into ids, taken_keys from rdq._join_by_key(tasks, errors) j;
     end if;
+    -- Inserts in the order of the ids, so that two calls with the same ones wait for each other and do not deadlock.
     with given as (
-      select t.*
+      select distinct on (t.id) t.*
       from unnest(ids, tasks) with ordinality as t (joined_id)
       where t.id = t.joined_id
+      order by t.id, t.ordinality
     ),
     inserted as (
       insert into rdq.task (
@@ -97,40 +104,27 @@ begin
         g.id, g.queue, g.handler, g.handler_version, g.payload, rdq._stored_type(g.content_type),
         nullif(g.headers, '{}'), g.max_attempts, g.give_up_at, g.dedupe_key, g.created_at, g.run_at, g.lane, g.seq
       from given g
-      order by g.id, g.ordinality
       on conflict on constraint task_pkey do nothing
       returning task.id
     )
-    select array_agg(f.ordinality) into fresh
-    from (
-      select distinct on (g.id) g.ordinality
-      from given g
-      join inserted i on i.id = g.id
-      order by g.id, g.ordinality
-    ) f;
-
-    perform rdq._schedule(array_agg(
-      rdq._ticket(t.id, t.queue, greatest(t.start_at, moment), 0, t.give_up_at, rdq._lane_id(t.queue, t.lane), t.seq)
-    ))
-    from unnest(run_ats, errors, tasks) with ordinality as t (start_at, error)
-    join unnest(fresh) f (ordinality) on f.ordinality = t.ordinality
-    where t.error is null
-    having count(*) > 0;
-
-    perform rdq._conclude(
-      array_agg(rdq._failed_attempt(t.id, t.queue, 0, t.error, rdq._failed_at(t.error, moment))),
-      array_agg(t.give_up_at),
-      array_agg(greatest(t.start_at, (
-        select moment + rdq._asked_to_wait(t.error, q.backoff_cap, q.jitter, t.give_up_at - moment)
-        from rdq.queue q
-        where q.queue = t.queue
-        limit 1
-      )))
-    )
-    from unnest(run_ats, errors, tasks) with ordinality as t (start_at, error)
-    join unnest(fresh) f (ordinality) on f.ordinality = t.ordinality
-    where t.error is not null
-    having count(*) > 0;
+    -- An error is large, so it is looked up by its place only where it is needed.
+    select
+      array_agg(g.ordinality),
+      array_agg(rdq._ticket(
+        g.id, g.queue, greatest(run_ats[g.ordinality], moment), 0, g.give_up_at, rdq._lane_id(g.queue, g.lane), g.seq
+      )) filter (where errors[g.ordinality] is null),
+      array_agg(rdq._failed_attempt(g.id, 1, g.queue, 0, errors[g.ordinality], rdq._failed_at(errors[g.ordinality], moment)))
+        filter (where errors[g.ordinality] is not null),
+      array_agg(g.give_up_at) filter (where errors[g.ordinality] is not null),
+      array_agg(greatest(run_ats[g.ordinality], case
+        when errors[g.ordinality] ? 'retry_after' then rdq._not_before(g.queue, errors[g.ordinality], g.give_up_at, moment)
+      end)) filter (where errors[g.ordinality] is not null)
+    into fresh, tickets, endings, give_up_ats, not_befores
+    from (select g.* from given g join inserted i on i.id = g.id order by g.ordinality) g;
+    if tickets is not null then
+      perform rdq._schedule(tickets);
+    end if;
+    perform rdq._conclude(endings, give_up_ats, not_befores);
 
     for i in 1 .. cardinality(places) loop
       answers[places[i]] := ids[i];

@@ -64,7 +64,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  stacks constant text[] := rdq._store_stacks(endings);
+  stacks text[];
   retries rdq.due[];
   retry_classes text[];
   deaths rdq.dead[];
@@ -73,6 +73,10 @@ declare
   their_lives integer[];
   guarded_lanes uuid[];
 begin
+  if endings is null then
+    return;
+  end if;
+  stacks := rdq._store_stacks(endings);
   with judged as materialized (
     select
       e.task_id, h.next_no, e.life, e.queue, e.outcome, c.error_class, e.error_type, e.message, e.stored_stack as stack,
@@ -94,7 +98,7 @@ begin
     cross join lateral (select q.* from rdq.queue q where q.queue = e.queue limit 1) q
     cross join lateral (select t.max_attempts, t.lane, t.seq from rdq.task t where t.id = e.task_id limit 1) t
     -- The offset makes plain columns of the counts. With expressions as arguments, _verdict() and _delay() are not inlined.
-    cross join lateral (select h.* from rdq._tally(e.task_id, e.life, true) h offset 0) h
+    cross join lateral (select h.* from rdq._tally(e.task_id, e.life, e.attempt_no is distinct from 1) h offset 0) h
     cross join lateral (
       select case when e.outcome = 'FAILED'
         then rdq._classify(e.error_class, e.error_type, q.error_rules)
@@ -202,6 +206,7 @@ comment on function rdq._attempt(rdq.lease, text, timestamptz, text) is
 
 create or replace function rdq._failed_attempt(
   task_id uuid,
+  attempt_no integer,
   queue text,
   life integer,
   failure jsonb,
@@ -213,7 +218,7 @@ create or replace function rdq._failed_attempt(
 language sql stable
 -- By position, because only that is inlined. Built by name, this row and the ticket cost a retry storm 4 % more server time.
 return row(
-  task_id, null, life, queue, 'FAILED', failure ->> 'class', rdq._clip_type(failure ->> 'type'),
+  task_id, attempt_no, life, queue, 'FAILED', failure ->> 'class', rdq._clip_type(failure ->> 'type'),
   rdq._clip_message(failure ->> 'message'), rdq._clip_stack(failure ->> 'stack'),
   case
     when failure ? 'cause' then rdq._with_cause(nullif(failure -> 'detail', 'null'), failure ->> 'cause')
@@ -222,9 +227,27 @@ return row(
   runner, code_version, started_at, finished_at, null, null, null, null
 )::rdq.attempt;
 
-comment on function rdq._failed_attempt(uuid, text, integer, jsonb, timestamptz, text, text, timestamptz) is
+comment on function rdq._failed_attempt(uuid, integer, text, integer, jsonb, timestamptz, text, text, timestamptz) is
 'Returns an attempt for a failure that a worker reported or a producer submitted, with its texts cut to their
-limits. _conclude() gives it its number and stores it.';
+limits. _conclude() stores it, and counts the history for its number unless attempt_no is 1.';
+
+create or replace function rdq._not_before(queue text, failure jsonb, give_up_at timestamptz, moment timestamptz)
+returns timestamptz
+language plpgsql
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return (
+    select moment + rdq._asked_to_wait(failure, q.backoff_cap, q.jitter, give_up_at - moment)
+    from rdq.queue q
+    where q.queue = _not_before.queue collate "C"
+  );
+end
+$$;
+
+comment on function rdq._not_before(text, jsonb, timestamptz, timestamptz) is
+'Returns the earliest time of the next attempt that a failure asks for by its retry_after, or null.';
 
 create or replace function rdq._end_redriven(task_ids uuid[], lives integer[], outcomes text[]) returns void
 language plpgsql

@@ -56,13 +56,8 @@ declare
 begin
   perform rdq._check_class('error_class', error_class);
   return query
-  select f.status, f.next_attempt_at, f.dead_reason, false
-  from rdq._fail(rdq._take(array[task_id], array[claim_token]), array[failure], clock_timestamp()) f;
-  if not found then
-    perform rdq._check_claims(array[task_id], array[claim_token]);
-    perform rdq._note_late(array[task_id], array[claim_token], array['FAILED']), rdq._free_places(array[claim_token]);
-    return query select rdq._status_for_worker(task_id), null::timestamptz, null::text, true;
-  end if;
+  select r.status, r.next_attempt_at, r.dead_reason, r.stale
+  from rdq.report(array[task_id], array[claim_token], array[failure]) r;
 end
 $$;
 
@@ -197,51 +192,70 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  places bigint[];
-  held uuid[];
+  -- For each report, where its failure is in failures. The statements pass these on, and not the stacks.
+  numbers constant integer[] := rdq._failure_numbers(failures);
+  held uuid[] := task_ids;
   succeeded rdq.lease[];
-  failed rdq.lease[];
+  endings rdq.attempt[];
+  give_up_ats timestamptz[];
+  not_befores timestamptz[];
+  still_running rdq.lease[];
+  holding rdq.lease[];
   their_failures jsonb[];
 begin
+  if cardinality(leases) < cardinality(task_ids) then
+    -- Null for a claim that was lost. If a pair was given twice, the first one counts.
+    held := array(
+      select case when row_number() over (partition by g.task_id, g.claim_token order by g.place) = 1 then l.task_id end
+      from unnest(task_ids, claim_tokens) with ordinality as g (task_id, claim_token, place)
+      left join unnest(leases) l on l.task_id = g.task_id and l.claim_token = g.claim_token
+      order by g.place
+    );
+  end if;
   select
-    array_agg(f.place), array_agg(l.task_id), array_agg(l::rdq.lease) filter (where f.failure is null),
-    array_agg(l::rdq.lease) filter (where f.failure is not null),
-    array_agg(f.failure) filter (where f.failure is not null)
-  into places, held, succeeded, failed, their_failures
-  from (
-    -- If a pair was given twice, the first one counts. A null in JSON is a null.
-    select distinct on (g.task_id, g.claim_token)
-      g.task_id, g.claim_token, nullif(g.failure, 'null') as failure, g.place
-    from unnest(task_ids, claim_tokens, failures) with ordinality as g (task_id, claim_token, failure, place)
-    order by g.task_id, g.claim_token, g.place
-  ) f
-  join unnest(leases) l on l.task_id = f.task_id and l.claim_token = f.claim_token;
+    array_agg(l::rdq.lease) filter (where g.number is null),
+    array_agg(rdq._failed_attempt(
+      l.task_id, l.attempt_no, l.queue, l.life, failures[g.number], moment, l.runner, l.code_version, l.claimed_at
+    )) filter (where g.number is not null),
+    array_agg(l.give_up_at) filter (where g.number is not null),
+    array_agg(case when failures[g.number] ? 'retry_after' then rdq._not_before(l.queue, failures[g.number], l.give_up_at, moment) end)
+      filter (where g.number is not null),
+    array_agg(l::rdq.lease) filter (where rdq._is_still_running(failures[g.number])),
+    array_agg(l::rdq.lease) filter (where l.lane_id is not null and failures[g.number] ? 'retry_after'),
+    array_agg(failures[g.number]) filter (where l.lane_id is not null and failures[g.number] ? 'retry_after')
+  into succeeded, endings, give_up_ats, not_befores, still_running, holding, their_failures
+  from unnest(held, numbers) as g (task_id, number)
+  join unnest(leases) l on l.task_id = g.task_id;
 
   if succeeded is not null then
     perform rdq._record_successes(succeeded, moment);
   end if;
   if cardinality(leases) < cardinality(task_ids) then
-    perform rdq._note_late(array_agg(g.task_id), array_agg(g.claim_token), array_agg(
-      case when nullif(g.failure, 'null') is null then 'SUCCEEDED' else 'FAILED' end
-    )), rdq._free_places(array_agg(g.claim_token) filter (where not rdq._is_still_running(g.failure)))
-    from unnest(task_ids, claim_tokens, failures) with ordinality as g (task_id, claim_token, failure, place)
-    left join unnest(places) t (place) on t.place = g.place
-    where t.place is null;
+    perform
+      rdq._note_late(array_agg(g.task_id), array_agg(g.claim_token), array_agg(
+        case when g.number is null then 'SUCCEEDED' else 'FAILED' end
+      )),
+      rdq._free_places(array_agg(g.claim_token) filter (where not rdq._is_still_running(failures[g.number])))
+    from unnest(task_ids, claim_tokens, numbers, held) as g (task_id, claim_token, number, held_id)
+    where g.held_id is null;
+  end if;
+  if still_running is not null then
+    perform rdq._keep_places(still_running);
+  end if;
+  if holding is not null then
+    perform rdq._hold_lanes(holding, their_failures);
   end if;
 
   return query
   select
-    g.task_id, coalesce(e.status, rdq._status_for_worker(g.task_id)), e.next_attempt_at, e.dead_reason, e.status is null,
-    e.error_class
-  from unnest(task_ids) with ordinality as g (task_id, place)
-  left join (
-    unnest(places, held) h (place, task_id)
-    join (
-      select f.* from rdq._fail(failed, their_failures, moment) f
-      union all
-      select s.task_id, 'SUCCEEDED', null, null, null from unnest(succeeded) s
-    ) e on e.task_id = h.task_id
-  ) on h.place = g.place
+    g.task_id, coalesce(g.status, rdq._status_for_worker(g.task_id)), g.next_attempt_at, g.dead_reason, g.status is null, g.error_class
+  from (
+    select
+      g.task_id, case when g.held_id is not null and g.number is null then 'SUCCEEDED' else c.status end as status,
+      c.next_attempt_at, c.dead_reason, c.error_class, g.place
+    from unnest(task_ids, numbers, held) with ordinality as g (task_id, number, held_id, place)
+    left join rdq._conclude(endings, give_up_ats, not_befores) c on c.task_id = g.held_id
+  ) g
   order by g.place;
 end
 $$;
@@ -249,52 +263,6 @@ $$;
 comment on function rdq._report_each(uuid[], uuid[], jsonb[], rdq.lease[], timestamptz) is
 'Does the work of report() for a batch in which an attempt failed or a claim was lost. The caller has taken the
 leases.';
-
-create or replace function rdq._fail(leases rdq.lease[], failures jsonb[], finished_at timestamptz)
-returns table (task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, error_class text)
-language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  endings rdq.attempt[];
-  give_up_ats timestamptz[];
-  not_befores timestamptz[];
-  may_hold_lanes boolean;
-  still_running uuid[];
-begin
-  select
-    array_agg(rdq._failed_attempt(
-      l.task_id, l.queue, l.life, l.failure, finished_at, l.runner, l.code_version, l.claimed_at
-    )),
-    array_agg(l.give_up_at),
-    array_agg(case when l.failure ? 'retry_after' then (
-      select finished_at + rdq._asked_to_wait(l.failure, q.backoff_cap, q.jitter, l.give_up_at - finished_at)
-      from rdq.queue q
-      where q.queue = l.queue
-      limit 1
-    ) end),
-    bool_or(l.lane_id is not null and l.failure ? 'retry_after'),
-    array_agg(l.task_id) filter (where rdq._is_still_running(l.failure))
-  into endings, give_up_ats, not_befores, may_hold_lanes, still_running
-  from unnest(failures, leases) as l (failure)
-  where l.task_id is not null;
-  if still_running is not null then
-    perform rdq._keep_places(array(select l::rdq.lease from unnest(leases) l where l.task_id = any (still_running)));
-  end if;
-  if may_hold_lanes then
-    perform rdq._hold_lanes(leases, failures);
-  end if;
-  if endings is not null then
-    return query select c.* from rdq._conclude(endings, give_up_ats, not_befores) c;
-  end if;
-end
-$$;
-
-comment on function rdq._fail(rdq.lease[], jsonb[], timestamptz) is
-'Ends attempts that failed, and returns what happens to their tasks. The caller has taken the leases.';
 
 create or replace function rdq._checked_failures(failures jsonb[], tasks integer) returns jsonb[]
 language plpgsql
@@ -306,27 +274,37 @@ begin
       hint = 'Give one failure for each task, null for a success.';
   end if;
   -- A large array is not copied before its texts are cut.
-  if pg_column_size(failures) > 262144 then
-    failures := array(select rdq._clip_failure(f.failure) from unnest(failures) with ordinality as f (failure, place) order by f.place);
-  elsif ('null' <> any (failures)) is not true then
-    return null;
+  if pg_column_size(failures) > 262144 or array_dims(failures) <> format('[1:%s]', tasks) then
+    return array(select rdq._clip_failure(f.failure) from unnest(failures) f (failure));
   end if;
+  return case when 'null' <> any (failures) then failures end;
+end
+$$;
+
+comment on function rdq._checked_failures(jsonb[], integer) is
+'Returns the failures of a report of so many tasks, counted from 1 and with long texts cut; perhaps null if all attempts
+have succeeded. Refuses (RD002) another number of them.';
+
+create or replace function rdq._failure_numbers(failures jsonb[]) returns integer[]
+language plpgsql
+as $$
+begin
   return array(
     select case
-      when f.failure = 'null' or jsonb_typeof(f.failure) = 'object' and rdq._is_class(f.failure ->> 'class') then f.failure
-      when jsonb_typeof(f.failure) = 'number' and f.failure >= '1' and f.failure < to_jsonb(f.place)
-        and f.failure::numeric % 1 = 0 and jsonb_typeof(failures[f.failure::integer]) = 'object' then failures[f.failure::integer]
+      when jsonb_typeof(f.failure) = 'number' and f.failure::numeric between 1 and f.place - 1
+        and min_scale(f.failure::numeric) = 0 and jsonb_typeof(failures[f.failure::integer]) = 'object' then f.failure::integer
+      when jsonb_typeof(f.failure) = 'object' and rdq._is_class(f.failure ->> 'class') then f.place
       -- Called only for what is wrong. Calling it for each failure would take a tenth of the time of the report.
-      when f.failure is not null then (select f.failure from rdq._check_failure(format('failures[%s]', f.place), f.failure))
+      when f.failure <> 'null' then (select 0 from rdq._check_failure(format('failures[%s]', f.place), f.failure))
     end
     from unnest(failures) with ordinality as f (failure, place)
   );
 end
 $$;
 
-comment on function rdq._checked_failures(jsonb[], integer) is
-'Returns the failures of a report of so many tasks, with repeats spelled out and long texts cut, or null if all attempts have
-succeeded. Refuses (RD002) invalid ones, and another number of them.';
+comment on function rdq._failure_numbers(jsonb[]) is
+'Returns for each element its own position, or that of the failure which it repeats, or null for a success. Refuses (RD002)
+an invalid one.';
 
 create or replace function rdq._check_failure(argument text, failure jsonb) returns void
 language plpgsql

@@ -21,6 +21,7 @@ insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class,
 select t.id, n, 0, t.queue, 'FAILED', 'TRANSIENT', clock_timestamp(), clock_timestamp()
 from rdq.task t
 cross join generate_series(1, 9998) n;
+update rdq.due set has_history = true;
 
 create temp table seen as
 select p.*, c.task_id, f.status, f.next_attempt_at, clock_timestamp() as seen_at
