@@ -16,9 +16,8 @@ of the queue decide, in the database.
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
-from functools import partial
 from types import MappingProxyType
-from typing import Final, Literal, TypeVar, cast
+from typing import Final, Literal, TypeVar, TypeVarTuple, cast
 from urllib.error import URLError
 
 from rdq_runner.tasks import refusals
@@ -26,6 +25,7 @@ from rdq_runner.text import storable, tracebacks
 from rdq_runner.text.storable import Json
 
 T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
 ErrorClass = Literal["TRANSIENT", "PERMANENT", "AMBIGUOUS"]
 
 _TYPE_BYTES: Final = 255
@@ -198,17 +198,19 @@ def describe(error: BaseException, errors: Classes = MappingProxyType({})) -> Fa
 
     :param errors: the handler's own mapping; see `classify`.
     """
-    raised = [cast(HandlerError, e) for e in leaves(error) if issubclass(type(e), HandlerError)]
-    return Failure(
-        type=_or("unknown", lambda: type_name(type(error))),
-        message=_or(_UNAVAILABLE, lambda: storable.text(str(error))),
-        stack=_or(None, lambda: tracebacks.stack(error)),
-        detail=next(_each(_detail, raised), None) if raised else None,
-        error_class=_or(None, lambda: classify(error, errors)),
-        retry_after=max(_each(_retry_after, raised), default=None) if raised else None,
-        hold_lane=any(_each(_holds_lane, raised)) if raised else False,
-        cause=next(_each(_cause, raised), None) if raised else None,
+    failure = Failure(
+        _or("unknown", type_name, type(error)),
+        _or(_UNAVAILABLE, _message, error),
+        _or(None, tracebacks.stack, error),
+        error_class=_or(None, classify, error, errors),
     )
+    if issubclass(type(error), (HandlerError, BaseExceptionGroup)):
+        raised = [cast(HandlerError, e) for e in leaves(error) if issubclass(type(e), HandlerError)]
+        failure.detail = next(_each(_detail, raised), None)
+        failure.retry_after = max(_each(_retry_after, raised), default=None)
+        failure.hold_lane = any(_each(_holds_lane, raised))
+        failure.cause = next(_each(_cause, raised), None)
+    return failure
 
 
 def leaves(error: BaseException) -> list[BaseException]:
@@ -264,10 +266,10 @@ def _nearest(kind: type[BaseException], *mappings: Classes) -> ErrorClass | None
     return None
 
 
-def _or(otherwise: T, read: Callable[[], T]) -> T:
+def _or(otherwise: T, read: Callable[[*Ts], T], *arguments: *Ts) -> T:
     # `read` runs the exception's own code, which may raise anything.
     try:
-        return read()
+        return read(*arguments)
     except BaseException:
         return otherwise
 
@@ -285,9 +287,13 @@ def type_name(kind: type) -> str:
 def _each(read: Callable[[HandlerError], T | None], raised: Sequence[HandlerError]) -> Iterator[T]:
     """Yield a value of each exception that has one."""
     for error in raised:
-        found = _or(None, partial(read, error))
+        found = _or(None, read, error)
         if found is not None:
             yield found
+
+
+def _message(error: BaseException) -> str:
+    return storable.text(str(error))
 
 
 def _detail(error: HandlerError) -> Json:

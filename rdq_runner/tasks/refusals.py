@@ -54,8 +54,11 @@ def _wrapped(error: BaseException) -> list[BaseException]:
     happened in between, such as a request to a second host.
     """
     members: Any = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
-    held = [error.__cause__, *error.args, *vars(error).values(), *members]
-    return [*{id(inner): inner for inner in held if isinstance(inner, BaseException)}.values()]
+    wrapped = {}
+    for inner in (error.__cause__, *error.args, *vars(error).values(), *members):
+        if isinstance(inner, BaseException):
+            wrapped[id(inner)] = inner
+    return [*wrapped.values()]
 
 
 def _is_failed_connect(error: BaseException) -> bool:
