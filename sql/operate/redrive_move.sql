@@ -36,7 +36,8 @@ create or replace function rdq._redrive(
 ) returns table (task_id uuid, due_at timestamptz, life integer, skipped text)
 language plpgsql
 set enable_seqscan = off
-set enable_nestloop = on
+set enable_bitmapscan = off
+set enable_sort = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
@@ -56,33 +57,37 @@ begin
   if to_queue is not null then
     perform rdq._hold_queue(to_queue), rdq._queue(to_queue);
   end if;
-  -- Locks the dead letters in the order of their ids, and skips those that another transaction has locked. While a
-  -- ticket is locked, nobody changes it or its task, so the next ticket is made at once. Deleting without locking first
-  -- would be faster, but then dedupe keys would have to be taken before it is known who has the ticket.
+  -- In the order of the ids, width_bucket() finds a task's time by binary search.
+  if run_ats is not null then
+    select array_agg(g.task_id order by g.task_id), array_agg(g.run_at order by g.task_id) into task_ids, run_ats
+    from unnest(task_ids, run_ats) as g (task_id, run_at);
+  end if;
+  -- Reads dead_pkey once, and so locks the dead letters in the order of their ids; skips those that another transaction has
+  -- locked. While a ticket is locked, nobody changes it or its task, so the next ticket is made at once. Dedupe keys are
+  -- taken before any ticket is deleted.
   with taken (tickets, locked, due_again, keyed, spent, targets) as (
     select
-      array_agg(d.ticket), array_agg(g.task_id),
+      array_agg(d.ticket), array_agg(d.task_id),
       array_agg(rdq._ticket(
-        g.task_id, d.queue, g.start_at, d.life + 1,
-        coalesce(_redrive.give_up_at, case when t.span > interval '0' then g.start_at + t.span end), d.lane_id, d.seq
+        d.task_id, d.queue, d.start_at, d.life + 1,
+        coalesce(_redrive.give_up_at, case when t.span > interval '0' then d.start_at + t.span end), d.lane_id, d.seq
       )),
-      array_agg(g.task_id) filter (where t.has_key), array_agg(g.task_id) filter (where t.span <= interval '0'),
+      array_agg(d.task_id) filter (where t.has_key), array_agg(d.task_id) filter (where t.span <= interval '0'),
       array_agg(distinct coalesce(to_queue collate "C", d.queue))
     from (
-      select g.task_id, greatest(g.run_at, moment) as start_at from unnest(task_ids, run_ats) as g (task_id, run_at) order by g.task_id
-    ) g
-    cross join lateral (
-      select d.ctid as ticket, d.queue, d.life, d.lane_id, d.seq
+      select
+        d.ctid as ticket, d.task_id, d.queue, d.life, d.lane_id, d.seq,
+        greatest(run_ats[width_bucket(d.task_id, task_ids)], moment) as start_at
       from rdq.dead d
       -- Somebody else may have redriven it since it was chosen, and it may have died again.
-      where d.task_id = g.task_id and (died_until is null or d.dead_at <= died_until)
-      limit 1
+      where d.task_id = any (task_ids) and (died_until is null or d.dead_at <= died_until)
+      order by d.task_id
       for update skip locked
     ) d
     cross join lateral (
       select rdq._span(t.give_up_at, t.run_at, t.created_at) as span, t.dedupe_key is not null as has_key
       from rdq.task t
-      where t.id = g.task_id
+      where t.id = d.task_id
       limit 1
     ) t
   )

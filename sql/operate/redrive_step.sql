@@ -205,7 +205,10 @@ begin
     coalesce(array_agg(r.task_id) filter (where r.skipped = 'no_span'), '{}')
   into moved, locked, held, spent
   from rdq._redrive(
-    task_ids, array(select start_at + step * n from generate_series(0, cardinality(task_ids) - 1) n),
+    task_ids,
+    case when run.per_second is not null or run.next_due_at > clock_timestamp() then
+      array(select start_at + step * n from generate_series(0, cardinality(task_ids) - 1) n)
+    end,
     died_until => run.began_at, redrive_id => run.redrive_id,
     to_queue => run.to_queue, to_handler => run.to_handler, to_handler_version => run.to_handler_version,
     out_of_order => run.out_of_order
