@@ -175,6 +175,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir lanes/order.sql
 \ir lanes/heads.sql
 \ir lanes/serve.sql
+\ir lanes/handoff.sql
 
 -- What operators do: look at dead letters, redrive, cancel and purge.
 \ir operate/filter.sql

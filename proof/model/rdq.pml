@@ -53,6 +53,7 @@
 #define BUSY_GATE_DROPS_TURN    9
 #define KEY_NEVER_LENT          10
 #define LENDER_FORGOTTEN        11
+#define RETIRED_UNREAD          12
 #ifndef MUTANT
 #define MUTANT 0
 #endif
@@ -64,7 +65,7 @@ mtype:table = { DUE, LEASE, DEAD, SUCCESS };
 mtype:hash = { HELD, LENT };
 mtype:belief = { BUSY, HOLDS, CANCELLED, LATE };
 mtype:statement = {
-  LOCK_GATE, ROOM, TAKE_TICKET, NEXT_TURN, RUN, FREE_PLACE, LOCK_EXPIRED, CONCLUDE,
+  LOCK_GATE, ROOM, TAKE_TICKET, NEXT_TURN, HAND_OFF, TAKE_NEXT, RETIRE, READ_AGAIN, RUN, FREE_PLACE, LOCK_EXPIRED, CONCLUDE,
   HOLD_KEY, RETURN_KEY, MAY_BORROW, LEND_KEY, FREE_KEY, REPAY_KEY, COMMIT
 };
 
@@ -163,7 +164,7 @@ inline end_transaction() {
   unlock_rows(0); unlock_rows(1); unlock_rows(TWIN);
   gate_lock = (gate_lock == me -> NOBODY : gate_lock);
   turn = turn || took_turns[me];
-  took_turns[me] = 0; from = 0; to = 0; number = 0; gives_turn = 0; cancels = 0; confirms = 0
+  took_turns[me] = 0; from = 0; to = 0; number = 0; gives_turn = 0; cancels = 0; confirms = 0; hands_off = 0
 }
 
 /* The worker's lease or kept place runs out. */
@@ -184,6 +185,7 @@ active [3] proctype session() {
   mtype:table from, to;     /* where it deletes the ticket of task t, and where it writes the next */
   byte number;              /* of the attempt that it records or begins */
   bit gives_turn, cancels, confirms;
+  bit hands_off;            /* it also leases the other task */
 
   do
   /* ---- Submit ---- */
@@ -258,10 +260,27 @@ active [3] proctype session() {
        :: has_my_lease || MUTANT == REPORT_WITHOUT_TOKEN && lease[t] && !ticket_lock[t] ->
           if
           :: !BROKER -> succeed()
+          :: LANE == STRICT && !KEYS -> succeed(); step = HAND_OFF
           :: take_lease(); step = (MUTANT == TAKE_COMMITS_ALONE -> COMMIT : CONCLUDE)
           fi
        :: else -> step = FREE_PLACE
        fi }
+
+  /* rdq._take_after, rdq._take_heads: an exchange reads the lane without the gate, and does not see its own lease. */
+  :: atomic { step == HAND_OFF -> if :: due[1 - t] && !places -> step = TAKE_NEXT :: step = RETIRE fi }
+
+  /* rdq._take_heads: skip locked. The lane is then full again, and needs no turn. */
+  :: atomic { step == TAKE_NEXT ->
+       if
+       :: due[1 - t] && !ticket_lock[1 - t] -> ticket_lock[1 - t] = me; hands_off = 1; gives_turn = 0; step = COMMIT
+       :: else -> step = RETIRE
+       fi }
+
+  /* rdq._retire_empty: skip locked. That the lane seemed empty may be stale by now, so it is left out. */
+  :: atomic { step == RETIRE -> if :: !gate_lock -> gate_lock = me; step = READ_AGAIN :: step = COMMIT fi }
+
+  /* rdq._retire_empty: a later snapshot. */
+  :: atomic { step == READ_AGAIN -> gives_turn = (due[1 - t] && MUTANT != RETIRED_UNREAD); step = COMMIT }
 
   /* rdq._free_places: the report was stale. */
   :: atomic { step == FREE_PLACE -> gives_turn = place[me]; step = COMMIT }
@@ -396,6 +415,7 @@ active [3] proctype session() {
        took_turns[me] = 0; turn = turn || gives_turn; place[me] = 0;
        if
        :: to == LEASE -> worker[me] = HOLDS; step = RUN
+       :: hands_off -> t = 1 - t; due[t]--; lease[t]++; token[t] = me; worker[me] = HOLDS; step = RUN
        :: else -> become_idle()
        fi;
        end_transaction(); check_invariants() }

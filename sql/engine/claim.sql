@@ -216,7 +216,7 @@ begin
   -- fewer. That also restores the turns, credits and rates of lanes. octet_length() does not read a payload.
   loop
     begin
-      tickets := rdq._take_fairly(queues, wanted);
+      tickets := rdq._take_fairly(queues, wanted, '{}');
       exit when cardinality(tickets) <= 1;
       select count(*) into fitting
       from (

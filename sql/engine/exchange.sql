@@ -53,6 +53,8 @@ as $$
 declare
   reports constant boolean := greatest(cardinality(task_ids), cardinality(claim_tokens), cardinality(failures)) > 0;
   leases rdq.lease[];
+  in_lanes boolean;
+  owes_turns boolean;
   patterns text[];
   chosen text[] collate "C";
   known bigint;
@@ -74,7 +76,23 @@ begin
     if failures is not null then
       failures := rdq._checked_failures(failures, cardinality(task_ids));
     end if;
-    leases := rdq._take(task_ids, claim_tokens);
+    -- The statement of _take(), without its turns: after successes, the claim below can often go on with the same lanes.
+    with taken as (
+      delete from rdq.lease l
+      where l.task_id = any (task_ids)
+        and ((l.task_id, l.claim_token) in (
+          select g.task_id, g.claim_token from unnest(task_ids, claim_tokens) as g (task_id, claim_token)
+        )) is true
+      returning l as ticket, l.lane_id
+    )
+    select coalesce(array_agg(t.ticket), '{}'), count(t.lane_id) > 0 into leases, in_lanes from taken t;
+    if in_lanes then
+      owes_turns := failures is null and max_tasks > 0 and request_id is null and max_bytes is null
+        and current_setting('transaction_isolation') = 'read committed';
+      if owes_turns is not true then
+        perform rdq._give_turns_after(leases);
+      end if;
+    end if;
     if failures is null and cardinality(leases) = cardinality(task_ids) then
       perform rdq._record_successes(leases, moment);
     else
@@ -142,12 +160,16 @@ begin
     end if;
     -- If none of a batch can run, all are buried, and the next batch is tried: an empty answer would mean that nothing is
     -- due.
-    while open_queues is not null loop
-      if max_bytes is not null and max_tasks > 1 then
+    while open_queues is not null or owes_turns loop
+      if owes_turns then
+        tickets := rdq._take_after(leases, open_queues, due_froms, max_tasks, is_controlled or overdue);
+        owes_turns := false;
+        is_controlled := true;
+      elsif max_bytes is not null and max_tasks > 1 then
         tickets := rdq._take_within(open_queues, max_tasks, max_bytes);
       -- A reclaim may just have given a lane a turn.
       elsif is_controlled or overdue then
-        tickets := rdq._take_fairly(open_queues, max_tasks);
+        tickets := rdq._take_fairly(open_queues, max_tasks, '{}');
       else
         tickets := rdq._take_due(open_queues, due_froms, max_tasks);
       end if;
@@ -214,6 +236,9 @@ begin
     -- Rows that were returned cannot be taken back, and an error may come after the first of them.
     if not reports or leased is distinct from 0 then
       raise;
+    end if;
+    if in_lanes then
+      perform rdq._give_turns_after(leases);
     end if;
     claim_refused := format('%s: %s', sqlstate, sqlerrm);
     return next;

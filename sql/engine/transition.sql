@@ -81,7 +81,8 @@ end
 $$;
 
 comment on function rdq._take(uuid[], uuid[]) is
-'Deletes and returns the leases whose claim tokens are right. Every claim ends through this function.';
+'Deletes and returns the leases whose claim tokens are right. Every claim ends through this function, or through
+the same statement in exchange().';
 
 create or replace function rdq._ticket(
   task_id uuid,

@@ -5,7 +5,7 @@
 -- it. A lane has one while it has work and something restricts it; a queue with max_running has one too.
 --
 -- Each claim that starts tasks writes the gate, even if nothing in it changes. So a claim at REPEATABLE READ whose
--- snapshot misses a lease fails with 40001 when it locks the gate.
+-- snapshot misses a lease fails with 40001 when it locks the gate. Only a handoff, which replaces a lease, needs no gate.
 
 create or replace function rdq._room(
   settings rdq.queue,
@@ -127,19 +127,16 @@ set lock_timeout = '5ms'
 as $$
 declare
   one uuid;
-  created uuid[];
+  created uuid[] := '{}';
 begin
-  -- All at once, because a savepoint for each would use a transaction number each.
-  with written as (
-    insert into rdq.gate (lane_id, queue)
-    select g.id, queue from unnest(lane_ids) g (id) order by g.id
-    on conflict do nothing
-    returning gate.lane_id
-  )
-  select array_agg(w.lane_id) into created from written w;
-  return created;
-exception when lock_not_available or deadlock_detected then
-  created := '{}';
+  -- All at once, because a savepoint for each would use a transaction number each. Callers have just found the gates
+  -- missing, so a conflict is rare, and "on conflict" would double the cost.
+  insert into rdq.gate (lane_id, queue) select g.id, queue from unnest(lane_ids) g (id) order by g.id;
+  return lane_ids;
+exception when lock_not_available or deadlock_detected or unique_violation then
+  if sqlstate = '23505' and current_setting('transaction_isolation') <> 'read committed' then
+    raise serialization_failure using message = 'could not serialize access: another claim has served the lane';
+  end if;
   -- In random order, so that the lane that is in the way does not always hold up the same others.
   for one in select g.id from unnest(lane_ids) g (id) where cardinality(lane_ids) > 1 order by random() loop
     exit when rdq._create_gates(queue, array[one]) is distinct from array[one];
@@ -166,6 +163,12 @@ end
 $$;
 
 comment on function rdq._new_gate(uuid, text) is 'Returns a gate as _create_gates() has written it.';
+
+create or replace function rdq._is_blank(gate rdq.gate) returns boolean
+language sql immutable
+return num_nonnulls(gate.tat, gate.open_until, gate.cooldown, gate.judged_from) = 0;
+
+comment on function rdq._is_blank(rdq.gate) is 'Tells whether a gate is only a lock, and holds no state of a rate or a breaker.';
 
 create or replace function rdq._lock_gate(lane_id uuid, create_in text default null) returns rdq.gate
 language plpgsql

@@ -20,13 +20,11 @@ declare
   locked uuid[];
   missing uuid[];
   created uuid[];
-  started uuid[];
-  running uuid[];
-  empty uuid[];
+  heads record;
   served uuid[];
 begin
   tickets := '{}';
-  if settings.lane_order <> 'strict' or settings.lane_per_second is not null or settings.breaker is not null then
+  if not rdq._is_only_ordered(settings) then
     others := turns;
     return;
   end if;
@@ -37,7 +35,7 @@ begin
   into locked, missing
   from unnest(turns) t
   left join lateral (
-    select g.lane_id, num_nonnulls(g.tat, g.open_until, g.cooldown, g.judged_from) = 0 as is_blank
+    select g.lane_id, rdq._is_blank(g) as is_blank
     from rdq.gate g
     where g.lane_id = t.lane_id
     for update skip locked
@@ -49,9 +47,52 @@ begin
     created := rdq._create_gates(settings.queue, missing);
   end if;
 
+  heads := rdq._take_heads(settings, locked || created, moment);
+  tickets := heads.tickets;
+  -- Changes nothing; gate.sql says why it is written. A new gate has been written already.
+  if heads.started is not null and locked is not null then
+    update rdq.gate g set tat = null where g.lane_id = any (heads.started);
+  end if;
+  -- A lane in which a task runs gets a turn when that attempt ends.
+  served := heads.started || heads.running;
+  if heads.empty <> '{}' then
+    with retired as (
+      delete from rdq.gate g
+      where g.lane_id = any (array(
+        select e.lane_id
+        from unnest(heads.empty) e (lane_id)
+        where (select true from rdq._running(settings.queue, e.lane_id, moment) limit 1) is null
+      ))
+      returning g.lane_id
+    )
+    select served || array_agg(r.lane_id) into served from retired r;
+  end if;
+  if cardinality(served) < cardinality(turns) then
+    others := array(select t::rdq.turn from unnest(turns) t where t.lane_id not in (select unnest(served)));
+  end if;
+end
+$$;
+
+comment on function rdq._start_heads(rdq.queue, rdq.turn[], rdq.due[]) is
+'Deletes and returns the heads that may start, of lanes whose turns the caller has taken. Returns the turns of the lanes
+that it has not dealt with as others, in their order; null if there are none.';
+
+create or replace function rdq._take_heads(
+  settings rdq.queue,
+  lane_ids uuid[],
+  moment timestamptz,
+  out tickets rdq.due[],
+  out started uuid[],
+  out running uuid[],
+  out empty uuid[]
+)
+language plpgsql
+-- Runs with the settings of exchange().
+as $$
+begin
   with head as materialized (
     select i.lane_id, h.status, h.due_at, h.ticket
-    from unnest(locked || created) i (lane_id)
+    from unnest(lane_ids) i (lane_id)
     cross join lateral rdq._head_of(settings, i.lane_id) h
   ),
   picked as (
@@ -70,31 +111,15 @@ begin
     array(select h.lane_id from head h where h.status is null)
   into tickets, started, running, empty
   from picked p;
-
-  -- Changes nothing; gate.sql says why it is written. A new gate has been written already.
-  if started is not null and locked is not null then
-    update rdq.gate g set tat = null where g.lane_id = any (started);
-  end if;
-  -- A lane in which a task runs gets a turn when that attempt ends.
-  served := started || running;
-  if empty <> '{}' then
-    with retired as (
-      delete from rdq.gate g
-      where g.lane_id = any (array(
-        select e.lane_id
-        from unnest(empty) e (lane_id)
-        where (select true from rdq._running(settings.queue, e.lane_id, moment) limit 1) is null
-      ))
-      returning g.lane_id
-    )
-    select served || array_agg(r.lane_id) into served from retired r;
-  end if;
-  if cardinality(served) < cardinality(turns) then
-    others := array(select t::rdq.turn from unnest(turns) t where t.lane_id not in (select unnest(served)));
-  end if;
 end
 $$;
 
-comment on function rdq._start_heads(rdq.queue, rdq.turn[], rdq.due[]) is
-'Deletes and returns the heads that may start, of lanes whose turns the caller has taken. Returns the turns of the lanes
-that it has not dealt with as others, in their order; null if there are none.';
+comment on function rdq._take_heads(rdq.queue, uuid[], timestamptz) is
+'Deletes and returns the heads that are due, of strict lanes in which no other claim can start a task. Skips locked
+tickets. Also returns the lanes of these heads, those in which a task runs, and those that have no head.';
+
+create or replace function rdq._is_only_ordered(settings rdq.queue) returns boolean
+language sql immutable
+return settings.lane_order = 'strict' and settings.lane_per_second is null and settings.breaker is null;
+
+comment on function rdq._is_only_ordered(rdq.queue) is 'Tells whether a queue restricts its lanes by their order alone.';

@@ -12,7 +12,7 @@
 -- All these functions run with the settings of exchange(), which writes the leases afterwards. Until then, the tickets
 -- in "taken" count as running.
 
-create or replace function rdq._take_fairly(queues text[], max_tasks integer) returns rdq.due[]
+create or replace function rdq._take_fairly(queues text[], max_tasks integer, taken rdq.due[]) returns rdq.due[]
 language plpgsql
 as $$
 declare
@@ -20,7 +20,6 @@ declare
   source record;
   gate rdq.gate;
   wanted integer;
-  taken rdq.due[] := '{}';
   batch rdq.due[];
 begin
   -- As in _take_due(): first an even share from each source, then the rest from any, in random order.
@@ -66,8 +65,9 @@ begin
 end
 $$;
 
-comment on function rdq._take_fairly(text[], integer) is
-'Deletes and returns at most max_tasks due tickets of the queues, within the limits of queues and lanes.';
+comment on function rdq._take_fairly(text[], integer, rdq.due[]) is
+'Deletes due tickets of the queues, within the limits of queues and lanes. Returns them after those that the caller has
+taken, at most max_tasks in all.';
 
 create or replace function rdq._serve_lanes(
   queue text,

@@ -8,7 +8,8 @@
 --   1. Whoever may have made work possible leaves a turn, in the same transaction.
 --   2. A claim deletes turns first, and reads the lane and its settings afterwards, in other statements.
 --
--- So either the claim sees a change, or the turn of that change is still there. A turn too many costs one look.
+-- So either the claim sees a change, or the turn of that change is still there. A turn too many costs one look. An
+-- exchange may look at once instead of leaving a turn: see handoff.sql.
 
 create or replace function rdq._give_turns(queues text[], lane_ids uuid[], ats timestamptz[] default null) returns boolean
 language plpgsql
@@ -69,7 +70,7 @@ had turns to spare: workers have been told of these lanes, and have not come yet
 
 create or replace function rdq._give_turns_after(leases rdq.lease[]) returns void
 language plpgsql
--- Runs with the settings of _take().
+-- Runs with the settings of _take() or exchange().
 as $$
 declare
   moment constant timestamptz := clock_timestamp();

@@ -20,6 +20,7 @@ CONFIGURATIONS = {
     "keys": ["-DKEYS=1"],
     "limit": ["-DLANE=LIMITED"],
     "strict": ["-DLANE=STRICT", "-DKEYS=1"],
+    "handoff": ["-DLANE=STRICT"],
     "broker": ["-DLANE=LIMITED", "-DBROKER=1"],
 }
 MUTANTS = {
@@ -32,6 +33,7 @@ MUTANTS = {
     "CANCEL_KEEPS_NO_PLACE": ("limit", "lane_limit"),
     "DEAD_HEAD_IGNORED": ("strict", "lane_order"),
     "BUSY_GATE_DROPS_TURN": ("limit", "turn_or_reason"),
+    "RETIRED_UNREAD": ("handoff", "turn_or_reason"),
     "KEY_NEVER_LENT": ("strict", "dead_head_can_be_redriven"),
     "LENDER_FORGOTTEN": ("strict", "one_task_for_a_key"),
 }

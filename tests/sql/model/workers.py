@@ -60,8 +60,10 @@ class Workers(World):
         """Report and claim in one call."""
         claims = self.some_claims([pick for pick, _ in batch]) if batch else []
         failures = [failure for _, failure in batch]
+        # Only with null for all failures does an exchange hand lanes off.
+        sent = documents(failures[: len(claims)])
         rows, now = self.database.timed(
-            EXCHANGE, *arrays(claims), documents(failures[: len(claims)]), queues, max_tasks
+            EXCHANGE, *arrays(claims), sent if any(sent) else None, queues, max_tasks
         )
         reports = list(zip(claims, failures, strict=False))
         stale = self.end(claims, failures[: len(claims)], now)

@@ -177,6 +177,14 @@ class Session:
         [claim] = self.claim()
         return claim
 
+    def exchange(self, succeeded: Sequence[Claim], max_tasks: int = 10) -> list[Claim]:
+        query = """
+            select task_id, claim_token, attempt_no, attempt_count
+            from rdq.exchange(%s, %s, null, '{q}', 'worker', %s)
+            where claim_token is not null
+            """
+        return [Claim(*row) for row in self.rows(query, *_arrays(succeeded), max_tasks)]
+
     def complete(self, claim: Claim) -> bool:
         return bool(self.value("select rdq.complete(%s, %s)", claim.task_id, claim.claim_token))
 

@@ -354,3 +354,39 @@ def test_a_redrive_of_a_lane_includes_what_a_claim_is_parking(
         redriving.wait_until_blocked_by(first)
     assert redriving.result() == 3
     assert ids(claim_all(first)) == tasks[:1]
+
+
+def test_an_open_handoff_keeps_an_earlier_task_from_starting(
+    first: Session, second: Session
+) -> None:
+    first.alter(lane_order="strict")
+    submit(first)
+    [running] = claim_all(first)
+    second.execute("begin")
+    submit(second)
+    [later] = submit(first)
+    assert claim_all(first) == []
+    with first.transaction():
+        assert ids(first.exchange([running])) == [later]
+        second.execute("commit")
+        assert claim_all(second) == []
+    assert claim_all(second) == []
+
+
+@pytest.mark.parametrize("holds_gate", ["exchange", "claim"])
+def test_a_task_that_arrives_while_its_lane_is_found_empty_is_not_forgotten(
+    first: Session, second: Session, holds_gate: str
+) -> None:
+    first.alter(lane_order="strict")
+    submit(first)
+    [running] = claim_all(first)
+    (holder := first if holds_gate == "exchange" else second).execute("begin")
+    if holder is first:
+        assert first.exchange([running]) == []
+    tasks = submit(second)
+    assert second.claim(10) == []
+    if holder is second:
+        with at_once():
+            assert first.exchange([running]) == []
+    holder.execute("commit")
+    assert ids(claim_all(second)) == tasks

@@ -83,7 +83,7 @@ def test_limits_and_order_hold_and_all_tasks_end_whatever_happens_at_once(
         return not first.rows("select from rdq.tasks where status <> 'SUCCEEDED'")
 
     calls = []
-    for seed, act in enumerate([produce, produce, work, work, work, work, operate, watch]):
+    for seed, act in enumerate([produce, produce, work, work, work, relay, relay, operate, watch]):
         session = open_session()
         calls.append(session.start(play, session, act, Random(seed)))
     for call in calls:
@@ -116,6 +116,14 @@ def work(session: Session, random: Random) -> None:
         claims = session.claim(random.randint(1, 5))
         if random.random() < 0.02:
             raise Rollback
+    session.report(claims)
+
+
+def relay(session: Session, random: Random) -> None:
+    """Report successes and claim in one call, so that strict lanes are handed off."""
+    claims = session.claim(random.randint(1, 6))
+    for _ in range(5):
+        claims = session.exchange(claims, random.randint(1, 6))
     session.report(claims)
 
 
