@@ -10,7 +10,8 @@ thread         what it does                        what wakes it
 rdq-claims     claims tasks and starts their       a notification, the time of the next due
                attempts; calls ``rdq.tick``        task, a free slot, a report that makes
                                                    room in a lane, the poll interval
-rdq-reports    reports how attempts ended          the end of an attempt
+rdq-reports    reports how attempts ended; after   the end of an attempt
+               successes in lanes, claims too
 rdq-heartbeat  renews the leases                   a third of the shortest lease; a new lease
                                                    that is shorter; a report that failed
 rdq-listener   hears PostgreSQL's notifications    a notification
@@ -256,14 +257,6 @@ class Runner:
         self._heartbeat = Heartbeat(
             Session(database, "heartbeat"), leases, plan.lease, metrics.lost
         )
-        self._reports = Reports(
-            Session(database, "reports"),
-            self._wake_reports,
-            leases,
-            metrics,
-            schedule,
-            self._heartbeat,
-        )
         self._claims = Claims(
             database,
             plan,
@@ -275,6 +268,15 @@ class Runner:
             finish=self._finish,
             claimed=self._heartbeat.claimed,
             refresh=self._refresh,
+        )
+        self._reports = Reports(
+            Session(database, "reports"),
+            self._wake_reports,
+            leases,
+            metrics,
+            schedule,
+            self._heartbeat,
+            self._claims,
         )
         self._listener = Listener(
             database, plan.queues, due=schedule.announced, died=metrics.announced

@@ -165,6 +165,7 @@ class Functions:
         spare: Spare,
         functions: Sequence[str] = (),
         max_bytes: int | None = None,
+        succeeded: tuple[Sequence[UUID], Sequence[UUID]] = ((), ()),
     ) -> list[Claim]:
         """Claim up to `max_tasks` due tasks.
 
@@ -173,6 +174,8 @@ class Functions:
         :param not_after: seconds since 1970 by the database's clock. The database refuses the claim
             if it arrives later, since nobody waits for the answer any more.
         :param functions: handlers that are no callbacks, and so need no ``rdq.redelivery``.
+        :param succeeded: the task ids and claim tokens of successes to report first. If one is
+            stale, or the claim is refused, there is also a row whose claim token is None.
         """
         # This is what rdq.claim calls, so it saves a function call. Python has no dates after the
         # year 9999. A deadline beyond it is as good as none.
@@ -186,7 +189,7 @@ class Functions:
               greatest(date_part('epoch', claimed_at - due_at), 0) as waited_seconds, lane,
               r.idempotency_key, r.in_doubt is true as in_doubt
             from rdq.exchange(
-              task_ids => '{{}}', claim_tokens => '{{}}', failures => null,
+              task_ids => %b::uuid[], claim_tokens => %b::uuid[], failures => null,
               queues => %b::text[], runner => %s, max_tasks => %s, lease => %s::interval,
               code_version => %s, not_after => to_timestamp(%s), spare => {SPARE}, max_bytes => %s
             ) e
@@ -197,6 +200,7 @@ class Functions:
             ) r on true
             """,
             [
+                *map(UuidArray, succeeded),
                 queues,
                 runner,
                 max_tasks,

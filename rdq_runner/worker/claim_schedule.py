@@ -68,7 +68,8 @@ class ClaimSchedule:
         self._is_early = False  # the last claim began before that
         self._announced = False
         self._found = False  # the last claim returned tasks
-        self._more_is_due = False  # the last claim has probably left tasks behind
+        self.more_is_due = False
+        """The last claim has probably left tasks behind."""
         self._held_up = False  # the backlog of unreported outcomes was full at the last look
         self._is_task_held_back = False  # a task is due, but the last claim found nothing
         self._has_reported = False  # since the last claim began
@@ -97,7 +98,7 @@ class ClaimSchedule:
         first = self._freed_at is None
         if first:
             self._freed_at = time.monotonic()
-        if self._more_is_due and (first or self._free() >= self._enough):
+        if self.more_is_due and (first or self._free() >= self._enough):
             self.wake()
             return True
         return False
@@ -139,14 +140,18 @@ class ClaimSchedule:
             return math.inf
         now = time.monotonic()
         if self._free() <= 0:
-            self._more_is_due = True
+            self.more_is_due = True
             if self._free() <= 0:
                 return math.inf
-        if not self._more_is_due or self._freed_at is None:
+        if not self.more_is_due or self._freed_at is None:
             return max(self._due_at - now, 0.0)
         if self._free() >= self._enough:
             return 0.0
         return max(self._freed_at + self._linger - now, 0.0)
+
+    def has_room(self) -> bool:
+        """Whether a slot is free, and the backlog of unreported outcomes allows a claim."""
+        return self._free() > 0 and not self._is_backlog_full()
 
     def begin(self) -> bool:
         """Record that a claim begins; return whether a task was announced since the last one."""
@@ -173,13 +178,13 @@ class ClaimSchedule:
         :param seconds: how long the claim took.
         :param announced: what `begin` returned.
         :param found: whether the claim returned any task.
-        :param in_lanes: whether it returned a task with a lane.
+        :param in_lanes: whether it returned or reported a task with a lane.
         """
         self._found = found
         factor = 1 if self._is_early else 2
         least = LANE_PAUSE_SECONDS if in_lanes else factor * self._least_pause
         self._least_pause = min(least, self._usual_pause)
-        self._more_is_due = more_is_due
+        self.more_is_due = more_is_due
         self._linger = min(seconds, LINGER_SECONDS)
         if found:
             self._in_vain = 0

@@ -3,9 +3,11 @@
 import logging
 import math
 import random
+import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Final
 
 import psycopg
@@ -20,7 +22,7 @@ from rdq_runner.database.watchdog import UNTIL_CANCEL
 from rdq_runner.monitoring.counters import Metrics
 from rdq_runner.monitoring.upkeep import Upkeep
 from rdq_runner.tasks.executors import Executor, Finish, Routes
-from rdq_runner.tasks.leases import Lease, Leases
+from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens
 from rdq_runner.tasks.outcomes import Release
 from rdq_runner.text.logs import Rarely, say, say_each
 from rdq_runner.worker.claim_plan import ClaimPlan
@@ -39,6 +41,20 @@ DELIVERY_SECONDS: Final = 0.02
 # A runner is not idle while a task can start this soon. Without this margin it would be idle
 # between any two tasks of a lane or a redrive that has a rate.
 IDLE_SECONDS: Final = 1.0
+# How long a report waits for a step of this loop to end, so that it can claim too.
+EXCHANGE_SECONDS: Final = 0.001
+
+
+@dataclass(slots=True)
+class Successes:
+    """Attempts that a claim reports first.
+
+    :param settle: called if all are recorded, before any further task starts.
+    """
+
+    leases: Sequence[Lease]
+    settle: Callable[[], None]
+    are_settled: bool = False
 
 
 class Claims(Loop):
@@ -81,6 +97,10 @@ class Claims(Loop):
         self._claimed = claimed
         self._refresh = refresh
         self._has_claimed = False  # without an error; there may have been no task
+        self._is_working = False  # the last step had no error
+        self._claiming = threading.Lock()
+        """Held during a step and during an `exchange`."""
+        self._ask_at = 0.0  # when the next task is due, after an exchange
         self._exhausted: list[Sequence[str] | None] = []
         """The queues in which the last claim took everything that was due."""
         self._look_again = plan.poll_seconds
@@ -96,8 +116,44 @@ class Claims(Loop):
             check_schema(rdq)
         self._clock_ahead = rdq.clock() - time.monotonic()
 
+    def run(self) -> None:
+        """Repeat steps until `stop` is called; return when no claim is under way."""
+        super().run()
+        with self._claiming:
+            self._is_working = False
+
+    def exchange(self, rdq: Functions, successes: Successes) -> None:
+        """Report and claim in one call, from another thread, if the runner may claim now.
+
+        A lane waits for the report of its task, and this saves it a round trip and a commit.
+        Successes that are not settled afterwards have to be reported again.
+
+        :raises psycopg.Error: the report has met an outage or a locked lease.
+        """
+        # With tasks left behind, it is faster if this loop claims while the other reports.
+        if self._schedule.more_is_due or not self._claiming.acquire(timeout=EXCHANGE_SECONDS):
+            return
+        try:
+            may_claim = self._is_working and not self.stopping.is_set()
+            if may_claim and self._schedule.has_room() and not self._has_to_deliver():
+                self._claim(rdq, successes)
+                self._ask_at = time.monotonic() + self._tuning.handlers_first_seconds
+        except psycopg.Error as error:
+            self._schedule.plan(0.0)  # a step meets the error too, if the claim has caused it
+            if is_outage(error) and not successes.are_settled:
+                raise
+        finally:
+            self._claiming.release()
+            self.wake()
+
     def step(self, rdq: Functions) -> float:
         """Claim and tick if it is time; return the seconds until the next step."""
+        with self._claiming:
+            pause = self._step(rdq)
+            self._is_working = self._has_claimed
+        return pause
+
+    def _step(self, rdq: Functions) -> float:
         if self._has_to_deliver():
             return DELIVERY_SECONDS
         if not self._has_claimed:
@@ -105,7 +161,7 @@ class Claims(Loop):
                 self._refresh(rdq)
         if self._schedule.pause() <= 0:
             self._claim(rdq)
-        elif self._exhausted:
+        elif self._exhausted and time.monotonic() >= self._ask_at:
             self._plan_next(rdq)
         now = time.monotonic()
         if now >= self._tick_at:
@@ -124,7 +180,7 @@ class Claims(Loop):
     def _is_idle(self, rdq: Functions) -> bool:
         """Whether the runner holds no task, and the database has none that can start soon.
 
-        No other thread claims, so no task can be on its way from the database to the runner.
+        No other thread claims during a step, so no task can be on its way to the runner.
         """
         queues = self._plan.queues
         if self._leases.held() or rdq.seconds_until_due(queues) <= IDLE_SECONDS:
@@ -154,6 +210,7 @@ class Claims(Loop):
 
     def failed(self, error: psycopg.Error) -> float:
         """Return the pause before the next try, or raise if the runner was started wrongly."""
+        self._is_working = False
         # Runners that cron starts would pile up while they wait for a correction.
         gives_up = self.when_idle is not None and isinstance(error, Misconfigured)
         if not self._has_claimed and (gives_up or _is_permanent(error)):
@@ -161,17 +218,17 @@ class Claims(Loop):
         self._schedule.plan(0.0)
         return super().failed(error)
 
-    def _claim(self, rdq: Functions) -> None:
+    def _claim(self, rdq: Functions, successes: Successes | None = None) -> None:
         plan = self._plan
         began_at = time.monotonic()
         announced = self._schedule.begin()
         free = plan.concurrency - self._leases.running_count
-        claimed, more_is_due, in_lanes = 0, False, False
+        claimed, more_is_due, in_lanes = 0, False, successes is not None
         exhausted: list[Sequence[str] | None] = []
         for queues, room in plan.rooms(self._leases.running()):
             for part in self._limits.split(queues):
                 most = min(room, free - claimed, self._limits.room(part, self._leases.running))
-                claims = self._claim_from(rdq, part, int(most)) if most > 0 else []
+                claims = self._claim_from(rdq, part, int(most), successes) if most > 0 else []
                 claimed += len(claims)
                 in_lanes |= any(claim.lane for claim in claims)
                 if len(claims) < most:
@@ -200,11 +257,14 @@ class Claims(Loop):
         self._schedule.next_due_in(min(map(rdq.seconds_until_due, self._exhausted)))
         self._exhausted = []
 
-    def _claim_from(self, rdq: Functions, queues: Sequence[str] | None, most: int) -> list[Claim]:
+    def _claim_from(
+        self, rdq: Functions, queues: Sequence[str] | None, most: int, successes: Successes | None
+    ) -> list[Claim]:
         """Claim and start up to `most` due tasks, and return them."""
         plan = self._plan
         asked_at = time.monotonic()
         not_after = self._clock_ahead + asked_at + self.session.patience * UNTIL_CANCEL
+        reported = successes.leases if successes and not successes.are_settled else ()
         claims = rdq.claim(
             queues,
             plan.runner,
@@ -214,8 +274,15 @@ class Claims(Loop):
             not_after,
             self._recovery.spare(self._clock_ahead),
             self._routes.only_functions,
+            None,  # max_bytes
+            ids_and_tokens(reported),
         )
         self._has_claimed = True
+        if successes and reported:
+            rows, claims = claims, [row for row in claims if row.claim_token is not None]
+            if len(claims) == len(rows):
+                successes.are_settled = True
+                successes.settle()
         if claims:
             leases = self._leases.take(claims, asked_at)
             # Routed before any refresh: a function's claim lacks what a callback would need.

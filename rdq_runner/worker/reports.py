@@ -30,6 +30,7 @@ from rdq_runner.tasks.outcomes import Committed, Failure, Release
 from rdq_runner.text.logs import say, say_each
 from rdq_runner.text.storable import Json
 from rdq_runner.worker.claim_schedule import ClaimSchedule
+from rdq_runner.worker.claims import Claims, Successes
 from rdq_runner.worker.heartbeat import Heartbeat
 
 BATCH: Final = 100
@@ -65,6 +66,7 @@ class Reports(Loop):
     :param schedule: learns when tasks are due again and when a lane has room, since no notification
         tells it, and that the backlog of outcomes has become shorter.
     :param heartbeat: renews leases that a failed report had locked.
+    :param claims: claims in the same call that reports successes in lanes.
     """
 
     def __init__(
@@ -75,12 +77,14 @@ class Reports(Loop):
         metrics: Metrics,
         schedule: ClaimSchedule,
         heartbeat: Heartbeat,
+        claims: Claims,
     ) -> None:
         super().__init__(session, wake)
         self._leases = leases
         self._metrics = metrics
         self._schedule = schedule
         self._heartbeat = heartbeat
+        self._claims = claims
         self._alone: dict[Lease, _Retry] = {}
         """The leases that are reported one by one."""
         self._stopped: deque[Lease] = deque()
@@ -148,7 +152,8 @@ class Reports(Loop):
         refused = None
         if attempts:
             with self._separating(attempts):
-                refused = self._report(rdq, attempts)
+                if not self._exchange(rdq, attempts):
+                    refused = self._report(rdq, attempts)
         for release, released in releases.items():
             with self._separating(released):
                 self._release(rdq, release, released)
@@ -187,6 +192,18 @@ class Reports(Loop):
             settled.append((lease, fields))
         self._settle(settled)
         self._schedule.due_in(release.delay)
+
+    def _exchange(self, rdq: Functions, leases: list[Lease]) -> bool:
+        """Report successes in lanes together with a claim; return whether that has worked."""
+        if not leases[0].claim.lane or leases[0] in self._alone:
+            return False
+        if any(isinstance(lease.outcome, Failure) for lease in leases):
+            return False
+        successes = Successes(
+            leases, lambda: self._settle(self._succeeded(leases), has_claimed=True)
+        )
+        self._claims.exchange(rdq, successes)
+        return successes.are_settled
 
     def _report(self, rdq: Functions, leases: list[Lease]) -> psycopg.Error | None:
         """Report attempts; return the error if the database will never accept one of them."""
@@ -251,14 +268,15 @@ class Reports(Loop):
         self._leases.postpone(lease)
         return error
 
-    def _settle(self, settled: Sequence[_Settled]) -> None:
+    def _settle(self, settled: Sequence[_Settled], *, has_claimed: bool = False) -> None:
         """Forget leases whose outcome the database has, and log how they ended."""
         self._leases.settle([lease for lease, _ in settled])
         for lease, _ in settled:
             self._alone.pop(lease, None)
         if self._stopped:
             self.wake()
-        self._schedule.reported(in_lanes=any(lease.claim.lane for lease, _ in settled))
+        if not has_claimed:
+            self._schedule.reported(in_lanes=any(lease.claim.lane for lease, _ in settled))
         for level, is_stale in ((logging.INFO, False), (logging.WARNING, True)):
             say_each(
                 level,

@@ -8,6 +8,7 @@ from uuid import UUID
 import pytest
 
 from rdq_runner import Permanent, Task, submit
+from rdq_runner.worker import claims
 from tests.runner.conftest import only_notices
 from tests.runner.ordeals import registered
 from tests.support.queues import Queue
@@ -79,3 +80,30 @@ def test_malformed_notices_of_breakers_and_those_of_other_queues_are_ignored(
     lines = wait_until(lambda: [r for r in caplog.records if r.msg == "breaker opened"])
     assert [vars(line)["rdq_fields"]["lane"] for line in lines] == ["last"]
     assert runner.error is None
+
+
+def test_one_call_reports_a_task_of_a_strict_lane_and_claims_the_next(
+    queue: Queue, start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(claims, "EXCHANGE_SECONDS", 60.0)
+    queue.alter(notify=False, lane_order="strict")
+    tasks = backlog(queue, "act")
+    order: list[UUID] = []
+    start(handlers=registered(lambda task: order.append(task.id)), concurrency=2, **NEVER_LOOKS)
+    queue.wait_for("SUCCEEDED", *tasks)
+    assert order == tasks
+    # Only a handoff leaves no turn, and deletes the gate in the transaction of the last report.
+    left = "select (select count(*) from rdq.turn) + (select count(*) from rdq.gate)"
+    assert queue.db.execute(left).fetchall() == [(0,)]
+
+
+def test_a_lane_goes_on_after_a_success_that_is_stale(queue: Queue, start: Start) -> None:
+    def cancel_the_first(task: Task) -> None:
+        if task.id == tasks[0]:
+            queue.db.execute("select rdq.cancel(%s)", [task.id])
+
+    queue.alter(notify=False, lane_order="strict", lane_on_dead="skip")
+    tasks = backlog(queue, "act")
+    start(handlers=registered(cancel_the_first), concurrency=2, **NEVER_LOOKS)
+    queue.wait_for("SUCCEEDED", *tasks[1:])
+    queue.wait_for("DEAD", tasks[0])
