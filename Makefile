@@ -77,7 +77,8 @@ lint-go:
 	go -C proof/checker run honnef.co/go/tools/cmd/staticcheck@v0.8.2 -checks=all ./...
 
 lint-java:
-	mvn --quiet --batch-mode --file sdks/java/pom.xml --activate-profiles lint test-compile
+	MAVEN_OPTS="$$MAVEN_OPTS -XX:TieredStopAtLevel=1 -XX:+UseSerialGC" \
+	  mvn --quiet --batch-mode --file sdks/java/pom.xml --activate-profiles lint test-compile
 
 lint-typescript:
 	npm ci --prefer-offline --no-audit --no-fund --loglevel=error --prefix sdks/typescript

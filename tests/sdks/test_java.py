@@ -20,7 +20,7 @@ from tests.sdks.support import (
 )
 from tests.support.documents import blocks, statements
 from tests.support.waiting import wait_until
-from tools.brokers.java import running
+from tools.brokers.java import QUICK, running
 from tools.brokers.kafka import Kafka
 
 pytestmark = pytest.mark.timeout(1800)
@@ -48,7 +48,8 @@ def variables(database: str, db: Connection) -> Iterator[Environment]:
 
 
 def test_the_sdk_passes_its_own_tests(sdk: JavaSdk, variables: Environment) -> None:
-    output = sdk.maven("--projects", "tests", "surefire:test", cwd=sdk.sources, env=variables)
+    goal = ("surefire:test", f"-DargLine={' '.join(QUICK)}")
+    output = sdk.maven("--projects", "tests", *goal, cwd=sdk.sources, env=variables)
     assert re.search(r"Tests run: [1-9]\d+, Failures: 0, Errors: 0, Skipped: 0\S*\n", output)
 
 

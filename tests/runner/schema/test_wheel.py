@@ -74,7 +74,7 @@ def fail_redrive_and_succeed(fresh):
 def test_the_wheel_does_the_job_without_any_extra(fresh, bare, tmp_path):
     build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", tmp_path]
     subprocess.run(build, cwd=ROOT, check=True)
-    fresh("pip", "install", *tmp_path.glob("*.whl"))
+    fresh("pip", "install", "--no-compile", *tmp_path.glob("*.whl"))
     fail_redrive_and_succeed(fresh)
     installed = dump(bare)
     with_psql(bare)
@@ -82,6 +82,8 @@ def test_the_wheel_does_the_job_without_any_extra(fresh, bare, tmp_path):
 
 
 def test_the_last_commit_does_the_job_from_a_git_url_and_has_the_console(fresh):
-    fresh("pip", "install", f"rdq-runner[mount] @ git+file://localhost{ROOT}", "httpx")
+    fresh(
+        "pip", "install", "--no-compile", f"rdq-runner[mount] @ git+file://localhost{ROOT}", "httpx"
+    )
     fail_redrive_and_succeed(fresh)
     assert "Sign in" in fresh("python", "-c", PAGE)
