@@ -136,7 +136,7 @@ BODIES: dict[str, tuple[str, Callable[[], str], int, int]] = {
         f"/tasks/{ID}/fail",
         lambda: f'{{"claim_token":"{ID}","error_type":"E","stack":{QUOTES}}}',
         404,
-        8,
+        3,
     ),
 }
 
