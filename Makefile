@@ -50,7 +50,7 @@ test: .venv/test
 
 test-all test-extended: export RDQ_TEST_NEWEST_PYTHON := $(CURDIR)/$(NEWEST)/bin/python
 
-test-all test-extended bench: rabbitmq
+test-all test-extended: rabbitmq
 test-all test-extended: grpcurl
 
 test-all: .venv/contributing $(NEWEST)/installed
@@ -89,7 +89,7 @@ lock: | $(BIN)/uv
 	$(UV) pip compile pyproject.toml --all-extras --universal --python-version 3.11 --no-annotate \
 	  --custom-compile-command 'make lock' --output-file requirements.lock $(ARGS)
 
-bench: .venv/bench
+bench: .venv/bench $(if $(findstring intake,$(ARGS)),rabbitmq)
 	$(BIN)/python -m bench $(ARGS)
 
 chaos: .venv/test etcd build/patroni

@@ -67,8 +67,18 @@ WORKLOADS: Mapping[str, Cases] = {
     "growth-redrive": redrive.growth,
     "growth-scrape": growth_scrape.cases,
 }
-LONG = tuple(name for name in WORKLOADS if name == "memory" or name.startswith("growth"))
-"""Only run when asked for."""
+USUAL: Mapping[str, tuple[str, ...]] = {
+    "drain-sql": ("",),
+    "drain-runner": ("2 processes", "8 threads"),
+    "submit": ("with NOTIFY", "a call"),
+    "storm": ("coroutines",),
+    "failures": ("",),
+    "wakeup": ("idle worker",),
+    "redrive": ("",),
+    "dry-run": ("",),
+    "lanes": ("one at a time", "no lanes", "no limit"),
+}
+"""What runs unless workloads are named: of each, the variants that contain one of the words."""
 
 
 def main() -> int:
@@ -103,7 +113,7 @@ def options_of(arguments: Sequence[str]) -> argparse.Namespace:
         type=_workloads,
         metavar="WORKLOAD",
         help=f"repeatable, or the beginning of some, as growth; of: {', '.join(WORKLOADS)}"
-        f" (default: all but {', '.join(LONG)})",
+        f" (default: the main variants of {', '.join(USUAL)})",
     )
     parser.add_argument("--variant", default="", help="only variants that contain this")
     parser.add_argument(
@@ -145,10 +155,13 @@ def _workloads(beginning: str) -> list[str]:
 
 def _samples(options: argparse.Namespace) -> Iterator[Sample | None]:
     """Run all; yield what each run measured, which is kept already, or None if it failed."""
-    names = options.only or [name for name in WORKLOADS if name not in LONG]
+    chosen = dict.fromkeys(options.only, ("",)) if options.only else USUAL
     told = Options(tasks=options.tasks, seconds=options.seconds, rows=options.rows)
     cases = [
-        case for name in names for case in WORKLOADS[name](told) if options.variant in case.variant
+        case
+        for name, words in chosen.items()
+        for case in WORKLOADS[name](told)
+        if options.variant in case.variant and any(word in case.variant for word in words)
     ]
     with server() as postgres, tempfile.TemporaryDirectory() as folder:
         theatre = Theatre(postgres, Path(folder))

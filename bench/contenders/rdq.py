@@ -144,7 +144,7 @@ class Rdq:
         keys = [held.key for held in done] + [held.key for held, _ in failed]
         failures = [{"type": "Unavailable", "stack": stack} for _, stack in failed]
         connection.execute(
-            "select count(*) from rdq.report(%s, %s, %s::jsonb[])",
+            "select count(*) from rdq.report(%b::uuid[], %b::uuid[], %b::jsonb[])",
             [
                 [task_id for task_id, _ in keys],
                 [token for _, token in keys],
