@@ -42,6 +42,8 @@ class Loop(ABC):
         self.stopping = threading.Event()
         self.worked_at: float | None = None
         """When the last successful step ended, by `time.monotonic`."""
+        self.stepping = threading.Lock()
+        """Whoever holds this may use the session."""
 
     @abstractmethod
     def step(self, rdq: Functions) -> float | None:
@@ -55,9 +57,12 @@ class Loop(ABC):
         """Repeat steps until `stop` is called. This is the body of the thread."""
         try:
             while not self.stopping.is_set():
-                self.wake.sleep(self._next())
+                with self.stepping:
+                    pause = self._next()
+                self.wake.sleep(pause)
         finally:
-            self.session.close()
+            with self.stepping:
+                self.session.close()
 
     def stop(self) -> None:
         """End the loop after the current step."""

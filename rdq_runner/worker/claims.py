@@ -3,7 +3,6 @@
 import logging
 import math
 import random
-import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
@@ -49,12 +48,21 @@ EXCHANGE_SECONDS: Final = 0.001
 class Successes:
     """Attempts that a claim reports first.
 
-    :param settle: called if all are recorded, before any further task starts.
+    :param settle: takes those that are recorded, before any further task starts.
     """
 
-    leases: Sequence[Lease]
-    settle: Callable[[], None]
-    are_settled: bool = False
+    unsettled: list[Lease]
+    settle: Callable[[list[Lease]], None]
+    are_sent: bool = False
+
+    def answered(self, rows: Sequence[Claim]) -> list[Claim]:
+        """Settle all but the stale ones, and return the rows that are claims."""
+        stale = {row.task_id for row in rows if row.claim_token is None}
+        recorded = [lease for lease in self.unsettled if lease.claim.task_id not in stale]
+        self.unsettled = [lease for lease in self.unsettled if lease.claim.task_id in stale]
+        self.are_sent = True
+        self.settle(recorded)
+        return [row for row in rows if row.claim_token is not None]
 
 
 class Claims(Loop):
@@ -98,8 +106,6 @@ class Claims(Loop):
         self._refresh = refresh
         self._has_claimed = False  # without an error; there may have been no task
         self._is_working = False  # the last step had no error
-        self._claiming = threading.Lock()
-        """Held during a step and during an `exchange`."""
         self._ask_at = 0.0  # when the next task is due, after an exchange
         self._exhausted: list[Sequence[str] | None] = []
         """The queues in which the last claim took everything that was due."""
@@ -116,44 +122,34 @@ class Claims(Loop):
             check_schema(rdq)
         self._clock_ahead = rdq.clock() - time.monotonic()
 
-    def run(self) -> None:
-        """Repeat steps until `stop` is called; return when no claim is under way."""
-        super().run()
-        with self._claiming:
-            self._is_working = False
-
-    def exchange(self, rdq: Functions, successes: Successes) -> None:
+    def exchange(self, successes: Successes) -> None:
         """Report and claim in one call, from another thread, if the runner may claim now.
 
         A lane waits for the report of its task, and this saves it a round trip and a commit.
-        Successes that are not settled afterwards have to be reported again.
+        Successes that are not settled afterwards have to be reported again. The call uses this
+        loop's session, since the metrics tell by the session whether a claim has buried a task.
 
         :raises psycopg.Error: the report has met an outage or a locked lease.
         """
         # With tasks left behind, it is faster if this loop claims while the other reports.
-        if self._schedule.more_is_due or not self._claiming.acquire(timeout=EXCHANGE_SECONDS):
+        if self._schedule.more_is_due or not self.stepping.acquire(timeout=EXCHANGE_SECONDS):
             return
         try:
             may_claim = self._is_working and not self.stopping.is_set()
             if may_claim and self._schedule.has_room() and not self._has_to_deliver():
-                self._claim(rdq, successes)
+                with self.session.functions() as rdq:
+                    self._claim(rdq, successes)
                 self._ask_at = time.monotonic() + self._tuning.handlers_first_seconds
         except psycopg.Error as error:
             self._schedule.plan(0.0)  # a step meets the error too, if the claim has caused it
-            if is_outage(error) and not successes.are_settled:
+            if is_outage(error) and not successes.are_sent:
                 raise
         finally:
-            self._claiming.release()
+            self.stepping.release()
             self.wake()
 
     def step(self, rdq: Functions) -> float:
         """Claim and tick if it is time; return the seconds until the next step."""
-        with self._claiming:
-            pause = self._step(rdq)
-            self._is_working = self._has_claimed
-        return pause
-
-    def _step(self, rdq: Functions) -> float:
         if self._has_to_deliver():
             return DELIVERY_SECONDS
         if not self._has_claimed:
@@ -175,6 +171,7 @@ class Claims(Loop):
             if self._is_idle(rdq):
                 self.stop()
                 self.when_idle()
+        self._is_working = self._has_claimed
         return min(self._schedule.pause(), max(self._tick_at - now, 0.0), longest)
 
     def _is_idle(self, rdq: Functions) -> bool:
@@ -264,7 +261,7 @@ class Claims(Loop):
         plan = self._plan
         asked_at = time.monotonic()
         not_after = self._clock_ahead + asked_at + self.session.patience * UNTIL_CANCEL
-        reported = successes.leases if successes and not successes.are_settled else ()
+        reported = successes.unsettled if successes and not successes.are_sent else ()
         claims = rdq.claim(
             queues,
             plan.runner,
@@ -279,10 +276,7 @@ class Claims(Loop):
         )
         self._has_claimed = True
         if successes and reported:
-            rows, claims = claims, [row for row in claims if row.claim_token is not None]
-            if len(claims) == len(rows):
-                successes.are_settled = True
-                successes.settle()
+            claims = successes.answered(claims)
         if claims:
             leases = self._leases.take(claims, asked_at)
             # Routed before any refresh: a function's claim lacks what a callback would need.

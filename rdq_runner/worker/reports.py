@@ -152,8 +152,10 @@ class Reports(Loop):
         refused = None
         if attempts:
             with self._separating(attempts):
-                if not self._exchange(rdq, attempts):
-                    refused = self._report(rdq, attempts)
+                # A task that this runner has claimed again may have two. The other comes next time.
+                once = list({lease.key: lease for lease in attempts}.values())
+                if rest := self._exchange(once):
+                    refused = self._report(rdq, rest)
         for release, released in releases.items():
             with self._separating(released):
                 self._release(rdq, release, released)
@@ -193,22 +195,20 @@ class Reports(Loop):
         self._settle(settled)
         self._schedule.due_in(release.delay)
 
-    def _exchange(self, rdq: Functions, leases: list[Lease]) -> bool:
-        """Report successes in lanes together with a claim; return whether that has worked."""
+    def _exchange(self, leases: list[Lease]) -> list[Lease]:
+        """Report successes in lanes together with a claim; return what is left to report."""
         if not leases[0].claim.lane or leases[0] in self._alone:
-            return False
+            return leases
         if any(isinstance(lease.outcome, Failure) for lease in leases):
-            return False
+            return leases
         successes = Successes(
-            leases, lambda: self._settle(self._succeeded(leases), has_claimed=True)
+            leases, lambda recorded: self._settle(self._succeeded(recorded), has_claimed=True)
         )
-        self._claims.exchange(rdq, successes)
-        return successes.are_settled
+        self._claims.exchange(successes)
+        return successes.unsettled
 
     def _report(self, rdq: Functions, leases: list[Lease]) -> psycopg.Error | None:
         """Report attempts; return the error if the database will never accept one of them."""
-        # A task that this runner has claimed again may have two. The other is reported next time.
-        leases = list({lease.key: lease for lease in leases}.values())
         try:
             answer = rdq.report(*ids_and_tokens(leases), [*_failures(leases)])
         except psycopg.Error as error:

@@ -6,11 +6,15 @@ from datetime import timedelta
 import pytest
 from prometheus_client import CollectorRegistry
 
+from rdq_runner import Task, submit
 from rdq_runner.database.rows import Tick
 from rdq_runner.monitoring.counters import MOST_PAIRS, OTHER, UNKNOWN, Metrics
 from rdq_runner.monitoring.upkeep import Upkeep
 from rdq_runner.text.logs import MOST_WARNINGS
+from rdq_runner.worker import claims, reports
+from tests.runner.conftest import only_notices
 from tests.runner.monitoring.conftest import Watch
+from tests.runner.ordeals import registered
 from tests.support.logs import events
 from tests.support.passing import let_pass
 from tests.support.queues import Queue
@@ -103,6 +107,32 @@ def test_a_death_during_a_claim_is_counted_only_by_that_runner(
     after = queue.submit("fail", **{"class": "PERMANENT"})
     queue.wait_for("DEAD", after)
     wait_until(lambda: counted() == 1)
+
+
+def test_a_call_that_reports_and_claims_counts_its_successes_and_its_deaths(
+    queue: Queue, start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(claims, "EXCHANGE_SECONDS", 60.0)
+    monkeypatch.setattr(reports, "LINGER_SECONDS", 60.0)
+    queue.alter(lane_order="strict", lane_on_dead="skip")
+    cancelled, _, late = [submit(queue.db, "q", "act", "", lane=lane) for lane in "abb"]
+
+    def act(task: Task) -> None:
+        if task.id == cancelled:
+            queue.db.execute("select rdq.cancel(%s)", [cancelled])
+        else:
+            wait_until_listening(queue, 1)
+            queue.db.execute("update rdq.due set give_up_at = now() where task_id = %s", [late])
+
+    registry = CollectorRegistry()
+    start(handlers=registered(act), registry=registry, **only_notices())
+
+    def counted(name: str, **labels: str) -> float | None:
+        return registry.get_sample_value(name, {"queue": "q", "handler": "act", **labels})
+
+    wait_until(lambda: counted("rdq_attempts_total", outcome="STALE", error_class=""))
+    wait_until(lambda: counted("rdq_attempts_total", outcome="SUCCEEDED", error_class="") == 1)
+    wait_until(lambda: counted("rdq_dead_letters_total", reason="DEADLINE") == 1)
 
 
 def test_a_task_that_nobody_can_run_is_counted_when_it_dies(queue: Queue, watch: Watch) -> None:
