@@ -197,7 +197,8 @@ class Reports(Loop):
 
     def _exchange(self, leases: list[Lease]) -> list[Lease]:
         """Report successes in lanes together with a claim; return what is left to report."""
-        if not leases[0].claim.lane or leases[0] in self._alone:
+        # Whoever has locked one lease may have locked more, and claims would wait for each of them.
+        if not leases[0].claim.lane or self._alone:
             return leases
         if any(isinstance(lease.outcome, Failure) for lease in leases):
             return leases

@@ -10,9 +10,11 @@ from uuid import UUID
 import psycopg
 import pytest
 
-from rdq_runner import Handlers, Permanent, Task
+from rdq_runner import Handlers, Permanent, Task, submit
 from rdq_runner.tuning import Tuning
+from rdq_runner.worker import claims
 from tests.conftest import Connect
+from tests.runner.ordeals import registered
 from tests.support.logs import events
 from tests.support.queues import Queue
 from tests.support.runners import Hold, Start
@@ -111,6 +113,27 @@ def test_a_lease_that_another_session_has_locked_delays_no_other_report(
     for task in (held, *others):
         assert queue.outcomes(task) == ["SUCCEEDED"]
     assert {m for m in events(caplog) if m.startswith(("database", "conflict"))} == set()
+
+
+def test_while_a_lease_is_known_to_be_locked_no_claim_waits_for_a_report(
+    queue: Queue,
+    start: Start,
+    connect: Connect,
+    caplog: pytest.LogCaptureFixture,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(claims, "EXCHANGE_SECONDS", 60.0)
+    first, second = [submit(queue.db, "q", "act", "", lane=lane) for lane in "ab"]
+    ends = {first: threading.Event(), second: threading.Event()}
+    start(handlers=registered(lambda task: ends[task.id].wait(60)), concurrency=4)
+    queue.wait_for("IN_FLIGHT", first, second)
+    with connect(autocommit=False) as lunch:
+        lunch.execute("select rdq.cancel(%s), rdq.cancel(%s)", [first, second])
+        ends[first].set()
+        wait_until(lambda: "another session holds the task" in events(caplog))
+        ends[second].set()
+        only_reports = f"select query ~ 'max_tasks => 0' {BLOCKED}"
+        assert wait_until(lambda: queue.db.execute(only_reports).fetchall()) == [(True,)]
 
 
 def test_a_transaction_whose_task_is_locked_is_rolled_back_and_costs_no_attempt(
