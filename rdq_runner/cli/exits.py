@@ -36,7 +36,8 @@ MEANINGS: Final = {
     Exit.STOPPED: "the redrive was halted, paused or cancelled; or a purge or cancel stopped early",
     Exit.DIED_AGAIN: "the watched redrive is done, and some of its tasks died again;"
     " or the handler of dlq run failed",
-    Exit.FOUND: "doctor found warnings or errors, or a check of certify or certify-worker failed",
+    Exit.FOUND: "doctor or intake --check found a problem, or a check of certify or"
+    " certify-worker failed",
     Exit.INTERRUPTED: "interrupted with Ctrl-C; a redrive that has begun continues",
 }
 
