@@ -143,7 +143,8 @@ begin
       headers => nullif(i.item -> 'headers', 'null'),
       max_attempts => (i.item ->> 'max_attempts')::integer,
       give_up_at => coalesce(i.give_up_at, rdq._default_deadline(greatest(i.run_at, moment), settings.give_up_after)),
-      dedupe_key => i.item ->> 'dedupe_key',
+      -- An empty array is how some languages write "none". As a key, it would join unrelated tasks.
+      dedupe_key => nullif(i.item -> 'dedupe_key', '[]') #>> '{}',
       created_at => moment,
       run_at => i.run_at,
       lane => rdq._lane_of(i.lane, i.handler, settings.lane_by),

@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/common.psql
-select plan(6);
+select plan(7);
 
 select rdq.create_queue('q');
 
@@ -31,6 +31,9 @@ select rdq.submit_many('q', '[
 select is(t.handler, 'seventh', 'of two with one id the first holds')
 from rdq.task t where t.id = '01890000-0000-7000-8000-000000000003';
 select is(pg_temp.status_of('01890000-0000-7000-8000-000000000003'), 'DEAD', 'with its error');
+
+select is(count(distinct s.id), 2::bigint, 'an empty array is no dedupe key')
+from rdq.submit_many('q', '[{"handler": "h", "payload": "8", "dedupe_key": []}, {"handler": "h", "payload": "9", "dedupe_key": []}]') s (id);
 
 select * from finish();
 rollback;
