@@ -98,8 +98,8 @@ class Scene:
         """Make true what somebody who types this has before them; return it with real ids."""
         # Only the lines about a blocked lane speak of a strict queue.
         self._db.execute("""select rdq.alter_queue('payments', '{"lane_order": "free"}')""")
-        if self._dead.count() < 40:
-            self._dead.letters(60)
+        # The newest is spoken of. A redrive that is still running may take any older one.
+        self._dead.letters(60 if self._dead.count() < 40 else 1)
         if "AMBIGUOUS" in text:
             self._lose_one()
         if "422 Unprocessable" in text:
