@@ -88,7 +88,8 @@ def _one_at_a_time(variant: str, lanes: int, tasks: int) -> list[Case]:
 
     return [
         Case("lanes, SQL", variant, (Groups,), by_sql),
-        Case("lanes, worker", variant, (Rdq, Peer), by_worker, ("graphile-worker", "pg-boss")),
+        # Graphile Worker takes minutes for one lane, so it runs only if it is named.
+        Case("lanes, worker", variant, (Rdq, Peer), by_worker, ("pg-boss",)),
     ]
 
 
