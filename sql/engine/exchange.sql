@@ -52,6 +52,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   reports constant boolean := greatest(cardinality(task_ids), cardinality(claim_tokens), cardinality(failures)) > 0;
+  taken record;
   leases rdq.lease[];
   in_lanes boolean;
   owes_turns boolean;
@@ -72,20 +73,17 @@ declare
 begin
   -- More than half of the time of a single task is spent on preparing plans and expressions, so there are few of them.
   if reports then
-    perform rdq._check_claims(task_ids, claim_tokens);
     if failures is not null then
       failures := rdq._checked_failures(failures, cardinality(task_ids));
     end if;
-    -- The statement of _take(), without its turns: after successes, the claim below can often go on with the same lanes.
-    with taken as (
-      delete from rdq.lease l
-      where l.task_id = any (task_ids)
-        and ((l.task_id, l.claim_token) in (
-          select g.task_id, g.claim_token from unnest(task_ids, claim_tokens) as g (task_id, claim_token)
-        )) is true
-      returning l as ticket, l.lane_id
-    )
-    select coalesce(array_agg(t.ticket), '{}'), count(t.lane_id) > 0 into leases, in_lanes from taken t;
+    -- Not _take(), which gives turns: after successes, the claim below can often go on with the same lanes.
+    taken := rdq._delete_leases(task_ids, claim_tokens);
+    leases := taken.leases;
+    in_lanes := taken.in_lanes;
+    -- Where every pair has found its lease, the pairs are valid.
+    if (cardinality(leases) = cardinality(task_ids) and cardinality(leases) = cardinality(claim_tokens)) is not true then
+      perform rdq._check_claims(task_ids, claim_tokens);
+    end if;
     if in_lanes then
       owes_turns := failures is null and max_tasks > 0 and request_id is null and max_bytes is null
         and current_setting('transaction_isolation') = 'read committed';

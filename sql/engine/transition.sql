@@ -57,8 +57,22 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  leases rdq.lease[];
-  laned bigint;
+  taken constant record := rdq._delete_leases(task_ids, claim_tokens);
+begin
+  if taken.in_lanes then
+    perform rdq._give_turns_after(taken.leases);
+  end if;
+  return taken.leases;
+end
+$$;
+
+comment on function rdq._take(uuid[], uuid[]) is
+'Deletes and returns the leases whose claim tokens are right, and gives their lanes a turn.';
+
+create or replace function rdq._delete_leases(task_ids uuid[], claim_tokens uuid[], out leases rdq.lease[], out in_lanes boolean)
+language plpgsql
+-- Runs with the settings of _take() and exchange().
+as $$
 begin
   -- Reads lease_pkey once, in the order of the ids, whatever their order in the array. So two reports of the same
   -- leases wait for each other and do not deadlock. A lease that a heartbeat has renewed while we waited is still
@@ -72,17 +86,13 @@ begin
       )) is true
     returning l as lease, l.lane_id
   )
-  select array_agg(t.lease), count(t.lane_id) into leases, laned from taken t;
-  if laned > 0 then
-    perform rdq._give_turns_after(leases);
-  end if;
-  return coalesce(leases, '{}');
+  select coalesce(array_agg(t.lease), '{}'), count(t.lane_id) > 0 into leases, in_lanes from taken t;
 end
 $$;
 
-comment on function rdq._take(uuid[], uuid[]) is
-'Deletes and returns the leases whose claim tokens are right. Every claim ends through this function, or through
-the same statement in exchange().';
+comment on function rdq._delete_leases(uuid[], uuid[]) is
+'Deletes and returns the leases whose claim tokens are right. Every claim that its worker ends goes through this
+function. If they are in_lanes, the caller owes these a turn.';
 
 create or replace function rdq._ticket(
   task_id uuid,
