@@ -35,6 +35,7 @@
 --
 -- Where the rules are decided (docs/concepts.md explains them):
 --
+--   what a failure may be                              base/failure.sql
 --   class of an error, backoff, when a task dies       base/policy.sql
 --   which failures have the same cause                 base/fingerprint.sql
 --   what is kept of long texts                         base/storable.sql
@@ -137,6 +138,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir base/token.sql
 \ir base/server.sql
 \ir base/compression.sql
+\ir base/failure.sql
 \ir base/policy.sql
 \ir base/stack.sql
 \ir base/fingerprint.sql

@@ -241,8 +241,12 @@ def _many(queue: str, items: list[dict[str, Any]]) -> Statement:
         names = {"handlers": "handler", "payloads": "payload", "content_types": "content_type"}
         arrays = {array: [item[name] for item in items] for array, name in names.items()}
         return Statement(SUBMIT_PLAIN, {"queue": queue, **arrays})
-    for item in items:
+    firsts: dict[str, int] = {}
+    for place, item in enumerate(items, 1):
         item["payload_base64"] = b64encode(item.pop("payload")).decode()
+        # A failure that repeats is sent as the position of the first.
+        if item["error"] and (first := firsts.setdefault(repr(item["error"]), place)) < place:
+            item["error"] = first
     written = [{name: value for name, value in i.items() if value is not None} for i in items]
     return Statement(SUBMIT_MANY, {"queue": queue, "tasks": json.dumps(written)})
 

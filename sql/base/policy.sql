@@ -24,26 +24,6 @@ comment on function rdq._classify(text, text, jsonb) is
 'Decides the class of an error: the class that the worker gave, otherwise that of the first of the queue''s
 error_rules whose glob matches the error type, otherwise AMBIGUOUS.';
 
-create or replace function rdq._check_class(argument text, class text) returns void
-language plpgsql immutable
-as $$
-begin
-  if not rdq._is_class(class) then
-    raise sqlstate 'RD002' using
-      message = format('%s is unknown: %s', argument, left(class, 60)),
-      hint = 'The classes are TRANSIENT, PERMANENT and AMBIGUOUS. Without a class, the queue''s error_rules decide.';
-  end if;
-end
-$$;
-
-comment on function rdq._check_class(text, text) is 'Refuses (RD002) an unknown error class.';
-
-create or replace function rdq._is_class(class text) returns boolean
-language sql immutable
-return class is null or class collate "C" in ('TRANSIENT', 'PERMANENT', 'AMBIGUOUS');
-
-comment on function rdq._is_class(text) is 'Tells whether a text is an error class, or null.';
-
 create or replace function rdq._delay(
   attempt integer,
   backoff_base interval,

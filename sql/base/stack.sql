@@ -60,7 +60,7 @@ comment on function rdq._store_stack(text, text) is
 
 create or replace function rdq._store_stacks(attempts rdq.attempt[]) returns text[]
 language plpgsql
--- Runs with the settings of _conclude().
+-- Runs with the settings of _conclude() or _admit().
 as $$
 declare
   stacks text[] := array_fill(null::text, array[coalesce(cardinality(attempts), 0)]);

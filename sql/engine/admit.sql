@@ -71,6 +71,11 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   places bigint[] := array(select generate_subscripts(tasks, 1));
+  -- An error is large, so the statements pass on where it is in errors.
+  numbers integer[] := case
+    when is_batch then rdq._failure_numbers(errors, are_submitted => true)
+    when errors[1] is not null then '{1}'
+  end;
   ids uuid[];
   taken_keys uuid[];
   fresh bigint[];
@@ -78,15 +83,14 @@ declare
   own_ids uuid[];
   has_keys boolean;
   tickets rdq.due[];
-  endings rdq.attempt[];
-  give_up_ats timestamptz[];
-  not_befores timestamptz[];
+  failed rdq.due[];
+  their_numbers integer[];
 begin
   loop
     select array_agg(t.id), count(t.dedupe_key) > 0 into own_ids, has_keys from unnest(tasks) t;
     ids := own_ids;
     if has_keys then
-      select j.ids, j.taken_keys into ids, taken_keys from rdq._join_by_key(tasks, errors) j;
+      select j.ids, j.taken_keys into ids, taken_keys from rdq._join_by_key(tasks, array(select errors[n] from unnest(numbers) n)) j;
     end if;
     -- Inserts in the order of the ids, so that two calls with the same ones wait for each other and do not deadlock.
     with given as (
@@ -107,24 +111,25 @@ begin
       on conflict on constraint task_pkey do nothing
       returning task.id
     )
-    -- An error is large, so it is looked up by its place only where it is needed.
     select
       array_agg(g.ordinality),
-      array_agg(rdq._ticket(
+      array_agg(g.ticket) filter (where g.number is null), array_agg(g.ticket) filter (where g.number is not null),
+      array_agg(g.number) filter (where g.number is not null)
+    into fresh, tickets, failed, their_numbers
+    from (
+      select g.ordinality, numbers[g.ordinality] as number, rdq._ticket(
         g.id, g.queue, greatest(run_ats[g.ordinality], moment), 0, g.give_up_at, rdq._lane_id(g.queue, g.lane), g.seq
-      )) filter (where errors[g.ordinality] is null),
-      array_agg(rdq._failed_attempt(g.id, 1, g.queue, 0, errors[g.ordinality], rdq._failed_at(errors[g.ordinality], moment)))
-        filter (where errors[g.ordinality] is not null),
-      array_agg(g.give_up_at) filter (where errors[g.ordinality] is not null),
-      array_agg(greatest(run_ats[g.ordinality], case
-        when errors[g.ordinality] ? 'retry_after' then rdq._not_before(g.queue, errors[g.ordinality], g.give_up_at, moment)
-      end)) filter (where errors[g.ordinality] is not null)
-    into fresh, tickets, endings, give_up_ats, not_befores
-    from (select g.* from given g join inserted i on i.id = g.id order by g.ordinality) g;
+      ) as ticket
+      from given g
+      join inserted i on i.id = g.id
+      order by g.ordinality
+    ) g;
     if tickets is not null then
       perform rdq._schedule(tickets);
     end if;
-    perform rdq._conclude(endings, give_up_ats, not_befores);
+    if failed is not null then
+      perform rdq._fail_first(failed, their_numbers, errors);
+    end if;
 
     for i in 1 .. cardinality(places) loop
       answers[places[i]] := ids[i];
@@ -141,7 +146,7 @@ begin
     places := array(select places[a] from unnest(again) a);
     tasks := array(select tasks[a] from unnest(again) a);
     run_ats := array(select run_ats[a] from unnest(again) a);
-    errors := array(select errors[a] from unnest(again) a);
+    numbers := array(select numbers[a] from unnest(again) a);
   end loop;
 end
 $$;
@@ -149,6 +154,66 @@ $$;
 comment on function rdq._admit(rdq.task[], timestamptz[], jsonb[], boolean) is
 'Stores new tasks, each with its first ticket, or with the submitted failure as attempt 1. Returns for each the id
 of the task that represents it, which is its own or that of an existing task, and the outcome as hand_over() does.';
+
+create or replace function rdq._fail_first(tickets rdq.due[], numbers integer[], errors jsonb[]) returns void
+language plpgsql
+-- Runs with the settings of _admit().
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  settings constant rdq.queue := rdq._queue(tickets[1].queue);
+  sent integer[];
+  failures rdq.attempt[];
+  retries rdq.due[];
+  deaths rdq.dead[];
+begin
+  -- What a failure alone decides is worked out once, however many tasks have it.
+  select
+    array_agg(n.number),
+    array_agg(rdq._failed_attempt(null, 1, settings.queue, 0, errors[n.number], rdq._failed_at(errors[n.number], moment)))
+  into sent, failures
+  from (select distinct unnest(numbers)) n (number);
+  with failure as materialized (
+    select
+      f.number, rdq._classify(f.error_class, f.error_type, settings.error_rules) as error_class, f.error_type, f.message,
+      f.stored_stack, f.detail, f.finished_at, errors[f.number] ? 'retry_after' as asks_to_wait
+    from unnest(sent, rdq._store_stacks(failures), failures) f (number, stored_stack)
+  ),
+  judged as materialized (
+    select t.task_id, t.give_up_at, t.lane_id, t.seq, f.*, greatest(
+      t.due_at, case when f.asks_to_wait then rdq._not_before(t.queue, errors[f.number], t.give_up_at, moment) end,
+      moment + rdq._jittered(
+        (select rdq._delay(1, settings.backoff_base, settings.backoff_factor, settings.backoff_cap, settings.ladder)), settings.jitter
+      )
+    ) as next_at
+    from unnest(numbers, tickets) with ordinality t (number)
+    join failure f on f.number = t.number
+    order by t.ordinality
+  ),
+  recorded as (
+    insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at)
+    select j.task_id, 1, 0, settings.queue, 'FAILED', j.error_class, j.error_type, j.message, j.stored_stack, j.detail, j.finished_at
+    from judged j
+  )
+  select
+    array_agg(rdq._ticket(j.task_id, settings.queue, j.next_at, 0, j.give_up_at, j.lane_id, j.seq)) filter (where v.verdict is null),
+    array_agg(rdq._death(j.task_id, settings.queue, 0, v.verdict)) filter (where v.verdict is not null)
+  into retries, deaths
+  from judged j
+  -- The attempt ran outside rdq, so it uses up no budget.
+  cross join lateral (select rdq._verdict('FAILED', j.error_class, 0, null, 0, null, 0, null, j.next_at, j.give_up_at)) v (verdict);
+  if retries is not null then
+    perform rdq._schedule(retries, ahead => '0');
+  end if;
+  if deaths is not null then
+    perform rdq._bury(deaths);
+  end if;
+end
+$$;
+
+comment on function rdq._fail_first(rdq.due[], integer[], jsonb[]) is
+'Does what _conclude() does, for new tasks of one queue, which have no history to count: records errors[number] as
+attempt 1 of each, and writes its ticket, due no earlier than the given one, or buries it.';
 
 create or replace function rdq._known_no_more(tasks rdq.task[], ids uuid[], taken_keys uuid[], fresh bigint[], places bigint[])
 returns bigint[]

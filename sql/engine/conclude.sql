@@ -1,4 +1,4 @@
--- Conclude: records how attempts ended. Only a task that arrives dead gets its attempts elsewhere.
+-- Conclude: records how attempts ended. Only a task that arrives with its failures gets them elsewhere.
 --
 -- The caller has taken the tickets. A task that succeeded gets no other; any other gets exactly one, due or dead.
 

@@ -193,7 +193,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   -- For each report, where its failure is in failures. The statements pass these on, and not the stacks.
-  numbers constant integer[] := rdq._failure_numbers(failures);
+  numbers constant integer[] := rdq._failure_numbers(failures, are_submitted => false);
   held uuid[] := task_ids;
   succeeded rdq.lease[];
   endings rdq.attempt[];
@@ -284,44 +284,6 @@ $$;
 comment on function rdq._checked_failures(jsonb[], integer) is
 'Returns the failures of a report of so many tasks, counted from 1 and with long texts cut; perhaps null if all attempts
 have succeeded. Refuses (RD002) another number of them.';
-
-create or replace function rdq._failure_numbers(failures jsonb[]) returns integer[]
-language plpgsql
-as $$
-begin
-  return array(
-    select case
-      when jsonb_typeof(f.failure) = 'number' and f.failure::numeric between 1 and f.place - 1
-        and min_scale(f.failure::numeric) = 0 and jsonb_typeof(failures[f.failure::integer]) = 'object' then f.failure::integer
-      when jsonb_typeof(f.failure) = 'object' and rdq._is_class(f.failure ->> 'class') then f.place
-      -- Called only for what is wrong. Calling it for each failure would take a tenth of the time of the report.
-      when f.failure <> 'null' then (select 0 from rdq._check_failure(format('failures[%s]', f.place), f.failure))
-    end
-    from unnest(failures) with ordinality as f (failure, place)
-  );
-end
-$$;
-
-comment on function rdq._failure_numbers(jsonb[]) is
-'Returns for each element its own position, or that of the failure which it repeats, or null for a success. Refuses (RD002)
-an invalid one.';
-
-create or replace function rdq._check_failure(argument text, failure jsonb) returns void
-language plpgsql
-as $$
-begin
-  if jsonb_typeof(failure) <> 'object' then
-    raise sqlstate 'RD002' using
-      message = format('%s is not an object: %s', argument, jsonb_typeof(failure)),
-      hint = 'Give {"type": "...", "message": "...", "stack": "...", "class": "..."}, or null.';
-  end if;
-  perform rdq._check_class(argument || '.class', failure ->> 'class');
-end
-$$;
-
-comment on function rdq._check_failure(text, jsonb) is
-'Refuses (RD002) a failure that is not an object, or has an unknown class. Long texts are not refused; they are cut
-later.';
 
 create or replace function rdq._check_claims(task_ids uuid[], claim_tokens uuid[]) returns void
 language plpgsql immutable

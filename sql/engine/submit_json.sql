@@ -13,7 +13,8 @@ submitted, and the error names the item.
 
 Each task is an object whose keys are the parameters of `rdq.submit`. A `payload` that is a string is stored as
 text, any other as JSON; `payload_base64` is for bytes. `run_at` and `give_up_at` are ISO 8601 times with their
-offset from UTC. `jsonb` rewrites a JSON payload: pass the tasks as `json` or `text` if its exact bytes matter.
+offset from UTC. An `error` that repeats may be the position of the earlier task that has it, counted from 1.
+`jsonb` rewrites a JSON payload: pass the tasks as `json` or `text` if its exact bytes matter.
 
 Errors: as for `rdq.submit`.';
 
@@ -172,11 +173,15 @@ begin
       (n.task).handler, (n.task).payload, (n.task).content_type, settings.max_payload_bytes, num_nonnulls(
         nullif((n.task).headers, '{}'), n.run_at, (n.task).give_up_at, (n.task).max_attempts, (n.task).dedupe_key,
         (n.task).handler_version, nullif(rdq._is_lane(n.lane), true), nullif(
-          jsonb_typeof(n.error) = 'object' and rdq._is_class(n.error ->> 'class') and not n.error ? 'at', true
+          jsonb_typeof(n.error) = 'number'
+            or (jsonb_typeof(n.error) = 'object' and rdq._is_class(n.error ->> 'class') and not n.error ? 'at'), true
         )
       )
     ) then true
-    else (select true from rdq._check_task(n.task, n.run_at, n.error, settings.max_payload_bytes))
+    -- _admit() checks a number, which needs the other items.
+    else (select true from rdq._check_task(
+      n.task, n.run_at, case when jsonb_typeof(n.error) <> 'number' then n.error end, settings.max_payload_bytes
+    ))
   end;
 end
 $$;

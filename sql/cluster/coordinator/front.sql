@@ -109,6 +109,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   keys text[];
+  errors jsonb[];
   part record;
   places bigint[];
   answers jsonb := '[]';
@@ -121,17 +122,26 @@ begin
   if coalesce(keys, '{}') = '{}' then
     return rdq._send(rdq._key(queue, null, null), form, queue, handlers, payloads, content_types, options, tasks);
   end if;
+  errors := array(
+    select coalesce(t.option, t.task) -> 'error'
+    from rows from (unnest(options), jsonb_array_elements(tasks::jsonb)) t (option, task)
+  );
   -- One call for each node, always in the same order, so that two batches do not deadlock across nodes.
   for part in
     select
       min(t.key) as key, array_agg(t.place order by t.place) as places,
       array_agg(t.handler order by t.place) as handlers, array_agg(t.payload order by t.place) as payloads,
       array_agg(t.content_type order by t.place) as content_types,
-      array_agg(t.option order by t.place) filter (where options is not null) as options,
-      json_agg(t.task order by t.place) filter (where tasks is not null)::text as tasks
+      array_agg(coalesce(t.option || r.repeated, t.option) order by t.place) filter (where options is not null) as options,
+      -- As text, which keeps the bytes of a payload. Of two equal keys, the last counts.
+      json_agg(coalesce((left(t.task::text, -1) || ',' || substr(r.repeated::text, 2))::json, t.task) order by t.place)
+        filter (where tasks is not null)::text as tasks
     from rows from (
-      unnest(keys), unnest(handlers), unnest(payloads), unnest(content_types), unnest(options), json_array_elements(tasks::json)
-    ) with ordinality as t (key, handler, payload, content_type, option, task, place)
+      unnest(keys), unnest(handlers), unnest(payloads), unnest(content_types), unnest(options), json_array_elements(tasks::json),
+      unnest(rdq._failure_numbers(errors, are_submitted => true))
+    ) with ordinality as t (key, handler, payload, content_type, option, task, number, place)
+    -- A failure that repeats is written out, because the first may go to another node.
+    cross join lateral (select case when t.number < t.place then jsonb_build_object('error', errors[t.number]) end) r (repeated)
     group by rdq_citus.group_of(t.key)
     order by rdq_citus.group_of(t.key)
   loop

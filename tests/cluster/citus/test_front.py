@@ -249,6 +249,29 @@ def test_a_spread_queue_keeps_each_lane_on_one_node_and_a_batch_in_its_order(fro
     assert ask(front.dsn, "table rdq.spread") == [(queue,)]
 
 
+def test_a_failure_that_is_sent_once_reaches_every_node_of_a_spread_batch(front):
+    queue = queue_on(front, front.workers[0])
+    spread(front.dsn, queue, by_lane=True)
+    errors = [{"type": "A"}, {"type": 'B "}'}, *[1, 2] * 11]
+    options = [json.dumps({"lane": f"l{n}", "error": error}) for n, error in enumerate(errors)]
+    payload = '{"b":  1.0, "a": 2}'
+    items = [f'{{"handler": "h", "payload": {payload}, {option[1:-1]} }}' for option in options]
+    as_text = "submit_many(%(q)s, %(tasks)s::text)"
+    ask(front.dsn, "select rdq.submit_many(%s, %s::text)", queue, f"[{' , '.join(items)} ]")
+    ask(
+        front.dsn,
+        "select rdq.submit_many(%s, %s::text[], %s::text[], null, %s::jsonb[])",
+        *(queue, ["h"] * 24, [payload] * 24, options),
+    )
+    failures = "select lane, payload, error_type from rdq.task join rdq.attempt on task_id = id"
+    rows = on_nodes(front, failures)
+    assert all(rows)
+    expected = [(f"l{n}", payload.encode(), errors[n % 2]["type"]) for n in range(24)]
+    assert sorted(row for its_rows in rows for row in its_rows) == sorted(2 * expected)
+    wrong = f"[{','.join(items[1:])}]"
+    assert "tasks[2]: error is not" in refusal(front.dsn, as_text, q=queue, tasks=wrong)[1]
+
+
 def test_tasks_of_an_unchanged_producer_die_and_are_redriven_with_a_canary_on_both_nodes(
     front, tmp_path
 ):

@@ -13,6 +13,7 @@ from psycopg.rows import class_row, dict_row, scalar_row
 from psycopg.types.json import Jsonb
 
 from rdq_runner import NewTask, Permanent, submit, submit_async, submit_many, submit_many_async
+from rdq_runner.producers import submit as producers
 from rdq_runner.producers.submit import Payload
 from tests.conftest import Connect
 from tests.runner.producers.conftest import Tasks
@@ -235,6 +236,22 @@ def test_submit_many_submits_all_or_none_and_names_the_invalid_task(
     with pytest.raises(TypeError, match=r"tasks\[0\].*'dedupe'"):
         submit_many(db, "payments", [{**good, "dedupe": "x"}])  # type: ignore[typeddict-unknown-key]
     assert tasks.all() == []
+
+
+def test_submit_many_sends_a_repeated_failure_once_and_each_task_has_its_own(
+    db: psycopg.Connection, tasks: Tasks, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    errors = [None, {"type": "Busy", "detail": 1}, {"type": "Busy", "detail": True}, {}] * 3
+    sent = []
+    send = producers.send
+    monkeypatch.setattr(producers, "send", lambda *call: sent.append(call[1]) or send(*call))
+
+    ids = submit_many(db, "payments", [{"handler": "h", "payload": "", "error": e} for e in errors])
+
+    assert str(sent).count("Busy") == 2
+    history = "select error_type, detail::text from rdq.history(%s)"
+    stored = [db.execute(history, [task_id]).fetchall() for task_id in ids]
+    assert stored == [[], [("Busy", "1")], [("Busy", "true")], [(None, None)]] * 3
 
 
 @pytest.mark.parametrize(

@@ -75,7 +75,7 @@ insert into sample values
   ($$ '{a}', array['x']::text[], null, array['{"max_attempts": 0}']::jsonb[] $$, 'RD002', 'tasks[0]: %max_attempts%'),
   ($$ '{a}', array['x']::text[], null, array['5']::jsonb[] $$, 'RD002', 'tasks[0]: %object%'),
   ($$ '{a,b}', array['x', 'y']::text[], null, array[null, '{"error": {"class": "ODD"}}']::jsonb[] $$, 'RD002', 'tasks[1]: error.class%'),
-  ($$ '{a,b}', array['x', 'y']::text[], null, array['{"error": {}}', '{"error": 1}']::jsonb[] $$, 'RD002', 'tasks[1]: error is not%'),
+  ($$ '{a,b}', array['x', 'y']::text[], null, array['{"error": {}}', '{"error": 2}']::jsonb[] $$, 'RD002', 'tasks[1]: error is not%'),
   ($$ '{a,b}', array['x', 'y']::text[], null, array['{"error": null}', '{"error": {"at": "x"}}']::jsonb[] $$, 'RD002', 'tasks[1]: error.at%'),
   ($$ '{a,b,c}', array['x', 'y', 'z']::text[], '{application/json}' $$, 'RD002', '%payloads 3, content_types 1,%'),
   ($$ '{a}', array[null]::bytea[], null, array['{"payload": "x"}']::jsonb[] $$, 'RD002', 'options has a key%'),
