@@ -33,7 +33,9 @@ from rdq_runner.worker.claim_schedule import ClaimSchedule
 from rdq_runner.worker.claims import Claims, Successes
 from rdq_runner.worker.heartbeat import Heartbeat
 
+# So many outcomes are reported at once, without waiting for more. A backlog makes larger batches.
 BATCH: Final = 100
+LARGEST_BATCH: Final = 500
 # How long a batch waits for more outcomes. Each one that joins saves a commit.
 LINGER_SECONDS: Final = 0.003
 # When a lease that another session has locked is tried again. The pause doubles each time.
@@ -102,7 +104,7 @@ class Reports(Loop):
             return None
         if self._leases.finished_count < BATCH:
             self._linger()
-        leases = self._leases.finished(limit=BATCH + len(self._alone))
+        leases = self._leases.finished(limit=LARGEST_BATCH + len(self._alone))
         refused = self._deliver(rdq, [lease for lease in leases if lease not in self._alone])
         now = time.monotonic()
         for lease in [lease for lease, retry in self._alone.items() if retry.at <= now]:
@@ -272,7 +274,7 @@ class Reports(Loop):
     def _settle(self, settled: Sequence[_Settled], *, has_claimed: bool = False) -> None:
         """Forget leases whose outcome the database has, and log how they ended."""
         self._leases.settle([lease for lease, _ in settled])
-        for lease, _ in settled:
+        for lease, _ in settled if self._alone else ():
             self._alone.pop(lease, None)
         if self._stopped:
             self.wake()
