@@ -8,6 +8,7 @@ import os
 import threading
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 
 from prometheus_client import Histogram, Metric
 from prometheus_client.registry import Collector
@@ -36,14 +37,15 @@ class BatchHistogram(Collector):
             child = self._histogram.labels(*values)
         # In its multiprocess mode, the library is scraped from files that only it can write.
         has_files = "PROMETHEUS_MULTIPROC_DIR" in map(str.upper, os.environ)
+        bucket_of = partial(bisect_left, self._bounds)
 
         def observe(amounts: Sequence[float]) -> None:
             with self._lock:
-                for amount in amounts:
-                    series[bisect_left(self._bounds, amount)] += 1
-                    series[-1] += amount
-                    if has_files:
-                        child.observe(amount)
+                series[-1] += sum(amounts)
+                for bucket in map(bucket_of, amounts):
+                    series[bucket] += 1
+            for amount in amounts if has_files else ():
+                child.observe(amount)
 
         return observe
 

@@ -11,11 +11,15 @@ import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import groupby, islice
+from operator import attrgetter
+from typing import Final
 from uuid import UUID
 
 from rdq_runner.database.rows import Claim
 from rdq_runner.tasks.outcomes import Outcome
 from rdq_runner.tasks.task import Task
+
+_QUEUE_AND_HANDLER: Final = attrgetter("claim.queue", "claim.handler")
 
 
 @dataclass(eq=False, slots=True)
@@ -76,7 +80,7 @@ def ids_and_tokens(leases: Iterable[Lease]) -> tuple[list[UUID], list[UUID]]:
 
 def by_handler(leases: Iterable[Lease]) -> list[tuple[tuple[str, str], list[Lease]]]:
     """Group neighbours by queue and handler, so that what they share is looked up once."""
-    groups = groupby(leases, lambda lease: (lease.claim.queue, lease.claim.handler))
+    groups = groupby(leases, _QUEUE_AND_HANDLER)
     return [(names, [*group]) for names, group in groups]
 
 
