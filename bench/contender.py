@@ -69,7 +69,10 @@ class TakesFailures(Submits, Protocol):
         payloads: Sequence[str],
         failures: Sequence[Mapping[str, str]],
     ) -> None:
-        """Submit tasks under their ids, each with the type, message and stack of its failure."""
+        """Submit tasks under their ids, each with the type, message and stack of its failure.
+
+        :param failures: one for each task, or a single one that all have.
+        """
 
 
 @runtime_checkable
@@ -151,8 +154,8 @@ class Redrives(Submits, Protocol):
     def bury(self, connection: Connection, count: int) -> None:
         """Have so many dead letters."""
 
-    def redrive_all(self, connection: Connection) -> int:
-        """Put all dead letters back to work; return how many there were."""
+    def redrive_all(self, connection: Connection, batch: int) -> int:
+        """Put all dead letters back to work, so many a call; return how many there were."""
 
 
 @runtime_checkable

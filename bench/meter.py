@@ -89,6 +89,20 @@ class Meter:
         ).fetchall()
         return Statements(calls, milliseconds, rows)
 
+    def pages(self) -> float:
+        """Return how many pages statements have touched since `begin`; 0 if none are counted."""
+        if not self._counts:
+            return 0
+        return float(
+            self._ask(
+                "select coalesce(sum(shared_blks_hit + shared_blks_read), 0)"
+                " from pg_stat_statements s join pg_database d on d.oid = s.dbid"
+                " where d.datname = %s and position(%s in query) = 0",
+                self._database,
+                OWN,
+            )
+        )
+
     def end(self, tasks: int, **extra: float) -> Figures:
         """Return what there was since `begin`."""
         began, ended = self._began, self._read()

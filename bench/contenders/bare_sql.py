@@ -57,7 +57,6 @@ REDRIVE: Final = """
     )
     insert into ready select * from taken
     """
-REDRIVE_BATCH: Final = 10_000
 
 
 class BareSql:
@@ -153,8 +152,8 @@ class BareSql:
             [count],
         )
 
-    def redrive_all(self, connection: Connection) -> int:
+    def redrive_all(self, connection: Connection, batch: int) -> int:
         moved = 0
-        while count := connection.execute(REDRIVE, [REDRIVE_BATCH]).rowcount:
+        while count := connection.execute(REDRIVE, [batch]).rowcount:
             moved += count
         return moved

@@ -6,6 +6,7 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from importlib.metadata import version
+from itertools import zip_longest
 from typing import Any
 from uuid import UUID
 from weakref import WeakKeyDictionary
@@ -82,7 +83,7 @@ class Rdq:
     ) -> None:
         options = [
             Jsonb({"task_id": task_id, "error": failure}, dumps=orjson.dumps)
-            for task_id, failure in zip(ids, failures, strict=True)
+            for task_id, failure in zip_longest(ids, failures, fillvalue=1)
         ]
         connection.execute(
             "select count(*) from rdq.hand_over_many(%s, %b::text[], %b::bytea[], null, %b)",
@@ -196,17 +197,17 @@ class Rdq:
             [QUEUE, Jsonb(error), count],
         )
 
-    def redrive_all(self, connection: Connection) -> int:
+    def redrive_all(self, connection: Connection, batch: int) -> int:
         [(redrive_id,)] = connection.execute(
             "select redrive_id from rdq.redrive_where(%s)", [QUEUE]
         ).fetchall()
-        while True:
-            [(state, sent)] = connection.execute(
-                "select state, sent from rdq.redrive_status(%s)", [redrive_id]
-            ).fetchall()
-            if state == "DONE":
-                return int(sent)
-            connection.execute("select rdq.tick()")
+        # Like a runner, this ticks again for as long as a tick has moved something.
+        while connection.execute("select redriven from rdq.tick(%s)", [batch]).fetchall()[0][0]:
+            pass
+        [(sent,)] = connection.execute(
+            "select sent from rdq.redrive_status(%s)", [redrive_id]
+        ).fetchall()
+        return int(sent)
 
     def pile_up(self, connection: Connection, piles: Sequence[Pile], count: int) -> None:
         for pile in piles:

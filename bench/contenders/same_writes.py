@@ -40,12 +40,15 @@ ANNOUNCE_ONE: Final = SUBMIT.format(
 )
 SUBMIT_MANY: Final = SUBMIT.format(payloads="unnest(%(payloads)b::text[])", answer="count(*)")
 HAND_OVER: Final = """
-    with given as (
-      select g.*, '#' || left(encode(sha256(convert_to(g.stack, 'UTF8')), 'base64'), 22) as key
-      from unnest(
-        %(ids)b::uuid[], %(payloads)b::text[], %(type)b::text[], %(message)b::text[],
-        %(stack)b::text[]
-      ) g (id, payload, type, message, stack)
+    with failures as materialized (
+      select f.*, '#' || left(encode(sha256(convert_to(f.stack, 'UTF8')), 'base64'), 22) as key
+      from unnest(%(type)b::text[], %(message)b::text[], %(stack)b::text[])
+        with ordinality f (type, message, stack, number)
+    ),
+    given as (
+      select g.id, g.payload, f.type, f.message, f.key
+      from unnest(%(ids)b::uuid[], %(payloads)b::text[]) with ordinality g (id, payload, place)
+      join failures f on f.number = least(g.place, cardinality(%(type)b::text[]))
     ),
     tasks as (
       insert into rdq.task (id, queue, handler, payload, created_at)
@@ -55,7 +58,7 @@ HAND_OVER: Final = """
     stacks as (
       insert into rdq.stack (key, queue, content)
       select key, %(queue)s, any_stack
-      from (select key, min(stack collate "C") as any_stack from given group by key) g
+      from (select key, min(stack collate "C") as any_stack from failures group by key) g
       where not exists (select from rdq.stack s where s.key = g.key)
     ),
     attempts as (
@@ -121,7 +124,6 @@ REDRIVE: Final = """
     )
     insert into rdq.redriven (task_id, life, redrive_id) select task_id, life, %s from taken
     """
-REDRIVE_BATCH: Final = 10_000
 
 
 class SameWrites:
@@ -188,9 +190,9 @@ class SameWrites:
     def bury(self, connection: Connection, count: int) -> None:
         self._rdq.bury(connection, count)
 
-    def redrive_all(self, connection: Connection) -> int:
+    def redrive_all(self, connection: Connection, batch: int) -> int:
         redrive_id = uuid4()
         moved = 0
-        while count := connection.execute(REDRIVE, [REDRIVE_BATCH, redrive_id]).rowcount:
+        while count := connection.execute(REDRIVE, [batch, redrive_id]).rowcount:
             moved += count
         return moved

@@ -33,21 +33,26 @@ def cases(options: Options) -> Sequence[Case]:
                 rdq.settle(connection, [], [(one, STACK) for one in held])
             return _counted(stage.meter.end(tasks), rdq.executions(connection))
 
-    def handed_over(contender: TakesFailures, stage: Stage) -> Figures:
-        # The ids ascend, as those of rdq's clients do.
-        calls = [
-            ([UUID(int=call * LOAD_BATCH + n) for n in range(len(texts))], texts)
-            for call, texts in enumerate(batches(payloads(tasks), LOAD_BATCH))
-        ]
-        with stage.session() as connection:
-            stage.meter.begin(stage.name)
-            for ids, texts in calls:
-                contender.hand_over(connection, ids, texts, [FAILURE] * len(ids))
-            return _counted(stage.meter.end(tasks), contender.executions(connection))
+    def handed_over(sent: str, is_once: bool) -> Case:
+        def run(contender: TakesFailures, stage: Stage) -> Figures:
+            # The ids ascend, as those of rdq's clients do.
+            calls = [
+                ([UUID(int=call * LOAD_BATCH + n) for n in range(len(texts))], texts)
+                for call, texts in enumerate(batches(payloads(tasks), LOAD_BATCH))
+            ]
+            with stage.session() as connection:
+                stage.meter.begin(stage.name)
+                for ids, texts in calls:
+                    failures = [FAILURE] * (1 if is_once else len(ids))
+                    contender.hand_over(connection, ids, texts, failures)
+                return _counted(stage.meter.end(tasks), contender.executions(connection))
+
+        return Case("failures", f"handed over, {LOAD_BATCH} a call, {sent}", (TakesFailures,), run)
 
     return [
         Case("failures", f"claimed and failed, {REPORT_BATCH} a call", (Rdq,), reported),
-        Case("failures", f"handed over, {LOAD_BATCH} a call", (TakesFailures,), handed_over),
+        handed_over("each failure sent", is_once=False),
+        handed_over("the failure sent once", is_once=True),
     ]
 
 

@@ -14,6 +14,7 @@ from bench.meter import resident_bytes
 from bench.payloads import batches, payloads
 from bench.peer import Peer
 from bench.stage import DRAIN_SECONDS, Stage, TooSlow, wait_for
+from bench.tenfold import MEMORY, tenfold
 
 TASKS: Final = 5_000
 SERIAL_TASKS: Final = 500
@@ -46,20 +47,13 @@ def growth(options: Options) -> Sequence[Case]:
     tasks = options.tasks or TASKS
 
     def case(lanes: int, more_lanes: int) -> Case:
-        def run(rdq: Rdq, stage: Stage) -> Figures:
-            few, few_bytes = _run_in_order(rdq, stage, lanes, tasks)
-            with stage.another() as other:
-                many, many_bytes = _run_in_order(rdq, other, more_lanes, 10 * tasks)
-            extra = {
-                "time, as a multiple": many.seconds / few.seconds,
-                "server's processor time, as a multiple": many.server_cpu / few.server_cpu,
-                "runner's peak RSS before, MiB": few_bytes / 1024**2,
-                "runner's peak RSS after, MiB": many_bytes / 1024**2,
-            }
-            return replace(many, extra=extra)
+        def measure(rdq: Rdq, stage: Stage, times: int) -> Figures:
+            count = lanes if times == 1 else more_lanes
+            figures, peak = _run_in_order(rdq, stage, count, times * tasks)
+            return replace(figures, extra={MEMORY: peak})
 
         variant = f"{tasks:,} tasks in {lanes:,} lanes, then {10 * tasks:,} in {more_lanes:,}"
-        return Case("growth, lanes", variant, (Rdq,), run)
+        return tenfold("growth, lanes", variant, measure)
 
     return [case(50, 50), case(50, 500), case(tasks, 10 * tasks)]
 

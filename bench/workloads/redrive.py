@@ -19,23 +19,30 @@ from bench.contenders.rdq import QUEUE, Rdq
 from bench.figures import Figures
 from bench.processes import ROOT, WorkerFailed
 from bench.stage import Stage
+from bench.tenfold import tenfold
+from rdq_runner.worker.claims import TICK_TASKS
 
 TASKS: Final = 100_000
+LARGE_BATCH: Final = 10_000
+"""As many as ``rdq.redrive_where`` itself sends."""
 DRY_RUNS: Final = 5
 RELEASE: Final = "da8fc4f"
 """The commit of 0.2.0."""
 
 
 def cases(options: Options) -> Sequence[Case]:
-    """All that are dead, in the batches that the contender chooses."""
+    """All that are dead, in batches of a runner's tick, and in larger ones."""
     count = options.tasks or TASKS
 
-    def run(contender: Redrives, stage: Stage) -> Figures:
-        with stage.session() as connection:
-            contender.bury(connection, count)
-            return _redrive_all(contender, stage, connection, count)
+    def case(batch: int) -> Case:
+        def run(contender: Redrives, stage: Stage) -> Figures:
+            with stage.session() as connection:
+                contender.bury(connection, count)
+                return _redrive_all(contender, stage, connection, count, batch)
 
-    return [Case("redrive, bulk", f"{count:,} dead letters", (Redrives,), run)]
+        return Case("redrive, bulk", f"{count:,} dead letters, {batch:,} a call", (Redrives,), run)
+
+    return [case(TICK_TASKS), case(LARGE_BATCH)]
 
 
 def dry_run(options: Options) -> Sequence[Case]:
@@ -66,29 +73,22 @@ def growth(options: Options) -> Sequence[Case]:
     """A dry run and a redrive, then both with ten times the dead letters."""
     tasks = options.tasks or TASKS // 2
 
-    def measure(rdq: Rdq, stage: Stage, size: int) -> tuple[float, Figures]:
+    def measure(rdq: Rdq, stage: Stage, times: int) -> Figures:
         with stage.session() as connection:
-            count = _pile_up(rdq, connection, size)
+            count = _pile_up(rdq, connection, times * tasks)
             seconds = median(_time_dry_run(connection, count) for _ in range(DRY_RUNS))
-            return seconds, _redrive_all(rdq, stage, connection, count)
+            figures = _redrive_all(rdq, stage, connection, count, LARGE_BATCH)
+        return replace(figures, extra={"time of a dry run": seconds})
 
-    def run(rdq: Rdq, stage: Stage) -> Figures:
-        few_seconds, few = measure(rdq, stage, tasks)
-        with stage.another() as other:
-            many_seconds, many = measure(rdq, other, 10 * tasks)
-        extra = {
-            "time, as a multiple": many.seconds / few.seconds,
-            "server's processor time, as a multiple": many.server_cpu / few.server_cpu,
-            "time of a dry run, as a multiple": many_seconds / few_seconds,
-        }
-        return replace(many, extra=extra)
-
-    return [Case("growth, redrive", f"{tasks:,} dead letters, then {10 * tasks:,}", (Rdq,), run)]
+    variant = f"{tasks:,} dead letters, then {10 * tasks:,}"
+    return [tenfold("growth, redrive", variant, measure)]
 
 
-def _redrive_all(contender: Redrives, stage: Stage, connection: Connection, count: int) -> Figures:
+def _redrive_all(
+    contender: Redrives, stage: Stage, connection: Connection, count: int, batch: int
+) -> Figures:
     stage.meter.begin(stage.name)
-    moved = contender.redrive_all(connection)
+    moved = contender.redrive_all(connection, batch)
     if moved != count:
         raise Miscounted(f"{moved} of {count} were redriven")
     return stage.meter.end(count)

@@ -12,6 +12,7 @@ from bench.meter import resident_bytes
 from bench.payloads import payloads
 from bench.peer import Peer
 from bench.stage import Stage
+from bench.tenfold import MEMORY, tenfold
 
 TASKS = 2_000
 CONCURRENCY = 100
@@ -38,28 +39,16 @@ def growth(options: Options) -> Sequence[Case]:
     """A storm, and then one of ten times the tasks."""
     tasks = options.tasks or TASKS
 
-    def measure(contender: Works, stage: Stage, count: int) -> tuple[Figures, int]:
+    def measure(rdq: Rdq, stage: Stage, times: int) -> Figures:
         peaks: list[int] = []
         figures = run_worker(
-            contender,
+            rdq,
             stage,
             "storm async",
             CONCURRENCY,
-            payloads(count),
+            payloads(times * tasks),
             drained=lambda pid: peaks.append(resident_bytes(pid, peak=True)),
         )
-        return figures, peaks[0]
+        return replace(figures, extra={MEMORY: peaks[0]})
 
-    def run(contender: Works, stage: Stage) -> Figures:
-        few, few_bytes = measure(contender, stage, tasks)
-        with stage.another() as other:
-            many, many_bytes = measure(contender, other, 10 * tasks)
-        extra = {
-            "time, as a multiple": many.seconds / few.seconds,
-            "server's processor time, as a multiple": many.server_cpu / few.server_cpu,
-            "runner's peak RSS before, MiB": few_bytes / 1024**2,
-            "runner's peak RSS after, MiB": many_bytes / 1024**2,
-        }
-        return replace(many, extra=extra)
-
-    return [Case("growth, storm", f"{tasks:,} tasks, then {10 * tasks:,}", (Rdq,), run)]
+    return [tenfold("growth, storm", f"{tasks:,} tasks, then {10 * tasks:,}", measure)]
