@@ -17,14 +17,17 @@ from rdq_runner.tasks.outcomes import Cancelled, MalformedPayload
 class Cancellation:
     """A flag that threads can wait for and that calls functions when it is set.
 
-    There is one for each task and hardly any is ever used. So all share one lock, and each creates
-    its event only when needed.
+    There is one for each task and hardly any is ever used, so it creates its event only when
+    needed.
     """
 
-    _lock = threading.Lock()
-    _is_set = False
-    _actions: tuple[Callable[[], object], ...] = ()
-    _event: threading.Event | None = None
+    __slots__ = ("_actions", "_event", "_is_set", "_lock")
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._is_set = False
+        self._actions: list[Callable[[], object]] = []
+        self._event: threading.Event | None = None
 
     def is_set(self) -> bool:
         """Whether the flag is set."""
@@ -45,7 +48,7 @@ class Cancellation:
         """
         with self._lock:
             if not self._is_set:
-                self._actions += (act,)
+                self._actions.append(act)
                 return
         act()
 
@@ -53,7 +56,7 @@ class Cancellation:
         """Set the flag, wake the threads that wait, and make the calls that `then` has noted."""
         with self._lock:
             self._is_set = True
-            actions, self._actions = self._actions, ()
+            actions, self._actions = self._actions, []
         if self._event:
             self._event.set()
         for act in actions:
