@@ -12,8 +12,8 @@ begin
       when jsonb_typeof(f.failure) = 'number' and f.failure::numeric between 1 and f.place - 1
         and min_scale(f.failure::numeric) = 0 and jsonb_typeof(failures[f.failure::integer]) = 'object' then f.failure::integer
       when jsonb_typeof(f.failure) = 'object' and rdq._is_class(f.failure ->> 'class')
-        -- Often one exception has failed a producer's whole batch.
-        then case when are_submitted and f.failure = failures[1] then 1 else f.place end
+        -- Often one exception has failed a producer's whole batch. Details can be equal that read differently, as 1 and 1.0.
+        then case when are_submitted and not f.failure ? 'detail' and f.failure = failures[1] then 1 else f.place end
       -- Called only for what is wrong. Calling it for each failure would take a tenth of the time of the report.
       when f.failure <> 'null' then (select 0 from rdq._check_failure(
         case when are_submitted then format('tasks[%s]: error', f.place - 1) else format('failures[%s]', f.place) end, f.failure

@@ -1,7 +1,7 @@
 -- Admission: stores checked tasks, each with its first ticket.
 --
--- Both functions take any number of tasks. _insert_new() is for those that cannot exist yet. _admit() is for those with an
--- id of the caller, a dedupe key or a failure: its "on conflict" writes one more WAL record for each task.
+-- _insert_new() is for tasks that cannot exist yet. _admit() is for those with an id of the caller, a dedupe key or a
+-- failure: its "on conflict" writes one more WAL record for each task. Each takes any number of them.
 --
 -- If a task with the given id exists, the call returns that id, whatever state the task is in. So a producer that does
 -- not know whether its commit succeeded can repeat the submit. The same id with another handler or payload is refused,
@@ -90,7 +90,8 @@ begin
     select array_agg(t.id), count(t.dedupe_key) > 0 into own_ids, has_keys from unnest(tasks) t;
     ids := own_ids;
     if has_keys then
-      select j.ids, j.taken_keys into ids, taken_keys from rdq._join_by_key(tasks, array(select errors[n] from unnest(numbers) n)) j;
+      select j.ids, j.taken_keys into ids, taken_keys
+      from rdq._join_by_key(tasks, array(select errors[n] - '{message,stack,detail}'::text[] from unnest(numbers) n)) j;
     end if;
     -- Inserts in the order of the ids, so that two calls with the same ones wait for each other and do not deadlock.
     with given as (

@@ -229,7 +229,7 @@ return row(
 
 comment on function rdq._failed_attempt(uuid, integer, text, integer, jsonb, timestamptz, text, text, timestamptz) is
 'Returns an attempt for a failure that a worker reported or a producer submitted, with its texts cut to their
-limits. _conclude() stores it, and counts the history for its number unless attempt_no is 1.';
+limits. _conclude() counts the history for its number, unless attempt_no is 1.';
 
 create or replace function rdq._not_before(queue text, failure jsonb, give_up_at timestamptz, moment timestamptz)
 returns timestamptz

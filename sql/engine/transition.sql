@@ -3,10 +3,11 @@
 -- Each one takes the ticket of a task by deleting it, and writes at most one other in the same transaction. If two
 -- sessions want to move the same task, the one that deletes the ticket wins, and the other finds nothing.
 --
---   _take              deletes leases
+--   _take              deletes leases, through _delete_leases
 --   _schedule          writes tickets to rdq.due
 --   _record_successes  records attempts; no ticket is left              conclude.sql
 --   _conclude          records attempts, and calls _schedule or _bury   conclude.sql
+--   _fail_first        does that for a submitted failure                admit.sql
 --   _bury              writes dead letters                              bury.sql
 --
 -- _take, _schedule and _bury give the lanes of their tasks a turn, because each may let a lane go on.

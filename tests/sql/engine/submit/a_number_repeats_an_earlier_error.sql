@@ -1,5 +1,5 @@
 begin;
-select plan(13);
+select plan(14);
 \ir ../../helpers/common.psql
 
 select rdq.create_queue('q', '{"ladder": ["1 minute"], "jitter": 0, "error_rules": [{"match": "Bad*", "class": "PERMANENT"}]}');
@@ -57,6 +57,12 @@ join rdq.task t on t.id = a.id
 left join rdq.due d on d.task_id = a.id
 left join rdq.dead x on x.task_id = a.id;
 select is(count(*), 1::bigint, 'the stack is stored once') from rdq.stack;
+
+select array(
+  select rdq.submit_many('q', '{h,h}', '{1,2}'::bytea[], null, array['{"error": {"detail": 1}}', '{"error": {"detail": 1.0}}']::jsonb[])
+) as alike \gset
+select is(array_agg(h.detail::text order by t.place), '{1,1.0}', 'failures that are only equal in value keep their own texts')
+from unnest(:'alike'::uuid[]) with ordinality t (id, place), rdq.history(t.id) h;
 
 select * from finish();
 rollback;
