@@ -204,7 +204,7 @@ def _rows(db: psycopg.Connection[Any], contender: SameWrites | Rdq) -> list[obje
     assert contender.executions(db) == BATCH + 1
     contender.bury(db, BATCH)
     found.append(rows())
-    assert contender.redrive_all(db) == BATCH
+    assert contender.redrive_all(db, BATCH) == BATCH
     found.append(rows())
     db.execute(f"truncate {', '.join(f'rdq.{table}' for table in tables)}".encode())
     return found

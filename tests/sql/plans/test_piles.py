@@ -20,7 +20,7 @@ def test_copies_are_counted_redriven_and_run_like_the_tasks_that_they_are_of(
     assert _indexes(db) == indexes
     assert _stats(db) == (0, COUNT, COUNT)
     assert rdq.executions(db) == 2 * COUNT  # of the dead, what the producer submitted
-    assert rdq.redrive_all(db) == COUNT
+    assert rdq.redrive_all(db, COUNT) == COUNT
     while rdq.drain(db, FEW):
         pass
     assert _stats(db) == (0, COUNT, 0)
