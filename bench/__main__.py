@@ -171,7 +171,9 @@ def _samples(options: argparse.Namespace) -> Iterator[Sample | None]:
             for pair in range(1 if case.once else options.repeats):
                 # Each goes first in every other round.
                 for contender in contenders if pair % 2 == 0 else contenders[::-1]:
-                    if case.takes(contender, options.contender):
+                    # Names only narrow the usual run, which leaves out what takes too long.
+                    is_chosen = options.only or case.takes(contender, ())
+                    if is_chosen and case.takes(contender, options.contender):
                         sample = _sample(theatre, case, contender, pair)
                         figures.write(options.results, None, [sample] if sample else [])
                         yield sample

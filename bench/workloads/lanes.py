@@ -82,7 +82,7 @@ def _one_at_a_time(variant: str, lanes: int, tasks: int) -> list[Case]:
 
     return [
         Case("lanes, SQL", variant, (Groups,), by_sql),
-        # Graphile Worker takes minutes for one lane, so it runs only if it is named.
+        # Graphile Worker takes minutes for one lane, so it runs only if it and lanes are named.
         Case("lanes, worker", variant, (Rdq, Peer), by_worker, ("pg-boss",)),
     ]
 
