@@ -54,6 +54,7 @@
 #define KEY_NEVER_LENT          10
 #define LENDER_FORGOTTEN        11
 #define RETIRED_UNREAD          12
+#define TURN_NOT_KEPT           13
 #ifndef MUTANT
 #define MUTANT 0
 #endif
@@ -65,7 +66,7 @@ mtype:table = { DUE, LEASE, DEAD, SUCCESS };
 mtype:hash = { HELD, LENT };
 mtype:belief = { BUSY, HOLDS, CANCELLED, LATE };
 mtype:statement = {
-  LOCK_GATE, ROOM, TAKE_TICKET, NEXT_TURN, HAND_OFF, TAKE_NEXT, RETIRE, READ_AGAIN, RUN, FREE_PLACE, LOCK_EXPIRED, CONCLUDE,
+  LOCK_GATE, ROOM, KEEP_TURN, TAKE_TICKET, NEXT_TURN, HAND_OFF, TAKE_NEXT, RETIRE, READ_AGAIN, RUN, FREE_PLACE, LOCK_EXPIRED, CONCLUDE,
   HOLD_KEY, RETURN_KEY, MAY_BORROW, LEND_KEY, FREE_KEY, REPAY_KEY, COMMIT
 };
 
@@ -100,7 +101,7 @@ bit ordered;          /* the submit of task 0 had committed when that of task 1 
 /* The invariants. Each is a variable, so that Spin names the one that fails. */
 
 bit one_holder = 1, no_ticket_lost = 1, attempts_without_holes = 1, lane_limit = 1, lane_order = 1;
-bit turn_or_reason = 1, one_task_for_a_key = 1, dead_head_can_be_redriven = 1;
+bit turn_or_reason = 1, earlier_task_has_turn = 1, one_task_for_a_key = 1, dead_head_can_be_redriven = 1;
 
 #define is_live(t)      (due[t] + lease[t] > 0)
 #define is_fenced(w)    (worker[w] != HOLDS || lease[task[w]] && token[task[w]] == w)
@@ -119,6 +120,8 @@ inline check_invariants() {
   require(lane_order, LANE != STRICT || !ordered || succeeded[0] || !lease[1]);
   /* A kept place is no reason, because nobody gives a turn when it expires. */
   require(turn_or_reason, !LANE || !due[0] && !due[1] || has_turn || lease[0] || lease[1] || has_dead_head);
+  /* In a lane without a turn, a handoff looks only at later tasks. */
+  require(earlier_task_has_turn, LANE != STRICT || !lease[1] || !due[0] || has_turn);
   /* Two tasks with one key are live only if the later one has lent it. */
   require(one_task_for_a_key, !KEYS || !is_live(0) || !is_live(1) || key[0] == HELD && key[1] == LENT)
 }
@@ -226,7 +229,8 @@ active [3] proctype session() {
   /* rdq._room, rdq._head_of: one snapshot, no locks. A lane that waits for a kept place gets a turn for its expiry. */
   :: atomic { step == ROOM ->
        if
-       :: lease[0] || lease[1] || has_dead_head && MUTANT != DEAD_HEAD_IGNORED -> step = COMMIT
+       :: lease[0] || lease[1] || has_dead_head && MUTANT != DEAD_HEAD_IGNORED ->
+          step = (LANE == STRICT && (lease[0] || lease[1]) -> KEEP_TURN : COMMIT)
        :: else ->
           if
           :: places > 0 -> gives_turn = (LANE == LIMITED || due[0] || due[1]); step = COMMIT
@@ -234,6 +238,11 @@ active [3] proctype session() {
           :: !places && LANE == LIMITED -> choose_task(); step = TAKE_TICKET
           fi
        fi }
+
+  /* rdq._keep_turns: a later snapshot, in which the lease may be gone, or locked by whoever ends it. */
+  :: atomic { step == KEEP_TURN ->
+       gives_turn = (MUTANT != TURN_NOT_KEPT && !(lease[0] && !ticket_lock[0] || lease[1] && !ticket_lock[1] && !due[0]));
+       step = COMMIT }
 
   /* rdq._take_of_lane, rdq._start_heads: skip locked. The lane is then full, and needs no turn. rdq.exchange writes the lease. */
   :: atomic { step == TAKE_TICKET ->

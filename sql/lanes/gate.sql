@@ -33,7 +33,7 @@ begin
     blocked_by := 'breaker';
     until := gate.open_until;
   elsif settings.lane_order = 'strict' then
-    select h.task_id, h.status, h.due_at into head from rdq._head_of(settings, rules.lane_id) h;
+    select h.task_id, h.status, h.due_at into head from rdq._head_of(settings, rules.lane_id, null) h;
     head_id := head.task_id;
     slots := 1;
     if head.status = 'DEAD' then

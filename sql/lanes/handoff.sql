@@ -4,7 +4,11 @@
 -- claim sees either the old lease or the new one, and so starts nothing there. A lane that is empty loses its gate at once.
 -- Any other lane gets its turn, at the end of the line.
 --
--- These functions run with the settings of exchange(), and only at READ COMMITTED.
+-- The search for the next head starts at the seq of the ended lease, because due_by_seq keeps the entries of finished
+-- tasks until a vacuum. A slow submit, a redrive or an import may have added an earlier task, but then the lane has a turn
+-- (_keep_turns), and the search starts from the beginning (_head_of).
+--
+-- These functions run with the settings of exchange(). A handoff happens only at READ COMMITTED.
 
 create or replace function rdq._take_after(
   leases rdq.lease[],
@@ -21,10 +25,11 @@ declare
   tickets rdq.due[] := '{}';
   settings rdq.queue;
   lane_ids uuid[];
+  seqs bigint[];
 begin
   for settings in select q.* from rdq.queue q where q.queue = any (queues) and rdq._is_only_ordered(q) loop
     if not others_wait and cardinality(leases) <= max_tasks then
-      select array_agg(l.lane_id) into lane_ids
+      select array_agg(l.lane_id), array_agg(l.seq) into lane_ids, seqs
       from unnest(leases) l
       where l.queue = settings.queue
         and (select rdq._is_blank(g) from rdq.gate g where g.lane_id = l.lane_id)
@@ -43,7 +48,7 @@ begin
           limit 1
         ) is null;
       if lane_ids is not null then
-        tickets := tickets || (rdq._take_heads(settings, lane_ids, moment)).tickets;
+        tickets := tickets || (rdq._take_heads(settings, lane_ids, seqs, moment)).tickets;
         if cardinality(tickets) = cardinality(leases) then
           return tickets;
         end if;
@@ -76,7 +81,7 @@ begin
       from unnest(leases) l
       cross join lateral (select g.ctid from rdq.gate g where g.lane_id = l.lane_id and rdq._is_blank(g) for update skip locked) g
       where l.queue = _retire_empty.queue
-        and (select d.task_id from rdq.due d where d.lane_id = l.lane_id order by d.seq limit 1) is null
+        and (select d.task_id from rdq.due d where d.lane_id = l.lane_id and d.seq >= l.seq order by d.seq limit 1) is null
     ))
     returning g.lane_id
   )
@@ -98,3 +103,25 @@ $$;
 comment on function rdq._retire_empty(text, rdq.lease[]) is
 'Deletes the gates of those strict lanes of ended leases in which no task waits. Skips locked gates. Returns the leases
 whose lanes still need a turn.';
+
+create or replace function rdq._keep_turns(queue text, lane_ids uuid[]) returns void
+language plpgsql
+as $$
+begin
+  -- A lease that somebody is ending (xmax) may be replaced by a later one, chosen without seeing the ticket of our turn.
+  insert into rdq.turn (lane_id, at, queue)
+  select i.lane_id, clock_timestamp() + interval '10 seconds', _keep_turns.queue
+  from unnest(lane_ids) i (lane_id)
+  where (
+    select l.xmax = '0' and l.seq < all (select d.seq from rdq.due d where d.lane_id = i.lane_id order by d.seq limit 1)
+    from rdq.lease l
+    where l.lane_id = i.lane_id
+    order by l.seq desc
+    limit 1
+  ) is not true;
+end
+$$;
+
+comment on function rdq._keep_turns(text, uuid[]) is
+'For strict lanes whose turns a claim has taken while a task runs there: leaves a new turn if a handoff could otherwise
+pass over a waiting task.';

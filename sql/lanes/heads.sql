@@ -47,13 +47,16 @@ begin
     created := rdq._create_gates(settings.queue, missing);
   end if;
 
-  heads := rdq._take_heads(settings, locked || created, moment);
+  heads := rdq._take_heads(settings, locked || created, null, moment);
   tickets := heads.tickets;
   -- Changes nothing; gate.sql says why it is written. A new gate has been written already.
   if heads.started is not null and locked is not null then
     update rdq.gate g set tat = null where g.lane_id = any (heads.started);
   end if;
   -- A lane in which a task runs gets a turn when that attempt ends.
+  if heads.running <> '{}' then
+    perform rdq._keep_turns(settings.queue, heads.running);
+  end if;
   served := heads.started || heads.running;
   if heads.empty <> '{}' then
     with retired as (
@@ -80,6 +83,7 @@ that it has not dealt with as others, in their order; null if there are none.';
 create or replace function rdq._take_heads(
   settings rdq.queue,
   lane_ids uuid[],
+  ended_seqs bigint[],
   moment timestamptz,
   out tickets rdq.due[],
   out started uuid[],
@@ -92,8 +96,8 @@ as $$
 begin
   with head as materialized (
     select i.lane_id, h.status, h.due_at, h.ticket
-    from unnest(lane_ids) i (lane_id)
-    cross join lateral rdq._head_of(settings, i.lane_id) h
+    from unnest(lane_ids, ended_seqs) i (lane_id, ended_seq)
+    cross join lateral rdq._head_of(settings, i.lane_id, i.ended_seq) h
   ),
   picked as (
     delete from rdq.due d
@@ -114,7 +118,7 @@ begin
 end
 $$;
 
-comment on function rdq._take_heads(rdq.queue, uuid[], timestamptz) is
+comment on function rdq._take_heads(rdq.queue, uuid[], bigint[], timestamptz) is
 'Deletes and returns the heads that are due, of strict lanes in which no other claim can start a task. Skips locked
 tickets. Also returns the lanes of these heads, those in which a task runs, and those that have no head.';
 

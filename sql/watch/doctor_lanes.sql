@@ -45,7 +45,7 @@ as $$
         '  -- fix the cause first; or go on without it: select rdq.skip(%1$L);'
     end, h.task_id)
   from unnest(rdq._lanes_with_dead(settings.queue, 100)) l (id)
-  cross join lateral rdq._head_of(settings, l.id) h
+  cross join lateral rdq._head_of(settings, l.id, null) h
   where rdq._waits_for_dead(settings) and h.status = 'DEAD'
   order by h.task_id
   limit 1

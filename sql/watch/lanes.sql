@@ -43,7 +43,7 @@ begin
   select
     (select count(*) from rdq._running(settings.queue, its_id, moment)),
     (select count(*) from (select from rdq.due d where d.lane_id = its_id order by d.seq limit 1000) d),
-    case settings.lane_order when 'strict' then (select h.task_id from rdq._head_of(settings, its_id) h) else oldest.task_id end,
+    case settings.lane_order when 'strict' then (select h.task_id from rdq._head_of(settings, its_id, null) h) else oldest.task_id end,
     (select t.at from rdq.turn t where t.lane_id = its_id order by t.at limit 1),
     coalesce(b.blocked_by, rdq._queue_block(settings)), g.open_until, b.until,
     case

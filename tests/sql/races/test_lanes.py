@@ -151,6 +151,7 @@ def test_a_claim_with_an_old_snapshot_does_not_use_up_the_turn_of_its_own_report
     first: Session, second: Session, limit: dict[str, object], level: str
 ) -> None:
     first.alter(**limit)
+    claim_all(first)
     submit(first)
     running = claim_all(first)
     with first.transaction():
@@ -356,21 +357,24 @@ def test_a_redrive_of_a_lane_includes_what_a_claim_is_parking(
     assert ids(claim_all(first)) == tasks[:1]
 
 
-def test_an_open_handoff_keeps_an_earlier_task_from_starting(
+def test_a_task_that_an_open_handoff_has_missed_waits_and_comes_next(
     first: Session, second: Session
 ) -> None:
     first.alter(lane_order="strict")
+    claim_all(first)
     submit(first)
     [running] = claim_all(first)
     second.execute("begin")
-    submit(second)
+    [earlier] = submit(second)
     [later] = submit(first)
     assert claim_all(first) == []
     with first.transaction():
-        assert ids(first.exchange([running])) == [later]
+        handed = first.exchange([running])
+        assert ids(handed) == [later]
         second.execute("commit")
+        submit(second)
         assert claim_all(second) == []
-    assert claim_all(second) == []
+    assert ids(first.exchange(handed)) == [earlier]
 
 
 @pytest.mark.parametrize("holds_gate", ["exchange", "claim"])

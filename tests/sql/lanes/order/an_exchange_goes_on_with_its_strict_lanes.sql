@@ -1,6 +1,6 @@
 begin isolation level read committed;  -- at a higher level, every lane gets a turn
 \ir ../../helpers/lanes.psql
-select plan(14);
+select plan(17);
 
 -- Reports these tasks as successes, and returns what the same call has claimed.
 create function pg_temp.exchange(names text, max_tasks integer default 100, queues text[] default '{q}') returns text
@@ -44,6 +44,16 @@ select rdq.submit('q', 'h', 'plain'::text);
 select is(pg_temp.exchange('a7'), 'a8 plain', 'a task without a lane is not passed over');
 select rdq.alter_queue('q', '{"max_running": 1}'), pg_temp.start();
 select is(pg_temp.exchange('a8'), '', 'and the limit of the queue holds');
+
+select rdq.alter_queue('r', '{"lane_order": "strict", "lane_on_dead": "skip"}'), pg_temp.start(queue => 'r');
+select pg_temp.put('d e', 3, 'r'), pg_temp.start(queue => 'r'), pg_temp.fail('d1 e1', 'PERMANENT'), pg_temp.start(queue => 'r');
+select rdq.set_lane('r', 'e', '{"weight": 2}');
+select rdq.redrive_lane('r', lane, out_of_order => true) from unnest('{d,e}'::text[]) lane;
+select is(pg_temp.start(queue => 'r'), '', 'a claim takes the turns of tasks that are redriven while later ones run');
+select rdq.set_lane('r', 'e', '{"weight": null}');
+delete from rdq.turn where queue = 'r' and at <= clock_timestamp();
+select is(pg_temp.exchange('d2', queues => '{r}'), 'd1', 'and a handoff still finds the earlier task');
+select is(pg_temp.exchange('e2', queues => '{r}'), 'e1', 'also if its lane was served by itself');
 
 select * from finish();
 rollback;
