@@ -54,7 +54,6 @@
 #define KEY_NEVER_LENT          10
 #define LENDER_FORGOTTEN        11
 #define RETIRED_UNREAD          12
-#define TURN_NOT_KEPT           13
 #ifndef MUTANT
 #define MUTANT 0
 #endif
@@ -66,8 +65,8 @@ mtype:table = { DUE, LEASE, DEAD, SUCCESS };
 mtype:hash = { HELD, LENT };
 mtype:belief = { BUSY, HOLDS, CANCELLED, LATE };
 mtype:statement = {
-  LOCK_GATE, ROOM, KEEP_TURN, TAKE_TICKET, NEXT_TURN, HAND_OFF, TAKE_NEXT, RETIRE, READ_AGAIN, RUN, FREE_PLACE, LOCK_EXPIRED, CONCLUDE,
-  HOLD_KEY, RETURN_KEY, MAY_BORROW, LEND_KEY, FREE_KEY, REPAY_KEY, COMMIT
+  LOCK_GATE, ROOM, TAKE_TICKET, NEXT_TURN, MARK, HAND_OFF, TAKE_NEXT, RETIRE, READ_AGAIN, RUN, FREE_PLACE, LOCK_EXPIRED,
+  CONCLUDE, HOLD_KEY, RETURN_KEY, MAY_BORROW, LEND_KEY, FREE_KEY, REPAY_KEY, COMMIT
 };
 
 /* What is committed. */
@@ -101,7 +100,7 @@ bit ordered;          /* the submit of task 0 had committed when that of task 1 
 /* The invariants. Each is a variable, so that Spin names the one that fails. */
 
 bit one_holder = 1, no_ticket_lost = 1, attempts_without_holes = 1, lane_limit = 1, lane_order = 1;
-bit turn_or_reason = 1, earlier_task_has_turn = 1, one_task_for_a_key = 1, dead_head_can_be_redriven = 1;
+bit turn_or_reason = 1, one_task_for_a_key = 1, dead_head_can_be_redriven = 1;
 
 #define is_live(t)      (due[t] + lease[t] > 0)
 #define is_fenced(w)    (worker[w] != HOLDS || lease[task[w]] && token[task[w]] == w)
@@ -120,8 +119,6 @@ inline check_invariants() {
   require(lane_order, LANE != STRICT || !ordered || succeeded[0] || !lease[1]);
   /* A kept place is no reason, because nobody gives a turn when it expires. */
   require(turn_or_reason, !LANE || !due[0] && !due[1] || has_turn || lease[0] || lease[1] || has_dead_head);
-  /* In a lane without a turn, a handoff looks only at later tasks. */
-  require(earlier_task_has_turn, LANE != STRICT || !lease[1] || !due[0] || has_turn);
   /* Two tasks with one key are live only if the later one has lent it. */
   require(one_task_for_a_key, !KEYS || !is_live(0) || !is_live(1) || key[0] == HELD && key[1] == LENT)
 }
@@ -229,8 +226,7 @@ active [3] proctype session() {
   /* rdq._room, rdq._head_of: one snapshot, no locks. A lane that waits for a kept place gets a turn for its expiry. */
   :: atomic { step == ROOM ->
        if
-       :: lease[0] || lease[1] || has_dead_head && MUTANT != DEAD_HEAD_IGNORED ->
-          step = (LANE == STRICT && (lease[0] || lease[1]) -> KEEP_TURN : COMMIT)
+       :: lease[0] || lease[1] || has_dead_head && MUTANT != DEAD_HEAD_IGNORED -> step = COMMIT
        :: else ->
           if
           :: places > 0 -> gives_turn = (LANE == LIMITED || due[0] || due[1]); step = COMMIT
@@ -238,11 +234,6 @@ active [3] proctype session() {
           :: !places && LANE == LIMITED -> choose_task(); step = TAKE_TICKET
           fi
        fi }
-
-  /* rdq._keep_turns: a later snapshot, in which the lease may be gone, or locked by whoever ends it. */
-  :: atomic { step == KEEP_TURN ->
-       gives_turn = (MUTANT != TURN_NOT_KEPT && !(lease[0] && !ticket_lock[0] || lease[1] && !ticket_lock[1] && !due[0]));
-       step = COMMIT }
 
   /* rdq._take_of_lane, rdq._start_heads: skip locked. The lane is then full, and needs no turn. rdq.exchange writes the lease. */
   :: atomic { step == TAKE_TICKET ->
@@ -269,13 +260,16 @@ active [3] proctype session() {
        :: has_my_lease || MUTANT == REPORT_WITHOUT_TOKEN && lease[t] && !ticket_lock[t] ->
           if
           :: !BROKER -> succeed()
-          :: LANE == STRICT && !KEYS -> succeed(); step = HAND_OFF
+          :: LANE == STRICT && !KEYS -> succeed(); step = MARK
           :: take_lease(); step = (MUTANT == TAKE_COMMITS_ALONE -> COMMIT : CONCLUDE)
           fi
        :: else -> step = FREE_PLACE
        fi }
 
-  /* rdq._take_after, rdq._take_heads: an exchange reads the lane without the gate, and does not see its own lease. */
+  /* rdq._take_after: may lock the gate to mark it; skip locked. The mark itself would matter only with a third task. */
+  :: atomic { step == MARK -> if :: !gate_lock -> gate_lock = me :: skip fi; step = HAND_OFF }
+
+  /* rdq._take_after, rdq._take_heads: an exchange reads the lane even without the gate, and does not see its own lease. */
   :: atomic { step == HAND_OFF -> if :: due[1 - t] && !places -> step = TAKE_NEXT :: step = RETIRE fi }
 
   /* rdq._take_heads: skip locked. The lane is then full again, and needs no turn. */
@@ -286,7 +280,7 @@ active [3] proctype session() {
        fi }
 
   /* rdq._retire_empty: skip locked. That the lane seemed empty may be stale by now, so it is left out. */
-  :: atomic { step == RETIRE -> if :: !gate_lock -> gate_lock = me; step = READ_AGAIN :: step = COMMIT fi }
+  :: atomic { step == RETIRE -> if :: may_lock(gate_lock) -> gate_lock = me; step = READ_AGAIN :: step = COMMIT fi }
 
   /* rdq._retire_empty: a later snapshot. */
   :: atomic { step == READ_AGAIN -> gives_turn = (due[1 - t] && MUTANT != RETIRED_UNREAD); step = COMMIT }

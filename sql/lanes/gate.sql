@@ -6,6 +6,8 @@
 --
 -- Each claim that starts tasks writes the gate, even if nothing in it changes. So a claim at REPEATABLE READ whose
 -- snapshot misses a lease fails with 40001 when it locks the gate. Only a handoff, which replaces a lease, needs no gate.
+--
+-- A tat of -infinity limits no rate. It is the mark of handoff.sql, and a claim that locks the gate must remove it.
 
 create or replace function rdq._room(
   settings rdq.queue,
@@ -166,7 +168,7 @@ comment on function rdq._new_gate(uuid, text) is 'Returns a gate as _create_gate
 
 create or replace function rdq._is_blank(gate rdq.gate) returns boolean
 language sql immutable
-return num_nonnulls(gate.tat, gate.open_until, gate.cooldown, gate.judged_from) = 0;
+return num_nonnulls(nullif(gate.tat, '-infinity'), gate.open_until, gate.cooldown, gate.judged_from) = 0;
 
 comment on function rdq._is_blank(rdq.gate) is 'Tells whether a gate is only a lock, and holds no state of a rate or a breaker.';
 

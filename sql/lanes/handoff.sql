@@ -4,11 +4,12 @@
 -- claim sees either the old lease or the new one, and so starts nothing there. A lane that is empty loses its gate at once.
 -- Any other lane gets its turn, at the end of the line.
 --
--- The search for the next head starts at the seq of the ended lease, because due_by_seq keeps the entries of finished
--- tasks until a vacuum. A slow submit, a redrive or an import may have added an earlier task, but then the lane has a turn
--- (_keep_turns), and the search starts from the beginning (_head_of).
+-- due_by_seq keeps the entries of finished tasks until a vacuum, so a run of handoffs searches from the ended lease onwards.
+-- A slow submit, a redrive or an import may add an earlier task, but leaves a turn. So the first handoff marks the gate
+-- and then searches from the beginning, and a claim that uses up a turn removes the mark. While the lane has the mark and no
+-- turn, it has no ticket below its lease.
 --
--- These functions run with the settings of exchange(). A handoff happens only at READ COMMITTED.
+-- These functions run with the settings of exchange(), and only at READ COMMITTED.
 
 create or replace function rdq._take_after(
   leases rdq.lease[],
@@ -26,13 +27,15 @@ declare
   settings rdq.queue;
   lane_ids uuid[];
   seqs bigint[];
+  unmarked uuid[];
 begin
   for settings in select q.* from rdq.queue q where q.queue = any (queues) and rdq._is_only_ordered(q) loop
     if not others_wait and cardinality(leases) <= max_tasks then
-      select array_agg(l.lane_id), array_agg(l.seq) into lane_ids, seqs
+      select array_agg(l.lane_id), array_agg(case when g.is_marked then l.seq end), array_agg(l.lane_id) filter (where not g.is_marked)
+      into lane_ids, seqs, unmarked
       from unnest(leases) l
+      cross join lateral (select g.tat is not null as is_marked from rdq.gate g where g.lane_id = l.lane_id and rdq._is_blank(g) limit 1) g
       where l.queue = settings.queue
-        and (select rdq._is_blank(g) from rdq.gate g where g.lane_id = l.lane_id)
         and (select o.lane_id from rdq.lane o where o.lane_id = l.lane_id) is null
         -- Tasks without a lane have no turns, and must not starve either.
         and (
@@ -47,6 +50,13 @@ begin
           ) is not null
           limit 1
         ) is null;
+      if unmarked is not null then
+        update rdq.gate g
+        set tat = '-infinity'
+        where g.lane_id = any (array(
+          select o.lane_id from rdq.gate o where o.lane_id = any (unmarked) and o.tat is null for update skip locked
+        ));
+      end if;
       if lane_ids is not null then
         tickets := tickets || (rdq._take_heads(settings, lane_ids, seqs, moment)).tickets;
         if cardinality(tickets) = cardinality(leases) then
@@ -103,25 +113,3 @@ $$;
 comment on function rdq._retire_empty(text, rdq.lease[]) is
 'Deletes the gates of those strict lanes of ended leases in which no task waits. Skips locked gates. Returns the leases
 whose lanes still need a turn.';
-
-create or replace function rdq._keep_turns(queue text, lane_ids uuid[]) returns void
-language plpgsql
-as $$
-begin
-  -- A lease that somebody is ending (xmax) may be replaced by a later one, chosen without seeing the ticket of our turn.
-  insert into rdq.turn (lane_id, at, queue)
-  select i.lane_id, clock_timestamp() + interval '10 seconds', _keep_turns.queue
-  from unnest(lane_ids) i (lane_id)
-  where (
-    select l.xmax = '0' and l.seq < all (select d.seq from rdq.due d where d.lane_id = i.lane_id order by d.seq limit 1)
-    from rdq.lease l
-    where l.lane_id = i.lane_id
-    order by l.seq desc
-    limit 1
-  ) is not true;
-end
-$$;
-
-comment on function rdq._keep_turns(text, uuid[]) is
-'For strict lanes whose turns a claim has taken while a task runs there: leaves a new turn if a handoff could otherwise
-pass over a waiting task.';

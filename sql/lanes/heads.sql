@@ -18,6 +18,7 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   locked uuid[];
+  marked uuid[];
   missing uuid[];
   created uuid[];
   heads record;
@@ -30,12 +31,12 @@ begin
   end if;
   -- Tickets in "taken" have no leases yet, so their lanes would seem free.
   select
-    array_agg(g.lane_id) filter (where g.is_blank),
+    array_agg(g.lane_id) filter (where g.is_blank), array_agg(g.lane_id) filter (where g.is_blank and g.tat is not null),
     array_agg(t.lane_id) filter (where g.lane_id is null and (select o.lane_id from rdq.gate o where o.lane_id = t.lane_id) is null)
-  into locked, missing
+  into locked, marked, missing
   from unnest(turns) t
   left join lateral (
-    select g.lane_id, rdq._is_blank(g) as is_blank
+    select g.lane_id, g.tat, rdq._is_blank(g) as is_blank
     from rdq.gate g
     where g.lane_id = t.lane_id
     for update skip locked
@@ -49,14 +50,11 @@ begin
 
   heads := rdq._take_heads(settings, locked || created, null, moment);
   tickets := heads.tickets;
-  -- Changes nothing; gate.sql says why it is written. A new gate has been written already.
-  if heads.started is not null and locked is not null then
-    update rdq.gate g set tat = null where g.lane_id = any (heads.started);
+  -- gate.sql says why these are written. A new gate has been written already.
+  if heads.started is not null and locked is not null or marked is not null then
+    update rdq.gate g set tat = null where g.lane_id = any (heads.started || marked);
   end if;
   -- A lane in which a task runs gets a turn when that attempt ends.
-  if heads.running <> '{}' then
-    perform rdq._keep_turns(settings.queue, heads.running);
-  end if;
   served := heads.started || heads.running;
   if heads.empty <> '{}' then
     with retired as (
@@ -97,7 +95,15 @@ begin
   with head as materialized (
     select i.lane_id, h.status, h.due_at, h.ticket
     from unnest(lane_ids, ended_seqs) i (lane_id, ended_seq)
-    cross join lateral rdq._head_of(settings, i.lane_id, i.ended_seq) h
+    -- Mark, turns and tickets must be read with one snapshot.
+    left join lateral (
+      select i.ended_seq
+      from rdq.gate g
+      where i.ended_seq is not null and g.lane_id = i.lane_id and g.tat = '-infinity'
+        and (select t.at from rdq.turn t where t.lane_id = i.lane_id limit 1) is null
+      limit 1
+    ) trusted on true
+    cross join lateral rdq._head_of(settings, i.lane_id, trusted.ended_seq) h
   ),
   picked as (
     delete from rdq.due d
@@ -120,7 +126,8 @@ $$;
 
 comment on function rdq._take_heads(rdq.queue, uuid[], bigint[], timestamptz) is
 'Deletes and returns the heads that are due, of strict lanes in which no other claim can start a task. Skips locked
-tickets. Also returns the lanes of these heads, those in which a task runs, and those that have no head.';
+tickets. Also returns the lanes of these heads, those in which a task runs, and those that have no head.
+ended_seqs is null except in a handoff, and for the lanes that this has just marked.';
 
 create or replace function rdq._is_only_ordered(settings rdq.queue) returns boolean
 language sql immutable

@@ -139,7 +139,7 @@ comment on function rdq._pass_dead(text) is
 'Skips all dead letters of a queue whose lanes no longer wait for them, so that they do not block again if the setting
 is changed back.';
 
-create or replace function rdq._head_of(settings rdq.queue, lane_id uuid, ended_seq bigint)
+create or replace function rdq._head_of(settings rdq.queue, lane_id uuid, seq_from bigint)
 returns table (task_id uuid, status text, due_at timestamptz, ticket tid)
 language sql stable
 -- Inlined into its callers. Reads one entry each of lease_by_lane, due_by_seq, dead_blocking and stopping_by_lane.
@@ -158,10 +158,7 @@ as $$
   left join lateral (
     select d.ctid, d.task_id, d.due_at, d.seq
     from rdq.due d
-    where l.task_id is null and d.lane_id = _head_of.lane_id and d.seq >= case
-      when ended_seq is not null and (select t.at from rdq.turn t where t.lane_id = _head_of.lane_id limit 1) is null then ended_seq
-      else -9223372036854775808
-    end
+    where l.task_id is null and d.lane_id = _head_of.lane_id and d.seq >= coalesce(seq_from, -9223372036854775808)
     order by d.seq
     limit 1
   ) d on true
@@ -185,7 +182,7 @@ $$;
 comment on function rdq._head_of(rdq.queue, uuid, bigint) is
 'Returns one row with the task that the others of a strict lane wait for: the one that runs, otherwise the one with the
 lowest seq; nulls if there is none. If that could start, but an attempt is still stopping, the latter counts as
-IN_FLIGHT until due_at. ticket is the row of a PENDING head in rdq.due. ended_seq is null, except in a handoff.';
+IN_FLIGHT until due_at. ticket is the row of a PENDING head in rdq.due. If seq_from is not null, no ticket is below it.';
 
 create or replace function rdq._park(head_id uuid) returns integer
 language plpgsql

@@ -268,8 +268,6 @@ begin
     -- The pause must outlast this transaction, which may have written tickets that other claims cannot see yet.
     perform from rdq.lane l where l.lane_id = rules.lane_id and l.paused_until = rules.paused_until for update skip locked;
     next_at := case when found then room.until else moment + rdq._locked_delay() end;
-  elsif room.blocked_by = 'order' and room.until is null then
-    perform rdq._keep_turns(rules.queue, array[rules.lane_id]);
   elsif room.blocked_by is not null then
     next_at := room.until;
   elsif cardinality(tickets) is distinct from room.slots then

@@ -9,7 +9,7 @@
 --   2. A claim deletes turns first, and reads the lane and its settings afterwards, in other statements.
 --
 -- So either the claim sees a change, or the turn of that change is still there. A turn too many costs one look. An
--- exchange may look at once instead of leaving a turn, and a full strict lane may keep one: see handoff.sql.
+-- exchange may look at once instead of leaving a turn: see handoff.sql.
 
 create or replace function rdq._give_turns(queues text[], lane_ids uuid[], ats timestamptz[] default null) returns boolean
 language plpgsql

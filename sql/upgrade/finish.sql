@@ -32,9 +32,6 @@ begin
       inherited.role, quote_ident(current_user);
   end loop;
 
-  -- A handoff needs the turns that _keep_turns() leaves, and claims of 0.2.0 left none.
-  perform rdq._plan_sweep(q.queue) from rdq.queue q where q.lane_order = 'strict' and version_before = '0.2.0';
-
   -- Roles that have access already get what this version has added to their capabilities.
   perform rdq._grant(r.rolname, a.capability) from rdq.access a join pg_roles r on r.oid = a.role;
 

@@ -34,7 +34,6 @@ MUTANTS = {
     "DEAD_HEAD_IGNORED": ("strict", "lane_order"),
     "BUSY_GATE_DROPS_TURN": ("limit", "turn_or_reason"),
     "RETIRED_UNREAD": ("handoff", "turn_or_reason"),
-    "TURN_NOT_KEPT": ("handoff", "earlier_task_has_turn"),
     "KEY_NEVER_LENT": ("strict", "dead_head_can_be_redriven"),
     "LENDER_FORGOTTEN": ("strict", "one_task_for_a_key"),
 }

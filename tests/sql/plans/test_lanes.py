@@ -101,15 +101,18 @@ def test_a_claim_serves_all_its_strict_lanes_with_the_same_few_calls(db: Connect
     assert counts[0] == counts[1] > 0
 
 
-def test_a_handoff_does_not_pass_the_finished_tasks_of_its_lane(db: Connection) -> None:
+def test_a_second_handoff_does_not_pass_the_finished_tasks_of_its_lane(db: Connection) -> None:
     _create(db, {"lane_order": "strict"})
     _submit(db, 10_000, lanes=1)
     pages = "select pg_stat_get_xact_blocks_fetched('rdq.due_by_seq'::regclass)"
+    exchange = """
+        select task_id, claim_token from rdq.exchange(array[%s], array[%s], null, '{q}', 'w')
+        """
     with db.transaction():
-        db.execute("delete from rdq.due where seq < (select max(seq) - 1 from rdq.due)")
+        db.execute("delete from rdq.due where seq < (select max(seq) - 2 from rdq.due)")
         [held] = db.execute("select task_id, claim_token from rdq.claim('{q}', 'w')").fetchall()
+        [held] = db.execute(exchange, held).fetchall()
         [(before,)] = db.execute(pages).fetchall()
-        exchange = "select from rdq.exchange(array[%s], array[%s], null, '{q}', 'w')"
         assert db.execute(exchange, held).rowcount == 1
         [(after,)] = db.execute(pages).fetchall()
     assert 0 < after - before <= 5

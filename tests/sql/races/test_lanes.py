@@ -151,7 +151,6 @@ def test_a_claim_with_an_old_snapshot_does_not_use_up_the_turn_of_its_own_report
     first: Session, second: Session, limit: dict[str, object], level: str
 ) -> None:
     first.alter(**limit)
-    claim_all(first)
     submit(first)
     running = claim_all(first)
     with first.transaction():
@@ -357,24 +356,28 @@ def test_a_redrive_of_a_lane_includes_what_a_claim_is_parking(
     assert ids(claim_all(first)) == tasks[:1]
 
 
-def test_a_task_that_an_open_handoff_has_missed_waits_and_comes_next(
-    first: Session, second: Session
+@pytest.mark.parametrize("claims_at", ["before its commit", "after its commit"])
+def test_a_task_that_a_handoff_has_missed_waits_and_comes_next(
+    first: Session, second: Session, claims_at: str
 ) -> None:
     first.alter(lane_order="strict")
     claim_all(first)
-    submit(first)
-    [running] = claim_all(first)
+    submit(first, 2)
+    held = first.exchange(claim_all(first))
     second.execute("begin")
-    [earlier] = submit(second)
-    [later] = submit(first)
+    earlier = submit(second)
+    later = submit(first, 2)
     assert claim_all(first) == []
     with first.transaction():
-        handed = first.exchange([running])
-        assert ids(handed) == [later]
+        if claims_at == "before its commit":
+            assert second.claim() == []
+        with at_once():
+            held = first.exchange(held)
+        assert ids(held) == later[:1]
         second.execute("commit")
-        submit(second)
-        assert claim_all(second) == []
-    assert ids(first.exchange(handed)) == [earlier]
+        assert second.claim() == []
+    assert claim_all(second) == []
+    assert ids(first.exchange(held)) == earlier
 
 
 @pytest.mark.parametrize("holds_gate", ["exchange", "claim"])

@@ -1,6 +1,6 @@
 begin isolation level read committed;  -- at a higher level, every lane gets a turn
 \ir ../../helpers/lanes.psql
-select plan(17);
+select plan(18);
 
 -- Reports these tasks as successes, and returns what the same call has claimed.
 create function pg_temp.exchange(names text, max_tasks integer default 100, queues text[] default '{q}') returns text
@@ -17,9 +17,7 @@ $$;
 
 select rdq.alter_queue('q', '{"lane_order": "strict"}'), pg_temp.start();
 select pg_temp.put('a b', 9), pg_temp.start();
-create temporary table gates as select ctid as place from rdq.gate;
 select is(pg_temp.exchange('a1 b1'), 'a2 b2', 'each lane goes on with its next task');
-select set_eq('select ctid as place from rdq.gate', 'table gates', 'without writing a gate');
 
 select pg_temp.put('c');
 select is(pg_temp.exchange('a2', 1), 'c1', 'a lane that waits in line comes first');
@@ -46,14 +44,20 @@ select rdq.alter_queue('q', '{"max_running": 1}'), pg_temp.start();
 select is(pg_temp.exchange('a8'), '', 'and the limit of the queue holds');
 
 select rdq.alter_queue('r', '{"lane_order": "strict", "lane_on_dead": "skip"}'), pg_temp.start(queue => 'r');
-select pg_temp.put('d e', 3, 'r'), pg_temp.start(queue => 'r'), pg_temp.fail('d1 e1', 'PERMANENT'), pg_temp.start(queue => 'r');
-select rdq.set_lane('r', 'e', '{"weight": 2}');
-select rdq.redrive_lane('r', lane, out_of_order => true) from unnest('{d,e}'::text[]) lane;
-select is(pg_temp.start(queue => 'r'), '', 'a claim takes the turns of tasks that are redriven while later ones run');
-select rdq.set_lane('r', 'e', '{"weight": null}');
-delete from rdq.turn where queue = 'r' and at <= clock_timestamp();
-select is(pg_temp.exchange('d2', queues => '{r}'), 'd1', 'and a handoff still finds the earlier task');
-select is(pg_temp.exchange('e2', queues => '{r}'), 'e1', 'also if its lane was served by itself');
+select pg_temp.put('d e f', 5, 'r'), pg_temp.start(queue => 'r'), pg_temp.fail('d1 e1 f1', 'PERMANENT');
+select pg_temp.start(queue => 'r'), pg_temp.exchange('d2 e2 f2', queues => '{r}');
+create temporary table gates as select ctid as place from rdq.gate;
+select is(pg_temp.exchange('d3 e3 f3', queues => '{r}'), 'd4 e4 f4', 'a run of handoffs goes on');
+select set_eq('select ctid as place from rdq.gate', 'table gates', 'and only the first writes a gate');
+
+select rdq.pause_lane('r', 'e'), rdq.redrive_lane('r', 'd', out_of_order => true), rdq.redrive_lane('r', 'e', out_of_order => true);
+select pg_temp.start(queue => 'r'), rdq.resume_lane('r', 'e');
+delete from rdq.turn where queue = 'r';  -- as if the handoff had seen the lane before the pause
+select is(pg_temp.exchange('d4', queues => '{r}'), 'd1', 'a handoff finds an earlier task whose turn a claim has taken');
+select is(pg_temp.exchange('e4', queues => '{r}'), 'e1', 'also if the lane was paused then');
+select rdq.redrive_lane('r', 'f', out_of_order => true);
+update rdq.turn set at = at + interval '1 hour' where queue = 'r';
+select is(pg_temp.exchange('f4', queues => '{r}'), 'f1', 'or if the turn is not due yet');
 
 select * from finish();
 rollback;
