@@ -7,7 +7,7 @@
 -- due_by_seq keeps the entries of finished tasks until a vacuum, so a run of handoffs searches from the ended lease onwards.
 -- A slow submit, a redrive or an import may add an earlier task, but leaves a turn. So the first handoff marks the gate
 -- and then searches from the beginning, and a claim that uses up a turn removes the mark. While the lane has the mark and no
--- turn, it has no ticket below its lease.
+-- turn, it has no ticket below its first lease.
 --
 -- These functions run with the settings of exchange(), and only at READ COMMITTED.
 
@@ -33,10 +33,10 @@ begin
     if not others_wait and cardinality(leases) <= max_tasks then
       select array_agg(l.lane_id), array_agg(case when g.is_marked then l.seq end), array_agg(l.lane_id) filter (where not g.is_marked)
       into lane_ids, seqs, unmarked
-      from unnest(leases) l
+      -- A claim that began before the lane was strict may have added a second lease.
+      from (select l.lane_id, min(l.seq) as seq from unnest(leases) l where l.queue = settings.queue group by l.lane_id) l
       cross join lateral (select g.tat is not null as is_marked from rdq.gate g where g.lane_id = l.lane_id and rdq._is_blank(g) limit 1) g
-      where l.queue = settings.queue
-        and (select o.lane_id from rdq.lane o where o.lane_id = l.lane_id) is null
+      where (select o.lane_id from rdq.lane o where o.lane_id = l.lane_id) is null
         -- Tasks without a lane have no turns, and must not starve either.
         and (
           select true

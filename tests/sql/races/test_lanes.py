@@ -380,6 +380,28 @@ def test_a_task_that_a_handoff_has_missed_waits_and_comes_next(
     assert ids(first.exchange(held)) == earlier
 
 
+@pytest.mark.parametrize("reports", ["together", "first one first", "last one first"])
+def test_a_claim_from_before_the_strict_order_lets_no_handoff_skip_a_task(
+    first: Session, second: Session, reports: str
+) -> None:
+    tasks = submit(first, 3)
+    claimed = first.claim(3)
+    with second.transaction():
+        submit(second)
+        late = second.claim()
+        first.alter(lane_order="strict")
+        first.release(claimed)
+        submit(first)
+        held = first.exchange(claim_all(first))
+        assert ids(held) == tasks[1:2]
+    batches = {
+        "together": [held + late],
+        "first one first": [held, late],
+        "last one first": [late, held],
+    }
+    assert [task for batch in batches[reports] for task in ids(first.exchange(batch))] == tasks[2:]
+
+
 @pytest.mark.parametrize("holds_gate", ["exchange", "claim"])
 def test_a_task_that_arrives_while_its_lane_is_found_empty_is_not_forgotten(
     first: Session, second: Session, holds_gate: str
