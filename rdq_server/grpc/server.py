@@ -119,7 +119,13 @@ class Server:
         work = asyncio.create_task(self._recorded(method, context))
         self._calls.add(work)
         work.add_done_callback(self._calls.discard)
-        if not isinstance(answer := await asyncio.shield(work), bytes):
+        try:
+            answer = await asyncio.shield(work)
+        except asyncio.CancelledError:
+            # grpcio frees the call when its handler ends; to use `context` then is a segfault.
+            await asyncio.wait([work])
+            raise
+        if not isinstance(answer, bytes):
             await context.abort(answer.code, answer.details, answer.trailing_metadata)
         return bytes(answer)
 

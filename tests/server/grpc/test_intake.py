@@ -244,6 +244,19 @@ def test_calls_that_are_cancelled_do_not_harm_the_others(stub, site, api):
     assert '"level": "error"' not in api.log
 
 
+def test_a_call_that_is_cancelled_while_its_token_is_checked_harms_nobody(stub, site, api):
+    call, queue = stub("producer"), site.queue()
+    waiting = "select count(*) from pg_locks where relation = 'rdq.token'::regclass and not granted"
+    with site.db.transaction():
+        site.db.execute("lock table rdq.token")
+        leaving = call.begin("Submit", queue=queue, task=TASK)
+        wait_until(lambda: site.value(waiting))
+        leaving.cancel()
+        HealthStub(api.channel).Check(HealthCheckRequest())  # arrives behind the cancellation
+    assert call("Submit", queue=queue, task=TASK).task_id
+    assert api.process.poll() is None
+
+
 def test_dead_letters_are_listed_in_pages_and_redriven(stub, site):
     call, queue = stub("producer", "operator", "inspector"), site.queue()
     ids = [one.task_id for one in call("SubmitMany", queue=queue, tasks=[DEAD] * 5).results]
