@@ -32,6 +32,8 @@ begin
   --
   -- At a higher level, our own claim must not use up the turn (missed_in). Since our snapshot, another claim may have
   -- taken the turn of a new task, found the lane full, and left that task to the turn that we give here.
+  --
+  -- Turns of one time are served as they are stored. In order, the lanes of a claim are neighbours in every index.
   insert into rdq.turn (lane_id, at, queue, given_in, missed_in)
   select g.lane_id, rdq._not_past(g.at), g.queue, case when may_borrow then us end, case when not may_borrow then us end
   from (
@@ -39,6 +41,7 @@ begin
     from unnest(queues, lane_ids, ats) as g (queue, lane_id, at)
     where g.lane_id is not null
     group by 1, 2
+    order by 1, 2
   ) g
   where not may_borrow or (
     select spare.id
