@@ -119,6 +119,16 @@ class Rdq:
         ]
         connection.execute("select count(*) from rdq.submit_many(%s, %s)", [QUEUE, Jsonb(tasks)])
 
+    def submit_each_to_lane(
+        self, connection: Connection, payloads: Sequence[str], lanes: Sequence[str]
+    ) -> None:
+        """Do what `submit_to_lanes` does, with a call of ``rdq.submit`` for each task."""
+        connection.execute(
+            "select count(rdq.submit(%s, 'no-op-async', t.payload, lane => t.lane))"
+            " from unnest(%b::text[], %b::text[]) t (payload, lane)",
+            [QUEUE, [*payloads], [*lanes]],
+        )
+
     def drain_lanes(self, connection: Connection, batch: int) -> int:
         return self.drain(connection, batch)
 

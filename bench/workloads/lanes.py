@@ -46,16 +46,19 @@ def growth(options: Options) -> Sequence[Case]:
     """A runner in strict lanes, then with ten times the tasks: in longer lanes, or in more."""
     tasks = options.tasks or TASKS
 
-    def case(lanes: int, more_lanes: int) -> Case:
+    def case(lanes: int, more_lanes: int, one_by_one: bool = False) -> Case:
         def measure(rdq: Rdq, stage: Stage, times: int) -> Figures:
             count = lanes if times == 1 else more_lanes
-            figures, peak = _run_in_order(rdq, stage, count, times * tasks)
+            figures, peak = _run_in_order(rdq, stage, count, times * tasks, one_by_one)
             return replace(figures, extra={MEMORY: peak})
 
         variant = f"{tasks:,} tasks in {lanes:,} lanes, then {10 * tasks:,} in {more_lanes:,}"
+        variant += ", submitted one by one" if one_by_one else ""
         return tenfold("growth, lanes", variant, measure)
 
-    return [case(50, 50), case(50, 500), case(tasks, 10 * tasks)]
+    # The lanes of one call are served in the order of the indexes; others are scattered over them.
+    many = [case(tasks, 10 * tasks, one_by_one) for one_by_one in (False, True)]
+    return [case(50, 50), case(50, 500), *many]
 
 
 def _with_policy(variant: str, settings: Mapping[str, object], lanes: int, tasks: int) -> Case:
@@ -87,13 +90,16 @@ def _one_at_a_time(variant: str, lanes: int, tasks: int) -> list[Case]:
     ]
 
 
-def _run_in_order(rdq: Rdq, stage: Stage, lanes: int, tasks: int) -> tuple[Figures, int]:
+def _run_in_order(
+    rdq: Rdq, stage: Stage, lanes: int, tasks: int, one_by_one: bool = False
+) -> tuple[Figures, int]:
     """Measure a runner in strict lanes; also return the most memory that it has had."""
+    submit = rdq.submit_each_to_lane if one_by_one else rdq.submit_to_lanes
     with rdq.worker(stage, "no-op async", BATCH) as process, stage.session() as connection:
         rdq.keep_order(connection)
         wait_for(stage, rdq.ready(1), READY_SECONDS)
         with connection.transaction():
-            rdq.submit_to_lanes(connection, payloads(tasks), _names(lanes, tasks))
+            submit(connection, payloads(tasks), _names(lanes, tasks))
             stage.meter.begin(stage.name)
         wait_for(stage, rdq.drained)
         figures = stage.meter.end(tasks)
