@@ -33,7 +33,7 @@ begin
   -- At a higher level, our own claim must not use up the turn (missed_in). Since our snapshot, another claim may have
   -- taken the turn of a new task, found the lane full, and left that task to the turn that we give here.
   --
-  -- Turns of one time are served as they are stored. In order, the lanes of a claim are neighbours in every index.
+  -- Turns of one time are served as they are stored. The sort makes the lanes of a claim neighbours in indexes by lane.
   insert into rdq.turn (lane_id, at, queue, given_in, missed_in)
   select g.lane_id, rdq._not_past(g.at), g.queue, case when may_borrow then us end, case when not may_borrow then us end
   from (
