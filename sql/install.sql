@@ -60,7 +60,7 @@
 --
 -- Planner profiles. Tickets come and go so fast that the statistics of their tables are often wrong. A plan that reads a
 -- whole table instead of an index would then slow down every worker. So a function that depends on its plan has the
--- settings of exactly one of these profiles; a test in tests/sql/base/hardening checks that.
+-- settings of exactly one of these profiles; a test in pgtap_tests/base/hardening checks that.
 --
 --   profile  for                                       seqscan  bitmapscan  sort  nestloop  jit  plan
 --   quick    calls that are made for each task         off                                       generic

@@ -122,17 +122,17 @@ PATTERNS = (
     "server/signin/test_sessions.py",
     "server/test_load.py",
     "server/test_rate.py",
-    "sql/base/hardening/no_collation_*",
-    "sql/engine/history/two_hundred_attempts_*",
-    "sql/engine/maintain/no_crowd_*",
-    "sql/engine/transition/a_call_reads_little_*",
-    "sql/engine/transition/every_call_in_every_state.sql",
+    "../pgtap_tests/base/hardening/no_collation_*",
+    "../pgtap_tests/engine/history/two_hundred_attempts_*",
+    "../pgtap_tests/engine/maintain/no_crowd_*",
+    "../pgtap_tests/engine/transition/a_call_reads_little_*",
+    "../pgtap_tests/engine/transition/every_call_in_every_state.sql",
     "sql/model/test_inputs.py",
     "sql/model/test_texts.py",
-    "sql/operate/dead_letter/a_page_has_the_newest_*",
-    "sql/operate/dead_letter/twelve_thousand_*",
-    "sql/operate/redrive_run/a_cancelled_bulk_*",
-    "sql/operate/redrive_run/a_large_bulk_*",
+    "../pgtap_tests/operate/dead_letter/a_page_has_the_newest_*",
+    "../pgtap_tests/operate/dead_letter/twelve_thousand_*",
+    "../pgtap_tests/operate/redrive_run/a_cancelled_bulk_*",
+    "../pgtap_tests/operate/redrive_run/a_large_bulk_*",
     "sql/plans",
     "sql/races/test_doomed_keys.py",
     "sql/races/test_idle.py",
@@ -171,7 +171,7 @@ def is_listed(name):
 def is_core(item):
     name = f"{item.path.relative_to(TESTS)}::{item.originalname}"
     if item.name.startswith("test_usual["):
-        name = item.callspec.params["file"].removeprefix("tests/")
+        name = "../" + item.callspec.params["file"]
     needs_more = FIXTURES.intersection(item.fixturenames)
     return not (item.get_closest_marker("slow") or needs_more or is_listed(name))
 

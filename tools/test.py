@@ -1,7 +1,7 @@
 """Runs pytest on all cores, and lets the path of pgTAP files stand for their tests.
 
-python -m tools.test                                          everything
-python -m tools.test tests/sql/engine/claim tests/test_x.py   some of it; options go to pytest
+python -m tools.test                                            everything
+python -m tools.test pgtap_tests/engine/claim tests/test_x.py   some of it; options go to pytest
 """
 
 import os
@@ -12,15 +12,10 @@ from pathlib import Path
 ROOT = Path(__file__).parents[1]
 
 
-def has_pgtap(argument: str) -> bool:
-    path = Path(argument)
-    return argument.startswith("tests/sql") and (path.suffix == ".sql" or any(path.rglob("*.sql")))
-
-
 def main(arguments: Sequence[str]) -> None:
     os.chdir(ROOT)
-    pgtap = [given for given in arguments if has_pgtap(given)]
-    options = [given for given in arguments if not (given in pgtap and given.endswith(".sql"))]
+    pgtap = [given for given in arguments if given.startswith("pgtap_tests")]
+    options = [given for given in arguments if given not in pgtap]
     if pgtap:
         options += [*(f"--pgtap={given}" for given in pgtap), "tests/sql/test_pgtap.py"]
     # One file gains nothing from workers. Many tests wait, so a core can serve two.

@@ -1,4 +1,4 @@
-"""The pgTAP files below tests/sql/, in a usual database and in a hostile one.
+"""The pgTAP files below pgtap_tests/, in a usual database and in a hostile one.
 
 Each file rolls back what it does, so they share the database.
 """
@@ -28,7 +28,7 @@ where relnamespace = 'rdq'::regnamespace and relkind = 'r' and pg_total_relation
 def pytest_generate_tests(metafunc):
     if "file" in metafunc.fixturenames:
         files = set()
-        for given in metafunc.config.getoption("pgtap") or ["tests/sql"]:
+        for given in metafunc.config.getoption("pgtap") or ["pgtap_tests"]:
             path = ROOT / given
             files.update(path.rglob("*.sql") if path.is_dir() else [path])
         metafunc.parametrize("file", sorted(str(file.relative_to(ROOT)) for file in files))

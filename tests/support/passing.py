@@ -7,7 +7,7 @@ import psycopg
 
 from tests.support.commands import ROOT
 
-FUNCTION = (ROOT / "tests/sql/helpers/time.psql").read_text(encoding="utf-8")
+FUNCTION = (ROOT / "pgtap_tests/helpers/time.psql").read_text(encoding="utf-8")
 
 
 def let_pass(connection: psycopg.Connection[Any], span: timedelta) -> None:

@@ -49,7 +49,7 @@ def fill(dsn: str) -> None:
     """Play the day, which ends now. `dsn` is that of a superuser, and rdq is newly installed."""
     random = Random(7)
     with psycopg.connect(dsn, autocommit=True) as db:
-        db.execute((ROOT / "tests/sql/helpers/time.psql").read_bytes())
+        db.execute((ROOT / "pgtap_tests/helpers/time.psql").read_bytes())
         for queue, settings in SETTINGS.items():
             _as(db, ADA, "rdq.create_queue(%s, %s)", queue, Jsonb(settings))
         for hour, count in enumerate(ORDERS):

@@ -21,7 +21,7 @@ select is(pg_column_compression(s.content), pg_temp.method(), 'a stack') from rd
 select is(pg_column_compression(a.detail), pg_temp.method(), 'details') from rdq.attempt a;
 
 alter table rdq.attempt alter column message set compression pglz;
-\ir ../../../../sql/base/compression.sql
+\ir ../../../sql/base/compression.sql
 select is(a.attcompression, 'p', 'a method that was chosen stays when the schema is installed again')
 from pg_attribute a where a.attrelid = 'rdq.attempt'::regclass and a.attname = 'message';
 
