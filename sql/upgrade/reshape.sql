@@ -1,5 +1,5 @@
--- Reshape: drops the functions of 0.1.0 whose result has gained a column, since these cannot be replaced. No later
--- function changes its result, so this list is final.
+-- Reshape: drops the functions of early schemas whose result is another today, since these cannot be replaced. The
+-- results of all later functions are on record in tests/surface and cannot change, so this list is final.
 --
 -- It is not a migration step, because plain yoyo commits a step before it loads the functions. Workers would find no
 -- rdq.claim in between.
@@ -15,7 +15,8 @@ begin
         ('_dead_letter_timeline', 'cut'),
         ('_submit_many', 'outcome'),
         ('claim', 'lane'), ('exchange', 'lane'), ('dead_letters', 'lane'), ('_low_water_marks', 'turns_from'),
-        ('recent_queue_stats', 'demand')
+        ('recent_queue_stats', 'demand'),
+        ('_preview', 'counts')
     ) f (name, newest_column)
     join pg_proc p on p.pronamespace = 'rdq'::regnamespace and p.proname = f.name
     where f.newest_column <> all (p.proargnames)
