@@ -14,6 +14,8 @@ def load_functions(connection):
     # What they mean depends on these.
     connection.execute("set local standard_conforming_strings = on")
     connection.execute("set local client_encoding = 'UTF8'")
+    connection.execute("set local rdq.upgrade_tables = '{}'")
+    connection.execute("set local rdq.upgrade_functions = on")
     install = (SQL / "install.sql").read_text(encoding="utf-8")
     for name in re.findall(r"^\\ir (?!\.\./)(\S+)", install, re.MULTILINE):
         try:
@@ -21,8 +23,6 @@ def load_functions(connection):
         except connection.Error as error:
             error.add_note(f"in sql/{name}")
             raise
-        if name == "upgrade/begin.sql":
-            connection.execute("select rdq._lock_for_upgrade('{}')")
 
 
 step(load_functions)

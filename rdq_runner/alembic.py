@@ -13,7 +13,7 @@ __all__ = ["include_name", "install_schema"]
 def install_schema() -> None:
     """Install the schema of this package, or upgrade to it, in the transaction of a revision.
 
-    It changes nothing if the schema has the version of this package, or a newer one.
+    It changes nothing if the schema has the revision of this package, or a higher one.
 
     :raises sqlalchemy.exc.DBAPIError: if another session keeps a lock on the schema for five
         seconds, or the role may not change it.

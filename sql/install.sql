@@ -51,6 +51,7 @@
 --   which dead letters a filter matches                operate/filter.sql, _matches()
 --   what the audit records                             base/audit.sql
 --   how a task commits on Citus, and on which node     cluster/commit.sql, coordinator/front.sql
+--   which of two schemas is newer                      base/revision.sql
 --   what an upgrade may change, and how it locks       upgrade/begin.sql
 --
 -- Lock order. Whoever moves a task locks its ticket first and its dedupe key afterwards. Leases and dead letters are
@@ -90,8 +91,9 @@ set local standard_conforming_strings = on;
 set local client_encoding = 'UTF8';
 
 -- One installation at a time, which yields to running work. The tables are those that the steps after 0015 change.
+set local rdq.upgrade_tables = '{attempt,dead,redriven}';
+set local rdq.upgrade_functions = on;
 \ir upgrade/begin.sql
-do $$ begin perform rdq._lock_for_upgrade('{attempt,dead,redriven}'); end $$;
 
 -- Tables and indexes. The steps up to 0015 would stop all work, so they run only where they are missing.
 select to_regclass('rdq.cause_note') is null as rdq_before_0_2
@@ -132,6 +134,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir base/mutex.sql
 \ir base/storable.sql
 \ir cluster/commit.sql
+\ir base/revision.sql
 \ir base/identity.sql
 \ir base/typed.sql
 \ir base/audit.sql

@@ -58,6 +58,9 @@ select rdq.uuid_v7();
 -- rdq.version
 select rdq.version();
 
+-- rdq.revision
+select rdq.revision();
+
 -- view rdq.queue_stats
 select queue, paused, due, scheduled, in_flight, dead from rdq.queue_stats;
 

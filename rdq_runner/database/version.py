@@ -10,8 +10,11 @@ from rdq_runner.database.functions import Functions
 KNOWN_SCHEMA: Final = "0.2"
 """Begins every ``rdq.version()``, because the runners of 0.2.0 accept no other."""
 
-NEEDED_SCHEMA: Final = "0.2.1"
-"""The version of this package's schema. Every newer one serves it too."""
+REVISION: Final = 2
+"""The revision of this package's schema, which ``make release`` raises. Higher ones serve too."""
+
+NEEDED_SCHEMA: Final = f"{KNOWN_SCHEMA}.{REVISION}"
+"""What ``rdq.version()`` returns at that revision."""
 
 
 class SchemaError(Exception):
@@ -46,9 +49,17 @@ def require_schema(version: str) -> None:
     """
     if ordinal(version) < ordinal(NEEDED_SCHEMA):
         raise SchemaError(
-            f"the schema rdq has version {version}, this package needs {NEEDED_SCHEMA} or newer:"
+            f"the schema rdq has {named(version)}, this package needs revision {REVISION} or newer:"
             " run rdq-runner migrate"
         )
+
+
+def named(version: str | None) -> str:
+    """Put what ``rdq.version()`` has returned into words. Up to 0.2.1, it told no revision."""
+    number = (version or "").removeprefix(f"{KNOWN_SCHEMA}.")
+    if number.isdecimal() and int(number) > 1:
+        return f"revision {number}"
+    return f"version {version}" if version else "nothing"
 
 
 def ordinal(version: str) -> tuple[tuple[int, ...], bool, int]:

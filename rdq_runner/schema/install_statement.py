@@ -33,8 +33,9 @@ begin
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
     < string_to_array(replace('{version}', 'dev', '-1.') || '.0', '.')::integer[]
   then
+    set local rdq.upgrade_tables = '{{{tables}}}';
+    set local rdq.upgrade_functions = on;
     execute $rdq_files${begin}$rdq_files$;
-    perform rdq._lock_for_upgrade('{{{tables}}}');
     if to_regclass('rdq.cause_note') is null then
       execute $rdq_files${base}$rdq_files$;
     end if;

@@ -16,7 +16,7 @@ import psycopg
 from psycopg import errors, sql
 
 from rdq_runner.database import conninfo
-from rdq_runner.database.version import NEEDED_SCHEMA, ordinal
+from rdq_runner.database.version import NEEDED_SCHEMA, named, ordinal
 from rdq_runner.schema import locks, schema_files
 from rdq_runner.schema.bookkeeping import BOOKKEEPING, Bookkeeping, sha256
 from rdq_runner.schema.schema_files import Step
@@ -63,9 +63,9 @@ class MigrationReport:
     version_after: str | None
 
     def __str__(self) -> str:
-        steps = ", ".join(self.steps) or "none"
-        version = f"{self.version_before or 'nothing'} -> {self.version_after}"
-        return f"steps applied: {steps}; functions loaded: {self.functions}; version: {version}"
+        steps = len(self.steps) or "none"
+        schema = f"{named(self.version_before)} -> {named(self.version_after)}"
+        return f"steps applied: {steps}; functions loaded: {self.functions}; schema: {schema}"
 
 
 def migrate(
@@ -178,6 +178,8 @@ class _Migration:
                 return None
         if pending or self.reload or not records.has_functions():
             with self._changing([table for step in pending for table in step.tables], True):
+                if pending:
+                    self.report(f"applying steps {pending[0].id} to {pending[-1].id}")
                 for step in pending:
                     self._apply(step)
                 self.report("loading the functions")
@@ -193,14 +195,16 @@ class _Migration:
     def _changing(self, tables: list[str], loads_functions: bool) -> Iterator[None]:
         """Act as the owner of the schema in the block, with all locks that it needs."""
         role = self._value("select current_setting('role')")
+        self._set("rdq.upgrade_tables", f"{{{','.join(tables)}}}")
+        self._set("rdq.upgrade_functions", str(loads_functions))
         self._run(f"sql/{schema_files.BEGIN}", schema_files.text(schema_files.BEGIN))
-        self.db.execute("select rdq._lock_for_upgrade(%s::name[], %s)", [tables, loads_functions])
         yield
         self._set("role", role)
 
     def _apply_alone(self, step: Step) -> None:
         if not step.indexes:
             with self._changing(step.tables, False):
+                self.report(f"applying step {step.id}")
                 self._apply(step)
             return
         self.report(f"applying step {step.id}, which waits for transactions that are open now")
@@ -213,7 +217,6 @@ class _Migration:
         self.applied.append(step.id)
 
     def _apply(self, step: Step) -> None:
-        self.report(f"applying step {step.id}")
         self._run(f"migrations/{step.id}.sql", step.text)
         self.applied.append(step.id)
 

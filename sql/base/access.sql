@@ -142,12 +142,12 @@ returns table (capability text, includes text[], names text[])
 language sql immutable
 as $$
   values
-    ('producer', '{producer}'::text[], '{version, my_access, uuid_v7, submit, submit_many, hand_over, hand_over_many, max_payload_bytes}'::text[]),
+    ('producer', '{producer}'::text[], '{version, revision, my_access, uuid_v7, submit, submit_many, hand_over, hand_over_many, max_payload_bytes}'::text[]),
     ('worker', '{worker, upkeep}',
-      '{version, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
+      '{version, revision, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle}'),
     ('viewer', '{viewer}',
-      '{version, my_access, tasks, queues, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
+      '{version, revision, my_access, tasks, queues, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes, redrive_progress, redrive_outlook, cause_name, fix_evidence,
         dlq_list, dlq_groups, dlq_recent, dlq_totals, dlq_timeline, archived_groups, archived_letters,
         retry_groups, retry_list, attempt_limit, queue_overview,
@@ -165,7 +165,7 @@ as $$
     ('admin', '{admin, operator, inspector, viewer, worker, producer, upkeep}',
       '{create_queue, alter_queue, drop_queue, set_lane, set_endpoint, drop_endpoint, grant_access, revoke_access,
         import_tasks, purge_audit, create_token, revoke_token, tokens}'),
-    ('server', '{server, upkeep}', '{version, my_access, authenticate, next_due_at, tick, refresh_queue_stats,
+    ('server', '{server, upkeep}', '{version, revision, my_access, authenticate, next_due_at, tick, refresh_queue_stats,
       end_session, session_has_ended, known_tasks, known_redrive}')
 $$;
 

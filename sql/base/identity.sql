@@ -1,4 +1,4 @@
--- Identity: the version of rdq, the ids of tasks, who is calling, and how a call is refused.
+-- Identity: the ids of tasks, who is calling, and how a call is refused.
 --
 -- The public functions run with the owner's rights (security definer). So each pins its search_path and checks with
 -- _permitted() whether the caller may act in a queue. A call is refused with one of these codes:
@@ -15,14 +15,6 @@
 --
 -- No call waits long for a lock that an idle transaction holds. A call by an operator gives up after five seconds
 -- (RD010), and so does a report (55P03), which can be repeated. Periodic work skips what is locked.
-
-create or replace function rdq.version() returns text
-language sql immutable
-return '0.2.1';
-
-comment on function rdq.version() is
-'The version of this schema. It always begins with `0.2.`, because the runners of 0.2.0 accept no other. A version that
-ends in `.devN` precedes the release of that number. A runner works with its own version and every newer one.';
 
 create or replace function rdq.uuid_v7() returns uuid
 language sql volatile

@@ -1,14 +1,18 @@
--- Begin: what every way of installing does first. It waits for its turn, and defines how an upgrade takes locks.
+-- Begin: what every way of installing does first. It waits for its turn, and takes all locks.
 --
 -- An upgrade runs beside workers and producers of older versions, and none of them may get an error. So:
 --
 --   steps only add       After 0015, a step creates tables, or alters one table, or builds indexes. The functions of
 --                        every release since 0.2.0 work on the result, so "rdq-runner migrate" commits each by itself.
 --   functions stay       A public function keeps its parameters and result, so it is replaced in place, with its grants,
---                        the views on it and the statements prepared for it. A view only gains last columns.
+--                        the views on it and the statements prepared for it. A view keeps its columns, and gains none:
+--                        a prepared "select *" would fail.
 --   old calls finish     A call that began before the commit goes on into new private functions. So these keep their
 --                        parameters, result and meaning too, or get a new name; prune.sql keeps the old one for a while.
 --   the upgrade yields   It takes all its locks before it changes anything, and never waits while it holds one.
+--
+-- The caller says what it will change, in two settings: rdq.upgrade_tables lists the tables that its steps alter or index,
+-- and rdq.upgrade_functions is on if it loads the functions.
 --
 -- Settings and locks end with the transaction, so all of this works behind a transaction pooler.
 
@@ -60,10 +64,13 @@ begin
 end
 $$;
 
-create or replace function rdq._lock_for_upgrade(tables name[], loads_functions boolean default true) returns void
-language plpgsql
-as $$
+-- Takes the locks without ever deadlocking with a call. Fails with 55P03 if one lock is busy for as long as lock_timeout
+-- says, or if they are never all free in twelve times that. It is no function, because replacing one would change the
+-- catalogue before we have the mutex of grants.
+do $$
 declare
+  tables constant name[] := current_setting('rdq.upgrade_tables');
+  loads_functions constant boolean := current_setting('rdq.upgrade_functions');
   timeout constant interval := current_setting('lock_timeout');
   last_deadline constant timestamptz := clock_timestamp() + 12 * timeout;
   deadline timestamptz := clock_timestamp() + timeout;
@@ -88,9 +95,8 @@ begin
       case
         -- The steps up to 0015, which creates this table, change all the others.
         when c.relkind = 'r' and (c.relname = any (tables) or to_regclass('rdq.cause_note') is null) then 'access exclusive'
-        when not loads_functions then null
-        when c.relkind = 'v' then 'view'
         when c.relname = 'access' then 'share update exclusive'  -- the mutex of grants, which change the same catalogue rows
+        when c.relkind = 'v' and loads_functions then 'view'
       end as mode
     from pg_class c
     where c.relnamespace = 'rdq'::regnamespace
@@ -104,14 +110,14 @@ begin
     begin
       -- This mode delays no call, and a long wait for it cancels autovacuum.
       if against_vacuum is not null then
-        perform rdq._set_lock_timeout(deadline - clock_timestamp());
+        perform set_config('lock_timeout', greatest(1, ceil(1000 * extract(epoch from deadline - clock_timestamp())))::text, true);
         execute against_vacuum;
       end if;
       began_at := clock_timestamp();
-      perform rdq._set_lock_timeout(least(patience, deadline - began_at));
+      perform set_config('lock_timeout', greatest(1, ceil(1000 * extract(epoch from least(patience, deadline - began_at))))::text, true);
       foreach command in array commands loop
         execute command || case when command <> commands[1] and command like 'lock %' then ' nowait' else '' end;
-        perform rdq._set_lock_timeout('0');
+        perform set_config('lock_timeout', '1ms', true);  -- zero would mean no limit
       end loop;
       exit;
     exception when lock_not_available then
@@ -134,17 +140,6 @@ begin
     perform pg_sleep_for(least(clock_timestamp() - began_at + '5 milliseconds', '250 milliseconds'));
   end loop;
   -- If something has to wait after all, it gives up long before another session looks for a deadlock.
-  perform rdq._set_lock_timeout('100 milliseconds');
+  perform set_config('lock_timeout', '100ms', true);
 end
 $$;
-
-comment on function rdq._lock_for_upgrade(name[], boolean) is
-'Locks the tables that steps will change, and what loading the functions needs, without ever deadlocking with a call.
-Fails with 55P03 if one lock is busy for as long as lock_timeout says, or if they are never all free in twelve times that.';
-
-create or replace function rdq._set_lock_timeout(wait interval) returns text
-language sql volatile
-return pg_catalog.set_config('lock_timeout', greatest(1, extract(epoch from wait) * 1000)::integer::text, true);
-
-comment on function rdq._set_lock_timeout(interval) is
-'Sets lock_timeout until the transaction ends, to at least a millisecond: zero would mean no limit.';

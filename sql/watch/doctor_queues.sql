@@ -373,26 +373,12 @@ create or replace function rdq._doctor_runners(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
 as $$
-  with seen as materialized (
-    select r.runner, r.version, r.code_version
+  with seen as (
+    select r.code_version
     from rdq._runner r
     where r.alive
       and (patterns is null or r.queues is null or exists (select from unnest(r.queues) q where q like any (patterns)))
   )
-  select
-    'warning', 'runner ' || rdq._one_line(s.runner),
-    format('it runs rdq-runner %s, but the schema has version %s: upgrade the older one', rdq._one_line(s.version), rdq.version()),
-    'rdq-runner migrate  # with the newer package; then restart the runner with it'
-  from seen s
-  where s.runner in (
-    -- Ten are enough, however many there are.
-    select o.runner
-    from seen o
-    where substring(o.version from '^[0-9]+[.][0-9]+') <> substring(rdq.version() from '^[0-9]+[.][0-9]+')
-    order by o.runner
-    limit 10
-  )
-  union all
   select
     'info', 'runners',
     format('%s code versions run at once: %s%s', count(*),
@@ -409,4 +395,5 @@ as $$
 $$;
 
 comment on function rdq._doctor_runners(text[]) is
-'Finds live runners with another version than the schema, or with different versions of your code.';
+'Finds live runners with different versions of your code. Their version of rdq does not matter: a runner refuses an older
+schema itself, and works with every newer one.';

@@ -62,7 +62,7 @@ def test_a_database_without_rdq_ends_the_start(database: str, run: Run, db: Any)
     assert "run rdq-runner migrate" in runner.output
 
 
-@pytest.mark.parametrize("version", ["0.1.0", "0.2.0.dev0", "0.2.1.dev3"])
+@pytest.mark.parametrize("version", ["0.1.0", "0.2.0.dev0", "0.2.1"])
 def test_an_older_schema_ends_the_start(queue: Queue, run: Run, version: str) -> None:
     set_version(queue, version)
     runner = run()

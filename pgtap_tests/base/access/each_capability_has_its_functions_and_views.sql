@@ -46,14 +46,14 @@ return is(
   (select array_agg(n.name order by n.name) from unnest(names) n (name)),
   capability);
 
-select pg_temp.can('producer', '{version,my_access,uuid_v7,submit,submit_many,hand_over,hand_over_many,max_payload_bytes}');
-select pg_temp.can('worker', '{version,my_access,exchange,claim,heartbeat,complete,fail,report,release,reclaim,next_due_at,tick,
+select pg_temp.can('producer', '{version,revision,my_access,uuid_v7,submit,submit_many,hand_over,hand_over_many,max_payload_bytes}');
+select pg_temp.can('worker', '{version,revision,my_access,exchange,claim,heartbeat,complete,fail,report,release,reclaim,next_due_at,tick,
   policies,callbacks,callbacks_by_protocol,runner_seen,runner_gone,abandon_claim,redelivery,source_seen,take_in,origins,sent,settle}');
-select pg_temp.can('viewer', '{version,my_access,tasks,queues,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,
+select pg_temp.can('viewer', '{version,revision,my_access,tasks,queues,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,
   dead_letter_timeline,dead_letter_trends,code_versions,cause_notes,redrive_progress,redrive_outlook,cause_name,fix_evidence,history,envelope,dlq_export,fingerprint,redrive_status,redrives,purges,audit_log,endpoints,runners,doctor,
   retry_groups,retry_list,attempt_limit,queue_overview,
   lanes,lane_status,lane_stats,why_waiting,dead_letter_totals,dlq_list,dlq_groups,dlq_recent,dlq_totals,dlq_timeline,full_id,search,grants,sources,archived_groups,archived_letters}');
-select pg_temp.can('operator', '{version,my_access,tasks,queues,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,
+select pg_temp.can('operator', '{version,revision,my_access,tasks,queues,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,
   dead_letter_timeline,dead_letter_trends,code_versions,cause_notes,redrive_progress,redrive_outlook,cause_name,fix_evidence,history,envelope,dlq_export,fingerprint,redrive_status,redrives,purges,audit_log,endpoints,runners,doctor,redrive,redrive_where,pause_redrive,resume_redrive,cancel_redrive,purge,
   dlq_redrive,dlq_purge,dlq_purge_batch,resume_redrive_as_seen,resume_queue_as_seen,resume_lane_as_seen,pause_lane_as_seen,
   alter_redrive,start_purge,cancel_purge,purge_where,cancel,cancel_where,retry_now,retry_now_batch,pause_queue,resume_queue,reclaim,tick,

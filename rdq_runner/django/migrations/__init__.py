@@ -1,16 +1,17 @@
-"""One migration for each version of the package, so that Django sees when an upgrade is due."""
+"""One migration for each revision of the schema, so that Django sees when an upgrade is due."""
 
 from typing import Any
 
 from django.db.migrations import RunSQL
 
+from rdq_runner.database.version import named
 from rdq_runner.schema.install_statement import install_statement
 
 
 class InstallSchema(RunSQL):
     """Installs the schema of this package, or upgrades to it. Its reverse leaves the tasks alone.
 
-    :param version: the version of the package that added the migration.
+    :param version: what ``rdq.version()`` returned when the migration was added.
     """
 
     def __init__(self, version: str) -> None:
@@ -18,7 +19,7 @@ class InstallSchema(RunSQL):
         self.version = version
 
     def describe(self) -> str:
-        return f"Install the schema rdq, version {self.version} or later"
+        return f"Install the schema rdq, {named(self.version)} or later"
 
     def database_forwards(
         self, app_label: str, schema_editor: Any, from_state: Any, to_state: Any

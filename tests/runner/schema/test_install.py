@@ -3,13 +3,12 @@
 import re
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
-from importlib import metadata
 
 import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from rdq_runner.database.version import NEEDED_SCHEMA
+from rdq_runner.database.version import REVISION
 from rdq_runner.schema import schema_files
 from rdq_runner.schema.migrate import migrate
 from tests.runner.schema.ways import (
@@ -94,10 +93,9 @@ def test_install_sql_includes_every_file_once_and_the_steps_in_order() -> None:
     assert sorted([schema_files.BEGIN, *included[len(steps) + 1 :]]) == sorted(functions)
 
 
-def test_the_version_of_the_schema_is_the_package_s_and_released_runners_accept_it(db):
-    [(version,)] = db.execute("select rdq.version()")
-    assert version == NEEDED_SCHEMA == metadata.version("rdq-runner")
-    assert version.startswith("0.2.")
+def test_the_revision_of_the_schema_is_the_package_s_and_released_runners_accept_it(db):
+    [found] = db.execute("select rdq.revision(), rdq.version()")
+    assert found == (REVISION, f"0.2.{REVISION}")
 
 
 @pytest.mark.parametrize("install", WAYS)

@@ -39,5 +39,5 @@ def test_a_step_only_adds_and_stops_one_table_at_most(bare):
 
 
 def test_install_sql_locks_the_tables_of_the_steps_first():
-    [listed] = re.findall(r"_lock_for_upgrade\('{(.*)}'\)", schema_files.text("install.sql"))
+    [listed] = re.findall(r"rdq.upgrade_tables = '{(.*)}'", schema_files.text("install.sql"))
     assert set(re.findall(r"\w+", listed)) == {table for step in LATER for table in step.tables}

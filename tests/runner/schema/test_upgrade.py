@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 
+from rdq_runner.database.version import REVISION
 from rdq_runner.schema import migrate as migrate_module
 from rdq_runner.schema import schema_files
 from rdq_runner.schema.migrate import MigrationError, migrate
@@ -40,7 +41,9 @@ def test_a_migration_says_what_it_did(bare: str) -> None:
     assert execute(bare, in_the_schema) == [(first.functions,)]
     assert first.functions > 0
     assert first.version_before is None
-    assert f"applying step {FIRST_STEP}" in lines
+    assert lines == [f"applying steps {FIRST_STEP} to {first.steps[-1]}", "loading the functions"]
+    assert str(first).endswith(f"schema: nothing -> revision {REVISION}")
+    assert FIRST_STEP not in str(first)
     second = migrate(bare)
     assert second.steps == ()
     assert second.functions == first.functions

@@ -188,6 +188,7 @@ BULK: Mapping[str, tuple[str, str]] = {
 
 HARMLESS: Mapping[str, str] = {
     "version": "select rdq.version()",
+    "revision": "select rdq.revision()",
     "fingerprint": "select rdq.fingerprint('h', 'E', 'm')",
     "refresh_queue_stats": "select rdq.refresh_queue_stats()",
     "my_access": "select * from rdq.my_access()",

@@ -1,19 +1,14 @@
 begin;
 \ir ../../helpers/common.psql
 \ir ../../helpers/doctor.psql
-select plan(10);
+select plan(8);
 
 select rdq.runner_seen('r', 'host', rdq.version(), 'v1');
 select rdq.runner_seen('patched', 'host', regexp_replace(rdq.version(), E'\\d+$', '99'), 'v1');
 select rdq.runner_seen('own', 'host', 'my own worker');
-select is_empty($$ select * from rdq.doctor() $$, 'runners that know this schema, or do not say');
-select rdq.runner_seen('newer', 'host', '99.1.0', 'v1');
-select is(
-  pg_temp.found('runner newer'),
-  format('warning: it runs rdq-runner 99.1.0, but the schema has version %s: upgrade the older one', rdq.version()),
-  'one that does not');
-update rdq.runner r set seen_at = r.seen_at - interval '31 seconds' where r.runner = 'newer';
-select is(pg_temp.found('runner newer'), null, 'gone, it does not matter');
+select is_empty($$ select * from rdq.doctor() $$, 'runners of one code version are no finding');
+select rdq.runner_seen('newer', 'host', '99.1.0'), rdq.runner_seen('older', 'host', '0.2.0.dev0');
+select is_empty($$ select * from rdq.doctor() $$, 'nor runners of a newer or an older package');
 
 select rdq.runner_seen('s', 'host', rdq.version(), E'v\n2');
 select is(pg_temp.found('runners'), 'info: 2 code versions run at once: v 2 (1), v1 (2)', 'two code versions');
@@ -30,7 +25,6 @@ select is(
   pg_temp.found('runners'),
   'info: 30 code versions run at once: v1 (4), v10 (1), v11 (1), v12 (1), v13 (1), v14 (1), v15 (1), v16 (1), v17 (1), v18 (1), ...',
   'ten of many code versions');
-select is(count(*), 10::bigint, 'ten of many runners') from rdq.doctor() d where d.subject like 'runner x%';
 
 select * from finish();
 rollback;

@@ -1,0 +1,23 @@
+-- Revision: the number that orders schemas. It rises with every change of sql/ or migrations/ that reaches main.
+--
+-- People install from a checkout, so every state of main is a release. The revision is the last number of rdq.version(),
+-- because released installers and clients compare that text: so they too know a newer schema when they see one.
+-- "make release" raises it.
+
+create or replace function rdq.version() returns text
+language sql immutable
+return '0.2.2';
+
+comment on function rdq.version() is
+'Returns `0.2.` and the revision of this schema. It is not the version of the package: the runners of 0.2.0 accept no
+other beginning.';
+
+create or replace function rdq.revision() returns integer
+language sql stable
+as $$
+  select pg_catalog.split_part(rdq.version(), '.', 3)::integer
+$$;
+
+comment on function rdq.revision() is
+'Returns the revision of this schema, which rises with every change of it. A client works with the revision that it was
+released with, and with every higher one. Schemas before rdq 0.3.0 lack this function.';
