@@ -8,6 +8,7 @@ import click
 import psycopg
 
 import rdq_server
+from rdq_runner.cli.repeats import Unambiguous
 from rdq_runner.cli.typed import Seconds
 from rdq_runner.database import conninfo
 from rdq_runner.text import logs
@@ -19,7 +20,7 @@ _SECONDS = Seconds(0.1, 3600)
 _option = partial(click.option, show_envvar=True, show_default=True)
 
 
-@click.command(context_settings={"auto_envvar_prefix": "RDQ_SERVER"})
+@click.command(cls=Unambiguous, context_settings={"auto_envvar_prefix": "RDQ_SERVER"})
 @_option("--dsn", envvar="RDQ_DSN", default="", help="Connection string or URI of the database.")
 @_option(
     "--password-command",

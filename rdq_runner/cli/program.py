@@ -9,6 +9,7 @@ from rdq_runner.cli.caller import Caller
 from rdq_runner.cli.configuration.options import warn_of_misspelt_variables
 from rdq_runner.cli.on_demand import OnDemand
 from rdq_runner.cli.output.streams import Program
+from rdq_runner.cli.repeats import Unambiguous
 
 COMMANDS = OnDemand(
     run="rdq_runner.cli.run:run",
@@ -39,7 +40,7 @@ COMMANDS = OnDemand(
 )
 
 
-class _Program(Program):
+class _Program(Unambiguous, Program):
     def main(self, args: Sequence[str] | None = None, *more: Any, **options: Any) -> Any:
         """Run a command. It owns the process if its arguments are those of the process."""
         options.setdefault("obj", Caller(owns_process=args is None))

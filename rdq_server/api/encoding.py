@@ -1,5 +1,6 @@
 """Reads JSON from clients, and writes JSON and NDJSON for them."""
 
+import json
 from collections.abc import Iterable
 from typing import Any, Final
 
@@ -8,6 +9,7 @@ from msgspec import Struct
 from starlette.responses import Response
 
 from rdq_runner.operations.parsing import files
+from rdq_runner.operations.parsing.pairs import conflicts
 from rdq_server.api.spellings import respelled_json
 from rdq_server.core import exact_json, jsonb_guard, large_json
 from rdq_server.http.problems import Problem
@@ -59,6 +61,10 @@ async def decoded_body(text: bytes, shape: Any) -> Any:
     await large_json.give_way(len(text))
     body = decoded(text, shape)
     await large_json.give_way(len(text))
+    if hasattr(body, "fingerprint"):
+        # A filter. Other bodies have payloads or are too frequent to be parsed twice.
+        for name in conflicts(json.loads(text, object_pairs_hook=list, parse_int=str)):
+            raise invalid(f"{name!r} is given twice")
     return body
 
 

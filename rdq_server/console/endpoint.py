@@ -10,11 +10,13 @@ from starlette.responses import HTMLResponse, RedirectResponse, Response
 from starlette.routing import Match, Route
 from starlette.types import Receive, Scope, Send
 
+from rdq_runner.operations.parsing.pairs import conflicts
 from rdq_server.api.calls import PREFIX
 from rdq_server.console import forms, rendering
 from rdq_server.console.counts import Counts
 from rdq_server.console.page import Handler, Page, Preview, View
 from rdq_server.console.pages import sessions
+from rdq_server.console.text import clip
 from rdq_server.core.errors import Error
 from rdq_server.core.memory import MOST_BYTES
 from rdq_server.http.problems import Problem, explained
@@ -70,6 +72,7 @@ class Endpoint:
                 return await self._signed_out(page)
         if request.method == "POST":
             page.form = await self._form(page)
+        _refuse_repeats(page)
         return await self.handler(page)
 
     async def _identify(self, page: Page) -> None:
@@ -97,6 +100,15 @@ class Endpoint:
         )
         body = await self.service.bodies.read(request.scope, request.receive, limit, page.person)
         return QueryParams(await rendering.aside(lambda: forms.fields(body)))
+
+
+def _refuse_repeats(page: Page) -> None:
+    """`Page.get` takes one value of the form or the query, and would ignore the others."""
+    given = [*page.form.multi_items(), *page.query.multi_items()]
+    for name in conflicts(pair for pair in given if pair[0] != "task_ids"):
+        raise Problem(
+            400, f'"{clip(name, 30)}" is repeated with another value', "Give it only once."
+        )
 
 
 class Unknown(Route):

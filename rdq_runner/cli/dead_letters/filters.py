@@ -36,7 +36,7 @@ def text_option(name: str, text: str) -> Any:
 
 
 def _once(_context: click.Context, _option: click.Parameter, values: tuple[str, ...]) -> str | None:
-    if len(values) > 1:
+    if len(set(values)) > 1:
         raise click.BadParameter("it can be given only once; run the command for each value")
     return values[0] if values else None
 
