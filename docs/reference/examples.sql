@@ -19,6 +19,9 @@ select queue, max_attempts, backoff_base, backoff_cap, lease, keep_dead from rdq
 -- rdq.policies
 select * from rdq.policies('{payments}');
 
+-- rdq.refused_queues
+select queue, code, message from rdq.refused_queues('{payments,legacy}');
+
 -- rdq.submit
 select rdq.submit('payments', 'charge', '{"order": 1}'::json, dedupe_key => 'order 1');
 
@@ -77,6 +80,9 @@ select task_id, claim_token from rdq.lease \gset
 -- rdq.heartbeat
 select rdq.heartbeat(array[:'task_id']::uuid[], array[:'claim_token']::uuid[],
   lease => '5 minutes');
+
+-- rdq.unless_locked
+select rdq.unless_locked(array[:'task_id']::uuid[], array[:'claim_token']::uuid[]);
 
 -- rdq.redelivery
 select * from rdq.redelivery(:'task_id', :'claim_token');

@@ -261,7 +261,8 @@ There are three kinds of rows:
 - With `claim_refused` alone: the claim has failed, with this SQLSTATE and message. The reports were recorded all the
   same. Without reports, the error is raised.
 
-After an error, nothing was reported or claimed. Repeat the reports then with `max_tasks => 0`.
+After an error, nothing was reported or claimed. Repeat the reports then with `max_tasks => 0`. Use
+`rdq.unless_locked`, so that the claim does not wait for the report of a locked task.
 
 Errors: RD002, 40001, 55P03; without reports also RD001, RD007 and RD009.';
 

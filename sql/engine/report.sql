@@ -7,6 +7,7 @@
 -- If another transaction is ending the lease, the report waits, because only then is it known whether it is stale.
 -- After five seconds it fails with 55P03 (lock_not_available) and records nothing, so that it can be repeated.
 -- Otherwise an operator who cancels a task and leaves the transaction open could block all reports of a runner.
+-- A worker that claims on the same connection cannot afford even that wait, and reports through rdq.unless_locked.
 
 create or replace function rdq.complete(task_id uuid, claim_token uuid) returns boolean
 language plpgsql security definer
@@ -171,6 +172,39 @@ The history shows the attempt as `RELEASED`. It does not use up the budget, unle
 beyond `max_releases`, it waits at least as long as after a failure.
 
 Errors: RD002, 55P03.';
+
+create or replace function rdq.unless_locked(task_ids uuid[], claim_tokens uuid[]) returns uuid[]
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  -- Reads lease_pkey in the order of the ids. A key share conflicts with a delete, but not with the worker's own heartbeat.
+  -- Nobody has locked a row whose xmax is 0, so the usual call writes nothing.
+  if task_ids <> '{}' then
+    perform
+    from rdq.lease l
+    where l.task_id = any (task_ids) and l.xmax <> '0'
+      and ((l.task_id, l.claim_token) in (
+        select g.task_id, g.claim_token from unnest(task_ids, claim_tokens) as g (task_id, claim_token)
+      )) is true
+    for key share nowait;
+  end if;
+  return task_ids;
+end
+$$;
+
+comment on function rdq.unless_locked(uuid[], uuid[]) is
+'Returns `task_ids`, but fails at once if another transaction is ending one of these claims, as an uncommitted cancel is.
+Give it as the `task_ids` of `rdq.exchange`, `rdq.report` or `rdq.release`, which would wait five seconds for that
+transaction, and so hold up the claims of your connection.
+
+Errors: 55P03.';
 
 create or replace function rdq._report_each(
   task_ids uuid[],

@@ -133,7 +133,8 @@ is taken.';
 
 create or replace function rdq._is_still_running(failure jsonb) returns boolean
 language sql immutable
--- The Python runner reports a timeout before the handler has ended, and says so by the type alone.
+-- Python runners and Go workers before 0.3.0 say by the type alone that a handler runs on after its timeout. Newer workers
+-- send the key, so a handler's own error of that type keeps no place.
 return coalesce(failure ->> 'still_running' = 'true', failure ->> 'type' = 'rdq_runner.TimedOut', false);
 
 comment on function rdq._is_still_running(jsonb) is 'Tells whether a failure was reported while its handler may still run.';

@@ -33,6 +33,31 @@ made for another handler version (`run`) or to make it a dead letter (`dead`). N
 which the caller may work. A queue whose tasks go back to a broker is left out then, and refused if you name it.
 Errors: RD001, RD002, RD004, RD007.';
 
+create or replace function rdq.refused_queues(queues text[]) returns table (queue text, code text, message text, hint text)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  for queue in
+    select n.name collate "C" from unnest(queues) n (name) except select unnest(rdq._chosen_queues(null)) order by 1
+  loop
+    begin
+      perform rdq.policies(array[queue]);
+    exception when sqlstate 'RD001' or sqlstate 'RD004' or sqlstate 'RD007' then
+      get stacked diagnostics code = returned_sqlstate, message = message_text, hint = pg_exception_hint;
+      return next;
+    end;
+  end loop;
+end
+$$;
+
+comment on function rdq.refused_queues(text[]) is
+'Returns those of the queues that `rdq.policies` would refuse, each with the SQLSTATE, message and hint: it does not exist
+(RD001), the caller may not work in it (RD007), or its tasks go back to a broker (RD004).
+
+One such queue fails a whole call, which is right at a worker''s start. A running worker asks every few seconds, and
+leaves these queues out of its calls, so that the others go on.';
+
 create or replace function rdq.runner_seen(
   runner text,
   host text,

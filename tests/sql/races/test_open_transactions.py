@@ -112,6 +112,8 @@ CALLS = {
         "next_due_at": "(array[%(q)s])",
         "tick": "(10, array[%(q)s])",
         "policies": "(array[%(q)s])",
+        "refused_queues": "(array[%(q)s, 'none'])",
+        "unless_locked": "(array[%(held)s::uuid], array[%(token)s::uuid])",
         "callbacks": "(array[%(q)s])",
         "callbacks_by_protocol": "(array[%(q)s], '{grpc}')",
         "runner_seen": "('new runner of ' || %(q)s, 'host', '1', 'v', array[%(q)s])",
