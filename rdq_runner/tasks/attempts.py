@@ -4,6 +4,7 @@ from rdq_runner.tasks import hooks, http_errors
 from rdq_runner.tasks.calls import call, call_async
 from rdq_runner.tasks.handlers import Registration
 from rdq_runner.tasks.outcomes import (
+    TIMED_OUT,
     Ambiguous,
     Cancelled,
     Failure,
@@ -94,7 +95,7 @@ def stopped_when_cancelled(error: BaseException, task: Task) -> bool:
 def timed_out(seconds: float) -> Failure:
     """Return the failure of a handler that exceeded its timeout: it may have had its effect."""
     message = f"the handler ran longer than its timeout of {seconds:g} s"
-    return Failure("rdq_runner.TimedOut", message, error_class="AMBIGUOUS")
+    return Failure(TIMED_OUT, message, error_class="AMBIGUOUS", still_running=True)
 
 
 def version_mismatch(handler: Registration, task: Task) -> Failure | None:

@@ -28,6 +28,8 @@ T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 ErrorClass = Literal["TRANSIENT", "PERMANENT", "AMBIGUOUS"]
 
+TIMED_OUT: Final = "rdq_runner.TimedOut"
+
 _TYPE_BYTES: Final = 255
 _UNAVAILABLE: Final = "details unavailable"
 _LONGEST_WAIT_SECONDS: Final = 1e9
@@ -152,7 +154,10 @@ class Release:
 
 @dataclass(slots=True)  # a frozen one takes five times as long to create
 class Failure:
-    """The attempt failed. PostgreSQL can store every field; `retry_after` is in seconds."""
+    """The attempt failed. PostgreSQL can store every field; `retry_after` is in seconds.
+
+    :param still_running: the handler has not ended, and keeps its place in its lane.
+    """
 
     type: str
     message: str = _UNAVAILABLE
@@ -162,6 +167,7 @@ class Failure:
     retry_after: float | None = None
     hold_lane: bool = False
     cause: str | None = None
+    still_running: bool = False
 
     def document(self) -> dict[str, Json]:
         """Return the failure in the form that ``rdq.report`` takes. What is None is left out."""
@@ -174,12 +180,15 @@ class Failure:
             "retry_after": self.retry_after,
             "hold_lane": self.hold_lane or None,
             "cause": self.cause,
+            # Without the key, the database takes this type for a handler that runs on.
+            "still_running": self.still_running or (False if self.type == TIMED_OUT else None),
         }
         return {name: value for name, value in fields.items() if value is not None}
 
     def minimal(self) -> "Failure":
         """Return the failure without any text of the handler, for a database that refuses it."""
-        return Failure(self.type.encode("ascii", "replace").decode(), error_class=self.error_class)
+        kind = self.type.encode("ascii", "replace").decode()
+        return Failure(kind, error_class=self.error_class, still_running=self.still_running)
 
 
 @dataclass(frozen=True, slots=True)
