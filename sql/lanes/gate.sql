@@ -191,6 +191,24 @@ comment on function rdq._lock_gate(uuid, text) is
 'Locks a gate and returns it; all its columns are null if another transaction has it. A gate that is missing is
 created if create_in names its queue.';
 
+create or replace function rdq._await_gate(queue text, lane text) returns void
+language plpgsql
+set lock_timeout = '5s'
+as $$
+begin
+  -- Unlike a lock, the write also fails a claim whose snapshot is older than this transaction's commit.
+  insert into rdq.gate as g (lane_id, queue) values (rdq._lane_id(queue, lane), queue)
+  on conflict on constraint gate_pkey do update set tat = nullif(g.tat, '-infinity');
+  -- Only a claim deletes a gate that is no longer needed.
+  perform rdq._give_turns(array[queue], array[rdq._lane_id(queue, lane)]);
+exception when lock_not_available then
+  perform rdq._refuse_busy(format('lane "%s"', left(lane, 60)));
+end
+$$;
+
+comment on function rdq._await_gate(text, text) is
+'Keeps claims out of a lane until this transaction ends. Waits up to five seconds for one that is there, then refuses (RD010).';
+
 create or replace function rdq._write_gate(gate rdq.gate) returns void
 language plpgsql
 as $$

@@ -5,6 +5,9 @@
 --
 -- It locks the rows of its queues, in the order of their names, as a restore does. So imports into one queue take turns,
 -- and a bulk redrive or purge with preconditions either is seen here, or counts these tasks.
+--
+-- An envelope says what held at its export. Its strict lane may have gone on since, so the import locks the gate of that
+-- lane, and then looks whether the task still has its place there.
 
 create or replace function rdq.import_tasks(envelopes jsonb, allow_pending boolean default false, reason text default null)
 returns table (task_id uuid, outcome text)
@@ -56,7 +59,7 @@ begin
       get stacked diagnostics code = returned_sqlstate, message = message_text, hint = pg_exception_hint;
       raise using errcode = code, message = concat('envelopes[' || place || ']: ', message), hint = hint;
   end;
-  perform rdq._check_imported(stored) where stored <> '{}';
+  perform rdq._check_imported(stored), rdq._rejoin_lanes(stored) where stored <> '{}';
   for each_queue in
     select t.queue, count(*) as tasks, case when count(*) = 1 then (array_agg(t.id))[1] end as id, jsonb_agg(t.id) as ids
     from rdq.task t
@@ -77,7 +80,12 @@ audit gets a row for each queue, with the new ids. Nothing is counted as a death
 
 A `PENDING` task is refused unless `allow_pending` is true; it is then due at its `next_attempt_at`. These are always
 refused: an envelope that is brief, redacted, inconsistent, `IN_FLIGHT` or of a later version; an id that belongs to other
-work; and a dead letter that `keep_dead` would delete at once, or that an unfinished redrive or purge would take.
+work; a `PENDING` task that a later one of its strict lane has overtaken; and a dead letter that `keep_dead` would delete at
+once, or that an unfinished redrive or purge would take.
+
+A dead letter that blocked its strict lane blocks it again only if the lane has not gone on. Otherwise it is stored as
+skipped, and its redrive needs `out_of_order`. That is also so if rdq cannot know, because succeeded tasks of the queue
+have been deleted since, and if the import would park tasks that a purge has freed.
 
 Errors: RD001, RD002, RD004, RD005, RD007, RD010, RD011.';
 
@@ -391,3 +399,116 @@ $$;
 
 comment on function rdq._check_imported(uuid[]) is
 'Takes the dedupe keys of imported tasks that wait. Refuses (RD004) if one is held, or if a redrive or purge would take a task.';
+
+create or replace function rdq._rejoin_lanes(task_ids uuid[]) returns void
+language plpgsql
+-- Runs with the settings of import_tasks().
+as $$
+declare
+  its_queue record;
+  lane record;
+  settings rdq.queue;
+  deleted record;
+  reached bigint;
+  is_running boolean;
+begin
+  for its_queue in
+    select t.queue, array_agg(t.id) as ids, min(t.created_at) as since
+    from rdq.task t
+    where t.id = any (task_ids) and t.lane is not null
+    group by t.queue
+  loop
+    settings := rdq._queue(its_queue.queue);
+    continue when settings.lane_order <> 'strict';
+    deleted := rdq._last_deletions(settings.queue, its_queue.since);
+    for lane in
+      select
+        rdq._lane_id(t.queue, t.lane) as id, t.lane as name, array_agg(t.id) as ids, min(t.created_at) as since, max(t.seq) as last_seq,
+        min(d.seq) as first_waiting, (array_agg(t.id order by d.seq))[1] as first_waiting_id
+      from rdq.task t
+      left join lateral (select d.seq from rdq.due d where d.task_id = t.id limit 1) d on true
+      where t.id = any (its_queue.ids) and (d.seq is not null or (select x.blocks from rdq.dead x where x.task_id = t.id))
+      group by t.queue, t.lane
+    loop
+      perform rdq._await_gate(settings.queue, lane.name);
+      reached := rdq._reached_seq(settings.queue, lane.id, lane.since, lane.last_seq);
+      if lane.first_waiting < reached then
+        raise sqlstate 'RD004' using
+          message = format('task %s would run out of order, because a later task of its strict lane has started', lane.first_waiting_id),
+          hint = 'Cancel it where it comes from, and export it again. As a dead letter, it can be redriven with out_of_order.';
+      end if;
+      -- The worker of a running task may start the next one without the gate.
+      is_running := exists (select from rdq.lease l where l.lane_id = lane.id);
+      update rdq.dead x
+      set blocks = false
+      where x.task_id = any (lane.ids) and coalesce(x.blocks, false) and (
+        is_running or x.seq < reached or x.dead_at < deleted.success_at
+        or (select true from rdq.audit a where a.task_id = x.task_id and a.action = 'skip' and a.at > x.dead_at limit 1)
+        or settings.lane_on_dead = 'park' and x.dead_at < deleted.letter_at
+          and (select true from rdq.due d where d.lane_id = lane.id and d.seq > x.seq and d.task_id <> all (lane.ids) limit 1)
+      );
+    end loop;
+  end loop;
+end
+$$;
+
+comment on function rdq._rejoin_lanes(uuid[]) is
+'Of tasks that were just imported into strict lanes: skips the dead letters that their lanes have passed or may have, and
+refuses (RD004) a waiting task that was overtaken. Refuses (RD010) if a claim keeps a lane for five seconds.';
+
+create or replace function rdq._reached_seq(queue text, lane_id uuid, since timestamptz, enough bigint) returns bigint
+language plpgsql stable
+-- Runs with the settings of import_tasks().
+as $$
+begin
+  -- Reads attempt_by_lane backwards. If the lane has gone on, the first entry usually shows that.
+  return (
+    with started (seq) as not materialized (
+      select (select t.seq from rdq.task t where t.id = s.task_id)
+      from (
+        select l.task_id from rdq.lease l where l.lane_id = _reached_seq.lane_id
+        union all
+        select s.task_id from rdq.stopping s where s.queue = _reached_seq.queue and s.lane_id = _reached_seq.lane_id
+        union all (
+          select a.task_id
+          from rdq.attempt a
+          -- If since is in the future, the clock has been set back, and the time of an attempt says nothing.
+          where a.lane_id = _reached_seq.lane_id and a.finished_at >= case when since > statement_timestamp() then '-infinity' else since end
+          order by a.finished_at desc
+        )
+      ) s
+    )
+    select coalesce((select s.seq from started s where s.seq > enough limit 1), (select max(s.seq) from started s))
+  );
+end
+$$;
+
+comment on function rdq._reached_seq(text, uuid, timestamptz, bigint) is
+'Returns the highest seq that has run in a lane since a time, or any above enough; null if none has.';
+
+create or replace function rdq._last_deletions(queue text, since timestamptz, out success_at timestamptz, out letter_at timestamptz)
+language plpgsql stable
+-- Runs with the settings of import_tasks().
+as $$
+declare
+  -- Retention deletes the oldest successes first.
+  kept_from constant timestamptz := (
+    select a.finished_at from rdq.attempt a where a.queue = _last_deletions.queue and a.outcome = 'SUCCEEDED' order by a.finished_at limit 1
+  );
+begin
+  -- Reads audit_by_queue. The audit does not say of which lanes the tasks were.
+  select
+    max(case
+      when a.action = 'retention' and a.reason like 'keep_succeeded%' then least(a.at, kept_from)
+      when a.action = 'drain' or a.before ->> 'status' = 'SUCCEEDED' then a.at
+    end),
+    max(a.at) filter (where a.action like 'purge%' or a.reason like 'keep_dead%')
+  into success_at, letter_at
+  from rdq.audit a
+  where a.queue = _last_deletions.queue and a.at > since and a.action in ('retention', 'drain', 'purge', 'purge_where', 'purge_batch');
+end
+$$;
+
+comment on function rdq._last_deletions(text, timestamptz) is
+'Returns up to when a queue may have had successes that its lanes no longer show, and when dead letters may last have been
+deleted in it. Each is null if nothing of the kind has happened since the given time.';
