@@ -7,7 +7,8 @@
 -- a redrive can send dead letters in any order and at any pace: none overtakes an earlier one.
 --
 -- A dead letter has no dedupe key, so a later task of the lane may take it, and cannot end before the dead letter has. A
--- redrive then borrows the key for the earlier task, and both run in their order.
+-- redrive then borrows the key for the earlier task, and both run in their order. If the later task has died too, as a
+-- parked one has, its redrive lends the key at once. So the tasks with one key form a chain, along which the key is passed.
 
 create or replace function rdq.skip(task_id uuid, reason text default null) returns void
 language plpgsql security definer
@@ -75,7 +76,8 @@ lane goes on exactly where it stopped.
 Dead letters that a strict lane has already passed stay dead, unless `out_of_order` is true. If the queue''s
 `lane_on_dead` is `skip`, that holds for all of them, and the call is refused without it. As in `rdq.redrive_where`,
 a task also stays dead if a live task has its dedupe key, or if it was submitted after its own deadline. But a later
-task that waits behind a dead letter lends its key to the earlier one.
+task that waits behind a dead letter lends its key to the earlier one, and the tasks of a strict lane that have the same
+key, such as parked repeats, are all sent, and run in their order.
 
 Cancelled tasks stay dead: redrive them by id. In a strict lane, a cancelled task holds up those behind it until it
 is redriven, skipped or purged.
@@ -278,6 +280,62 @@ $$;
 comment on function rdq._borrow_key(rdq.dedupe, uuid) is
 'Gives a dead letter that is being redriven the dedupe key of a later task, if _may_borrow_key() allows it. The
 later task stays live, and gets the key back when the earlier one ends.';
+
+create or replace function rdq._may_follow_key(task_id uuid, holder uuid, queue text) returns boolean
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  -- Reads the holder's task, because a redrive writes its tickets after it has taken the keys.
+  return exists (
+    select
+    from (select x.queue, x.lane_id, x.seq, x.blocks from rdq.dead x where x.task_id = _may_follow_key.task_id limit 1) x
+    cross join (select t.queue, t.lane, t.seq from rdq.task t where t.id = holder limit 1) h
+    where x.blocks and x.queue = _may_follow_key.queue collate "C" and rdq._waits_for_dead(rdq._queue(x.queue))
+      and rdq._lane_id(h.queue, h.lane) = x.lane_id and h.seq < x.seq
+  );
+end
+$$;
+
+comment on function rdq._may_follow_key(uuid, uuid, text) is
+'Tells whether a dead letter that its strict lane waits for may be redriven to this queue although the holder has its dedupe
+key. It may if the holder is an earlier task of that lane: the two never run together, and the lane would stop at the letter.';
+
+create or replace function rdq._follow_key(wanted rdq.dedupe, ahead uuid) returns boolean
+language plpgsql
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  its_seq constant bigint := (select t.seq from rdq.task t where t.id = wanted.task_id);
+  behind record;
+begin
+  if not rdq._may_follow_key(wanted.task_id, ahead, wanted.queue) then
+    return false;
+  end if;
+  loop
+    select d.task_id, (select t.seq from rdq.task t where t.id = d.task_id) as seq into behind
+    from rdq.dedupe d
+    where d.queue = wanted.queue and d.key_hash = rdq._lent_key(wanted.key_hash, ahead);
+    exit when (behind.seq < its_seq) is not true;
+    ahead := behind.task_id;
+  end loop;
+  -- The task ahead is not locked, because its report would wait for us. If it ends now, _return_key() makes up for that.
+  update rdq.dedupe d
+  set key_hash = rdq._lent_key(wanted.key_hash, wanted.task_id)
+  where d.task_id = behind.task_id
+    and not exists (select from rdq.dedupe o where o.queue = d.queue and o.key_hash = rdq._lent_key(wanted.key_hash, wanted.task_id));
+  insert into rdq.dedupe (queue, key_hash, task_id)
+  values (wanted.queue, rdq._lent_key(wanted.key_hash, ahead), wanted.task_id)
+  on conflict do nothing;
+  return found;
+end
+$$;
+
+comment on function rdq._follow_key(rdq.dedupe, uuid) is
+'Puts a dead letter that is being redriven into the chain of its dedupe key, if _may_follow_key() allows it. ahead is a task
+in that chain, from which the search for its place starts. It gets the key when those before it have ended.';
 
 create or replace function rdq._lane_after_redrive(lane text, handler text, to_handler text, lane_by text) returns text
 language sql immutable parallel safe

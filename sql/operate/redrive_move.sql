@@ -211,6 +211,7 @@ declare
   keys rdq.dedupe[];
   batch rdq.dedupe[];
   keyed rdq.dedupe;
+  last_sent rdq.dedupe;
   taken uuid[];
   holder uuid;
   blocked uuid[] := '{}';
@@ -244,10 +245,19 @@ begin
     end;
     -- Then, one by one, the keys that another task has or has lent, or all if one of them was locked.
     foreach keyed in array batch loop
-      continue when keyed.task_id = any (taken);
+      -- A repeat of the task before it needs no savepoint, because no other transaction sees that task's key.
+      if (case
+        when keyed.task_id = any (taken) then true
+        when keyed.key_hash = last_sent.key_hash then rdq._follow_key(keyed, last_sent.task_id)
+      end) then
+        last_sent := keyed;
+        continue;
+      end if;
       begin
         holder := rdq._hold_key(keyed.queue, keyed.key_hash, keyed.task_id);
-        if holder is not null and not rdq._borrow_key(keyed, holder) then
+        if holder is null or rdq._borrow_key(keyed, holder) or rdq._follow_key(keyed, holder) then
+          last_sent := keyed;
+        else
           blocked := blocked || keyed.task_id;
         end if;
       exception when lock_not_available or deadlock_detected then

@@ -34,9 +34,8 @@ select rdq.alter_queue('q', '{"lane_on_dead": "park"}');
 select rdq.submit('q', 'h', 'c1', lane => 'c', dedupe_key => 'k', task_id => 'ffffffff-0000-4000-8000-000000000000');
 select pg_temp.start(), pg_temp.fail('c1', 'PERMANENT'), pg_temp.send('c2', 'k'), pg_temp.start();
 select rdq.redrive_lane('q', 'c');
-select is(pg_temp.drain(), 'c1', 'of two dead letters with one key, the earlier is sent');
-select rdq.redrive_lane('q', 'c');
-select is(pg_temp.drain(), 'c2', 'and the later one when that has ended');
+select is(pg_temp.send('c3', 'k'), 'c1', 'of two dead letters with one key, the earlier gets it');
+select is(pg_temp.drain(), 'c1, c2', 'and the later one follows');
 
 select rdq.alter_queue('q', '{"lane_on_dead": "block"}');
 select pg_temp.send('d1', 'x'), pg_temp.send('e1', 'y'), pg_temp.start(), pg_temp.fail('d1 e1', 'PERMANENT');

@@ -293,6 +293,9 @@ class Model:
         if holder is None:
             return False
         earlier = list(takewhile(lambda task: task is not holder, self.tasks.values()))
+        is_repeat = (letter.queue, letter.lane) == (target, holder.lane) and letter not in earlier
+        if is_repeat and self.blocks(letter):
+            return False
         blocking = [task for task in earlier if task.queue == target and self.blocks(task)]
         is_stuck = holder.status == "PENDING" and any(t.lane == holder.lane for t in blocking)
         return not (is_stuck and letter in blocking)

@@ -187,8 +187,9 @@ class Operators(World):
             self.model.free(target, task.key, now)
         sent = self.pending(possible)
         assert not any(self.model.lacks_key(task, target) for task in sent)
-        keys = [task.key for task in sent if task.key]
-        assert len(set(keys)) == len(keys)
+        # Tasks with one key are sent together only if a strict lane runs them one by one.
+        lines = {(t.key, t.lane if self.model.blocks(t) else t.id) for t in sent if t.key}
+        assert len(lines) == len({key for key, _ in lines})
         for task in sent:
             self.live_again(task, now, to_queue=target)
         # A live task has the key of each of the others, perhaps one that was sent just now.
