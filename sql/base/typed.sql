@@ -1,8 +1,119 @@
--- Typed: reads the durations, ids and fingerprints that people type or paste.
+-- Typed: reads the JSON options, durations, times, ids and fingerprints that people type or paste.
 --
--- Text is read as it is meant, or refused with the cause. PostgreSQL's own casts guess instead: '1,5 hours' is 29 hours,
--- and '6M' is six minutes. Commands need to read before they have a connection, so rdq_runner/operations/parsing/times.py has the same
--- rules, and tests/runner/operations/test_durations.py holds both to one table.
+-- A value is read as it is meant, or refused with its name and the cause. PostgreSQL's own casts guess instead: '1,5 hours'
+-- is 29 hours, '6M' is six minutes, and false is a text. Commands need to read before they have a connection, so
+-- rdq_runner/operations/parsing/times.py has the same rules for durations, and tests/runner/operations/test_durations.py
+-- holds both to one table. The front of a Citus cluster has this file too.
+
+create or replace function rdq._read_object(name text, given jsonb, kinds jsonb) returns jsonb
+language sql stable
+as $$
+  select rdq._check_keys(name, given, array(select jsonb_object_keys(kinds)));
+  select rdq._typed_members(name || '.', given, kinds);
+$$;
+
+comment on function rdq._read_object(text, jsonb, jsonb) is 'Does the work of _typed_members(), and refuses (RD002) any other key.';
+
+create or replace function rdq._check_keys(name text, given jsonb, known text[]) returns void
+language plpgsql immutable
+as $$
+begin
+  if jsonb_typeof(given) is distinct from 'object' then
+    raise sqlstate 'RD002' using message = format('%s is not a JSON object', name), hint = 'Give one, such as {}.';
+  elsif given - known <> '{}' then
+    raise sqlstate 'RD002' using
+      message = format('%s has an unknown key: %s', name, left((select min(k) from jsonb_object_keys(given - known) k), 60)),
+      hint = 'The keys are ' || array_to_string(known, ', ') || '.';
+  end if;
+end
+$$;
+
+comment on function rdq._check_keys(text, jsonb, text[]) is 'Refuses (RD002) anything but an object with known keys.';
+
+create or replace function rdq._typed_members(path text, given jsonb, kinds jsonb) returns jsonb
+language plpgsql stable
+as $$
+begin
+  return given || (
+    select coalesce(jsonb_object_agg(k.key, rdq._typed(path || k.key, k.value, given -> k.key)), '{}')
+    from jsonb_each_text(kinds) k
+    where given -> k.key <> 'null'
+  );
+end
+$$;
+
+comment on function rdq._typed_members(text, jsonb, jsonb) is
+'Returns an object in which _typed() has read each member that kinds names. Nulls and other members stay as they are.';
+
+create or replace function rdq._typed(name text, kind text, value jsonb) returns jsonb
+language plpgsql stable strict
+as $$
+declare
+  given constant text := jsonb_typeof(value);
+  content constant text collate "C" := case when given not in ('array', 'object') then value #>> '{}' end;
+  typed jsonb;
+begin
+  typed := case
+    when kind in (given, 'any') or content = any (string_to_array(kind, '|')) and kind like '%|%' then value
+    -- false, {} and [] are how some languages write "none". As a text, they would join unrelated tasks.
+    when kind in ('text', 'key') and given in ('string', 'number') then to_jsonb(content)
+    when kind = 'key' and content is null and value <> '{}' then value
+    when kind = 'boolean' then to_jsonb(content::boolean)
+    when kind = 'integer' or kind = 'count' and content ~ '^[0-9]{1,9}$' then to_jsonb(content::integer)
+    when kind = 'whole number' then to_jsonb(content::bigint)
+    when kind = 'number' then to_jsonb(content::double precision)
+    when kind = 'uuid' then to_jsonb(content::uuid)
+    when kind = 'list of uuids' then to_jsonb(coalesce(content, translate(value::text, '[]', '{}'))::uuid[])
+    when kind = 'duration' then to_jsonb(extract(epoch from rdq._duration(content)))
+    when kind = 'time' then to_jsonb(rdq._zoned_time(name, content))
+    -- A setting decides which part of 01/02/2027 is the month, and UTC+2 would be two hours behind UTC.
+    when kind = 'date or time' and content !~* '(utc|gmt) ?[-+]0*[1-9]'
+      and content ~* ('(^| )([0-9]{4,}[-/.]|[0-9]{8})|(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec).*[0-9]{4}|'
+        'now|today|yesterday|tomorrow|epoch|infinity')
+    then to_jsonb(content::timestamptz)
+  end;
+  if typed is null then
+    raise data_exception;
+  end if;
+  return typed;
+exception when data_exception then
+  raise sqlstate 'RD002' using
+    message = format('%s is not %s: %s', name,
+      case when kind like '%|%' then replace(kind, '|', ' or ') when kind ~ '^[aio]' then 'an ' || kind else 'a ' || kind end,
+      coalesce(left(content, 60), 'an ' || given)),
+    hint = case
+      when kind = 'duration' and sqlstate = '22007' then format('Give seconds, or a text such as "90 minutes": %s.', sqlerrm)
+      when kind = 'date or time' then 'Begin with the year, as in 2026-01-31 or 2026-01-31T18:00:00+01:00.'
+      else 'Correct the value, or leave it out if there is none.'
+    end;
+end
+$$;
+
+comment on function rdq._typed(text, text, jsonb) is
+'Returns a JSON value in a form that a cast cannot misread; a duration in seconds. Refuses (RD002) a value of another kind.
+A kind is a type of JSON, a choice of words with bars between them, or one of those in the body. A key is a text, or
+several values that together make one. A time needs its offset from UTC; a "date or time" may be in the session''s zone.';
+
+create or replace function rdq._zoned_time(argument text, value text) returns timestamptz
+language plpgsql stable strict
+as $$
+begin
+  -- Without an offset from UTC, the time would depend on the session.
+  if length(value) > 60
+    or value collate "C" !~ '^[0-9]{4}-[0-9]{2}-[0-9]{2}[Tt ][0-9]{1,2}:[0-9]{2}(:[0-9]{2}([.,][0-9]+)?)? ?([Zz]|UTC|GMT|[-+][0-9]{2}(:?[0-9]{2}(:?[0-9]{2})?)?)$'
+  then
+    raise invalid_datetime_format;
+  end if;
+  return value::timestamptz;
+exception when data_exception then
+  raise sqlstate 'RD002' using
+    message = format('%s is not a time with its offset from UTC: %s', argument, left(value, 60)),
+    hint = 'Give a timestamp such as 2026-01-31T12:00:00Z or 2026-01-31 12:00:00+01 (ISO 8601).';
+end
+$$;
+
+comment on function rdq._zoned_time(text, text) is
+'Reads a time from JSON: ISO 8601, with its offset from UTC. Refuses (RD002) anything else; null for null.';
 
 create or replace function rdq._duration(typed text) returns interval
 language plpgsql immutable strict

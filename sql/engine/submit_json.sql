@@ -159,10 +159,14 @@ begin
         rdq._clip_failure(nullif(g.item -> 'error', 'null')) as error, (g.item ->> 'task_id')::uuid as task_id, g.item ->> 'lane' as lane
       from unnest(items, handlers, payloads, content_types) with ordinality as g (item, handler, bytes, content_type, place)
       where case
-        when jsonb_typeof(g.item) = 'object' and g.item - fields = '{}' and not g.item ?& '{payload,payload_base64}' then true
+        -- Spares the usual task a call. A number or an id that is wrong fails its cast, and _refuse_item() names it.
+        when jsonb_typeof(g.item) = 'object' and g.item - fields = '{}' and not g.item ?& '{payload,payload_base64}' and not array[
+          jsonb_typeof(g.item -> 'handler'), jsonb_typeof(g.item -> 'payload_base64'), jsonb_typeof(g.item -> 'content_type'),
+          jsonb_typeof(g.item -> 'dedupe_key'), jsonb_typeof(g.item -> 'handler_version'), jsonb_typeof(g.item -> 'lane')
+        ] && '{boolean,array,object}' then true
         -- Where the arrays have a task, its options may be null.
         when handlers is not null and nullif(g.item, 'null') is null then true
-        else rdq._check_keys(g.item, fields)
+        else rdq._check_item(g.item)
       end
       offset 0
     ) i
@@ -190,19 +194,15 @@ comment on function rdq._parse_tasks(jsonb[], text[], bytea[], text[], rdq.queue
 'Reads and checks the tasks of _submit_many(). are_new says that none has an id, a dedupe key or a failure. Its errors do
 not name the item; _refuse_item() does that.';
 
-create or replace function rdq._check_keys(item jsonb, fields text[]) returns boolean
-language plpgsql
+create or replace function rdq._check_item(item jsonb) returns boolean
+language plpgsql stable
 as $$
 begin
-  if jsonb_typeof(item) <> 'object' then
-    raise sqlstate 'RD002' using
-      message = 'the task is not an object',
-      hint = 'A task is an object such as {"handler": "charge", "payload": {}}.';
-  elsif item - fields <> '{}' then
-    raise sqlstate 'RD002' using
-      message = format('key "%s" does not exist in a task', left((select jsonb_object_keys(item - fields) limit 1), 60)),
-      hint = 'The keys are: ' || array_to_string(fields, ', ') || '.';
-  elsif item -> 'payload' <> 'null' and item -> 'payload_base64' <> 'null' then
+  perform rdq._read_object('task', item, '{
+    "handler": "text", "payload": "any", "payload_base64": "text", "content_type": "text", "headers": "any", "run_at": "any",
+    "give_up_at": "any", "max_attempts": "integer", "dedupe_key": "key", "handler_version": "text", "error": "any", "task_id": "uuid",
+    "lane": "text"}');
+  if item -> 'payload' <> 'null' and item -> 'payload_base64' <> 'null' then
     raise sqlstate 'RD002' using
       message = 'payload and payload_base64 are both given',
       hint = 'Give payload for text or JSON, payload_base64 for bytes.';
@@ -211,8 +211,9 @@ begin
 end
 $$;
 
-comment on function rdq._check_keys(jsonb, text[]) is
-'Returns true, or refuses (RD002) an item that is no object, or has an unknown key or two payloads.';
+comment on function rdq._check_item(jsonb) is
+'Returns true, or refuses (RD002) an item that is no object, or has an unknown key, a value of the wrong kind or two
+payloads. _parse_tasks() checks the values that may be "any" here.';
 
 create or replace function rdq._refuse_item(items jsonb[], handlers text[], payloads bytea[], content_types text[], settings rdq.queue)
 returns void
@@ -227,6 +228,7 @@ begin
     select g.* from unnest(items, handlers, payloads, content_types) with ordinality as g (item, handler, bytes, content_type, place)
   loop
     begin
+      perform rdq._check_item(given.item) where given.item <> 'null';
       perform rdq._parse_tasks(
         array[given.item], case when handlers is not null then array[given.handler] end, array[given.bytes],
         array[given.content_type], settings

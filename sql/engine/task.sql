@@ -9,27 +9,6 @@ return isfinite(at) and at < '10000-01-01 00:00:00+00';
 comment on function rdq._is_usable_time(timestamptz) is
 'Tells whether a time is early enough to add delays to it; null for null.';
 
-create or replace function rdq._zoned_time(argument text, value text) returns timestamptz
-language plpgsql stable strict
-as $$
-begin
-  -- Without an offset from UTC, the time would depend on the session.
-  if length(value) > 60
-    or value collate "C" !~ '^[0-9]{4}-[0-9]{2}-[0-9]{2}[Tt ][0-9]{1,2}:[0-9]{2}(:[0-9]{2}([.,][0-9]+)?)? ?([Zz]|UTC|GMT|[-+][0-9]{2}(:?[0-9]{2}(:?[0-9]{2})?)?)$'
-  then
-    raise invalid_datetime_format;
-  end if;
-  return value::timestamptz;
-exception when data_exception then
-  raise sqlstate 'RD002' using
-    message = format('%s is not a time with its offset from UTC: %s', argument, left(value, 60)),
-    hint = 'Give a timestamp such as 2026-01-31T12:00:00Z or 2026-01-31 12:00:00+01 (ISO 8601).';
-end
-$$;
-
-comment on function rdq._zoned_time(text, text) is
-'Reads a time from JSON: ISO 8601, with its offset from UTC. Refuses (RD002) anything else; null for null.';
-
 create or replace function rdq._later(at timestamptz, moment timestamptz) returns timestamptz
 language sql immutable parallel safe
 return case when at > moment then at end;

@@ -3,22 +3,6 @@
 -- Lists, groups and bulk actions take the same filter, so an operator sees exactly what an action will change. A filter
 -- reads no stack and no payload, because the ticket of a dead letter has every value that it can name.
 
-create or replace function rdq._check_keys(name text, given jsonb, known text[]) returns void
-language plpgsql immutable
-as $$
-begin
-  if jsonb_typeof(given) is distinct from 'object' then
-    raise sqlstate 'RD002' using message = format('%s is not a JSON object', name), hint = 'Give one, such as {}.';
-  elsif given - known <> '{}' then
-    raise sqlstate 'RD002' using
-      message = format('%s has an unknown key: %s', name, left((select min(k) from jsonb_object_keys(given - known) k), 60)),
-      hint = 'The keys are ' || array_to_string(known, ', ') || '.';
-  end if;
-end
-$$;
-
-comment on function rdq._check_keys(text, jsonb, text[]) is 'Refuses (RD002) anything but an object with known keys.';
-
 create or replace function rdq._read_filter(filter jsonb) returns jsonb
 language plpgsql stable
 as $$
@@ -26,11 +10,9 @@ declare
   f record;
 begin
   -- A key that was ignored would select more than was meant.
-  perform rdq._check_keys('filter', filter,
-    '{queue, handler, error_type, error_class, dead_reason, fingerprint, lane, message, since, until, redrive_id, task_ids}');
-  if jsonb_path_exists(filter - 'task_ids', 'strict $.* ? (@.type() == "array" || @.type() == "object")') then
-    raise sqlstate 'RD002' using message = 'filter has an array or an object as a value', hint = 'Only task_ids takes several values.';
-  end if;
+  filter := rdq._read_object('filter', filter, '{
+    "queue": "text", "handler": "text", "error_type": "text", "error_class": "text", "dead_reason": "text", "fingerprint": "text",
+    "lane": "text", "message": "text", "since": "date or time", "until": "date or time", "redrive_id": "uuid", "task_ids": "list of uuids"}');
   select r.* into f
   from jsonb_to_record(filter) r (
     queue text, handler text, error_type text, error_class text, dead_reason text, fingerprint text, lane text, message text,
@@ -54,10 +36,6 @@ begin
       'lane', f.lane, 'message', f.message, 'redrive_id', f.redrive_id,
       'task_ids', (select array_agg(distinct t.id order by t.id) from unnest(f.task_ids) t (id))
     ));
-exception when data_exception then
-  raise sqlstate 'RD002' using
-    message = 'filter is not valid: ' || left(sqlerrm, 200),
-    hint = 'since and until are times, redrive_id is a UUID, and task_ids is an array of UUIDs.';
 end
 $$;
 

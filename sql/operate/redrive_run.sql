@@ -58,8 +58,8 @@ as $$
     rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
       || jsonb_build_object('redrive_id', redrive_id, 'task_ids', task_ids),
     jsonb_build_object(
-      'spread', spread, 'per_second', per_second, 'dry_run', dry_run, 'reason', rdq._clip_message(reason), 'canary', canary,
-      'halt_at', halt_at, 'halt_min', halt_min, 'to_queue', to_queue, 'to_handler', to_handler,
+      'spread', extract(epoch from spread), 'per_second', per_second, 'dry_run', dry_run, 'reason', rdq._clip_message(reason),
+      'canary', canary, 'halt_at', halt_at, 'halt_min', halt_min, 'to_queue', to_queue, 'to_handler', to_handler,
       'to_handler_version', to_handler_version, 'out_of_order', out_of_order, 'request_id', request_id
     )
   )
@@ -80,7 +80,8 @@ unless you ask for them with `dead_reason` or `task_ids`.
 - `canary`: sends this many tasks first, some of each cause, and the rest only when they have succeeded
 - `halt_at`, `halt_min`: halts the redrive when this share of the finished tasks has died again, but only after at
   least `halt_min` have finished. A null `halt_at` never halts.
-- `to_queue`, `to_handler`, `to_handler_version`: send the tasks to another place, permanently
+- `to_queue`, `to_handler`, `to_handler_version`: send the tasks to another place, permanently. If a payload is larger
+  than the `max_payload_bytes` of `to_queue`, none is sent.
 - `out_of_order`: allows a redrive into strict lanes that have not waited for these tasks
 - `redrive_id`: only tasks that died again after this earlier redrive
 - `task_ids`: only these tasks, at most 1,000. Those that are not dead letters of your queues do not match.
@@ -93,8 +94,8 @@ skips a dead letter if a live task has its dedupe key, or if it was submitted af
 transaction has locked a dead letter, it is sent after that transaction has ended. `NOTIFY rdq_redrive` announces
 every change of state. The tasks run within the limits, the breaker and the order of their lanes.
 
-Errors: RD001, RD002, RD003, RD004 (a task would run out of order), RD007, RD010, RD011 (`request_id` was used with
-another filter or target).';
+Errors: RD001, RD002, RD003, RD004 (a task would run out of order), RD006, RD007, RD010, RD011 (`request_id` was used
+with another filter or target).';
 
 create or replace function rdq.dlq_redrive(filter jsonb, options jsonb default '{}')
 returns table (redrive_id uuid, state text, matched bigint, sent bigint, skipped bigint, groups jsonb, warnings text[])
@@ -104,8 +105,11 @@ as $$
 declare
   given constant record := rdq._read_action(filter, options, '{spread, per_second, dry_run, reason, canary, fail_fast, halt_at,
     halt_min, to_queue, to_handler, to_handler_version, out_of_order, request_id, seen_at, seen_count}');
-  run rdq.redrive_run := rdq._requested_redrive(given.selection, options, not given.dry_run);
-  fails_fast constant boolean := options ->> 'fail_fast';
+  typed constant jsonb := rdq._typed_members('options.', options, '{
+    "spread": "duration", "per_second": "number", "canary": "integer", "fail_fast": "boolean", "halt_at": "number", "halt_min": "integer",
+    "to_queue": "text", "to_handler": "text", "to_handler_version": "text", "out_of_order": "boolean", "request_id": "text"}');
+  run rdq.redrive_run := rdq._requested_redrive(given.selection, typed, not given.dry_run);
+  fails_fast constant boolean := typed ->> 'fail_fast';
   counts jsonb;
 begin
   if given.dry_run then
@@ -334,4 +338,4 @@ $$;
 
 comment on function rdq._requested_redrive(jsonb, jsonb, boolean) is
 'Returns a bulk redrive that has not sent anything yet, if counted with the number of dead letters that match. The caller
-has checked the keys of options.';
+has read the options.';

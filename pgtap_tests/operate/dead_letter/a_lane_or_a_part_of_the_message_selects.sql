@@ -47,10 +47,10 @@ from (
     ('{"message": ""}', 'message has 0 characters'),
     (jsonb_build_object('message', repeat('x', 201))::text, 'message has 201 characters'),
     ('{"lane": ""}', 'lane has 0 bytes'),
-    ('{"lane": ["a", "b"]}', 'filter has an array or an object as a value'),
+    ('{"lane": ["a", "b"]}', 'filter.lane is not a text: an array'),
     ('{"lanes": "a"}', 'filter has an unknown key: lanes'),
     ('{"except_reason": "CANCELLED"}', 'filter has an unknown key: except_reason'),
-    ('{"since": "soon"}', 'filter is not valid: %soon%'),
+    ('{"since": "soon"}', 'filter.since is not a date or time: soon'),
     ('{"task_ids": []}', 'task_ids is empty%'),
     ('[]', 'filter is not a JSON object')
 ) w (filter, message);
