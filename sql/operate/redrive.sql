@@ -39,7 +39,7 @@ comment on function rdq.redrive(uuid, text, timestamptz, timestamptz, text, text
 - `give_up_at`: the new deadline. By default the task gets as much time as it had at first. A task that was
   submitted after its own deadline needs this argument.
 - `to_queue`, `to_handler`, `to_handler_version`: send the task to another place, permanently. Only its admins may
-  move a task out of a queue that has the setting `redact`.
+  move a task out of a queue that has the setting `redact`. The payload must fit the `max_payload_bytes` of the new queue.
 - `if_life`: the `redrive_count` that you have seen. The call is refused if somebody else has
   redriven the task since, even if it has died again. `expected_redrive_count` is its older synonym.
 - `out_of_order`: allows a redrive into a strict lane that has not waited for the task
@@ -159,7 +159,6 @@ begin
   if payload is not null and patch is not null then
     raise sqlstate 'RD002' using message = 'both payload and patch are given', hint = 'Give one of them.';
   end if;
-  perform rdq._check_edit(task, payload, content_type, headers, run_at, give_up_at);
   perform rdq._check_target(to_queue, to_handler, to_handler_version);
   perform rdq._restore_one(task.id);
   -- _redrive() skips locked rows, but a task that was named is waited for.
@@ -174,8 +173,8 @@ begin
   perform rdq._check_move(task.queue, to_queue collate "C");
   if patch is not null then
     payload := rdq._patched(task, patch);
-    perform rdq._check_edit(task, payload, content_type, headers, run_at, give_up_at);
   end if;
+  perform rdq._check_redriven(task, to_queue, payload, content_type, headers, run_at, give_up_at);
   select r.* into answer
   from rdq._redrive(
     array[task.id], array[run_at], give_up_at,

@@ -1,7 +1,8 @@
 -- Edits: a redrive of one task may replace its payload, content type and headers. The audit keeps what they were.
 
-create or replace function rdq._check_edit(
+create or replace function rdq._check_redriven(
   task rdq.task,
+  to_queue text,
   payload bytea,
   content_type text,
   headers jsonb,
@@ -21,8 +22,9 @@ begin
       message = format('the new payload contains %s, which would overwrite a hidden value; nothing was changed', rdq._redaction_mark()),
       hint = 'Give a patch that has only the values that you want to change.';
   end if;
-  -- Values that stay the same are not checked again, even if the queue's limits have changed.
-  task.payload := coalesce(payload, '');
+  -- What a queue has accepted is not checked again, even if its limits have changed.
+  task.payload := coalesce(payload, case when to_queue collate "C" <> task.queue then task.payload end, '');
+  task.queue := coalesce(to_queue, task.queue);
   task.content_type := coalesce(content_type, task.content_type);
   task.headers := coalesce(headers, '{}');
   task.give_up_at := give_up_at;
@@ -30,8 +32,8 @@ begin
 end
 $$;
 
-comment on function rdq._check_edit(rdq.task, bytea, text, jsonb, timestamptz, timestamptz) is
-'Refuses (RD002, RD006) new values in a redrive that submit() would refuse too, and a redacted payload.';
+comment on function rdq._check_redriven(rdq.task, text, bytea, text, jsonb, timestamptz, timestamptz) is
+'Refuses (RD002, RD006) a redrive with values that a submit to its queue would refuse too, or with a redacted payload.';
 
 create or replace function rdq._edit(was rdq.task, payload bytea, content_type text, headers jsonb, out before jsonb, out after jsonb)
 language plpgsql

@@ -128,6 +128,7 @@ begin
   end if;
   if given.dry_run then
     perform rdq._check_order(run);
+    perform rdq._check_sizes(run) where run.to_queue is not null;
     return query
     select
       null::uuid, 'DRY_RUN', run.matched, 0::bigint, 0::bigint, groups,
@@ -136,6 +137,7 @@ begin
   end if;
   if rdq._store_redrive(run) then
     perform rdq._check_order(run);
+    perform rdq._check_sizes(run) where run.to_queue is not null;
     -- One row for each queue, so that everybody who may see a queue can see what was done to it.
     perform rdq._audit('redrive_where', queue => s.queue, redrive_id => run.redrive_id, filter => s.audited_filter,
       affected => s.matched, reason => run.reason, after => jsonb_strip_nulls(jsonb_build_object(
@@ -291,6 +293,33 @@ $$;
 
 comment on function rdq._check_order(rdq.redrive_run) is
 'Refuses (RD004) a bulk redrive that would break a strict order, unless that was allowed.';
+
+create or replace function rdq._check_sizes(run rdq.redrive_run) returns void
+language plpgsql
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  most constant integer := (select q.max_payload_bytes from rdq.queue q where q.queue = run.to_queue);
+  large record;
+begin
+  -- octet_length() reads the row of a task, but not a payload that is stored outside of it.
+  select count(*) as count, min(d.task_id::text collate "C") as example, max(t.bytes) as bytes into large
+  from rdq._dead_matching(rdq._redrivable(run.filter), run.queues) d
+  cross join lateral (select octet_length(t.payload) as bytes from rdq.task t where t.id = d.task_id limit 1) t
+  where d.queue <> run.to_queue and d.dead_at <= run.began_at and t.bytes > most;
+  if large.count > 0 then
+    raise sqlstate 'RD006' using
+      message = format('queue "%s" accepts payloads of at most %s bytes, which is too little for %s of the dead letters that match, '
+        'such as task %s; nothing was changed', run.to_queue, most, large.count, large.example),
+      hint = format('Raise max_payload_bytes to %s with rdq.alter_queue, or leave them out of the filter.', large.bytes);
+  end if;
+end
+$$;
+
+comment on function rdq._check_sizes(rdq.redrive_run) is
+'Refuses (RD006) a bulk redrive that would bring a queue a larger payload than it accepts.';
 
 create or replace function rdq._requested_redrive(selection jsonb, options jsonb, counted boolean) returns rdq.redrive_run
 language plpgsql
