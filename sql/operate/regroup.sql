@@ -3,7 +3,8 @@
 -- A fingerprint is stored at a death, and no upgrade changes it. A regroup loses nothing that hangs on the old one:
 --
 --   trends               the counts of these deaths move along, so the sums of a queue stay the same
---   notes                the new cause gets a copy, unless it has a note; the old note stays
+--   notes                the new cause gets a copy, unless it has a note; the old note stays. A note whose dead letters
+--                        were all gone is found when its cause has come back, by the rule of 0.2.0.
 --   redrives and purges  one that selects by fingerprint would take other tasks than it showed, so it must end first
 --
 -- It waits for no ticket and no count: what another transaction has locked stays as it is.
@@ -21,29 +22,33 @@ as $$
 declare
   letters rdq.dead[];
   fingerprints text[];
+  heirs jsonb;
+  notes bigint;
 begin
   perform rdq._require('operator', queue), rdq._check_count('max_rows', max_rows);
   perform rdq._queue(queue collate "C");
   -- Takes turns with the starts of redrives and purges. Also keeps out a drop, which would leave notes to the next queue
   -- of that name.
   perform rdq._lock_selected_queues(jsonb_build_object('queue', queue));
-  select r.* into examined, skipped, page, letters, fingerprints from rdq._regroup(queue collate "C", after, max_rows) r;
+  select r.* into examined, skipped, page, letters, fingerprints, heirs from rdq._regroup_page(queue collate "C", after, max_rows) r;
   regrouped := coalesce(cardinality(letters), 0);
-  if regrouped > 0 then
-    perform rdq._move_death_counts(letters, fingerprints);
-    insert into rdq.cause_note (queue, fingerprint, state, ticket_url, note, resolved_in, resolved_at, old_versions, noted_by, noted_at)
-    select distinct on (m.new)
-      n.queue, m.new, n.state, n.ticket_url, n.note, n.resolved_in, n.resolved_at, n.old_versions, n.noted_by, n.noted_at
-    from (select distinct l.new, l.fingerprint from unnest(fingerprints, letters) as l (new)) m
-    join rdq.cause_note n on n.queue = regroup.queue collate "C" and n.fingerprint = m.fingerprint
-    order by m.new, n.noted_at desc
-    on conflict on constraint cause_note_pkey do nothing;
+  perform rdq._move_death_counts(letters, fingerprints);
+  insert into rdq.cause_note (queue, fingerprint, state, ticket_url, note, resolved_in, resolved_at, old_versions, noted_by, noted_at)
+  select distinct on (m.new)
+    n.queue, m.new, n.state, n.ticket_url, n.note, n.resolved_in, n.resolved_at, n.old_versions, n.noted_by, n.noted_at
+  from jsonb_to_recordset(heirs) m (old text, new text)
+  join rdq.cause_note n on n.queue = regroup.queue collate "C" and n.fingerprint = m.old
+  order by m.new, n.noted_at desc
+  on conflict on constraint cause_note_pkey do nothing;
+  get diagnostics notes = row_count;
+  if regrouped + notes > 0 then
     perform rdq._audit('regroup', queue => queue, affected => regrouped, reason => reason, after => jsonb_build_object(
-      'moved', jsonb_agg(jsonb_build_object('from', m.fingerprint, 'to', m.new, 'count', m.size) order by m.size desc, m.new)
+      'moved', coalesce(jsonb_agg(jsonb_build_object('from', m.fingerprint, 'to', m.new, 'count', m.size) order by m.size desc, m.new), '[]'),
+      'notes', notes
     ))
     from (select l.fingerprint, l.new, count(*) as size from unnest(fingerprints, letters) as l (new) group by 1, 2) m;
     -- Last, so that it also sees a run without preconditions, which has started meanwhile.
-    perform rdq._check_no_run_by_cause(queue collate "C");
+    perform rdq._check_no_run_by_cause(queue collate "C") where regrouped > 0;
   end if;
   return next;
 exception when lock_not_available then
@@ -56,12 +61,13 @@ comment on function rdq.regroup(text, text, integer, text) is
 `max_rows`, oldest first. Call it again in a new transaction, with `page` as `after`, until `page` is null. It is safe
 to repeat. Dead letters that another transaction has locked are `skipped`.
 
-Their deaths move to the new causes in the trends. A new cause that has no note gets a copy of the old one''s. Each call
-that changes something adds a row to the audit, with the old and new fingerprints.
+Their deaths move to the new causes in the trends. A new cause that has no note gets a copy of the old one''s, also if
+only dead letters of the new cause are left. Each call that changes something adds a row to the audit, with the old and new
+fingerprints.
 
 Errors: RD001, RD002, RD004 (a redrive or purge that selects by fingerprint has not finished), RD007, RD010.';
 
-create or replace function rdq._regroup(
+create or replace function rdq._regroup_page(
   queue text,
   after text,
   max_rows integer,
@@ -69,7 +75,8 @@ create or replace function rdq._regroup(
   out skipped bigint,
   out page text,
   out letters rdq.dead[],
-  out fingerprints text[]
+  out fingerprints text[],
+  out heirs jsonb
 )
 language plpgsql
 set enable_seqscan = off
@@ -82,23 +89,16 @@ declare
   since_id constant uuid := coalesce((rdq._page_end(after)).task_id, '00000000-0000-0000-0000-000000000000');
 begin
   with judged as materialized (
-    select d.letter, rdq._cause_of((d.letter).handler, a.attempt, (d.letter).reason) as new, d.place
+    select d.letter, c.new, c.noted_as, d.place
     from (
       -- Walks dead_by_queue.
       select d as letter, row_number() over (order by d.dead_at, d.task_id rows current row) as place
       from rdq.dead d
-      where d.queue = _regroup.queue and (d.dead_at, d.task_id) > (since_at, since_id)
+      where d.queue = _regroup_page.queue and (d.dead_at, d.task_id) > (since_at, since_id)
       order by d.dead_at, d.task_id
       limit max_rows
     ) d
-    -- The attempt that _bury() has chosen.
-    left join lateral (
-      select a as attempt
-      from rdq.attempt a
-      where a.task_id = (d.letter).task_id and (a.outcome <> 'RELEASED' or (d.letter).reason = 'UNROUTABLE')
-      order by a.attempt_no desc
-      limit 1
-    ) a on true
+    cross join lateral rdq._cause_today(d.letter) c
   ),
   locked as materialized (
     select j.letter, j.new
@@ -113,16 +113,85 @@ begin
     (select count(*) from judged),
     (select count(*) from judged j where j.new <> (j.letter).fingerprint) - count(*),
     (select rdq._page((j.letter).dead_at, (j.letter).task_id) from judged j where j.place = max_rows),
-    array_agg(l.letter), array_agg(l.new)
-  into examined, skipped, page, letters, fingerprints
+    array_agg(l.letter), array_agg(l.new),
+    (
+      select jsonb_agg(h)
+      from (
+        select (m.letter).fingerprint, m.new from locked m
+        union
+        select j.noted_as, j.new from judged j where j.new = (j.letter).fingerprint and j.noted_as is not null
+      ) h (old, new)
+    )
+  into examined, skipped, page, letters, fingerprints, heirs
   from locked l;
 
   update rdq.dead d set fingerprint = l.new from unnest(fingerprints, letters) as l (new) where d.task_id = l.task_id;
 end
 $$;
 
-comment on function rdq._regroup(text, text, integer) is
-'Changes the fingerprints of one page of dead letters. Returns those that changed as they were, and their new fingerprints.';
+comment on function rdq._regroup_page(text, text, integer) is
+'Changes the fingerprints of one page of dead letters. Returns those that changed as they were, their new fingerprints,
+and which new cause may inherit the note of which old one.';
+
+create or replace function rdq._fingerprint_0_2(handler text, error_type text, message text) returns text
+language sql stable parallel safe
+return left(encode(sha256(convert_to(concat(handler, E'\n', error_type, E'\n', regexp_replace(
+  regexp_replace(left(message, 1000) collate "C", '(^|[^' || rdq._word_characters() || '])(''[^'']*''|"[^"]*"|`[^`]*`)', E'\\1<value>', 'g'),
+  '[' || rdq._word_characters() || '_.:/+-]*[0-9][' || rdq._word_characters() || '_.:/+-]*', '<id>', 'g'
+)), 'UTF8')), 'hex'), 16);
+
+comment on function rdq._fingerprint_0_2(text, text, text) is 'Returns the fingerprint that a failure had up to version 0.2.0.';
+
+create or replace function rdq._cause_today(letter rdq.dead) returns table (new text, noted_as text)
+language sql stable
+-- Inlined.
+as $$
+  select rdq._cause_of(letter.handler, a.attempt, letter.reason), case when exists (select from rdq.cause_note n where n.queue = letter.queue) then (
+    select n.fingerprint
+    from rdq._fingerprint_0_2(letter.handler, coalesce(letter.error_type, letter.reason), (a.attempt).message) f (old)
+    join rdq.cause_note n on n.queue = letter.queue and n.fingerprint = f.old
+  ) end
+  from (
+    -- The attempt that _bury() has chosen.
+    select (
+      select a
+      from rdq.attempt a
+      where a.task_id = letter.task_id and (a.outcome <> 'RELEASED' or letter.reason = 'UNROUTABLE')
+      order by a.attempt_no desc
+      limit 1
+    ) as attempt
+    offset 0
+  ) a
+$$;
+
+comment on function rdq._cause_today(rdq.dead) is
+'Returns the fingerprint that a dead letter would get today, and the one of 0.2.0 if its queue has a note on that.';
+
+create or replace function rdq._needs_regroup(queue text) returns boolean
+language sql stable
+-- Runs with the settings of _doctor_ended(), and reads dead_by_queue from both ends as that does.
+as $$
+  select exists (
+    select
+    from (
+      (select d from rdq.dead d where (d.queue, d.dead_at) >= (_needs_regroup.queue, '-infinity') order by d.queue, d.dead_at limit 10)
+      union all
+      (select d from rdq.dead d where (d.queue, d.dead_at) <= (_needs_regroup.queue, 'infinity')
+        and exists (select from rdq.cause_note n where n.queue = _needs_regroup.queue) order by d.queue desc, d.dead_at desc limit 10)
+    ) d (letter)
+    cross join lateral rdq._cause_today(d.letter) c
+    where case when (d.letter).queue = _needs_regroup.queue then
+      c.new <> (d.letter).fingerprint
+        or c.noted_as is not null and not exists (
+          select from rdq.cause_note n where n.queue = _needs_regroup.queue and n.fingerprint = (d.letter).fingerprint
+        )
+    end
+  )
+$$;
+
+comment on function rdq._needs_regroup(text) is
+'Tells whether a regroup would change one of the ten oldest dead letters of a queue, or find a note for one of these or of
+the ten newest.';
 
 create or replace function rdq._move_death_counts(letters rdq.dead[], fingerprints text[]) returns void
 language plpgsql

@@ -266,6 +266,12 @@ as $$
   where q.dead_for is not null
   union all
   select
+    'info', q.queue, 'dead letters or notes have fingerprints of an earlier version, so one fault can look like two causes',
+    format('select * from rdq.regroup(%L);  -- an operator can do this while work goes on', q.queue)
+  from queue q
+  where case when q.dead_for is not null then rdq._needs_regroup(q.queue) end
+  union all
+  select
     'warning', q.queue,
     format('%s are kept for %s, but the oldest ended %s ago: retention does not keep up',
       e.what, rdq._in_words(e.keep), rdq._in_words(e.ended_for)),
@@ -279,7 +285,7 @@ as $$
 $$;
 
 comment on function rdq._doctor_ended(text[]) is
-'Finds queues that have dead letters, or ended tasks that should have been deleted by now.';
+'Finds queues that have dead letters, old fingerprints, or ended tasks that should have been deleted by now.';
 
 create or replace function rdq._dead_letters_since(queue text, since timestamptz) returns bigint
 language sql stable

@@ -18,6 +18,7 @@ COMMANDS: Final = {
     "rdq.alter_queue('{}', '{\"max_running\": {}}')": "queue alter {} max_running={}",
     "* from rdq.dead_letter_groups(queue => '{}')": "dlq groups --queue {}",
     "* from rdq.dead_letter_groups(redrive_id => '{}')": "dlq groups --redrive {}",
+    "* from rdq.regroup('{}')": "dlq regroup --queue {}",
     "* from rdq.history('{}')": "dlq history {}",
     "rdq.skip('{}')": "dlq skip {}",
     "* from rdq.redrive('{}')": "dlq redrive {}",
