@@ -40,7 +40,7 @@ select is(t.presumed, false, 'a reported success is not presumed') from rdq.task
 
 select throws_ok($$ select rdq.drop_queue('billing') $$, 'RD004', null, 'a queue with a sent lease is not empty');
 select rdq.settle('billing', 'other', clock_timestamp());
-select rdq.alter_queue('billing', '{"keep_succeeded": 0, "keep_dead": 0}'), pg_temp.pass('1 second');
+select rdq.alter_queue('billing', '{"keep_succeeded": 0, "keep_dead": "0s"}'), pg_temp.pass('1 second');
 select rdq.tick();
 select rdq.drop_queue('billing');
 select is_empty($$ select from rdq.origin union all select from rdq.trip union all select from rdq.source $$, 'nothing outlives its task or queue');

@@ -196,3 +196,23 @@ end
 $$;
 
 comment on function rdq._check_together(rdq.queue) is 'Refuses (RD002) settings that are valid one by one, but not together.';
+
+create or replace function rdq._check_keep_dead(settings jsonb, before interval, after interval) returns void
+language plpgsql immutable
+as $$
+declare
+  seconds constant numeric := trim_scale(extract(epoch from after));
+begin
+  -- Whoever writes 3600 or 7200 means seconds. What is stored already is shown in seconds, and may be given back so.
+  if settings ->> 'keep_dead' collate "C" !~ '[A-Za-z:]' and seconds < 86400 and (seconds = 0 or seconds % 3600 <> 0)
+    and after is distinct from before
+  then
+    raise sqlstate 'RD002' using
+      message = format('setting keep_dead needs a unit: %1$s would delete dead letters after %1$s seconds', seconds),
+      hint = format('Write "%s", or "%s seconds" if you mean that.', case seconds when 0 then 'forever' else seconds || ' days' end, seconds);
+  end if;
+end
+$$;
+
+comment on function rdq._check_keep_dead(jsonb, interval, interval) is
+'Refuses (RD002) a keep_dead that is a small number without a unit: people mean days by 30, and no limit by 0.';

@@ -3,7 +3,7 @@ begin;
 \ir ../../helpers/time.psql
 select plan(6);
 
-select rdq.create_queue('q', '{"keep_dead": 0}');
+select rdq.create_queue('q', '{"keep_dead": "0s"}');
 select rdq.create_queue('r');
 select rdq.submit('q', 'h', 'x') from generate_series(1, 2);
 select count(*) from rdq.claim('{q}', 'tester', 2) c;

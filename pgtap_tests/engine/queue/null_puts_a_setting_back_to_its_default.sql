@@ -20,7 +20,7 @@ select rdq.create_queue('q', '{
   "max_attempts": 2, "ambiguous_attempts": 1, "vanish_limit": 9, "max_releases": 0, "backoff_base": 1,
   "backoff_factor": 3, "backoff_cap": 2, "ladder": [1, 2], "jitter": 0, "lease": 5, "handler_timeout": 4,
   "give_up_after": 100, "error_rules": [{"match": "*", "class": "PERMANENT"}], "keep_succeeded": "forever",
-  "keep_dead": 1, "max_payload_bytes": 10, "notify": false, "max_running": 1, "lane_by": "handler",
+  "keep_dead": "1s", "max_payload_bytes": 10, "notify": false, "max_running": 1, "lane_by": "handler",
   "lane_max_running": 1, "lane_per_second": 1, "lane_burst": 1, "lane_quantum": 2, "lane_weight": 2,
   "lane_order": "strict", "lane_on_dead": "park", "breaker": {}
 }');

@@ -39,20 +39,21 @@ REFUSED = {
 }
 
 
-def keep_dead(db, typed):
-    db.execute("select rdq.create_queue('q', %s)", [Jsonb({"keep_dead": typed})])
-    return db.execute("select extract(epoch from keep_dead)::float8 from rdq.queues").fetchone()[0]
+def stored(db, typed):
+    db.execute("select rdq.create_queue('q', %s)", [Jsonb({"keep_succeeded": typed})])
+    [(kept,)] = db.execute("select extract(epoch from keep_succeeded)::float8 from rdq.queues")
+    return kept
 
 
 def test_a_duration_means_the_same_in_sql_and_in_python(db):
-    assert {typed: keep_dead(db, typed) for typed in SECONDS} == SECONDS
+    assert {typed: stored(db, typed) for typed in SECONDS} == SECONDS
     assert {typed: times.seconds(typed) for typed in SECONDS} == SECONDS
 
 
 def test_an_ambiguous_duration_is_refused_with_its_cause_in_sql_and_in_python(db):
     for typed, cause in REFUSED.items():
         with pytest.raises(psycopg.Error, match=cause) as refusal:
-            keep_dead(db, typed)
+            stored(db, typed)
         assert refusal.value.sqlstate == "RD002"
         with pytest.raises(ValueError, match=cause):
             times.seconds(typed)
@@ -64,7 +65,7 @@ def test_an_interval_that_postgresql_has_written_is_read_back(db, style):
     for interval in ("1.5 s", "90 minutes", "1 day 2 hours", "400 days"):
         query = "select i::text, extract(epoch from i)::float8 from (select %s::interval) t (i)"
         [(written, seconds)] = db.execute(query, [interval])
-        assert keep_dead(db, written) == seconds
+        assert stored(db, written) == seconds
 
 
 @pytest.mark.parametrize("settings", [{"ladder": ["1h30"]}, {"breaker": {"cooldown": "1m30"}}])

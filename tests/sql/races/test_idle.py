@@ -136,7 +136,7 @@ def deadlines(session: Session) -> list[UUID]:
 
 def retention(session: Session) -> list[UUID]:
     task_ids = dead_letters(session, 5)
-    session.execute("select rdq.alter_queue('q', '{\"keep_dead\": 0}')")
+    session.execute("select rdq.alter_queue('q', '{\"keep_dead\": \"0s\"}')")
     return task_ids
 
 

@@ -190,7 +190,7 @@ def test_a_purge_that_waited_for_a_whole_life_leaves_what_died_again(
 def test_retention_passes_by_what_is_being_purged(
     first: Session, second: Session, setting: str
 ) -> None:
-    first.execute(f"select rdq.alter_queue('q', '{{\"{setting}\": 0}}')")
+    first.execute(f"select rdq.alter_queue('q', '{{\"{setting}\": \"0s\"}}')")
     task_id = first.submit()
     if setting == "keep_dead":
         first.bury(task_id)
@@ -207,7 +207,7 @@ def test_a_redrive_of_what_retention_is_deleting_finds_it_gone(
     first: Session, second: Session
 ) -> None:
     [task_id] = dead_letters(first, 1)
-    first.execute("select rdq.alter_queue('q', '{\"keep_dead\": 0}')")
+    first.execute("select rdq.alter_queue('q', '{\"keep_dead\": \"0s\"}')")
     with first.transaction():
         assert first.tick()[3] == 1
         redrive = second.start(second.redrive, task_id)
@@ -270,7 +270,7 @@ def test_a_bulk_purge_that_had_to_wait_stops_before_its_statement_times_out(
 
 def test_retention_of_a_backlog_goes_on_in_committed_batches(first: Session) -> None:
     write_dead(first, ROWS)
-    first.execute("select rdq.alter_queue('q', '{\"keep_dead\": 0}')")
+    first.execute("select rdq.alter_queue('q', '{\"keep_dead\": \"0s\"}')")
     first.execute(LIMIT)
     purged: list[int] = []
     while not purged or purged[-1]:

@@ -61,7 +61,7 @@ CASES = {
     "tick_reclaims": Case(lambda s: s.tick(3)[0], expired),
     "tick_gives_up": Case(lambda s: s.tick(3)[1], past_deadline),
     "tick_redrives": Case(lambda s: s.tick(3)[2], in_a_redrive),
-    "tick_purges_dead": Case(lambda s: s.tick(3)[3], dead, '{"keep_dead": 0}'),
+    "tick_purges_dead": Case(lambda s: s.tick(3)[3], dead, '{"keep_dead": "0s"}'),
     "tick_purges_succeeded": Case(lambda s: s.tick(3)[3], succeeded, '{"keep_succeeded": 0}'),
     "purge_where": Case(lambda s: s.purge_where(3), dead),
 }
