@@ -4,12 +4,13 @@ Pydantic validates them, also for a plain dataclass. It is an extra, and is impo
 No message quotes a payload, because messages are shown to roles that may not see payloads.
 """
 
+import re
 from collections.abc import Callable, Iterator, Mapping
-from datetime import datetime
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final, get_origin
 
 from rdq_runner.tasks.calls import named_after
+from rdq_runner.tasks.differences import Comparison, Path, Private
 from rdq_runner.tasks.outcomes import MalformedPayload
 from rdq_runner.tasks.task import Task
 
@@ -50,13 +51,19 @@ def written(kind: Any, value: object) -> bytes:
     # Pydantic's warnings quote values, and reading the payload again finds the same mistakes.
     content = adapter.dump_json(value, by_alias=True, round_trip=True, warnings=False)
     read = _read(kind, content, ValueError)
-    before, after = (adapter.dump_python(v, round_trip=True, warnings=False) for v in (value, read))
-    for path, given, arrives in _differences(before, after):
+    for path, given, arrives in _differences(kind, value, read):
+        # A private attribute that each object makes anew, such as a lock, is no data.
+        if Private in map(type, path) and any(
+            path == other
+            for other, *_ in _differences(kind, read, _read(kind, content, ValueError))
+        ):
+            continue
         advice = (
-            "declare its exact type, and no secret one"
+            "declare its exact type, and do not make it secret, private or excluded"
             if given is arrives
             else f"the {given.__name__} would arrive as {arrives.__name__}; give a value of the"
-            " declared type, or declare the type of the value"
+            " declared type, or declare the type of the value; in a union, give each class a"
+            " Literal field that tells it from the others"
         )
         raise ValueError(
             f"{_place(kind, path)} of {_name(kind)} would not reach the handler as it is: {advice}"
@@ -102,26 +109,29 @@ def _what(problem: Mapping[str, Any]) -> str:
     return f"not valid ({problem['type']})"
 
 
-def _place(kind: Any, path: tuple[object, ...]) -> str:
+def _place(kind: Any, path: Path) -> str:
     """Name a field. A key that the type does not declare is data, and becomes a star."""
     declared = repr(_adapter(kind).core_schema)
-    names = [str(p) if type(p) is int or repr(p) in declared else "*" for p in path]
+    names = [str(p) if type(p) in (int, Private) or repr(p) in declared else "*" for p in path]
     return ".".join(names) or "the whole"
 
 
-def _differences(a: Any, b: Any, *path: object) -> Iterator[tuple[tuple[object, ...], type, type]]:
-    if isinstance(a, dict) and isinstance(b, dict) and a.keys() == b.keys():
-        for key in a:
-            yield from _differences(a[key], b[key], *path, str(key))
-    elif isinstance(a, list | tuple) and isinstance(b, list | tuple) and len(a) == len(b):
-        for index, pair in enumerate(zip(a, b, strict=True)):
-            yield from _differences(*pair, *path, index)
-    elif isinstance(a, datetime) and isinstance(b, datetime):
-        # In the hour in which clocks are put back, a time equals none of another zone.
-        if a.isoformat() != b.isoformat():
-            yield path, type(a), type(b)
-    elif a != b:
-        yield path, type(a), type(b)
+def _differences(kind: Any, a: object, b: object) -> Iterator[tuple[Path, type, type]]:
+    return Comparison(lambda member: member.__name__.lower() in _in_unions(kind)).differences(a, b)
+
+
+@cache
+def _in_unions(kind: Any) -> frozenset[str]:
+    """Return the words of all unions in a type, in lower case. Each member's name is among them."""
+    words: set[str] = set()
+    todo: list[object] = [_adapter(kind).core_schema]
+    while todo:
+        part = todo.pop()
+        if isinstance(part, dict) and part.get("type") == "union":
+            words.update(re.findall(r"\w+", repr(part).lower()))
+        elif isinstance(part, dict | list | tuple):
+            todo += part.values() if isinstance(part, dict) else part
+    return frozenset(words)
 
 
 def _name(kind: Any) -> str:
