@@ -23,7 +23,7 @@ from uuid import UUID
 
 from rdq_runner.producers.connections import async_sender, sender
 from rdq_runner.producers.submit import NewCall, Payload, Submission, TaskOptions, check_names
-from rdq_runner.tasks.outcomes import Failure, describe
+from rdq_runner.tasks.outcomes import ErrorClass, Failure, describe, strictest
 from rdq_runner.text.logs import say
 
 P = ParamSpec("P")
@@ -83,7 +83,7 @@ def guard(
     try:
         yield state
     except Exception as error:
-        state.handed = _submit_failed(connection, submission, error)
+        state.handed = _submit_failed(connection, submission, error, describe(error))
         if reraise:
             raise
 
@@ -105,7 +105,7 @@ async def guard_async(
     try:
         yield state
     except Exception as error:
-        state.handed = await _submit_failed_async(connection, submission, error)
+        state.handed = await _submit_failed_async(connection, submission, error, describe(error))
         if reraise:
             raise
 
@@ -130,7 +130,8 @@ def guarded(
     The decorated function returns the result of the function, or `Handed` if a task was submitted.
     The function must be idempotent, like a handler. A task is submitted without further calls after
     a `Permanent` failure, and after one whose ``retry_after`` is longer than
-    `LONGEST_PAUSE_SECONDS`.
+    `LONGEST_PAUSE_SECONDS`. The task records the last failure, as AMBIGUOUS if an earlier call may
+    have had its effect.
 
     :param connection: as for `submit`. With a connection or session, the task becomes part of its
         open transaction. With a pool, it is committed at once.
@@ -160,9 +161,10 @@ def guarded(
                 try:
                     return function(*args, **kwargs)
                 except Exception as error:
-                    pause = retries.pause_after(error)
+                    failure = retries.failure(error)
+                    pause = retries.pause_after(failure)
                     if pause is None:
-                        handed = _submit_failed(connection, submission, error)
+                        handed = _submit_failed(connection, submission, error, failure)
                         if reraise:
                             raise
                         return handed
@@ -201,9 +203,10 @@ def guarded_async(
                 try:
                     return await function(*args, **kwargs)
                 except Exception as error:
-                    pause = retries.pause_after(error)
+                    failure = retries.failure(error)
+                    pause = retries.pause_after(failure)
                     if pause is None:
-                        handed = await _submit_failed_async(connection, submission, error)
+                        handed = await _submit_failed_async(connection, submission, error, failure)
                         if reraise:
                             raise
                         return handed
@@ -224,11 +227,20 @@ class _Retries:
             raise ValueError(f"delay must be 0 to {LONGEST_PAUSE_SECONDS:g} seconds; got {delay}")
         self._left = attempts
         self._delay = delay
+        self._earlier: set[ErrorClass | None] = set()
 
-    def pause_after(self, error: Exception) -> float | None:
+    def failure(self, error: Exception) -> Failure:
+        """Describe a failed call. It is AMBIGUOUS if an earlier call may have had its effect."""
+        failure = describe(error)
+        own = failure.error_class
+        if strictest([own, *self._earlier]) != own:
+            failure.error_class = "AMBIGUOUS"
+        self._earlier.add(own)
+        return failure
+
+    def pause_after(self, failure: Failure) -> float | None:
         """Return the seconds to wait before the next call; None if there should be none."""
         self._left -= 1
-        failure = describe(error)
         least = failure.retry_after or 0.0
         if not self._left or failure.error_class == "PERMANENT" or least > LONGEST_PAUSE_SECONDS:
             return None
@@ -242,16 +254,18 @@ def _submission(queue: str, handler: str, call: NewCall) -> Submission:
     return Submission(queue, handler, call["payload"], cast(TaskOptions, options))
 
 
-def _submit_failed(connection: object, submission: Submission, error: Exception) -> Handed:
-    failure = submission.brought_by(error)
+def _submit_failed(
+    connection: object, submission: Submission, error: Exception, failure: Failure
+) -> Handed:
+    submission.brought_by(failure)
     with _explained():
         return _logged(submission, failure, Handed(submission.send(connection), error))
 
 
 async def _submit_failed_async(
-    connection: object, submission: Submission, error: Exception
+    connection: object, submission: Submission, error: Exception, failure: Failure
 ) -> Handed:
-    failure = submission.brought_by(error)
+    submission.brought_by(failure)
     with _explained():
         return _logged(submission, failure, Handed(await submission.send_async(connection), error))
 

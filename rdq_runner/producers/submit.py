@@ -178,11 +178,9 @@ class Submission:
             "error": _written(fields["error"]),
         }
 
-    def brought_by(self, error: BaseException) -> Failure:
-        """Set the failure that becomes attempt 1, and return its description."""
-        failure = describe(error)
+    def brought_by(self, failure: Failure) -> None:
+        """Set the failure that becomes attempt 1."""
         self._parameters["error"] = _written(failure.document())
-        return failure
 
     def send(self, connection: object) -> UUID:
         """Submit in the connection's transaction; return the task's id."""

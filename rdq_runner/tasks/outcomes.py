@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from types import MappingProxyType
-from typing import Final, Literal, TypeVar, TypeVarTuple, cast
+from typing import Any, Final, Literal, TypeVar, TypeVarTuple, cast
 from urllib.error import URLError
 
 from rdq_runner.tasks import refusals
@@ -118,11 +118,10 @@ _RAISED: Final[Classes] = {
     Ambiguous: "AMBIGUOUS",
 }
 
-# A timeout is TRANSIENT although the request may have been sent before it: only the handler can
-# know, and then it raises Ambiguous. A connection that breaks was open before, so the request has
-# probably been sent.
+# A connection that breaks was open before, so the request has probably been sent. A TimeoutError is
+# not listed: like the timeouts of other libraries, it is left to the queue's rules, whose default
+# is AMBIGUOUS.
 _BUILTIN: Final[Classes] = {
-    TimeoutError: "TRANSIENT",
     BrokenPipeError: "AMBIGUOUS",
     ConnectionResetError: "AMBIGUOUS",
     ConnectionAbortedError: "AMBIGUOUS",
@@ -258,8 +257,8 @@ def classify(error: BaseException, errors: Classes = MappingProxyType({})) -> Er
         return strictest(classes)
     if not issubclass(kind, URLError):
         return None
-    reason: object = getattr(error, "reason", None)
-    return classify(reason, errors) if isinstance(reason, BaseException) else None
+    reason: Any = getattr(error, "reason", None)
+    return _nearest(type(reason), errors, _RAISED, _BUILTIN)
 
 
 def strictest(classes: Sequence[ErrorClass | None]) -> ErrorClass | None:

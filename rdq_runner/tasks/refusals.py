@@ -1,30 +1,62 @@
 """Recognizes a connection that was never made, however a library has wrapped the error.
 
 Only that proves that no request was sent. So an exception counts if everything that it wraps is
-such a failure, and if it did not arise while another failure of a request was being handled.
+such a failure, and if it did not arise after a redirect, or while another failure of a request was
+being handled.
 """
 
+import asyncio
 import errno
 import re
 import socket
+from collections.abc import Iterator
+from traceback import walk_tb
+from types import FrameType
 from typing import Any, Final
 
 # These wrap the same TimeoutError as a timeout of the answer does.
 _CONNECT_TIMEOUTS: Final = frozenset(
     {
+        "aiohttp.client_exceptions.ConnectionTimeoutError",
         "httpx.ConnectTimeout",
         "psycopg.errors.ConnectionTimeout",
         "urllib3.exceptions.ConnectTimeoutError",
     }
 )
+# Other clients raise the same exception before and after a request. Only its traceback tells them
+# apart: these functions connect, and send no request.
+_CONNECTORS: Final = frozenset(
+    {
+        "aiohttp.connector.connect",
+        "aiohappyeyeballs.impl.start_connection",
+        "asyncio.base_events.create_connection",
+        "asyncpg.connection.connect",
+        "gevent.socket.create_connection",
+        "http.client.connect",
+        "socket.create_connection",
+        "urllib3.util.connection.create_connection",
+    }
+)
+# The functions that follow redirects, each with a variable that is set once there was one. No
+# client says in its exception that an earlier request was answered.
+_REDIRECTORS: Final = {
+    "aiohttp.client._request": "history",
+    "httpx._client._send_handling_redirects": "history",
+    "requests.sessions.resolve_redirects": "url",
+    "urllib.request.http_error_302": "newurl",
+    "urllib3.poolmanager.urlopen": "redirect_location",
+}
 # libpq, and asyncio for a host with several addresses, keep only the text of the system's error.
 _OF_LIBPQ: Final = re.compile(
     r"(failed|could not connect to server): Connection refused"
     r"|^(failed to resolve host|could not translate host name)"
 )
-_OF_ASYNCIO: Final = re.compile(rf"Multiple exceptions: .*\[Errno {errno.ECONNREFUSED}\]")
+_OF_ASYNCIO: Final = re.compile(
+    r"Multiple exceptions: .*\[Errno "
+    rf"({errno.ECONNREFUSED}|{errno.ENETUNREACH}|{errno.EHOSTUNREACH})\]"
+)
 # What the other addresses of a host that refuses may answer, for example without IPv6.
-_NO_ROUTE: Final = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EADDRNOTAVAIL)
+_NO_ROUTE: Final = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
 
 def links(error: BaseException, connecting: bool = False) -> list[BaseException]:
@@ -35,16 +67,37 @@ def links(error: BaseException, connecting: bool = False) -> list[BaseException]
     """
     wrapped = _wrapped(error)
     connecting = connecting or _is_failed_connect(error)
-    if not (wrapped or connecting):
+    if not (wrapped or connecting) or _was_redirected(error):
         return []
     if id(error.__context__) not in map(id, wrapped) and not _is_harmless(error.__context__):
         return []
     if any(map(_is_failed_connect, wrapped)):
-        wrapped = [inner for inner in wrapped if getattr(inner, "errno", None) not in _NO_ROUTE]
+        wrapped = [
+            inner
+            for inner in wrapped
+            if _is_failed_connect(inner) or getattr(inner, "errno", None) not in _NO_ROUTE
+        ]
     parts = [links(inner, connecting) for inner in wrapped]
     if all(parts) and (parts or connecting):
         return [error, *(link for part in parts for link in part)]
     return []
+
+
+def lacks_ipv6(error: OSError) -> bool:
+    """Whether an error says that this machine has no IPv6 address to connect from.
+
+    The system reports a lack of free ports with the same number. A client that tries all addresses
+    of a host may keep only the last error, so only the socket that failed tells which it was.
+    """
+    if error.errno != errno.EADDRNOTAVAIL:
+        return False
+    if isinstance(error.__cause__, OSError):  # aiohttp copies the number to its own exception
+        return lacks_ipv6(error.__cause__)
+    return any(
+        isinstance(held, socket.socket) and held.family == socket.AF_INET6
+        for _, frame in _calls(error)
+        for held in frame.f_locals.values()
+    )
 
 
 def _wrapped(error: BaseException) -> list[BaseException]:
@@ -70,7 +123,33 @@ def _is_failed_connect(error: BaseException) -> bool:
         issubclass(kind, (ConnectionRefusedError, socket.gaierror))
         or f"{kind.__module__}.{kind.__name__}" in _CONNECT_TIMEOUTS
         or (kind is OSError and bool(_OF_ASYNCIO.match(str(error))))
+        or (_is_out_of_reach(error) and any(name in _CONNECTORS for name, _ in _calls(error)))
     )
+
+
+def _is_out_of_reach(error: BaseException) -> bool:
+    """Whether an exception means that a host gave no answer, or that there was no way to it."""
+    if isinstance(error, asyncio.CancelledError):
+        # The total timeout of aiohttp cancels one request. A timeout of the handler's own may span
+        # several, and its traceback shows only one of them.
+        return next((name for name, _ in _calls(error)), None) == "aiohttp.client._request"
+    if isinstance(error, OSError) and error.errno == errno.EADDRNOTAVAIL:
+        return lacks_ipv6(error)
+    return isinstance(error, TimeoutError) or getattr(error, "errno", None) in _NO_ROUTE
+
+
+def _was_redirected(error: BaseException) -> bool:
+    return any(
+        frame.f_locals.get(_REDIRECTORS[name])
+        for name, frame in _calls(error)
+        if name in _REDIRECTORS
+    )
+
+
+def _calls(error: BaseException) -> Iterator[tuple[str, FrameType]]:
+    """Yield the module and name of each function that an exception has left, outermost first."""
+    for frame, _ in walk_tb(error.__traceback__):
+        yield f"{frame.f_globals.get('__name__')}.{frame.f_code.co_name}", frame
 
 
 def _is_harmless(earlier: BaseException | None) -> bool:

@@ -9,6 +9,7 @@ import random
 from typing import Final
 
 from rdq_runner.tasks.outcomes import Release, classify
+from rdq_runner.tasks.refusals import lacks_ipv6
 
 RETRY_SECONDS: Final = 10.0
 NO_THREAD: Final = "the runner's process is short of something: threads"
@@ -32,13 +33,23 @@ def handed_back(reason: str) -> Release:
 def shortage(error: BaseException) -> str | None:
     """Return what was short if that caused an exception, otherwise None.
 
-    An exception group counts only if a shortage caused all of its members.
+    An exception group counts only if a shortage caused all of its members. Beside a timeout or a
+    broken connection, a shortage does not count, because a request may have had its effect.
     """
     # The exception's own code may run here and raise anything.
     try:
-        return _shortage(error)
+        found = _shortage(error)
+        return None if found is None or _leaves_doubt(error) else found
     except BaseException:
         return None
+
+
+def _leaves_doubt(error: BaseException | None) -> bool:
+    if error is None:
+        return False
+    if isinstance(error, TimeoutError | ConnectionError) and classify(error) != "TRANSIENT":
+        return True
+    return _leaves_doubt(error.__context__ or error.__cause__)
 
 
 def _shortage(error: object) -> str | None:
@@ -48,7 +59,8 @@ def _shortage(error: object) -> str | None:
         members = [_shortage(member) for member in error.exceptions]
         return members[0] if all(members) else None
     if isinstance(error, OSError) and error.errno in _NUMBERS:
-        return f"the runner's process is short of something: {error.strerror or error}"
+        short = f"the runner's process is short of something: {error.strerror or error}"
+        return None if lacks_ipv6(error) else short
     if type(error) is RuntimeError and str(error) == "can't start new thread":
         return NO_THREAD
     for name in _REASONS:

@@ -76,6 +76,20 @@ def test_a_callback_that_fails_for_lack_of_resources_is_released(
     queue.wait_for("SUCCEEDED", task)
 
 
+def test_a_callback_to_an_ipv6_address_without_ipv6_is_no_lack_of_resources(
+    queue: Callbacks, start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*_: object) -> None:
+        raise OSError(errno.EADDRNOTAVAIL, os.strerror(errno.EADDRNOTAVAIL))
+
+    monkeypatch.setattr(socket.socket, "connect", fail)
+    queue.set_endpoint("http://[::1]/")
+    start(allow_destinations=["::1"])
+    task = queue.send()
+    [first, *_] = wait_until(lambda: [one for one in queue.history(task) if one.finished_at])
+    assert (first.error_type, first.error_class) == ("http.connect", "TRANSIENT")
+
+
 def test_a_name_server_that_does_not_answer_delays_only_its_own_endpoints(
     queue: Callbacks, start: Start, receive: Receive, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -142,6 +156,11 @@ def while_handling(cause: Exception, error: Exception) -> Exception:
         # The second error comes from a fallback of the handler.
         (while_handling(OSError(errno.EMFILE, "Too many"), ConnectionResetError()), False),
         (while_handling(OSError(errno.EMFILE, "Too many"), Permanent("no such card")), False),
+        (while_handling(OSError(errno.EMFILE, "Too many"), TimeoutError()), False),
+        # A request may have had its effect before the shortage.
+        (while_handling(TimeoutError(), OSError(errno.EMFILE, "Too many")), False),
+        (while_handling(ConnectionResetError(), OSError(errno.EMFILE, "Too many")), False),
+        (while_handling(ConnectionRefusedError(), OSError(errno.EMFILE, "Too many")), True),
         (ExceptionGroup("g", [OSError(errno.EMFILE, "a"), OSError(errno.ENFILE, "b")]), True),
         (RuntimeError("can't start new thread"), True),
         (ExceptionGroup("g", [OSError(errno.EMFILE, "a"), ValueError()]), False),

@@ -49,7 +49,7 @@ def test_the_class_of_an_error_decides_what_comes_next(queue: Queue, start: Star
         "transient": ("PENDING", "TRANSIENT"),
         "ambiguous": ("PENDING", "AMBIGUOUS"),
         "refused": ("PENDING", "TRANSIENT"),
-        "timeout": ("PENDING", "TRANSIENT"),
+        "timeout": ("PENDING", "AMBIGUOUS"),
         "value": ("PENDING", "AMBIGUOUS"),
         "handed back": ("PENDING", "AMBIGUOUS"),
     }

@@ -20,7 +20,7 @@ RAISED = {
     "permanent": ("rdq_runner.Permanent", "PERMANENT"),
     "ambiguous": ("rdq_runner.Ambiguous", "AMBIGUOUS"),
     "value": ("ValueError", "AMBIGUOUS"),
-    "timeout": ("TimeoutError", "TRANSIENT"),
+    "timeout": ("TimeoutError", "AMBIGUOUS"),
     "exit": ("SystemExit", "AMBIGUOUS"),
     "interrupt": ("KeyboardInterrupt", "AMBIGUOUS"),
     "generator": ("GeneratorExit", "AMBIGUOUS"),

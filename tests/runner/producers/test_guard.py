@@ -369,3 +369,21 @@ def test_a_failed_call_is_submitted_into_its_lane(
     guarded(opener, "mails", "send", **options)(refused)()
     asyncio.run(hand_over())
     assert [task.lane for task in tasks.all()] == ["acme"] * 4
+
+
+@pytest.mark.parametrize(
+    ("first", "error_class"),
+    [(TimeoutError(), "AMBIGUOUS"), (Ambiguous(), "AMBIGUOUS"), (Transient(), "TRANSIENT")],
+    ids=repr,
+)
+def test_a_refusal_does_not_hide_that_an_earlier_call_may_have_had_its_effect(
+    opener: Opener, tasks: Tasks, first: Exception, error_class: str
+) -> None:
+    errors = [first, ConnectionRefusedError()]
+
+    @guarded(opener, "payments", "charge", task=lambda: {"payload": "x"}, delay=0)
+    def charge() -> None:
+        raise errors.pop(0)
+
+    [attempt] = tasks.history(charge().task_id)
+    assert attempt.error_class == error_class

@@ -43,7 +43,7 @@ class CardRefusedError(Permanent):
         (MalformedPayload(), "PERMANENT"),
         (ConnectionRefusedError(111, "Connection refused"), "TRANSIENT"),
         (socket.gaierror(-2, "Name or service not known"), "TRANSIENT"),
-        (TimeoutError("timed out"), "TRANSIENT"),
+        (TimeoutError("timed out"), None),
         (BrokenPipeError(32, "Broken pipe"), "AMBIGUOUS"),
         (ConnectionResetError(104, "Connection reset by peer"), "AMBIGUOUS"),
         (ConnectionAbortedError(), "AMBIGUOUS"),
@@ -53,7 +53,7 @@ class CardRefusedError(Permanent):
         (URLError(ConnectionResetError()), "AMBIGUOUS"),
         # https://github.com/temporalio/sdk-python/issues/1020, of its leaves the strictest
         (ExceptionGroup("g", [Transient(), Permanent()]), "PERMANENT"),
-        (ExceptionGroup("g", [ConnectionRefusedError(), TimeoutError()]), "TRANSIENT"),
+        (ExceptionGroup("g", [ConnectionRefusedError(), TimeoutError()]), None),
         (ExceptionGroup("g", [TimeoutError(), ExceptionGroup("h", [Ambiguous()])]), "AMBIGUOUS"),
         (ExceptionGroup("g", [Transient(), ValueError()]), None),
         (ExceptionGroup("g", [Permanent(), ValueError()]), "PERMANENT"),

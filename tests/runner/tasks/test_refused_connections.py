@@ -2,11 +2,14 @@
 
 import asyncio
 import errno
+import http.client
 import os
+import re
 import socket
 import struct
 import threading
 import urllib.request
+from contextlib import closing
 
 import aiohttp
 import asyncpg
@@ -16,29 +19,44 @@ import psycopg2
 import pytest
 import requests
 import sqlalchemy
+import urllib3
 
 from rdq_runner import Ambiguous
 from rdq_runner.tasks.outcomes import describe
+from rdq_runner.tasks.shortages import shortage
 
 HOST = "127.0.0.1"
 
 
-async def with_aiohttp(port, seconds):
-    async with aiohttp.ClientSession() as session:
-        await session.post(f"http://{HOST}:{port}", timeout=aiohttp.ClientTimeout(seconds))
+def with_http_client(port, seconds=10):
+    with closing(http.client.HTTPConnection(HOST, port, seconds)) as connection:
+        connection.request("POST", "/")
+        connection.getresponse()
+
+
+async def with_aiohttp(port, *total, **limits):
+    async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(*total, **limits)) as session:
+        await session.post(f"http://{HOST}:{port}")
 
 
 async def with_async_httpx(port, seconds):
-    async with httpx.AsyncClient() as client:
+    async with httpx.AsyncClient(follow_redirects=True) as client:
         await client.post(f"http://{HOST}:{port}", timeout=seconds)
 
 
 HTTP = {
     "urllib": lambda port, s=10: urllib.request.urlopen(f"http://{HOST}:{port}", b"", s),
     "requests": lambda port, s=10: requests.post(f"http://{HOST}:{port}", timeout=s),
-    "httpx": lambda port, s=10: httpx.post(f"http://{HOST}:{port}", timeout=s),
+    "httpx": lambda port, s=10: httpx.post(
+        f"http://{HOST}:{port}", timeout=s, follow_redirects=True
+    ),
     "async httpx": lambda port, s=10: asyncio.run(with_async_httpx(port, s)),
     "aiohttp": lambda port, s=10: asyncio.run(with_aiohttp(port, s)),
+    "aiohttp by phase": lambda port, s=10: asyncio.run(with_aiohttp(port, connect=s, sock_read=s)),
+    "urllib3": lambda port, s=10: urllib3.request(
+        "POST", f"http://{HOST}:{port}", timeout=s, retries=urllib3.Retry(connect=0)
+    ),
+    "http.client": with_http_client,
 }
 CLIENTS = HTTP | {
     "psycopg": lambda port: psycopg.connect(host=HOST, port=port),
@@ -140,9 +158,67 @@ def test_a_connect_that_times_out_is_transient(client, full):
     assert class_of(raised(lambda: HTTP[client](full, 0.2))) == "TRANSIENT"
 
 
-@pytest.mark.parametrize("client", ["requests", "httpx", "async httpx"])
-def test_a_wrapped_timeout_of_the_answer_is_not_transient(client, silent):
-    assert class_of(raised(lambda: HTTP[client](silent, 0.5))) is None
+@pytest.mark.parametrize("client", HTTP)
+def test_a_timeout_of_the_answer_is_not_transient(client, silent):
+    assert class_of(raised(lambda: HTTP[client](silent, 0.3))) is None
+
+
+def test_a_timeout_around_several_requests_is_not_transient_because_one_was_connecting(full):
+    async def both():
+        await asyncio.wait_for(asyncio.gather(asyncio.sleep(60), with_aiohttp(full)), 0.1)
+
+    assert class_of(raised(lambda: asyncio.run(both()))) is None
+
+
+@pytest.mark.parametrize("client", [name for name in HTTP if name != "http.client"])
+def test_a_refusal_after_a_redirect_is_not_transient(client, closed):
+    def serve():
+        with server.accept()[0] as peer:
+            peer.recv(65536)
+            head = f"HTTP/1.1 303 Done\r\nLocation: http://{HOST}:{closed}\r\nContent-Length: 0"
+            peer.sendall(f"{head}\r\nConnection: close\r\n\r\n".encode())
+            peer.recv(1)
+
+    with socket.create_server((HOST, 0)) as server:
+        threading.Thread(target=serve, daemon=True).start()
+        error = raised(lambda: HTTP[client](server.getsockname()[1]))
+    assert re.search("Connection ?refused|attempts failed", describe(error).stack, re.I)
+    assert class_of(error) is None
+
+
+def without_ipv6(monkeypatch, number):
+    """Give every name an address of each family, and let connects with IPv6 fail."""
+    connect = socket.socket.connect
+
+    def look_up(host, port, *_, **__):
+        addresses = {socket.AF_INET: ("127.0.0.1", port), socket.AF_INET6: ("::1", port, 0, 0)}
+        return [(kind, socket.SOCK_STREAM, 6, "", address) for kind, address in addresses.items()]
+
+    def fail(self, address):
+        if self.family == socket.AF_INET6:
+            raise OSError(number, os.strerror(number))
+        connect(self, address)
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    monkeypatch.setattr(socket.socket, "connect", fail)
+
+
+@pytest.mark.parametrize("client", HTTP)
+@pytest.mark.parametrize("number", ["EADDRNOTAVAIL", "EAFNOSUPPORT", "ENETUNREACH"])
+def test_a_refusal_is_transient_and_no_shortage_without_ipv6(client, number, closed, monkeypatch):
+    without_ipv6(monkeypatch, getattr(errno, number))
+    monkeypatch.setitem(globals(), "HOST", "localhost")
+    error = raised(lambda: HTTP[client](closed))
+    assert (class_of(error), shortage(error)) == ("TRANSIENT", None)
+
+
+@pytest.mark.parametrize("client", HTTP)
+def test_a_lack_of_ports_is_a_shortage(client, closed, monkeypatch):
+    def fail(*_):
+        raise OSError(errno.EADDRNOTAVAIL, "no port is free")
+
+    monkeypatch.setattr(socket.socket, "connect", fail)
+    assert "no port is free" in shortage(raised(lambda: HTTP[client](closed)))
 
 
 @pytest.mark.parametrize("client", HTTP)
