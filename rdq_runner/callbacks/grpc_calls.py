@@ -43,10 +43,20 @@ _OPTIONS: Final = {
     # Firewalls forget idle connections, and a call on such a one would be AMBIGUOUS.
     "grpc.client_idle_timeout_ms": 30_000,
     "grpc.max_receive_message_length": 4 * 2**20,
+    # Servers put whole stacks into their trailers. By default, grpcio drops the status with them:
+    # at random from 8 KiB on, and always from 16 KiB on.
+    "grpc.max_metadata_size": 2**20,
+    "grpc.absolute_max_metadata_size": 2**20,
 }
 _NO_METADATA: Final = ("accept", "accept-encoding", "content-type", "user-agent")
 # grpcio says only in words why it has no connection.
 _CAUSES: Final[dict[TroubleKind, str]] = {"refused": "refused", "tls": "ssl|tls|peer name|hostname"}
+# Nor has it more than words for a status that it made up because the answer broke off or could not
+# be read. The last are those of a server's library that cannot send what the method has returned.
+_NO_ANSWER: Final = re.compile(
+    r"^(Stream removed|Socket closed|No status received|Decompress)|RST_STREAM"
+    r"|received metadata size|(CLIENT: Received|Sent|trying to send) message larger than max"
+)
 
 
 class CannotSend(Exception):
@@ -225,9 +235,9 @@ async def _send(
         await channel.unary_unary(urlsplit(url).path)(payload, metadata=metadata, timeout=seconds)
     except _grpc().aio.AioRpcError as error:
         code, message = error.code().name, error.details() or ""
-        if code == "RESOURCE_EXHAUSTED" and "CLIENT: Received message larger than max" in message:
-            code = "INTERNAL"  # it is our own limit, and the server has probably done the work
+        # A deadline means the same, whichever side notices it first.
+        made_up = code != "DEADLINE_EXCEEDED" and bool(_NO_ANSWER.search(message))
         pushback = dict(iter(error.trailing_metadata() or ())).get("grpc-retry-pushback-ms")
         # grpcio has read it as a number, and made a negative one of anything else.
-        return GrpcStatus(code, message, None if pushback is None else int(pushback))
+        return GrpcStatus(code, message, None if pushback is None else int(pushback), made_up)
     return GrpcStatus("OK")

@@ -7,7 +7,7 @@ outcome depends on whether the request was sent, because only then can the recei
 import codecs
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from fnmatch import fnmatchcase
 from typing import Final, Literal, cast
@@ -100,11 +100,13 @@ class GrpcStatus:
 
     :param code: a name such as ``NOT_FOUND``.
     :param pushback: the milliseconds to wait. If they are negative, the server wants no retry.
+    :param made_up: the code is not the method's answer, which was lost, but that of a library.
     """
 
     code: str
     message: str = ""
     pushback: int | None = None
+    made_up: bool = False
 
 
 def rules(documents: Iterable[Mapping[str, str]]) -> tuple[Rule, ...]:
@@ -165,13 +167,18 @@ def outcome(
 
 def grpc_outcome(exchange: Exchange, status: GrpcStatus, rules: Sequence[Rule]) -> Outcome:
     """Return the outcome of a gRPC call that was sent; the first matching rule decides."""
+    if status.made_up:
+        # The method may have done its work, so neither the code nor a rule for it says otherwise.
+        rules = ()
+        if _GRPC.get(status.code) != "AMBIGUOUS":
+            status = replace(status, code="INTERNAL")
     means, wait = _GRPC.get(status.code, "PERMANENT"), None
     if status.pushback is not None and means != "SUCCEEDED":
         if status.pushback < 0:
             means = "PERMANENT"
         else:
             wait = min(status.pushback / 1000, retry_after.LONGEST_SECONDS)
-            means = "TRANSIENT" if status.code == "UNAVAILABLE" else means
+            means = "TRANSIENT" if status.code == "UNAVAILABLE" and not status.made_up else means
     means = next((rule.verdict for rule in rules if rule.status == status.code), means)
     if means == "SUCCEEDED":
         return Success()

@@ -71,11 +71,15 @@ class Service:
             ended = threading.Event()
             if context.add_callback(ended.set):
                 ended.wait()
-        if pushback:
+        if word == "trailers":
+            context.set_trailing_metadata([("stack", "x" * int(pushback))])
+        elif word == "packed":
+            context.set_compression(grpc.Compression.Gzip)
+        elif pushback:
             context.set_trailing_metadata([("grpc-retry-pushback-ms", pushback)])
         if CLASSES.get(word):
             context.abort(grpc.StatusCode[word], "as you wish")
-        return bytes(5 * 2**20 if word == "long" else 1)
+        return bytes(5 * 2**20 if word in ("long", "packed") else 1)
 
 
 @pytest.fixture
@@ -208,6 +212,20 @@ def test_a_response_that_is_too_long_or_comes_after_the_stop_is_ambiguous(queue,
     wait_until(lambda: b"never" in service.requests)
     runner.stop(grace=0)
     assert kind(first(queue, task_id)) == ("grpc.shutdown", "AMBIGUOUS")
+
+
+def test_long_trailers_do_not_hide_the_status(queue, start, service):
+    start()
+    assert first(queue, queue.send("trailers 100000")).outcome == "SUCCEEDED"
+
+
+def test_a_status_that_the_library_made_up_is_ambiguous_whatever_the_rules(queue, start, service):
+    rules = [{"status": "INTERNAL", "class": "TRANSIENT"}]
+    queue.set_endpoint(service.url, rules=rules, timeout="60 seconds")
+    start()
+    for answer in ("long", "packed", "trailers 1100000"):
+        assert kind(first(queue, queue.send(answer))) == ("grpc.INTERNAL", "AMBIGUOUS")
+    assert kind(first(queue, queue.send("INTERNAL"))) == ("grpc.INTERNAL", "TRANSIENT")
 
 
 @pytest.fixture
