@@ -10,10 +10,14 @@
 --      open and holds the locks of the tickets
 --   5. _receive() it on its node, and commit there          a batch on both nodes; the next run finds it known
 --   6. commit on the old node; go back to 4                 each task on one node
---   7. resume the queues that step 1 has paused             some of them paused
+--   7. copy pauses and settings of lanes (state.sql)        the same
+--   8. end the pauses of step 1                             some of them paused
 --
 -- Every step can be repeated. A task that runs is not taken until it has ended. A strict lane keeps its order, because seq
 -- comes from the clock and moves with the task, and the lane starts again only when all of it has arrived.
+--
+-- A queue has one pause_reason, but a drain and an operator may both have paused it. Then the operator's reason follows the
+-- drain's, and its pause outlasts the drain. Nobody else ends the pause of a drain by mistake: see _keep_drain().
 
 create or replace function rdq._drain_reason(node text) returns text
 language sql immutable
@@ -21,16 +25,69 @@ return 'tasks are being moved; do not resume, but finish with: rdq-runner cluste
 
 comment on function rdq._drain_reason(text) is 'Returns the pause_reason by which a drain knows its own pauses.';
 
+create or replace function rdq._drain_of(pause_reason text) returns text
+language sql immutable
+return case when starts_with(pause_reason, rdq._drain_reason('')) then split_part(pause_reason, '  # also paused: ', 1) end;
+
+comment on function rdq._drain_of(text) is 'Returns the _drain_reason() in a pause_reason; null if no drain has paused the queue.';
+
+create or replace function rdq._own_pause(queue rdq.queue) returns text
+language sql immutable
+return case
+  when rdq._drain_of(queue.pause_reason) is not null then substring(queue.pause_reason from '  # also paused: (.*)')
+  when queue.paused_at is not null then coalesce(queue.pause_reason, '')
+end;
+
+comment on function rdq._own_pause(rdq.queue) is 'Returns why an operator has paused a queue, which may be empty; null if none has.';
+
+create or replace function rdq._keep_drain(before rdq.queue, after rdq.queue, reason text) returns rdq.queue
+language plpgsql stable
+as $$
+declare
+  drain constant text := coalesce(rdq._drain_of(before.pause_reason), rdq._drain_of(after.pause_reason));
+  own constant text := coalesce(rdq._own_pause(after), rdq._own_pause(before));
+begin
+  if drain is null then
+    return after;
+  elsif after.paused_at is not null then
+    after.pause_reason := drain || coalesce('  # also paused: ' || own, '');
+  elsif reason collate "C" is distinct from 'the drain has finished' then
+    raise sqlstate 'RD004' using
+      message = format('queue "%s" is paused for a drain, and a task could run on two nodes if it were resumed', before.queue),
+      hint = format('Wait for the drain, or finish it with: %s  # with the same options. Only if that node is gone for good, '
+        'resume with the reason "the drain has finished".', substring(drain from 'rdq-runner.*'));
+  elsif own is not null then
+    after.paused_at := before.paused_at;
+    after.pause_reason := nullif(own, '');
+  end if;
+  return after;
+end
+$$;
+
+comment on function rdq._keep_drain(rdq.queue, rdq.queue, text) is
+'Returns a queue after a pause or resume, in which the pauses of a drain and of an operator do not replace each other.
+Refuses (RD004) to resume during a drain, except with the reason that the drain gives at its end.';
+
+create or replace function rdq._is_open_letter(task_id uuid) returns boolean
+language sql stable
+as $$
+  select exists (select from rdq.origin o where o.task_id = _is_open_letter.task_id)
+    and not exists (select from rdq.attempt a where a.task_id = _is_open_letter.task_id and a.outcome = 'SUCCEEDED')
+$$;
+
+comment on function rdq._is_open_letter(uuid) is
+'Tells whether a task came from a broker and has not succeeded. It stays with its intake, because its trips do not move.';
+
 create or replace function rdq._drain_obstacles(node text, queues text[]) returns setof text
 language sql stable
 as $$
   select format('queue "%s" is paused for another drain: %s', q.queue, q.pause_reason)
   from rdq.queue q
-  where starts_with(q.pause_reason, rdq._drain_reason('')) and q.pause_reason <> rdq._drain_reason(node)
+  where rdq._drain_of(q.pause_reason) <> rdq._drain_reason(node)
   union all
-  select format('queue "%s" has the letters of a broker, which are not moved: use dlq export and dlq import', s.queue)
+  select format('queue "%s" has the letters of a broker, which are not moved: export and purge them, and import them after the drain', s.queue)
   from rdq.source s
-  where s.queue = any (queues)
+  where s.queue = any (queues) and exists (select from rdq.task t where t.queue = s.queue and rdq._is_open_letter(t.id))
   union all
   select format('redrive %s has not ended: wait for it, or cancel it and the tasks that it has sent', r.redrive_id)
   from rdq.redrive_run r
@@ -56,7 +113,8 @@ end
 $$;
 
 comment on function rdq._pause_for_drain(text, text, text) is
-'Pauses a queue that is not paused. own_reason is that of an operator''s pause on the old node, which outlasts the drain.';
+'Pauses a queue that is not paused. own_reason is that of an operator''s pause on the old node, which outlasts the drain.
+Only the drain of earlier releases calls it.';
 
 create or replace function rdq._take_out(task_ids uuid[]) returns jsonb
 language plpgsql
