@@ -31,19 +31,49 @@ $$;
 
 comment on function rdq._stack(rdq.attempt) is 'Returns the stack of a stored attempt.';
 
+create or replace function rdq._stack_key(queue text, content text) returns text
+language sql stable
+-- A key and its index entry take as much room as a short stack.
+return case when octet_length(content) > 100 or octet_length(content) = 23 then
+  '#' || left(encode(sha256(convert_to(queue || E'\n' || content, 'UTF8')), 'base64'), 22)
+end;
+
+comment on function rdq._stack_key(text, text) is 'Returns the key of a stack, or null if an attempt holds the stack itself.';
+
+create or replace function rdq._copy_stacks(attempts rdq.attempt[]) returns text[]
+language plpgsql
+as $$
+declare
+  stacks text[];
+begin
+  with keyed as materialized (
+    select a.ordinality, a.queue, a.stack, rdq._stack_key(a.queue, a.stack) collate "C" as key from unnest(attempts) with ordinality a
+  ),
+  copied as (
+    insert into rdq.stack (key, queue, content) select distinct on (k.key) k.key, k.queue, k.stack from keyed k where k.key is not null
+  ),
+  loose as (
+    insert into rdq.loose_stack (id, key) select rdq.uuid_v7(), k.key from keyed k where k.key is not null group by k.key
+  )
+  select array_agg(coalesce(k.key, k.stack) order by k.ordinality) into stacks from keyed k;
+  return stacks;
+end
+$$;
+
+comment on function rdq._copy_stacks(rdq.attempt[]) is
+'Does what _store_stacks() does without reading, for a serializable submit. A tick deletes the copies that are not needed.';
+
 create or replace function rdq._store_stack(queue text, content text) returns text
 language plpgsql strict
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  its_key text collate "C";
+  its_key constant text collate "C" := rdq._stack_key(queue, content);
 begin
-  -- A key and its index entry take as much room as a short stack.
-  if octet_length(content) <= 100 and octet_length(content) <> 23 then
+  if its_key is null then
     return content;
   end if;
-  its_key := '#' || left(encode(sha256(convert_to(queue || E'\n' || content, 'UTF8')), 'base64'), 22);
   if pg_try_advisory_xact_lock_shared(rdq._stack_lock(its_key)) then
     -- xmax shows a deletion even to a snapshot that is older, as under repeatable read.
     perform from rdq.stack s where s.key = its_key and s.xmax = '0' limit 1;

@@ -39,7 +39,7 @@ begin
     array_agg(w.task_id), array_agg(w.lane_id) filter (where w.lane_id is not null),
     array_agg(w.due_at) filter (where w.lane_id is not null),
     notify and min(w.due_at) <= moment + interval '1 minute'
-      and not (select b.busy from rdq._is_busy(its_queue, moment, transaction_timestamp()) b (busy))
+      and (rdq._is_serializable() or not (select b.busy from rdq._is_busy(its_queue, moment, transaction_timestamp()) b (busy)))
   into ids, lane_ids, due_ats, notify
   from written w;
   if lane_ids is not null then
@@ -84,6 +84,7 @@ declare
   has_keys boolean;
   tickets rdq.due[];
   failed rdq.due[];
+  their_handlers text[];
   their_numbers integer[];
 begin
   loop
@@ -115,10 +116,10 @@ begin
     select
       array_agg(g.ordinality),
       array_agg(g.ticket) filter (where g.number is null), array_agg(g.ticket) filter (where g.number is not null),
-      array_agg(g.number) filter (where g.number is not null)
-    into fresh, tickets, failed, their_numbers
+      array_agg(g.handler) filter (where g.number is not null), array_agg(g.number) filter (where g.number is not null)
+    into fresh, tickets, failed, their_handlers, their_numbers
     from (
-      select g.ordinality, numbers[g.ordinality] as number, rdq._ticket(
+      select g.ordinality, g.handler, numbers[g.ordinality] as number, rdq._ticket(
         g.id, g.queue, greatest(run_ats[g.ordinality], moment), 0, g.give_up_at, rdq._lane_id(g.queue, g.lane), g.seq
       ) as ticket
       from given g
@@ -129,7 +130,7 @@ begin
       perform rdq._schedule(tickets);
     end if;
     if failed is not null then
-      perform rdq._fail_first(failed, their_numbers, errors);
+      perform rdq._fail_submitted(failed, their_handlers, their_numbers, errors);
     end if;
 
     for i in 1 .. cardinality(places) loop
@@ -156,7 +157,7 @@ comment on function rdq._admit(rdq.task[], timestamptz[], jsonb[], boolean) is
 'Stores new tasks, each with its first ticket, or with the submitted failure as attempt 1. Returns for each the id
 of the task that represents it, which is its own or that of an existing task, and the outcome as hand_over() does.';
 
-create or replace function rdq._fail_first(tickets rdq.due[], numbers integer[], errors jsonb[]) returns void
+create or replace function rdq._fail_submitted(tickets rdq.due[], handlers text[], numbers integer[], errors jsonb[]) returns void
 language plpgsql
 -- Runs with the settings of _admit().
 as $$
@@ -165,6 +166,7 @@ declare
   settings constant rdq.queue := rdq._queue(tickets[1].queue);
   sent integer[];
   failures rdq.attempt[];
+  stacks text[];
   retries rdq.due[];
   deaths rdq.dead[];
 begin
@@ -174,20 +176,21 @@ begin
     array_agg(rdq._failed_attempt(null, 1, settings.queue, 0, errors[n.number], rdq._failed_at(errors[n.number], moment)))
   into sent, failures
   from (select distinct unnest(numbers)) n (number);
+  stacks := case when rdq._is_serializable() then rdq._copy_stacks(failures) else rdq._store_stacks(failures) end;
   with failure as materialized (
     select
       f.number, rdq._classify(f.error_class, f.error_type, settings.error_rules) as error_class, f.error_type, f.message,
       f.stored_stack, f.detail, f.finished_at, errors[f.number] ? 'retry_after' as asks_to_wait
-    from unnest(sent, rdq._store_stacks(failures), failures) f (number, stored_stack)
+    from unnest(sent, stacks, failures) f (number, stored_stack)
   ),
   judged as materialized (
-    select t.task_id, t.give_up_at, t.lane_id, t.seq, f.*, greatest(
+    select t.ordinality as place, t.task_id, t.handler, t.give_up_at, t.lane_id, t.seq, f.*, greatest(
       t.due_at, case when f.asks_to_wait then rdq._not_before(t.queue, errors[f.number], t.give_up_at, moment) end,
       moment + rdq._jittered(
         (select rdq._delay(1, settings.backoff_base, settings.backoff_factor, settings.backoff_cap, settings.ladder)), settings.jitter
       )
     ) as next_at
-    from unnest(numbers, tickets) with ordinality t (number)
+    from unnest(numbers, handlers, tickets) with ordinality t (number, handler)
     join failure f on f.number = t.number
     order by t.ordinality
   ),
@@ -195,24 +198,41 @@ begin
     insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at)
     select j.task_id, 1, 0, settings.queue, 'FAILED', j.error_class, j.error_type, j.message, j.stored_stack, j.detail, j.finished_at
     from judged j
+  ),
+  -- The attempt ran outside rdq, so it uses up no budget.
+  decided as materialized (
+    select j.*, rdq._verdict('FAILED', j.error_class, 0, null, 0, null, 0, null, j.next_at, j.give_up_at) as verdict from judged j
+  ),
+  cause as materialized (
+    select c.number, c.handler, c.verdict, rdq._fingerprint(
+      c.handler, coalesce(f.error_type, c.verdict), f.message, f.stack, nullif(f.detail ->> 'rdq_cause', '')
+    ) as fingerprint
+    from (select distinct d.number, d.handler, d.verdict from decided d where d.verdict is not null) c
+    join unnest(sent, failures) f (number) on f.number = c.number
   )
   select
-    array_agg(rdq._ticket(j.task_id, settings.queue, j.next_at, 0, j.give_up_at, j.lane_id, j.seq)) filter (where v.verdict is null),
-    array_agg(rdq._death(j.task_id, settings.queue, 0, v.verdict)) filter (where v.verdict is not null)
-  into retries, deaths
-  from judged j
-  -- The attempt ran outside rdq, so it uses up no budget.
-  cross join lateral (select rdq._verdict('FAILED', j.error_class, 0, null, 0, null, 0, null, j.next_at, j.give_up_at)) v (verdict);
-  if retries is not null then
+    array(select rdq._ticket(d.task_id, settings.queue, d.next_at, 0, d.give_up_at, d.lane_id, d.seq) from decided d where d.verdict is null),
+    -- Described here, because _bury() would read back what this transaction has just written: see _is_serializable().
+    array(
+      select jsonb_populate_record(rdq._death(d.task_id, settings.queue, 0, d.verdict), jsonb_build_object(
+        'handler', d.handler, 'lane_id', d.lane_id, 'seq', d.seq, 'error_class', d.error_class, 'error_type', d.error_type,
+        'message', d.message, 'fingerprint', c.fingerprint
+      ))
+      from decided d
+      join cause c on (c.number, c.handler, c.verdict) = (d.number, d.handler, d.verdict)
+      order by d.place
+    )
+  into retries, deaths;
+  if retries <> '{}' then
     perform rdq._schedule(retries, ahead => '0');
   end if;
-  if deaths is not null then
+  if deaths <> '{}' then
     perform rdq._bury(deaths);
   end if;
 end
 $$;
 
-comment on function rdq._fail_first(rdq.due[], integer[], jsonb[]) is
+comment on function rdq._fail_submitted(rdq.due[], text[], integer[], jsonb[]) is
 'Does what _conclude() does, for new tasks of one queue, which have no history to count: records errors[number] as
 attempt 1 of each, and writes its ticket, due no earlier than the given one, or buries it.';
 

@@ -34,7 +34,8 @@ declare
 begin
   with judged as (
     select
-      d.task_id, d.queue, d.life, d.dead_at, d.reason, t.*, a.error_class, a.code_version, left(a.message, 200) as message,
+      d.task_id, d.queue, d.life, d.dead_at, d.reason, t.handler, rdq._lane_id(d.queue, t.lane) as lane_id, t.seq, a.error_class,
+      a.code_version, left(a.message, 200) as message,
       coalesce(a.error_type, nullif(a.outcome, 'FAILED')) as error_type,
       -- A fingerprint takes longer than all the rest, so only the first of equal failures gets one here.
       rank() over alike as kind, case when row_number() over alike = rank() over alike then
@@ -51,10 +52,17 @@ begin
       order by a.attempt_no desc
       limit 1
     ) a on true
+    where d.fingerprint is null
     window alike as (
       order by a.stack collate "C", a.message collate "C", a.error_type, a.outcome, a.detail ->> 'rdq_cause' collate "C",
         t.handler, d.queue, d.reason
     )
+    union all
+    select
+      d.task_id, d.queue, d.life, d.dead_at, d.reason, d.handler, d.lane_id, d.seq, d.error_class, d.code_version, left(d.message, 200),
+      d.error_type, -d.ordinality, d.fingerprint
+    from unnest(deaths) with ordinality d
+    where d.fingerprint is not null
   ),
   buried as (
     insert into rdq.dead (
@@ -70,8 +78,8 @@ begin
         where r.task_id = d.task_id and r.life = d.life and r.outcome is null
         limit 1
       ) end,
-      rdq._lane_id(d.queue, d.lane), d.seq,
-      case when d.lane is not null then (select rdq._waits_for_dead(q) from rdq.queue q where q.queue = d.queue) end
+      d.lane_id, d.seq,
+      case when d.lane_id is not null then (select rdq._waits_for_dead(q) from rdq.queue q where q.queue = d.queue) end
     from judged d
     returning dead.*
   ),
@@ -103,7 +111,11 @@ begin
   from kind k
   left join lateral (select q.notify from rdq.queue q where q.queue = k.queue limit 1) q on true;
   perform rdq._check_conserved(array(select d.task_id from unnest(deaths) d), buried);
-  perform rdq._free_keys(array(select d.task_id from unnest(deaths) d));
+  -- A submitted failure that is PERMANENT has taken no key. At a lower level, the queue's error_rules may have changed since.
+  perform rdq._free_keys(array_agg(d.task_id))
+  from unnest(deaths) d
+  where not (d.fingerprint is not null and d.reason = 'PERMANENT' and rdq._is_serializable())
+  having count(*) > 0;
   perform rdq._end_redriven(
     array_agg(d.task_id), array_agg(d.life), array_agg(case d.reason when 'CANCELLED' then 'CANCELLED' else 'DEAD' end)
   )
@@ -121,6 +133,7 @@ end
 $$;
 
 comment on function rdq._bury(rdq.dead[]) is
-'Makes tasks dead letters, as of now unless they have a dead_at. The caller has taken their tickets. Releases their dedupe
+'Makes tasks dead letters, as of now unless they have a dead_at. The caller has taken their tickets. A death that has
+a fingerprint also has its handler, lane and error; those of the others are looked up. Releases their dedupe
 keys, submits their events, and announces the deaths if the queue''s notify is on (NOTIFY rdq_dead, with queue, handler,
 reason, count and one task_id as JSON). Every dead letter is written and counted here.';

@@ -12,6 +12,8 @@ create or replace function rdq._join_by_key(
 language plpgsql
 as $$
 declare
+  is_serializable constant boolean := rdq._is_serializable();
+  known constant uuid[] := case when is_serializable then rdq._probe_ids(tasks) end;
   keyed record;
   holder uuid;
 begin
@@ -26,11 +28,13 @@ begin
     from unnest(errors, tasks) with ordinality as t (error)
     cross join lateral (select sha256(convert_to(t.dedupe_key, 'UTF8')) as key_hash) h
     where t.dedupe_key is not null
-      and (select k.id from rdq.task k where k.id = t.id) is null
+      and case when is_serializable then t.id <> all (known) else (select k.id from rdq.task k where k.id = t.id) is null end
     order by h.key_hash, t.ordinality
   loop
     if keyed.dies_at_once then
-      holder := (select d.task_id from rdq.dedupe d where d.queue = keyed.queue and d.key_hash = keyed.key_hash);
+      holder := case when not is_serializable or rdq._probe_key(keyed.queue, keyed.key_hash) then (
+        select d.task_id from rdq.dedupe d where d.queue = keyed.queue and d.key_hash = keyed.key_hash
+      ) end;
       if holder is not null and rdq._bury_doomed(holder) then
         holder := null;
       end if;
@@ -49,10 +53,54 @@ comment on function rdq._join_by_key(rdq.task[], jsonb[]) is
 'Returns for each task the id of the live task that has its dedupe key, otherwise its own id. Takes the keys that
 are free, and returns the ids for which it did.';
 
+-- A probe finds a row without a read that _is_serializable() warns of: it inserts with "on conflict", and takes that back.
+
+create or replace function rdq._probe_ids(tasks rdq.task[]) returns uuid[]
+language plpgsql
+as $$
+declare
+  known uuid[];
+begin
+  with keyed as (
+    select t.id, t.queue, t.created_at from unnest(tasks) t where t.dedupe_key is not null
+  ),
+  free as (
+    insert into rdq.task (id, queue, handler, payload, created_at)
+    select k.id, k.queue, '', '', k.created_at from keyed k order by k.id
+    on conflict on constraint task_pkey do nothing
+    returning task.id
+  )
+  select array(select k.id from keyed k except select f.id from free f) into known;
+  raise no_data_found;
+exception when no_data_found then
+  return known;
+end
+$$;
+
+comment on function rdq._probe_ids(rdq.task[]) is 'Returns the ids of those tasks with a dedupe key that are stored already.';
+
+create or replace function rdq._probe_key(queue text, key_hash bytea) returns boolean
+language plpgsql
+as $$
+declare
+  is_held boolean;
+begin
+  insert into rdq.dedupe (queue, key_hash, task_id) values (queue, key_hash, gen_random_uuid()) on conflict do nothing;
+  is_held := not found;
+  raise no_data_found;
+exception when no_data_found then
+  return is_held;
+end
+$$;
+
+comment on function rdq._probe_key(text, bytea) is 'Tells whether a live task has a dedupe key.';
+
 create or replace function rdq._hold_key(queue text, key_hash bytea, task_id uuid) returns uuid
 language plpgsql
 as $$
 declare
+  -- A serializable transaction looks for lenders only where a redrive makes them. To miss one costs a repeat, and no task.
+  may_be_lent constant boolean := not rdq._is_serializable() or rdq._waits_for_dead(rdq._queue(queue));
   holder uuid;
   is_lent boolean;
 begin
@@ -60,7 +108,7 @@ begin
     insert into rdq.dedupe (queue, key_hash, task_id)
     values (_hold_key.queue, _hold_key.key_hash, _hold_key.task_id)
     on conflict do nothing
-    returning (select true from rdq._lenders(_hold_key.queue, _hold_key.key_hash) limit 1) into is_lent;
+    returning (select true from rdq._lenders(_hold_key.queue, _hold_key.key_hash) where may_be_lent limit 1) into is_lent;
     if found and (is_lent is null or not rdq._return_key(queue, key_hash, task_id)) then
       return null;
     end if;

@@ -256,7 +256,7 @@ declare
 begin
   -- As _hold_queue(), which would wait for a drop.
   if not pg_try_advisory_xact_lock_shared(rdq._queue_lock_class(), rdq._queue_lock(name))
-    or current_setting('transaction_isolation') <> 'read committed'
+    or current_setting('transaction_isolation') <> 'read committed' and rdq._may_be_gone(name)
   then
     perform from rdq.queue q where q.queue = name for key share nowait;
   end if;

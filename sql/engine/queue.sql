@@ -205,7 +205,7 @@ begin
   -- that is done only in two cases: if the advisory lock is not free, because the queue is being dropped or a stranger
   -- has taken the lock; and if an old snapshot may show a queue that is gone, because locking its row fails then.
   if not pg_try_advisory_xact_lock_shared(rdq._queue_lock_class(), rdq._queue_lock(queue))
-    or current_setting('transaction_isolation') <> 'read committed'
+    or current_setting('transaction_isolation') <> 'read committed' and rdq._may_be_gone(queue)
   then
     perform rdq._hold_queue_row(queue);
   end if;
@@ -216,6 +216,29 @@ $$;
 comment on function rdq._hold_queue(text) is
 'Makes sure that the queue, if it exists, is not dropped before this transaction ends. Call it before you read the
 queue.';
+
+create or replace function rdq._may_be_gone(queue text) returns boolean
+language plpgsql
+set lock_timeout = '1ms'
+as $$
+begin
+  -- xmax shows a deletion even to an older snapshot, but also every lock that the row has ever had. "on conflict" tells
+  -- them apart: it looks beyond the snapshot, and neither writes nor locks if the row is still the one that we see.
+  insert into rdq.queue
+  select q.* from rdq.queue q where q.queue = _may_be_gone.queue collate "C" and q.xmax <> '0'
+  on conflict do nothing;
+  if found then
+    raise serialization_failure;
+  end if;
+  return false;
+exception when serialization_failure or lock_not_available then
+  return true;
+end
+$$;
+
+comment on function rdq._may_be_gone(text) is
+'Tells whether a queue has been changed or dropped since the snapshot of this transaction, or is about to be. It takes no
+lock, because the locks of overlapping transactions on one row would each make a multixact.';
 
 create or replace function rdq._hold_queue_row(queue text) returns void
 language plpgsql

@@ -44,7 +44,7 @@ begin
   while rdq._commit_together() and rdq._hold_queue(queue) loop
     select
       coalesce(hand_over.give_up_at, rdq._default_deadline(greatest(run_at, moment), q.give_up_after)), q.max_payload_bytes,
-      q.notify and coalesce(run_at <= moment + interval '1 minute', true) and not b.busy,
+      q.notify and coalesce(run_at <= moment + interval '1 minute', true) and (rdq._is_serializable() or not b.busy),
       l.lane, rdq._last_seq(q.queue, l.lane, q.lane_order, moment) + 1
     into deadline, max_bytes, announced, its_lane, place
     from rdq.queue q

@@ -7,7 +7,7 @@
 --   _schedule          writes tickets to rdq.due
 --   _record_successes  records attempts; no ticket is left              conclude.sql
 --   _conclude          records attempts, and calls _schedule or _bury   conclude.sql
---   _fail_first        does that for a submitted failure                admit.sql
+--   _fail_submitted    does that for a submitted failure                admit.sql
 --   _bury              writes dead letters                              bury.sql
 --
 -- _take, _schedule and _bury give the lanes of their tasks a turn, because each may let a lane go on.
@@ -136,7 +136,7 @@ begin
   from (select distinct t.queue from unnest(tickets) t where t.due_at <= moment + ahead) d
   cross join lateral (select from rdq.queue q where q.queue = d.queue and q.notify limit 1) q
   cross join lateral rdq._is_busy(d.queue, moment, transaction_timestamp()) b (busy)
-  where not b.busy;
+  where rdq._is_serializable() or not b.busy;
 end
 $$;
 
@@ -152,6 +152,14 @@ return greatest(due_at, clock_timestamp() - interval '1 second');
 comment on function rdq._not_past(timestamptz) is
 'Returns the due time to store in a new ticket: never more than a second ago, because the low water depends on
 that. Call it only after the transaction has written something.';
+
+create or replace function rdq._is_serializable() returns boolean
+language sql stable
+return pg_catalog.current_setting('transaction_isolation') = 'serializable';
+
+comment on function rdq._is_serializable() is
+'Tells whether PostgreSQL tracks the reads of this transaction. It does so by index page, so two submits that read a table
+which both write can abort each other although they share no row. A submit therefore avoids such reads at this level.';
 
 create or replace function rdq._is_busy(queue text, moment timestamptz, began_at timestamptz) returns setof boolean
 language sql stable
@@ -183,7 +191,8 @@ $$;
 
 comment on function rdq._is_busy(text, timestamptz, timestamptz) is
 'Returns one row: whether the runners of a queue already know that there is work. They then need no notification
-about tasks that are scheduled at this moment, by a transaction that began at began_at.';
+about tasks that are scheduled at this moment, by a transaction that began at began_at. A serializable one must not ask,
+because this reads where all other submits write.';
 
 create or replace function rdq._check_conserved(taken uuid[], written bigint) returns void
 language plpgsql

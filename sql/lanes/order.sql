@@ -103,7 +103,8 @@ declare
   id uuid;
 begin
   -- The number comes from the clock, because logical replication does not copy a sequence, and a counter would make
-  -- producers wait for each other. A strict lane must also survive a clock that was set back.
+  -- producers wait for each other. A strict lane must also survive a clock that was set back. It reads for
+  -- that even in a serializable transaction, whose false conflict can be repeated, whereas a wrong order cannot be undone.
   if lane_order <> 'strict' then
     return clock;
   end if;

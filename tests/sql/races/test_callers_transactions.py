@@ -1,0 +1,88 @@
+"""Submits that share nothing do no harm to each other's transactions."""
+
+import pytest
+
+from tests.sql.races.sessions import Session, refused
+
+ONE = "select rdq.submit('q', 'h', 'x', {})"
+MANY = "select rdq.submit_many('q', jsonb_build_array(jsonb_build_object({})))"
+ITEM = "'handler', 'h', 'payload', 'x'"
+OWN = "gen_random_uuid()::text"
+ERROR = f"jsonb_build_object('class', '{{}}', 'stack', repeat({OWN}, 9))"
+SUBMITS = [
+    "select rdq.submit('q', 'h', 'x')",
+    ONE.format("run_at => now() + '10 seconds'"),
+    ONE.format(f"lane => {OWN}"),
+    ONE.format(f"dedupe_key => {OWN}"),
+    ONE.format(f"dedupe_key => {OWN}, task_id => gen_random_uuid()"),
+    ONE.format(f"error => {ERROR.format('TRANSIENT')}"),
+    ONE.format(f"error => {ERROR.format('PERMANENT')}, lane => {OWN}"),
+    ONE.format(f"error => {ERROR.format('PERMANENT')}, dedupe_key => {OWN}"),
+    "select rdq.submit_many('q', '{h,h}'::text[], '{x,y}'::text[])",
+    MANY.format(f"{ITEM}, 'lane', {OWN}, 'dedupe_key', {OWN}"),
+]
+# A submit reads only what no submit writes: the queue, its events and the rights.
+READS = """
+    select distinct coalesce(i.indrelid, l.relation)::regclass::text
+    from pg_locks l left join pg_index i on i.indexrelid = l.relation
+    where l.pid = pg_backend_pid() and l.mode = 'SIReadLock'
+    except select unnest('{rdq.queue,rdq.event_target,rdq.access}'::text[])
+    """
+
+
+def test_serializable_submits_that_share_nothing_both_commit(
+    first: Session, second: Session
+) -> None:
+    for submit in SUBMITS:
+        for session in (first, second):
+            # In one message, because only a young transaction tries to save its notification.
+            session.execute(f"begin isolation level serializable; {submit}")
+            assert session.rows(READS) == [], submit
+        first.execute("commit")
+        second.execute("commit")
+
+
+def test_a_serializable_submit_still_finds_its_id_and_its_key(first: Session) -> None:
+    first.execute("set default_transaction_isolation = serializable")
+    ended = first.submit("key")
+    first.complete(first.claim_one())
+    known = {"task_id": str(ended), "dedupe_key": "key"}
+    dies = {"dedupe_key": "key", "error": {"class": "PERMANENT"}}
+    again, new = first.submit_many([known, {"dedupe_key": "key"}])
+    assert again == ended != new
+    assert first.submit_many([known, dies]) == [ended, new]
+
+
+@pytest.mark.parametrize("level", ["repeatable read", "serializable"])
+def test_a_submit_does_not_lock_the_row_of_its_queue(
+    first: Session, second: Session, level: str
+) -> None:
+    # Two locks on one row would make a multixact. An old lock leaves its mark in the row.
+    for before in ("select", "select from rdq.queue for update"):
+        second.execute(before)
+        first.execute(f"begin isolation level {level}")
+        first.submit()
+        assert second.rows("select queue from rdq.queue for update skip locked") == [("q",)]
+        first.execute("commit")
+
+
+def test_a_submit_with_an_old_snapshot_survives_a_change_of_its_queue(
+    first: Session, second: Session
+) -> None:
+    first.execute("begin isolation level repeatable read; select 1")
+    with second.transaction():
+        second.alter(notify=False)
+        first.submit()
+    first.submit()
+    first.execute("commit")
+    assert second.value("select count(*) from rdq.due") == 2
+
+
+def test_it_does_not_take_a_new_queue_for_the_one_that_was_dropped(
+    first: Session, second: Session
+) -> None:
+    first.execute("begin isolation level repeatable read; select 1")
+    second.execute("select rdq.drop_queue('q'), rdq.create_queue('q')")
+    with refused("40001"):
+        first.submit()
+    first.execute("rollback")
