@@ -60,7 +60,7 @@ begin
           and k.queue = coalesce(run.to_queue, d.queue) and k.key_hash = sha256(convert_to(t.dedupe_key, 'UTF8'))
           -- If the holder can never run again, the redrive takes over the key. One that waits behind the task lends it.
           and rdq._doomed_life(k.task_id, clock_timestamp()) is null
-          and not rdq._may_borrow_key(d.task_id, k.task_id)
+          and not rdq._may_borrow_key(d.task_id, k.task_id) and not rdq._may_follow_key(d.task_id, k.task_id, k.queue)
         limit 1
       ) k on true
     ) s
