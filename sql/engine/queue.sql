@@ -273,7 +273,7 @@ begin
       after.created_at := clock_timestamp();
       insert into rdq.queue select after.* on conflict do nothing;
       if found then
-        perform rdq._check_together(after), rdq._set_event_targets(queue, checked);
+        perform rdq._check_keep_dead(settings, null, after.keep_dead), rdq._check_together(after), rdq._set_event_targets(queue, checked);
         perform rdq._audit(action, queue => queue, after => to_jsonb(after) || rdq._event_settings(queue));
         return;
       end if;
@@ -290,7 +290,7 @@ begin
   if not rdq._set_event_targets(queue, checked) and after is not distinct from before then
     return;
   end if;
-  perform rdq._check_together(after);
+  perform rdq._check_keep_dead(settings, before.keep_dead, after.keep_dead), rdq._check_together(after);
   perform rdq._refuse_breaker(queue) where after.breaker is not null and rdq._returns(queue);
   execute format('update rdq.queue q set %s where q.queue = ($1).queue', (
     -- Targets are stored in rdq.event_target.
