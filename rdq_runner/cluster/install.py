@@ -159,7 +159,12 @@ def _load_front(db: Connection, node: Node) -> None:
         derived = there.execute(_DERIVED).fetchall()
     if not _value(db, "select to_regnamespace('rdq')"):
         db.execute("create schema rdq")
-    for name in ("base/failure.sql", "cluster/commit.sql", "cluster/coordinator/front.sql"):
+    for name in (
+        "base/typed.sql",
+        "base/failure.sql",
+        "cluster/commit.sql",
+        "cluster/coordinator/front.sql",
+    ):
         db.execute(schema_files.text(name).encode())
     written = {signature for (signature,) in db.execute(_WRITTEN)}
     for signature, statement in derived:

@@ -120,32 +120,16 @@ language plpgsql immutable
 as $$
 declare
   names constant text[] := '{max_running,per_second,burst,quantum,weight}';
-  checked jsonb := '{}';
-  given record;
 begin
   if nullif(settings, 'null') is null then
     return (select jsonb_object_agg(n.name, null::jsonb) from unnest(names) n (name));
-  elsif jsonb_typeof(settings) <> 'object' then
-    raise sqlstate 'RD002' using
-      message = format('settings is not an object: %s', left(settings::text, 60)),
-      hint = 'Give an object such as {"max_running": 5}.';
   end if;
-  for given in
-    select s.key, s.value, n.name, r.kind, r.minimum, r.maximum
+  perform rdq._check_keys('settings', settings, names || array(select 'lane_' || unnest(names)));
+  return (
+    select coalesce(jsonb_object_agg(substr(r.key, 6), rdq._checked_setting(s.key, r.kind, s.value, r.minimum, r.maximum)), '{}')
     from jsonb_each(settings) s
-    left join unnest(names) n (name) on s.key in (n.name, 'lane_' || n.name)
-    left join rdq._setting_rules() r on r.key = 'lane_' || n.name
-  loop
-    if given.name is null then
-      raise sqlstate 'RD002' using
-        message = format('a lane has no setting "%s"', left(given.key, 60)),
-        hint = 'The settings of a lane are: ' || array_to_string(names, ', ') || '. All others belong to the queue.';
-    end if;
-    checked := checked || jsonb_build_object(
-      given.name, rdq._checked_setting(given.key, given.kind, given.value, given.minimum, given.maximum)
-    );
-  end loop;
-  return checked;
+    join rdq._setting_rules() r on r.key in (s.key, 'lane_' || s.key) and starts_with(r.key, 'lane_')
+  );
 end
 $$;
 

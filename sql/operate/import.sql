@@ -93,30 +93,14 @@ create or replace function rdq._check_kinds(path text, given jsonb, kinds jsonb)
 language plpgsql stable
 as $$
 declare
-  wrong record;
+  missing constant text := (select min(k.key) from jsonb_each_text(kinds) k where k.value not like '%?' and nullif(given -> k.key, 'null') is null);
 begin
-  select k.key, rtrim(k.value, '?') as kind, v.value is null as is_missing into wrong
-  from jsonb_each_text(kinds) k
-  cross join lateral (select nullif(given -> k.key, 'null') as value offset 0) v
-  where not case
-    when v.value is null then k.value like '%?'
-    when k.value like 'time%' then rdq._zoned_time(path || k.key, v.value #>> '{}') is not null
-    when k.value like 'uuid%' then v.value::text collate "C" ~* '^"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"$'
-    when k.value like 'count%' then v.value::text collate "C" ~ '^[0-9]{1,9}$'
-    when k.value like 'whole number%' then v.value::text collate "C" ~ '^-?[0-9]{1,18}$'
-    else jsonb_typeof(v.value) = rtrim(k.value, '?')
-  end
-  limit 1;
-  if found then
-    raise sqlstate 'RD002' using
-      message = path || wrong.key || case
-        when wrong.is_missing then ' is missing'
-        when wrong.kind in ('array', 'object') then ' is not an ' || wrong.kind
-        when wrong.kind = 'count' then ' is not a number of 1 to 9 digits'
-        else ' is not a ' || wrong.kind
-      end,
-      hint = 'The manual describes the envelope, and has its JSON Schema.';
+  if missing is not null then
+    raise sqlstate 'RD002' using message = path || missing || ' is missing', hint = 'The manual describes the envelope, and has its JSON Schema.';
   end if;
+  perform rdq._typed(path || k.key, rtrim(k.value, '?'), nullif(given -> k.key, 'null'))
+  from jsonb_each_text(kinds) k
+  where jsonb_typeof(given -> k.key) <> rtrim(k.value, '?');
 end
 $$;
 

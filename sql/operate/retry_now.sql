@@ -180,15 +180,11 @@ create or replace function rdq._retry_options(
 language plpgsql stable
 as $$
 begin
-  perform rdq._check_keys('options', options, '{per_second, reason, after}');
+  options := rdq._read_object('options', options, '{"per_second": "number", "reason": "text", "after": "text"}');
   per_second := options ->> 'per_second';
   reason := options ->> 'reason';
   perform rdq._check_pace(null, per_second, null, null, 1);
   select coalesce(p.task_id, '00000000-0000-0000-0000-000000000000'), p.at into after_id, next_at from rdq._page_end(options ->> 'after') p;
-exception when data_exception then
-  raise sqlstate 'RD002' using
-    message = format('per_second is not a number: %s', left(options ->> 'per_second', 60)),
-    hint = 'Give 0.001 to 1000000.';
 end
 $$;
 

@@ -16,8 +16,10 @@ begin
   perform rdq._redrive_run((selection ->> 'redrive_id')::uuid, 'viewer') where selection ? 'redrive_id';
   perform rdq._check_action_filter(selection), rdq._check_keys('options', options, known_options);
   select o.* into dry_run, reason, max_tasks, expected, seen_at, seen_count
-  from jsonb_to_record('{"dry_run": false, "max_tasks": 10000}' || options)
-    o (dry_run boolean, reason text, max_tasks integer, expected bigint, seen_at timestamptz, seen_count bigint);
+  from jsonb_to_record('{"dry_run": false, "max_tasks": 10000}' || rdq._typed_members('options.', options, '{
+    "dry_run": "boolean", "reason": "text", "max_tasks": "integer", "expected": "whole number", "seen_at": "date or time",
+    "seen_count": "whole number"}'
+  )) o (dry_run boolean, reason text, max_tasks integer, expected bigint, seen_at timestamptz, seen_count bigint);
   dry_run := dry_run is not false;
   perform rdq._check_count('max_tasks', max_tasks);
   perform rdq._lock_selected_queues(selection) where seen_at is not null or seen_count is not null;
