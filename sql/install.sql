@@ -212,6 +212,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir operate/archive.sql
 \ir operate/import.sql
 \ir cluster/move.sql
+\ir cluster/state.sql
 \ir operate/sample.sql
 \ir operate/retrying.sql
 \ir operate/retry_now.sql

@@ -7,6 +7,7 @@ import click
 import psycopg
 
 from rdq_runner.cli.hints import with_commands
+from rdq_runner.database.version import FrontError
 from rdq_runner.text.terminal import visible
 
 
@@ -61,4 +62,13 @@ def refusal(error: BaseException) -> CommandError:
         # Its text would also list the functions that were running.
         hint = with_commands(error.diag.message_hint or "")
         return CommandError(error.diag.message_primary or str(error), hint=hint)
+    if isinstance(error, FrontError) and _could_use_all_nodes():
+        return CommandError(str(error), hint="Or work on all of them, with --all-nodes.")
     return CommandError(str(error))
+
+
+def _could_use_all_nodes() -> bool:
+    """Whether this command has the option, and was given neither it nor one that excludes it."""
+    context = click.get_current_context(silent=True)
+    given = context.params if context else {}
+    return given.get("all_nodes") is False and not (given.get("after") or given.get("path"))

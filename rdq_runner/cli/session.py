@@ -12,7 +12,7 @@ import psycopg
 from psycopg.pq import TransactionStatus
 from psycopg.rows import dict_row
 
-from rdq_runner.cli.exits import CommandError, Exit
+from rdq_runner.cli.exits import CommandError, Exit, refusal
 from rdq_runner.cli.hints import with_commands
 from rdq_runner.cli.output.times import absolute
 from rdq_runner.database import conninfo
@@ -179,7 +179,7 @@ def connected(
         with contextlib.closing(session):
             yield session
     except SchemaError as error:
-        raise CommandError(str(error)) from error
+        raise refusal(error) from error
     except UnicodeEncodeError as error:
         raise CommandError("an argument is not valid text in this system's encoding") from error
     except psycopg.Error as error:

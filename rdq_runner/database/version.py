@@ -16,12 +16,18 @@ REVISION: Final = 2
 NEEDED_SCHEMA: Final = f"{KNOWN_SCHEMA}.{REVISION}"
 """What ``rdq.version()`` returns at that revision."""
 
+FRONT: Final = "this is the front of a cluster, which only takes submits in SQL: connect to a node"
+
 
 class SchemaError(Exception):
     """rdq is not installed in the database, or in a version that is older than this package.
 
     The message says what to do.
     """
+
+
+class FrontError(SchemaError):
+    """The database is the coordinator of a Citus cluster whose tasks are on the workers."""
 
 
 def check_schema(rdq: Functions, *, only_submits: bool = False) -> None:
@@ -35,10 +41,7 @@ def check_schema(rdq: Functions, *, only_submits: bool = False) -> None:
     except (psycopg.errors.InvalidSchemaName, psycopg.errors.UndefinedFunction) as error:
         raise SchemaError("there is no rdq in this database: run rdq-runner migrate") from error
     if not only_submits and rdq.is_front():
-        raise SchemaError(
-            "this is the front of a cluster, which only takes submits: use --all-nodes, or connect"
-            " to a node"
-        )
+        raise FrontError(FRONT)
     require_schema(version)
 
 

@@ -126,7 +126,7 @@ $$;
 
 comment on function rdq.resume_queue(text, text) is
 'Lets workers claim tasks of a paused queue again, and wakes them, unless the queue''s `notify` is false. Errors:
-RD001, RD007, RD010.';
+RD001, RD004 (`rdq-runner cluster drain` is moving its tasks), RD007, RD010.';
 
 create or replace function rdq._wake_workers(queues text[]) returns void
 language sql
@@ -149,6 +149,7 @@ begin
   after := rdq._queue(queue);
   after.paused_at := case when pause then coalesce(before.paused_at, clock_timestamp()) end;
   after.pause_reason := case when pause then rdq._clip_message(reason) end;
+  after := rdq._keep_drain(before, after, reason);
   if after is not distinct from before then
     return;
   end if;

@@ -53,6 +53,7 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
     "lanes": ("select * from rdq.lanes",),
     "lane_stats": ("select * from rdq.lane_stats()",),
     "_lane_names": ("select rdq._lane_names(q) from unnest('{payments.eu,mails}'::text[]) q",),
+    "_lane_states": ("select * from rdq._lane_states()",),
     "doctor": ("select * from rdq.doctor()", "select * from rdq.doctor(deep => true)"),
     "_doctor": ("select * from rdq._doctor(true, null)",),
 }

@@ -1,0 +1,99 @@
+-- State: what operators have set on one node, and how another node takes it over.
+--
+-- Citus may give a routing key to any node at any time, and tells rdq nothing. So every node needs all queues, endpoints,
+-- settings of lanes, grants and pauses. "cluster install" copies them to a new node, "cluster drain" takes those of queues
+-- and lanes along, and "doctor --all-nodes" compares them. A node only adds what it lacks, and of two pauses the longer wins.
+--
+-- Tokens are not copied, because to revoke one on its node must end it.
+
+create or replace function rdq._operator_state() returns table (kind text, queue text, lane text, content jsonb)
+language sql stable
+set intervalstyle = 'postgres'
+set extra_float_digits = 1
+as $$
+  select 'queue', q.queue, null, to_jsonb(q) - '{created_at,paused_at,pause_reason}'::text[] || rdq._event_settings(q.queue)
+  from rdq.queue q
+  union all
+  select 'pause', q.queue, null, jsonb_build_object('reason', q.pause_reason) from rdq.queue q where q.paused_at is not null
+  union all
+  select 'lane', l.queue, l.lane, rdq._lane_state(l) from rdq.lane l
+  union all
+  select 'endpoint', e.queue, null, to_jsonb(e) - 'created_at' from rdq.endpoint e
+  union all
+  select 'access', null, null, to_jsonb(g) || jsonb_build_object('queues', array(select unnest(g.queues) collate "C" order by 1))
+  from rdq.grants g
+$$;
+
+comment on function rdq._operator_state() is 'Returns all that operators have set on this node, as rows for _adopt().';
+
+create or replace function rdq._adopt(kind text, queue text, lane text, content jsonb) returns void
+language plpgsql
+set intervalstyle = 'postgres'
+set extra_float_digits = 1
+as $$
+declare
+  why constant text := 'as on another node';
+  here rdq.queue;
+  own jsonb;
+  merged jsonb;
+begin
+  select q.* into here from rdq.queue q where q.queue = _adopt.queue collate "C" for no key update;
+  if kind = 'access' then
+    perform rdq.grant_access(a.role, a.capability, a.queues)
+    from jsonb_to_record(content) a (role text, capability text, queues text[])
+    where rdq._role(a.role) is not null and a.role <> current_user
+      and not exists (select from rdq.grants g where g.role = a.role and g.capability = a.capability);
+  elsif kind = 'queue' and here.queue is null then
+    -- As it is stored: create_queue() would refuse the target of an event that comes later.
+    insert into rdq.queue
+    select * from jsonb_populate_record(null::rdq.queue, content || jsonb_build_object('created_at', clock_timestamp()));
+    insert into rdq.event_target (queue, setting, target)
+    select _adopt.queue, s.key, s.value from jsonb_each(content) s where s.key in ('on_dead', 'on_event') and s.value <> 'null';
+    perform rdq._audit('create_queue', queue => queue, reason => why, after => to_jsonb(rdq._queue(queue)) || rdq._event_settings(queue));
+  elsif here.queue is null then
+    return;
+  elsif kind = 'pause' and rdq._own_pause(here) is null then
+    perform rdq._set_pause(queue, true, content ->> 'reason');
+  elsif kind = 'pause' then
+    perform rdq._set_pause(queue, true, d.reason) from rdq._drain_of(content ->> 'reason') d (reason) where d.reason is not null;
+  elsif kind = 'endpoint' then
+    perform rdq.set_endpoint(e.queue, e.handler, e.url, e.timeout, e.headers, e.secret, e.response_rules)
+    from jsonb_populate_record(null::rdq.endpoint, content) e
+    where not exists (select from rdq.endpoint h where h.queue = e.queue and h.handler = e.handler);
+  elsif kind = 'lane' then
+    own := coalesce((select rdq._lane_state(l) from rdq.lane l where l.lane_id = rdq._lane_id(_adopt.queue, _adopt.lane) for update), '{}');
+    if (content ->> 'paused_until')::timestamptz > coalesce((own ->> 'paused_until')::timestamptz, '-infinity') then
+      merged := content || (own - '{paused_until,pause_reason}'::text[]);
+    else
+      merged := (content - '{paused_until,pause_reason}'::text[]) || own;
+    end if;
+    perform rdq._change_lane(
+      case when merged -> 'paused_until' is distinct from own -> 'paused_until' then 'pause_lane' else 'set_lane' end,
+      queue, lane, '{"pause_reason": null}' || merged, why
+    )
+    where merged <> own;
+  end if;
+end
+$$;
+
+comment on function rdq._adopt(text, text, text, jsonb) is
+'Stores a row of another node''s _operator_state(), unless this node has its own, or lacks the queue or the role.';
+
+create or replace function rdq._lane_state(own rdq.lane) returns jsonb
+language sql stable
+as $$
+  select rdq._own_settings(own) - case when own.paused_until > statement_timestamp() then '{}' else '{paused_until,pause_reason}' end::text[]
+$$;
+
+comment on function rdq._lane_state(rdq.lane) is 'Returns what people have set for a lane, without a pause that has ended.';
+
+create or replace function rdq._lane_states() returns table (queue text, lane text, state jsonb)
+language sql stable security definer
+set search_path = pg_catalog, pg_temp
+set extra_float_digits = 1
+as $$
+  select l.queue, l.lane, rdq._lane_state(l) from rdq.lane l where rdq._permitted(l.queue, (select rdq._queue_patterns('viewer')))
+$$;
+
+comment on function rdq._lane_states() is
+'Returns the pauses and settings of the lanes that the caller may see. Unlike rdq.lanes, it does not look at other lanes.';
