@@ -145,6 +145,7 @@ as $$
     ('producer', '{producer}'::text[], '{version, revision, my_access, uuid_v7, submit, submit_many, hand_over, hand_over_many, max_payload_bytes}'::text[]),
     ('worker', '{worker, upkeep}',
       '{version, revision, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
+        unless_locked, refused_queues,
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle}'),
     ('viewer', '{viewer}',
       '{version, revision, my_access, tasks, queues, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
