@@ -1,6 +1,9 @@
 """Who has called the command line: a shell, or Python code that goes on afterwards."""
 
+import re
 from dataclasses import dataclass
+
+import click
 
 
 @dataclass(frozen=True)
@@ -9,11 +12,20 @@ class Caller:
 
     :param owns_process: the process exists only for the command, which may tune it and end it.
     :param dsn: what the caller has put into ``RDQ_DSN``, with the means to renew it.
+    :param program: what the user types in place of ``rdq-runner``.
     """
 
     owns_process: bool = False
     dsn: str | None = None
+    program: str = "rdq-runner"
 
     def renewable(self, dsn: str) -> str:
         """Return the caller's connection string if this is its text, and otherwise `dsn`."""
         return self.dsn if self.dsn == dsn else dsn
+
+
+def as_called(advice: str) -> str:
+    """Return advice with commands that begin like this one, and so reach the same database."""
+    context = click.get_current_context(silent=True)
+    program = ((context and context.find_object(Caller)) or Caller()).program
+    return re.sub(r"(?<![\w./-])rdq-runner(?= [a-z])", lambda _: program, advice)

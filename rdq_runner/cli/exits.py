@@ -6,6 +6,7 @@ from typing import Final
 import click
 import psycopg
 
+from rdq_runner.cli.caller import as_called
 from rdq_runner.cli.hints import with_commands
 from rdq_runner.database.version import FrontError
 from rdq_runner.text.terminal import visible
@@ -50,7 +51,7 @@ class CommandError(click.ClickException):
     """
 
     def __init__(self, message: str, status: Exit = Exit.ERROR, hint: str | None = None) -> None:
-        text = f"{message}\nHint: {hint}" if hint else message
+        text = f"{message}\nHint: {as_called(hint)}" if hint else message
         # libpq indents its further lines with a tab.
         super().__init__(visible(text.replace("\n\t", "\n  "), keep="\n"))
         self.exit_code = status  # type: ignore[misc]

@@ -17,6 +17,7 @@ import psycopg
 from psycopg.conninfo import conninfo_to_dict
 
 from rdq_runner.cli.all_nodes import all_nodes_options, chosen, for_all_nodes
+from rdq_runner.cli.caller import as_called
 from rdq_runner.cli.configuration.options import connection_options
 from rdq_runner.cli.doctor.advice import for_shell
 from rdq_runner.cli.exits import Exit
@@ -87,6 +88,10 @@ def doctor(
         except psycopg.Error as error:
             found.append(("coordinator", _unreachable(dsn, error)))
         found.sort(key=lambda pair: (list(_COLOURS).index(pair[1].severity), pair[0]))
+    found = [
+        (name, replace(f, finding=as_called(f.finding), advice=as_called(f.advice)))
+        for name, f in found
+    ]
     if as_json:
         rows = [({"node": name} if name else {}) | asdict(finding) for name, finding in found]
         click.echo(json.dumps(rows, indent=2))
@@ -278,7 +283,8 @@ def _advice_lines(advice: str) -> Iterator[str]:
     """Yield what to paste, the remark on it, and a command that the remark ends with."""
     # A mark within quotes belongs to a name.
     parts = re.fullmatch(
-        r"""((?:[^'"]|'[^']*'|"[^"]*")*?)  (--|#) (.*?)(: rdq-runner .*)?""", advice
+        r"""((?:[^'"]|'[^']*'|"[^"]*")*?)  (--|#) (.*?)(: (?:rdq-runner|python manage.py) .*)?""",
+        advice,
     )
     if parts is None:
         yield advice

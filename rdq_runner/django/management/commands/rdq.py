@@ -1,6 +1,7 @@
 """``manage.py rdq``: the command line of rdq, inside a Django project."""
 
 import os
+import shlex
 import sys
 from argparse import REMAINDER, ArgumentParser
 from typing import Any
@@ -37,7 +38,14 @@ class Command(BaseCommand):
             own = dsn(database or DEFAULT_DB_ALIAS) if database or not before else None
             if own is not None:
                 os.environ["RDQ_DSN"] = own
-            main(arguments, prog_name="manage.py rdq", obj=Caller(self._owns_process, own))
+            program = [
+                "python",
+                "manage.py",
+                "rdq",
+                *(["--database", database] if database else []),
+            ]
+            caller = Caller(self._owns_process, own, shlex.join(program))
+            main(arguments, prog_name="manage.py rdq", obj=caller)
         except ImproperlyConfigured as error:
             raise CommandError(error) from error
         except SystemExit as ending:

@@ -98,6 +98,16 @@ assert "RDQ_DSN" not in os.environ
     project.type("python script.py")
 
 
+def test_the_doctor_advises_commands_that_reach_the_same_database(
+    project: Project, queue: Queue
+) -> None:
+    configure(project)
+    queue.db.execute("""select rdq.submit('q', 'h', '', error => '{"class": "PERMANENT"}')""")
+    said = project.type("django-admin rdq --database default doctor || true")
+    assert "python manage.py rdq --database default dlq groups --queue q" in said
+    assert "rdq-runner" not in said
+
+
 def test_the_command_takes_on_the_role_of_the_settings(project: Project) -> None:
     configure(project, OPTIONS={"assume_role": "pg_monitor", "isolation_level": 2})
     assert "permission denied" in project.type("! django-admin rdq queue create mails")
