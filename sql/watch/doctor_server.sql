@@ -223,7 +223,14 @@ as $$
   union all
   select
     'error', 'index rdq.' || c.relname, 'it is not valid, so nothing uses it: creating or rebuilding it failed',
-    format('reindex index concurrently rdq.%I;', c.relname)
+    -- These are the names that PostgreSQL gives to the second copy while it rebuilds an index. The first copy is in use.
+    format(
+      case when c.relname ~ '_cc(new|old)[0-9]*$'
+        then 'drop index concurrently rdq.%I;  -- a copy that a reindex has left behind, unless that is still running'
+        else 'reindex index concurrently rdq.%I;'
+      end,
+      c.relname
+    )
   from pg_index i
   join pg_class c on c.oid = i.indexrelid
   where c.relnamespace = 'rdq'::regnamespace and not i.indisvalid

@@ -83,9 +83,14 @@ def test_an_index_that_is_not_valid_is_found(db: Connection) -> None:
     assert found(db)[subject] == (
         "error: it is not valid, so nothing uses it: creating or rebuilding it failed"
     )
+    with pytest.raises(psycopg.errors.UniqueViolation):
+        db.execute(advice(db, subject).encode())  # leaves a copy behind
     db.execute("delete from rdq.due where ctid = (select min(ctid) from rdq.due)")
-    db.execute(advice(db, subject).encode())
-    assert subject not in found(db)
+    for each in (subject, f"{subject}_ccnew"):
+        db.execute(advice(db, each).encode())
+        assert each not in found(db)
+    indexes = "select indexname from pg_indexes where indexname ~ '^twice'"
+    assert db.execute(indexes).fetchall() == [("twice",)]
 
 
 def bloated(db: Connection, least_bytes: int) -> set[str]:
