@@ -120,7 +120,8 @@ def written(payload: bytes, notation: Notation) -> str:
 
 def read(typed: str, notation: Notation) -> bytes:
     """Return the payload that a text area stands for. Browsers send each line break as CRLF."""
-    payload = typed.replace("\r\n", "\n").encode()
+    # A byte order mark was pasted with the text of a file. The payload's own is shown as escapes.
+    payload = typed.removeprefix("\ufeff").replace("\r\n", "\n").encode()
     if notation == "escaped":
         return _ESCAPE.sub(_unescaped, payload)
     if notation in _ONE_LINE and indented(payload):

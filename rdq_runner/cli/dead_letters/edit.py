@@ -237,6 +237,9 @@ def _edit_until_valid(draft: Draft, edit: Edit, content_type: str, *, yes: bool)
 
     :raises CommandError: if the payload is invalid and there is nobody to ask.
     """
+    # The editor was given UTF-8. Unless the type names another, encoding is the editor's doing.
+    if not (is_json(content_type) or "charset" in content_type.lower()):
+        content_type = "text/plain"
     while True:
         if (text := draft.edit()) is None:
             return edit

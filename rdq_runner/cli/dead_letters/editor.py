@@ -1,10 +1,10 @@
 """Opens a payload in the user's editor, and keeps the text if the edit cannot be used."""
 
+import re
 import shlex
 import shutil
 import tempfile
 from codecs import BOM_UTF8
-from contextlib import suppress
 from pathlib import Path
 from typing import Self
 from uuid import UUID
@@ -77,8 +77,14 @@ class Draft:
             raise CommandError(
                 f"{self._file}: cannot be read: {error.strerror}; nothing was changed"
             ) from error
-        if (text := self._as_typed(saved)) != saved:
+        if (text := as_typed(saved, self._payload)) != saved:
             self._file.write_bytes(text)
+            if text == self._payload and saved != text + b"\n":
+                click.echo(
+                    "only the encoding or line endings differ, which editors change unasked; if you"
+                    f" mean that: rdq-runner dlq redrive {self._task_id} --payload-file FILE",
+                    err=True,
+                )
         if self._payload and not text:
             raise CommandError(
                 "the file is empty; nothing was changed",
@@ -87,17 +93,31 @@ class Draft:
             )
         return None if text == self._payload else text
 
-    def _as_typed(self, text: bytes) -> bytes:
-        """Undo what editors do unasked: another encoding, CRLF, a newline after the last line."""
-        with suppress(ValueError):  # the check of the payload says why
-            mark = BOM_UTF8 if self._payload.startswith(BOM_UTF8) else b""
-            text = mark + files.decoded(text).encode()
-            if b"\n" in self._payload and b"\r" not in self._payload:
-                text = text.replace(b"\r\n", b"\n")
-        if self._payload.endswith(b"\n"):
-            return text
-        return text.removesuffix(b"\r\n" if b"\r\n" in self._payload else b"\n")
-
     def mark_used(self) -> None:
         """Note that the text has been stored, so that the file can be deleted."""
         self._used = True
+
+
+def as_typed(saved: bytes, payload: bytes) -> bytes:
+    """Undo what editors do unasked: another encoding, other line endings, a final newline."""
+    try:
+        text = BOM_UTF8 * payload.startswith(BOM_UTF8) + files.decoded(saved).encode()
+    except ValueError:
+        return saved  # the check of the payload says why
+    if b"\r" not in payload and b"\n" not in text:
+        text = text.replace(b"\r", b"\n")
+    if text in (payload + b"\n", payload + b"\r\n") or _lines(text) == _lines(payload):
+        return payload
+    endings = set(re.findall(rb"\r\n?|\n", payload)) or {b"\n"}
+    if endings in (
+        {b"\n"},
+        {b"\r\n"},
+    ):  # mixed ones cannot be restored, and stay as they were saved
+        text = re.sub(rb"\r?\n", endings.pop(), text)
+    if payload.endswith(b"\n"):
+        return text
+    return re.sub(rb"\n\Z" if payload.endswith(b"\r") else rb"\r?\n\Z", b"", text)
+
+
+def _lines(text: bytes) -> bytes:
+    return text.replace(b"\r\n", b"\n").removesuffix(b"\n")

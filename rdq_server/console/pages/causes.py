@@ -119,6 +119,8 @@ async def note(page: Page) -> Response:
             hint = f"Yours was not saved. It said: {page.get('note') or 'nothing'}"
             raise Problem(409, f"meanwhile, {other['noted_by']} has changed this note", hint)
     texts = {name: page.form.get(name) for name in ("ticket_url", "note")}
+    # Browsers send each line break as CRLF.
+    texts = {name: text and text.replace("\r\n", "\n") for name, text in texts.items()}
     state = {name: page.get(name) for name in ("state", "resolved_in")}
     await page.do(call("note_cause", queue=queue, fingerprint=fingerprint, **state, **texts))
     return page.done("The note is saved.", page.url("/causes", fingerprint, queue=queue))

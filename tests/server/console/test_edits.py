@@ -31,6 +31,11 @@ def test_every_payload_comes_back_from_its_notation() -> None:
         assert payloads.read(typed, notation) == payload
 
 
+def test_a_pasted_byte_order_mark_is_no_part_of_the_payload() -> None:
+    assert payloads.read("\ufeffa\r\nb", "text") == b"a\nb"
+    assert payloads.read('\ufeff{"a": 1}\r\n', "compact") == b'{"a":1}'
+
+
 def test_deep_json_does_not_grow_by_its_indentation() -> None:
     for depth in (500, 30_000):
         assert len(payloads.indented(b"[" * depth + b"]" * depth) or "") <= 2 * depth

@@ -8,12 +8,14 @@ import sys
 import tempfile
 from base64 import b64encode
 from collections.abc import Callable
+from itertools import product
 from pathlib import Path
 from uuid import UUID, uuid4
 
 import pytest
 from psycopg.types.json import Jsonb
 
+from rdq_runner.cli.dead_letters.editor import as_typed
 from tests.conftest import Connection
 from tests.runner.cli.conftest import Rdq
 from tests.support.dead_letters import Dead
@@ -136,6 +138,13 @@ def test_the_editor_gets_a_private_file_with_a_fitting_suffix(
         ("a 42\r\nb", r"printf '43\r\nb\r\n' > $1", b"43\r\nb"),
         ("\ufeffa 42\r\n", OTHER_CARD, b"\xef\xbb\xbfa 43\r\n"),
         ("ä\u2028 42\f\v\n\n", OTHER_CARD, "ä\u2028 43\f\v\n\n".encode()),
+        ("a 42", r"printf '43\r\n' > $1", b"43"),
+        ("a 42", r"printf '43\r\nb\r\n' > $1", b"43\nb"),
+        ("a 42", r"printf '\377\3764\0\r\0\n\0' > $1", b"4"),
+        ("a 42\r\nb", r"printf '43\nb\n' > $1", b"43\r\nb"),
+        ("a 42\r\nb\nc", OTHER_CARD, b"a 43\r\nb\nc"),
+        ("a 42\r", "echo a 42 > $1", b"a 42"),
+        ("a 42\r", r"printf '43\r\n' > $1", b"43\r"),
         ("", "printf 43 > $1", b"43"),
         ("text", r"printf 'a\0b' > $1", b"a\0b"),
     ],
@@ -147,6 +156,23 @@ def test_unedited_parts_of_a_payload_stay_byte_for_byte(
     [task_id] = dead.letters(payload=was)
     rdq("dlq", "edit", task_id, "--yes")
     assert content(db, task_id)[0] == becomes
+
+
+@pytest.mark.parametrize("payload", ["é", "é\n", "é\nb", "é\r\nb\r\n", "é\r\nb\nc", "\ufeffé\n\nb"])
+def test_the_way_an_editor_saves_is_no_edit(payload: str) -> None:
+    lines = payload.removeprefix("\ufeff").splitlines()
+    for ending, encoding in product(("\n", "\r\n"), ("utf-8", "utf-8-sig", "utf-16")):
+        for saved in (ending.join(lines), ending.join(lines) + ending):
+            assert as_typed(saved.encode(encoding), payload.encode()) == payload.encode()
+
+
+def test_an_editor_that_saves_latin_1_changes_nothing_whatever_the_type(
+    rdq: Rdq, dead: Dead, editor: Editor
+) -> None:
+    editor(r"printf 'Zo\353' > $1")
+    [task_id] = dead.letters(payload="Zoë".encode())
+    assert "save it as UTF-8" in rdq("dlq", "edit", task_id, "--yes", exits=1).stderr
+    assert dead.count() == 1
 
 
 @pytest.mark.parametrize("script", ["true", "echo >> $1", "printf '\\n' >> $1"])
@@ -291,7 +317,7 @@ def test_text_that_stays_invalid_json_is_kept(
 def test_the_diff_is_coloured_and_escapes_control_characters(
     database: str, dead: Dead, db: Connection, editor: Editor, drafts: Path
 ) -> None:
-    editor(r"printf 'a\033]0;x\007\tb\r\n' > $1")
+    editor(r"printf 'a\033]0;x\007\tb\rc\n' > $1")
     [task_id] = dead.letters(payload="-- a")
     with Terminal(database, "dlq", "edit", task_id, "--header", "a=1") as terminal:
         terminal.expect(QUESTION)
