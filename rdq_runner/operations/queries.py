@@ -67,6 +67,15 @@ def lanes(queue: str | None, blocked: bool, max_rows: int) -> Statement:
     return _page("lanes", conditions, {"queue": queue, "blocked": blocked, "max_rows": max_rows})
 
 
+def last_attempts(filters: Arguments) -> Statement:
+    """Count the retrying tasks that will die of their next failure, if it is like their last."""
+    columns = (
+        "count(*) filter (where attempt_count + 1 >= attempt_limit) as tasks,"
+        " count(*) = 10000 or count(*) filter (where sampled) > 0 as is_partial from "
+    )
+    return select(columns, "retry_list", {"filter": json_object(filters), "max_rows": 10000})
+
+
 def lane_of(task_id: UUID) -> Statement:
     """Return the queue and the lane of a task, if it has a lane."""
     text = "select queue, lane from rdq.tasks where task_id = %(id)s and lane is not null"

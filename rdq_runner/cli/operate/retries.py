@@ -23,9 +23,11 @@ from rdq_runner.cli.output.progress import Progress
 from rdq_runner.cli.output.results import Output, counted, explain_no_match, warn, wrapped
 from rdq_runner.cli.output.times import relative
 from rdq_runner.cli.session import CommandSession, Row
+from rdq_runner.operations import queries
 from rdq_runner.operations.limits import LEAST_PER_SECOND, MOST_PER_SECOND
 from rdq_runner.operations.statements import Arguments, bulk, filtered, query
 from rdq_runner.operations.wording.groups import without_lane
+from rdq_runner.operations.wording.retries import last_attempts
 from rdq_runner.operations.wording.waiting import OBSTACLES
 from rdq_runner.text.terminal import visible
 
@@ -127,9 +129,13 @@ def retry_now(
     if task_id is not None:
         if dry_run or per_second:
             raise click.UsageError("a TASK_ID cannot be combined with --dry-run or --per-second")
+        # Read first, because a runner may start the task at once.
+        before = session.rows(queries.task(task_id))
         row = session.row(query("retry_now", task_id=task_id, reason=reason))
         output.answer({"task_id": task_id, **row}, session.now, f"task {task_id} is due")
         _warn_of_holds({row["held_by"]: 1} if row["held_by"] else {})
+        if any(task["attempt_count"] + 1 >= task["attempt_limit"] for task in before):
+            warn("this is its last attempt: it dies if that fails too")
         return None
     filter_ = {**filter_, "until": session.query_clock()}
     groups = session.rows(filtered("retry_groups", filter_, max_rows=_MOST_GROUPS))
@@ -144,6 +150,8 @@ def retry_now(
         explain_no_match()
         _say_if_sampled(session, filter_)
         return Exit.NOTHING
+    if warning := last_attempts(session.row(queries.last_attempts(filter_))):
+        warn(warning)
     if dry_run:
         return Exit.WOULD_CHANGE
     pace = f", {per_second:g} per second" if per_second else ""

@@ -5,7 +5,9 @@ from typing import Any, Final
 
 from starlette.responses import Response
 
+from rdq_runner.operations import queries
 from rdq_runner.operations.statements import bulk, filtered
+from rdq_runner.operations.wording.retries import last_attempts
 from rdq_server.console import batches, samples
 from rdq_server.console.page import Page, Routes, View
 from rdq_server.console.selections import selection
@@ -35,8 +37,10 @@ async def cause(page: Page) -> View:
     async def later() -> dict[str, Any]:
         listed = await page.listed("retry_list", filters, PAGE)
         dead = await page.rows(filtered("dlq_list", {**filters, "until": None}, max_rows=1))
+        [last] = (await page.counted(queries.last_attempts(filters))).rows
         return {
             **listed,
+            "warning": last_attempts(last),
             "has_killed": bool(dead),
             "sample": await samples.last_attempt(page, listed["rows"]),
             "payloads": await samples.payloads(page, listed["rows"]),

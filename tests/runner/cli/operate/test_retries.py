@@ -50,6 +50,15 @@ def test_each_cause_is_shown_with_its_messages_and_lanes(rdq: Rdq, db: Connectio
     assert "none" in rdq("retries", "--message", "other").stderr
 
 
+def test_a_last_attempt_is_announced(rdq: Rdq, db: Connection) -> None:
+    task_id = fail(db, None, "KeyError", "no total")
+    assert "attempt left" not in rdq("retry-now", "--all", "--dry-run", exits=3).stderr
+    db.execute("""select rdq.alter_queue('hooks', '{"max_attempts": 2}')""")
+    said = rdq("retry-now", "--lane", "acme", exits=Exit.REFUSED).stderr
+    assert "warning: 3 tasks have only one attempt left" in said
+    assert "warning: this is its last attempt" in rdq("retry-now", task_id).stderr
+
+
 def test_tasks_without_a_lane_are_counted(rdq: Rdq, db: Connection) -> None:
     fail(db, None, "ConnectError", "connection refused", 2)
     assert "acme (3), globex (1), and 2 without a lane\n" in rdq("retries").stdout
