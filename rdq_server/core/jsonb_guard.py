@@ -4,21 +4,19 @@ PostgreSQL needs some hundred bytes for each value that it parses, writes ``1e13
 digits, and logs the text before a NUL. A payload is bytes, so none of this applies to it.
 """
 
-import re
 from collections.abc import Iterable
 from typing import Final, NoReturn
 
 from psycopg.types.json import Jsonb
 
+from rdq_runner.operations.parsing import exponents
 from rdq_server.core import exact_json, large_json
 from rdq_server.core.errors import Invalid
 
 MOST_VALUES: Final = 100_000
-MOST_DIGITS: Final = 1_000_000
 # What a body may have beside them: a thousand reports, and as many queues.
 _MOST_OTHER_VALUES: Final = 10_000
 _TOO_MANY: Final = f"more than {MOST_VALUES} commas and opening brackets"
-_EXPONENT: Final = re.compile(rb"[eE][+-]?0*(\d{1,8})")
 
 
 async def check_body(text: bytes, payload: bytes) -> None:
@@ -48,9 +46,9 @@ def check(arguments: Iterable[object]) -> None:
             if (values := values + large_json.values(without_strings)) > MOST_VALUES:
                 _refuse(_TOO_MANY)
             if b"e" in without_strings.lower():
-                digits += sum(map(int, _EXPONENT.findall(without_strings)))
-            if digits > MOST_DIGITS:
-                _refuse(f"numbers whose exponents add up to more than {MOST_DIGITS}")
+                digits += exponents.added_up(without_strings)
+            if digits > exponents.MOST_DIGITS:
+                _refuse(exponents.TOO_LARGE)
 
 
 def _refuse(what: str) -> NoReturn:

@@ -18,7 +18,7 @@ from rdq_runner.cli.options import reason_option
 from rdq_runner.cli.output.progress import Progress
 from rdq_runner.cli.output.results import Output, counted
 from rdq_runner.cli.session import CommandSession
-from rdq_runner.operations.parsing import files
+from rdq_runner.operations.parsing import exponents, files
 from rdq_runner.operations.statements import Arguments
 
 _BATCH_LINES: Final = 500
@@ -119,10 +119,11 @@ def _count(file: str) -> int | None:
     return None
 
 
-def _envelopes(file: str) -> Iterator[Line]:
+def _envelopes(file: str) -> Iterator[tuple[Line, int]]:
+    """Yield each line with about the number of characters that it has in PostgreSQL."""
     for number, text in _lines(file):
         try:
-            is_object = isinstance(json.loads(text, parse_int=str), dict)
+            value, digits = exponents.measured(text)
         except RecursionError:
             raise CommandError(f"line {number}: the JSON is nested too deeply") from None
         except json.JSONDecodeError as error:
@@ -132,21 +133,26 @@ def _envelopes(file: str) -> Iterator[Line]:
             if text.strip() not in ("{", "["):
                 problem = f"{error.msg.removesuffix(' at')} at character {error.pos + 1}"
                 raise CommandError(f"line {number}: it is not JSON: {problem}") from None
-            is_object = False
-        if not is_object:
+            value, digits = None, 0
+        if not isinstance(value, dict):
             hint = "Each line must be one envelope. Convert other JSON with jq -c . or jq -c '.[]'."
             raise CommandError(f"line {number}: it is not a whole JSON object", hint=hint)
-        yield number, text
+        if value.keys() == {"error"}:  # the last words of a download from the console
+            raise CommandError(f"line {number}: {str(value['error'])[:300]}")
+        if digits > exponents.MOST_DIGITS:
+            hint = "Write them as strings. An export has no exponents."
+            raise CommandError(f"line {number}: it has {exponents.TOO_LARGE}", hint=hint)
+        yield (number, text), len(text) + digits
 
 
-def _batches(lines: Iterator[Line]) -> Iterator[list[Line]]:
+def _batches(lines: Iterator[tuple[Line, int]]) -> Iterator[list[Line]]:
     """Yield lines in batches. Those before a bad line are yielded before its error is raised."""
     batch: list[Line] = []
     size = 0
     try:
-        for line in lines:
+        for line, characters in lines:
             batch.append(line)
-            size += len(line[1])
+            size += characters
             if len(batch) == _BATCH_LINES or size > _BATCH_CHARACTERS:
                 yield batch
                 batch, size = [], 0

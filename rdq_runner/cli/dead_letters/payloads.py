@@ -4,7 +4,7 @@ import click
 
 from rdq_runner.cli.exits import CommandError
 from rdq_runner.operations.limits import MOST_PATCH_LEVELS
-from rdq_runner.operations.parsing import files
+from rdq_runner.operations.parsing import exponents, files
 from rdq_runner.operations.parsing.payloads import (
     MOST_BYTES,
     check_json,
@@ -63,4 +63,6 @@ def patch(text: str) -> str:
         check_json(text, MOST_PATCH_LEVELS)
     except ValueError as error:
         raise click.BadParameter(f"it is not JSON: {error}") from error
+    if exponents.measured(text)[1] > exponents.MOST_DIGITS:
+        raise click.BadParameter(f"it has {exponents.TOO_LARGE}")
     return text
