@@ -21,7 +21,6 @@ _NOT_OVERRIDABLE: Final = frozenset({"--config", "--handlers"})
 # For repeatable pairs, by their metavar: how to find the name, which can have only one value.
 _PAIRS: Final = {
     "NAME=VALUE": str.partition,
-    "[SETTING=VALUE]...": str.partition,
     "GROUP=ROLE": str.rpartition,
 }
 
@@ -48,10 +47,10 @@ def _check(context: click.Context, words: list[str]) -> None:
     )
     for parameter in command.params:
         values = found.params.get(str(parameter.name))
-        flag = parameter.opts[0] if isinstance(parameter, click.Option) else ""
+        flag = parameter.opts[0]
         if split := _PAIRS.get(parameter.metavar or ""):
             for name in conflicts(split(pair, "=")[::2] for pair in values or ()):
-                context.fail(f"{flag} {name!r} can be given only once".lstrip())
+                context.fail(f"{flag} {name!r} can be given only once")
         elif _takes_one(context, parameter) and len(set(values or ())) > 1:
             context.fail(f"{flag} can be given only once: all values but the last would be ignored")
     if isinstance(command, click.Group) and found.args:

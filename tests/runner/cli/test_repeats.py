@@ -24,7 +24,6 @@ from tests.support.dead_letters import Dead
         ("apply --config a.toml --config b.toml", "--config"),
         ("intake --config a.toml --config b.toml", "--config"),
         ("submit q h {} --header key=s3cret --header key=other", "--header 'key'"),
-        ("queue alter q max_attempts=2 max_attempts=3", "'max_attempts'"),
     ],
 )
 def test_a_second_value_that_would_be_lost_is_refused(words: str, refused: str) -> None:
