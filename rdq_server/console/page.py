@@ -88,11 +88,11 @@ class Page:
         """Whether to offer something, in one of these queues or in any. The database decides."""
         if self.read_only and capability not in ("viewer", "inspector"):
             return False
-        return any(
-            queue is None or fnmatchcase(queue, glob.replace("[", "[[]"))
-            for glob in self.access.get(capability, ())
-            for queue in queues or [None]
-        )
+        return any(self._has(capability, queue) for queue in queues or [None])
+
+    def may_in_all(self, capability: str, queues: Iterable[str | None]) -> bool:
+        """Whether the visitor has a capability in each of these queues, also if it is read-only."""
+        return all(self._has(capability, queue) for queue in queues)
 
     def require(self, capability: str, queue: str | None = None) -> None:
         """Raise a 403 unless the visitor `may`."""
@@ -225,6 +225,12 @@ class Page:
         secure = self.request.scope["scheme"] == "https"
         path = self.prefix or "/"
         response.set_cookie(name, value, seconds, path=path, secure=secure, httponly=True)
+
+    def _has(self, capability: str, queue: str | None) -> bool:
+        return any(
+            queue is None or fnmatchcase(queue, glob.replace("[", "[[]"))
+            for glob in self.access.get(capability, ())
+        )
 
     async def _run(self, *batch: Statement) -> list[list[Row]]:
         if self.person is None:

@@ -21,14 +21,19 @@ def selection(page: Page) -> dict[str, Any]:
         raise Problem(400, "the form does not say when you looked", "Begin with the dry run.")
     if not all(page.query.values()):  # as in a link from a template whose variable was not set
         raise Problem(400, "a filter in the address is empty", "Give it a value, or remove it.")
+    filters = page.seen(others=("task_ids", "ticked", "out_of_order", "seen_count", "preview"))
+    return filters | ticked(page)
+
+
+def ticked(page: Page) -> dict[str, list[UUID]]:
+    """Return the ticked rows as a filter."""
     try:
-        ticked = [UUID(i) for i in page.query.getlist("task_ids") + page.form.getlist("task_ids")]
+        ids = [UUID(i) for i in page.query.getlist("task_ids") + page.form.getlist("task_ids")]
     except ValueError:
         raise Problem(400, "the id of a ticked task is not valid") from None
-    if page.get("ticked") and not ticked:
+    if page.get("ticked") and not ids:
         raise Problem(400, "no dead letter is ticked", "Go back and tick at least one.")
-    filters = page.seen(others=("task_ids", "ticked", "out_of_order", "seen_count", "preview"))
-    return filters | ({"task_ids": ticked} if ticked else {})
+    return {"task_ids": ids} if ids else {}
 
 
 def looked_at(page: Page) -> datetime:
@@ -60,8 +65,8 @@ def overlapping(runs: list[Row], filters: dict[str, Any]) -> list[Row]:
     """Leave out the runs that are plainly about other dead letters. Only a dry run counts them."""
 
     def may_overlap(other: dict[str, Any]) -> bool:
-        ticked = set(map(str, filters.get("task_ids", ())))
-        if ticked and ticked.isdisjoint(other.get("task_ids", ticked)):
+        ids = set(map(str, filters.get("task_ids", ())))
+        if ids and ids.isdisjoint(other.get("task_ids", ids)):
             return False
         return all(filters.get(name) in (None, other[name]) for name in _EXACT if name in other)
 

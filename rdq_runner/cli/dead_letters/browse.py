@@ -12,6 +12,7 @@ import click
 
 from rdq_runner.cli.command import command, shortened_id
 from rdq_runner.cli.dead_letters.filters import filter_options
+from rdq_runner.cli.dead_letters.left_out import mention_archive
 from rdq_runner.cli.dead_letters.previews import show_contents
 from rdq_runner.cli.exits import CommandError
 from rdq_runner.cli.on_demand import OnDemand
@@ -92,13 +93,17 @@ def _list(
     Example:
       rdq-runner dlq list --queue payments --error-type 'Timeout*' --since 2h
     """
-    read = partial(filtered, "dlq_list", session.resolved(filter_))
+    filters = session.resolved(filter_)
+    read = partial(filtered, "dlq_list", filters)
     rows: Iterable[Row] = session.pages(read, "page", _PAGE_ROWS, limit, after)
-    if output.is_table or output.node:
+    # The rows are streamed only where a high limit may make them too many for the memory.
+    if output.is_table or output.node or limit <= _PAGE_ROWS:
         rows = list(rows)
     output.table(rows, LIST_COLUMNS, session.now)
     if isinstance(rows, list):
         output.offer_more(rows, limit)
+        if not after:
+            _explain_none(session, output, filters, rows)
 
 
 @command(dlq, "groups")
@@ -135,6 +140,8 @@ def _groups(
         if output.is_table and not output.node:
             show_contents(output, rows, err=True)
         output.offer_more(rows, limit)
+        if not after:
+            _explain_none(session, output, filters, rows)
         return
     if after is not None:
         raise click.UsageError("--after and --by cannot be used together; raise --limit instead")
@@ -146,6 +153,7 @@ def _groups(
     output.table(rows, [key, *(name for name in TOTAL_COLUMNS if name != f"{key}s")], session.now)
     if output.node:
         output.offer_more(rows, limit)
+    _explain_none(session, output, filters, rows)
 
 
 @command(dlq, "timeline")
@@ -244,6 +252,11 @@ def readable(payload: bytes) -> str:
     if len(text) <= _PAYLOAD_CHARACTERS:
         return text
     return f"{text[:_PAYLOAD_CHARACTERS]}… ({len(payload)} bytes in total)"
+
+
+def _explain_none(session: CommandSession, output: Output, filters: Row, rows: list[Row]) -> None:
+    if output.is_table and not rows:
+        mention_archive(session, filters, "see 'rdq-runner dlq archived'")
 
 
 def _presumption(attempt: Row) -> str | None:

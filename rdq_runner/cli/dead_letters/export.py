@@ -9,14 +9,17 @@ from tempfile import mkstemp
 from typing import IO
 
 import click
+import psycopg
 
 from rdq_runner.cli.command import command
 from rdq_runner.cli.dead_letters.filters import selection_options
+from rdq_runner.cli.dead_letters.left_out import mention_archive
 from rdq_runner.cli.exits import CommandError, Exit
 from rdq_runner.cli.output.progress import Progress
-from rdq_runner.cli.output.results import Format, Output, counted
+from rdq_runner.cli.output.results import Format, Output, counted, warn
 from rdq_runner.cli.session import CommandSession, Row
-from rdq_runner.operations.statements import Arguments, json_object, select
+from rdq_runner.operations import exports
+from rdq_runner.operations.statements import Arguments
 
 
 @command(None, "export")
@@ -44,6 +47,7 @@ def export(
     """Write dead letters with their history to a file.
 
     Each line is the envelope of one task, with its payload, and 'dlq import' reads them back.
+    Archived dead letters need an export of their own.
 
     \b
     Example:
@@ -52,33 +56,40 @@ def export(
     """
     if path is None and (sys.stdout.isatty() or output.format is Format.JSON):
         raise click.UsageError("give --output FILE, or send the JSON Lines to a file or a pipe")
-    given = {"filter": json_object(session.resolved(filter_)), "archived": archived or None}
+    filters = session.resolved(filter_)
 
     def read(after: str | None) -> list[Row]:
-        # As text, because Python would round the numbers in the details of failures.
-        columns = "envelope::text, is_whole, page, matched from "
-        rows = session.rows(select(columns, "dlq_export", given | {"after": after}))
+        rows = session.rows(exports.page(filters, archived, after))
         if not (allow_redacted or all(row["is_whole"] for row in rows)):
-            raise CommandError(
-                "your role may not see all of these tasks, so they could not be imported again",
-                hint="Export them as an admin of their queues, or give --allow-redacted.",
-            )
+            hint = "Export them as an admin of their queues, or give --allow-redacted."
+            raise CommandError(exports.NOT_WHOLE, hint=hint)
         return rows
 
     with _new_file(path) if path else nullcontext(sys.stdout.buffer) as file:
+        if not archived:
+            mention_archive(session, filters, "a second export with --archived gets those")
         if not (rows := read(None)):
             raise CommandError("no dead letter matches", Exit.NOTHING)
-        done, ending = 0, b""
-        with Progress(rows[0]["matched"]) as progress:
-            while rows:
-                # The last brace is held back, so that an interrupted export ends in a broken line.
-                file.write(ending + "\n".join(row["envelope"] for row in rows).encode()[:-1])
-                file.flush()
-                done, ending = done + len(rows), b"}\n"
-                progress.update(done, "exported")
-                rows = read(rows[-1]["page"])
-        file.write(ending)
+        done = not_whole = 0
+        try:
+            with Progress(rows[0]["matched"]) as progress:
+                while rows:
+                    file.write(exports.ENDING * bool(done) + exports.text(rows))
+                    file.flush()
+                    done += len(rows)
+                    not_whole += sum(not row["is_whole"] for row in rows)
+                    progress.update(done, "exported")
+                    rows = read(rows[-1]["page"])
+        except (KeyboardInterrupt, psycopg.Error, CommandError):
+            what = f"{path} was not written" if path else "the export is incomplete"
+            click.echo(f"stopped: {what}", err=True)
+            raise
+        file.write(exports.ENDING)
         file.flush()
+    if not_whole:
+        warn(f"{not_whole} of them cannot be imported, because your role may not see them whole")
+    if done < (named := len(set(filters.get("task_ids", ())))) and not output.node:
+        warn(f"only {done} of the {named} tasks that you named were exported")
     if path:
         output.answer({"exported": done}, session.now, f"{counted(done)} exported to {path}")
 

@@ -15,6 +15,7 @@ import click
 import psycopg
 
 from rdq_runner.cli.batches import is_outdated
+from rdq_runner.cli.dead_letters.left_out import mention_archive
 from rdq_runner.cli.exits import Exit
 from rdq_runner.cli.options import Confirmation
 from rdq_runner.cli.output.results import Output, counted, explain_no_match, warn, wrapped
@@ -93,12 +94,9 @@ def next_batch(session: CommandSession, function: str, seen: Row, done: int) -> 
 
 
 def mention_archived(session: CommandSession, filters: Row, matched: int) -> None:
-    """Say if tasks that were named with ``--task`` are left out because they are archived."""
-    if matched < len(filters.get("task_ids", ())) and (
-        count := session.row(bulk("dlq_restore", filters, dry_run=True))["remaining"]
-    ):
-        text = f"left out: {counted(count)} in the archive; see 'rdq-runner dlq restore'"
-        click.echo(text, err=True)
+    """Point to the archive if nothing matches, or not all that were named with ``--task``."""
+    if not matched or matched < len(filters.get("task_ids", ())):
+        mention_archive(session, filters, "see 'rdq-runner dlq restore'")
 
 
 def _show(preview: Preview, until: datetime, output: Output, now: datetime, *, err: bool) -> None:

@@ -14,6 +14,7 @@ from enum import Enum
 from typing import TYPE_CHECKING
 
 import click
+from click.core import ParameterSource
 
 from rdq_runner.cli.output.json_text import json_text
 from rdq_runner.cli.output.tables import (
@@ -82,8 +83,10 @@ class Output:
             explain_no_match()
 
     def offer_more(self, rows: Sequence[Row], limit: int, key: str = "page") -> None:
-        """Tell people how to continue a list that has reached its limit."""
-        if self.is_table and len(rows) == limit:
+        """Say how to continue a list that has reached its limit, unless a program chose that."""
+        context = click.get_current_context(silent=True)
+        is_default = context and context.get_parameter_source("limit") is ParameterSource.DEFAULT
+        if (self.is_table or is_default) and len(rows) == limit:
             after = visible(str(rows[-1][key]))
             click.echo(f"there may be more; to see them, add\n--after '{after}'", err=True)
 

@@ -1,4 +1,4 @@
-"""Dead letters as a list, and as a file. Neither has payloads."""
+"""Dead letters as a list, and as a file. Neither has payloads; `exports` has the copy."""
 
 import csv
 import io
@@ -64,7 +64,7 @@ async def export(page: Page) -> Response:
     def last_words(problem: Problem) -> bytes:
         return write([{"error": f"This export is incomplete: {problem.detail}."}])
 
-    name = f"dead-letters-{page.now:%Y%m%dT%H%M%SZ}.{suffix}"
+    name = f"list-of-dead-letters-{page.now:%Y%m%dT%H%M%SZ}.{suffix}"
     headers = {"content-disposition": f'attachment; filename="{name}"'}
     return await streams.answer(page.person, chunks(), media_type, last_words, headers)
 

@@ -15,6 +15,9 @@ ROUTES = [name for module in MODULES if module is not sessions for name in modul
 ACTIONS = {name for name in ROUTES if name.startswith("POST")}
 FOR_OPERATORS = ACTIONS | {name for name in ROUTES if name.endswith(("/new", "/edit"))}
 FOR_INSPECTORS = FOR_OPERATORS | {"GET /tasks/{task_id}/payload"}
+# The archive is empty, and only an admin sees the dead letter whole.
+EMPTY = {"GET /archive/export.jsonl"}
+EXPORTS = EMPTY | {"GET /dead-letters/export.jsonl"}
 PAYLOAD = b'{"name": "secret-payload", "card": "secret-card"}'
 
 
@@ -91,7 +94,7 @@ def test_a_capability_shows_its_share_of_its_own_queues_and_no_other_site_can_us
     client = visitor(console, capability, queues=[target.queue])
     if refused == ACTIONS:
         client.headers["sec-fetch-site"] = "same-site"
-    assert target.tour(client) == (refused, secrets)
+    assert target.tour(client) == (refused | (EMPTY if "card" in secrets else EXPORTS), secrets)
     refused, secrets = target.tour(visitor(console, capability, queues=[console.site.queue()]))
     named = {name for name in ROUTES if "{" in name and "export" not in name}
     # The page of a cause that is not retrying is empty, as for anybody.
@@ -103,7 +106,7 @@ def test_the_admin_of_one_queue_is_only_a_viewer_of_another(console: Api, target
     client = visitor(console, "admin", queues=[console.site.queue()])
     console.site.value("select rdq.grant_access(%s, 'viewer')", console.site.roles[-1])
     refused = FOR_INSPECTORS - {"GET /redrives/new", "GET /purges/new", "GET /archive/new"}
-    assert target.tour(client) == (refused, {"queue"})
+    assert target.tour(client) == (refused | EXPORTS, {"queue"})
 
 
 def test_a_read_only_console_changes_nothing_and_cors_is_for_the_api_alone(
@@ -112,7 +115,7 @@ def test_a_read_only_console_changes_nothing_and_cors_is_for_the_api_alone(
     origin = "https://shop.example"
     with site.serve("--read-only", "--cors-origin", origin, env=ENVIRONMENT) as api:
         client = visitor(api, "admin")
-        assert target.tour(client)[0] == FOR_OPERATORS
+        assert target.tour(client)[0] == FOR_OPERATORS | EMPTY
         for path, allowed in (("/v1/me", origin), ("/audit", None)):
             headers = client.get(path, headers={"origin": origin}).headers
             assert headers.get("access-control-allow-origin") == allowed

@@ -153,6 +153,10 @@ def test_a_file_is_read_however_it_was_saved(
         (lambda line: line[:-9], "it is not JSON"),
         (lambda line: line.replace("no answer", r"secret\u0000"), "unsupported Unicode escape"),
         (lambda line: line.replace('"attempt_no": 1', '"attempt_no": 2'), "the history is incons"),
+        (
+            lambda line: line.replace('"detail": null', f'"detail": [{"1e131071," * 8}0]'),
+            "it has numbers whose exponents add up",
+        ),
         (lambda line: line.replace('"payments"', '"missing"'), 'queue "missing" does not exist'),
     ],
 )
@@ -182,11 +186,20 @@ def test_an_export_that_stops_does_not_look_complete(
         assert "--allow-redacted" in rdq(*export, "--output", tmp_path / "file", exits=1).stderr
         assert not list(tmp_path.iterdir())
         cut, redacted = rdq(*export, exits=1), rdq(*export, "--allow-redacted")
+    assert "stopped: the export is incomplete" in cut.stderr
+    assert "warning: 1 of them cannot be imported" in redacted.stderr
     for written, cause in (
         (cut, "line 4: the file ends within"),
         (redacted, "line 5: the envelope is red"),
     ):
         assert cause in rdq("dlq", "import", "-", stdin=written.stdout_bytes, exits=1).stderr
+
+
+def test_a_patch_has_the_same_limit_on_exponents_which_texts_have_not(rdq: Rdq, dead: Dead) -> None:
+    [task_id] = dead.letters(message="1e131071 " * 8)
+    rdq("dlq", "import", "-", stdin=rdq("dlq", "export").stdout)
+    patch = f'{{"a": [{"1E+131071," * 8}0]}}'
+    assert "exponents" in rdq("dlq", "redrive", task_id, "--patch", patch, exits=2).stderr
 
 
 def test_two_imports_of_one_file_take_turns(
