@@ -6,10 +6,12 @@
 -- holds both to one table. The front of a Citus cluster has this file too.
 
 create or replace function rdq._read_object(name text, given jsonb, kinds jsonb) returns jsonb
-language sql stable
+language plpgsql stable
 as $$
-  select rdq._check_keys(name, given, array(select jsonb_object_keys(kinds)));
-  select rdq._typed_members(name || '.', given, kinds);
+begin
+  perform rdq._check_keys(name, given, array(select jsonb_object_keys(kinds)));
+  return rdq._typed_members(name || '.', given, kinds);
+end
 $$;
 
 comment on function rdq._read_object(text, jsonb, jsonb) is 'Does the work of _typed_members(), and refuses (RD002) any other key.';
