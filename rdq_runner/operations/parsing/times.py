@@ -35,8 +35,10 @@ _DATE: Final = r"[0-9]{4}-?(?:[0-9]{2}-?[0-9]{2}|W[0-9]{2}(?:-?[0-9])?)"
 _CLOCK: Final = r"[0-9]{1,2}:[0-9]{2}(?::[0-9]{2}(?:[.,][0-9]+)?)?"
 _BASIC_CLOCK: Final = r"[0-9]{2}(?:[0-9]{2}(?:[0-9]{2}(?:[.,][0-9]+)?)?)?"
 _OFFSET: Final = r"[-+](?:0[0-9]|1[0-4])(?::?[0-9]{2}){0,2}"
+_DAYS: Final = {"YESTERDAY": -1, "TODAY": 0, "TOMORROW": 1}
 _TIME: Final = re.compile(
-    rf"(?P<date>{_DATE})(?:(?:[T_ ]|, )(?P<clock>{_CLOCK}|{_BASIC_CLOCK}) ?(?P<offset>{_OFFSET})?)?"
+    rf"(?P<date>{_DATE}|{'|'.join(_DAYS)})"
+    rf"(?:(?:[T_ ]|, | AT )(?P<clock>{_CLOCK}|{_BASIC_CLOCK}) ?(?P<offset>{_OFFSET})?)?"
     rf"|(?P<alone>{_CLOCK})"
 )
 
@@ -45,26 +47,37 @@ _TIME: Final = re.compile(
 class Moment:
     """An absolute time `at`, a time of day `clock`, or a time relative to now.
 
-    :param ahead: whether a time of day that has passed means tomorrow's.
+    :param days: the day of `clock`, counted from today; None if none was named.
+    :param ahead: whether a time of day without a day is the next one, and not the last one.
     :param is_zoned: whether `at` was typed with its zone.
     """
 
     at: datetime | None = None
     shift: timedelta = timedelta()
     clock: time | None = None
+    days: int | None = None
     ahead: bool = False
     is_zoned: bool = True
 
-    def resolve(self, now: datetime) -> datetime:
+    def resolve(self, now: datetime, since: datetime | None = None) -> datetime:
         """Return the absolute time.
 
         :param now: what a relative time is relative to, and what tells the day.
+        :param since: the start of the span that this time ends. At noon, 09:00 to 17:00 is today.
         """
-        if self.clock is None:
+        if (clock := self.clock) is None:
             return self.at or now + self.shift
-        today = datetime.combine(now.astimezone(self.clock.tzinfo), self.clock)
-        has_passed = self.ahead and today.astimezone(UTC) <= now
-        return (today + timedelta(days=has_passed)).astimezone(self.clock.tzinfo)
+        today = now.astimezone(clock.tzinfo).date()
+
+        def on(days: int) -> datetime:
+            return datetime.combine(today + timedelta(days), clock).astimezone(UTC)
+
+        days = self.days
+        if days is None:
+            days = 0 if on(0) <= now else -1
+            if self.ahead or (since is not None and on(days) <= since):
+                days += 1
+        return on(days).astimezone(clock.tzinfo)
 
 
 def duration(text: str) -> timedelta:
@@ -107,7 +120,9 @@ def seconds(text: str) -> float:
 
 
 def moment(text: str, *, ahead: bool = False, zone: tzinfo | None = None) -> Moment:
-    """Read ``now``, ``2h``, ``3 days ago``, ``in 10m``, ``14:00``, or a date with a time.
+    """Read ``now``, ``2h``, ``3 days ago``, ``in 10m``, ``14:00``, or a day with a time.
+
+    A day is a date, ``yesterday``, ``today`` or ``tomorrow``; without a time, it is its start.
 
     :param ahead: whether ``2h`` means in two hours, and not two hours ago.
     :param zone: of a time that names none; by default that of this machine.
@@ -116,6 +131,8 @@ def moment(text: str, *, ahead: bool = False, zone: tzinfo | None = None) -> Mom
     words = " ".join(text.split())
     if words.lower() == "now":
         return Moment()
+    if words.upper().startswith((*_DAYS,)):
+        return _absolute(words.upper(), ahead, zone)
     if re.match(r"[0-9]{4}-|[0-9]{8}(?![0-9])(?! ?[a-su-z])|[0-9]{4}W[0-9]|[0-9]+[:/]", words):
         return _absolute(words.upper(), ahead, zone)
     if re.match(r"[0-9]+\.[0-9]+(\.|$)|[0-9]+ ?[ap]m$", words, re.IGNORECASE):
@@ -140,8 +157,8 @@ def _absolute(words: str, ahead: bool, zone: tzinfo | None) -> Moment:
     clock = time.fromisoformat(digits + (found["offset"] or ""))
     is_zoned = bool(clock.tzinfo or is_utc)
     clock = clock.replace(tzinfo=clock.tzinfo or (UTC if is_utc else zone))
-    if found["alone"]:
-        return Moment(clock=clock, ahead=ahead, is_zoned=is_zoned)
+    if found["alone"] or found["date"] in _DAYS:
+        return Moment(clock=clock, days=_DAYS.get(found["date"]), ahead=ahead, is_zoned=is_zoned)
     try:
         at = datetime.combine(date.fromisoformat(found["date"]), clock)
         at.astimezone(UTC)

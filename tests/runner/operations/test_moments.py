@@ -18,7 +18,13 @@ BERLIN = ZoneInfo("Europe/Berlin")
 @pytest.mark.parametrize(
     ("typed", "meant"),
     [
-        ("14:00", "2026-12-25 13:00"),
+        ("13:00", "2026-12-25 12:00"),
+        ("23:59", "2026-12-24 22:59"),
+        ("today", "2026-12-24 23:00"),
+        ("Yesterday", "2026-12-23 23:00"),
+        ("today 23:59", "2026-12-25 22:59"),
+        ("yesterday at 9:00 UTC", "2026-12-24 09:00"),
+        ("tomorrow 9:00 +03:00", "2026-12-26 06:00"),
         ("9:00:30 utc", "2026-12-25 09:00:30"),
         ("2026-12-25 9:00", "2026-12-25 08:00"),
         ("2026-07-01  9:00", "2026-07-01 07:00"),
@@ -46,7 +52,7 @@ def test_a_time_is_read_as_it_is_meant(typed, meant):
     [
         *("2026-12-25 14.30", "2026-12-25 14,5", "2026-12-25 14:30.5", "14.30", "2pm", "2:30 PM"),
         *("2026-12-25+01:00", "2026-12-25 14:00-15:00", "2026-12-25 14:00 CST"),
-        *("01/02/2026", "25.12.2026"),
+        *("01/02/2026", "25.12.2026", "yesterday 2pm", "today 14.30"),
     ],
 )
 def test_an_ambiguous_time_is_refused_with_the_form_to_use(typed):
@@ -57,6 +63,21 @@ def test_an_ambiguous_time_is_refused_with_the_form_to_use(typed):
 def test_a_time_of_day_that_must_be_ahead_is_tomorrows_once_it_has_passed():
     assert moment("13:00Z", ahead=True).resolve(NOW) == NOW + timedelta(hours=1)
     assert moment("11:00Z", ahead=True).resolve(NOW) == NOW + timedelta(hours=23)
+
+
+def test_a_time_of_day_that_ends_a_span_comes_after_its_start():
+    def span(since, until):
+        start = moment(since, zone=UTC).resolve(NOW)
+        return f"{start:%d %H} to {moment(until, zone=UTC).resolve(NOW, start):%d %H}"
+
+    assert span("9:00", "17:00") == "25 09 to 25 17"
+    assert span("22:00", "23:00") == "24 22 to 24 23"
+    assert span("22:00", "2:00") == "24 22 to 25 02"
+
+
+def test_yesterday_begins_at_midnight_although_the_clocks_have_changed():
+    now = datetime(2026, 10, 25, 23, 30, tzinfo=UTC)
+    assert moment("yesterday", zone=BERLIN).resolve(now).isoformat() == "2026-10-25T00:00:00+02:00"
 
 
 @pytest.fixture
