@@ -1,4 +1,4 @@
-"""The types of the parameters that take a duration, a time, an id or a header."""
+"""The types of the parameters that take a duration, a time, a word, an id or a header."""
 
 import contextlib
 from collections.abc import Iterator
@@ -26,6 +26,18 @@ class Seconds(click.FloatRange):
         return super().convert(seconds, param, ctx)
 
 
+class Word(click.Choice[str]):
+    """One of several words, typed in any case and with hyphens or underscores.
+
+    Unlike with ``case_sensitive=False``, the help spells them as the output does.
+    """
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        """Return the word as it is listed."""
+        listed = {word.lower().replace("_", "-"): word for word in self.choices}
+        return super().convert(listed.get(value.lower().replace("_", "-"), value), param, ctx)
+
+
 def duration(text: str) -> timedelta:
     """Read a duration, such as ``10m`` or ``1 hour 30 minutes``."""
     with _refusing(text, "a duration", "30s, '1h 30m', '2 days'"):
@@ -34,7 +46,7 @@ def duration(text: str) -> timedelta:
 
 def past(text: str) -> Moment:
     """Read a time; ``2h`` means two hours ago."""
-    with _refusing(text, "a time", "2h, '3 days ago', 14:00, 2026-01-31T18:00:00Z"):
+    with _refusing(text, "a time", "2h, '3 days ago', 14:00, yesterday, 2026-01-31T18:00:00Z"):
         return times.moment(text)
 
 

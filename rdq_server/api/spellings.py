@@ -1,4 +1,4 @@
-"""Takes durations, times and ids as people type them, where the contract's own form is refused.
+"""Takes durations, times, ids and words as people type them, where the contract refuses them.
 
 Each name has one meaning in the whole API, so the name tells the reader. A request in the
 contract's own form never gets here.
@@ -32,6 +32,7 @@ _READERS: Final[dict[str, Callable[[str], object]]] = {
     **dict.fromkeys(("spread", "bucket"), _seconds),
     **dict.fromkeys(("task_id", "redrive_id", "purge_id"), ids.whole_id),
     **dict.fromkeys(("fingerprint", "fingerprints"), lambda text: ids.digits(text) or text),
+    **dict.fromkeys(("error_class", "dead_reason", "state", "status"), str.upper),
 }
 
 

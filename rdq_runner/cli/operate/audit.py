@@ -11,7 +11,7 @@ from rdq_runner.cli.exits import CommandError, Exit
 from rdq_runner.cli.options import limit_option
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.session import CommandSession, Row
-from rdq_runner.cli.typed import audit_id, past
+from rdq_runner.cli.typed import Word, audit_id, past
 from rdq_runner.database.enumerations import AUDIT_ACTIONS
 from rdq_runner.operations import queries
 from rdq_runner.operations.statements import query
@@ -36,7 +36,7 @@ _PAGE: Final = 10000
 @click.option("--who", metavar="TEXT", help="Name of the actor.")
 @click.option(
     "--action",
-    type=click.Choice(AUDIT_ACTIONS),
+    type=Word(AUDIT_ACTIONS),
     metavar="TEXT",
     help="Action, such as redrive_where or purge.",
 )

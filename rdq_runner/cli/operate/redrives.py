@@ -12,7 +12,7 @@ from rdq_runner.cli.options import limit_option, reason_option, yes_option
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.session import CommandSession
 from rdq_runner.cli.sources import mention_sources
-from rdq_runner.cli.typed import Seconds, whole_id
+from rdq_runner.cli.typed import Seconds, Word, whole_id
 from rdq_runner.database.enumerations import REDRIVE_STATES
 from rdq_runner.operations import queries
 from rdq_runner.operations.statements import NULL, as_seen
@@ -49,7 +49,7 @@ def redrive() -> None:
 @click.option(
     "--state",
     "states",
-    type=click.Choice(REDRIVE_STATES),
+    type=Word(REDRIVE_STATES),
     multiple=True,
     help="Only redrives in this state; repeatable.",
 )
