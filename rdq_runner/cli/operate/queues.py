@@ -72,14 +72,14 @@ def _show(session: CommandSession, output: Output, queue: str) -> None:
 def _create(session: CommandSession, output: Output, queue: str, settings: tuple[str, ...]) -> None:
     """Create a queue, or change the settings of an existing one.
 
-    A value is JSON or plain text. The command prints the queue with all of its settings.
+    A value is JSON or plain text. 'queue show' prints all settings of a queue.
 
     \b
     Example:
       rdq-runner queue create payments max_attempts=6 backoff_base='30 seconds'
     """
     session.call("create_queue", queue=queue, settings=read_settings(settings))
-    show_queue(session, output, queue)
+    _confirm(session, output, queue, "is ready", settings)
 
 
 @command(queue, "alter", changes=True)
@@ -99,7 +99,7 @@ def _alter(session: CommandSession, output: Output, queue: str, settings: tuple[
     if not settings:
         raise click.UsageError("give at least one setting, such as max_attempts=6")
     session.call("alter_queue", queue=queue, settings=read_settings(settings))
-    show_queue(session, output, queue)
+    _confirm(session, output, queue, "was changed", settings)
 
 
 @command(queue, "pause", changes=True)
@@ -183,6 +183,19 @@ def show_queue(session: CommandSession, output: Output, queue: str) -> None:
     output.record(_find(session, queue), session.now)
     if output.is_table:
         mention_sources(session, queue)
+
+
+def _confirm(
+    session: CommandSession, output: Output, queue: str, state: str, settings: tuple[str, ...]
+) -> None:
+    """Print the settings that were given, as they are stored; programs get the whole queue."""
+    row = _find(session, queue)
+    if output.is_table and not output.wide:
+        click.echo(f"queue {queue} {state}; to see all settings: rdq-runner queue show {queue}")
+        if not settings:
+            return
+        row = {name: row[name] for name, _, _ in (each.partition("=") for each in settings)}
+    output.record(row, session.now)
 
 
 def _find(session: CommandSession, queue: str) -> Row:

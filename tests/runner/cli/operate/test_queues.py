@@ -32,6 +32,13 @@ def test_a_queue_can_be_created_altered_paused_resumed_and_dropped(
     assert rows == [(f"{word}_queue",) for word in words]
 
 
+def test_create_and_alter_print_only_what_was_given(rdq: Rdq) -> None:
+    assert len(rdq("queue", "create", "payments").stdout.splitlines()) == 1
+    _, *settings = rdq("queue", "alter", "payments", "max_attempts=null").stdout.splitlines()
+    assert [line.split() for line in settings] == [["max_attempts", "8"]]
+    assert "keep_dead" in rdq("queue", "create", "payments", "--wide").stdout
+
+
 def test_unusual_defaults_of_the_database_change_nothing(rdq: Rdq, db: Connection) -> None:
     hostile.configure(db, db.info.dbname)
     made = rdq("queue", "create", "payments", "backoff_factor=1.25", "lease=90 seconds", "--json")
@@ -53,7 +60,7 @@ def test_unusual_defaults_of_the_database_change_nothing(rdq: Rdq, db: Connectio
         (["max_attempts=NaN"], 1, "max_attempts is not valid"),
         (["lease=soon"], 1, 'setting lease is not valid: "soon"'),
         (["lease"], 2, "'lease' is not a setting of the form NAME=VALUE"),
-        (["lease=1", "lease=2"], 2, "setting 'lease' is given twice"),
+        (["lease=1", "lease=2"], 2, "'lease' can be given only once"),
         ([], 2, "give at least one setting, such as max_attempts=6"),
     ],
 )
