@@ -114,6 +114,7 @@ class _Application:
         self._file = file
         self.changes = Changes()
         self.problems: list[str] = []
+        self._impossible: set[str] = set()
 
     def run(self, wait_seconds: float) -> None:
         rdq, file = self._rdq, self._file
@@ -128,6 +129,7 @@ class _Application:
             settings = self._known(("queues", queue), table, names)
             do = partial(rdq.set_queue, queue, {**dict.fromkeys(names), **settings})
             self._set(("queues", queue), settings, do, partial(rdq.queue, queue))
+            self._stand_in(queue)
         for (queue, lane), table in sorted(file.lanes.items()):
             place = ("lanes", queue, lane)
             settings = self._known(place, table, [*LANE_SETTINGS])
@@ -154,6 +156,15 @@ class _Application:
             for queue in sorted(queues.keys() - self._rdq.queue_names())
             if queue in named
         ]
+
+    def _stand_in(self, queue: str) -> None:
+        """Create a refused queue with defaults until the rollback, to check what depends on it."""
+        if self.problems and self._rdq.queue(queue) is None:
+            try:
+                with self._connection.transaction():
+                    self._rdq.set_queue(queue, {})
+            except psycopg.Error:
+                self._impossible.add(queue)
 
     def _known(self, keys: tuple[str, ...], table: Table, names: list[str]) -> Table:
         """Return the known settings of a table, and note a problem for each unknown one."""
@@ -194,6 +205,8 @@ class _Application:
         state = error.sqlstate or ""
         if not state.startswith(("RD", "22")):
             raise error
+        if keys[0] in ("lanes", "endpoints") and keys[1] in self._impossible:
+            return
         named = [
             name
             for name, value in settings.items()

@@ -212,6 +212,21 @@ def test_a_refused_value_is_reported_with_its_file_and_key(
     assert contents() == before
 
 
+@pytest.mark.parametrize(
+    ("queue", "keys"),
+    [("p", ["queues.p.lease", "lanes.p.b.burst"]), ("P", ["queues.P"])],
+)
+def test_a_refused_queue_is_not_said_to_be_missing(
+    apply: Apply, queue: str, keys: list[str]
+) -> None:
+    text = f"""
+        queues.{queue}.lease = 'soon'
+        lanes.{queue} = {{ a.burst = 1, b.burst = 0 }}
+        endpoints.{queue}.h.url = 'https://example.com/'
+    """
+    assert re.findall(r"toml: (\S+):", apply(text, exits=1).stderr) == keys
+
+
 def test_all_errors_are_shown_at_once(apply: Apply, contents: Contents) -> None:
     before = contents()
     done = apply(
