@@ -60,7 +60,7 @@ def test_unusual_defaults_of_the_database_change_nothing(rdq: Rdq, db: Connectio
         (["max_attempts=NaN"], 1, "max_attempts is not valid"),
         (["lease=soon"], 1, 'setting lease is not valid: "soon"'),
         (["lease"], 2, "'lease' is not a setting of the form NAME=VALUE"),
-        (["lease=1", "lease=2"], 2, "'lease' can be given only once"),
+        (["lease=1", "lease=2"], 2, "setting 'lease' is given twice"),
         ([], 2, "give at least one setting, such as max_attempts=6"),
     ],
 )
