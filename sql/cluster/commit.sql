@@ -68,7 +68,8 @@ begin
     if current_setting('rdq.routed', true) is distinct from 'on' then
       raise sqlstate 'RD004' using
         message = 'Citus has pushed this call of rdq down to the node of a shard, which may not own the queue',
-        hint = 'Call rdq on the coordinator. Read distributed tables in a materialized CTE, and do not call it in their triggers.';
+        hint = 'Call rdq in a statement that names no distributed table, and not in a trigger of one. Read the rows first, as in: '
+          'do $do$ declare r record; begin for r in select ... loop perform rdq.submit(...); end loop; end $do$';
     end if;
   elsif rdq._has_anchor() then
     insert into rdq_citus.anchor select generate_series(1, 0);

@@ -235,7 +235,7 @@ as $$
 begin
   raise sqlstate 'RD004' using
     message = 'this is the front of a cluster, which only takes submits: the tasks are on its nodes',
-    hint = 'Connect to a node, or give rdq-runner the option --all-nodes.';
+    hint = 'Connect to a node. To find that of a queue: select rdq.node_of(''QUEUE'');';
 end
 $$;
 
