@@ -19,7 +19,7 @@ from psycopg.pq.abc import PGresult
 from psycopg_pool import AsyncConnectionPool
 
 from rdq_runner.database.connector import Connector
-from rdq_runner.database.version import SchemaError, require_schema
+from rdq_runner.database.version import FRONT, SchemaError, require_schema
 from rdq_runner.operations.statements import Statement
 from rdq_server.core import errors
 from rdq_server.core.pipeline import Bound, Pipeline
@@ -37,12 +37,15 @@ BULK_TIMEOUTS: Final = 10
 _TOKEN: Final = re.compile(r"rdq_([A-Za-z0-9]{1,64})_([A-Za-z0-9_-]{1,200})")
 _STATE: Final = Statement(
     "select rdq.version(), current_setting('transaction_read_only')::boolean as read_only,"
+    " to_regclass('rdq.spread') is not null as is_front,"
     " has_function_privilege('rdq.authenticate(text, bytea)', 'execute') as is_server"
 )
 _ACT: Final = (
     "select set_config('role', role, true), set_config('rdq.actor', actor, true),"
     " set_config('statement_timeout', %(timeout)s, true), set_config('timezone', 'UTC', true)"
 )
+# How rdq._refuse_front() begins. The request is not at fault, so its client should try again.
+_FRONT: Final = "this is the front of a cluster"
 _BEGIN: Final = Bound(b"begin isolation level read committed")
 _BEGIN_READ_ONLY: Final = Bound(_BEGIN.text + b" read only")
 _COMMIT: Final = Bound(b"commit")
@@ -162,6 +165,8 @@ class Database:
             [state] = await self.rows(None, _STATE)
         except errors.Forbidden as error:
             raise _not_ready() from error
+        if state["is_front"]:
+            raise _on_front()
         try:
             require_schema(state["version"])
         except SchemaError as error:
@@ -211,6 +216,8 @@ class Database:
                 return errors.Unauthenticated()
             case "42501", Token():
                 return _not_ready()
+            case "RD004", _ if _field(result, DiagnosticField.MESSAGE_PRIMARY).startswith(_FRONT):
+                return _on_front()
             case "25006", _:
                 hint = "Send changes to a server that may write to the primary database."
                 if self._settings.read_only:
@@ -229,6 +236,11 @@ def _not_ready() -> errors.Error:
     hint = "The owner of rdq can give it: select rdq.grant_access('<login>', 'server');"
     detail = "the server's login does not have the capability server"
     return errors.Unavailable(detail, hint, code="not_ready")
+
+
+def _on_front() -> errors.Error:
+    hint = "Run a server for each node. The front has no tokens, and no tasks to show."
+    return errors.Unavailable(FRONT, hint, code="not_ready")
 
 
 def _no_connection() -> errors.Error:
