@@ -25,7 +25,8 @@ def install(dsn: str, lock_timeout: float) -> None:
     """Install rdq on every worker, and a front on the coordinator.
 
     Run it again to upgrade, and after adding a worker. Work goes on meanwhile. Queues and grants
-    are stored on the workers: create them with 'rdq-runner apply --all-nodes'.
+    are stored on the workers: create them with 'rdq-runner apply --all-nodes'. A new worker gets
+    those of the others, with their pauses, lanes and endpoints.
     """
     try:
         cluster.install(dsn, lock_timeout, click.echo)

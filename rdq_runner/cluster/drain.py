@@ -11,8 +11,10 @@ from uuid import UUID
 
 import psycopg
 
+from rdq_runner.cluster import prepared, state
 from rdq_runner.cluster.findings import differences, owners, settings
 from rdq_runner.cluster.nodes import Node
+from rdq_runner.cluster.rights import closing_statement, obstacles_to_moving_shards, owner_if_other
 from rdq_runner.database import conninfo
 
 Connection = psycopg.Connection[Any]
@@ -34,9 +36,21 @@ select pg_advisory_lock(hashtextextended('rdq drain', 0))"""
 _QUEUES: Final = """
 select
   q.queue, exists (select from rdq.task t where t.queue = q.queue),
-  case when q.paused_at is not null then coalesce(q.pause_reason, '') end
+  rdq._drain_of(q.pause_reason) = rdq._drain_reason(%s)
 from rdq.queue q
 order by q.queue"""
+
+_UNFINISHED: Final = """
+select queue from rdq.queue_stats
+where queue = any (%s) and due + scheduled + in_flight + dead > 0"""
+
+_INTAKES: Final = "select queue from rdq.source where queue = any (%s) order by queue"
+
+# They may be secrets, so the doctor cannot compare them.
+_HEADERS: Final = """
+select format('endpoint "%%s" of queue "%%s"', handler, queue), headers
+from rdq.endpoint
+where queue = any (%s)"""
 
 # A claim reads whether its queue is paused, and keeps this lock until it has committed.
 _READERS: Final = """
@@ -52,7 +66,7 @@ where sourcename || ':' || sourceport = %s"""
 _TASKS: Final = """
 select id, queue, lane, handler from rdq.task
 where id >= coalesce(%(after)s, '00000000-0000-0000-0000-000000000000'::uuid)
-  and id is distinct from %(after)s and queue = any (%(queues)s)
+  and id is distinct from %(after)s and queue = any (%(queues)s) and not rdq._is_open_letter(id)
 order by id limit %(batch)s"""
 
 
@@ -79,37 +93,55 @@ class _Drain:
         """Return the node of each queue, lane and handler."""
         return owners(self.front, keys) if self.front else [[*self.nodes][1]] * len(keys)
 
-    def queues(self, *, keep_shards: bool) -> dict[str, str | None]:
-        """Return the queues that may have tasks to move, with why each is paused, if it is."""
-        rows = self.old.execute(_QUEUES).fetchall()
-        if self.front is None:
-            return {queue: reason for queue, _, reason in rows}
-        spread = {queue for (queue,) in self.front.execute("select queue from rdq.spread")}
-        [(ours,)] = self.old.execute("select rdq._drain_reason(%s)", [self.source])
-        places = self.owners([(queue, None, None) for queue, *_ in rows])
-        return {
-            queue: reason
-            for (queue, has_tasks, reason), owner in zip(rows, places, strict=True)
-            if queue in spread
-            or reason == ours
-            or (not keep_shards if owner == self.source else has_tasks)
-        }
+    def check_owner(self) -> None:
+        """Refuse a role that does not own rdq everywhere."""
+        tables = [(name, db, "task") for name, db in self.nodes.items()]
+        if self.front:
+            tables.append(("the coordinator", self.front, "spread"))
+        for name, db, table in tables:
+            if owner := owner_if_other(db, table):
+                raise DrainError(f'{name}: connect as "{owner}", the role that owns rdq')
 
-    def check(self, queues: Sequence[str]) -> None:
+    def queues(self, *, keep_shards: bool) -> list[str]:
+        """Return the queues that may have tasks to move."""
+        rows = self.old.execute(_QUEUES, [self.source]).fetchall()
+        if self.front is None:
+            return [queue for queue, *_ in rows]
+        spread = {queue for (queue,) in self.front.execute("select queue from rdq.spread")}
+        places = self.owners([(queue, None, None) for queue, *_ in rows])
+        return [
+            queue
+            for (queue, has_tasks, is_begun), owner in zip(rows, places, strict=True)
+            if queue in spread
+            or is_begun
+            or (not keep_shards if owner == self.source else has_tasks)
+        ]
+
+    def check(self, queues: Sequence[str], *, keep_shards: bool) -> None:
         """Refuse what cannot be carried over, before anything is changed."""
         found = {name: settings(db, queues) for name, db in self.nodes.items()}
-        problems = [f"{what}: run rdq-runner apply --all-nodes" for _, what in differences(found)]
         for name, db in self.nodes.items():
-            rows = db.execute("select rdq._drain_obstacles(%s, %s)", [self.source, queues])
+            for endpoint, headers in db.execute(_HEADERS, [queues]):
+                found[name].setdefault(endpoint, {})["headers"] = headers
+        problems = [f"{what}: run rdq-runner apply --all-nodes" for _, what in differences(found)]
+        # Another node may have an intake already, as long as only succeeded tasks come to it.
+        coming = [queue for (queue,) in self.old.execute(_UNFINISHED, [queues])]
+        for name, db in self.nodes.items():
+            its_queues = queues if name == self.source else coming
+            rows = db.execute("select rdq._drain_obstacles(%s, %s)", [self.source, its_queues])
             problems += [f"{name}: {problem}" for (problem,) in rows]
+        if self.front and not keep_shards:
+            problems += obstacles_to_moving_shards(self.front, self.source)
         if problems:
             raise DrainError("\n".join(problems))
 
-    def pause(self, queues: dict[str, str | None]) -> None:
+    def pause(self, queues: Sequence[str]) -> None:
         """Pause the queues everywhere, and wait for claims that began before."""
         for db in self.nodes.values():
-            for queue, reason in queues.items():
-                db.execute("select rdq._pause_for_drain(%s, %s, %s)", [self.source, queue, reason])
+            for queue in queues:
+                db.execute(
+                    "select rdq.pause_queue(%s, rdq._drain_reason(%s))", [queue, self.source]
+                )
         for name, db in self.nodes.items():
             readers = set(db.execute(_READERS))
             for _ in self._tries(f"{name} has a transaction that uses rdq and does not end"):
@@ -119,13 +151,16 @@ class _Drain:
     @contextmanager
     def barrier(self, db: Connection) -> Iterator[None]:
         """Wait for the submits that are under way, and hold back new ones during the block."""
-        for _ in self._tries("the coordinator has a transaction that submits and does not end"):
+        problem = "a transaction that submits does not end, or a crash has left it prepared"
+        for _ in self._tries(problem):
             with db.transaction():
                 try:
                     db.execute("set local lock_timeout = '1s'; lock table rdq.spread")
                 except psycopg.errors.LockNotAvailable:
                     raise psycopg.Rollback from None
-                db.execute("select recover_prepared_transactions()")
+                prepared.recover(db)
+                if prepared.exist(self.old):
+                    raise psycopg.Rollback
                 # Tasks are ordered by the clock of their node, and the new one's may be behind.
                 [(now,)] = self.old.execute("select clock_timestamp()")
                 for node in self.nodes.values():
@@ -152,9 +187,23 @@ class _Drain:
         return moved
 
     def carry_state(self, queues: Sequence[str]) -> None:
-        """Copy stopped lanes, their settings and the notes on causes."""
+        """Copy pauses, settings of lanes, open breakers and the notes on causes.
+
+        Those of operators are copied also for a queue that has left without a task to move.
+        """
+        own = [s for s in state.read(self.old) if s.kind in ("pause", "lane")]
+        places = self.owners([(s.queue, s.lane, None) for s in own])
+        for name, db in [*self.nodes.items()][1:]:
+            state.adopt(
+                db,
+                [
+                    s
+                    for s, owner in zip(own, places, strict=True)
+                    if owner == name or (s.kind == "pause" and s.queue in queues)
+                ],
+            )
         query = "select queue, lane, null, kind, content::text from rdq._queue_state(%s)"
-        rows = self.old.execute(query, [queues]).fetchall()
+        rows = self.old.execute(f"{query} where kind <> 'lane'", [queues]).fetchall()
         for row, node in zip(rows, self.owners([row[:3] for row in rows]), strict=True):
             if node != self.source:
                 self.nodes[node].execute("select rdq._receive_state(%s, %s::jsonb)", row[3:])
@@ -164,7 +213,7 @@ class _Drain:
         for db in reversed(self.nodes.values()):
             db.execute(
                 "select rdq.resume_queue(queue, 'the drain has finished') from rdq.queue"
-                " where pause_reason = rdq._drain_reason(%s)",
+                " where rdq._drain_of(pause_reason) = rdq._drain_reason(%s)",
                 [self.source],
             )
 
@@ -234,8 +283,9 @@ def drain(
         front = None if coordinator is None else session("the coordinator", coordinator)
         nodes = {node.name: session(node.name, node.dsn) for node in (source, *others)}
         steps = _Drain(source.name, nodes, front, wait_seconds, report)
+        steps.check_owner()
         queues = steps.queues(keep_shards=keep_shards)
-        steps.check([*queues])
+        steps.check(queues, keep_shards=keep_shards)
         shards = [] if front is None or keep_shards else _plan(front, source.name)
         try:
             steps.pause(queues)
@@ -251,14 +301,18 @@ def drain(
                 # After a rebalance or a killed drain, a submit may be on its way to the old node.
                 with steps.barrier(gate):
                     report(f"shards of routing keys moved: {len(shards)}")
-            moved = steps.move([*queues])
-            steps.carry_state([*queues])
+            moved = steps.move(queues)
+            steps.carry_state(queues)
             steps.resume()
         except (DrainError, psycopg.Error) as error:
             raise DrainError(
                 f"{_message(error)}\nHint: No task is lost, but queues are still paused. Do not"
                 " resume them: run this command again."
             ) from error
+        for (queue,) in steps.old.execute(_INTAKES, [queues]):
+            [place] = steps.owners([(queue, None, None)])
+            if place != source.name:
+                report(f"{queue} has had an intake: connect it to {place}")
         if not keep_shards and steps.old.execute("select from rdq.task limit 1").rowcount:
             raise DrainError(f"{source.name} has got new tasks meanwhile: run this command again")
         return +moved
@@ -266,12 +320,10 @@ def drain(
 
 def _plan(front: Connection, node: str) -> list[tuple[Any, ...]]:
     """Tell Citus that the node is to have no shards, and return its plan for the routing keys."""
-    host, _, port = node.rpartition(":")
     with front.transaction():
-        front.execute(
-            "select citus_set_node_property(%s, %s::integer, 'shouldhaveshards', false)",
-            [host, port],
-        )
+        # Only a superuser may, and one may have done it for the owner.
+        if statement := closing_statement(front, node):
+            front.execute(statement.encode())
         return front.execute(_SHARDS, [node]).fetchall()
 
 

@@ -14,7 +14,9 @@ from rdq_runner.database.rows import Finding
 
 Connection = psycopg.Connection[Any]
 Settings = dict[str, dict[str, Any]]
-"""The settings of each queue, endpoint or producer."""
+"""The settings of each queue, endpoint, lane or grant."""
+Pauses = dict[tuple[str, str | None], bool]
+"""Whether each queue, and each lane that has a row, is paused."""
 
 _SETTINGS: Final = """
 select subject, settings
@@ -34,6 +36,26 @@ select format('producer "%%s"', g.role),
 from rdq.grants g
 where g.capability = 'producer'"""
 
+_GRANTS: Final = """
+select format('%%s "%%s"', g.capability, g.role),
+  jsonb_build_object('queues', array(select unnest(g.queues) collate "C" order by 1))
+from rdq.grants g
+where g.capability = any (%s)"""
+
+_PAUSES: Final = """
+select queue, null, paused_at is not null from rdq.queues
+union all
+select queue, lane, state ? 'paused_until' from rdq._lane_states()"""
+
+_LANES: Final = """
+select format('the setting of lane "%s" of queue "%s"', lane, queue), s.settings
+from rdq._lane_states()
+cross join lateral (values (state - '{paused_until,pause_reason}'::text[])) s (settings)
+where s.settings <> '{}'"""
+
+# Who lacks one of these on a node gets an error that says so, and no task waits for that.
+_OF_PEOPLE: Final = ["viewer", "inspector", "operator", "admin", "server"]
+
 _OWNERS: Final = """
 select rdq.node_of(k.queue, k.lane, k.handler)
 from unnest(%s::text[], %s::text[], %s::text[]) with ordinality k (queue, lane, handler, place)
@@ -51,7 +73,8 @@ where queue = any (%(spread)s::text[]) and status <> 'SUCCEEDED'
 group by queue, lane, handler"""
 
 _DRAINED: Final = """
-select distinct substring(pause_reason from 'rdq-runner cluster drain (.*)$')
+select distinct
+  substring(split_part(pause_reason, '  # ', 1) from 'rdq-runner cluster drain (.*)$')
 from rdq.queues
 where pause_reason like 'tasks are being moved; %'"""
 
@@ -73,7 +96,9 @@ def differences(nodes: Mapping[str, Settings]) -> Iterator[tuple[str, str]]:
         for name, found in nodes.items():
             if subject not in found:
                 yield name, f"{subject} exists on {first}, but not on {name}"
-            elif keys := sorted(key for key in usual if usual[key] != found[subject].get(key)):
+            elif keys := sorted(
+                key for key in usual | found[subject] if usual.get(key) != found[subject].get(key)
+            ):
                 yield name, f"{subject} differs between {first} and {name} in {', '.join(keys)}"
 
 
@@ -90,6 +115,9 @@ def between(nodes: Sequence[Node], coordinator: str | None) -> Iterator[tuple[st
     :raises psycopg.Error: the coordinator cannot be asked.
     """
     found: dict[str, Settings] = {}
+    people: dict[str, Settings] = {}
+    lanes: dict[str, Settings] = {}
+    pauses: dict[str, Pauses] = {}
     with ExitStack() as stack:
         front = None if coordinator is None else stack.enter_context(conninfo.connect(coordinator))
         if front and front.execute("select to_regclass('rdq.spread')").fetchall() == [(None,)]:
@@ -100,14 +128,34 @@ def between(nodes: Sequence[Node], coordinator: str | None) -> Iterator[tuple[st
         for node in nodes:
             keys = []
             with suppress(psycopg.Error), conninfo.connect(node.dsn) as db:
-                found[node.name] = settings(db)
+                found[node.name] = settings(db) | dict(db.execute(_GRANTS, [["worker"]]).fetchall())
+                people[node.name] = dict(db.execute(_GRANTS, [_OF_PEOPLE]).fetchall())
                 yield from ((node.name, finding) for finding in _of_node(db))
                 keys = db.execute(_KEYS, {"spread": spread}).fetchall() if front else []
+                lanes[node.name] = dict(db.execute(_LANES).fetchall())
+                pauses[node.name] = {(q, lane): paused for q, lane, paused in db.execute(_PAUSES)}
             if front:
                 yield from ((node.name, f) for f in _misplaced(front, node.name, keys))
-    for name, text in differences(found):
-        advice = "rdq-runner apply --all-nodes --config rdq.toml"
-        yield name, Finding("warning", "settings", text, advice)
+    advice = "rdq-runner apply --all-nodes --config rdq.toml  # once it is in that file"
+    for severity, compared in (("warning", found), ("warning", lanes), ("info", people)):
+        for name, text in differences(compared):
+            yield name, Finding(severity, "settings", text, advice)
+    yield from _unpaused(pauses)
+
+
+def _unpaused(nodes: Mapping[str, Pauses]) -> Iterator[tuple[str, Finding]]:
+    """Find each node that would run what is paused on another, as soon as it has the tasks."""
+    paused = {key: name for name, found in nodes.items() for key in found if found[key]}
+    for (queue, lane), where in paused.items():
+        what = "it" if lane is None else f'lane "{lane}"'
+        kind, *names = ("queue", queue) if lane is None else ("lane", queue, lane)
+        # A name may begin with a dash.
+        words = shlex.join(["--", *names] if names[-1].startswith("-") else names)
+        advice = f"rdq-runner {kind} pause --all-nodes {words}  # or resume it on all nodes"
+        for name, found in nodes.items():
+            if (queue, None) in found and not found.get((queue, lane)):
+                text = f"{what} is paused on {where}, but not on {name}"
+                yield name, Finding("warning", f"queue {queue}", text, advice)
 
 
 def _of_node(db: Connection) -> Iterator[Finding]:

@@ -4,19 +4,28 @@ Each node is migrated by itself, and the front is one transaction. So a run that
 leaves everything working, and the next one does the rest.
 """
 
-from contextlib import closing
+from collections.abc import Sequence
+from contextlib import ExitStack, closing
 from typing import Any, Final
 
 import psycopg
 
+from rdq_runner.cluster import prepared, state
+from rdq_runner.cluster.findings import owners
 from rdq_runner.cluster.nodes import Node, listed
+from rdq_runner.cluster.rights import owner_if_other
 from rdq_runner.database import conninfo
-from rdq_runner.database.version import NEEDED_SCHEMA, ordinal
+from rdq_runner.database.version import NEEDED_SCHEMA, named, ordinal
 from rdq_runner.schema import schema_files
 from rdq_runner.schema.bookkeeping import BOOKKEEPING
 from rdq_runner.schema.migrate import MigrationError, Report, migrate
 
 Connection = psycopg.Connection[Any]
+
+FRONT_FILES: Final = (
+    *("base/revision.sql", "base/typed.sql", "base/failure.sql"),
+    *("cluster/commit.sql", "cluster/coordinator/front.sql"),
+)
 
 _BEGIN: Final = f"""
 select pg_advisory_xact_lock(hashtextextended('{BOOKKEEPING}', 0));
@@ -31,6 +40,7 @@ set local citus.enable_ddl_propagation = off"""
 
 # The rest of the front, from the catalog of a node. A producer's function that calls nothing
 # private is copied. What the front cannot answer says so, also to workers of other languages.
+# That is in SQL, because PL/pgSQL refuses a parameter that has the name of a result column.
 _DERIVED: Final = """
 select
   p.oid::regprocedure::text,
@@ -38,9 +48,13 @@ select
     when p.proname = any (rdq._capability_names('producer')) and strpos(d.text, 'rdq._') = 0
       then replace(d.text, 'SECURITY DEFINER', '')
     else format(
-      'create or replace function rdq.%I(%s) returns %s language plpgsql'
-        ' as $$ begin perform rdq._refuse_front(); end $$',
-      p.proname, s.arguments, s.result
+      'create or replace function rdq.%I(%s) returns %s language sql'
+        ' as $$ select rdq._refuse_front(); select %s $$',
+      p.proname, s.arguments, s.result, coalesce((
+        select string_agg('null::' || a.type::regtype, ', ' order by a.place)
+        from unnest(p.proallargtypes, p.proargmodes) with ordinality a (type, mode, place)
+        where a.mode in ('o', 'b', 't')
+      ), 'null::' || p.prorettype::regtype)
     )
   end
 from pg_proc p
@@ -58,6 +72,12 @@ from pg_proc p
 where p.pronamespace = 'rdq'::regnamespace and p.xmin = pg_current_xact_id()::xid
 """
 
+_WITH_KEYS: Final = """
+select p.nodename || ':' || p.nodeport
+from pg_dist_shard s join pg_dist_shard_placement p using (shardid)
+where s.logicalrelid = 'rdq_citus.route'::regclass
+"""
+
 _ORDERED_TASKS: Final = """
 select s.due + s.scheduled + s.in_flight + s.dead
 from rdq.queues q
@@ -73,7 +93,7 @@ class ClusterError(Exception):
 def install(
     dsn: str, lock_timeout_seconds: float = 5.0, report: Report = lambda line: None
 ) -> None:
-    """Migrate every worker, then create or upgrade the front.
+    """Migrate every worker, set up new ones like the others, then create or upgrade the front.
 
     :param dsn: of the coordinator. Its role becomes the owner of what is new, on every node.
     :raises ClusterError: this is no cluster for rdq, or a node cannot be migrated.
@@ -82,23 +102,36 @@ def install(
     with closing(conninfo.connect(dsn)) as db:
         _check(db)
         nodes = listed(dsn)
+        model = None
         for node in nodes:
             try:
-                report(f"{node.name}: {migrate(node.dsn, lock_timeout_seconds)}")
+                migrated = migrate(node.dsn, lock_timeout_seconds)
             except (MigrationError, psycopg.Error) as error:
                 raise ClusterError(f"{node.name}: {error}") from error
+            report(f"{node.name}: {migrated}")
+            # The front is a mix of this package's files and a node's functions, which must match.
+            if migrated.version_after == NEEDED_SCHEMA:
+                model = model or node
+        _set_up_new_nodes(db, nodes, report)
         with db.transaction():
             db.execute(_BEGIN)
             installed = _front_version(db)
             if ordinal(installed or "") > ordinal(NEEDED_SCHEMA):
                 report("the front is newer than this package, and serves it too")
                 return
-            _load_front(db, nodes[0])
-        report(f"front: version: {installed or 'nothing'} -> {_front_version(db)}")
+            if model is None and installed == NEEDED_SCHEMA:
+                report("the nodes are newer than this package, so the front stays as it is")
+                return
+            if model is None:
+                raise ClusterError("the nodes are newer than this package: use theirs to install")
+            _load_front(db, model)
+        report(f"front: schema: {named(installed)} -> {named(_front_version(db))}")
 
 
 def spread(dsn: str, queue: str, *, by_lane: bool, lock_timeout_seconds: float = 5.0) -> bool:
     """Place the new tasks of a queue by lane, or by the queue's name again.
+
+    The nodes that get its tasks from now on first adopt its pauses, lanes and endpoints.
 
     :returns: whether that has changed.
     :raises ClusterError: a node lacks the queue, or strict lanes would lose their order.
@@ -107,9 +140,12 @@ def spread(dsn: str, queue: str, *, by_lane: bool, lock_timeout_seconds: float =
     with closing(conninfo.connect(dsn)) as db, db.transaction():
         if not _front_version(db):
             raise ClusterError("this database has no front: run rdq-runner cluster install")
+        if owner := owner_if_other(db, "spread"):
+            raise ClusterError(f'connect as "{owner}", the role that owns rdq')
         wait = f"{max(1, round(lock_timeout_seconds * 1000))}ms"
         db.execute("select set_config('lock_timeout', %s, true)", [wait])
         db.execute("lock table rdq.spread")
+        [home] = owners(db, [(queue, None, None)])
         if not db.execute(
             "insert into rdq.spread values (%s) on conflict do nothing"
             if by_lane
@@ -117,10 +153,15 @@ def spread(dsn: str, queue: str, *, by_lane: bool, lock_timeout_seconds: float =
             [queue],
         ).rowcount:
             return False
-        # A crash may have left submits that are committed here, and not yet visible there.
-        db.execute("select recover_prepared_transactions()")
-        for node in listed(dsn):
+        prepared.recover(db)
+        nodes = listed(dsn)
+        for node in nodes:
             with closing(conninfo.connect(node.dsn)) as there:
+                if prepared.exist(there):
+                    raise ClusterError(
+                        f"{node.name} has a submit that a crash has left prepared."
+                        f" {prepared.ADVICE}; then try again"
+                    )
                 found = there.execute(_ORDERED_TASKS, [queue]).fetchone()
             if found is None and by_lane:
                 raise ClusterError(
@@ -131,7 +172,21 @@ def spread(dsn: str, queue: str, *, by_lane: bool, lock_timeout_seconds: float =
                     f'{node.name} has unfinished tasks of queue "{queue}", whose lanes are strict:'
                     " new tasks on another node would overtake them. Try again when it is empty"
                 )
+        if not by_lane:
+            [home] = owners(db, [(queue, None, None)])
+        one, rest = [n for n in nodes if n.name == home], [n for n in nodes if n.name != home]
+        _share(queue, *((one, rest) if by_lane else (rest, one)))
         return True
+
+
+def _share(queue: str, givers: Sequence[Node], takers: Sequence[Node]) -> None:
+    settings = []
+    for node in givers:
+        with closing(conninfo.connect(node.dsn)) as there:
+            settings += [s for s in state.read(there) if s.queue == queue and s.kind != "queue"]
+    for node in takers:
+        with closing(conninfo.connect(node.dsn)) as there:
+            state.adopt(there, settings)
 
 
 def _check(db: Connection) -> None:
@@ -153,18 +208,33 @@ def _check(db: Connection) -> None:
             raise ClusterError(problem)
 
 
+def _set_up_new_nodes(db: Connection, nodes: Sequence[Node], report: Report) -> None:
+    """Copy what operators have set to each node that has no queue, or owns no routing key."""
+    front = db if _front_version(db) else None
+    with_keys = {name for (name,) in db.execute(_WITH_KEYS)} if front else None
+    with ExitStack() as stack:
+        sessions = {node.name: stack.enter_context(conninfo.connect(node.dsn)) for node in nodes}
+        found = {name: state.read(there) for name, there in sessions.items()}
+        old = {
+            name: settings
+            for name, settings in found.items()
+            if any(s.kind == "queue" for s in settings) and (with_keys is None or name in with_keys)
+        }
+        new = [name for name in sessions if name not in old]
+        wanted = state.for_a_new_node(old, front) if new else []
+        for name in new:
+            state.adopt(sessions[name], wanted)
+            if {*state.read(sessions[name])} != {*found[name]}:
+                report(f"{name}: has got the queues, pauses, lanes, endpoints and grants it lacked")
+
+
 def _load_front(db: Connection, node: Node) -> None:
     with closing(conninfo.connect(node.dsn)) as there, there.transaction():
         there.execute("set local search_path = pg_catalog, pg_temp")
         derived = there.execute(_DERIVED).fetchall()
     if not _value(db, "select to_regnamespace('rdq')"):
         db.execute("create schema rdq")
-    for name in (
-        "base/typed.sql",
-        "base/failure.sql",
-        "cluster/commit.sql",
-        "cluster/coordinator/front.sql",
-    ):
+    for name in FRONT_FILES:
         db.execute(schema_files.text(name).encode())
     written = {signature for (signature,) in db.execute(_WRITTEN)}
     for signature, statement in derived:

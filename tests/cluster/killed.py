@@ -15,7 +15,16 @@ import psycopg
 from rdq_runner.cluster import drain
 from rdq_runner.cluster.nodes import listed
 
-STEPS = ("_pause_for", "pg_locks", "citus_", "lock table", "rdq._take", "rdq._rec", "resume")
+STEPS = (
+    "pause_queue",
+    "_operator_state",
+    "pg_locks",
+    "citus_",
+    "lock table",
+    "rdq._take",
+    "rdq._rec",
+    "resume",
+)
 
 
 def die_after(steps):

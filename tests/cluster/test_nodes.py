@@ -1,6 +1,7 @@
 """``--all-nodes`` and ``cluster drain`` on two plain servers, in one file because of the second."""
 
 import json
+import shlex
 import urllib.request
 from uuid import uuid4
 
@@ -8,6 +9,7 @@ import psycopg
 import pytest
 
 from rdq_runner.cluster.drain import DrainError, drain
+from rdq_runner.cluster.findings import between
 from rdq_runner.cluster.nodes import NodesError, listed
 from rdq_runner.database import conninfo
 from tests.cluster.citus.shop import ask, value
@@ -150,6 +152,54 @@ def test_the_doctor_names_what_differs_and_apply_mends_it(pair, bare, tmp_path):
     assert pair.command("apply", "--config", config, "--dry-run").returncode == 3
     assert f"{pair.b.name}: 2 changed" in pair.command("apply", "--config", config).stdout
     assert not [f for f in pair.json("doctor") if "differs" in f["finding"]]
+
+
+def test_the_doctor_names_pauses_lanes_and_grants_that_differ_and_its_advice_pauses_all(pair):
+    def found():
+        return [f for _, f in between([pair.a, pair.b], None) if f.subject != "runners"]
+
+    create(pair)
+    ask(
+        pair.a.dsn,
+        "select rdq.pause_queue('q'), rdq.pause_lane('q', '-x y'), rdq.set_lane('q', 'z', %s),"
+        " rdq.grant_access('pg_monitor', 'worker')",
+        '{"max_running": 1}',
+    )
+    a, b = pair.a.name, pair.b.name
+    assert [f.finding for f in found()] == [
+        f'worker "pg_monitor" exists on {a}, but not on {b}',
+        f'the setting of lane "z" of queue "q" exists on {a}, but not on {b}',
+        f"it is paused on {a}, but not on {b}",
+        f'lane "-x y" is paused on {a}, but not on {b}',
+    ]
+    for finding in found()[2:]:
+        words = shlex.split(finding.advice, comments=True)
+        assert rdq_runner(*words[1:3], *pair.options, *words[3:]).returncode == 0
+    assert len(found()) == 2
+
+
+def test_a_drain_goes_on_once_the_queue_of_an_intake_is_emptied(pair):
+    create(pair)
+    submit(pair.a)
+    complete(pair.a, claim(pair.a)[0])
+    for node in (pair.a, pair.b):
+        ask(node.dsn, "select rdq.source_seen('q', 'kafka', false, '1 min', '1 h')")
+    for node in (pair.b, pair.a):
+        ask(node.dsn, "insert into rdq.origin values (%s, 'k', 'c')", letter := bury(node))
+    with pytest.raises(DrainError, match="has the letters of a broker"):
+        drain(pair.a, [pair.b], None)
+    ask(pair.a.dsn, "select rdq.purge(%s)", letter)
+    said = []
+    assert drain(pair.a, [pair.b], None, report=said.append) == {pair.b.name: 1}
+    assert said[-1] == f"q has had an intake: connect it to {pair.b.name}"
+
+
+def test_a_drain_refuses_endpoints_whose_headers_differ_and_does_not_show_them(pair):
+    create(pair)
+    endpoint = "select rdq.set_endpoint('q', 'h', 'https://example.com/', headers => %s)"
+    ask(pair.a.dsn, endpoint, '{"x-key": "secret"}'), ask(pair.b.dsn, endpoint, "{}")
+    with pytest.raises(DrainError, match="in headers: run"):
+        drain(pair.a, [pair.b], None)
 
 
 def test_a_drain_moves_tasks_as_they_are_and_keeps_what_was_stopped(pair):

@@ -62,3 +62,13 @@ def queue_on(cluster, worker, settings="{}"):
 
 def tasks_by_node(cluster):
     return [value(dsn, "select count(*) from rdq.task") for dsn in cluster.node_dsns]
+
+
+def move_key(cluster, key, source, target):
+    """Move the shard of a routing key, as a rebalance does."""
+    ask(
+        cluster.dsn,
+        "select citus_move_shard_placement(get_shard_id_for_distribution_column("
+        "'rdq_citus.route', %s::text), %s, %s, %s, %s, 'block_writes')",
+        *(key, HOST, source.port, HOST, target.port),
+    )

@@ -12,6 +12,8 @@ import pytest
 
 import rdq_runner as rdq
 from rdq_runner.cluster.install import ClusterError, install, spread
+from rdq_runner.cluster.nodes import listed
+from rdq_runner.database.version import REVISION
 from rdq_runner.schema.install_statement import install_statement
 from rdq_runner.schema.migrate import migrate
 from rdq_runner.schema.uninstall import uninstall
@@ -217,10 +219,12 @@ def test_a_call_that_citus_does_not_delegate_is_an_error_and_stores_nothing(fron
     for where in ("", f"where id = {order}"):
         pushed = refusal(front.dsn, f"submit('{queue}', 'h', id::text) from orders {where}")
         assert pushed[0] == "RD004"
-        assert "materialized CTE" in pushed[2]
+        loop = pushed[2].partition("as in: ")[2].replace("...", "{}")
+        ask(front.dsn, loop.format(f"id from orders {where}", f"'{queue}', 'h', r.id::text"))
+    assert tasks_by_node(front) == [0, 2]
     ask(front.dsn, "update pg_dist_node set metadatasynced = false where groupid <> 0")
     assert refusal(front.dsn, f"submit('{queue}', 'h', '')")[0] == "RD010"
-    assert tasks_by_node(front) == [0, 0]
+    assert tasks_by_node(front) == [0, 2]
 
 
 def test_a_spread_queue_keeps_each_lane_on_one_node_and_a_batch_in_its_order(front):
@@ -340,6 +344,31 @@ def test_install_is_repeatable_beside_a_submit_and_adds_a_node(before_citus):
     assert tasks_by_node(cluster) == [1, 1]
 
 
+def test_the_front_has_the_revision_of_its_files_and_a_newer_one_is_left_alone(front):
+    def pretend(dsn, revision):
+        body = f"returns text language sql immutable return '0.2.{revision}'"
+        ask(
+            dsn,
+            "set citus.enable_ddl_propagation = off;"
+            f"create or replace function rdq.version() {body}",
+        )
+
+    def installed():
+        install(front.dsn)
+        return value(front.dsn, "select rdq.revision()")
+
+    first, second = (node.dsn for node in listed(front.dsn))
+    pretend(front.dsn, 1), pretend(first, REVISION + 10)
+    assert installed() == REVISION
+    pretend(second, REVISION + 10)
+    assert installed() == REVISION
+    pretend(front.dsn, 1)
+    with pytest.raises(ClusterError, match="the nodes are newer"):
+        installed()
+    pretend(front.dsn, REVISION + 10), pretend(first, 1)
+    assert installed() == REVISION + 10
+
+
 def test_an_owner_who_is_no_superuser_installs_the_cluster(citus):
     role = open_shop(citus)
     grant = f"grant create on database {citus.name} to {role}"
@@ -368,6 +397,18 @@ def test_whatever_else_is_aimed_at_the_front_says_what_to_do(front, tmp_path):
         assert "Connect to a node" in refusal(front.dsn, call)[2]
     ask(front.dsn, install_statement())
     assert value(front.dsn, "select to_regclass('rdq.task')") is None
+
+
+def test_every_function_that_the_front_cannot_answer_says_so(front):
+    calls = """
+      select format('%I(%s)', proname, (
+        select string_agg('null::' || t::regtype, ', ') from unnest(proargtypes) t
+      ))
+      from pg_proc
+      where pronamespace = 'rdq'::regnamespace and prosrc like '%rdq._refuse_front()%'"""
+    found = {call: refusal(front.dsn, call)[0] for (call,) in ask(front.dsn, calls)}
+    assert len(found) > 90
+    assert [call for call, code in found.items() if code != "RD004"] == []
 
 
 def test_install_refuses_where_a_front_cannot_work_and_changes_no_node(citus):
