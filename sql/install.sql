@@ -216,6 +216,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir operate/sample.sql
 \ir operate/retrying.sql
 \ir operate/retry_now.sql
+\ir operate/clock.sql
 \ir operate/seen.sql
 
 -- Dead letters of brokers: taken in, and sent back.

@@ -121,6 +121,9 @@ select * from rdq.retry_now(:'task_id', 'the bank is back');
 rollback;
 begin;
 
+-- rdq.correct_times
+select rdq.correct_times('payments', 'the clock was eight hours ahead');
+
 -- rdq.retry_now_batch
 select retried, held, page
 from rdq.retry_now_batch('{"error_type": "Connection*"}', '{"per_second": 20}');

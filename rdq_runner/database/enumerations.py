@@ -28,6 +28,7 @@ AUDIT_ACTIONS: Final = (
     "cancel_redrive",
     "cancel_where",
     "close_breaker",
+    "correct_times",
     "create_queue",
     "create_token",
     "drain",

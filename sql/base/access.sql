@@ -160,7 +160,7 @@ as $$
     ('operator', '{operator, inspector, viewer, upkeep}',
       '{redrive, redrive_where, pause_redrive, resume_redrive, cancel_redrive, cancel, cancel_where, purge, purge_where,
         dlq_redrive, dlq_purge, dlq_purge_batch, alter_redrive, start_purge, cancel_purge,
-        archive, restore, dlq_archive, dlq_restore, regroup, retry_now, retry_now_batch,
+        archive, restore, dlq_archive, dlq_restore, regroup, retry_now, retry_now_batch, correct_times,
         resume_redrive_as_seen, resume_queue_as_seen, resume_lane_as_seen, pause_lane_as_seen,
         pause_queue, resume_queue, pause_lane, resume_lane, skip, redrive_lane, note_cause, reclaim, tick}'),
     ('admin', '{admin, operator, inspector, viewer, worker, producer, upkeep}',

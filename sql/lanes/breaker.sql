@@ -56,6 +56,8 @@ as $$
 declare
   -- Before keep_succeeded, retention has deleted the successes and left the failures.
   since constant timestamptz := greatest(gate.judged_from, moment - least(settings.keep_succeeded, rdq._breaker_memory()));
+  -- After the clock was set back, the attempts of the future would otherwise stay the last ones for as long.
+  until constant timestamptz := greatest(moment, clock_timestamp());
 begin
   -- Reads attempt_by_lane backwards. A batch of reports has one time, and counts as a whole: its failures are written
   -- last, and would otherwise fill the sample.
@@ -64,7 +66,7 @@ begin
   from (
     select a.outcome, a.error_class
     from rdq.attempt a
-    where a.lane_id = gate.lane_id and a.finished_at >= since and a.started_at >= coalesce(gate.judged_from, '-infinity')
+    where a.lane_id = gate.lane_id and a.finished_at between since and until and a.started_at >= coalesce(gate.judged_from, '-infinity')
     order by a.finished_at desc
     fetch first (coalesce((settings.breaker ->> 'sample')::integer, 0)) rows with ties
   ) a;

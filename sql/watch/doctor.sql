@@ -46,6 +46,7 @@ as $$
     select * from rdq._doctor_waiting(v.patterns)
     union all select * from rdq._doctor_retrying(v.patterns)
     union all select * from rdq._doctor_lanes(v.patterns, deep)
+    union all select * from rdq._doctor_clock(v.patterns, deep)
     union all select * from rdq._doctor_upkeep(v.patterns)
     union all select * from rdq._doctor_ended(v.patterns)
     union all select * from rdq._doctor_unroutable(v.patterns)

@@ -82,6 +82,8 @@ insert into sample (name, prepare, act, idle) values
   ('resume_lane', null, $$rdq.resume_lane('q', 'l', 'why')$$, array[$$rdq.resume_lane('q', 'l')$$]),
   ('skip', null, $$rdq.skip(pg_temp.dead('l'), 'why')$$, '{rdq.skip(pg_temp.dead()), rdq.skip(gen_random_uuid())}'),
   ('redrive_lane', $$pg_temp.dead('l')$$, $$rdq.redrive_lane('q', 'l', 'why')$$, array[$$rdq.redrive_lane('q', 'l')$$]),
+  ('correct_times', $$pg_temp.dead(); update rdq.dead set dead_at = now() + '1 hour'$$, $$rdq.correct_times('q', 'why')$$,
+    array[$$rdq.correct_times('q')$$, $$rdq.correct_times('none')$$]),
   ('regroup', 'pg_temp.dead(); update rdq.dead set fingerprint = ''0123456789abcdef''', $$rdq.regroup('q', reason => 'why')$$,
     array[$$rdq.regroup('q')$$, $$rdq.regroup('none')$$]),
   ('note_cause', 'pg_temp.dead()', $$rdq.note_cause('q', (select min(fingerprint) from rdq.dead), 'ACKNOWLEDGED')$$,

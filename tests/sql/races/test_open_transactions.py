@@ -177,6 +177,7 @@ CALLS = {
         "cancel": "(%(due)s)",
         "retry_now": "(%(retrying)s)",
         "retry_now_batch": "(jsonb_build_object('queue', %(q)s::text))",
+        "correct_times": "(%(q)s)",
         "cancel_where": "(%(q)s)",
         "purge": "(%(dead)s)",
         "purge_where": "(%(q)s)",

@@ -1,0 +1,305 @@
+-- Clock: finds and corrects the times that were stored while the database's clock was ahead.
+--
+-- Most times in the future are meant: a run_at, a backoff, the end of a lease. But each was computed at some moment, such as
+-- a submit, the end of an attempt or a claim. If that moment is in the future too, the clock has been set back since.
+--
+-- Only an operator corrects them, because rdq cannot know which of the two clocks was the wrong one. The history, the audit
+-- and the order of strict lanes stay as they were written.
+
+create or replace function rdq.correct_times(queue text, reason text default null) returns bigint
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  why constant text := 'it ran while the clock was ahead';
+  settings rdq.queue;
+  ahead record;
+  changed bigint;
+  total bigint := 0;
+begin
+  perform rdq._require('operator', queue), rdq._hold_queue(queue);
+  settings := rdq._queue(queue);
+  -- A bulk run is locked before its tickets, as its own steps do. The tickets of a kind are locked in the order of their ids.
+  for ahead in
+    select a.kind, array_agg(a.id order by a.id) as ids
+    from rdq._ahead_of_clock(settings, 10000, null) a
+    group by a.kind
+    order by a.kind in ('redrive', 'purge') desc, a.kind
+  loop
+    case ahead.kind
+      -- A run takes what died before it began. Which letters those are can no longer be told, so it ends.
+      when 'redrive' then
+        perform rdq.cancel_redrive(r.id, why) from unnest(ahead.ids) r (id);
+      when 'purge' then
+        perform rdq.cancel_purge(p.id, why) from unnest(ahead.ids) p (id);
+      when 'waiting task' then
+        perform from unnest(rdq._reschedule(ahead.ids));
+      when 'lease' then
+        update rdq.lease l
+        set claimed_at = moment, expires_at = moment + (l.expires_at - l.claimed_at)
+        where l.task_id = any (array(
+          select o.task_id from rdq.lease o
+          where o.task_id = any (ahead.ids) and (o.claimed_at > moment and o.expires_at < rdq._sent_from()) is true
+          order by o.task_id
+          for update skip locked
+        ));
+      when 'stopping attempt' then
+        update rdq.stopping s
+        set claimed_at = moment, expires_at = moment + (s.expires_at - s.claimed_at)
+        where s.claim_token = any (array(select o.claim_token from rdq.stopping o where o.claim_token = any (ahead.ids) for update skip locked));
+      when 'dead letter' then
+        update rdq.dead d
+        set dead_at = least(d.dead_at, moment)
+        where d.task_id = any (array(select o.task_id from rdq.dead o where o.task_id = any (ahead.ids) order by 1 for update skip locked));
+      when 'archived letter' then
+        update rdq.archived a
+        set dead_at = least(a.dead_at, moment), archived_at = least(a.archived_at, moment)
+        where a.task_id = any (array(select o.task_id from rdq.archived o where o.task_id = any (ahead.ids) order by 1 for update skip locked));
+      when 'breaker' then
+        update rdq.gate g
+        set open_until = moment, judged_from = moment
+        where g.lane_id = any (array(
+          select o.lane_id from rdq.gate o where o.lane_id = any (ahead.ids) and (o.open_until > moment) is true for update skip locked
+        ));
+      when 'lane' then
+        perform from unnest(ahead.ids);
+    end case;
+    get diagnostics changed = row_count;
+    total := total + changed;
+  end loop;
+  if total > 0 then
+    -- Any turn may be as late as the clock was. A claim that looks at a lane also brings its rate back.
+    perform rdq._plan_sweep(settings.queue), rdq._wake_workers(array[settings.queue]);
+    perform rdq._audit('correct_times', queue => settings.queue, affected => total, reason => reason);
+  end if;
+  return total;
+end
+$$;
+
+comment on function rdq.correct_times(text, text) is
+'Repairs a queue after the database''s clock ran ahead and was set back, and returns how many things it corrected. Call it
+once the clock is right, and again until it returns 0: one call takes 10,000 of each kind, and skips what is locked.
+
+- A task that was submitted, failed or was redriven in the future is due now, or at its `run_at` if that is later.
+- A lease that began in the future begins now, and lasts as long as it did.
+- A letter that died in the future has died now, so bulk redrives and purges find it.
+- A breaker that opened in the future probes now, and lanes get their turns and their rates back.
+- A bulk redrive or purge that ran in the future is cancelled. Start it again.
+
+Deadlines, the ends of pauses, the history and the audit stay as they are. Errors: RD001, RD003, RD004, RD007, RD010.';
+
+create or replace function rdq._ahead_of_clock(settings rdq.queue, most integer, reach integer)
+returns table (kind text, id uuid, at timestamptz)
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  -- Later than all that our snapshot can see. A step of less than a second heals before anybody could act.
+  future constant timestamptz := clock_timestamp() + interval '1 second';
+  name constant text := settings.queue;
+begin
+  -- Reads each index by time from its upper end, and at most reach entries of it.
+  return query
+  (
+    select 'waiting task', w.task_id, w.at
+    from (
+      select (d.ticket).task_id, rdq._scheduled_ahead(d.ticket, future) as at
+      from (
+        (select d from rdq.due d where d.queue = name and d.lane_id is null and d.due_at > future order by d.due_at desc limit reach)
+        union all
+        (select d from rdq.due d where d.queue = name and d.lane_id is not null and d.due_at > future order by d.due_at desc limit reach)
+      ) d (ticket)
+      offset 0
+    ) w
+    where w.at is not null
+    limit most
+  )
+  union all (
+    select 'lease', l.task_id, l.claimed_at
+    from (
+      select l.task_id, l.claimed_at
+      from rdq.lease l
+      where l.queue = name and l.expires_at > future and l.expires_at < rdq._sent_from()
+      order by l.expires_at desc
+      limit reach
+    ) l
+    where l.claimed_at > future
+    limit most
+  )
+  union all (
+    select 'stopping attempt', s.claim_token, s.claimed_at
+    from (select s.* from rdq.stopping s where s.queue = name limit reach) s
+    where s.claimed_at > future
+    limit most
+  )
+  union all (
+    -- Compared as rows, so that only dead_by_queue fits.
+    select 'dead letter', x.task_id, x.dead_at
+    from rdq.dead x
+    where (x.queue, x.dead_at) > (name, future) and (x.queue, x.dead_at) <= (name, 'infinity'::timestamptz)
+    order by x.queue desc, x.dead_at desc
+    limit most
+  )
+  union all (
+    select 'archived letter', a.task_id, a.dead_at
+    from rdq.archived a
+    where (a.queue, a.dead_at) > (name, future) and (a.queue, a.dead_at) <= (name, 'infinity'::timestamptz)
+    order by a.queue desc, a.dead_at desc
+    limit most
+  )
+  union all (
+    -- A breaker opens after an attempt, and for no longer than its cooldown or the longest Retry-After.
+    select 'breaker', g.lane_id, o.at
+    from (select g.* from rdq.gate g where g.queue = name and g.open_until > future limit reach) g
+    cross join lateral (
+      select greatest(
+        (select max(a.finished_at) from rdq.attempt a where a.lane_id = g.lane_id and a.finished_at between future and g.open_until),
+        g.open_until - greatest(g.cooldown, rdq._capped_retry_after('100 years', settings.backoff_cap))
+      ) as at
+    ) o
+    where o.at > future
+    limit most
+  )
+  union all (
+    -- A lane whose first turn comes after it could start a task. A sweep will give it an earlier one.
+    select 'lane', t.lane_id, t.at
+    from (select t.lane_id, t.at from rdq.turn t where t.queue = name and t.at > future order by t.at desc limit reach) t
+    cross join lateral (select d.due_at from rdq.due d where d.lane_id = t.lane_id order by d.due_at limit 1) d
+    where case
+      when d.due_at > future or t.at > (select min(o.at) from rdq.turn o where o.lane_id = t.lane_id) then false
+      when (select true from rdq.turn o where o.lane_id = rdq._lane_id(name, '') and o.at <= future limit 1) then false
+      else (
+        select b.blocked_by is null or b.blocked_by = 'rate' and b.until + interval '1 second' < t.at
+        from rdq._lane_block(settings, t.lane_id) b
+      ) and (select true from rdq.lease l where l.lane_id = t.lane_id limit 1) is null
+    end
+    limit most
+  )
+  union all
+  select 'redrive', r.redrive_id, rdq._last_sent_by(r)
+  from rdq.redrive_run r
+  where r.settled_at is null and r.finished_at is null and rdq._last_sent_by(r) > future
+    and coalesce(r.filter ->> 'queue' = name, rdq._permitted(name, r.queues))
+  union all
+  select 'purge', p.purge_id, p.began_at
+  from rdq.purge_run p
+  where p.state = 'RUNNING' and p.began_at > future and coalesce(p.filter ->> 'queue' = name, rdq._permitted(name, p.queues));
+end
+$$;
+
+comment on function rdq._ahead_of_clock(rdq.queue, integer, integer) is
+'Returns up to most things of each kind in a queue that wait for a clock that was ahead, with the time that shows it. It
+examines only reach of each kind, or all if that is null.';
+
+create or replace function rdq._scheduled_ahead(ticket rdq.due, future timestamptz) returns timestamptz
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  task record;
+  last record;
+begin
+  select t.created_at, t.run_at into task from rdq.task t where t.id = ticket.task_id;
+  if ticket.life = 0 and ticket.due_at <= task.run_at then
+    return null;
+  end if;
+  select a.life, a.started_at, a.finished_at into last from rdq.attempt a where a.task_id = ticket.task_id order by a.attempt_no desc limit 1;
+  return rdq._later(case
+    when last.life = ticket.life and last.started_at is not null then last.finished_at
+    when ticket.life = 0 then task.created_at
+    else coalesce(
+      (
+        select max(rdq._last_sent_by(r))
+        from rdq.redriven o
+        join rdq.redrive_run r on r.redrive_id = o.redrive_id
+        where o.task_id = ticket.task_id and o.life = ticket.life
+      ),
+      -- Any other redrive leaves only its row in the audit, just after the time at which it has made the task due.
+      (select a.at from rdq.audit a where a.task_id = ticket.task_id and a.action = 'redrive' and a.at >= ticket.due_at limit 1),
+      (
+        select a.at
+        from rdq.audit a
+        where a.queue = ticket.queue and a.at between ticket.due_at and ticket.due_at + interval '1 minute' and a.action = 'redrive_lane'
+        limit 1
+      )
+    )
+  end, future);
+end
+$$;
+
+comment on function rdq._scheduled_ahead(rdq.due, timestamptz) is
+'Returns when a ticket was written, if that is after future. Returns null otherwise, and if it waits only for its run_at.';
+
+create or replace function rdq._last_sent_by(run rdq.redrive_run) returns timestamptz
+language sql stable
+as $$
+  -- A run sends its canary at once, and the rest ten seconds ahead. After a change of its pace, that says nothing.
+  select greatest(run.began_at, (
+    select run.next_due_at - interval '1 minute' - coalesce(rdq._periods(run.canary + 1, run.per_second), '0')
+    where not exists (select from rdq.audit a where a.redrive_id = run.redrive_id and a.action in ('alter_redrive', 'resume_redrive'))
+  ))
+$$;
+
+comment on function rdq._last_sent_by(rdq.redrive_run) is 'Returns a time that the clock had reached when a bulk redrive last sent a task.';
+
+create or replace function rdq._reschedule(task_ids uuid[]) returns rdq.due[]
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  locked tid[];
+  tickets rdq.due[];
+begin
+  select array_agg(d.place), array_agg(rdq._ticket(
+    d.task_id, d.queue, greatest(moment, (select t.run_at from rdq.task t where t.id = d.task_id and d.life = 0)), d.life,
+    d.give_up_at, d.lane_id, d.seq
+  ))
+  into locked, tickets
+  from unnest(task_ids) g (task_id)
+  cross join lateral (
+    select d.ctid as place, d.*
+    from rdq.due d
+    where d.task_id = g.task_id and (d.due_at > moment and rdq._scheduled_ahead(d, moment) is not null) is true
+    for update skip locked
+  ) d;
+  if tickets is not null then
+    delete from rdq.due d where d.ctid = any (locked);
+    perform rdq._schedule(tickets);
+  end if;
+  return coalesce(tickets, '{}');
+end
+$$;
+
+comment on function rdq._reschedule(uuid[]) is
+'Makes tasks that were scheduled in the future due now, or at their run_at, and returns their tickets. Skips locked ones.';
+
+create or replace function rdq._doctor_clock(patterns text[], deep boolean)
+returns table (severity text, subject text, finding text, advice text)
+language sql stable
+as $$
+  select
+    'warning', q.queue,
+    format('the clock has been set back: work waits for times that are up to %s in the future (%s)',
+      rdq._in_words(max(a.at) - statement_timestamp()), string_agg(distinct a.kind || 's', ', ')),
+    format('select rdq.correct_times(%L);  -- if the clock of the database is right now; repeat until it returns 0', q.queue)
+  from (select q.queue, q as settings from rdq.queue q where rdq._permitted(q.queue, patterns) offset 0) q
+  cross join lateral rdq._ahead_of_clock(q.settings, 1, case when not deep then 20 end) a
+  group by q.queue
+$$;
+
+comment on function rdq._doctor_clock(text[], boolean) is
+'Finds queues with times that were stored while the clock was ahead. Without deep, it examines the last 20 of each kind.';
