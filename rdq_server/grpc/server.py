@@ -162,10 +162,16 @@ class Server:
         try:
             async with turn, asyncio.timeout(limit):
                 data = await context.read()
-        except (TimeoutError, grpc.aio.BaseError):
+                if not isinstance(data, bytes):
+                    # grpcio reads the same from a call that has ended as from one without a
+                    # request, and `context.cancelled()` may still be False. Only a write tells.
+                    await context.send_initial_metadata(())
+        except grpc.aio.BaseError:
+            raise statuses.Cancelled("the call ended before its request was read") from None
+        except TimeoutError:
             data = None
         if not isinstance(data, bytes):
-            raise messages.invalid(f"no request of an allowed size came within {limit:g} seconds")
+            raise messages.invalid(f"no request came within {limit:g} seconds")
         with ExitStack() as stack:
             if len(data) > memory.SMALL_BYTES:
                 self._runtime.memory.hold(call.token, len(data))

@@ -7,7 +7,13 @@ from grpc_status import rpc_status
 
 from rdq_server.core import errors
 
+
+class Cancelled(errors.Error):
+    """The call ended before its request was read. Only the log and the metrics see this."""
+
+
 _CODES: Final = {
+    Cancelled: "CANCELLED",
     errors.Invalid: "INVALID_ARGUMENT",
     errors.Unauthenticated: "UNAUTHENTICATED",
     errors.Forbidden: "PERMISSION_DENIED",

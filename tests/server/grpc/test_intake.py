@@ -257,6 +257,22 @@ def test_a_call_that_is_cancelled_while_its_token_is_checked_harms_nobody(stub, 
     assert api.process.poll() is None
 
 
+def test_a_call_that_ends_unread_is_recorded_as_cancelled_and_an_empty_one_as_invalid(stub, api):
+    def recorded():
+        lines = [json.loads(line) for line in api.log.splitlines() if ".RedriveWhere" in line]
+        return [line["status"] for line in lines]
+
+    metadata, ended, before = stub("operator").metadata, threading.Event(), len(recorded())
+    method = api.channel.stream_unary(f"/{SERVICE.full_name}/RedriveWhere")
+    leaving = method.future(iter(ended.wait, True), metadata=metadata)
+    empty = method.future(iter([]), metadata=metadata)  # behind the other, which so has arrived
+    assert empty.code() == grpc.StatusCode.INVALID_ARGUMENT
+    leaving.cancel()
+    ended.set()
+    wait_until(lambda: len(recorded()) == before + 2)
+    assert recorded()[before:] == ["INVALID_ARGUMENT", "CANCELLED"]
+
+
 def test_dead_letters_are_listed_in_pages_and_redriven(stub, site):
     call, queue = stub("producer", "operator", "inspector"), site.queue()
     ids = [one.task_id for one in call("SubmitMany", queue=queue, tasks=[DEAD] * 5).results]
