@@ -58,7 +58,8 @@ class Comparison:
         if isinstance(a, datetime) and isinstance(b, datetime):
             # In the hour in which clocks are put back, a time equals none of another zone.
             return a.isoformat() == b.isoformat()
-        if type(a).__eq__ is not object.__eq__ and isinstance(equal := a == b, bool):
+        has_own = any("__eq__" in vars(base) for base in type(a).__mro__[:-1])
+        if has_own and isinstance(equal := a == b, bool):
             return equal
         # A class that has no `==`, or one like that of arrays, is judged by what a copy would get.
         self._seen[id(a), id(b)] = a, b
