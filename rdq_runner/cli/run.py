@@ -186,6 +186,7 @@ def run(
     # handler. Until the runner replaces these handlers there is no work to finish.
     with signals.taken(signals.to_stop(), lambda: sys.exit(0)):
         from rdq_runner.cluster.runners import Runners
+        from rdq_runner.execution import greenlets
         from rdq_runner.execution.timeouts import TooManyOverdue
         from rdq_runner.monitoring import systemd
         from rdq_runner.runner import Runner
@@ -194,7 +195,13 @@ def run(
         if owns_process:
             # Before the handlers are imported, so that their modules can set another threshold.
             gc.set_threshold(COLLECTOR_THRESHOLD)
-        registered = import_handlers(handlers) if handlers else Handlers()
+        try:
+            registered = import_handlers(handlers) if handlers else Handlers()
+        except RuntimeError as error:
+            # Once the log has its thread, a patch breaks the very import that makes it.
+            if greenlets.is_patched_late():
+                raise refusal(HandlersError(greenlets.TOO_LATE)) from error
+            raise
         cluster = chosen(dsn, all_nodes, nodes)
         is_default = context.get_parameter_source("poll_interval") is ParameterSource.DEFAULT
         if cluster and not nodes and is_default:

@@ -4,6 +4,7 @@ The module `processes` is the parent's side. The child is a new interpreter inst
 because a fork of a process with threads can inherit locks that nobody will release.
 """
 
+import _thread
 import contextvars
 import io
 import os
@@ -11,7 +12,6 @@ import pickle
 import select
 import signal
 import sys
-import threading
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -72,9 +72,11 @@ class Child:
         """Run attempts until the parent ends or retires this process."""
         # Each handler is pickled separately, so that a failed import does not affect the others.
         pickled: Mapping[str, bytes] = self._connection.recv()
+        # The handlers' modules may call gevent's patch_all(). A later thread would be a greenlet,
+        # and the patch fails beside a thread that `threading` knows of.
+        _thread.start_new_thread(self._read, ())
         handlers = {name: _load(handler) for name, handler in pickled.items()}
         self._connection.send(None)
-        threading.Thread(target=self._read, daemon=True).start()
         for order, cancellation in iter(self._orders.get, None):
             task = Task(**order.task, cancellation=cancellation)
             # Each attempt has its own context, so it does not see variables that another has set.

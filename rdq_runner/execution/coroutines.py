@@ -7,7 +7,6 @@ If it stays blocked, only a new process helps.
 
 import asyncio
 import logging
-import sys
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextlib import suppress
@@ -20,7 +19,7 @@ from rdq_runner.execution.timeouts import Overdue, TimeLimits, TooManyOverdue
 from rdq_runner.execution.transactions import AsyncTransactions
 from rdq_runner.tasks.attempts import attempt_async
 from rdq_runner.tasks.executors import Finish
-from rdq_runner.tasks.handlers import Handlers, HandlersError, Registration
+from rdq_runner.tasks.handlers import Registration
 from rdq_runner.tasks.leases import Lease
 from rdq_runner.tasks.outcomes import Outcome, Release
 from rdq_runner.tasks.shortages import handed_back, shortage
@@ -30,28 +29,6 @@ STOP_SECONDS: Final = 2.0
 # After how many checks without an answer the runner gives up. They are counted instead of timed, so
 # that a process that was suspended is not taken for blocked.
 MOST_MISSED_CHECKS: Final = 6
-
-# The libraries that turn threads into greenlets: their module, its function that tells, and its
-# name for threads.
-_PATCHERS: Final = (
-    ("gevent.monkey", "is_module_patched", "threading"),
-    ("eventlet.patcher", "is_monkey_patched", "thread"),
-)
-
-
-def check_threads(handlers: Handlers) -> None:
-    """Refuse async handlers where threads are greenlets, which can run only one loop among them.
-
-    :raises HandlersError: there is such a handler.
-    """
-    names = [handler.name for handler in handlers.registrations() if handler.is_async]
-    for module, is_patched, threads in _PATCHERS:
-        if names and module in sys.modules and getattr(sys.modules[module], is_patched)(threads):
-            library = module.partition(".")[0]
-            raise HandlersError(
-                f"handler {names[0]!r} is async, but {library} has patched the threads of this"
-                f" process: make it a plain function, or run it in a process without {library}"
-            )
 
 
 class EventLoop:

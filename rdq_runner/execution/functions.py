@@ -7,7 +7,8 @@ from functools import partial
 from rdq_runner.database.queue_policies import Policies
 from rdq_runner.database.sessions import Database
 from rdq_runner.database.timers import Timers
-from rdq_runner.execution.coroutines import Attempt, Coroutines, check_threads
+from rdq_runner.execution.coroutines import Attempt, Coroutines
+from rdq_runner.execution.greenlets import check_threads
 from rdq_runner.execution.processes import ChildProcesses
 from rdq_runner.execution.threads import Call, HandlerThreads
 from rdq_runner.execution.timeouts import Overdue, TimeLimits, TooManyOverdue

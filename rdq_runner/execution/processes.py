@@ -52,6 +52,8 @@ class _ChildProcess:
         self._lease: Lease | None = None
         self._lock = threading.Lock()
         self._connection, theirs = Pipe()
+        for end in (self._connection, theirs):
+            os.set_blocking(end.fileno(), True)  # under gevent, sockets only pretend to block
         # The kernel closes this pipe when our process ends, however that happens.
         alive, self._alive = os.pipe()
         ends = (theirs.fileno(), alive)

@@ -50,8 +50,8 @@ class HandlersError(Exception):
     """Handlers cannot be loaded, or not in the way that they are registered for.
 
     ``--handlers`` does not name a `Handlers` object, a handler with
-    ``isolation="process"`` cannot be imported by a child process, or gevent or eventlet leaves no
-    thread for async handlers.
+    ``isolation="process"`` cannot be imported by a child process, or gevent or eventlet has patched
+    the threads in a way that the runner cannot work with.
     """
 
 

@@ -43,12 +43,20 @@ class LogWriter:
         """Start without lines or a thread, also after a fork: the parent writes its own lines."""
         self._forked = forked
         self._closed = False
-        self._changed = threading.Condition()
+        self._locks = threading.Lock
+        self._condition = threading.Condition()
         self._texts: deque[tuple[str, int]] = deque()
         self._waiting = 0
         self._busy = False
         self._stuck = False  # a flush has failed, and nothing has been written since
         self._thread: threading.Thread | None = None
+
+    @property
+    def _changed(self) -> threading.Condition:
+        # After gevent or eventlet has patched the threads, an older condition raises errors.
+        if self._locks is not threading.Lock:
+            self._begin(forked=self._forked)
+        return self._condition
 
     def write(self, text: str, lines: int) -> None:
         """Queue `lines` lines of text, or drop all of them if there is no room."""

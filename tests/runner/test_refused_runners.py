@@ -2,10 +2,11 @@
 
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 
-from rdq_runner import Handlers, Runner
+from rdq_runner import Handlers, HandlersError, Runner
 from tests.support.commands import ROOT
 
 PATCHED = """
@@ -37,6 +38,40 @@ def test_async_handlers_are_refused_under_gevent(queue, database):
     last_line = run_patched(database, "async def").stderr.splitlines()[-1]
     assert "HandlersError: handler 'work' is async, but gevent has patched" in last_line
     assert queue.outcomes(task) == []
+
+
+PATCHING = """
+import logging; logging.warning("the settings are read")
+from gevent import monkey; monkey.patch_all()
+logging.warning("the application starts")
+from rdq_runner import Handlers
+handlers = Handlers()
+
+@handlers.handler("work", isolation="process")
+def work(task): ...
+"""
+
+
+def test_a_late_patch_of_gevent_is_refused_with_a_command_that_works(queue, database, tmp_path):
+    def run_with(*program):
+        options = ["--dsn", database, "--queue", "q", "--handlers", "patching", "--until-idle"]
+        command = [sys.executable, *program, *options]
+        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120)
+
+    (tmp_path / "patching.py").write_text(PATCHING)
+    task = queue.submit("work")
+    refused = run_with("-m", "rdq_runner", "run")
+    assert (refused.returncode, "Traceback" in refused.stderr) == (1, False)
+    advised = refused.stderr.rpartition("as with python ")[2].partition("...")[0]
+    assert run_with(*advised.split()).returncode == 0
+    assert queue.outcomes(task) == ["SUCCEEDED"]
+
+
+def test_a_runner_is_refused_under_eventlet(monkeypatch):
+    patcher = SimpleNamespace(is_monkey_patched=lambda module: module == "thread")
+    monkeypatch.setitem(sys.modules, "eventlet.patcher", patcher)
+    with pytest.raises(HandlersError, match="eventlet has patched the threads"):
+        Runner(queues=["q"], handlers=Handlers())
 
 
 @pytest.mark.parametrize("concurrency", [0, 10_001])

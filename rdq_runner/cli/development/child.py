@@ -1,15 +1,16 @@
 """The process in which ``rdq-runner dev`` imports the handlers and runs them."""
 
+import _thread
 import logging
 import os
 import signal
 import sys
-import threading
 import time
 from typing import Final, NoReturn
 
 from rdq_runner.cli.development import screen
 from rdq_runner.cli.run import end_process
+from rdq_runner.execution import greenlets
 from rdq_runner.runner import Runner
 from rdq_runner.tasks.handlers import Handlers, load
 
@@ -22,9 +23,14 @@ LOOPBACK: Final = ("127.0.0.0/8", "::1")
 def main(parent: str, source: str, *queues: str) -> NoReturn:
     """Run the handlers of a module on some queues, or on all, for as long as the parent lives."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # Ctrl-C during the imports needs no stack
-    threading.Thread(target=_end_with, args=[int(parent)], daemon=True).start()
+    # gevent's patch_all() fails beside a thread that `threading` knows of.
+    _thread.start_new_thread(_end_with, (int(parent),))
     try:
         handlers = load(source) if source else Handlers()
+        if greenlets.is_patched_late():
+            # Nobody else can start this process with the patch first, as the runner needs it.
+            patched = ["-m", "gevent.monkey", "--module", "rdq_runner.cli.development.child"]
+            os.execv(sys.executable, [sys.executable, "-u", *patched, parent, source, *queues])
         # After the import, because an application may configure logging there.
         logging.basicConfig(level=logging.INFO)
         screen.show_attempts()
