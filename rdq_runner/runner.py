@@ -126,7 +126,8 @@ class Runner:
         before each connect, from any of its threads, so that a password can expire.
     :param queues: the names of the queues to work on. A mapping also sets how many tasks of a queue
         may run at once, where None sets no limit. None instead of queues means all queues that the
-        database role may work on.
+        database role may work on. A queue that is dropped or forbidden after the start is left out
+        until it is back.
     :param handlers: the functions that run the tasks.
     :param concurrency: how many tasks may run at once in total, up to 10,000.
     :param name: the runner's name in the history of each task; by default the host name and the
@@ -205,7 +206,6 @@ class Runner:
             lease=None if lease is None else timedelta(seconds=lease),
             poll_seconds=poll_interval,
         )
-        self._queues = plan.queues
 
         # What the threads share. Two of them are woken by threads that are created before them, so
         # what wakes them comes first.
@@ -289,6 +289,7 @@ class Runner:
             leases=leases,
             database=database,
             max_unreported=max_unreported,
+            refused_queues=lambda: self._claims.queues.refused,
         )
 
     def __enter__(self) -> Self:
@@ -405,10 +406,10 @@ class Runner:
             with suppress(Empty):
                 return self._events.get(timeout=SIGNAL_SECONDS)
 
-    def _refresh(self, rdq: Functions) -> None:
+    def _refresh(self, rdq: Functions, queues: Sequence[str] | None) -> None:
         """Read the settings of the queues and the endpoints from the database."""
-        self._policies.refresh(rdq.policies(self._queues))
-        self._routes.set_callbacks(self._callbacks.register(rdq.callbacks(self._queues)))
+        self._policies.refresh(rdq.policies(queues))
+        self._routes.set_callbacks(self._callbacks.register(rdq.callbacks(queues)))
 
     def _finish(self, lease: Lease, outcome: Outcome) -> bool:
         """Take the outcome of an attempt, from any thread; return False if it already had one."""

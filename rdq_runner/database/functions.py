@@ -19,6 +19,7 @@ from rdq_runner.database.rows import (
     Finding,
     LaneStats,
     QueueStats,
+    RefusedQueue,
     ReportResult,
     Tick,
     tuple_of,
@@ -175,8 +176,11 @@ class Functions:
             if it arrives later, since nobody waits for the answer any more.
         :param functions: handlers that are no callbacks, and so need no ``rdq.redelivery``.
         :param succeeded: the task ids and claim tokens of successes to report first. If one is
-            stale, or the claim is refused, there is also a row whose claim token is None.
+            stale, or the claim is refused, there is also a row whose claim token is None. If
+            one is locked, the call fails without waiting.
         """
+        ids, tokens = map(UuidArray, succeeded)
+        reported = "rdq.unless_locked(%b::uuid[], %b::uuid[])" if succeeded[0] else "%b::uuid[]"
         # This is what rdq.claim calls, so it saves a function call. Python has no dates after the
         # year 9999. A deadline beyond it is as good as none.
         return self._rows(
@@ -189,7 +193,7 @@ class Functions:
               greatest(date_part('epoch', claimed_at - due_at), 0) as waited_seconds, lane,
               r.idempotency_key, r.in_doubt is true as in_doubt
             from rdq.exchange(
-              task_ids => %b::uuid[], claim_tokens => %b::uuid[], failures => null,
+              task_ids => {reported}, claim_tokens => %b::uuid[], failures => null,
               queues => %b::text[], runner => %s, max_tasks => %s, lease => %s::interval,
               code_version => %s, not_after => to_timestamp(%s), spare => {SPARE}, max_bytes => %s
             ) e
@@ -200,7 +204,8 @@ class Functions:
             ) r on true
             """,
             [
-                *map(UuidArray, succeeded),
+                *([ids, tokens] if succeeded[0] else [ids]),
+                tokens,
                 queues,
                 runner,
                 max_tasks,
@@ -235,6 +240,16 @@ class Functions:
             [queues],
         )
         return {queue: Policy(timeout, mismatch) for queue, timeout, mismatch in rows}
+
+    def refused_queues(self, queues: Sequence[str]) -> list[RefusedQueue]:
+        """Return those of the queues on which the role cannot work."""
+        query = "select queue, code, message, hint from rdq.refused_queues(queues => %s::text[])"
+        return self._rows(query, [queues], class_row(RefusedQueue))
+
+    def check_unlocked(self, task_ids: list[UUID], claim_tokens: list[UUID]) -> None:
+        """Raise `LockNotAvailable` at once if another transaction is ending one of the claims."""
+        query = "select from rdq.unless_locked(task_ids => %b::uuid[], claim_tokens => %b::uuid[])"
+        self._rows(query, [UuidArray(task_ids), UuidArray(claim_tokens)])
 
     def heartbeat(
         self, task_ids: list[UUID], claim_tokens: list[UUID], lease: timedelta | None

@@ -172,6 +172,16 @@ class LaneStats:
 
 
 @dataclass(frozen=True, slots=True)
+class RefusedQueue:
+    """A queue on which the role cannot work, and the error that a call with it would get."""
+
+    queue: str
+    code: str
+    message: str
+    hint: str
+
+
+@dataclass(frozen=True, slots=True)
 class Finding:
     """Something that ``rdq.doctor`` has found.
 

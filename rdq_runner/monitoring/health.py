@@ -12,7 +12,7 @@ import logging
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -59,6 +59,7 @@ class Health:
 
     :param threads: the runner's threads; none before it has started.
     :param max_unreported: the number of unreported outcomes at which it claims no more tasks.
+    :param refused_queues: returns those of its queues that were dropped or forbidden.
     """
 
     threads: Mapping[Loop, threading.Thread]
@@ -66,6 +67,7 @@ class Health:
     leases: Leases
     database: Database
     max_unreported: int
+    refused_queues: Callable[[], Collection[str]] = frozenset
 
     def liveness_problems(self) -> list[str]:
         """Return why the process should be restarted: threads have ended, or it is locked out."""
@@ -79,7 +81,7 @@ class Health:
         return [] if self.claims.stopping.is_set() else found
 
     def readiness_problems(self) -> list[str]:
-        """Return why the runner claims no tasks now. A restart would not always help."""
+        """Return why the runner cannot do all its work now. A restart would not always help."""
         found = self.liveness_problems()
         if self.claims.stopping.is_set():
             found.append("stopping")
@@ -92,6 +94,7 @@ class Health:
             found.append(f"no answer to a claim for {silent:.0f} s")
         if (pending := len(self.leases.finished())) >= self.max_unreported:
             found.append(f"{pending} reports pending")
+        found += [f"queue {queue} is not served" for queue in sorted(self.refused_queues())]
         return found
 
 

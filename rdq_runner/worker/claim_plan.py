@@ -36,15 +36,22 @@ class ClaimPlan:
             if bound < 1:
                 raise ValueError(f"queue {queue!r} may run {bound} tasks at once: give at least 1")
 
-    def rooms(self, running: Iterable[Lease]) -> list[tuple[Sequence[str] | None, int]]:
-        """Return groups of queues to claim from, and how many more tasks of each group may run."""
-        if not self.bounds:
-            return [(self.queues, self.concurrency)]
+    def rooms(
+        self, queues: Sequence[str] | None, running: Iterable[Lease]
+    ) -> list[tuple[Sequence[str] | None, int]]:
+        """Return groups of queues to claim from, and how many more tasks of each group may run.
+
+        :param queues: those of the plan's queues that are served now.
+        """
+        if queues is None or (queues and not self.bounds):
+            return [(queues, self.concurrency)]
         counts = Counter(lease.claim.queue for lease in running)
         rooms: list[tuple[Sequence[str] | None, int]] = [
-            ([queue], bound - counts[queue]) for queue, bound in self.bounds.items()
+            ([queue], self.bounds[queue] - counts[queue])
+            for queue in queues
+            if queue in self.bounds
         ]
-        if unbounded := [queue for queue in self.queues or () if queue not in self.bounds]:
+        if unbounded := [queue for queue in queues if queue not in self.bounds]:
             rooms.append((unbounded, self.concurrency))
         random.shuffle(rooms)  # with a fixed order, the last group could starve
         return rooms

@@ -27,6 +27,7 @@ from rdq_runner.text.logs import Rarely, say, say_each
 from rdq_runner.worker.claim_plan import ClaimPlan
 from rdq_runner.worker.claim_schedule import ClaimSchedule
 from rdq_runner.worker.limits import Limits
+from rdq_runner.worker.served_queues import ServedQueues, may_refuse_a_queue
 
 # How often to tick while a bulk redrive releases tasks at its rate.
 REDRIVE_TICK_SECONDS: Final = 1.0
@@ -69,12 +70,13 @@ class Claims(Loop):
     """Claims tasks, hands them to their executors, and calls ``rdq.tick``.
 
     If the very first claim fails with an error that waiting cannot mend, such as a queue that does
-    not exist, the runner ends: it was started with a mistake. Later errors never end it.
+    not exist, the runner ends: it was started with a mistake. Later errors never end it, and a
+    queue that is refused later is left out.
 
     :param finish: takes the outcome of a task that is handed back without an attempt.
     :param claimed: called with new leases, so that they are renewed in time.
-    :param refresh: reads from the database how to run tasks; called before the first claim and with
-        every tick.
+    :param refresh: reads from the database how to run the tasks of some queues; called before the
+        first claim and with every tick.
     """
 
     def __init__(
@@ -89,7 +91,7 @@ class Claims(Loop):
         *,
         finish: Finish,
         claimed: Callable[[Iterable[Lease]], None],
-        refresh: Callable[[Functions], None],
+        refresh: Callable[[Functions, Sequence[str] | None], None],
     ) -> None:
         super().__init__(Session(database, "claims", self._opened), schedule.wake)
         self._recovery = database.recovery
@@ -103,7 +105,8 @@ class Claims(Loop):
         self._metrics = metrics
         self._finish = finish
         self._claimed = claimed
-        self._refresh = refresh
+        self._read_settings = refresh
+        self.queues = ServedQueues(plan.queues)
         self._has_claimed = False  # without an error; there may have been no task
         self._is_working = False  # the last step had no error
         self._ask_at = 0.0  # when the next task is due, after an exchange
@@ -150,6 +153,29 @@ class Claims(Loop):
 
     def step(self, rdq: Functions) -> float:
         """Claim and tick if it is time; return the seconds until the next step."""
+        try:
+            return self._claim_and_tick(rdq)
+        except psycopg.Error as error:
+            if not (self._has_claimed and may_refuse_a_queue(error)):
+                raise
+            self._exhausted = []
+            self._refresh(rdq)
+            if not self._is_working:  # the last refresh may not have helped either
+                raise
+        self._is_working = False
+        self._schedule.plan(0.0)
+        return 0.0
+
+    def _refresh(self, rdq: Functions) -> None:
+        """Find out which queues can be served, and read their settings."""
+        # Before the first claim all are named, so that a mistyped one ends the start.
+        if self._has_claimed and self.queues.refresh(rdq):
+            self._exhausted = []
+            self._schedule.plan(0.0)
+        if self.queues.names != [] or not self._has_claimed:
+            self._read_settings(rdq, self.queues.names)
+
+    def _claim_and_tick(self, rdq: Functions) -> float:
         if self._has_to_deliver():
             return DELIVERY_SECONDS
         if not self._has_claimed:
@@ -179,8 +205,12 @@ class Claims(Loop):
 
         No other thread claims during a step, so no task can be on its way to the runner.
         """
-        queues = self._plan.queues
-        if self._leases.held() or rdq.seconds_until_due(queues) <= IDLE_SECONDS:
+        queues = self.queues.names
+        if self._leases.held():
+            return False
+        if queues == []:
+            return True
+        if rdq.seconds_until_due(queues) <= IDLE_SECONDS:
             return False
         self._tick(rdq)  # an expired lease or a bulk redrive may bring more work
         seconds = rdq.seconds_until_due(queues)
@@ -222,7 +252,7 @@ class Claims(Loop):
         free = plan.concurrency - self._leases.running_count
         claimed, more_is_due, in_lanes = 0, False, successes is not None
         exhausted: list[Sequence[str] | None] = []
-        for queues, room in plan.rooms(self._leases.running()):
+        for queues, room in plan.rooms(self.queues.names, self._leases.running()):
             for part in self._limits.split(queues):
                 most = min(room, free - claimed, self._limits.room(part, self._leases.running))
                 claims = self._claim_from(rdq, part, int(most), successes) if most > 0 else []

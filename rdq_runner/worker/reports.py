@@ -4,9 +4,9 @@ The outcomes to report are not kept in a list of their own: they are the leases 
 as finished. So an outcome survives any outage, and its lease is renewed until it is reported.
 
 Another session may have locked a lease in a transaction that stays open, for example after somebody
-has cancelled the task in psql and left for lunch. The database then refuses the whole batch after
-some seconds. From then on, the leases of this batch are reported one by one. The locked one is
-tried again after a pause, and delays the others by no more than one such wait.
+has cancelled the task in psql and left for lunch. The database then refuses the whole batch: at
+once if the call also claims, otherwise after some seconds. From then on, the leases of this batch
+are reported one by one. The locked one is tried again after a pause, without waiting for the lock.
 """
 
 import logging
@@ -108,9 +108,11 @@ class Reports(Loop):
         refused = self._deliver(rdq, [lease for lease in leases if lease not in self._alone])
         now = time.monotonic()
         for lease in [lease for lease, retry in self._alone.items() if retry.at <= now]:
-            refused = self._deliver(rdq, [lease]) or refused
+            with self._separating([lease]):
+                rdq.check_unlocked(*ids_and_tokens([lease]))
+                refused = self._deliver(rdq, [lease]) or refused
             if lease in self._alone:
-                break  # it was still locked and took its time, so the next batch comes first
+                break  # it may have taken its time, so the next batch comes first
         if refused:
             raise refused
         if self._leases.finished_count > len(self._alone):
@@ -199,7 +201,7 @@ class Reports(Loop):
 
     def _exchange(self, leases: list[Lease]) -> list[Lease]:
         """Report successes in lanes together with a claim; return what is left to report."""
-        # Whoever has locked one lease may have locked more, and claims would wait for each of them.
+        # Whoever has locked one lease may have locked more, and each would fail a claim.
         if not leases[0].claim.lane or self._alone:
             return leases
         if any(isinstance(lease.outcome, Failure) for lease in leases):

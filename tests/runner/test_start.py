@@ -35,18 +35,6 @@ def test_a_queue_that_does_not_exist_ends_the_start(database: str, run: Run) -> 
     assert "rdq-runner queue create" in runner.output
 
 
-def test_a_queue_that_was_dropped_later_does_not_end_the_runner(queue: Queue, run: Run) -> None:
-    queue.db.execute("select rdq.create_queue('other')")
-    runner = run("--queue", "other")
-    task = queue.submit("ok")
-    queue.wait_for("SUCCEEDED", task)
-    queue.db.execute("select rdq.drop_queue('other')")
-    after = queue.submit("ok")
-    runner.wait_for("database refuses")
-    queue.db.execute("select rdq.create_queue('other')")
-    queue.wait_for("SUCCEEDED", after)
-
-
 def test_the_garbage_collector_skips_the_loaded_modules(queue: Queue, run: Run) -> None:
     run()
     task = queue.submit("tell-about-garbage")

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from rdq_runner import Task, submit
+from rdq_runner import Task, TimedOut, submit
 from tests.runner.ordeals import registered
 from tests.support.queues import Queue
 from tests.support.runners import Start
@@ -54,6 +54,19 @@ def test_a_handler_that_its_timeout_has_stopped_frees_its_place_at_once(
     )
     queue.wait_for("DEAD", *tasks)
     assert [queue.outcomes(task) for task in tasks] == [["FAILED"]] * 2
+
+
+def test_a_handler_that_raises_the_error_of_a_timeout_has_ended_and_keeps_no_place(
+    queue: Queue, start: Start
+) -> None:
+    def act(task: Task) -> None:
+        raise TimedOut
+
+    queue.alter(lane_max_running=1, lease="1 hour", max_attempts=1)
+    task = submit(queue.db, "q", "act", 1, lane="a")
+    start(handlers=registered(act))
+    queue.wait_for("DEAD", task)
+    assert not queue.db.execute("select from rdq.stopping").fetchall()
 
 
 def hang(task: Task, *connection: Any) -> None:

@@ -12,7 +12,7 @@ import pytest
 
 from rdq_runner import Handlers, Permanent, Task, submit
 from rdq_runner.tuning import Tuning
-from rdq_runner.worker import claims
+from rdq_runner.worker import claims, reports
 from tests.conftest import Connect
 from tests.runner.ordeals import registered
 from tests.support.logs import events
@@ -134,6 +134,35 @@ def test_while_a_lease_is_known_to_be_locked_no_claim_waits_for_a_report(
         ends[second].set()
         only_reports = f"select query ~ 'max_tasks => 0' {BLOCKED}"
         assert wait_until(lambda: queue.db.execute(only_reports).fetchall()) == [(True,)]
+
+
+def test_neither_claims_nor_other_reports_wait_for_an_open_cancel_in_a_lane(
+    queue: Queue,
+    start: Start,
+    connect: Connect,
+    caplog: pytest.LogCaptureFixture,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(claims, "EXCHANGE_SECONDS", 60.0)
+    monkeypatch.setattr(reports, "LOCKED_SECONDS", 0.01)
+    # Whoever waits for the lock now waits for longer than the test.
+    queue.db.execute("alter function rdq.exchange set lock_timeout = 0")
+    held, end = submit(queue.db, "q", "act", "", lane="a"), threading.Event()
+    runner = start(
+        handlers=registered(lambda task: task.id != held or end.wait(60)),
+        tuning=Tuning(answer_seconds=3600),
+    )
+    queue.wait_for("IN_FLIGHT", held)
+    wait_until(lambda: not runner.health.readiness_problems())
+    lunch = connect(autocommit=False)
+    lunch.execute("select rdq.cancel(%s)", [held])
+    end.set()
+    wait_until(lambda: "another session holds the task" in events(caplog))
+    for _ in range(2):
+        queue.wait_for("SUCCEEDED", submit(queue.db, "q", "act", ""))
+    lunch.rollback()
+    queue.wait_for("SUCCEEDED", held)
+    assert queue.outcomes(held) == ["SUCCEEDED"]
 
 
 def test_a_transaction_whose_task_is_locked_is_rolled_back_and_costs_no_attempt(
