@@ -87,12 +87,14 @@ def release(task, reason, delay):
 
 
 def work():
-    reports, request_id = [], str(uuid4())
+    reports, request_id, has_started = [], str(uuid4()), False
     while not stopping.is_set():
         turn = {**ME, "reports": reports, "request_id": request_id, "wait": WAIT_SECONDS}
-        if not (answer := post("/claims", turn)):
+        if not (answer := post("/claims", {**turn, "skip_refused": has_started})):
             continue
-        reports = []
+        reports, has_started = [], True
+        for refused in answer.get("refused_queues", []):
+            logging.warning("a queue is not served: %s", refused["message"])
         for task in answer["tasks"]:
             request_id = str(uuid4())
             if stopping.is_set():

@@ -51,11 +51,21 @@ class ClaimedTask(Struct):
     payload: Any = UNSET
 
 
+class RefusedQueue(Struct):
+    """A queue that your claim has left out, with the SQLSTATE and the reason. Log it."""
+
+    queue: str
+    code: str
+    message: str
+    hint: str
+
+
 class Claimed(Struct, omit_defaults=True):
     """Your tasks, if any. `reports` answers those of your reports that were no plain success."""
 
     tasks: list[ClaimedTask]
     reports: list[Reported] = []
+    refused_queues: list[RefusedQueue] = []
 
 
 @route("POST", "/claims", {200: Claimed}, errors=[404])
@@ -70,7 +80,9 @@ async def claim(call: Call, body: Claim) -> Response:
     """
     poll = LongPoll(call, body, call.departure)
     rows, reported = await poll.find()
-    return _Delivery(Claimed([await _task(row) for row in rows], reported), poll, call.departure)
+    refused = [shaped(RefusedQueue, row) for row in poll.refused]
+    claimed = Claimed([await _task(row) for row in rows], reported, refused)
+    return _Delivery(claimed, poll, call.departure)
 
 
 class _Delivery(Response):

@@ -7,8 +7,11 @@ the next task is due, and every second. If it finds tasks or cannot look, it wak
 
 import asyncio
 import logging
+import math
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import cached_property
 from typing import Annotated, Final
 from uuid import uuid4
 
@@ -19,10 +22,11 @@ from rdq_runner.operations.statements import NULL, Statement
 from rdq_runner.text.logs import say
 from rdq_server.core import errors, reports
 from rdq_server.core.client import Client
-from rdq_server.core.database import GRACE_SECONDS, Row
+from rdq_server.core.database import GRACE_SECONDS, Row, Token
 from rdq_server.core.reports import Label, Lease, Queues, Reported, ReportList
 from rdq_server.core.shapes import Input, Seconds, interval
 from rdq_server.core.wakeups import Subscription
+from rdq_server.core.workers import Checked
 
 SOON_SECONDS: Final = 0.1
 # The least pause after a claim's first look in vain. It doubles with each, up to SOON_SECONDS.
@@ -31,13 +35,20 @@ MOST_PAYLOAD_BYTES: Final = 8 * 2**20
 MOST_UNREAD_BYTES: Final = 128 * 2**20
 # The claim came too late, met its own repetition, or may have committed without an answer.
 _REPEATABLE: Final = ("RD009", "40001", "08006")
+# A queue was dropped or forbidden since the last check.
+_QUEUE_LOST: Final = ("RD001", "RD007")
 _OUTLOOK: Final = (
     "select current_user as role, rdq.next_due_at(%(queues)s), clock_timestamp() as now"
 )
 
 
 class Claim(Input):
-    """The parameters of `rdq.exchange`. Without `queues`, it serves all in which you may work."""
+    """The parameters of `rdq.exchange`. Without `queues`, it serves all in which you may work.
+
+    A queue that does not exist, or is forbidden, fails the claim. With `skip_refused`, it is left
+    out instead, unless all are; set that once a claim has been answered. A server that has accepted
+    these queues from your token before does so by itself.
+    """
 
     runner: Label
     queues: Queues | None = None
@@ -48,6 +59,7 @@ class Claim(Input):
     spare: Seconds | None = None
     request_id: Label | None = None
     reports: ReportList = field(default_factory=list)
+    skip_refused: bool = False
 
 
 class LongPoll:
@@ -65,6 +77,21 @@ class LongPoll:
         self._again = AGAIN_SECONDS
         self._tasks: list[Row] = []
         self._reported: list[Reported] = []
+
+    @property
+    def refused(self) -> list[Row]:
+        """The rows of ``rdq.refused_queues`` for the queues that are left out."""
+        checked = self._workers.checked.get(self._key)
+        return checked.refused if checked else []
+
+    @cached_property
+    def _key(self) -> tuple[Token, int]:
+        return self._client.token, hash(tuple(self._asked.queues or ()))
+
+    def _served(self, refused: list[Row]) -> list[str]:
+        """Return the queues to name in calls; all if none is left, so that the call says why."""
+        named, left_out = self._asked.queues or [], {row["queue"] for row in refused}
+        return [queue for queue in named if queue not in left_out] or named
 
     async def find(self) -> tuple[list[Row], list[Reported]]:
         """Return the claimed rows, and the answers to the reports that were no plain success."""
@@ -141,7 +168,9 @@ class LongPoll:
         try:
             return await self._turn()
         except errors.Error as error:
-            if error.code not in _REPEATABLE:
+            if error.code in _QUEUE_LOST and (checked := self._workers.checked.get(self._key)):
+                checked.at = -math.inf
+            elif error.code not in _REPEATABLE:
                 raise
             await self._read_clock()
             return await self._turn()
@@ -153,6 +182,9 @@ class LongPoll:
         if not self._workers.clock.after(0):
             await self._read_clock()
         if asked.reports:
+            if self.refused:  # a busy worker never gets to the check below
+                with suppress(errors.Error):
+                    await self._check_queues()
             # Without the outlook, whose errors would undo the reports.
             rows = await self._client.rows(self._exchange())
             self._keep(rows)
@@ -165,19 +197,31 @@ class LongPoll:
         if not self._wants_tasks():
             return None
         await self._check_queues()
-        ahead = Statement(_OUTLOOK, {"queues": asked.queues or NULL})
+        ahead = Statement(_OUTLOOK, {"queues": self._served(self.refused) or NULL})
         rows, [outlook] = await self._client.run(self._exchange(), ahead)
         self._keep(rows)
         self._workers.clock.set(outlook["now"])
         return outlook if asked.wait and not rows else None
 
     async def _check_queues(self) -> None:
-        """Refuse a queue whose tasks go back to a broker, which a bare claim would hand out."""
-        if queues := self._asked.queues:
-            checked_at, key, now = self._workers.checked_at, hash(tuple(queues)), time.monotonic()
-            if key not in checked_at or now - checked_at[key] >= reports.SEEN_SECONDS:
-                await self._client.run(statements.query("policies", queues=queues))
-                checked_at[key] = now
+        """Refuse the queues of a worker that starts, or leave some out for one that runs.
+
+        That includes a queue whose tasks go back to a broker, which a bare claim would hand out.
+        """
+        queues, now = self._asked.queues, time.monotonic()
+        checked = self._workers.checked.get(self._key)
+        if not queues or (checked and now - checked.at < reports.SEEN_SECONDS):
+            return
+        refused: list[Row] = []
+        if checked or self._asked.skip_refused:
+            refused = await self._client.rows(statements.query("refused_queues", queues=queues))
+        await self._client.run(statements.query("policies", queues=self._served(refused)))
+        known = self.refused
+        for row in refused:
+            if row not in known:
+                why = {"queue": row["queue"], "reason": row["message"]}
+                say(logging.WARNING, "queue is not served", runner=self._asked.runner, **why)
+        self._workers.checked[self._key] = Checked(now, refused)
 
     def _wants_tasks(self) -> bool:
         return not (self._tasks or self._departure.done() or self._wakeups.stopping.is_set())
@@ -191,7 +235,7 @@ class LongPoll:
         return statements.query(
             "exchange",
             **reports.columns(asked.reports),
-            queues=asked.queues or NULL,
+            queues=self._served(self.refused) or NULL,
             runner=asked.runner,
             max_tasks=asked.max_tasks if self._wants_tasks() else 0,
             lease=interval(asked.lease),

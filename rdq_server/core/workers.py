@@ -5,14 +5,14 @@ import time
 from collections import Counter, OrderedDict
 from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Final, TypeVar
 from uuid import UUID
 
 import prometheus_client as prometheus
 
-from rdq_server.core.database import Database, Token
+from rdq_server.core.database import Database, Row, Token
 from rdq_server.settings import Settings
 
 MOST_REMEMBERED: Final = 10_000
@@ -45,6 +45,14 @@ class Tally(Counter[Hashable]):
                 del self[caller]
 
 
+@dataclass
+class Checked:
+    """When a list of queues was last checked, by `time.monotonic`, and which were refused."""
+
+    at: float
+    refused: list[Row]
+
+
 class Clock:
     """The database's clock. It lags by the time that the last reading took to arrive."""
 
@@ -73,8 +81,8 @@ class Workers:
         self.unread_bytes = Tally()
         self.seen_at: Recent[tuple[Token, str], float] = Recent()
         """When each runner was last recorded in ``rdq.runners``."""
-        self.checked_at: Recent[int, float] = Recent()
-        """When a list of queues, by its hash, was last found to be open to workers."""
+        self.checked: Recent[tuple[Token, int], Checked] = Recent()
+        """The lists of queues, by token and hash, that have been accepted for a claim."""
         self.in_lanes: Recent[UUID, str] = Recent()
         """The queues of the running tasks that have a lane, by claim token."""
 

@@ -8,13 +8,14 @@ from contextlib import ExitStack, asynccontextmanager
 from datetime import UTC, datetime
 from http.client import HTTPResponse
 from typing import Any
+from uuid import uuid4
 
 import httpx
 import psycopg
 import pytest
 
 import rdq_server
-from rdq_server.core import long_poll, wakeups
+from rdq_server.core import long_poll, reports, wakeups
 from rdq_server.http.service import Service
 from tests.support.poolers import PROGRAM, Pooler
 from tests.support.servers import Api, Site, problem
@@ -237,3 +238,37 @@ def test_a_worker_that_names_a_source_gets_no_task_that_goes_back_to_a_broker(
 
     asyncio.run(story())
     assert site.value("select status from rdq.tasks where queue = %s", queue) == "PENDING"
+
+
+def test_a_queue_that_a_running_worker_has_lost_is_left_out_and_a_mistyped_one_is_refused(
+    site: Site, token: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    kept, old = site.queue(), site.queue()
+    monkeypatch.setattr(reports, "SEEN_SECONDS", 3600.0)
+
+    async def story() -> None:
+        async with never_polling(site, token) as (_, client):
+
+            async def claim(*queues: str, **more: object) -> httpx.Response:
+                return await client.post("/claims", json={"runner": "w", "queues": queues, **more})
+
+            async def found(*queues: str, **more: object) -> tuple[list[str], list[str]]:
+                site.value(SUBMIT, kept)
+                body = (await claim(*queues, max_tasks=9, **more)).json()
+                refused = [each["queue"] for each in body.get("refused_queues", [])]
+                return sorted(task["queue"] for task in body["tasks"]), refused
+
+            assert await found(kept, old) == ([kept], [])
+            site.value("select rdq.drop_queue(%s)", old)
+            assert await found(kept, old) == ([kept], [old])
+            problem(await claim(kept, "typo"), 404)
+            problem(await claim(old, skip_refused=True), 404)
+            assert await found(kept, "gone", skip_refused=True) == ([kept], ["gone"])
+
+            site.value("select rdq.create_queue(%s)", old)
+            site.value(SUBMIT, old)
+            monkeypatch.setattr(reports, "SEEN_SECONDS", 0.0)
+            stale = {"task_id": str(uuid4()), "claim_token": str(uuid4())}
+            assert await found(kept, old, reports=[stale]) == (sorted([kept, old]), [])
+
+    asyncio.run(story())
