@@ -9,7 +9,7 @@ import psycopg
 
 import rdq_server
 from rdq_runner.cli.repeats import Unambiguous
-from rdq_runner.cli.typed import Seconds
+from rdq_runner.cli.typed import Seconds, Word
 from rdq_runner.database import conninfo
 from rdq_runner.text import logs
 from rdq_server.settings import Settings
@@ -108,14 +108,14 @@ _option = partial(click.option, show_envvar=True, show_default=True)
 @_option(
     "--log-format",
     envvar="RDQ_LOG_FORMAT",
-    type=click.Choice(["json", "text"]),
+    type=Word(["json", "text"]),
     default="json",
     help="JSON for machines, or text for people.",
 )
 @_option(
     "--log-level",
     envvar="RDQ_LOG_LEVEL",
-    type=click.Choice(["info", "warning", "error"]),
+    type=Word(["info", "warning", "error"]),
     default="info",
     help="With info, every request is logged.",
 )

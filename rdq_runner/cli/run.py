@@ -19,7 +19,7 @@ from rdq_runner.cli.all_nodes import all_nodes_options, chosen
 from rdq_runner.cli.caller import Caller
 from rdq_runner.cli.configuration.options import connection_options, option, queue_and_bound
 from rdq_runner.cli.exits import refusal
-from rdq_runner.cli.typed import Seconds
+from rdq_runner.cli.typed import Seconds, Word
 from rdq_runner.database.version import SchemaError
 from rdq_runner.execution import signals
 from rdq_runner.tasks.handlers import Handlers, HandlersError, load
@@ -48,7 +48,7 @@ metrics_address_option = option(
 log_format_option = option(
     "--log-format",
     "RDQ_LOG_FORMAT",
-    type=click.Choice(["json", "text"]),
+    type=Word(["json", "text"]),
     default="json",
     show_default=True,
     help="Format of the log, which goes to stderr.",
@@ -150,7 +150,7 @@ log_format_option = option(
 @option(
     "--log-level",
     "RDQ_LOG_LEVEL",
-    type=click.Choice(["info", "warning", "error"]),
+    type=Word(["info", "warning", "error"]),
     default="info",
     show_default=True,
     help="Lowest level to log. The beginning and end of each attempt have the level info.",

@@ -68,18 +68,24 @@ class CommandSession:
         now: datetime = self.row(statements.NOW)["now"]
         return now
 
-    def resolve(self, moment: Moment | None) -> datetime | None:
+    def resolve(self, moment: Moment | None, since: datetime | None = None) -> datetime | None:
         """Return an absolute time, by the database's clock. Say which zone it assumes, if any."""
         if moment is None:
             return None
-        at = moment.at or moment.resolve(self.now)
+        at = moment.at or moment.resolve(self.now, since)
         if not moment.is_zoned:
             click.echo(f"a time without a zone is local: {at:%F %T %Z} is {absolute(at)}", err=True)
         return at
 
     def resolved(self, values: Mapping[str, object]) -> Row:
         """Return the values of options with each time among them made absolute."""
-        return {name: self.resolve(v) if isinstance(v, Moment) else v for name, v in values.items()}
+        resolved: Row = dict(values)
+        for name, value in sorted(values.items()):  # since before until
+            if isinstance(value, Moment):
+                resolved[name] = self.resolve(
+                    value, resolved.get("since") if name == "until" else None
+                )
+        return resolved
 
     def rows(self, statement: Statement) -> list[Row]:
         """Run a statement and return its rows.

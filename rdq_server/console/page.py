@@ -123,7 +123,7 @@ class Page:
         except ValueError:
             raise Problem(404, "there is no page at this address") from None
 
-    def moment(self, text: str) -> datetime:
+    def moment(self, text: str, since: datetime | None = None) -> datetime:
         """Read a time, by default in UTC, or an age such as ``3h``.
 
         An age of whole minutes counts from the last full minute, so that its counts can be cached.
@@ -131,7 +131,12 @@ class Page:
         typed, now = times.moment(text, zone=UTC), self.now
         if text[:1].isdigit() and not typed.shift % timedelta(minutes=1):
             now = now.replace(second=0, microsecond=0)
-        return typed.resolve(now).astimezone(UTC)
+        return typed.resolve(now, since).astimezone(UTC)
+
+    def span(self) -> dict[str, datetime | None]:
+        """Return ``since`` and ``until`` of the request."""
+        since, until = self.parse("since", self.moment), self.parse("until", self.moment)
+        return {"since": since, "until": until and self.moment(self.get("until") or "", since)}
 
     def filters(self, *others: str) -> dict[str, Any]:
         """Return the filter of dead letters that the request gives.
@@ -146,7 +151,8 @@ class Page:
                 raise Problem(400, f'the filter "{clip(name, 30)}" is unknown or repeated', hint)
         given: dict[str, Any] = {name: self.get(name) for name in statements.TEXT_FILTERS}
         given["fingerprint"] = ids.digits(given["fingerprint"] or "") or given["fingerprint"]
-        given |= {name: self.parse(name, self.moment) for name in ("since", "until")}
+        given |= {name: given[name].upper() for name in statements.WORD_FILTERS if given[name]}
+        given |= self.span()
         given["redrive_id"] = self.parse("redrive_id", ids.whole_id)
         return {name: value for name, value in given.items() if value is not None}
 

@@ -20,7 +20,7 @@ from rdq_runner.cli.options import after_option, limit_option
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.session import CommandSession, Row
 from rdq_runner.cli.sources import mention_way_back
-from rdq_runner.cli.typed import duration
+from rdq_runner.cli.typed import Word, duration
 from rdq_runner.operations.statements import Arguments, filtered
 from rdq_runner.operations.wording import stacks
 from rdq_runner.text.terminal import visible
@@ -91,7 +91,7 @@ def _list(
 
     \b
     Example:
-      rdq-runner dlq list --queue payments --error-type 'Timeout*' --since 2h
+      rdq-runner dlq list --queue payments --error-type '*Timeout*' --since 2h
     """
     filters = session.resolved(filter_)
     read = partial(filtered, "dlq_list", filters)
@@ -112,7 +112,7 @@ def _list(
 @after_option
 @click.option(
     "--by",
-    type=click.Choice(["error-type", "handler", "code-version", "lane"]),
+    type=Word(["error-type", "handler", "code-version", "lane"]),
     help="Add up the causes that have this in common.",
 )
 def _groups(

@@ -12,7 +12,7 @@ from rdq_runner.cli.dead_letters.filters import trend_options
 from rdq_runner.cli.options import limit_option, reason_option
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.session import CommandSession
-from rdq_runner.cli.typed import duration, past
+from rdq_runner.cli.typed import Word, duration, past
 from rdq_runner.operations.parsing.times import Moment
 from rdq_runner.operations.statements import Arguments, query
 
@@ -26,7 +26,7 @@ _BARS: Final = "·▁▂▃▄▅▆▇█"
 @trend_options
 @click.option("--bucket", type=duration, metavar="DURATION", help="From 1h to 1d.  [default: 1h]")
 @click.option(
-    "--by", type=click.Choice(["queue", "code-version"]), help="A row for each, not for each cause."
+    "--by", type=Word(["queue", "code-version"]), help="A row for each, not for each cause."
 )
 @limit_option()
 def trends(
@@ -82,7 +82,7 @@ def versions(
 @click.argument("fingerprint")
 @click.option(
     "--state",
-    type=click.Choice(["OPEN", "ACKNOWLEDGED", "RESOLVED"], case_sensitive=False),
+    type=Word(["OPEN", "ACKNOWLEDGED", "RESOLVED"]),
     help="How far the cause has been dealt with.",
 )
 @click.option("--ticket-url", metavar="URL", help="Link to a ticket.")

@@ -8,6 +8,7 @@ import click
 from rdq_runner.cli.command import Action, option_group, shortened_id
 from rdq_runner.cli.typed import past, whole_id
 from rdq_runner.database.enumerations import DEAD_REASONS
+from rdq_runner.operations.statements import WORD_FILTERS
 from rdq_runner.tasks.outcomes import ErrorClass
 
 TEXT_FILTERS: Final = {
@@ -24,7 +25,7 @@ LETTER_FILTERS: Final = {
 }
 """What only a dead letter has, and the counts of deaths do not."""
 TIME_FILTERS: Final = {
-    "since": "Died at or after this time: 2h, 14:00, 2026-01-31T18:00:00Z.",
+    "since": "Died at or after this time: 2h, 14:00, today, 2026-01-31T18:00:00Z.",
     "until": "Died before this time.",
 }
 
@@ -32,7 +33,8 @@ TIME_FILTERS: Final = {
 def text_option(name: str, text: str) -> Any:
     """Return the option of a text filter. A second lane or message is refused, not preferred."""
     once: dict[str, Any] = {"multiple": True, "callback": _once} if name in LETTER_FILTERS else {}
-    return click.option(f"--{name.replace('_', '-')}", metavar="TEXT", help=text, **once)
+    kind = str.upper if name in WORD_FILTERS else str
+    return click.option(f"--{name.replace('_', '-')}", type=kind, metavar="TEXT", help=text, **once)
 
 
 def _once(_context: click.Context, _option: click.Parameter, values: tuple[str, ...]) -> str | None:

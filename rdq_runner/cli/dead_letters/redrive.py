@@ -71,7 +71,7 @@ def redrive_dead_letters(
     Example:
       rdq-runner dlq redrive 01980000-0000-7000-8000-000000000000 --run-at 2h
       rdq-runner dlq redrive --queue payments --canary 20 --fail-fast --watch
-      rdq-runner dlq redrive --queue payments --error-type 'Timeout*' --dry-run
+      rdq-runner dlq redrive --queue payments --error-type '*Timeout*' --dry-run
     """
     if (request_id if task_id else if_life) is not None:
         raise click.UsageError("--if-life needs a TASK_ID, and --request-id needs a filter")

@@ -23,7 +23,7 @@ from rdq_runner.cli.output.tables import broken
 from rdq_runner.cli.output.times import relative
 from rdq_runner.cli.session import CommandSession, Row
 from rdq_runner.cli.sources import mention_sources, mention_way_back
-from rdq_runner.cli.typed import past
+from rdq_runner.cli.typed import Word, past
 from rdq_runner.operations import queries
 from rdq_runner.operations.parsing.times import Moment
 from rdq_runner.operations.statements import query
@@ -48,7 +48,7 @@ def task() -> None:
 
 @command(task, "list")
 @click.argument("queue")
-@click.argument("status", type=click.Choice([*_TIMES]), metavar="STATUS")
+@click.argument("status", type=Word([*_TIMES]), metavar="STATUS")
 @limit_option(most=10000)
 @after_option
 def _list(
@@ -77,7 +77,7 @@ def _list(
 @click.argument("term")
 @click.option("--queue", metavar="TEXT", help="Queue name.")
 @click.option(
-    "--status", type=click.Choice([*_TIMES]), help="Read these tasks of --queue, not dead letters."
+    "--status", type=Word([*_TIMES]), help="Read these tasks of --queue, not dead letters."
 )
 @after_option
 def _search(
@@ -162,7 +162,7 @@ def _why(session: CommandSession, output: Output, task_id: UUID) -> None:
 @click.option("--handler", metavar="TEXT", help="Handler name.")
 @click.option(
     "--status",
-    type=click.Choice(["PENDING", "IN_FLIGHT"]),
+    type=Word(["PENDING", "IN_FLIGHT"]),
     help="Only tasks that wait (PENDING), or only those that are running (IN_FLIGHT).",
 )
 @click.option("--since", type=past, metavar="TIME", help="Submitted at or after this time: 2h.")

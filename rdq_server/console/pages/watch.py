@@ -45,7 +45,7 @@ async def audit(page: Page) -> View:
     """List who changed what, newest first."""
     given: Row = {name: page.get(name) for name in ("queue", "actor", "action")}
     given |= {name: page.parse(name, whole_id) for name in ("task_id", "redrive_id")}
-    given |= {name: page.parse(name, page.moment) for name in ("since", "until")}
+    given |= page.span()
     statement = queries.audit_without_payloads(given, ROWS + 1, page.parse("after", int))
 
     async def read() -> Row:

@@ -136,3 +136,30 @@ def test_the_api_takes_durations_and_times_with_a_zone(site, api):
     assert "minutes or months" in client.post(raw, headers={"Rdq-Delay": "6M"}).json()["detail"]
     assert client.get("/v1/dead-letters/timeline?bucket=5m").status_code == 200
     assert "its zone" in client.get("/v1/dead-letters?since=2030-01-31 9:00").json()["detail"]
+
+
+def around_now():
+    """Return two times of day, of which the second is still ahead."""
+    return [f"{datetime.now(UTC) + timedelta(hours=hours):%H:%M} UTC" for hours in (-2, 2)]
+
+
+def test_the_command_line_takes_words_in_any_case_and_a_span_around_now(rdq, db):
+    db.execute("select rdq.create_queue('q')")
+    [(task,)] = db.execute("""select rdq.submit('q', 'h', '', error => '{"class": "PERMANENT"}')""")
+    since, until = around_now()
+    words = ["--error-class", "permanent", "--dead-reason", "Permanent"]
+    listed = rdq("dlq", "list", "--json", *words, "--since", since, "--until", until)
+    assert str(task) in listed.stdout
+    rdq("dlq", "groups", "--by", "ERROR_TYPE", "--since", "yesterday")
+    assert str(task) in rdq("task", "list", "q", "dead", "--json").stdout
+    assert "'IN_FLIGHT'" in rdq("task", "list", "q", "running", exits=2).stderr
+
+
+def test_the_console_and_the_api_take_words_in_any_case(site):
+    queue = site.queue()
+    task = str(letter(site, queue))
+    words = {"queue": queue, "error_class": "permanent", "dead_reason": "Permanent"}
+    span = dict(zip(("since", "until"), around_now(), strict=True))
+    with site.serve(env=ENVIRONMENT) as api:
+        assert task in visitor(api, "viewer").get("/dead-letters", params=words | span).text
+        assert task in api.client("admin").get("/v1/dead-letters", params=words).text
