@@ -16,6 +16,10 @@ declare
   task constant rdq.task := rdq._task(task_id, 'viewer');
   state record;
 begin
+  -- PostgreSQL would find out too, but only after it has used a gigabyte of memory.
+  if brief is not true and rdq._is_history_too_large(task.id) then
+    raise program_limit_exceeded;
+  end if;
   select t.status, t.attempt_count, t.redrive_count, t.next_attempt_at, t.give_up_at into state
   from rdq.tasks t
   where t.task_id = task.id;
@@ -50,6 +54,12 @@ begin
       )
     )
   end;
+exception when program_limit_exceeded then
+  raise program_limit_exceeded using
+    message = format('task %s is too large for an envelope: with its %s attempts, it exceeds 256 MiB', task.id, (
+      select max(a.attempt_no) from rdq.attempt a where a.task_id = task.id
+    )),
+    hint = format('Read its attempts with rdq.history, and its payload: select payload from rdq.payload(%L);', task.id);
 end
 $$;
 
@@ -57,7 +67,10 @@ comment on function rdq.envelope(uuid, boolean) is
 'Returns the whole task as one JSON object, in version 1 of the envelope: what was submitted (with the payload in base64),
 its status, every attempt, and its dead letter, if it has one. `payload` is left out unless you are an inspector of the
 queue. If some of it is hidden from you, there is also `"redacted": true`, and `withheld` names other keys that you may not
-see. `brief` leaves out the payload and the attempts, which can be large. Errors: RD003.';
+see. `brief` leaves out the payload and the attempts, which can be large.
+
+An envelope holds at most 256 MiB, in which a stack counts for every attempt that has it. Read a larger task with `brief`,
+`rdq.payload` and `rdq.history`. Errors: RD003, 54000 (the task is too large).';
 
 create or replace function rdq.dlq_export(filter jsonb default '{}', after text default null, archived boolean default false)
 returns table (envelope jsonb, is_whole boolean, page text, matched bigint)
@@ -85,7 +98,7 @@ begin
     select a.task_id, a.dead_at from rdq.archived_letters(selection, 1000, after) a where archived
     order by dead_at desc, task_id desc
   loop
-    envelope := rdq.envelope(letter.task_id);
+    envelope := rdq._exported(letter.task_id);
     is_whole := rdq._is_whole(envelope);
     page := rdq._page(letter.dead_at, letter.task_id);
     return next;
@@ -99,7 +112,47 @@ comment on function rdq.dlq_export(jsonb, text, boolean) is
 'Returns the envelopes of the dead letters that match the filter of `rdq.dlq_list`, newest first; with `archived`, those of
 the archived ones instead. A page ends after 1,000 envelopes or 4 MiB. Give the value of `page` in its last row as
 `after`, until no row is returned. `is_whole` is false if something is hidden from you, so that `rdq.import_tasks` would
-refuse the envelope. On the first page, `matched` is the number of all matches. Errors: RD001, RD002, RD003, RD007.';
+refuse the envelope. On the first page, `matched` is the number of all matches.
+
+A task that is too large for `rdq.envelope`, or for a line of 250 million characters, is not whole either: its row has the
+brief envelope, which lacks the key `attempts`. Errors: RD001, RD002, RD003, RD007.';
+
+create or replace function rdq._exported(task_id uuid) returns jsonb
+language plpgsql stable
+as $$
+declare
+  envelope jsonb;
+begin
+  envelope := rdq.envelope(task_id);
+  -- An import takes no longer line. As text, a byte takes six characters at most.
+  if pg_column_size(envelope) > 40000000 and length(envelope::text) >= 250000000 then
+    raise program_limit_exceeded;
+  end if;
+  return envelope;
+exception when program_limit_exceeded then
+  return rdq.envelope(task_id, brief => true);
+end
+$$;
+
+comment on function rdq._exported(uuid) is 'Returns the envelope of a task, or the brief one if no import could take it.';
+
+create or replace function rdq._is_history_too_large(task_id uuid) returns boolean
+language plpgsql stable
+-- Runs with the settings of envelope().
+as $$
+begin
+  -- Texts are clipped, so that a thousand attempts always fit.
+  return exists (select from rdq.attempt a where a.task_id = _is_history_too_large.task_id and a.attempt_no = 1000) and (
+    select sum(
+      200 + coalesce(octet_length(a.message), 0) + coalesce(octet_length(rdq._stack(a)), 0) + coalesce(pg_column_size(a.detail), 0)
+    )
+    from rdq.attempt a
+    where a.task_id = _is_history_too_large.task_id
+  ) >= 268435456;
+end
+$$;
+
+comment on function rdq._is_history_too_large(uuid) is 'Tells whether the attempts of a task are certain not to fit into a jsonb value.';
 
 create or replace function rdq._is_whole(envelope jsonb) returns boolean
 language sql immutable

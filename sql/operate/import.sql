@@ -117,7 +117,7 @@ declare
     when envelope -> 'envelope_version' <> '1' then
       array[format('envelope_version is %s, but this rdq reads version 1', left((envelope -> 'envelope_version')::text, 20)), 'If it comes from a later rdq, upgrade this one.']
     when not envelope ? 'attempts' then
-      array['the envelope is brief: it has no attempts', 'Export it again, without brief.']
+      array['the envelope is brief: it has no attempts', 'Export it again, without brief. A task of more than 256 MiB has no other envelope.']
     when not rdq._is_whole(envelope) then
       array['the envelope is redacted: its payload or another part was hidden', 'Export it again, as an admin of its queue.']
   end;
