@@ -2,6 +2,7 @@ package rdq
 
 import (
 	"context"
+	"fmt"
 	"regexp"
 	"strings"
 	"time"
@@ -13,16 +14,18 @@ import (
 type calls struct {
 	session
 	config *WorkerConfig
+	queues []string // those of the configuration that are served now
 }
 
+// Reports go through rdq.unless_locked, because claims would have to wait with them.
 const exchangeSQL = `
 	select
 	  task_id, claim_token, queue, handler, handler_version, lane, content_type, payload, nullif(headers, '{}'),
 	  attempt_no, attempt_count, redrive_count, created_at, give_up_at, claimed_at, lease_expires_at, clock_timestamp(),
 	  dead_reason, error_class, stale, claim_refused
 	from rdq.exchange(
-	  $1::uuid[], $2::uuid[], $3::text[]::jsonb[], $4::text[], $5::text, $6::integer, code_version => nullif($7::text, ''),
-	  spare => make_interval(secs => $8::float8), request_id => $9::text
+	  rdq.unless_locked($1::uuid[], $2::uuid[]), $2::uuid[], $3::text[]::jsonb[], $4::text[], $5::text, $6::integer,
+	  code_version => nullif($7::text, ''), spare => make_interval(secs => $8::float8), request_id => $9::text
 	)`
 
 // exchange sends the first report of each claim, which is no release, and returns new claims.
@@ -83,7 +86,7 @@ func (c *calls) exchange(ctx context.Context, reports []*claim, room int, spare 
 			c.log.Info("rdq: a task has failed, and will be retried", "task_id", id.String(), "class", class.String)
 		}
 		return nil
-	}, exchangeSQL, ids, tokens, failures, c.config.Queues, c.config.Name, room, c.config.CodeVersion, spare, request)
+	}, exchangeSQL, ids, tokens, failures, c.queues, c.config.Name, room, c.config.CodeVersion, spare, request)
 	return claims, err
 }
 
@@ -94,7 +97,8 @@ func (c *calls) report(ctx context.Context, claimed *claim) error {
 	one, r := []*claim{claimed}, claimed.reports[0]
 	if r.release != "" {
 		ids, tokens := keys(one)
-		return c.query(ctx, nil, "select rdq.release($1::uuid[], $2::uuid[], $3::text, make_interval(secs => $4::float8))",
+		return c.query(ctx, nil, `
+			select rdq.release(rdq.unless_locked($1::uuid[], $2::uuid[]), $2::uuid[], $3::text, make_interval(secs => $4::float8))`,
 			ids, tokens, r.release, r.delay.Seconds())
 	}
 	_, err := c.exchange(ctx, one, 0, nil, "")
@@ -112,8 +116,34 @@ func (c *calls) untilDue(ctx context.Context) (time.Duration, error) {
 	var seconds float64
 	err := c.query(ctx, into(&seconds),
 		"select least(extract(epoch from rdq.next_due_at($1::text[]) - clock_timestamp())::float8, $2::float8)",
-		c.config.Queues, c.config.PollInterval.Seconds())
+		c.queues, c.config.PollInterval.Seconds())
 	return time.Duration(seconds * float64(time.Second)), err
+}
+
+// checkSchema fails if rdq is not installed, or is too old for this package.
+func (c *calls) checkSchema(ctx context.Context) error {
+	const advice = "this SDK needs revision %d or newer: run rdq-runner migrate"
+	var revision int
+	err := c.query(ctx, into(&revision), "select rdq.revision()")
+	switch code := sqlState(err); {
+	case code == "3F000", code == "42883":
+		return fmt.Errorf("rdq: the schema is missing or too old; "+advice+" (%w)", neededRevision, err)
+	case err == nil && revision < neededRevision:
+		return fmt.Errorf("rdq: the schema has revision %d; "+advice, revision, neededRevision)
+	}
+	return err
+}
+
+// refusedQueues returns the queues that were dropped or forbidden, each with the reason.
+func (c *calls) refusedQueues(ctx context.Context) (map[string]string, error) {
+	refused := map[string]string{}
+	err := c.query(ctx, func(row scanner) error {
+		var queue, reason string
+		err := row.Scan(&queue, &reason)
+		refused[queue] = reason
+		return err
+	}, "select queue, concat_ws('. ', message, hint) from rdq.refused_queues($1::text[])", c.config.Queues)
+	return refused, err
 }
 
 // timeouts returns the handler_timeout of each queue that has one.
@@ -126,7 +156,7 @@ func (c *calls) timeouts(ctx context.Context) (map[string]time.Duration, error) 
 		timeouts[queue] = time.Duration(min(seconds, longestDuration.Seconds()) * float64(time.Second))
 		return err
 	}, `select queue, extract(epoch from handler_timeout)::float8 from rdq.policies($1::text[])
-		where handler_timeout is not null`, c.config.Queues)
+		where handler_timeout is not null`, c.queues)
 	return timeouts, err
 }
 

@@ -47,18 +47,17 @@ type report struct {
 
 var stopped = report{release: "the worker has stopped the handler"}
 
-func failed(failure Failure) report {
-	text := failure.encode()
+func failed(failure Failure, stillRunning bool) report {
+	text := failure.encodeWith(&stillRunning)
 	return report{failure: &text}
 }
 
-// timedOut has the type of every runner's timeouts, so that one error rule fits all. The type tells
-// the database that the handler may still run.
+// timedOut has the type of every runner's timeouts, so that one error rule fits all.
 func timedOut(timeout time.Duration, stack string) *report {
 	r := failed(Failure{
 		Type: "rdq_runner.TimedOut", Class: ClassAmbiguous, Cause: "timeout", Stack: stack,
 		Message: fmt.Sprintf("the handler has not ended within %g s", timeout.Seconds()),
-	})
+	}, true)
 	return &r
 }
 
@@ -115,7 +114,7 @@ func (c *claim) judge(ctx context.Context, err error, timeout time.Duration) eve
 		// After a cancellation, libraries return all kinds of errors, and none is the task's fault.
 		e.end = &stopped
 	default:
-		r := failed(Describe(err))
+		r := failed(Describe(err), false)
 		e.end = &r
 	}
 	return e

@@ -21,5 +21,8 @@
 // give the class of an error, and [Describe] tells what the history will say about it.
 package rdq
 
-// Version is the version of rdq that this package belongs to. Later schemas serve it too.
-const Version = "0.2.1"
+// Version is the version of rdq that this package belongs to.
+const Version = "0.3.0"
+
+// The lowest rdq.revision() that has all that a worker calls. Every higher one serves it too.
+const neededRevision = 2

@@ -58,7 +58,10 @@ type exchanger struct {
 func (x *exchanger) check() (err error) {
 	// A worker that starts in an outage does not know when that began.
 	x.answeredAt = time.Now().Add(-24 * time.Hour)
-	if x.timeoutOf, err = x.timeouts(x.claiming); err == nil {
+	if err = x.checkSchema(x.claiming); err == nil {
+		x.timeoutOf, err = x.timeouts(x.claiming)
+	}
+	if err == nil {
 		err = x.runnerSeen(x.claiming, 0, 0)
 	}
 	if err == nil {
@@ -79,6 +82,9 @@ func (x *exchanger) run(ctx context.Context) {
 		var wait time.Duration
 		if err := x.turn(ctx); err != nil {
 			x.noteOutage()
+			if code := sqlState(err); code == ErrUnknownQueue.Code || code == ErrForbidden.Code {
+				x.upkeepAt = time.Time{}
+			}
 			wait = x.failed(ctx, err)
 		} else {
 			x.worked()
@@ -113,6 +119,10 @@ func (x *exchanger) turn(ctx context.Context) error {
 			return err
 		}
 		if err := x.leases.renew(ctx, &x.session); err != nil {
+			return err
+		}
+		// A worker that has started in the outage has not checked it yet.
+		if err := x.checkSchema(ctx); err != nil {
 			return err
 		}
 		x.cutOff, x.spareUntil = false, time.Now().Add(sparing)
@@ -258,9 +268,8 @@ func (x *exchanger) upkeep(ctx context.Context) error {
 		x.log.Error("rdq: claiming nothing, because handlers have not returned; restart this process", "count", x.running)
 	}
 	busy := false
-	timeouts, err := x.timeouts(ctx)
+	err := x.readQueues(ctx)
 	if err == nil {
-		x.timeoutOf = timeouts
 		busy, err = x.tick(ctx, x.spare())
 	}
 	if err == nil {
@@ -278,10 +287,44 @@ func (x *exchanger) upkeep(ctx context.Context) error {
 	return nil
 }
 
+// readQueues finds out which queues can be served, since one that cannot would fail the claims of
+// all, and reads their timeouts.
+func (x *exchanger) readQueues(ctx context.Context) error {
+	refused, err := x.refusedQueues(ctx)
+	if err != nil {
+		return err
+	}
+	var served []string
+	for _, queue := range x.config.Queues {
+		_, was := slices.BinarySearch(x.queues, queue)
+		reason, isRefused := refused[queue]
+		if !isRefused {
+			served = append(served, queue)
+		}
+		if isRefused && was {
+			x.log.Error("rdq: a queue is not served until it is back", "queue", queue, "error", reason)
+		} else if !isRefused && !was {
+			x.log.Info("rdq: a queue is served again", "queue", queue)
+			x.claimAt = time.Time{}
+		}
+	}
+	if x.queues = served; len(served) == 0 {
+		if x.untilIdle && x.running == 0 {
+			x.stop()
+		}
+		return nil
+	}
+	timeouts, err := x.timeouts(ctx)
+	if err == nil {
+		x.timeoutOf = timeouts
+	}
+	return err
+}
+
 // room returns how many tasks could start now. A handler that has timed out gives up its slot,
 // since it may never end.
 func (x *exchanger) room() int {
-	if x.stopping() {
+	if x.stopping() || len(x.queues) == 0 {
 		return 0
 	}
 	return max(0, x.config.Concurrency+min(x.hung, mostHung)-x.running)

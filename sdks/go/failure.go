@@ -104,12 +104,16 @@ func Describe(err error) (failure Failure) {
 }
 
 // encode returns the failure as rdq.report takes it.
-func (f Failure) encode() string {
+func (f Failure) encode() string { return f.encodeWith(nil) }
+
+// encodeWith also says whether the handler still runs, unless that is nil.
+func (f Failure) encodeWith(stillRunning *bool) string {
 	// Texts and finite numbers cannot fail.
 	text, _ := json.Marshal(struct {
 		Failure
-		Seconds float64 `json:"retry_after,omitzero"`
-	}{f, min(f.RetryAfter.Seconds(), 1e9)})
+		Seconds      float64 `json:"retry_after,omitzero"`
+		StillRunning *bool   `json:"still_running,omitzero"`
+	}{f, min(f.RetryAfter.Seconds(), 1e9), stillRunning})
 	return string(text)
 }
 

@@ -133,7 +133,7 @@ func (b *bed) await(id string, status rdq.Status) {
 }
 
 func (b *bed) worker(config rdq.WorkerConfig) *rdq.Worker {
-	config.Queues, config.Handlers = []string{b.queue}, b.handlers
+	config.Queues, config.Handlers = append(config.Queues, b.queue), b.handlers
 	if config.Logger == nil {
 		config.Logger = b.logger()
 	}

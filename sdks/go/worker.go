@@ -97,8 +97,9 @@ func NewWorker(pool *pgxpool.Pool, config *WorkerConfig) (*Worker, error) {
 // grace, cancels the rest, and hands their tasks back, which costs no attempt. It returns at most
 // six seconds after the grace. Handlers get the values of ctx, but not its end.
 //
-// It outlasts any outage of the database, and fails only at its start: for a wrong login, or a
-// missing schema, queue or right.
+// It outlasts any outage of the database, and fails only at its start: for a wrong login, a
+// schema that is too old, or a missing schema, queue or right. A queue that is dropped or forbidden
+// later is logged, and left out until it is back.
 func (w *Worker) Run(ctx context.Context) error {
 	return w.run(ctx, false)
 }
@@ -122,7 +123,8 @@ func (w *Worker) run(ctx context.Context, untilIdle bool) error {
 
 	newSession := func(job string) *session { return &session{pool: w.pool, log: w.config.Logger, job: job} }
 	x := &exchanger{
-		calls: calls{*newSession("report and claim"), &w.config}, aside: calls{*newSession("report"), &w.config},
+		calls:    calls{*newSession("report and claim"), &w.config, w.config.Queues},
+		aside:    calls{*newSession("report"), &w.config, nil},
 		handlers: w.handlers,
 		claiming: claiming, handling: handling, untilIdle: untilIdle, stop: stop,
 		leases: leases{held: map[*claim]struct{}{}, short: make(signal, 1)},

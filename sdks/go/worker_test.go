@@ -218,7 +218,7 @@ func TestAShutdownCostsNoAttemptAndLeavesTheRunners(t *testing.T) {
 	for range ids {
 		receive(b, started)
 	}
-	const runners = "select count(*) from rdq.runners where runner = $1 and version = 'go ' || rdq.version()"
+	const runners = "select count(*) from rdq.runners where runner = $1 and version = 'go " + rdq.Version + "'"
 	equal(t, b.number(runners, b.queue), 1)
 	stop()
 	for _, id := range ids {
@@ -260,6 +260,50 @@ func TestACompletionThatIsRolledBackIsNoSuccess(t *testing.T) {
 	id := b.submit(Charge{}, nil)
 	b.drain(rdq.WorkerConfig{})
 	equal(t, b.envelope(id).Status, rdq.StatusInFlight)
+}
+
+func TestADroppedQueueStopsNoOtherAndIsServedWhenItIsBack(t *testing.T) {
+	b := newBed(t)
+	old := b.queue + ".old"
+	rdq.Handle(b.handlers, succeed)
+	b.exec("select rdq.create_queue($1)", old)
+	b.start(rdq.WorkerConfig{Queues: []string{old}})
+	b.await(b.submit(Charge{}, nil), rdq.StatusSucceeded)
+	b.exec("select rdq.drop_queue($1)", old)
+	b.await(b.submit(Charge{}, nil), rdq.StatusSucceeded)
+	b.exec("select rdq.create_queue($1)", old)
+	b.await(b.submit(Charge{}, &rdq.SubmitOpts{Queue: old}), rdq.StatusSucceeded)
+}
+
+// logLines passes on what a worker logs, and drops what nobody reads in time.
+type logLines chan string
+
+func (l logLines) Write(line []byte) (int, error) {
+	select {
+	case l <- string(line):
+	default:
+	}
+	return len(line), nil
+}
+
+func TestTheReportOfALockedTaskDoesNotWaitAndIsRepeated(t *testing.T) {
+	b := newBed(t)
+	hold, log := make(chan struct{}), make(logLines, 100)
+	rdq.Handle(b.handlers, func(context.Context, charging) error { <-hold; return nil })
+	id := b.submit(Charge{}, nil)
+	b.start(rdq.WorkerConfig{Logger: slog.New(slog.NewTextHandler(log, nil))})
+	b.await(id, rdq.StatusInFlight)
+	lunch := b.begin()
+	must(lunch.Exec(b.ctx, "select rdq.cancel($1::uuid)", id))
+	close(hold)
+	line := ""
+	for !strings.Contains(line, "cannot report a task") {
+		line = receive(b, log)
+	}
+	contains(t, line, "could not obtain lock") // after a wait, it would say "lock timeout"
+	b.await(b.submit(Charge{}, nil), rdq.StatusSucceeded)
+	b.ok(lunch.Rollback(b.ctx))
+	b.await(id, rdq.StatusSucceeded)
 }
 
 func TestAWrongConfigurationIsRefusedAtTheStart(t *testing.T) {

@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import tomllib
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -24,6 +25,8 @@ from tests.support.waiting import wait_until
 from tools.brokers.java import QUICK
 
 Environment = Mapping[str, str]
+
+VERSION: Final = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
 
 
 def run(*command: str | Path, cwd: Path | None = None, env: Environment | None = None) -> str:
@@ -61,6 +64,23 @@ def replays_a_cancelled_claim(*command: str | Path) -> None:
             finally:
                 worker.kill()
         assert db.execute("select from rdq.claim_request where is_replayed").rowcount == 1
+
+
+def refuses_an_older_schema(dsn: str, *command: str | Path) -> None:
+    """Check that a certified worker ends at its start, and says what to run."""
+    lower = "create or replace function rdq.revision() returns integer language sql return 0"
+    with Network(dsn).running() as network, psycopg.connect(network.dsn, autocommit=True) as db:
+        db.execute("select rdq.create_queue('q')")
+        env = environment(db.info, db.info.port, "q", poll_seconds=1)
+        for change, problem in (
+            (lower, "has revision 0"),
+            ("drop function rdq.revision", "is missing or too old"),
+            ("drop schema rdq cascade", "is missing or too old"),
+        ):
+            db.execute(change.encode())
+            ended = subprocess.run(command, env=env, capture_output=True, text=True, timeout=300)
+            assert ended.returncode != 0
+            assert re.search(f"{problem}; .*: run rdq-runner migrate", ended.stdout + ended.stderr)
 
 
 def jdbc_url(variables: Environment) -> str:

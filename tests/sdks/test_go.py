@@ -9,10 +9,12 @@ import pytest
 
 from tests.conftest import Connection
 from tests.sdks.support import (
+    VERSION,
     Environment,
     GoSdk,
     certify,
     pg_variables,
+    refuses_an_older_schema,
     replays_a_cancelled_claim,
     run,
 )
@@ -50,6 +52,11 @@ def test_a_worker_repeats_a_claim_whose_commit_was_cancelled(tmp_path: Path) -> 
     replays_a_cancelled_claim(*GoSdk(tmp_path).program(source))
 
 
+def test_a_worker_refuses_an_older_schema(database: str, tmp_path: Path) -> None:
+    source = (Path(__file__).parent / "go/certified.go").read_text()
+    refuses_an_older_schema(database, *GoSdk(tmp_path).program(source))
+
+
 def test_the_program_of_the_page_submits_with_its_order_and_works(
     variables: Environment, db: Connection, tmp_path: Path
 ) -> None:
@@ -60,7 +67,8 @@ def test_the_program_of_the_page_submits_with_its_order_and_works(
         done = "select from rdq.tasks where status = 'SUCCEEDED'"
         wait_until(lambda: db.execute(done).rowcount or shop.poll() is not None, PATIENCE)
         assert "charged 42" in (tmp_path / "log").read_text()
-        assert db.execute("select concurrency from rdq.runners").fetchall() == [(50,)]
+        runners = db.execute("select version, concurrency from rdq.runners").fetchall()
+        assert runners == [(f"go {VERSION}", 50)]
         shop.terminate()
         assert shop.wait(PATIENCE) == 0
     assert db.execute("select payload, lane from rdq.task").fetchall() == [

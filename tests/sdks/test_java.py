@@ -11,11 +11,13 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 from tests.conftest import Connection
 from tests.sdks.support import (
+    VERSION,
     Environment,
     JavaSdk,
     certify,
     jdbc_url,
     pg_variables,
+    refuses_an_older_schema,
     replays_a_cancelled_claim,
 )
 from tests.support.documents import blocks, statements
@@ -61,6 +63,10 @@ def test_a_worker_repeats_a_claim_whose_commit_was_cancelled(sdk: JavaSdk) -> No
     replays_a_cancelled_claim(*sdk.program((PROGRAMS / "Certified.java").read_text()))
 
 
+def test_a_worker_refuses_an_older_schema(sdk: JavaSdk, database: str) -> None:
+    refuses_an_older_schema(database, *sdk.program((PROGRAMS / "Certified.java").read_text()))
+
+
 def test_the_program_of_the_page_submits_with_its_order_and_works(
     sdk: JavaSdk, variables: Environment, db: Connection, tmp_path: Path
 ) -> None:
@@ -68,8 +74,8 @@ def test_the_program_of_the_page_submits_with_its_order_and_works(
         done = "select from rdq.tasks where status = 'SUCCEEDED'"
         wait_until(lambda: db.execute(done).rowcount or shop.poll() is not None, PATIENCE)
         assert "charged 42" in (tmp_path / "log").read_text()
-        runners = "select version = 'java ' || rdq.version(), concurrency from rdq.runners"
-        assert db.execute(runners).fetchall() == [(True, 50)]
+        runners = "select version, concurrency from rdq.runners"
+        assert db.execute(runners).fetchall() == [(f"java {VERSION}", 50)]
         shop.terminate()
         assert shop.wait(PATIENCE) == 128 + signal.SIGTERM
     assert db.execute("select payload, lane from rdq.task").fetchall() == [

@@ -12,10 +12,12 @@ import pytest
 
 from tests.conftest import Connection
 from tests.sdks.support import (
+    VERSION,
     Environment,
     TypeScriptSdk,
     certify,
     pg_variables,
+    refuses_an_older_schema,
     replays_a_cancelled_claim,
     run,
 )
@@ -54,6 +56,10 @@ def test_a_worker_repeats_a_claim_whose_commit_was_cancelled(sdk: TypeScriptSdk)
     replays_a_cancelled_claim(*sdk.program((PROGRAMS / "certified.mjs").read_text()))
 
 
+def test_a_worker_refuses_an_older_schema(sdk: TypeScriptSdk, database: str) -> None:
+    refuses_an_older_schema(database, *sdk.program((PROGRAMS / "certified.mjs").read_text()))
+
+
 def test_the_program_of_the_page_submits_with_its_order_and_works(
     sdk: TypeScriptSdk, variables: Environment, db: Connection
 ) -> None:
@@ -74,7 +80,7 @@ def test_the_program_of_the_page_submits_with_its_order_and_works(
     assert db.execute("select id from orders").fetchall() == [(42,)]
 
 
-def test_the_package_has_the_version_of_rdq_and_its_lock_names_no_host(db: Connection) -> None:
+def test_the_package_has_the_version_of_rdq_and_its_lock_names_no_host() -> None:
     lock = (TypeScriptSdk.SOURCES / "package-lock.json").read_text()
-    assert db.execute("select rdq.version()").fetchone() == (json.loads(lock)["version"],)
+    assert json.loads(lock)["version"] == VERSION
     assert '"resolved"' not in lock

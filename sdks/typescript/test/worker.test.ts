@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { CancelledError, defineBytesTask, defineTask, Worker } from "rdq";
@@ -30,12 +31,9 @@ test("as many handlers run at once as there are slots, and the worker is listed 
   );
   await until(() => started === 3);
   assert.equal((await rows("select from rdq.tasks where queue = $1 and status = 'IN_FLIGHT'", type.queue)).length, 3);
-  const listed = () =>
-    rows(
-      "select version = 'ts ' || rdq.version(), code_version, concurrency from rdq.runners where runner = $1",
-      type.queue,
-    );
-  assert.deepEqual(await listed(), [[true, "v7", 3]]);
+  const listed = () => rows("select version, code_version, concurrency from rdq.runners where runner = $1", type.queue);
+  const { version } = JSON.parse(readFileSync("package.json", "utf8")) as { version: string };
+  assert.deepEqual(await listed(), [[`ts ${version}`, "v7", 3]]);
   await assert.rejects(worker.runUntilIdle(), /the worker is running/);
   open();
   for (const { id } of submitted) await until(() => hasStatus(id, "SUCCEEDED"));
@@ -182,6 +180,58 @@ test("a timeout takes the connection from a transaction that hangs", async (t) =
   );
   await until(async () => (await outcomes(id)).length > 0 && pool.idleCount === pool.totalCount);
   assert.deepEqual(await outcomes(id), ["FAILED"]);
+});
+
+test("a dropped queue stops no other, and is served when it is back", async (t) => {
+  const [kept, old] = [await newType(), await newType()];
+  const log: string[] = [];
+  const works = async (type: typeof kept) => {
+    const { id } = await rdq.submit(type, 0);
+    await until(() => hasStatus(id, "SUCCEEDED"));
+  };
+  start(t, newWorker({}, log).handle(kept, String).handle(old, String));
+  await works(kept);
+  await rows("select rdq.drop_queue($1)", old.queue);
+  await works(kept);
+  await rows("select rdq.create_queue($1)", old.queue);
+  await works(old);
+  assert.match(log.join("\n"), /is not served until it is back: queue ".*" does not exist[^]*is served again/);
+});
+
+test("the report of a locked task does not wait, and is repeated", async (t) => {
+  const type = await newType();
+  const { opened, open } = gate();
+  const log: string[] = [];
+  const { id } = await rdq.submit(type, 0);
+  start(
+    t,
+    newWorker({}, log).handle(type, () => opened),
+  );
+  await until(() => hasStatus(id, "IN_FLIGHT"));
+  const lunch = await pool.connect();
+  try {
+    await lunch.query(`begin; select rdq.cancel('${id}')`);
+    open();
+    await until(() => log.some((line) => line.includes(id)));
+    // After a wait, it would say "lock timeout".
+    assert.match(log.find((line) => line.includes(id)) ?? "", /could not obtain lock/);
+    const next = await rdq.submit(type, 1);
+    await until(() => hasStatus(next.id, "SUCCEEDED"));
+  } finally {
+    lunch.release(true);
+  }
+  await until(() => hasStatus(id, "SUCCEEDED"));
+});
+
+test("an error that is named like a timeout keeps no place in its lane", async () => {
+  const type = await newType({ lane_max_running: 1, max_attempts: 1 });
+  await rdq.submit(type, 0, { lane: "a" });
+  const { id } = await rdq.submit(type, 1, { lane: "a" });
+  const error = Object.assign(new Error("mine"), { name: "rdq_runner.TimedOut" });
+  await newWorker()
+    .handle(type, () => Promise.reject(error))
+    .runUntilIdle();
+  assert.equal((await rdq.envelope(id)).attempts[0]?.errorType, "rdq_runner.TimedOut");
 });
 
 test("a mistake in the setup is reported at once", async () => {

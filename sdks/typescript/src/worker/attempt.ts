@@ -179,7 +179,7 @@ export class Attempt {
       this.log("warn", `Handing back ${this.label}: there is no connection for its transaction`);
       return { kind: "released", reason: "the worker had no connection for the handler", delayMs: 10_000 };
     }
-    return { kind: "failed", failure: describeFailure(error) };
+    return { kind: "failed", failure: { ...describeFailure(error), still_running: false } };
   }
 }
 

@@ -1,13 +1,19 @@
 // The SQL of a worker. Spans of time come from the database, because our clock may differ.
 
 import { hostname } from "node:os";
+import { codeOf } from "../database.js";
 import type { Task } from "../task.js";
 import { now } from "./alarm.js";
 import { Attempt, type Outcome } from "./attempt.js";
 import type { Row, Session } from "./session.js";
 import { LONGEST_TIMER_MS, type Settings } from "./settings.js";
 
-const VERSION = "ts 0.2.1";
+const VERSION = "ts 0.3.0";
+/** The lowest `rdq.revision()` that has all that a worker calls. Every higher one serves it too. */
+const NEEDED_REVISION = 2;
+
+// A report must not wait for a lock, because claims would have to wait with it.
+const CLAIMS = "rdq.unless_locked($1::uuid[], $2::uuid[]), $2::uuid[]";
 
 // A row without a token is no task, and has a note in its place. No column depends on DateStyle or bytea_output.
 const EXCHANGE = `
@@ -18,7 +24,7 @@ const EXCHANGE = `
     attempt_no, attempt_count, redrive_count, date_part('epoch', created_at), date_part('epoch', give_up_at),
     date_part('epoch', lease_expires_at - claimed_at), date_part('epoch', statement_timestamp() - claimed_at)
   from rdq.exchange(
-    $1::uuid[], $2::uuid[], $3::jsonb[], $4::text[], $5::text, $6::integer,
+    ${CLAIMS}, $3::jsonb[], $4::text[], $5::text, $6::integer,
     code_version => $7::text, spare => make_interval(secs => $8::float8), request_id => $9::text
   )`;
 
@@ -48,12 +54,12 @@ export function claimsOf(attempts: readonly Attempt[]): [string, string] {
   return [`{${attempts.map(({ task }) => task.id).join()}}`, `{${attempts.map(({ token }) => token).join()}}`];
 }
 
-/** The calls of the exchanger, with a method for each function. `spare` is in seconds. */
+/** The calls of the exchanger, with a method for each function. `queues` are those served now; `spare` is in seconds. */
 export class Calls {
   constructor(
     readonly session: Session,
     private readonly settings: Settings,
-    private readonly queues: readonly string[],
+    private readonly queues: ReadonlySet<string>,
   ) {}
 
   /** Reports the next success or failure of these attempts, and returns the attempts that it has claimed. */
@@ -66,7 +72,7 @@ export class Calls {
     const values = [
       ...claimsOf(reports),
       failures.some(Boolean) ? failures : null,
-      this.queues,
+      [...this.queues],
       name,
       room,
       codeVersion,
@@ -84,22 +90,40 @@ export class Calls {
   }
 
   async release(attempt: Attempt, { reason, delayMs }: Outcome & { kind: "released" }): Promise<void> {
-    const sql = "select rdq.release($1::uuid[], $2::uuid[], $3::text, make_interval(secs => $4::float8))";
+    const sql = `select rdq.release(${CLAIMS}, $3::text, make_interval(secs => $4::float8))`;
     await this.session.query(sql, [...claimsOf([attempt]), reason, delayMs / 1000]);
   }
 
   /** Returns the milliseconds until a task is due, which are negative if it is overdue, and infinite if none waits. */
   async untilDue(): Promise<number> {
     const sql = "select date_part('epoch', rdq.next_due_at($1::text[]) - clock_timestamp())";
-    const [row] = await this.session.query(sql, [this.queues]);
+    const [row] = await this.session.query(sql, [[...this.queues]]);
     return Number(row?.[0] ?? Infinity) * 1000;
+  }
+
+  /** Fails if rdq is not installed, or is too old for this SDK. */
+  async checkSchema(): Promise<void> {
+    const advice = `this SDK needs revision ${NEEDED_REVISION} or newer: run rdq-runner migrate`;
+    const [row] = await this.session.query("select rdq.revision()").catch((cause: unknown) => {
+      const code = codeOf(cause);
+      if (code !== "3F000" && code !== "42883") throw cause;
+      throw Object.assign(new Error(`the schema rdq is missing or too old; ${advice}`, { cause }), { code });
+    });
+    const revision = Number(row?.[0]);
+    if (revision < NEEDED_REVISION) throw new Error(`the schema rdq has revision ${revision}; ${advice}`);
+  }
+
+  /** Returns those of the queues that were dropped or forbidden, each with the reason. */
+  async refusedQueues(queues: readonly string[]): Promise<Map<string, string>> {
+    const sql = "select queue, concat_ws('. ', message, hint) from rdq.refused_queues($1::text[])";
+    return new Map(await this.session.query<[string, string]>(sql, [queues]));
   }
 
   /** Returns the timeout in milliseconds of each queue that has one. */
   async timeouts(): Promise<Map<string, number>> {
     const sql =
       "select queue, date_part('epoch', handler_timeout) from rdq.policies($1::text[]) where handler_timeout is not null";
-    const rows = await this.session.query<[string, string]>(sql, [this.queues]);
+    const rows = await this.session.query<[string, string]>(sql, [[...this.queues]]);
     return new Map(
       rows.map(([queue, seconds]) => [queue, Math.min(Math.ceil(Number(seconds) * 1000), LONGEST_TIMER_MS)]),
     );
@@ -123,7 +147,7 @@ export class Calls {
       hostname(),
       VERSION,
       codeVersion,
-      this.queues,
+      [...this.queues],
       concurrency,
       inFlight,
       unreported,

@@ -34,6 +34,7 @@ const SPLIT_PAUSE_MS = 60_000;
 export class Exchanger {
   readonly #held = new Set<Attempt>();
   readonly #alarm = new Alarm();
+  readonly #served: Set<string>;
   readonly #session: Session;
   readonly #calls: Calls;
   readonly #second: Calls;
@@ -60,14 +61,15 @@ export class Exchanger {
     private readonly untilIdle: boolean,
   ) {
     const queues = [...routes.keys()];
+    this.#served = new Set(queues);
     this.#session = new Session(settings);
     this.#session.onBreak = () => {
       // An outage that follows another closely continues it.
       if (!this.#cutOff && now() >= this.#spareUntil) this.#outageBegan = this.#session.answeredAt;
       this.#cutOff = true;
     };
-    this.#calls = new Calls(this.#session, settings, queues);
-    this.#second = new Calls(new Session(settings), settings, queues);
+    this.#calls = new Calls(this.#session, settings, this.#served);
+    this.#second = new Calls(new Session(settings), settings, this.#served);
     this.#renewer = new Renewer(settings, this.#held);
     this.#listener = new Listener(settings, queues, () => {
       this.#notified = true;
@@ -132,6 +134,7 @@ export class Exchanger {
   /** Fails while somebody is there to read the error: for a missing schema, queue or right, or a wrong login. */
   async #check(): Promise<void> {
     try {
+      await this.#calls.checkSchema();
       this.#timeouts = await this.#calls.timeouts();
     } catch (error) {
       // If pg gives up a login itself, as when it has no password, there is only a message.
@@ -145,6 +148,7 @@ export class Exchanger {
     try {
       await this.#turn();
     } catch (error) {
+      if (/^RD00[17]$/.test(codeOf(error))) this.#upkeepAt = 0;
       return this.#session.failed("report and claim", error);
     }
     this.#session.worked("report and claim");
@@ -160,6 +164,8 @@ export class Exchanger {
       await this.#session.query("select");
       await this.#exchange(0);
       await renew(this.#session, [...this.#held]);
+      // A worker that has started in the outage has not checked it yet.
+      await this.#calls.checkSchema();
       this.#spareUntil = now() + SPARING_MS;
       this.#cutOff = false;
     }
@@ -289,7 +295,7 @@ export class Exchanger {
     }
     let busy = false;
     try {
-      this.#timeouts = await this.#calls.timeouts();
+      await this.#readQueues();
       busy = await this.#calls.tick(this.#spare());
       await this.#calls.runnerSeen(running, unreported);
     } catch (error) {
@@ -299,8 +305,26 @@ export class Exchanger {
     this.#upkeepAt = now() + (busy ? 1000 : UPKEEP_INTERVAL_MS);
   }
 
+  /** Finds out which queues can be served, since one that cannot would fail the claims of all, and reads their timeouts. */
+  async #readQueues(): Promise<void> {
+    const queues = [...this.routes.keys()];
+    const refused = await this.#calls.refusedQueues(queues);
+    for (const [queue, reason] of refused) {
+      if (this.#served.delete(queue))
+        this.settings.log("error", `Queue ${queue} is not served until it is back: ${reason}`);
+    }
+    for (const queue of queues.filter((each) => !refused.has(each) && !this.#served.has(each))) {
+      this.settings.log("info", `Queue ${queue} is served again`);
+      this.#served.add(queue);
+      this.#claimAt = 0;
+    }
+    if (this.#served.size > 0) this.#timeouts = await this.#calls.timeouts();
+    else if (this.untilIdle && this.#held.size === 0) this.stop();
+  }
+
   /** Returns how many tasks could start now. A handler that has timed out gives up its slot, since it may never end. */
   #room(): number {
+    if (this.#served.size === 0) return 0;
     let [running, hung] = [0, 0];
     for (const { isRunning, timedOut } of this.#held) {
       if (isRunning) running++;

@@ -61,8 +61,9 @@ export class Worker {
    * claims no more, and reports handlers as they end. After `graceMs`, it aborts the rest and hands their tasks back,
    * which costs no attempt. It resolves at most seven seconds after that, even in an outage, and can then be run again.
    *
-   * It rejects only at its start, if the login is refused, or the schema, a queue or a right is missing. If the database
-   * cannot be reached, it keeps trying.
+   * It rejects only at its start, if the login is refused, the schema is too old, or the schema, a queue or a right is
+   * missing. If the database cannot be reached, it keeps trying. A queue that is dropped or forbidden later is logged,
+   * and left out until it is back.
    */
   async run({ signal }: { signal?: AbortSignal | undefined } = {}): Promise<void> {
     if (signal) return this.#work(false, signal);

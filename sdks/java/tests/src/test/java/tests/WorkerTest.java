@@ -259,6 +259,43 @@ class WorkerTest extends DatabaseTest {
   }
 
   @Test
+  void aDroppedQueueStopsNoOtherAndIsServedWhenItIsBack() throws Exception {
+    TaskType<byte[]> old = TaskType.ofBytes(queue + ".old", "raw");
+    db.queryForList("select rdq.create_queue(?)", queue + ".old");
+    try (Worker worker = worker().handle(charge, (task, context) -> {}).handle(old, (task, context) -> {}).build()) {
+      worker.start();
+      db.queryForList("select rdq.drop_queue(?)", queue + ".old");
+      awaitOutcomes(submit(1), "SUCCEEDED");
+      db.queryForList("select rdq.create_queue(?)", queue + ".old");
+      awaitOutcomes(rdq.submit(old.with(new byte[0])).id(), "SUCCEEDED");
+    }
+  }
+
+  @Test
+  void theReportOfALockedTaskDoesNotWaitAndIsRepeated() throws Exception {
+    UUID id = submit(1);
+    String waiting = "select from pg_stat_activity where application_name = ? and wait_event = 'transactionid'"
+        + " and query_start < now() - interval '2 seconds'";
+    try (Worker worker = worker().handle(charge, (task, context) -> {
+      started.countDown();
+      await(finish);
+    }).concurrency(1).build(); Connection lunch = direct("lunch").getConnection()) {
+      worker.start();
+      await(started);
+      lunch.setAutoCommit(false);
+      lunch.createStatement().execute("select rdq.cancel('" + id + "')");
+      UUID next = submit(2);
+      finish.countDown();
+      waitUntil(() -> {
+        assertEquals(List.of(), db.queryForList(waiting, queue));
+        return !outcomes(next).isEmpty();
+      });
+      lunch.rollback();
+      awaitOutcomes(id, "SUCCEEDED");
+    }
+  }
+
+  @Test
   void mistakesAreRefusedAtTheStart() {
     Handler<byte[]> nothing = (task, context) -> {};
     Worker lost = worker().handle(TaskType.ofBytes("no-such-queue", "raw"), nothing).build();

@@ -256,7 +256,9 @@ final class Attempt implements TaskContext {
       LOG.warn("Handing back {}: there is no connection for its transaction", task);
       return new Outcome.Released("the worker had no connection for the handler", Duration.ofSeconds(10));
     }
-    return new Outcome.Failed(Failure.of(error));
+    Map<String, Object> failure = Failure.of(error);
+    failure.put("still_running", false);
+    return new Outcome.Failed(failure);
   }
 
   private static Connection borrow(DataSource dataSource) {

@@ -12,6 +12,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.Set;
 import java.util.UUID;
 import java.util.stream.Collectors;
 import org.slf4j.Logger;
@@ -23,6 +24,11 @@ import rdq.internal.Sql;
 final class Calls {
   private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
   private static final String VERSION = "java " + Objects.toString(Calls.class.getPackage().getImplementationVersion(), "SDK");
+  /** The lowest {@code rdq.revision()} that has all that a worker calls. Every higher one serves it too. */
+  private static final int NEEDED_REVISION = 2;
+
+  /** Takes ids, tokens, tokens. A report must not wait for a lock, because claims would have to wait with it. */
+  private static final String CLAIMS = "rdq.unless_locked(?::text[]::uuid[], ?::text[]::uuid[]), ?::text[]::uuid[]";
 
   // Spans of time come from the database, because our clock may differ.
   private static final String EXCHANGE = """
@@ -33,19 +39,19 @@ final class Calls {
         extract(epoch from lease_expires_at - claimed_at)::float8 as lease,
         extract(epoch from clock_timestamp() - claimed_at)::float8 as passed
       from rdq.exchange(
-        ?::text[]::uuid[], ?::text[]::uuid[], ?::text[]::jsonb[], ?::text[], ?::text, ?::integer,
+        %s, ?::text[]::jsonb[], ?::text[], ?::text, ?::integer,
         code_version => ?::text, spare => make_interval(secs => ?::float8), request_id => ?::text
-      )""";
+      )""".formatted(CLAIMS);
 
   private final Session session;
   private final Settings settings;
-  private final String[] queues;
+  private final Set<String> served;
   private final String host = hostName();
 
-  Calls(Session session, Settings settings) {
+  Calls(Session session, Settings settings, Set<String> served) {
     this.session = session;
     this.settings = settings;
-    this.queues = settings.queues();
+    this.served = served;
   }
 
   static String hostName() {
@@ -61,21 +67,23 @@ final class Calls {
     String[] failures = reports.stream()
         .map(attempt -> attempt.outcome() instanceof Outcome.Failed failed ? Json.write(failed.failure()) : null)
         .toArray(String[]::new);
+    Object tokens = Attempt.tokens(reports);
     // With null for "all have succeeded", the database takes a faster path.
-    return session.query(Calls::answer, EXCHANGE, Attempt.ids(reports), Attempt.tokens(reports),
-        Arrays.stream(failures).allMatch(Objects::isNull) ? null : failures, queues, settings.name(), room,
+    return session.query(Calls::answer, EXCHANGE, Attempt.ids(reports), tokens, tokens,
+        Arrays.stream(failures).allMatch(Objects::isNull) ? null : failures, queues(), settings.name(), room,
         settings.codeVersion(), spare, request.toString()).stream().filter(Objects::nonNull).toList();
   }
 
   /** Reports one outcome of any kind. */
   void report(Attempt attempt, Outcome outcome) throws SQLException {
     List<Attempt> one = List.of(attempt);
+    Object tokens = Attempt.tokens(one);
     if (outcome instanceof Outcome.Released released) {
-      session.execute("select rdq.release(?::text[]::uuid[], ?::text[]::uuid[], ?::text, make_interval(secs => ?::float8))",
-          Attempt.ids(one), Attempt.tokens(one), released.reason(), Sql.seconds(released.delay()));
+      session.execute("select rdq.release(" + CLAIMS + ", ?::text, make_interval(secs => ?::float8))",
+          Attempt.ids(one), tokens, tokens, released.reason(), Sql.seconds(released.delay()));
     } else {
-      session.query(Calls::logReport, "select * from rdq.report(?::text[]::uuid[], ?::text[]::uuid[], array[?::jsonb])",
-          Attempt.ids(one), Attempt.tokens(one), outcome instanceof Outcome.Failed failed ? Json.write(failed.failure()) : null);
+      session.query(Calls::logReport, "select * from rdq.report(" + CLAIMS + ", array[?::jsonb])",
+          Attempt.ids(one), tokens, tokens, outcome instanceof Outcome.Failed failed ? Json.write(failed.failure()) : null);
     }
   }
 
@@ -83,7 +91,31 @@ final class Calls {
   double secondsUntilDue() throws SQLException {
     return session.query(row -> row.getDouble(1),
         "select coalesce(extract(epoch from rdq.next_due_at(?::text[]) - clock_timestamp())::float8, 'infinity')",
-        (Object) queues).get(0);
+        (Object) queues()).get(0);
+  }
+
+  /** Fails if rdq is not installed, or is too old for this SDK. */
+  void checkSchema() throws SQLException {
+    String advice = "; this SDK needs revision " + NEEDED_REVISION + " or newer: run rdq-runner migrate";
+    int revision;
+    try {
+      revision = session.query(row -> row.getInt(1), "select rdq.revision()").get(0);
+    } catch (SQLException e) {
+      if (String.valueOf(e.getSQLState()).matches("3F000|42883")) {
+        throw new SQLException("the schema rdq is missing or too old" + advice, e.getSQLState(), e);
+      }
+      throw e;
+    }
+    if (revision < NEEDED_REVISION) {
+      throw new SQLException("the schema rdq has revision " + revision + advice, "55000");
+    }
+  }
+
+  /** Returns the queues that were dropped or forbidden, each with the reason. */
+  Map<String, String> refusedQueues() throws SQLException {
+    return session.query(row -> Map.entry(row.getString(1), row.getString(2)),
+        "select queue, concat_ws('. ', message, hint) from rdq.refused_queues(?::text[])", (Object) settings.queues())
+        .stream().collect(Collectors.toMap(Map.Entry::getKey, Map.Entry::getValue));
   }
 
   /** Returns the timeout of each queue that has one. */
@@ -91,7 +123,7 @@ final class Calls {
     return session.query(row -> Map.entry(row.getString(1), Duration.ofMillis(row.getLong(2))), """
         select queue, ceil(extract(epoch from handler_timeout) * 1000)::bigint
         from rdq.policies(?::text[])
-        where handler_timeout is not null""", (Object) queues)
+        where handler_timeout is not null""", (Object) queues())
         .stream().collect(Collectors.toMap(Map.Entry::getKey, Map.Entry::getValue));
   }
 
@@ -109,11 +141,15 @@ final class Calls {
 
   void runnerSeen(long inFlight, long unreported) throws SQLException {
     session.execute("select rdq.runner_seen(?::text, ?::text, ?::text, ?::text, ?::text[], ?::integer, ?::integer, ?::integer)",
-        settings.name(), host, VERSION, settings.codeVersion(), queues, settings.concurrency(), inFlight, unreported);
+        settings.name(), host, VERSION, settings.codeVersion(), queues(), settings.concurrency(), inFlight, unreported);
   }
 
   void runnerGone() throws SQLException {
     session.execute("select rdq.runner_gone(?::text)", settings.name());
+  }
+
+  private String[] queues() {
+    return served.toArray(String[]::new);
   }
 
   /** Reads a row of an exchange. Only one with a token is a task; the others are logged, and give null. */

@@ -7,6 +7,7 @@ import static rdq.worker.Clock.now;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -55,6 +56,7 @@ final class Exchanger implements Runnable {
   // Only the loop's thread uses the rest.
   /** The attempts whose reports the database has refused, and when to try each again. */
   private final Map<Attempt, Long> refused = new HashMap<>();
+  private final Set<String> served;
   private Map<String, Duration> timeouts = Map.of();
   private UUID request = UUID.randomUUID();
   private boolean claimInDoubt;
@@ -68,7 +70,8 @@ final class Exchanger implements Runnable {
     this.settings = settings;
     this.untilIdle = untilIdle;
     session = new Session(settings.dataSource());
-    calls = new Calls(session, settings);
+    served = new HashSet<>(List.of(settings.queues()));
+    calls = new Calls(session, settings, served);
     dispatcher = new Dispatcher(settings, signal::raise);
     renewer = new Renewer(settings, held);
     listener = new Listener(settings, () -> {
@@ -80,6 +83,7 @@ final class Exchanger implements Runnable {
   /** Fails while somebody is there to read the error: for a missing schema, queue or right, or a wrong login. */
   void check() {
     try {
+      calls.checkSchema();
       timeouts = calls.timeouts();
     } catch (SQLException e) {
       // With 08004 the driver gives up a login, as when it has no password.
@@ -139,6 +143,9 @@ final class Exchanger implements Runnable {
       return refused.values().stream().reduce(next, Math::min) - now();
     } catch (SQLException | RuntimeException | OutOfMemoryError e) {
       noteOutage();
+      if (e instanceof SQLException refusal && String.valueOf(refusal.getSQLState()).matches("RD00[17]")) {
+        upkeepAt = 0;
+      }
       return session.failed("report and claim", e);
     }
   }
@@ -158,6 +165,8 @@ final class Exchanger implements Runnable {
       session.call(connection -> null);
       exchange(0);
       Renewer.renew(session, List.copyOf(held));
+      // A worker that has started in the outage has not checked it yet.
+      calls.checkSchema();
       spareUntil = now() + SPARING;
       cutOff = false;
     }
@@ -291,7 +300,7 @@ final class Exchanger implements Runnable {
     }
     boolean busy = false;
     try {
-      timeouts = calls.timeouts();
+      readQueues();
       busy = calls.tick(spare());
       calls.runnerSeen(running, held.size() - running);
     } catch (SQLException e) {
@@ -303,11 +312,29 @@ final class Exchanger implements Runnable {
     upkeepAt = now() + (busy ? SECOND : UPKEEP_INTERVAL);
   }
 
+  /** Finds out which queues can be served, since one that cannot would fail the claims of all, and reads their timeouts. */
+  private void readQueues() throws SQLException {
+    Map<String, String> reasons = calls.refusedQueues();
+    for (String queue : settings.queues()) {
+      if (reasons.containsKey(queue) && served.remove(queue)) {
+        LOG.error("Queue {} is not served until it is back: {}", queue, reasons.get(queue));
+      } else if (!reasons.containsKey(queue) && served.add(queue)) {
+        LOG.info("Queue {} is served again", queue);
+        claimAt = 0;
+      }
+    }
+    if (!served.isEmpty()) {
+      timeouts = calls.timeouts();
+    } else if (untilIdle && held.isEmpty()) {
+      stop();
+    }
+  }
+
   /** Returns how many tasks could start now. A handler that has timed out gives up its slot, since it may never end. */
   private int room() {
     long free = settings.concurrency() - held.stream().filter(Attempt::takesSlot).count();
     long threads = settings.concurrency() + MOST_HUNG - held.stream().filter(Attempt::isRunning).count();
-    return isStopping() ? 0 : (int) Math.max(0, Math.min(free, threads));
+    return isStopping() || served.isEmpty() ? 0 : (int) Math.max(0, Math.min(free, threads));
   }
 
   private Double spare() {

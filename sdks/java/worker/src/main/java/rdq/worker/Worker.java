@@ -46,9 +46,10 @@ public final class Worker implements AutoCloseable {
 
   /**
    * Starts to work in the background, and returns this worker. It keeps the JVM alive until it is closed. If the
-   * database cannot be reached, it keeps trying.
+   * database cannot be reached, it keeps trying. A queue that is dropped or forbidden later is logged, and left out until
+   * it is back.
    *
-   * @throws rdq.RdqException if the login is refused, or the schema, a queue or a right is missing
+   * @throws rdq.RdqException if the login is refused, the schema is too old, or the schema, a queue or a right is missing
    * @throws IllegalStateException if it is running
    */
   public synchronized Worker start() {
