@@ -6,6 +6,8 @@ Two verbs are special:
 - ``accepts X`` also holds if the subject now ``accepts anything``.
 - ``requires X`` is a demand on the caller, so it is the other way round: it may go, and a bound
   (``at least 1``, ``at most 10``) may widen, but a recorded subject may not get a new one.
+
+A subject that begins with ``private`` may go, but must not change while it is there.
 """
 
 import re
@@ -13,6 +15,7 @@ from collections import defaultdict
 from pathlib import Path
 
 RELEASED = Path(__file__).parent / "released"
+PRIVATE = "private "
 
 
 def recorded(area):
@@ -27,7 +30,7 @@ def breaks(old, new):
     for subject, claims in sorted(before.items()):
         now = after.get(subject)
         if now is None:
-            found.append(f"{subject}: is gone")
+            found += [] if subject.startswith(PRIVATE) else [f"{subject}: is gone"]
             continue
         for claim in sorted(claims - now):
             verb = claim.split()[0]
@@ -47,14 +50,19 @@ def record(area, facts):
     path = RELEASED / f"{area}.txt"
     path.touch()
     old = recorded(area)
+    new = unrecorded(old, facts)
+    path.write_text("".join(f"{line}\n" for line in sorted(old | new)), encoding="utf-8")
+    return len(new)
+
+
+def unrecorded(old, facts):
+    """Return the lines that `record` would add."""
     # Any other fact about a subject says that it exists.
-    new = {
+    return {
         f"{subject}: {claim}"
         for subject, claims in _by_subject(facts).items()
         for claim in claims - {"exists"} or claims
-    }
-    path.write_text("".join(f"{line}\n" for line in sorted(old | new)), encoding="utf-8")
-    return len(new - old)
+    } - old
 
 
 def _by_subject(facts):

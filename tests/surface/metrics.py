@@ -6,9 +6,11 @@ import threading
 
 import httpx
 import psycopg
+from prometheus_client import CollectorRegistry
 from prometheus_client.parser import text_string_to_metric_families
 
 import rdq_server
+from rdq_brokers.metrics import SourceMetrics
 from rdq_runner import Handlers, Runner
 from tests.support.waiting import wait_until
 from tests.surface.outputs import keys
@@ -19,6 +21,11 @@ PATHS = ("/healthz", "/readyz", "/metrics")
 def facts(dsn):
     yield from _describe("server", asyncio.run(_ask_a_server(dsn)))
     yield from _describe("runner", _ask_a_runner(dsn))
+    # No broker is at hand, so these are asked of the metrics themselves.
+    for metric in vars(SourceMetrics(CollectorRegistry())).values():
+        [family] = metric.describe()
+        yield f"intake {family.name}: is a {family.type}"
+        yield from (f"intake {family.name}: label {label}" for label in metric._labelnames)
 
 
 async def _ask_a_server(dsn):

@@ -7,6 +7,9 @@ import psycopg
 from psycopg.rows import namedtuple_row
 from psycopg.types.numeric import Oid
 
+from rdq_runner.schema import schema_files
+from tests.surface.facts import PRIVATE
+
 FUNCTIONS = """
     select p.oid, p.proname as name, p.pronargs - p.pronargdefaults as required,
       p.proargtypes::regtype[]::text[] as types, coalesce(p.proargnames, '{}') as names,
@@ -21,6 +24,11 @@ FUNCTIONS = """
       count(*) over (partition by p.proname) > 1 as overloaded
     from pg_proc p join pg_type t on t.oid = p.prorettype
     where p.pronamespace = 'rdq'::regnamespace and p.proname !~ '^_'
+"""
+PRIVATE_FUNCTIONS = """
+    select oid::regprocedure::text, pg_get_function_identity_arguments(oid), pronargdefaults,
+      pg_get_function_result(oid)
+    from pg_proc where pronamespace = 'rdq'::regnamespace and proname ~ '^_'
 """
 VIEWS = """
     select oid, relname from pg_class
@@ -51,8 +59,10 @@ def facts(dsn):
             ]
             yield from (f"{subject}: {claim}" for claim in claims)
         for oid, name in db.execute(VIEWS).fetchall():
+            columns = _values(db, COLUMNS, oid)
             claims = [
-                *_numbered("column", _values(db, COLUMNS, oid)),
+                f"columns {len(columns)}",  # a prepared "select *" fails if there is one more
+                *_numbered("column", columns),
                 *_granted(db, roles, "has_table_privilege(%s, %s, 'select')", oid),
             ]
             yield from (f"view rdq.{name}: {claim}" for claim in claims)
@@ -61,6 +71,23 @@ def facts(dsn):
         yield f"rdq.version(): begins with {'.'.join(version.split('.')[:2])}."
         yield from _error_codes(db)
         yield from _settings(db)
+    yield from _front()
+
+
+def private_facts(dsn):
+    """What "create or replace" cannot change of a private function, and old calls rely on."""
+    with psycopg.connect(dsn) as db:
+        for name, parameters, defaults, result in db.execute(PRIVATE_FUNCTIONS):
+            yield f"{PRIVATE}{name}: takes ({parameters}), {defaults} with a default"
+            yield f"{PRIVATE}{name}: returns {result}"
+
+
+def _front():
+    """The functions that only the front of a cluster has; no Citus is at hand to ask."""
+    source = (schema_files.SQL / "cluster/coordinator/front.sql").read_text(encoding="utf-8")
+    header = r"create or replace function (rdq\.[a-z]\w*)\(([^()]*)\)\s+returns (.*)"
+    for name, parameters, result in re.findall(header, source):
+        yield f"front {name}({' '.join(parameters.split())}): returns {' '.join(result.split())}"
 
 
 def _signature(db, function):

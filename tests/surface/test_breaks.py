@@ -37,7 +37,25 @@ def test_sql_may_gain_what_no_old_statement_notices_and_nothing_else(database, d
         ),
         "rdq.listed(): was 'columns 1', now 'columns 2'",
         "rdq.listed(): was 'returns setof integer', now 'returns setof record'",
+        "view rdq.grown: was 'columns 1', now 'columns 2'",
         "view rdq.shifted: was 'column-01 a integer', now 'column-01 b integer'",
+        "view rdq.shifted: was 'columns 1', now 'columns 2'",
+    ]
+
+
+def test_a_private_function_may_go_but_not_change_under_its_name(database, db):
+    db.execute("""
+        create function rdq._gone() returns int return 1;
+        create function rdq._reshaped() returns int return 1
+    """)
+    before = set(sql.private_facts(database))
+    db.execute("""
+        drop function rdq._gone, rdq._reshaped;
+        create function rdq._reshaped() returns text return 1
+    """)
+
+    assert breaks(before, set(sql.private_facts(database))) == [
+        "private rdq._reshaped(): was 'returns integer', now 'returns text'"
     ]
 
 
