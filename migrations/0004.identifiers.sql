@@ -2,11 +2,12 @@
 -- the system's libraries. So every column with names of queues, handlers or runners, and with classes, reasons or
 -- fingerprints, is collate "C". Texts that people write (messages, reasons) keep the collation of the database.
 --
--- Views, and functions that were parsed with these columns, are dropped first; all of them are loaded again after the
--- migrations. The indexes on the columns are rebuilt, but the tables are not rewritten. Only rdq's own objects are
--- dropped: if one of a user's depends on them, PostgreSQL refuses the step and names it.
+-- Views, and functions that were parsed with these columns or take or return whole rows, are dropped first; all of them are
+-- loaded again after the migrations. The indexes on the columns are rebuilt, but the tables are not rewritten. Only rdq's
+-- own objects are dropped: if one of a user's depends on them, PostgreSQL refuses the step and names it.
 --
 -- Corrects ec963b8cb025511603557db61661068e854a67fdbbf43a63f53cfb1b15d5bee1, which needs no repair where it was applied.
+-- Corrects 6e7fdcdfd31ca32401f5f11b490997b5f4635d3666eef2488cbf178429e9abbe too, which PostgreSQL 15.20 refuses over 0.1.0.
 
 do $$
 declare
@@ -45,6 +46,11 @@ begin
       from pg_depend d
       join pg_class c on c.oid = d.refobjid and c.relnamespace = 'rdq'::regnamespace
       where d.refclassid = 'pg_class'::regclass and d.classid = 'pg_proc'::regclass
+      union
+      select d.classid, d.objid
+      from pg_depend d
+      join pg_type t on d.refobjid in (t.oid, t.typarray) and t.typnamespace = 'rdq'::regnamespace and t.typtype = 'c'
+      where d.refclassid = 'pg_type'::regclass and d.classid = 'pg_proc'::regclass
       union
       select d.classid, d.objid
       from of_column o

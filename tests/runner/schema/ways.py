@@ -1,6 +1,7 @@
 """The ways to install the schema, and a dump to compare what they made."""
 
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Callable
@@ -77,7 +78,9 @@ def dump(dsn: str) -> str:
     """Return the definition of everything in the schema rdq, owners left out."""
     lines = _run(_binary("pg_dump"), "--schema-only", "--no-owner", "-n", "rdq", dsn).splitlines()
     # A random word in each dump guards psql against what the dump may contain.
-    return "\n".join(line for line in lines if not line.startswith(("\\restrict", "\\unrestrict")))
+    # Recent servers also give a random number to a column whose type was altered.
+    random = re.compile(r"^\\(un)?restrict|SET \(pg_attver=")
+    return "\n".join(line for line in lines if line and not random.search(line))
 
 
 def _binary(name: str) -> str:
