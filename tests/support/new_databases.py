@@ -13,17 +13,17 @@ from tools.template import OWNER, acting_as_owner, drop
 
 
 @pytest.fixture
-def new_database(server: psycopg.Connection[Any], server_dsn: str) -> Iterator[Callable[[], str]]:
+def new_database(server: psycopg.Connection[Any], server_dsn: str) -> Iterator[Callable[..., str]]:
     """Create databases without a schema, not even `public`; each answers with its owner's DSN."""
     names: list[str] = []
 
-    def create() -> str:
+    def create(template: str = "template0") -> str:
         names.append(f"rdq_test_{uuid4().hex}")
-        statement = sql.SQL("create database {} owner {} template template0")
-        server.execute(statement.format(sql.Identifier(names[-1]), sql.Identifier(OWNER)))
+        statement = sql.SQL("create database {} owner {} template {}")
+        server.execute(statement.format(*map(sql.Identifier, (names[-1], OWNER, template))))
         dsn = make_conninfo(server_dsn, dbname=names[-1])
         with psycopg.connect(dsn, autocommit=True) as database:
-            database.execute("drop schema public")
+            database.execute("drop schema if exists public")
         return acting_as_owner(dsn)
 
     yield create

@@ -11,7 +11,7 @@ from tests.runner.schema.releases import Release
 
 @pytest.fixture(scope="session")
 def release_of(tmp_path_factory):
-    return cache(lambda version: Release.unpack(version, tmp_path_factory.mktemp("release")))
+    return cache(lambda commit: Release.unpack(commit, tmp_path_factory.mktemp("release")))
 
 
 @pytest.fixture

@@ -10,23 +10,30 @@ from pathlib import Path
 
 from tests.support.commands import ROOT
 
-COMMITS = {"0.1.0": "67e302d", "0.2.0.dev0": "da8fc4f"}
+FIRST, SECOND, LATEST = "67e302d", "da8fc4f", "470d2e7"
+# With what their rdq.version() returns. Before revisions, several schemas had one version.
+VERSIONS = {
+    FIRST: "0.1.0",
+    SECOND: "0.2.0.dev0",
+    "2315e8f": "0.2.1",
+    "6a971a7": "0.2.1",
+    LATEST: "0.2.1",
+}
 
 
 @dataclass(frozen=True)
 class Release:
-    version: str
     folder: Path
 
     @classmethod
-    def unpack(cls, version, folder):
-        command = ["git", "archive", COMMITS[version]]
+    def unpack(cls, commit, folder):
+        command = ["git", "archive", commit]
         archive = subprocess.run(command, cwd=ROOT, capture_output=True)
         assert archive.returncode == 0, f"this needs the whole history: {archive.stderr.decode()}"
         with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
             files.extraction_filter = getattr(tarfile, "data_filter", None)
             files.extractall(folder)
-        return cls(version, folder)
+        return cls(folder)
 
     @property
     def environment(self):
@@ -35,11 +42,14 @@ class Release:
 
     def run(self, dsn, *words):
         """Run its ``rdq-runner``, which must succeed, and return what that printed."""
-        done = subprocess.run(
+        done = self.attempt(dsn, *words)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def attempt(self, dsn, *words):
+        return subprocess.run(
             [sys.executable, "-m", "rdq_runner", *words],
             env={**os.environ, **self.environment, "RDQ_DSN": dsn},
             capture_output=True,
             text=True,
         )
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout

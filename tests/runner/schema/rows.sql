@@ -76,3 +76,36 @@ select rdq.create_token(:'worker', 'somebody');
 insert into rdq.token_use select id, now() from rdq.token on conflict do nothing;
 insert into rdq.redrive_passed select r.redrive_id, gen_random_uuid() from rdq.redrive_run r limit 1;
 \endif
+
+-- What came after 0.2.0, as far as the release has it.
+select to_regclass('rdq.archived') is not null as has_archive, to_regclass('rdq.source') is not null as has_brokers,
+  to_regclass('rdq.stack') is not null as has_stacks \gset
+
+\if :has_archive
+select rdq.archive(md5('UNROUTABLE')::uuid, 'later');
+select rdq.end_session('\x01', now() + interval '1 day');
+select rdq.cancel(l.task_id) from rdq.lease l where l.runner = 'laner';
+select rdq.create_queue('told', '{"on_dead": {"queue": "plain", "handler": "chat"}, "on_event": {"queue": "plain", "handler": "chat"}}');
+select rdq.submit('told', 'h', 'x', error => '{"type": "E", "class": "PERMANENT"}') from generate_series(1, 3);
+select rdq.dlq_redrive('{"queue": "told"}', '{"canary": 1, "fail_fast": true}');
+insert into rdq.spared values ('ab', now());
+select rdq.create_queue('long', '{"max_attempts": 100, "backoff_base": 0, "jitter": 0}');
+select rdq.submit('long', 'h', 'x');
+select $$ select rdq.fail(task_id, claim_token, 'E', 'm', repeat(E'at frame\n', 100), null, 'TRANSIENT') from rdq.claim('{long}', 'w') $$
+from generate_series(1, 40) \gexec
+\endif
+
+\if :has_brokers
+select rdq.create_queue('billing'), rdq.source_seen('billing', 'kafka', true, '5 minutes', '1 hour');
+select rdq.take_in('billing', jsonb_build_array(jsonb_build_object('id', overlay(md5(n::text) placing '5' from 13)::uuid, 'destination', 'orders')),
+  '{body}', '{origin}')
+from generate_series(1, 2) n;
+select rdq.redrive(overlay(md5('1') placing '5' from 13)::uuid);
+select array_agg(task_id) as ids, array_agg(claim_token) as tokens from rdq.claim('{billing}', 'intake') \gset
+select rdq.origins(:'ids', :'tokens');
+select rdq.sent(:'ids', :'tokens', '{orders}');
+\endif
+
+\if :has_stacks
+insert into rdq.loose_stack select gen_random_uuid(), key from rdq.stack;
+\endif

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
+from functools import partial
 
 import psycopg
 import pytest
@@ -20,6 +21,7 @@ from tests.runner.schema.ways import (
     with_psql,
     with_yoyo,
 )
+from tests.support.waiting import wait_until
 
 
 def test_all_ways_to_install_give_the_same_schema(new_database: Callable[[], str]) -> None:
@@ -128,6 +130,23 @@ def test_installations_and_grants_at_the_same_time_take_turns(new_role, bare, is
             future.result()
     deadlocks = "select deadlocks from pg_stat_database where datname = current_database()"
     assert execute(bare, deadlocks) == [(0,)]
+
+
+@pytest.mark.parametrize("install", [with_psql, partial(migrate, reload=True)])
+def test_an_installation_changes_nothing_before_a_change_of_access_has_ended(
+    new_role, installed, install
+):
+    role = new_role()
+    execute(installed, f"select rdq.grant_access('{role}', 'worker')")
+    with ThreadPoolExecutor() as pool, psycopg.connect(as_superuser(installed)) as admin:
+        admin.execute("select rdq._take_mutex('rdq.access', 'grants')")
+        installation = pool.submit(install, installed)
+        waiting = "select from pg_locks where not granted and relation = 'rdq.access'::regclass"
+        wait_until(lambda: admin.execute(waiting).rowcount)
+        # This writes the catalogue's row of every function.
+        admin.execute("select rdq.revoke_access(%s, 'worker')", [role])
+        admin.commit()
+        installation.result()
 
 
 @pytest.mark.parametrize("install", WAYS)

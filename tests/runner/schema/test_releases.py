@@ -1,37 +1,82 @@
 """Each release is installed from git, filled with every kind of row, and upgraded."""
 
 import subprocess
+from functools import cache
 from pathlib import Path
+from uuid import uuid4
 
 import psycopg
 import pytest
+from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from rdq_runner import migrate
-from rdq_runner.database.version import NEEDED_SCHEMA
+from rdq_runner.cli.doctor.command import examine
+from rdq_runner.database.version import NEEDED_SCHEMA, REVISION
 from rdq_runner.schema import schema_files
 from rdq_runner.schema.bookkeeping import sha256
-from tests.runner.schema.releases import COMMITS
+from tests.runner.producers.stacks.projects import Project
+from tests.runner.schema.releases import FIRST, LATEST, SECOND, VERSIONS
 from tests.runner.schema.ways import WAYS, _binary, as_superuser, dump, execute, without_retired
+from tests.support.commands import ROOT
+from tools.template import OWNER, acting_as_owner, clone, drop
 
-FIRST, SECOND = COMMITS
-each_release = pytest.mark.parametrize("version", COMMITS)
+each_release = pytest.mark.parametrize("commit", VERSIONS)
 
 
-@pytest.fixture
-def worker(new_role):
+@pytest.fixture(scope="module")
+def worker(server):
     """A worker in some queues, and a viewer of all."""
-    return new_role()
+    server.execute(f"create role {(name := f'rdq_role_{uuid4().hex}')}")
+    yield name
+    server.execute(f"drop role {name}")
+
+
+@pytest.fixture(scope="module")
+def filled(server, server_dsn, release_of, worker):
+    """Returns the name of a database as a release left it, to be copied."""
+    names = []
+
+    @cache
+    def fill(commit):
+        names.append(name := f"rdq_test_{uuid4().hex}")
+        server.execute(f"create database {name} owner {OWNER} template template0")
+        dsn = make_conninfo(server_dsn, dbname=name)
+        execute(dsn, f"drop schema public; create role {name}")
+        printed = release_of(commit).run(acting_as_owner(dsn), "migrate")
+        assert printed.endswith(f"nothing -> {VERSIONS[commit]}\n")
+        pairs = ("ON_ERROR_STOP=1", f"worker={worker}", f"gone={name}")
+        rows = Path(__file__).with_name("rows.sql")
+        command = [_binary("psql"), "-Xq", *(f"--set={pair}" for pair in pairs), f"--file={rows}"]
+        subprocess.run([*command, dsn], check=True, stdout=subprocess.DEVNULL)
+        return name
+
+    yield fill
+    for name in names:
+        drop(server, name)
 
 
 @pytest.fixture
-def old(version, release_of, new_role, worker, bare):
-    """The owner's DSN of a database as that version left it."""
-    assert release_of(version).run(bare, "migrate").endswith(f"nothing -> {version}\n")
-    variables = [f"--set={pair}" for pair in ("ON_ERROR_STOP=1", f"worker={worker}")]
-    rows = Path(__file__).with_name("rows.sql")
-    command = [_binary("psql"), "-Xq", *variables, f"--set=gone={new_role()}", f"--file={rows}"]
-    subprocess.run([*command, as_superuser(bare)], check=True, stdout=subprocess.DEVNULL)
-    return bare
+def old(commit, filled, new_role, new_database):
+    """The owner's DSN of a database as that release left it."""
+    return new_database(filled(commit))
+
+
+@pytest.fixture(scope="module")
+def installation(server, server_dsn, worker):
+    """Returns the dump of a new installation, in which the worker has these capabilities."""
+
+    @cache
+    def dumped(*capabilities):
+        clone(server, name := f"rdq_test_{uuid4().hex}")
+        dsn = acting_as_owner(make_conninfo(server_dsn, dbname=name))
+        try:
+            for capability in capabilities:
+                execute(dsn, f"select rdq.grant_access('{worker}', '{capability}')")
+            return dump(dsn)
+        finally:
+            drop(server, name)
+
+    return dumped
 
 
 def rows(dsn):
@@ -52,7 +97,7 @@ def acting_as(role, dsn, query):
 @each_release
 @pytest.mark.parametrize("upgrade", WAYS)
 def test_every_row_is_there_as_it_was_in_the_schema_of_an_installation(
-    old, version, worker, upgrade, new_database
+    old, worker, upgrade, installation
 ):
     before = rows(old)
     assert [table for table in before if not before[table]] == [], "a row of every kind"
@@ -65,17 +110,14 @@ def test_every_row_is_there_as_it_was_in_the_schema_of_an_installation(
         assert [row for row in stored if row not in found] == [], table
         assert len(found) == len(stored) or table in ("access", "audit"), table
 
-    new = new_database()
-    migrate(new)
-    for (capability,) in execute(old, f"select capability from rdq.grants where role = '{worker}'"):
-        execute(new, f"select rdq.grant_access('{worker}', '{capability}')")
-    assert dump(without_retired(old)) == dump(new)
+    granted = execute(old, f"select capability from rdq.grants where role = '{worker}'")
+    assert dump(without_retired(old)) == installation(*(name for (name,) in granted))
 
 
 @each_release
-def test_work_goes_on_after_an_upgrade(old, version, worker):
+def test_work_goes_on_after_an_upgrade(old, commit, worker):
     report = migrate(old)
-    assert (report.version_before, report.version_after) == (version, NEEDED_SCHEMA)
+    assert (report.version_before, report.version_after) == (VERSIONS[commit], NEEDED_SCHEMA)
     assert report.edited == ()
     assert execute(old, "select problems from rdq.tick()") == [(None,)]
     complete = "select rdq.complete(task_id, claim_token) from rdq.lease where runner = 'holder'"
@@ -96,7 +138,7 @@ def test_the_submit_of_a_task_that_was_edited_can_be_repeated(old):
     assert refusal.value.sqlstate == "RD011"
 
 
-@pytest.mark.parametrize(("version", "sees_payloads"), [(FIRST, True), (SECOND, False)])
+@pytest.mark.parametrize(("commit", "sees_payloads"), [(FIRST, True), (SECOND, False)])
 def test_a_viewer_sees_payloads_if_it_did_before(old, worker, sees_payloads):
     migrate(old)
     mine = acting_as(
@@ -105,7 +147,7 @@ def test_a_viewer_sees_payloads_if_it_did_before(old, worker, sees_payloads):
     assert mine == ([(["*"],)] if sees_payloads else [])
 
 
-@pytest.mark.parametrize("version", [FIRST])
+@pytest.mark.parametrize("commit", [FIRST])
 @pytest.mark.parametrize(
     "mine",
     [
@@ -120,12 +162,12 @@ def test_what_a_user_built_on_0_1_0_stops_the_upgrade_and_is_named(old, mine):
     execute(old, f"create schema app; create {mine}")
     with pytest.raises(psycopg.Error, match="mine"):
         migrate(old)
-    assert execute(old, "select rdq.version()") == [(FIRST,)]
+    assert execute(old, "select rdq.version()") == [(VERSIONS[FIRST],)]
     execute(old, "drop " + " ".join(mine.split()[:2]))
     assert migrate(old).version_after == NEEDED_SCHEMA
 
 
-@pytest.mark.parametrize("version", [FIRST])
+@pytest.mark.parametrize("commit", [FIRST])
 def test_direct_grants_of_0_1_0_are_granted_again(new_role, old):
     role = new_role()
     execute(old, f"grant select on rdq.tasks to {role}")
@@ -136,9 +178,9 @@ def test_direct_grants_of_0_1_0_are_granted_again(new_role, old):
     assert execute(old, held) == [(True, True)]
 
 
-@pytest.mark.parametrize("version", [SECOND])
+@pytest.mark.parametrize("commit", [SECOND, LATEST])
 @pytest.mark.parametrize("upgrade", WAYS)
-def test_every_function_and_view_of_0_2_0_is_replaced_in_place(old, upgrade):
+def test_every_function_and_view_of_a_release_is_replaced_in_place(old, upgrade):
     # So what depends on it stays, and a call that is under way finds it.
     objects = """
         select oid, oid::regprocedure::text from pg_proc where pronamespace = 'rdq'::regnamespace
@@ -148,19 +190,19 @@ def test_every_function_and_view_of_0_2_0_is_replaced_in_place(old, upgrade):
     assert before - set(execute(old, objects)) == set()
 
 
-@pytest.mark.parametrize("version", [SECOND])
-def test_the_commands_of_0_2_0_work_on_this_schema(old, version, release_of):
+@pytest.mark.parametrize("commit", [SECOND, LATEST])
+def test_the_commands_of_a_release_work_on_this_schema(old, commit, release_of):
     execute(as_superuser(old), "create publication everything for all tables")
     migrate(old)
-    run = release_of(version).run
-    assert "the functions are those of this package" in run(old, "migrate")
+    run = release_of(commit).run
+    run(old, "migrate")
     assert "every.setting" in run(old, "queue", "list")
     assert "VANISHED" in run(old, "dlq", "list", "--queue", "a.b", "--json")
     run(old, "dlq", "redrive", "--queue", "a.b", "--reason", "why", "--yes", "--handler", "dead")
     assert execute(old, "select rdq.version()") == [(NEEDED_SCHEMA,)]
 
 
-@pytest.mark.parametrize("version", [SECOND])
+@pytest.mark.parametrize("commit", [SECOND])
 def test_an_upgrade_revokes_what_the_tables_have_inherited_and_says_so(new_role, old):
     inheritor, reader = new_role(), new_role()
     execute(old, f"alter default privileges grant select on tables to {inheritor}")
@@ -175,8 +217,53 @@ def test_an_upgrade_revokes_what_the_tables_have_inherited_and_says_so(new_role,
 
 
 @each_release
-def test_no_released_step_was_edited_without_saying_what_it_corrects(version, release_of):
+def test_no_released_step_was_edited_without_saying_what_it_corrects(commit, release_of):
     ours = {step.id: step.text for step in schema_files.steps()}
-    for path in (release_of(version).folder / "migrations").glob("*.sql"):
+    for path in (release_of(commit).folder / "migrations").glob("*.sql"):
         text = path.read_text()
         assert text == ours[path.stem] or f"Corrects {sha256(text)}" in ours[path.stem]
+
+
+@pytest.mark.parametrize("commit", [LATEST])
+def test_every_task_has_the_envelope_that_it_had(old):
+    envelopes = "select id, rdq.envelope(id) from rdq.task"
+    before = dict(execute(old, envelopes))
+    migrate(old)
+    after = dict(execute(old, envelopes))
+    assert {task: {key: after[task][key] for key in was} for task, was in before.items()} == before
+
+
+def test_django_upgrades_what_an_earlier_state_of_its_version_has_installed(
+    release_of, bare, tmp_path
+):
+    project = Project(tmp_path, bare)
+    database = {"ENGINE": "django.db.backends.postgresql", "NAME": conninfo_to_dict(bare)["dbname"]}
+    project.write(
+        f"# settings.py\nDATABASES = {{'default': {database}}}\n"
+        "INSTALLED_APPS = ['rdq_runner.django']"
+    )
+    execute(bare, "create schema public")
+    django = "python -m django migrate --settings settings"
+    project.type(f"PYTHONPATH={release_of('6a971a7').folder} {django}")
+    assert execute(bare, "select rdq.version()") == [("0.2.1",)]
+    project.type(f"PYTHONPATH={ROOT} {django} --check", status=1)
+    project.type(f"PYTHONPATH={ROOT} {django}")
+    assert execute(bare, "select rdq.revision()") == [(REVISION,)]
+
+
+@each_release
+def test_no_installer_of_a_release_puts_its_functions_back(commit, release_of, database):
+    release, dsn = release_of(commit), acting_as_owner(database)
+    before = dump(dsn)
+    release.attempt(dsn, "migrate")
+    release.attempt(dsn, "migrate", "--reload")
+    script = f"--file={release.folder}/sql/install.sql"
+    assert subprocess.run([_binary("psql"), "-Xq", script, dsn], capture_output=True).returncode
+    assert dump(dsn) == before
+
+
+@pytest.mark.parametrize("commit", list(VERSIONS)[1:])
+def test_the_doctor_and_the_clients_notice_the_schema_of_a_release(old):
+    [finding] = examine(old)
+    assert (finding.severity, finding.advice) == ("error", "rdq-runner migrate")
+    assert f"this package needs revision {REVISION} or newer" in finding.finding

@@ -1,4 +1,4 @@
-"""Upgrades from 0.2.0 to the checkout, while every kind of client of 0.2.0 is at work.
+"""Upgrades from a release to the checkout, while every kind of client of that release is at work.
 
 With RDQ_TEST_FULL=1, the command upgrades twenty times, and has its default --lock-timeout.
 """
@@ -17,6 +17,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from rdq_runner.database.version import NEEDED_SCHEMA
+from tests.runner.schema.releases import LATEST, SECOND
 from tests.runner.schema.ways import execute, with_psql, with_the_statement
 from tests.support.invariants import assert_conserved
 from tests.support.runners import RunnerProcess
@@ -24,7 +25,6 @@ from tests.support.servers import PASSWORD, Site
 from tests.support.waiting import FULL, PATIENT_FUNCTIONS, wait_until
 from tools.template import OWNER, acting_as_owner, drop
 
-RELEASE = "0.2.0.dev0"
 RUNS = 20 if FULL else 2
 # Beside other tests, a client may get no processor for seconds while it holds a lock.
 PATIENCE = [] if FULL else ["--lock-timeout=30"]
@@ -75,6 +75,8 @@ def produce(db, turn):
             [queue, payload, [None, "a", "b"][turn % 3], uuid4().hex if turn % 7 else None],
         )
         db.execute("insert into app.orders select app.place(%s)", [queue])
+        batch = '[{"handler": "h", "payload": 1, "lane": "a", "error": {"type": "E"}}]'
+        db.execute("insert into app.orders select rdq.submit_many(%s, %s::jsonb)", [queue, batch])
 
 
 def claim_and_report(db, turn):
@@ -112,6 +114,11 @@ def over_http(client, turn):
         client.post("/v1/reports", json={"reports": [report]}).raise_for_status()
 
 
+def look_over_http(client, turn):
+    lists = "queues", "lanes", "dead-letters", "dead-letters/groups", "retries", "runners", "doctor"
+    client.get(f"/v1/{lists[turn % len(lists)]}").raise_for_status()
+
+
 class Client(threading.Thread):
     """Repeats its work without a pause, until it is stopped or sees an error."""
 
@@ -140,12 +147,17 @@ def with_the_command(dsn):
     subprocess.run(command, check=True)
 
 
+@pytest.fixture(scope="module", params=[LATEST, pytest.param(SECOND, marks=pytest.mark.thorough)])
+def commit(request):
+    return request.param
+
+
 @pytest.fixture(scope="module")
-def template(server, server_dsn, release_of):
+def template(server, server_dsn, release_of, commit):
     name = f"rdq_test_{uuid4().hex}"
     server.execute(f"create database {name} owner {OWNER} template template0")
     dsn = acting_as_owner(make_conninfo(server_dsn, dbname=name))
-    release_of(RELEASE).run(dsn, "migrate")
+    release_of(commit).run(dsn, "migrate")
     execute(dsn, SETUP)
     if not FULL:
         execute(dsn, PATIENT_FUNCTIONS)
@@ -167,8 +179,10 @@ def old_site(server, server_dsn, template, tmp_path):
 
 
 @pytest.mark.parametrize("upgrade", [with_the_command] * RUNS + [with_psql, with_the_statement])
-def test_no_client_of_the_release_notices_an_upgrade(old_site, release_of, upgrade, tmp_path):
-    site, release = old_site, release_of(RELEASE)
+def test_no_client_of_the_release_notices_an_upgrade(
+    old_site, release_of, commit, upgrade, tmp_path
+):
+    site, release = old_site, release_of(commit)
     (tmp_path / "shop.py").write_text(HANDLERS)
     granted, problems = execute(site.dsn, DIRECT_GRANTS), []
 
@@ -198,6 +212,8 @@ def test_no_client_of_the_release_notices_an_upgrade(old_site, release_of, upgra
         )
         api = stack.enter_context(site.serve("--upkeep", env=release.environment))
         clients = [Client(over_http, api.client("producer", "worker"))]
+        if commit != SECOND:  # whose server has prepared "select *" from a view that grew later
+            clients.append(Client(look_over_http, api.client("operator")))
         # The owner's calls take their locks in another order than those of other roles.
         owner = acting_as_owner(site.dsn)
         for work, dsn in [
