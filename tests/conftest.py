@@ -5,17 +5,16 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from typing import Any
-from uuid import uuid4
 
 import psycopg
 import pytest
 from hypothesis import HealthCheck, settings
-from psycopg.conninfo import make_conninfo
 
+from tests.support.pool import Pool
 from tools.postgres import major_version
-from tools.template import clone, drop, ensure_template
+from tools.template import ensure_template
 from tools.testbed import chosen_binaries, obtain
 
 pytest_plugins = [
@@ -84,13 +83,17 @@ def server(server_dsn: str) -> Iterator[Connection]:
         yield connection
 
 
+@pytest.fixture(scope="session")
+def database_pool(server: Connection, server_dsn: str) -> Iterator[Pool]:
+    with closing(Pool(server, server_dsn)) as pool:
+        yield pool
+
+
 @pytest.fixture
-def database(server: Connection, server_dsn: str) -> Iterator[str]:
+def database(database_pool: Pool) -> Iterator[str]:
     """A superuser's DSN of a database of the test's own, with the schema installed."""
-    name = f"rdq_test_{uuid4().hex}"
-    clone(server, name)
-    yield make_conninfo(server_dsn, dbname=name)
-    drop(server, name)
+    with database_pool.database() as dsn:
+        yield dsn
 
 
 @pytest.fixture
