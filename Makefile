@@ -6,9 +6,12 @@
 #   make demo-brokers    500 dead letters of RabbitMQ: their causes, a canary that halts, and the way back
 #   make demo-console    the web console, on a shop that has had a bad day
 #   make test            the core suite; ARGS="tests/runner/schema -k lock" for some of it
-#   make test-all        every test; PG=18 for another major version
-#   make test-extended   the tests that the core suite leaves out
+#                        PG=18, PG=embedded or PG=docker chooses the PostgreSQL
+#   make test SUITE=ci   what CI runs: adds the command line, brokers, SDKs, browsers and upgrades
+#   make test-thorough   what CI leaves out: the longest tests, pgTAP under hostile defaults, and test-minimum
 #   make test-minimum    the core suite's tests of Python, on the oldest versions that pyproject.toml allows
+#   make test-all        every test, once
+#   make release         raises the schema's revision if need be, and records what is public; the last step of a change
 #   make rabbitmq        RabbitMQ 4 in build/, unless it is on PATH; what needs it does this by itself
 #   make grpcurl         the same for grpcurl
 #   make proto           compiles proto/ for the server, after a change
@@ -20,6 +23,7 @@
 #   make reference       the references of SQL and the server, and the pictures of the command line and the console
 
 PYTHON ?= python3
+SUITE := core
 BIN := .venv/bin
 UV := $(BIN)/uv --quiet
 MINIMUM := build/minimum
@@ -28,7 +32,7 @@ NEWEST_VERSION := 3.14
 # No version of a Python package changes the tests of SQL, and the references are made with the locked versions.
 NOT_ON_MINIMUM := tests/sql tests/docs/test_reference.py
 
-.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-all test-extended test-minimum lint lint-go lint-java lint-typescript lock bench chaos etcd docs reference rabbitmq grpcurl proto clean
+.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-all test-thorough test-minimum release lint lint-go lint-java lint-typescript lock bench chaos etcd docs reference rabbitmq grpcurl proto clean
 
 demo: .venv/demo
 	$(BIN)/python -m tools.demo $(ARGS)
@@ -45,22 +49,23 @@ demo-brokers: .venv/demo .venv/rabbitmq rabbitmq
 demo-console: .venv/demo .venv/server
 	$(BIN)/python -m tools.demo.console $(ARGS)
 
-test: .venv/test
-	$(BIN)/python -m tools.test --suite=core --no-skips $(ARGS)
+test: export RDQ_TEST_NEWEST_PYTHON := $(CURDIR)/$(NEWEST)/bin/python
+test: $(if $(filter core,$(SUITE)),.venv/test,.venv/contributing $(NEWEST)/installed rabbitmq grpcurl)
+test: $(if $(filter docker,$(PG)),.venv/docker)
+	$(BIN)/python -m tools.test --suite=$(SUITE) --no-skips $(ARGS)
 
-test-all test-extended: export RDQ_TEST_NEWEST_PYTHON := $(CURDIR)/$(NEWEST)/bin/python
+test-all:
+	$(MAKE) test SUITE=all
 
-test-all test-extended: rabbitmq
-test-all test-extended: grpcurl
-
-test-all: .venv/contributing $(NEWEST)/installed
-	$(BIN)/python -m tools.test $(ARGS)
-
-test-extended: .venv/contributing $(NEWEST)/installed
-	$(BIN)/python -m tools.test --suite=extended $(ARGS)
+test-thorough:
+	$(MAKE) --keep-going test test-minimum SUITE=thorough
 
 test-minimum: $(MINIMUM)/installed
 	$(MINIMUM)/bin/python -m tools.test --suite=core --no-skips $(NOT_ON_MINIMUM:%=--ignore=%) $(ARGS)
+
+release: .venv/contributing
+	$(BIN)/python -m tools.revision
+	$(BIN)/python -m tests.surface
 
 lint: .venv/contributing lint-go lint-java lint-typescript
 	$(BIN)/ruff check .
@@ -68,9 +73,11 @@ lint: .venv/contributing lint-go lint-java lint-typescript
 	$(BIN)/mypy
 	$(BIN)/lint-imports --no-logo --no-cache
 	$(BIN)/python -m tools.lint_sql
+	$(BIN)/python -m tools.revision --check
 
 lint-go:
-	@unformatted=$$(gofmt -d proof sdks/go bench/contenders/go tests/sdks/go examples/go); test -z "$$unformatted" || { echo "$$unformatted"; exit 1; }
+	@unformatted=$$(gofmt -d proof sdks/go bench/contenders/go tests/sdks/go tests/surface/sdk_readers examples/go); test -z "$$unformatted" || { echo "$$unformatted"; exit 1; }
+	go vet tests/surface/sdk_readers/surface.go
 	go -C sdks/go vet ./...
 	go -C sdks/go run honnef.co/go/tools/cmd/staticcheck@v0.8.2 -checks=all ./...
 	go -C proof/checker vet ./...
@@ -79,11 +86,13 @@ lint-go:
 lint-java:
 	MAVEN_OPTS="$$MAVEN_OPTS -XX:TieredStopAtLevel=1 -XX:+UseSerialGC" \
 	  mvn --quiet --batch-mode --file sdks/java/pom.xml --activate-profiles lint test-compile
+	javac -Xlint:all -Werror -d build/lint tests/surface/sdk_readers/Surface.java
 
 lint-typescript:
 	npm ci --prefer-offline --no-audit --no-fund --loglevel=error --prefix sdks/typescript
 	npm ci --prefer-offline --no-audit --no-fund --loglevel=error --prefix sdks/typescript/lint
 	npm run --silent --prefix sdks/typescript lint
+	sdks/typescript/lint/node_modules/.bin/prettier --print-width 120 --check tests/surface/sdk_readers/surface.mjs
 
 lock: | $(BIN)/uv
 	$(UV) pip compile pyproject.toml --all-extras --universal --python-version 3.11 --no-annotate \
@@ -134,7 +143,7 @@ clean:
 	rm -rf .venv build dist .mypy_cache .pytest_cache .ruff_cache .hypothesis
 
 # A file for each extra that is installed, as old as the installation.
-$(addprefix .venv/,bench contributing demo docs rabbitmq server test): .venv/%: pyproject.toml requirements.lock | $(BIN)/uv
+$(addprefix .venv/,bench contributing demo docker docs rabbitmq server test): .venv/%: pyproject.toml requirements.lock | $(BIN)/uv
 	$(UV) pip install --python $(BIN)/python --constraints requirements.lock --editable '.[$*]'
 	touch $@
 

@@ -1,17 +1,20 @@
-"""Which tests are in the core suite of `make test`, and which are left to `make test-all`.
+"""Which tests are in which suite, and in which order the workers get them.
 
-The core takes about five minutes on two cores, and needs only Python and any PostgreSQL. A test is
-in it unless it is marked `slow`, uses one of FIXTURES, or matches one of PATTERNS.
+core      guards the guarantees, in about five minutes on two cores, with only Python and any
+          PostgreSQL. A test is in it unless it is marked, uses one of FIXTURES, or matches PATTERNS
+ci        all tests but those that are marked `thorough`
+thorough  those
 """
 
 from fnmatch import fnmatchcase
 from pathlib import Path
 
 import pytest
+from xdist.scheduler import LoadFileScheduling
 
 TESTS = Path(__file__).parent
 
-FIXTURES = {"chromium", "hostile_database", "release_of", "start_pooler"}
+FIXTURES = {"chromium", "release_of", "start_pooler"}
 # A folder, a file or file::test below tests/. The core does not import such folders and files, so
 # they may use packages outside the extra `test`.
 PATTERNS = (
@@ -41,6 +44,8 @@ PATTERNS = (
     "server/core/*::test_behind_a*_pooler_*",
     "server/grpc",
     "server/signin/test_browser.py",
+    "surface/test_surface.py::test_other_tools_*",
+    "test_revision.py",
     # They need plpgsql_check, ICU, XML, IPv6 or Linux.
     "runner/cli/output/test_streams.py::test_a_full_disk_*",
     "runner/execution/test_children.py::test_nothing_outlives_a_runner_that_is_killed",
@@ -148,16 +153,22 @@ PATTERNS = (
 # The only skips that --no-skips lets pass: Debian has no package of .NET, and none of Citus.
 MAY_SKIP = ("examples/test_languages.py::*[[]csharp]", "cluster/citus/*")
 
+LONG = ("tests/proof", "tests/acceptance", "tests/sdks", "tests/brokers", "tests/examples")
+PGTAP = "[pgtap_tests/"
+
 
 def pytest_addoption(parser):
     group = parser.getgroup("rdq")
     group.addoption(
         "--suite",
-        choices=["core", "extended", "all"],
+        choices=["core", "ci", "thorough", "all"],
         default="all",
-        help="the core suite, the tests that it leaves out, or both (the default)",
+        help="which tests to run, see tests/suites.py; by default all",
     )
     group.addoption("--no-skips", action="store_true", help="fail if a test is skipped")
+    group.addoption(
+        "--release", action="store_true", help="fail if something public is not yet on record"
+    )
     group.addoption(
         "--pgtap", action="append", metavar="PATH", help="of pgTAP, only this file or folder"
     )
@@ -168,12 +179,16 @@ def is_listed(name):
     return any(fnmatchcase(name, p + rest) for p in PATTERNS for rest in ("", "/*", "::*"))
 
 
-def is_core(item):
+def suites_of(item):
+    if item.get_closest_marker("thorough"):
+        return {"thorough", "all"}
     name = f"{item.path.relative_to(TESTS)}::{item.originalname}"
     if item.name.startswith("test_usual["):
         name = "../" + item.callspec.params["file"]
     needs_more = FIXTURES.intersection(item.fixturenames)
-    return not (item.get_closest_marker("slow") or needs_more or is_listed(name))
+    if item.get_closest_marker("slow") or needs_more or is_listed(name):
+        return {"ci", "all"}
+    return {"core", "ci", "all"}
 
 
 def pytest_ignore_collect(collection_path, config):
@@ -183,10 +198,24 @@ def pytest_ignore_collect(collection_path, config):
 
 
 def pytest_collection_modifyitems(config, items):
-    if config.option.suite != "all":
-        wanted = config.option.suite == "core"
-        config.hook.pytest_deselected(items=[item for item in items if is_core(item) != wanted])
-        items[:] = [item for item in items if is_core(item) == wanted]
+    if (suite := config.option.suite) != "all":
+        config.hook.pytest_deselected(items=[i for i in items if suite not in suites_of(i)])
+        items[:] = [item for item in items if suite in suites_of(item)]
+    # Long files go first and pgTAP last, so that all workers end together.
+    items.sort(key=lambda i: (not i.nodeid.startswith(LONG)) + (PGTAP in i.nodeid))
+
+
+class ByFile(LoadFileScheduling):
+    """A file stays on one worker, to share its fixtures. Each pgTAP file goes by itself."""
+
+    def _split_scope(self, nodeid):
+        return nodeid if PGTAP in nodeid else super()._split_scope(nodeid)
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_make_scheduler(config, log):
+    config.option.loadscopereorder = False
+    return ByFile(config, log)
 
 
 def _refuse_skip(report, config):

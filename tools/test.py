@@ -19,11 +19,10 @@ def main(arguments: Sequence[str]) -> None:
     if pgtap:
         options += [*(f"--pgtap={given}" for given in pgtap), "tests/sql/test_pgtap.py"]
     # One file gains nothing from workers. Many tests wait, so a core can serve two.
-    paths = [option for option in options if option.startswith("tests")]
+    paths = [given for given in arguments if given.startswith(("tests", "pgtap_tests"))]
     if len(paths) != 1 or Path(paths[0]).is_dir():
         workers = min(2 * (os.cpu_count() or 1), 8)
-        # A file stays together, to share its fixtures.
-        options = ["-n", str(workers), "--dist=loadfile", *options]
+        options = ["-n", str(workers), *options]
     os.execv(sys.executable, [sys.executable, "-m", "pytest", *options])
 
 

@@ -17,16 +17,20 @@ jobs:
   core:
     runs-on: ubuntu-latest
     timeout-minutes: 20
+    strategy:
+      fail-fast: false
+      matrix:
+        postgresql: [embedded, docker]
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
           python-version: "3.11"
-      - run: make test PG=embedded
+      - run: make test PG=${{ matrix.postgresql }}
 
   all:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 75
     container:
       image: python:3.11-bookworm
       options: --init # the tests kill processes, and something must reap their children
@@ -47,6 +51,6 @@ jobs:
         with:
           node-version: 20
       - uses: mamba-org/setup-micromamba@v2
-      - run: bash .ci/run
+      - run: bash .ci/run && make test-thorough
         env:
           PG: ${{ matrix.postgresql }}

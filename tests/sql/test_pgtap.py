@@ -45,7 +45,7 @@ def without_autovacuum(dsn):
     return dsn
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def usual_database(server, server_dsn):
     clone(server, name := f"rdq_pgtap_{uuid4().hex}")
     try:
@@ -55,7 +55,7 @@ def usual_database(server, server_dsn):
         drop(server, name)
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def hostile_database(server, server_dsn):
     name = f"rdq_hostile_{uuid4().hex}"
     try:
@@ -101,6 +101,7 @@ def test_usual(usual_database, file):
     prove(without_bloat(usual_database), file)
 
 
+@pytest.mark.thorough
 def test_hostile(hostile_database, file):
     prove(without_bloat(hostile_database), file)
 
