@@ -27,6 +27,7 @@ select rdq.release(array[task_id], array[claim_token]) from rdq.claim('{unknown}
 select rdq.runner_seen(v, 'host', rdq.version(), v) from unnest('{v1,v2}'::text[]) v;
 select rdq.redrive_where('paused', reason => s) from unnest('{HALTED,PAUSED}'::text[]) s;
 update rdq.redrive_run set state = reason, settled_at = null;
+update rdq.dead set fingerprint = '0123456789abcdef';
 update rdq.queue set paused_at = paused_at - interval '1 hour';
 delete from rdq.queue where queue = 'lost';
 delete from rdq.task where queue = 'broken';

@@ -53,7 +53,8 @@ def trouble(db: Connection) -> Connection:
     db.execute("select rdq.create_queue('q')")
     db.execute("""
         insert into rdq.dead (task_id, queue, handler, life, dead_at, reason, fingerprint)
-        select gen_random_uuid(), 'q', 'h', 0, now() - interval '3 hours', 'PERMANENT', 'f'
+        select gen_random_uuid(), 'q', 'h', 0, now() - interval '3 hours', 'PERMANENT',
+          rdq.fingerprint('h', 'PERMANENT', null)
         """)
     db.execute("""
         insert into rdq.due (task_id, queue, due_at, life)
