@@ -23,7 +23,7 @@ from rdq_runner.schema.migrate import MigrationError, Report, migrate
 Connection = psycopg.Connection[Any]
 
 FRONT_FILES: Final = (
-    *("base/revision.sql", "base/typed.sql", "base/failure.sql"),
+    *("base/revision.sql", "base/failure.sql"),
     *("cluster/commit.sql", "cluster/coordinator/front.sql"),
 )
 

@@ -3,7 +3,7 @@
 -- A value is read as it is meant, or refused with its name and the cause. PostgreSQL's own casts guess instead: '1,5 hours'
 -- is 29 hours, '6M' is six minutes, and false is a text. Commands need to read before they have a connection, so
 -- rdq_runner/operations/parsing/times.py has the same rules for durations, and tests/runner/operations/test_durations.py
--- holds both to one table. The front of a Citus cluster has this file too.
+-- holds both to one table.
 
 create or replace function rdq._read_object(name text, given jsonb, kinds jsonb) returns jsonb
 language plpgsql stable

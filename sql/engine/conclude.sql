@@ -221,7 +221,8 @@ return row(
   task_id, attempt_no, life, queue, 'FAILED', failure ->> 'class', rdq._clip_type(failure ->> 'type'),
   rdq._clip_message(failure ->> 'message'), rdq._clip_stack(failure ->> 'stack'),
   case
-    when failure ? 'cause' then rdq._with_cause(nullif(failure -> 'detail', 'null'), failure ->> 'cause')
+    -- These are how some languages write "none". As a name, they would join unrelated failures.
+    when failure -> 'cause' not in ('false', '{}', '[]') then rdq._with_cause(nullif(failure -> 'detail', 'null'), failure ->> 'cause')
     else rdq._clip_detail(nullif(failure -> 'detail', 'null'))
   end,
   runner, code_version, started_at, finished_at, null, null, null, null

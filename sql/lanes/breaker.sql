@@ -232,7 +232,7 @@ begin
   for lane in
     select l.queue, l.lane_id, (array_agg(l.task_id))[1] as task_id, max(rdq._parse_retry_after(l.failure -> 'retry_after')) as wait
     from unnest(failures, leases) as l (failure)
-    where l.lane_id is not null and (l.failure ->> 'hold_lane' = 'true' or l.failure ->> 'type' in ('http.429', 'http.503'))
+    where l.lane_id is not null and (rdq._is_set(l.failure ->> 'hold_lane') or l.failure ->> 'type' in ('http.429', 'http.503'))
     group by l.queue, l.lane_id
   loop
     continue when (lane.wait > interval '0') is not true;

@@ -135,6 +135,6 @@ create or replace function rdq._is_still_running(failure jsonb) returns boolean
 language sql immutable
 -- Python runners and Go workers before 0.3.0 say by the type alone that a handler runs on after its timeout. Newer workers
 -- send the key, so a handler's own error of that type keeps no place.
-return coalesce(failure ->> 'still_running' = 'true', failure ->> 'type' = 'rdq_runner.TimedOut', false);
+return coalesce(rdq._is_set(failure ->> 'still_running'), failure ->> 'type' = 'rdq_runner.TimedOut', false);
 
 comment on function rdq._is_still_running(jsonb) is 'Tells whether a failure was reported while its handler may still run.';
