@@ -18,7 +18,14 @@ NOT_WHOLE: Final = "your role may not see all of these tasks, so they could not 
 def page(filters: Arguments, archived: bool, after: str | None) -> Statement:
     """Return a page of envelopes, as text, because Python would round their numbers."""
     given = {"filter": json_object(filters), "archived": archived or None, "after": after}
-    return select("envelope::text, is_whole, page, matched from ", "dlq_export", given)
+    too_large = "case when not envelope ? 'attempts' then envelope ->> 'id' end as too_large"
+    columns = f"envelope::text, is_whole, page, matched, {too_large} from "
+    return select(columns, "dlq_export", given)
+
+
+def too_large(task_ids: Sequence[str]) -> str:
+    """Say that no envelope can hold these tasks."""
+    return f"too large to be exported, with a history of over 250 MB: task {', '.join(task_ids)}"
 
 
 def text(rows: Sequence[Mapping[str, Any]]) -> bytes:

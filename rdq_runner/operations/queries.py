@@ -114,7 +114,10 @@ def attempts(task_id: UUID, max_rows: int, after: int | None) -> Statement:
     """Return a page of the attempts of a task, oldest first."""
     conditions = [] if after is None else ["attempt_no > %(after)s"]
     values = {"task_id": task_id, "max_rows": max_rows, "after": after}
-    return _page("history", conditions, values, "(%(task_id)s)", order="attempt_no")
+    # The function would otherwise read every stack of a long history for each page.
+    values |= {"before": min((after or 0) + max_rows + 1, 2**31 - 1)}
+    arguments = "(%(task_id)s, %(max_rows)s::integer, %(before)s::integer)"
+    return _page("history", conditions, values, arguments, order="attempt_no")
 
 
 def since_of_newest(filters: Arguments, count: int) -> Statement:

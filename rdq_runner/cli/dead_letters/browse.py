@@ -1,7 +1,6 @@
 """``rdq-runner dlq`` list, groups, timeline, show and history: what died, and why."""
 
 import sys
-from base64 import b64decode
 from collections.abc import Iterable
 from datetime import datetime, timedelta
 from functools import partial
@@ -9,6 +8,7 @@ from typing import Final
 from uuid import UUID
 
 import click
+import psycopg
 
 from rdq_runner.cli.command import command, shortened_id
 from rdq_runner.cli.dead_letters.filters import filter_options
@@ -198,16 +198,16 @@ def _show(session: CommandSession, output: Output, task_id: UUID, payload: bool)
       rdq-runner dlq show 01980000-0000-7000-8000-000000000000
       rdq-runner dlq show 01980000-0000-7000-8000-000000000000 --payload
     """
-    envelope: Row = session.call("envelope", task_id=task_id)
     if payload:
-        _write(payload_of(envelope))
+        _write(payload_of(envelope := without_history(session, task_id)))
         if envelope.get("redacted"):
             click.echo("this is not the whole payload: the queue redacts it", err=True)
     elif output.is_table:
-        _describe(envelope, output, session.now)
+        envelope = without_history(session, task_id)
+        _describe(envelope, last_attempts(session, task_id), output, session.now)
         mention_way_back(session, task_id)
     else:
-        output.record(envelope, session.now)
+        output.record(session.call("envelope", task_id=task_id), session.now)
 
 
 @command(dlq, "history")
@@ -233,14 +233,37 @@ def say_if_cut(rows: list[Row]) -> None:
         click.echo("there are more rows; raise --limit, or narrow the filter", err=True)
 
 
+def without_history(session: CommandSession, task_id: UUID) -> Row:
+    """Return the brief envelope, with the payload as bytes if the role may see it."""
+    # In this order, a redrive in between makes the life too old, and a precondition on it fails.
+    envelope: Row = session.call("envelope", task_id=task_id, brief=True)
+    try:
+        [row] = session.query("payload", task_id=task_id)
+    except psycopg.Error as error:
+        if error.sqlstate not in ("RD007", "42501"):
+            raise
+        return envelope
+    return envelope | {"payload": row["payload"]} | ({"redacted": True} if row["redacted"] else {})
+
+
+def last_attempts(session: CommandSession, task_id: UUID) -> list[Row]:
+    """Return the end of a history, back to an attempt that was not released, if there is one."""
+    read = partial(session.query, "history", task_id=task_id, max_rows=20)
+    attempts = page = read()
+    while page and all(attempt["outcome"] == "RELEASED" for attempt in page):
+        page = read(before=page[0]["attempt_no"])
+        attempts = page + attempts
+    return attempts
+
+
 def payload_of(envelope: Row) -> bytes:
-    """Return the payload of a task; raise a `CommandError` if the role may not see it."""
+    """Return the payload of `without_history`; raise a `CommandError` if there is none."""
     if "payload" not in envelope:
         raise CommandError(
             f"your role may not see the payloads of queue {envelope['queue']!r}",
             hint="An admin can give it the capability inspector, with rdq.grant_access.",
         )
-    return b64decode(envelope["payload"])
+    return bytes(envelope["payload"])
 
 
 def readable(payload: bytes) -> str:
@@ -269,22 +292,22 @@ def _presumption(attempt: Row) -> str | None:
     return "presumed: it did not come back"
 
 
-def _describe(envelope: Row, output: Output, now: datetime) -> None:
+def _describe(envelope: Row, attempts: list[Row], output: Output, now: datetime) -> None:
     """Print a task for people, and below it the stack of its last attempt."""
     from rich.text import Text
 
     # A release says nothing about the cause.
-    ended = [attempt for attempt in envelope["attempts"] if attempt["outcome"] != "RELEASED"]
+    ended = [attempt for attempt in attempts if attempt["outcome"] != "RELEASED"]
     last = ended[-1] if ended else {}
     shown = dict.fromkeys(_SHOWN_FIRST) | envelope | (envelope["dead"] or {})
     if last and shown["reason"] != "UNROUTABLE":
         # A task that waits has no dead letter, and a dead letter only the start of the message.
         shown |= {name: last[name] for name in ("error_class", "message")}
         shown["error_type"] = shown["error_type"] or last["error_type"]
-    for name in ("dead", "payload", "envelope_version", "edited", "origin", "withheld"):
+    for name in ("dead", "payload", "envelope_version"):
         shown.pop(name, None)
     shown["message"] = shown["message"] or _presumption(last)
-    shown["attempts"] = len(envelope["attempts"])
+    shown["attempts"] = attempts[-1]["attempt_no"] if attempts else 0
     shown["payload"] = readable(payload_of(envelope)) if "payload" in envelope else _HIDDEN
     shown |= {n: datetime.fromisoformat(v) for n, v in shown.items() if v and n.endswith("_at")}
     if not output.wide:

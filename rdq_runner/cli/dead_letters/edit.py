@@ -12,7 +12,7 @@ from uuid import UUID
 import click
 
 from rdq_runner.cli.command import command, confirmed, on_terminal
-from rdq_runner.cli.dead_letters.browse import payload_of
+from rdq_runner.cli.dead_letters.browse import payload_of, without_history
 from rdq_runner.cli.dead_letters.editor import Draft
 from rdq_runner.cli.dead_letters.payloads import as_type
 from rdq_runner.cli.dead_letters.redrive_options import (
@@ -178,7 +178,7 @@ class _DeadLetter:
     @classmethod
     def read(cls, session: CommandSession, task_id: UUID) -> "_DeadLetter":
         """Read a task; raise a `CommandError` if it is not dead."""
-        envelope: Row = session.call("envelope", task_id=task_id)
+        envelope = without_history(session, task_id)
         if envelope["dead"] is None:
             raise CommandError(
                 f"task {task_id} is {envelope['status']}, not DEAD; nothing was changed",

@@ -60,7 +60,7 @@ def export(
 
     def read(after: str | None) -> list[Row]:
         rows = session.rows(exports.page(filters, archived, after))
-        if not (allow_redacted or all(row["is_whole"] for row in rows)):
+        if not (allow_redacted or all(row["is_whole"] or row["too_large"] for row in rows)):
             hint = "Export them as an admin of their queues, or give --allow-redacted."
             raise CommandError(exports.NOT_WHOLE, hint=hint)
         return rows
@@ -71,20 +71,23 @@ def export(
         if not (rows := read(None)):
             raise CommandError("no dead letter matches", Exit.NOTHING)
         done = not_whole = 0
+        too_large: list[str] = []
         try:
             with Progress(rows[0]["matched"]) as progress:
                 while rows:
-                    file.write(exports.ENDING * bool(done) + exports.text(rows))
-                    file.flush()
-                    done += len(rows)
-                    not_whole += sum(not row["is_whole"] for row in rows)
+                    too_large += [row["too_large"] for row in rows if row["too_large"]]
+                    if kept := [row for row in rows if not row["too_large"]]:
+                        file.write(exports.ENDING * bool(done) + exports.text(kept))
+                        file.flush()
+                    done += len(kept)
+                    not_whole += sum(not row["is_whole"] for row in kept)
                     progress.update(done, "exported")
                     rows = read(rows[-1]["page"])
         except (KeyboardInterrupt, psycopg.Error, CommandError):
             what = f"{path} was not written" if path else "the export is incomplete"
             click.echo(f"stopped: {what}", err=True)
             raise
-        file.write(exports.ENDING)
+        file.write(exports.ENDING * bool(done))
         file.flush()
     if not_whole:
         warn(f"{not_whole} of them cannot be imported, because your role may not see them whole")
@@ -92,6 +95,12 @@ def export(
         warn(f"only {done} of the {named} tasks that you named were exported")
     if path:
         output.answer({"exported": done}, session.now, f"{counted(done)} exported to {path}")
+    if too_large:
+        raise CommandError(
+            exports.too_large(too_large),
+            hint="The export has all the others. Before a purge, save these with"
+            " 'rdq-runner dlq show ID --payload' and 'rdq-runner dlq history ID --jsonl'.",
+        )
 
 
 @contextmanager

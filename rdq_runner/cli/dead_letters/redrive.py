@@ -81,7 +81,7 @@ def redrive_dead_letters(
                 "a TASK_ID cannot be combined with a filter, --all, a pace, --dry-run or --watch"
             )
         if edit:
-            envelope = session.call("envelope", task_id=task_id)
+            envelope = session.call("envelope", task_id=task_id, brief=True)
             edit = edit.checked(envelope["content_type"])
         changes = {**edit.arguments(session), **vars(target), "reason": confirmation.reason}
         row = session.row(query("redrive", task_id=task_id, **changes, if_life=if_life))

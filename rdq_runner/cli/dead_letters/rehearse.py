@@ -14,7 +14,7 @@ import click
 import psycopg
 
 from rdq_runner.cli.configuration.options import connection_options, option
-from rdq_runner.cli.dead_letters.browse import payload_of
+from rdq_runner.cli.dead_letters.browse import last_attempts, payload_of, without_history
 from rdq_runner.cli.development import screen
 from rdq_runner.cli.exits import CommandError, Exit
 from rdq_runner.cli.options import task_id_argument
@@ -59,7 +59,7 @@ def rehearse(task_id: UUID, handlers: str, debug: bool, dsn: str) -> None:
     """
     try:
         with connected(dsn, actor=None, show_sql=False, needs="inspector") as session:
-            task = _task(session.call("envelope", task_id=task_id))
+            task = _task(without_history(session, task_id), last_attempts(session, task_id))
             mention_way_back(session, task_id)
         status = _rehearse(_handler(handlers, task), task, dsn, debug=debug)
     except KeyboardInterrupt:
@@ -67,7 +67,7 @@ def rehearse(task_id: UUID, handlers: str, debug: bool, dsn: str) -> None:
     click.get_current_context().exit(status)
 
 
-def _task(envelope: Row) -> Task:
+def _task(envelope: Row, attempts: list[Row]) -> Task:
     """Return a dead letter as its handler would get it after a redrive."""
     if envelope["status"] != "DEAD":
         raise CommandError(f"the task is {envelope['status']}, not a dead letter; nothing was run")
@@ -80,7 +80,7 @@ def _task(envelope: Row) -> Task:
     return Task(
         id=UUID(envelope["id"]),
         payload=payload_of(envelope),
-        attempt_no=max((each["attempt_no"] for each in envelope["attempts"]), default=0) + 1,
+        attempt_no=max((each["attempt_no"] for each in attempts), default=0) + 1,
         redrive_count=envelope["dead"]["life"] + 1,
         created_at=datetime.fromisoformat(envelope["created_at"]),
         **{name: envelope[name] for name in same},

@@ -143,7 +143,7 @@ def _why(session: CommandSession, output: Output, task_id: UUID) -> None:
     if output.is_table:
         output.record({name: row[name] for name in ("status", "queue", "lane")}, session.now)
         if row["status"] == "DEAD":
-            dead = session.call("envelope", task_id=task_id)["dead"]
+            dead = session.call("envelope", task_id=task_id, brief=True)["dead"]
             if dead and dead.get("archived_at"):
                 causes = [{"cause": "archived", "until": None, "detail": {}}]
         elif row["presumed"]:

@@ -23,6 +23,9 @@ async def export(page: Page) -> Response:
         rows = await page.rows(exports.page(filters, archived, after))
         if not (rows or after):
             raise Problem(404, "no dead letter matches, so there is nothing to export")
+        if too_large := [row["too_large"] for row in rows if row["too_large"]]:
+            hint = "Export the others with 'rdq-runner dlq export', or archive this one first."
+            raise Problem(409, exports.too_large(too_large), hint, code="RD004")
         if not all(row["is_whole"] for row in rows):
             hint = "An admin of their queues can export them. Do not purge them before that."
             raise Problem(403, exports.NOT_WHOLE, hint, code="RD007")
