@@ -37,6 +37,8 @@ BUFFERS = {
     "/purges/new?fingerprint={fingerprint}": 8_000,
     "/archive/new?fingerprint={fingerprint}": 8_000,
     "/archive": 500,
+    "/archive/export.jsonl": 1_000,
+    "/dead-letters/export.jsonl?task_ids={task_id}": 1_000,
     "/retries": 1_500,
     "/retries/{fingerprint}": 1_500,
     "/redrives": 500,
@@ -71,6 +73,7 @@ def check_console(site: Site) -> None:
         "purge_id": site.value("select purge_id from rdq.purges"),
     }
     site.value("select rdq.cancel_purge(purge_id) from rdq.purges")
+    site.value("select rdq.archive(task_id) from rdq.dlq_list(max_rows => 1)")
     # Until a vacuum, a count reads every row of the pages from which the purge has deleted.
     site.db.execute("vacuum (index_cleanup on) rdq.dead")
     with site.serve("--upkeep"):
