@@ -57,7 +57,8 @@
 -- Lock order. Whoever moves a task locks its ticket first and its dedupe key afterwards. Leases and dead letters are
 -- locked in the order of their task ids, and keys in the order of their hashes, so that two bulk calls do not deadlock.
 -- Periodic and bulk work skips tickets that another transaction has locked. Turns and gates of lanes are skipped too, so
--- they have no place in the order. An intake locks its source before any lease, and a trip after its lease.
+-- they have no place in the order. An intake locks its source before any lease, and a trip after its lease. An import
+-- does wait for the gates of its strict lanes, last of all and for at most five seconds each; no claim waits for it.
 --
 -- Planner profiles. Tickets come and go so fast that the statistics of their tables are often wrong. A plan that reads a
 -- whole table instead of an index would then slow down every worker. So a function that depends on its plan has the
