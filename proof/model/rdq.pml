@@ -66,7 +66,7 @@ mtype:hash = { HELD, LENT };
 mtype:belief = { BUSY, HOLDS, CANCELLED, LATE };
 mtype:statement = {
   LOCK_GATE, ROOM, TAKE_TICKET, NEXT_TURN, MARK, HAND_OFF, TAKE_NEXT, RETIRE, READ_AGAIN, RUN, FREE_PLACE, LOCK_EXPIRED,
-  CONCLUDE, HOLD_KEY, RETURN_KEY, MAY_BORROW, LEND_KEY, FREE_KEY, REPAY_KEY, COMMIT
+  CONCLUDE, HOLD_KEY, RETURN_KEY, MAY_BORROW, LEND_KEY, FOLLOW_KEY, FREE_KEY, REPAY_KEY, COMMIT
 };
 
 /* What is committed. */
@@ -366,6 +366,7 @@ active [3] proctype session() {
   :: atomic { step == MAY_BORROW ->
        if
        :: LANE == STRICT && t == 0 && due[1] && MUTANT != KEY_NEVER_LENT -> step = LEND_KEY
+       :: LANE == STRICT && t == 1 -> step = FOLLOW_KEY
        :: else ->
           require(dead_head_can_be_redriven, !(t == 0 && has_dead_head && due[1] && key[1] == HELD));
           end_transaction(); become_idle()
@@ -374,6 +375,9 @@ active [3] proctype session() {
   /* rdq._borrow_key: waits for the holder's row, which may be gone by then. */
   :: atomic { step == LEND_KEY && may_lock(key_lock[1]) ->
        if :: key[1] == HELD -> write_key(1, LENT) :: else fi; step = HOLD_KEY }
+
+  /* rdq._follow_key: the later task lends the key at once. It does not lock the holder, which may have ended by now. */
+  :: atomic { step == FOLLOW_KEY && may_lock(key_lock[1]) -> write_key(1, LENT); step = COMMIT }
 
   /* rdq._free_keys: waits for the task's own row. */
   :: atomic { step == FREE_KEY && may_lock(key_lock[t]) -> write_key(t, 0); step = (t == 0 && key[1] == LENT -> REPAY_KEY : COMMIT) }
