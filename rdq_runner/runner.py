@@ -153,7 +153,7 @@ class Runner:
         development, because they may contain secrets.
     :param tuning: internal times and limits, for tests. They can change in any release.
     :raises HandlersError: a handler with ``isolation="process"`` cannot be imported by a child
-        process, or a handler is async in a process that gevent or eventlet has patched.
+        process, or gevent or eventlet has patched the threads in a way that would hang the runner.
     :raises ValueError: an argument has an impossible value, or another runner uses the registry.
     :raises psycopg.ProgrammingError: `dsn` is not a valid connection string.
     """
