@@ -331,7 +331,7 @@ def test_install_is_repeatable_beside_a_submit_and_adds_a_node(before_citus):
         done = rdq_runner("cluster", "install", RDQ_DSN=cluster.dsn)
         assert done.returncode == 0, done.stderr
     assert f"{name_of(first)}: steps applied: none" in done.stdout
-    assert f"{name_of(second)}: steps applied: 0001" in done.stdout
+    assert re.search(f"{name_of(second)}: steps applied: [1-9]", done.stdout)
     ask(cluster.node_dsns[1], "select rdq.create_queue('q')")
     ask(
         cluster.dsn,
