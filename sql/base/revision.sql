@@ -14,8 +14,9 @@ other beginning.';
 
 create or replace function rdq.revision() returns integer
 language sql stable
+set search_path = pg_catalog, pg_temp
 as $$
-  select pg_catalog.split_part(rdq.version(), '.', 3)::integer
+  select split_part(rdq.version(), '.', 3)::integer
 $$;
 
 comment on function rdq.revision() is

@@ -84,6 +84,7 @@ limit 1
 CALLS = {
     "producer": {
         "version": "()",
+        "revision": "()",
         "my_access": "()",
         "uuid_v7": "()",
         "submit": "(%(q)s, 'h', 'x'::text)",
