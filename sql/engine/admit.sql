@@ -130,7 +130,7 @@ begin
       perform rdq._schedule(tickets);
     end if;
     if failed is not null then
-      perform rdq._fail_submitted(failed, their_handlers, their_numbers, errors);
+      perform rdq._fail_submitted(failed, their_handlers, their_numbers, errors, taken_keys);
     end if;
 
     for i in 1 .. cardinality(places) loop
@@ -157,7 +157,8 @@ comment on function rdq._admit(rdq.task[], timestamptz[], jsonb[], boolean) is
 'Stores new tasks, each with its first ticket, or with the submitted failure as attempt 1. Returns for each the id
 of the task that represents it, which is its own or that of an existing task, and the outcome as hand_over() does.';
 
-create or replace function rdq._fail_submitted(tickets rdq.due[], handlers text[], numbers integer[], errors jsonb[]) returns void
+create or replace function rdq._fail_submitted(tickets rdq.due[], handlers text[], numbers integer[], errors jsonb[], taken_keys uuid[])
+returns void
 language plpgsql
 -- Runs with the settings of _admit().
 as $$
@@ -227,14 +228,16 @@ begin
     perform rdq._schedule(retries, ahead => '0');
   end if;
   if deaths <> '{}' then
+    perform rdq._free_keys(array_agg(d.task_id)) from unnest(deaths) d where d.task_id in (select unnest(taken_keys)) having count(*) > 0;
     perform rdq._bury(deaths);
   end if;
 end
 $$;
 
-comment on function rdq._fail_submitted(rdq.due[], text[], integer[], jsonb[]) is
+comment on function rdq._fail_submitted(rdq.due[], text[], integer[], jsonb[], uuid[]) is
 'Does what _conclude() does, for new tasks of one queue, which have no history to count: records errors[number] as
-attempt 1 of each, and writes its ticket, due no earlier than the given one, or buries it.';
+attempt 1 of each, and writes its ticket, due no earlier than the given one, or buries it. taken_keys are the tasks that
+have just taken a dedupe key.';
 
 create or replace function rdq._known_no_more(tasks rdq.task[], ids uuid[], taken_keys uuid[], fresh bigint[], places bigint[])
 returns bigint[]

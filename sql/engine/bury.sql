@@ -111,11 +111,7 @@ begin
   from kind k
   left join lateral (select q.notify from rdq.queue q where q.queue = k.queue limit 1) q on true;
   perform rdq._check_conserved(array(select d.task_id from unnest(deaths) d), buried);
-  -- A submitted failure that is PERMANENT has taken no key. At a lower level, the queue's error_rules may have changed since.
-  perform rdq._free_keys(array_agg(d.task_id))
-  from unnest(deaths) d
-  where not (d.fingerprint is not null and d.reason = 'PERMANENT' and rdq._is_serializable())
-  having count(*) > 0;
+  perform rdq._free_keys(array_agg(d.task_id)) from unnest(deaths) d where d.fingerprint is null having count(*) > 0;
   perform rdq._end_redriven(
     array_agg(d.task_id), array_agg(d.life), array_agg(case d.reason when 'CANCELLED' then 'CANCELLED' else 'DEAD' end)
   )
@@ -134,6 +130,6 @@ $$;
 
 comment on function rdq._bury(rdq.dead[]) is
 'Makes tasks dead letters, as of now unless they have a dead_at. The caller has taken their tickets. A death that has
-a fingerprint also has its handler, lane and error; those of the others are looked up. Releases their dedupe
+a fingerprint also has its handler, lane and error, and no dedupe key; for the others, these are looked up. Releases their
 keys, submits their events, and announces the deaths if the queue''s notify is on (NOTIFY rdq_dead, with queue, handler,
 reason, count and one task_id as JSON). Every dead letter is written and counted here.';

@@ -1,5 +1,7 @@
 """Submits that share nothing do no harm to each other's transactions."""
 
+from uuid import uuid4
+
 import pytest
 
 from tests.sql.races.sessions import Session, refused
@@ -51,6 +53,16 @@ def test_a_serializable_submit_still_finds_its_id_and_its_key(first: Session) ->
     again, new = first.submit_many([known, {"dedupe_key": "key"}])
     assert again == ended != new
     assert first.submit_many([known, dies]) == [ended, new]
+
+
+@pytest.mark.parametrize("level", ["read committed", "serializable"])
+def test_a_task_that_dies_in_its_submit_keeps_no_key(first: Session, level: str) -> None:
+    first.execute(f"set default_transaction_isolation = '{level}'")
+    # The second item takes the key for the id of the first, which dies.
+    same = {"task_id": str(uuid4()), "dedupe_key": "key"}
+    first.submit_many([same | {"error": {"class": "PERMANENT"}}, same])
+    assert first.rows("select count(*) from rdq.dead") == [(1,)]
+    assert first.rows("select from rdq.dedupe") == []
 
 
 @pytest.mark.parametrize("level", ["repeatable read", "serializable"])
