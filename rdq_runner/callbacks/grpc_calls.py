@@ -55,6 +55,7 @@ _CAUSES: Final[dict[TroubleKind, str]] = {"refused": "refused", "tls": "ssl|tls|
 # be read. The last are those of a server's library that cannot send what the method has returned.
 _NO_ANSWER: Final = re.compile(
     r"^(Stream removed|Socket closed|No status received|Decompress)|RST_STREAM"
+    r"|^Received http2 header with status: 5"  # from a proxy
     r"|received metadata size|(CLIENT: Received|Sent|trying to send) message larger than max"
 )
 

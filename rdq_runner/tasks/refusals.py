@@ -1,15 +1,15 @@
 """Recognizes a connection that was never made, however a library has wrapped the error.
 
 Only that proves that no request was sent. So an exception counts if everything that it wraps is
-such a failure, and if it did not arise after a redirect, or while another failure of a request was
-being handled.
+such a failure, and if it did not arise after a redirect or a retry of a request, or while another
+failure of one was being handled.
 """
 
 import asyncio
 import errno
 import re
 import socket
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from traceback import walk_tb
 from types import FrameType
 from typing import Any, Final
@@ -37,15 +37,6 @@ _CONNECTORS: Final = frozenset(
         "urllib3.util.connection.create_connection",
     }
 )
-# The functions that follow redirects, each with a variable that is set once there was one. No
-# client says in its exception that an earlier request was answered.
-_REDIRECTORS: Final = {
-    "aiohttp.client._request": "history",
-    "httpx._client._send_handling_redirects": "history",
-    "requests.sessions.resolve_redirects": "url",
-    "urllib.request.http_error_302": "newurl",
-    "urllib3.poolmanager.urlopen": "redirect_location",
-}
 # libpq, and asyncio for a host with several addresses, keep only the text of the system's error.
 _OF_LIBPQ: Final = re.compile(
     r"(failed|could not connect to server): Connection refused"
@@ -67,7 +58,7 @@ def links(error: BaseException, connecting: bool = False) -> list[BaseException]
     """
     wrapped = _wrapped(error)
     connecting = connecting or _is_failed_connect(error)
-    if not (wrapped or connecting) or _was_redirected(error):
+    if not (wrapped or connecting) or _follows_a_request(error):
         return []
     if id(error.__context__) not in map(id, wrapped) and not _is_harmless(error.__context__):
         return []
@@ -138,12 +129,40 @@ def _is_out_of_reach(error: BaseException) -> bool:
     return isinstance(error, TimeoutError) or getattr(error, "errno", None) in _NO_ROUTE
 
 
-def _was_redirected(error: BaseException) -> bool:
+def _follows_a_request(error: BaseException) -> bool:
     return any(
-        frame.f_locals.get(_REDIRECTORS[name])
-        for name, frame in _calls(error)
-        if name in _REDIRECTORS
+        _REPEATERS[name](frame.f_locals) for name, frame in _calls(error) if name in _REPEATERS
     )
+
+
+def _urllib3_has_sent(names: Mapping[str, Any]) -> bool:
+    # It derives every failure to connect from this class. A try that was answered has no error.
+    return any(
+        "ConnectTimeoutError" not in [base.__name__ for base in type(each.error).__mro__]
+        for each in getattr(names.get("retries"), "history", ())
+    )
+
+
+def _aiohttp_has_sent(names: Mapping[str, Any]) -> bool:
+    # It repeats an idempotent request once if the connection breaks, and then clears this flag.
+    may_repeat = getattr(names.get("self"), "_retry_connection", False) and (
+        names.get("method") in ("GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE")
+    )
+    return bool(
+        names.get("history") or (may_repeat and names.get("retry_persistent_connection") is False)
+    )
+
+
+# The functions that follow redirects or retry, each with a test of its variables for an earlier
+# request. No client says in its exception that there was one.
+_REPEATERS: Final[dict[str, Callable[[Mapping[str, Any]], object]]] = {
+    "aiohttp.client._request": _aiohttp_has_sent,
+    "httpx._client._send_handling_redirects": lambda names: names.get("history"),
+    "requests.sessions.resolve_redirects": lambda names: names.get("url"),
+    "urllib.request.http_error_302": lambda names: names.get("newurl"),
+    "urllib3.connectionpool.urlopen": _urllib3_has_sent,
+    "urllib3.poolmanager.urlopen": lambda names: names.get("redirect_location"),
+}
 
 
 def _calls(error: BaseException) -> Iterator[tuple[str, FrameType]]:

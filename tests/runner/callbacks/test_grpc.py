@@ -379,3 +379,25 @@ def test_apply_sets_an_endpoint_and_then_has_nothing_to_change(queue, database, 
     printed = [subprocess.check_output(command, cwd=ROOT, text=True) for _ in range(2)]
     assert ["hook" in text for text in printed] == [True, False]
     assert queue.db.execute("select from rdq.endpoints").rowcount == 1
+
+
+def test_a_proxy_s_504_is_ambiguous_whatever_the_rules(queue, start):
+    def answer():
+        with proxy.accept()[0] as client:
+            client.sendall(bytes.fromhex("000000 04 00 00000000"))  # SETTINGS
+            received = b""
+            while b"application/grpc" not in received:
+                received += client.recv(65536)
+            # HEADERS that end stream 1, with the literal :status 504
+            client.sendall(bytes.fromhex("000005 01 05 00000001 0803") + b"504")
+            while client.recv(65536):
+                pass
+
+    with socket.create_server(("127.0.0.1", 0)) as proxy:
+        threading.Thread(target=answer, daemon=True).start()
+        url = f"grpc://127.0.0.1:{proxy.getsockname()[1]}/shop.Billing/Charge"
+        queue.set_endpoint(url, rules=[{"status": "UNAVAILABLE", "class": "TRANSIENT"}])
+        start()
+        attempt = first(queue, queue.send("OK"))
+    assert kind(attempt) == ("grpc.UNAVAILABLE", "AMBIGUOUS")
+    assert "status: 504" in str(attempt.detail)

@@ -186,6 +186,41 @@ def test_a_refusal_after_a_redirect_is_not_transient(client, closed):
     assert class_of(error) is None
 
 
+async def put_with_aiohttp(url):
+    async with aiohttp.ClientSession() as session:
+        await session.put(url)
+
+
+def put_with_requests(url):
+    with requests.Session() as session:
+        session.mount("http://", requests.adapters.HTTPAdapter(max_retries=3))
+        session.put(url)
+
+
+@pytest.mark.parametrize(
+    "put",
+    [
+        lambda url: urllib3.request("PUT", url),
+        put_with_requests,
+        lambda url: asyncio.run(put_with_aiohttp(url)),
+    ],
+    ids=["urllib3", "requests", "aiohttp"],
+)
+def test_a_refused_retry_is_transient_only_if_no_try_has_connected(put, closed):
+    def take_one_request():
+        with server, server.accept()[0] as peer:
+            peer.recv(65536)
+            server.close()
+
+    server = socket.create_server((HOST, 0))
+    url = f"http://{HOST}:{server.getsockname()[1]}"
+    threading.Thread(target=take_one_request, daemon=True).start()
+    error = raised(lambda: put(url))
+    assert re.search("Connection ?refused", describe(error).stack, re.I)
+    assert class_of(error) is None
+    assert class_of(raised(lambda: put(f"http://{HOST}:{closed}"))) == "TRANSIENT"
+
+
 def without_ipv6(monkeypatch, number):
     """Give every name an address of each family, and let connects with IPv6 fail."""
     connect = socket.socket.connect
