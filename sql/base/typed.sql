@@ -56,14 +56,15 @@ declare
   typed jsonb;
 begin
   typed := case
+    when kind = 'number' then to_jsonb(content::double precision)
     when kind in (given, 'any') or content = any (string_to_array(kind, '|')) and kind like '%|%' then value
     -- false, {} and [] are how some languages write "none". As a text, they would join unrelated tasks.
     when kind in ('text', 'key') and given in ('string', 'number') then to_jsonb(content)
-    when kind = 'key' and content is null and value <> '{}' then value
+    when kind = 'key' and content is null
+      and (value = '[]' or value @? 'strict $.** ? (@.type() == "string" || @.type() == "number")') then value
     when kind = 'boolean' then to_jsonb(content::boolean)
     when kind = 'integer' or kind = 'count' and content ~ '^[0-9]{1,9}$' then to_jsonb(content::integer)
     when kind = 'whole number' then to_jsonb(content::bigint)
-    when kind = 'number' then to_jsonb(content::double precision)
     when kind = 'uuid' then to_jsonb(content::uuid)
     when kind = 'list of uuids' then to_jsonb(coalesce(content, translate(value::text, '[]', '{}'))::uuid[])
     when kind = 'duration' then to_jsonb(extract(epoch from rdq._duration(content)))
@@ -73,6 +74,8 @@ begin
       and content ~* ('(^| )([0-9]{4,}[-/.]|[0-9]{8})|(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec).*[0-9]{4}|'
         'now|today|yesterday|tomorrow|epoch|infinity')
     then to_jsonb(content::timestamptz)
+    -- As this session has written it, in any DateStyle.
+    when kind = 'date or time' and content::timestamptz::text = content then to_jsonb(content::timestamptz)
   end;
   if typed is null then
     raise data_exception;

@@ -12,7 +12,7 @@ select c.call, w.key, w.value
 from (
   values
     ($$ rdq.submit_many('q', '[{"handler": "h", "payload": "x"}, {"handler": "h", "payload": "y", %s}]'::jsonb) $$,
-      '{"dedupe_key": [false, true, {}], "lane": [false, [], {"a": 1}], "handler": [true], "handler_version": [false],
+      '{"dedupe_key": [false, true, {}, [null], {"a": null}, [[]]], "lane": [false, [], {"a": 1}], "handler": [true], "handler_version": [false],
         "content_type": [[]], "max_attempts": ["many", true, 1.5], "task_id": [false, "7"]}'::jsonb),
     ($$ rdq.submit_many('q', '[{"handler": "h", %s}]') $$, '{"payload_base64": [true]}'),
     ($$ rdq.submit_many('q', '{h}', '{x}'::text[], options => array['{%s}'::jsonb]) $$, '{"dedupe_key": [false], "lane": [{}]}'),
@@ -23,7 +23,7 @@ from (
       '{"dry_run": ["perhaps", []], "expected": ["all"], "seen_at": ["01/02/2027"], "seen_count": [1.5], "reason": [{}]}'),
     ($$ rdq.dlq_archive('{"queue": "q"}', '{%s}') $$, '{"max_tasks": ["all", 1e10]}'),
     ($$ rdq.dlq_redrive('{"queue": "q"}', '{%s}') $$,
-      '{"spread": ["1,5 hours", "6M", "1h30", true], "canary": ["abc", true], "per_second": ["1,5"], "halt_at": ["50%"],
+      '{"spread": ["1,5 hours", "6M", "1h30", true], "canary": ["abc", true], "per_second": ["1,5", 1e400], "halt_at": ["50%"],
         "halt_min": [[]], "fail_fast": ["soon"], "out_of_order": [2], "to_handler": [false], "to_handler_version": [false],
         "request_id": [false, {}]}'),
     ($$ rdq.retry_now_batch('{"queue": "q"}', '{%s}') $$, '{"per_second": [true], "reason": [[]]}'),
@@ -32,7 +32,7 @@ from (
 ) c (call, members)
 cross join lateral (select m.key, jsonb_array_elements(m.value) from jsonb_each(c.members) m) w (key, value);
 
-select plan(count(*)::integer + 8) from wrong;
+select plan(count(*)::integer + 9) from wrong;
 
 select alike(concat_ws(' ', e.code, e.message), format('RD002 %%%s%%', w.key), format('%s: %s in%s', w.key, w.value, w.call))
 from wrong w
@@ -56,6 +56,10 @@ select is(
   ),
   '{9,9,9,9,9,9,0}', 'a time that can only mean one thing is read');
 select is(state, 'DRY_RUN', 'so is a boolean in quotes') from rdq.dlq_purge('{"queue": "q"}', '{"dry_run": "true", "expected": "9"}');
+
+set local datestyle = 'German';
+select is(count(*), 9::bigint, 'so is a time as the session writes it')
+from rdq.dlq_list(jsonb_build_object('until', (clock_timestamp() + '1 hour')::text));
 
 savepoint letters;
 select from rdq.dlq_redrive('{"queue": "q"}', '{"spread": "1.5 hours", "canary": "0"}');
