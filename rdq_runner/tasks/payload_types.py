@@ -61,8 +61,8 @@ def written(kind: Any, value: object) -> bytes:
         advice = (
             "declare its exact type, and do not make it secret, private or excluded"
             if given is arrives
-            else f"the {given.__name__} would arrive as {arrives.__name__}; give a value of the"
-            " declared type, or declare the type of the value; in a union, give each class a"
+            else f"the {given.__name__} would arrive as {arrives.__name__}; give a value of that"
+            " type, or declare the exact type of the value; in a union, give each class a"
             " Literal field that tells it from the others"
         )
         raise ValueError(

@@ -185,6 +185,7 @@ def _timeline(
     rows = session.rows(filtered("dlq_timeline", filters, bucket=bucket, max_rows=limit))
     output.table(rows, TIMELINE_COLUMNS, session.now)
     say_if_cut(rows)
+    _explain_none(session, output, filters, rows)
 
 
 @command(dlq, "show")

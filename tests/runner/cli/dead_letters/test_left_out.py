@@ -15,6 +15,7 @@ def test_the_archive_is_mentioned_where_it_is_missed(rdq: Rdq, dead: Dead, db: C
         ("list", 0),
         ("groups", 0),
         ("groups --by lane", 0),
+        ("timeline", 0),
         ("export", 4),
         ("purge --yes", 4),
         ("redrive --yes", 4),
