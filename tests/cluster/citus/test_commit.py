@@ -13,7 +13,7 @@ from rdq_runner.schema.install_statement import install_statement
 from rdq_runner.schema.migrate import migrate
 from rdq_runner.schema.uninstall import uninstall
 from tests.cluster.citus.shop import as_role, ask, open_shop, orders_on, queue_on, value
-from tests.runner.schema.releases import Release
+from tests.runner.schema.releases import SECOND, Release
 from tests.support.commands import rdq_runner
 from tests.support.waiting import FULL, wait_until
 from tools.postgres import Server
@@ -193,7 +193,7 @@ def test_an_upgrade_of_0_2_0_on_a_coordinator_makes_it_safe(before_citus, tmp_pa
     cluster = before_citus
     cluster.join(workers=1)
     role = open_shop(cluster)
-    Release.unpack("0.2.0.dev0", tmp_path).run(cluster.dsn, "migrate")
+    Release.unpack(SECOND, tmp_path).run(cluster.dsn, "migrate")
     assert not commits_in_two_phases(cluster)
     migrate(cluster.dsn)
     assert commits_in_two_phases(cluster, order=2)

@@ -27,7 +27,7 @@ from tests.cluster.citus.shop import (
     tasks_by_node,
     value,
 )
-from tests.runner.schema.releases import Release
+from tests.runner.schema.releases import SECOND, Release
 from tests.support.commands import ROOT, rdq_runner
 from tests.support.runners import RunnerProcess
 from tests.support.waiting import wait_until
@@ -281,7 +281,7 @@ def test_tasks_of_an_unchanged_producer_die_and_are_redriven_with_a_canary_on_bo
 ):
     settings = '{"max_attempts": 2, "backoff_base": "10 ms"}'
     queues = [queue_on(front, worker, settings) for worker in front.workers]
-    release = Release.unpack("0.2.0.dev0", tmp_path / "release")
+    release = Release.unpack(SECOND, tmp_path / "release")
     for queue in queues:
         command = [sys.executable, "-c", PRODUCER, front.dsn, queue]
         subprocess.run(command, env={**os.environ, **release.environment}, check=True)

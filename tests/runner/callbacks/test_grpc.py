@@ -14,7 +14,7 @@ from standardwebhooks import Webhook
 
 from rdq_runner.callbacks import grpc_calls
 from tests.runner.callbacks.conftest import SECRET
-from tests.runner.schema.releases import Release
+from tests.runner.schema.releases import SECOND, Release
 from tests.support.commands import ROOT
 from tests.support.runners import RunnerProcess
 from tests.support.waiting import LONGEST_SECONDS, wait_until
@@ -365,7 +365,7 @@ def test_a_runner_without_the_extra_releases_and_names_it(queue, service, databa
 
 
 def test_a_runner_of_0_2_0_releases_the_task(queue, service, database, tmp_path):
-    release = Release.unpack("0.2.0.dev0", tmp_path / "release")
+    release = Release.unpack(SECOND, tmp_path / "release")
     options = ["--allow-destination", "127.0.0.1"]
     with RunnerProcess(database, tmp_path, *options, checkout=release.folder):
         assert first(queue, queue.send()).outcome == "RELEASED"
