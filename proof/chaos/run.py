@@ -22,6 +22,8 @@ from proof.chaos.workload import PRODUCERS, Workload
 
 # Lost connections, full disks, shutdowns, standbys, lock timeouts, and rdq's refusals of operators.
 # RD010 is a lock timeout too: a stopped backend keeps its locks.
+# The other workers refuse it, and start after the upgrade.
+_ON_THE_OLD_SCHEMA: Final = {"released", "sql"}
 _EXPECTED_ERRORS: Final = ("08", "53", "57", "58", "25006", "55P03", "RD004", "RD008", "RD010")
 _WORK: Final = """
     select split_part(runner, '-', 1), count(*) from rdq.attempt where outcome = 'SUCCEEDED'
@@ -86,7 +88,7 @@ def run(system: System, plan: Plan) -> Outcome:
         workers = {kind: Worker(kind, *how, plan, proxy.port) for kind, how in commands.items()}
         for worker in workers.values():
             stack.callback(worker.kill)
-            if worker.kind != "python":  # it needs the new schema
+            if worker.kind in _ON_THE_OLD_SCHEMA:
                 worker.start()
         operator, *producers = clients = [Client(proxy.dsn) for _ in range(PRODUCERS + 1)]
         producing = [threads.submit(workload.produce, c, n) for n, c in enumerate(producers)]
@@ -97,7 +99,8 @@ def run(system: System, plan: Plan) -> Outcome:
 
         def upgrade(_: Random) -> None:
             execute(*migrate, "--lock-timeout=30")
-            workers["python"].start()
+            for kind in workers.keys() - _ON_THE_OLD_SCHEMA:
+                workers[kind].start()
 
         def has_enough() -> bool:
             for thread in (*producing, operating):
