@@ -22,9 +22,9 @@ from proof.chaos.workload import PRODUCERS, Workload
 
 # Lost connections, full disks, shutdowns, standbys, lock timeouts, and rdq's refusals of operators.
 # RD010 is a lock timeout too: a stopped backend keeps its locks.
-# The other workers refuse it, and start after the upgrade.
-_ON_THE_OLD_SCHEMA: Final = {"released", "sql"}
 _EXPECTED_ERRORS: Final = ("08", "53", "57", "58", "25006", "55P03", "RD004", "RD008", "RD010")
+# The other workers refuse the schema of the release, so they start after the upgrade.
+_ON_THE_OLD_SCHEMA: Final = {"released", "sql"}
 _WORK: Final = """
     select split_part(runner, '-', 1), count(*) from rdq.attempt where outcome = 'SUCCEEDED'
     group by 1 order by 1"""

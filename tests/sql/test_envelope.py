@@ -85,7 +85,8 @@ def test_the_database_returns_every_fixture(db: Connection, database: str) -> No
 def test_neither_unknown_keys_nor_new_columns_change_an_envelope(db: Connection) -> None:
     store(db, FIXTURES["future"])
     for table in ("task", "attempt", "dead"):
-        db.execute(f"alter table rdq.{table} add column added_later integer default 1".encode())
+        db.execute(f"alter table rdq.{table} add column added_later integer".encode())
+        db.execute(f"update rdq.{table} set added_later = 1".encode())
     assert read(db, "future") == FIXTURES["dead"]
 
 

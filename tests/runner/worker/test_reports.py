@@ -54,12 +54,12 @@ def test_a_report_that_fails_is_repeated_while_the_lease_is_kept(
         done.append(task.id)
 
     fail(queue)
-    # A report that is under way locks its leases. With short pauses that is nearly all the time.
-    start(handlers=handlers, tuning=Tuning(longest_pause_seconds=0.05))
+    # The first claim must find all: the runner claims nothing once a report has failed.
+    tasks = [queue.submit("note") for _ in range(5)]
     blocker = connect(autocommit=False)
     blocker.execute("lock table rdq.attempt in share mode")
-    with queue.db.transaction():  # the runner claims nothing once a report has failed
-        tasks = [queue.submit("note") for _ in range(5)]
+    # A report that is under way locks its leases. With short pauses that is nearly all the time.
+    start(handlers=handlers, tuning=Tuning(longest_pause_seconds=0.05))
     tries: set[datetime] = set()
     end = time.monotonic() + 9
 

@@ -499,6 +499,7 @@ def furnish(owner: psycopg.Connection[Any], queue: str) -> Holdings:
         queue,
     )
     value("select rdq.pause_queue(%s, %s)", queue, queue)
+    value("select rdq.pause_lane(%s, 'another')", queue)
     waiting = submit(run_at="2999-01-01", dedupe_key=queue, lane=queue, error=Jsonb({"type": "E"}))
     purge = value(
         "insert into rdq.purge_run (purge_id, state, filter, matched, actor, began_at)"

@@ -10,7 +10,7 @@ from tests.support import pages
 
 ROWS = 100_000
 OFF = "warning: autovacuum is switched off for it"
-PAGES = 2600
+PAGES = 3000
 """At most a thousand entries of each index for each queue."""
 
 FILL = {

@@ -58,7 +58,7 @@ def test_an_absolute_time_without_an_offset_is_local(text: str, at: datetime) ->
         "2 fortnights",
         "2hours3",
         "-2h",
-        "yesterday",
+        "yesteryear",
         "2026-13-01",
         "2h ago ago",
         "9999999999999999999999 weeks",
