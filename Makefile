@@ -9,7 +9,7 @@
 #                        PG=18, PG=embedded or PG=docker chooses the PostgreSQL
 #   make test SUITE=ci   what CI runs: adds the command line, brokers, SDKs, browsers and upgrades
 #   make test-thorough   what CI leaves out: the longest tests, pgTAP under hostile defaults, and test-minimum
-#   make test-minimum    the core suite's tests of Python, on the oldest versions that pyproject.toml allows
+#   make test-minimum    the quick tests of Python, on the oldest versions that pyproject.toml allows
 #   make test-all        every test, once
 #   make release         raises the schema's revision if need be, and records what is public; the last step of a change
 #   make rabbitmq        RabbitMQ 4 in build/, unless it is on PATH; what needs it does this by itself
@@ -29,8 +29,6 @@ UV := $(BIN)/uv --quiet
 MINIMUM := build/minimum
 NEWEST := build/newest
 NEWEST_VERSION := 3.14
-# No version of a Python package changes the tests of SQL, and the references are made with the locked versions.
-NOT_ON_MINIMUM := tests/sql tests/docs/test_reference.py
 
 .PHONY: demo demo-server demo-partners demo-brokers demo-console test test-all test-thorough test-minimum release lint lint-go lint-java lint-typescript lock bench chaos etcd docs reference rabbitmq grpcurl proto clean
 
@@ -61,7 +59,7 @@ test-thorough:
 	$(MAKE) --keep-going test test-minimum SUITE=thorough
 
 test-minimum: $(MINIMUM)/installed
-	$(MINIMUM)/bin/python -m tools.test --suite=core --no-skips $(NOT_ON_MINIMUM:%=--ignore=%) $(ARGS)
+	$(MINIMUM)/bin/python -m tools.test --suite=minimum --no-skips $(ARGS)
 
 release: .venv/contributing
 	$(BIN)/python -m tools.revision

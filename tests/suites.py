@@ -1,8 +1,9 @@
 """Which tests are in which suite, and in which order the workers get them.
 
 core      guards the guarantees, in about five minutes on two cores, with only Python and any
-          PostgreSQL. A test is in it unless it is marked, uses one of FIXTURES, or matches PATTERNS
-ci        all tests but those that are marked `thorough`
+          PostgreSQL. A test is in it unless it is marked `slow`, uses one of FIXTURES, or is listed
+minimum   the core and the FRONT_ENDS without the tests of SQL, for the oldest versions of libraries
+ci        all tests but those in THOROUGH
 thorough  those
 """
 
@@ -15,9 +16,9 @@ from xdist.scheduler import LoadFileScheduling
 TESTS = Path(__file__).parent
 
 FIXTURES = {"chromium", "release_of", "start_pooler"}
-# A folder, a file or file::test below tests/. The core does not import such folders and files, so
-# they may use packages outside the extra `test`.
-PATTERNS = (
+# Each list has folders, files or file::test below tests/. The core does not import such folders and
+# files, so they may use packages outside the extra `test`.
+HEAVY = (
     # They need a browser, a proxy, another program, or the newest Python.
     "brokers",
     "cluster/citus",
@@ -79,14 +80,9 @@ PATTERNS = (
     "runner/cli/output/test_terminal.py",
     "runner/cli/test_night.py",
     "runner/cli/test_show_sql.py",
-    "runner/database/test_outages.py",
-    "runner/database/test_silence.py",
-    "runner/database/test_standby.py",
     "runner/execution/test_around.py",
-    "runner/execution/test_blocked_loops.py",
     "runner/execution/test_children.py",
     "runner/execution/test_escapes.py",
-    "runner/execution/test_execution.py",
     "runner/execution/test_execution_options.py",
     "runner/monitoring/test_gauges.py",
     "runner/monitoring/test_health.py",
@@ -101,17 +97,8 @@ PATTERNS = (
     "runner/schema/test_under_load.py",
     "runner/schema/test_uninstall.py",
     "runner/test_otel.py",
-    "runner/test_shutdown.py",
     "runner/test_start.py",
     "runner/testing/test_plugin.py",
-    "runner/worker/test_claims.py",
-    "runner/worker/test_kept_places.py",
-    "runner/worker/test_lanes.py",
-    "runner/worker/test_leases.py",
-    "runner/worker/test_notices.py",
-    "runner/worker/test_recovery.py",
-    "runner/worker/test_reports.py",
-    "runner/worker/test_routing.py",
     "server/api/test_operate.py",
     "server/api/test_route_rights.py",
     "server/console/test_causes.py",
@@ -131,7 +118,6 @@ PATTERNS = (
     "../pgtap_tests/engine/history/two_hundred_attempts_*",
     "../pgtap_tests/engine/maintain/no_crowd_*",
     "../pgtap_tests/engine/transition/a_call_reads_little_*",
-    "../pgtap_tests/engine/transition/every_call_in_every_state.sql",
     "sql/model/test_inputs.py",
     "sql/model/test_texts.py",
     "../pgtap_tests/operate/dead_letter/a_page_has_the_newest_*",
@@ -139,17 +125,42 @@ PATTERNS = (
     "../pgtap_tests/operate/redrive_run/a_cancelled_bulk_*",
     "../pgtap_tests/operate/redrive_run/a_large_bulk_*",
     "sql/plans",
-    "sql/races/test_doomed_keys.py",
-    "sql/races/test_idle.py",
-    "sql/races/test_lanes.py",
-    "sql/races/test_low_water.py",
     "sql/races/test_open_transactions.py",
-    "sql/races/test_purge.py",
-    "sql/races/test_redrive_runs.py",
     "sql/races/test_rights.py",
     "sql/races/test_statistics.py",
     "sql/races/test_strangers.py",
 )
+FRONT_ENDS = ("runner/cli", "runner/operations", "server/api", "server/console", "server/signin")
+# No version of a Python package changes these, and the references are made with the locked ones.
+NOT_ON_MINIMUM = ("sql", "../pgtap_tests", "docs/test_reference.py")
+THOROUGH = (
+    # They repeat another test in another way, or with another release.
+    "docs/test_http.py::*[[]typescript]",
+    "runner/schema/test_install.py::test_any_way_after_any_other_*[[]with_[!r]*-with_[!r]*]",
+    "runner/schema/test_releases.py::test_every_row_*[[]with_[!r]*-[!4]*]",
+    "runner/schema/test_under_load.py::*[[]da8fc4f-*]",
+    "runner/schema/test_under_load.py::*[[]*-with_the_command1]",
+    "runner/schema/test_wheel.py::*from_a_git_url*",
+    "server/console/test_night.py::*[[]keyboard and script]",
+    "sql/test_pgtap.py::test_hostile",
+    # Each takes a minute or more beside the others.
+    "acceptance/test_dead_letters.py",
+    "acceptance/test_demo.py::test_the_story_*",
+    "brokers/test_rabbitmq_frameworks.py::test_spring_*",
+    "docs/test_site.py::test_a_browser_*",
+    "proof/test_chaos.py::test_a_history_*",
+    "proof/test_model.py::test_every_state_is_explored_*",
+    "proof/test_model.py::test_every_step_is_reached_*",
+    "runner/cli/dead_letters/test_export.py::*in_flat_memory",
+    "sdks/test_java.py::test_a_spring_kafka_*",
+    "sdks/test_story.py",
+    "server/api/test_openapi.py::test_schemathesis_*",
+    "server/console/test_every_page.py::test_every_page_*",
+    "server/grpc/test_intake.py::test_a_generated_go_client_*",
+    "sql/plans/test_looks.py::*a_million_dead_letters*",
+    "sql/races/test_open_transactions.py::*[[]operator]",
+)
+LEFT_OUT = {"core": HEAVY + FRONT_ENDS, "minimum": HEAVY + NOT_ON_MINIMUM, "ci": THOROUGH}
 # The only skips that --no-skips lets pass: Debian has no package of .NET, and none of Citus.
 MAY_SKIP = ("examples/test_languages.py::*[[]csharp]", "cluster/citus/*")
 
@@ -161,7 +172,7 @@ def pytest_addoption(parser):
     group = parser.getgroup("rdq")
     group.addoption(
         "--suite",
-        choices=["core", "ci", "thorough", "all"],
+        choices=[*LEFT_OUT, "thorough", "all"],
         default="all",
         help="which tests to run, see tests/suites.py; by default all",
     )
@@ -174,33 +185,35 @@ def pytest_addoption(parser):
     )
 
 
-def is_listed(name):
-    """Say whether a path, or path::test, is in PATTERNS or inside one of them."""
-    return any(fnmatchcase(name, p + rest) for p in PATTERNS for rest in ("", "/*", "::*"))
+def is_listed(name, patterns):
+    """Say whether a path, or path::test[parameters], is one of the patterns or inside one."""
+    rests = ("", "/*", "::*", "[[]*")
+    return any(fnmatchcase(name, pattern + rest) for pattern in patterns for rest in rests)
 
 
-def suites_of(item):
-    if item.get_closest_marker("thorough"):
-        return {"thorough", "all"}
-    name = f"{item.path.relative_to(TESTS)}::{item.originalname}"
+def is_in(suite, item):
+    name = f"{item.path.relative_to(TESTS)}::{item.nodeid.partition('::')[2]}"
     if item.name.startswith("test_usual["):
         name = "../" + item.callspec.params["file"]
-    needs_more = FIXTURES.intersection(item.fixturenames)
-    if item.get_closest_marker("slow") or needs_more or is_listed(name):
-        return {"ci", "all"}
-    return {"core", "ci", "all"}
+    is_thorough = is_listed(name, THOROUGH)
+    if suite in ("ci", "thorough"):
+        return is_thorough == (suite == "thorough")
+    is_heavy = item.get_closest_marker("slow") or FIXTURES.intersection(item.fixturenames)
+    return not (is_thorough or is_heavy or is_listed(name, LEFT_OUT[suite]))
 
 
 def pytest_ignore_collect(collection_path, config):
-    if config.option.suite == "core" and collection_path.is_relative_to(TESTS):
-        return is_listed(str(collection_path.relative_to(TESTS))) or None
+    if collection_path.is_relative_to(TESTS):
+        name = str(collection_path.relative_to(TESTS))
+        return is_listed(name, LEFT_OUT.get(config.option.suite, ())) or None
     return None
 
 
 def pytest_collection_modifyitems(config, items):
     if (suite := config.option.suite) != "all":
-        config.hook.pytest_deselected(items=[i for i in items if suite not in suites_of(i)])
-        items[:] = [item for item in items if suite in suites_of(item)]
+        chosen = {item: is_in(suite, item) for item in items}
+        config.hook.pytest_deselected(items=[item for item in items if not chosen[item]])
+        items[:] = [item for item in items if chosen[item]]
     # Long files go first and pgTAP last, so that all workers end together.
     items.sort(key=lambda i: (not i.nodeid.startswith(LONG)) + (PGTAP in i.nodeid))
 

@@ -1,4 +1,4 @@
-"""The list of tests outside the core suite is up to date, and no skip goes unnoticed."""
+"""The lists of the suites are up to date, and no skip goes unnoticed."""
 
 import re
 import subprocess
@@ -7,7 +7,7 @@ from fnmatch import filter as matching
 
 import pytest
 
-from tests.suites import PATTERNS, TESTS
+from tests.suites import FRONT_ENDS, HEAVY, NOT_ON_MINIMUM, TESTS, THOROUGH
 
 
 def matches_something(pattern):
@@ -16,11 +16,12 @@ def matches_something(pattern):
     if not name:
         return bool(found)
     sources = "".join(file.read_text(encoding="utf-8") for file in found if file.is_file())
-    return bool(matching(re.findall(r"def (test_\w+)", sources), name))
+    return bool(matching(re.findall(r"def (test_\w+)", sources), name.partition("[[]")[0]))
 
 
 def test_each_pattern_matches_something():
-    assert [pattern for pattern in PATTERNS if not matches_something(pattern)] == []
+    patterns = HEAVY + FRONT_ENDS + NOT_ON_MINIMUM + THOROUGH
+    assert [pattern for pattern in patterns if not matches_something(pattern)] == []
 
 
 @pytest.mark.parametrize(

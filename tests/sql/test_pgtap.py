@@ -101,7 +101,6 @@ def test_usual(usual_database, file):
     prove(without_bloat(usual_database), file)
 
 
-@pytest.mark.thorough
 def test_hostile(hostile_database, file):
     prove(without_bloat(hostile_database), file)
 

@@ -147,7 +147,7 @@ def with_the_command(dsn):
     subprocess.run(command, check=True)
 
 
-@pytest.fixture(scope="module", params=[LATEST, pytest.param(SECOND, marks=pytest.mark.thorough)])
+@pytest.fixture(scope="module", params=[LATEST, SECOND])
 def commit(request):
     return request.param
 
