@@ -136,29 +136,42 @@ NOT_ON_MINIMUM = ("sql", "../pgtap_tests", "docs/test_reference.py")
 THOROUGH = (
     # They repeat another test in another way, or with another release.
     "docs/test_http.py::*[[]typescript]",
+    "runner/certify/test_command.py::*[[]the example]",
     "runner/schema/test_install.py::test_any_way_after_any_other_*[[]with_[!r]*-with_[!r]*]",
     "runner/schema/test_releases.py::test_every_row_*[[]with_[!r]*-[!4]*]",
+    "runner/schema/test_releases.py::test_no_installer_*[[][!4]*]",
     "runner/schema/test_under_load.py::*[[]da8fc4f-*]",
-    "runner/schema/test_under_load.py::*[[]*-with_the_command1]",
+    "runner/schema/test_under_load.py::*[[]*[!0]]",
     "runner/schema/test_wheel.py::*from_a_git_url*",
-    "server/console/test_night.py::*[[]keyboard and script]",
     "sql/test_pgtap.py::test_hostile",
-    # Each takes a minute or more beside the others.
+    # They test what tests rdq.
+    "docs/test_site.py::test_a_site_with_a_mistake_*",
+    "proof/test_model.py::test_a_mutant_*",
+    "runner/certify/test_wrong_workers.py",
+    # Each takes from half a minute to several beside the others.
     "acceptance/test_dead_letters.py",
     "acceptance/test_demo.py::test_the_story_*",
+    "acceptance/test_lanes.py::*while_runners_are_killed",
+    "brokers/test_kafka.py::test_a_letter_of_spring_kafka_*",
     "brokers/test_rabbitmq_frameworks.py::test_spring_*",
     "docs/test_site.py::test_a_browser_*",
     "proof/test_chaos.py::test_a_history_*",
     "proof/test_model.py::test_every_state_is_explored_*",
     "proof/test_model.py::test_every_step_is_reached_*",
     "runner/cli/dead_letters/test_export.py::*in_flat_memory",
+    "runner/cli/doctor/test_tables.py::*beside_full_tables",
     "sdks/test_java.py::test_a_spring_kafka_*",
     "sdks/test_story.py",
     "server/api/test_openapi.py::test_schemathesis_*",
-    "server/console/test_every_page.py::test_every_page_*",
+    "server/console/test_every_page.py",
+    "server/console/test_night.py::test_the_whole_night",
+    "server/console/test_pictures.py",
     "server/grpc/test_intake.py::test_a_generated_go_client_*",
+    "sql/model/test_inputs.py",
+    "sql/model/test_tasks.py::test_lanes_*",
     "sql/plans/test_looks.py::*a_million_dead_letters*",
-    "sql/races/test_open_transactions.py::*[[]operator]",
+    "sql/plans/test_pages.py",
+    "sql/races/test_open_transactions.py::test_nobody_waits_*",
 )
 LEFT_OUT = {"core": HEAVY + FRONT_ENDS, "minimum": HEAVY + NOT_ON_MINIMUM, "ci": THOROUGH}
 # The only skips that --no-skips lets pass: Debian has no package of .NET, and none of Citus.

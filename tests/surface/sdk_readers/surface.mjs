@@ -23,7 +23,8 @@ const kinds = (type) => (!type ? [] : ts.isUnionTypeNode(type) ? type.types : [t
 function describe(name, node) {
   say(name, "exists");
   for (const kind of kinds(node.type)) say(name, `${node.parameters ? "returns" : "may be"} ${kind}`);
-  for (const base of node.heritageClauses?.flatMap((clause) => clause.types) ?? []) say(name, `extends ${base.getText()}`);
+  for (const base of node.heritageClauses?.flatMap((clause) => clause.types) ?? [])
+    say(name, `extends ${base.getText()}`);
   node.parameters?.forEach((parameter, place) => {
     for (const kind of kinds(parameter.type)) say(`${name}(${place + 1})`, `accepts ${kind}`);
     if (!parameter.questionToken && !parameter.initializer) say(name, `requires argument ${place + 1}`);
