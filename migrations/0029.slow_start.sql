@@ -1,0 +1,2 @@
+-- The bulk redrives that start slowly.
+select;

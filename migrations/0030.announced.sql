@@ -1,0 +1,2 @@
+-- What each queue has announced.
+select;

@@ -1,0 +1,1 @@
+-- Failures: the tasks that are dead or wait for a retry, and their causes.

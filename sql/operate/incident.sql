@@ -1,0 +1,1 @@
+-- Incidents: which causes a queue announces, and when.
