@@ -208,6 +208,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir operate/redrive_preview.sql
 \ir operate/redrive_step.sql
 \ir operate/canary.sql
+\ir operate/slow_start.sql
 \ir operate/redrive_progress.sql
 \ir operate/cancel.sql
 \ir operate/purge.sql

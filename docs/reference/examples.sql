@@ -292,6 +292,9 @@ from rdq.redrive_status(:'redrive_id');
 -- rdq.redrive_progress
 select fail_fast, summary, retrying, failures from rdq.redrive_progress(:'redrive_id');
 
+-- rdq.redrive_slow_start
+select * from rdq.redrive_slow_start(:'redrive_id');
+
 -- rdq.redrive_outlook
 select still_dead, presumed, sent_to from rdq.redrive_outlook(:'redrive_id');
 

@@ -149,7 +149,7 @@ as $$
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle}'),
     ('viewer', '{viewer}',
       '{version, revision, my_access, tasks, queues, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
-        dead_letter_trends, code_versions, cause_notes, redrive_progress, redrive_outlook, cause_name, fix_evidence,
+        dead_letter_trends, code_versions, cause_notes, redrive_progress, redrive_outlook, redrive_slow_start, cause_name, fix_evidence,
         dlq_list, dlq_groups, dlq_recent, dlq_totals, dlq_timeline, archived_groups, archived_letters,
         retry_groups, retry_list, attempt_limit, queue_overview,
         dead_letter_timeline, history, envelope, dlq_export, fingerprint, redrive_status, redrives, purges, audit_log, endpoints, runners, doctor,

@@ -145,6 +145,7 @@ CALLS = {
         "cause_name": """('{"fingerprint": "0123456789abcdef"}')""",
         "redrive_outlook": "(%(running)s)",
         "redrive_progress": "(%(running)s)",
+        "redrive_slow_start": "(%(running)s)",
         "full_id": "(%(dead)s::text)",
         "grants": "",
         "envelope": "(%(dead)s)",

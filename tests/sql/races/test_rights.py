@@ -89,6 +89,7 @@ ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
         ("RD003", "select rdq.purge(%(done)s)"),
     ),
     "redrive_status": (("RD003", "select * from rdq.redrive_status(%(running)s)"),),
+    "redrive_slow_start": (("RD003", "select * from rdq.redrive_slow_start(%(running)s)"),),
     "redrive_outlook": (("RD003", "select * from rdq.redrive_outlook(%(running)s)"),),
     "redrive_progress": (("RD003", "select * from rdq.redrive_progress(%(running)s)"),),
     "archive": (("RD003", "select rdq.archive(%(loose)s)"),),
