@@ -155,9 +155,8 @@ def open_redrives(max_rows: int) -> Statement:
 def redrive_progress(redrive_id: UUID) -> Statement:
     """Return one bulk redrive, with what has gone wrong with its tasks."""
     status = query("redrive_status", redrive_id=redrive_id)
-    more = (
-        f", rdq.redrive_{part}(redrive_id => %(redrive_id)s)" for part in ("progress", "outlook")
-    )
+    parts = ("progress", "outlook", "slow_start")
+    more = (f", rdq.redrive_{part}(redrive_id => %(redrive_id)s)" for part in parts)
     return replace(status, text=status.text + "".join(more))
 
 
