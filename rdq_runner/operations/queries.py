@@ -67,6 +67,12 @@ def lanes(queue: str | None, blocked: bool, max_rows: int) -> Statement:
     return _page("lanes", conditions, {"queue": queue, "blocked": blocked, "max_rows": max_rows})
 
 
+def fingerprints_of(filters: Arguments) -> Statement:
+    """Return the ``fingerprints`` of a filter's ``cause``, so that several calls agree on them."""
+    which = {name: filters.get(name) for name in ("queue", "cause")}
+    return select("fingerprints from ", "causes", {"filter": json_object(which)})
+
+
 def last_attempts(filters: Arguments) -> Statement:
     """Count the retrying tasks that will die of their next failure, if it is like their last."""
     columns = (

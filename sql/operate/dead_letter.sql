@@ -55,7 +55,7 @@ the last row as `after`. Each dead letter is returned once, even if new ones arr
   accept the first 4 or more digits of a fingerprint, if no other begins with them.
 - `cause`, with `queue`: the dead letters that `rdq.causes` counts for it. It is looked up once, and stands for the fingerprints
   that it has then. To select the same ones in several calls, also give them as `fingerprints`; `rdq.causes(filter)` returns them.
-- `fingerprints`: any of these, at most 10,000
+- `fingerprints`: any of these, at most 20,000
 - `error_type` is a glob
 - `lane`: the whole name of a lane. Without `queue`, it matches the lanes of that name in all queues.
 - `message`: a part of the last error''s message, within the first 200 characters, which are all that a dead letter keeps.

@@ -2,8 +2,8 @@
 --
 -- A cause is a fingerprint in one queue, or several that fold.sql takes for one. Nothing is stored for it. Lists and filters
 -- agree on the causes because all of them fold the same fingerprints, in _members(): those of all dead letters of the queue,
--- and those of the sample that _retrying() draws. A retrying task whose fingerprint the sample has missed joins the cause
--- of its look-alikes, in _adopted().
+-- and those of the sample that _retrying() draws. A fingerprint that the sample has missed is folded with those beside which
+-- it is found later. That gives it the same cause, because the name of a cause does not depend on its members.
 --
 -- A cancelled task is no failure, and an archived one was put aside, so neither is here.
 
@@ -72,8 +72,9 @@ declare
   of_dead constant jsonb := rdq._redrivable(rdq._without_idle_bounds(visible));
   in_index constant boolean := rdq._counts_in_index(of_dead);
   queues constant text[] collate "C" := coalesce(rdq._queues_within(visible, patterns), array(select q.queue from rdq.queue q));
+  has_retrying constant boolean := not visible ?| '{dead_reason,redrive_id,task_ids}';
   -- These conditions get a sample of their own, in which a rare match is not missed.
-  is_narrowed constant boolean := visible ?| '{handler,error_type,lane,message,until}';
+  is_narrowed constant boolean := visible ?| '{handler,error_type,error_class,lane,message,since,until}';
   last_row constant text[] collate "C" := string_to_array(after collate "C", ' ');
 begin
   if after collate "C" !~ '^[0-9]{1,18} [0-9a-f]{16} [^ ]+$' then
@@ -86,15 +87,14 @@ begin
     select r.* from unnest(queues) q (queue) cross join lateral rdq._retrying(jsonb_build_object('queue', q.queue)) r
   ),
   retrying as materialized (
+    select s.*
+    from sample s
+    where has_retrying and not is_narrowed and rdq._cause_matches(visible - 'cause', s.queue, null, null, null, null, s.fingerprint)
+    union all
     select r.*
-    from (
-      select s.* from sample s where not is_narrowed
-      union all
-      select r.* from unnest(queues) q (queue) cross join lateral rdq._retrying(visible || jsonb_build_object('queue', q.queue)) r
-      where is_narrowed
-    ) r
-    where not visible ?| '{dead_reason,redrive_id,task_ids}' and r.failed_at >= coalesce(rdq._bound(visible, 'since'), '-infinity')
-      and rdq._cause_matches(visible - '{cause,error_type}'::text[], r.queue, r.handler, null, r.error_class, null, r.fingerprint)
+    from unnest(queues) q (queue)
+    cross join lateral rdq._retrying(visible || jsonb_build_object('queue', q.queue)) r
+    where has_retrying and is_narrowed
   ),
   -- Dead letters are counted from dead_by_cause and their lanes from dead_by_lane_cause, or both in one pass of the table.
   part (queue, fingerprint, lane_id, reason, code_version, failing, dead, in_lane, is_sample, held_by, first_at, last_at) as materialized (
@@ -112,22 +112,25 @@ begin
     select r.queue, r.fingerprint, rdq._lane_id(r.queue, r.lane), null, null, r.weight, 0, r.weight, r.is_sample, r.held_by, null, null
     from retrying r
   ),
+  -- Where both have a fingerprint, the queue's own sample decides.
   member as materialized (
-    select q.queue, m.*
+    select distinct on (1, 2) q.queue, m.fingerprint collate "C", m.cause collate "C", m.pattern
     from (select distinct p.queue from part p) q
-    cross join lateral (select array_agg(s.fingerprint), array_agg(s.task_id) from sample s where s.queue = q.queue) s (prints, ids)
-    cross join lateral rdq._members(q.queue, s.prints, s.ids) m
-  ),
-  adopted as materialized (
-    select r.queue, a.*
-    from (select r.queue, array_agg(r.fingerprint), array_agg(r.task_id) from retrying r where is_narrowed group by 1) r (queue, prints, ids)
-    cross join lateral rdq._adopted((select jsonb_object_agg(m.fingerprint, m.cause) from member m where m.queue = r.queue), r.prints, r.ids) a
+    cross join lateral (
+      select 1 as rank, m.*
+      from (select array_agg(s.fingerprint), array_agg(s.task_id) from sample s where s.queue = q.queue) s (prints, ids)
+      cross join lateral rdq._members(q.queue, s.prints, s.ids) m
+      union all
+      select 2, m.*
+      from (select array_agg(r.fingerprint), array_agg(r.task_id) from retrying r where r.queue = q.queue and is_narrowed) r (prints, ids)
+      cross join lateral rdq._fold_each(r.prints, r.ids) m
+    ) m
+    order by 1, 2, m.rank
   ),
   named as materialized (
-    select p.*, coalesce(m.cause, a.cause, p.fingerprint) collate "C" as cause
+    select p.*, coalesce(m.cause, p.fingerprint) as cause
     from part p
     left join member m on (m.queue, m.fingerprint) = (p.queue, p.fingerprint)
-    left join adopted a on (a.queue, a.fingerprint) = (p.queue, p.fingerprint)
   ),
   shown as materialized (
     select c.*
@@ -216,7 +219,8 @@ comment on view rdq.causes is
 'What is wrong: a row for each cause of each queue that you may see, the largest first. `failing` counts the tasks that wait for
 a retry, `dead` the dead letters, and `lanes` the lanes that have either. Cancelled and archived tasks do not count.
 
-- `cause`: a fingerprint, or the name of five or more that look alike. Give it to a filter as `cause`, with the `queue`.
+- `cause`: a fingerprint, or the name of five or more that look alike. Give it to a filter as `cause`, with the `queue`. Of a
+  queue''s dead letters, at most 10,000 fingerprints are folded.
 - `message`: that of one task, or the pattern of the look-alikes. It is cut so that the rows fit 120 columns, but to no less than
   20 characters. `rdq.causes()` and `rdq.failures` have it whole.
 - `exact`: false if `failing` and `lanes` are estimated from the sample of `rdq.retry_groups`. `dead` is always exact.
@@ -251,13 +255,13 @@ begin
     where d.queue = h.queue
   )
   select array_agg(h.fingerprint) as prints, array_agg(h.task_id) as ids into known
-  from (select h.* from hop h where h.reason not in ('', 'CANCELLED') limit 5000) h;
+  from (select h.* from hop h where h.reason not in ('', 'CANCELLED') limit 10000) h;
   return query select f.* from rdq._fold_each(known.prints || fingerprints, known.ids || task_ids) f;
 end
 $$;
 
 comment on function rdq._members(text, text[], uuid[]) is
-'Folds the fingerprints of a queue: the first 5,000 of its dead letters, and those of its sample of retrying tasks, which are given.';
+'Folds the fingerprints of a queue: the first 10,000 of its dead letters, and those of its sample of retrying tasks, which are given.';
 
 create or replace function rdq._fold_each(fingerprints text[], task_ids uuid[])
 returns table (fingerprint text, cause text, pattern text)
@@ -268,35 +272,17 @@ begin
   select f.*
   from (
     select array_agg(t.fingerprint), array_agg(t.task_id)
-    from (select distinct on (1) t.fingerprint collate "C", t.task_id from unnest(fingerprints, task_ids) t (fingerprint, task_id) order by 1, 2) t
-    having count(*) > 0
+    from (
+      select t.*, row_number() over () % (1 + count(*) over () / 5000) as batch
+      from (select distinct on (1) t.fingerprint collate "C", t.task_id from unnest(fingerprints, task_ids) t (fingerprint, task_id) order by 1, 2) t
+    ) t
+    group by t.batch
   ) t (prints, ids)
   cross join lateral rdq._fold(t.prints, t.ids) f;
 end
 $$;
 
-comment on function rdq._fold_each(text[], uuid[]) is 'Does what _fold() does, for tasks whose fingerprints may repeat.';
-
-create or replace function rdq._adopted(names jsonb, fingerprints text[], task_ids uuid[]) returns table (fingerprint text, cause text)
-language plpgsql stable
-as $$
-begin
-  return query
-  select f.fingerprint, f.cause
-  from (
-    select f.fingerprint, min(k.cause) filter (where k.size > 1) over (partition by f.cause)
-    from rdq._fold_each(fingerprints, task_ids) f
-    left join (select n.key, n.value, count(*) over (partition by n.value) from jsonb_each_text(names) n) k (fingerprint, cause, size)
-      on k.fingerprint = f.fingerprint
-    where not names ?& fingerprints
-  ) f (fingerprint, cause)
-  where f.cause is not null and not names ? f.fingerprint;
-end
-$$;
-
-comment on function rdq._adopted(jsonb, text[], uuid[]) is
-'names has the cause of each known fingerprint. Folds some tasks, and returns the unknown fingerprints among them that look like a
-member of a folded cause, with that cause.';
+comment on function rdq._fold_each(text[], uuid[]) is 'Does what _fold() does, for any number of tasks, whose fingerprints may repeat.';
 
 create or replace function rdq._cause_names(queue text, unsampled boolean default false) returns jsonb
 language plpgsql stable security definer
@@ -332,14 +318,14 @@ begin
         where d.queue = _cause_names.queue collate "C" and d.has_history
       ) k
     ) k (prints, ids)
-    cross join lateral rdq._adopted(names, k.prints, k.ids) a
+    cross join lateral rdq._fold_each(k.prints, k.ids) a
   );
 end
 $$;
 
 comment on function rdq._cause_names(text, boolean) is
 'Returns an object with the cause of each fingerprint of _members(), or null if the caller may not see the queue. With unsampled,
-it reads all retrying tasks, and returns those that _adopted() adds instead.';
+it folds the fingerprints of all retrying tasks instead, if the queue has a folded cause.';
 
 create or replace function rdq._retry_fingerprint(task_id uuid) returns text
 language plpgsql stable security definer
@@ -398,4 +384,5 @@ archived tasks are left out, and so is a task while it runs. `cause` is that of 
 with the first 200 characters of its message. `failed_at` is when that attempt ended, or when the task died.
 
 Conditions on `task_id`, `queue` and `status` use indexes. `cause` and `fingerprint` are computed only if the query has them: that
-costs a look at the causes of the queue, and 0.2 ms for each retrying task. So add `status = ''DEAD''` if you want no others.';
+costs a look at the causes of the queue, and 0.2 ms for each retrying task. So add `status = ''DEAD''` if you want no others. If the queue has a
+folded cause, the first fingerprint that its sample has missed makes the query read all its retrying tasks once.';

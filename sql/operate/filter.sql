@@ -55,8 +55,8 @@ begin
     raise sqlstate 'RD002' using
       message = case when queue is null then 'cause is given without queue' else format('cause is not valid: %s', left(cause, 60)) end,
       hint = 'Give the queue and all 16 digits of the cause, as rdq.causes shows them.';
-  elsif jsonb_array_length(fingerprints) not between 1 and 10000 then
-    raise sqlstate 'RD002' using message = format('fingerprints has %s elements', cardinality(members)), hint = 'Give 1 to 10000.';
+  elsif jsonb_array_length(fingerprints) not between 1 and 20000 then
+    raise sqlstate 'RD002' using message = format('fingerprints has %s elements', cardinality(members)), hint = 'Give 1 to 20000.';
   end if;
   perform rdq._check_fingerprints(members);
   -- A cause changes as its tasks come and go. Its fingerprints do not, so a redrive or purge goes on with what it began with.

@@ -74,8 +74,8 @@ comment on function rdq.retry_groups(jsonb, integer) is
 last attempt since the last redrive has failed or vanished; releases do not count. Its `fingerprint` is the one that
 it gets if it dies of that attempt.
 
-`filter` has any of `queue`, `handler`, `error_type`, `fingerprint`, `cause`, `fingerprints`, `lane` and `message`, as for dead
-letters, and `until`: the last failure was before this time.
+`filter` has any of `queue`, `handler`, `error_type`, `error_class`, `fingerprint`, `cause`, `fingerprints`, `lane` and
+`message`, as for dead letters. `since` and `until` limit the time of the last failure.
 
 - `estimated`: the counts come from a sample. They are exact while at most 1,000 tasks are retrying, and at most 5,000
   wait that are retrying, were redriven, or have an id or a dedupe key of their producer''s. A sample is fair to small
@@ -199,7 +199,7 @@ create or replace function rdq._retry_filter(filter jsonb, capability text) retu
 language plpgsql stable
 as $$
 begin
-  perform rdq._check_keys('filter', filter, '{queue, handler, error_type, fingerprint, cause, fingerprints, lane, message, until}');
+  perform rdq._check_keys('filter', filter, '{queue, handler, error_type, error_class, fingerprint, cause, fingerprints, lane, message, since, until}');
   filter := rdq._read_filter(filter);
   if filter ? 'queue' then
     perform rdq._require(capability, filter ->> 'queue'), rdq._queue(filter ->> 'queue');
@@ -218,6 +218,8 @@ return (filter ->> 'handler' is null or handler = filter ->> 'handler')
   and (filter ->> 'error_type' is null
     or coalesce(attempt.error_type, nullif(attempt.outcome, 'FAILED')) like rdq._like(filter ->> 'error_type'))
   and (filter ->> 'message' is null or strpos(left(attempt.message, 200) collate "C", filter ->> 'message') > 0)
+  and (filter ->> 'error_class' is null or attempt.error_class = filter ->> 'error_class')
+  and (filter ->> 'since' is null or attempt.finished_at >= (filter ->> 'since')::timestamptz)
   and (filter ->> 'until' is null or attempt.finished_at < (filter ->> 'until')::timestamptz);
 
 comment on function rdq._failure_matches(text, rdq.attempt, jsonb) is
@@ -229,15 +231,13 @@ language plpgsql stable
 as $$
 begin
   return rdq._fingerprints(filter) || array(
-    select a.fingerprint
-    from rdq._adopted((select jsonb_object_agg(f.print, filter -> 'cause') from unnest(rdq._fingerprints(filter)) f (print)), fingerprints, task_ids) a
-    where filter ? 'cause' and filter -> 'fingerprints' -> 1 is not null
+    select f.fingerprint from rdq._fold_each(fingerprints, task_ids) f where f.cause = filter ->> 'cause' and filter -> 'fingerprints' -> 1 is not null
   );
 end
 $$;
 
 comment on function rdq._selected_fingerprints(jsonb, text[], uuid[]) is
-'Returns the fingerprints that a filter lists. Those of a cause came from a sample, so it adds their look-alikes among some tasks.';
+'Returns the fingerprints that a filter lists. Those of a cause came from a sample, so it adds those among some tasks that have this cause.';
 
 create or replace function rdq._retrying(filter jsonb)
 returns table (
