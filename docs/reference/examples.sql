@@ -164,6 +164,18 @@ from rdq.report(:'task_ids', :'claim_tokens', array[
   '{"type": "CardExpired", "message": "card 4712 has expired", "class": "PERMANENT"}'
 ]::jsonb[]);
 
+-- view rdq.causes
+table rdq.causes;
+
+-- rdq.causes
+select cause, message, failing, dead, code_versions from rdq.causes('{"queue": "payments", "error_type": "Card*"}');
+
+-- view rdq.failures
+select task_id, cause, status, error_type, message from rdq.failures where queue = 'payments';
+
+-- rdq.find_cause
+select c.* from rdq.dead_letters d, rdq.find_cause(d.queue, d.fingerprint) c;
+
 -- view rdq.dead_letters
 select task_id, dead_reason, error_type, message, attempts from rdq.dead_letters;
 

@@ -69,8 +69,9 @@ def lanes(queue: str | None, blocked: bool, max_rows: int) -> Statement:
 
 def fingerprints_of(filters: Arguments) -> Statement:
     """Return the ``fingerprints`` of a filter's ``cause``, so that several calls agree on them."""
+    text = "select fingerprints from rdq.queues, rdq.find_cause(queue, %(cause)s)"
     which = {name: filters.get(name) for name in ("queue", "cause")}
-    return select("fingerprints from ", "causes", {"filter": json_object(which)})
+    return Statement(f"{text} where queue = %(queue)s and cause = lower(%(cause)s)", which)
 
 
 def last_attempts(filters: Arguments) -> Statement:

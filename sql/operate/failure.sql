@@ -53,6 +53,24 @@ another page.
 
 Errors: RD001, RD002, RD003, RD007.';
 
+create or replace function rdq.find_cause(queue text, name text) returns table (cause text, fingerprints text[])
+language sql stable security definer rows 1
+set search_path = pg_catalog, pg_temp
+as $$
+  select rdq._require('viewer', queue), rdq._queue(queue), rdq._check_fingerprints(array[rdq._pasted_fingerprint(name)]);
+
+  select n.value, array_agg(n.key order by n.key collate "C")
+  from jsonb_each_text(rdq._cause_names(queue)) n
+  group by n.value
+  having bool_or(rdq._pasted_fingerprint(name) collate "C" in (n.key, n.value));
+$$;
+
+comment on function rdq.find_cause(text, text) is
+'Returns the cause in a queue that has this name or this fingerprint, with all its fingerprints; no row if none of its tasks is
+failing or dead. It counts nothing.
+
+Errors: RD001, RD002, RD007.';
+
 create or replace function rdq._causes(filter jsonb, max_rows integer, after text)
 returns table (
   queue text, cause text, handler text, error_type text, message text, failing bigint, dead bigint, lanes bigint, exact boolean,

@@ -63,7 +63,7 @@ async def cause(page: Page) -> View | Response:
     """
     filters = page.filters()
     name, queue = filters["fingerprint"], filters.get("queue")
-    which, ever = {"fingerprint": name, "queue": queue}, page.moment(f"{KEPT.days}d")
+    which, ever = {"queue": queue, "fingerprint": name}, page.moment(f"{KEPT.days}d")
     newest, trend = await page.read(
         filtered("dlq_list", which, max_rows=1),
         query("dead_letter_trends", **which, since=ever, bucket=DAY),
@@ -73,17 +73,19 @@ async def cause(page: Page) -> View | Response:
             raise Problem(404, "no task of your queues is failing of this cause, or has died of it")
         return View("cause_over.html", "No task has this cause now", live=5)
     known = found[0]
-    if (whole := known.get("fingerprint") or known.get("name") or name) != name:
-        return RedirectResponse(page.url("/causes", whole, **page.query), 303)
+    if (full := known.get("fingerprint") or known.get("name") or name) != name:
+        return RedirectResponse(page.url("/causes", full, **page.query), 303)
 
     async def later() -> dict[str, Any]:
-        rows = await _rows_of(page, which)
         chosen, members = filters, {"fingerprint": name}
-        if is_folded := bool(queue and rows and rows[0]["fingerprints"][1:]):
-            chosen = {**filters, "fingerprint": None, "cause": rows[0]["cause"]}
-            members = {"fingerprint": None, "fingerprints": rows[0]["fingerprints"]}
-        queues = {row["queue"] for row in (*rows, *newest)}
+        whole = (
+            (await page.counted(query("find_cause", queue=queue, name=name))).rows if queue else []
+        )
+        if is_folded := bool(whole and whole[0]["fingerprints"][1:]):
+            chosen = {**filters, "fingerprint": None, "cause": whole[0]["cause"]}
+            members = {"fingerprint": None, "fingerprints": whole[0]["fingerprints"]}
         counted = await page.counted(filtered("causes", chosen | members))
+        queues = {row["queue"] for row in (*counted.rows, *newest)}
         dead = await _dead(page, chosen | members, members, known, queues)
         if folded := counted.rows[0] if is_folded and counted.rows else None:
             dead["group"] = dead["group"] and dead["group"] | {"count": folded["dead"]}

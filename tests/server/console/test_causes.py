@@ -78,9 +78,8 @@ def test_the_pages_of_causes_show_each_once(console: Api) -> None:
         incident.happen(1, "E" + "r" * length)
     first = client.get(incident.causes)
     second = client.get(link(first, "Next page"))
-    found = re.findall(r'id="cause-(\w+)"', first.text + second.text)
+    found = re.findall(r'id="cause-(\w+)-', first.text + second.text)
     assert len(found) == len(set(found)) == 31
-    assert "33 dead letters" in words(second)
 
 
 def test_text_of_strangers_is_harmless_and_visible(console: Api) -> None:

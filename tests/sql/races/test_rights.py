@@ -149,6 +149,11 @@ ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
         name: (("RD007", f"select rdq.{name}(jsonb_build_object('queue', %(queue)s::text))"),)
         for name in ("retry_groups", "retry_list", "retry_now_batch", "dlq_archive", "dlq_restore")
     },
+    "causes": (("RD007", "select rdq.causes(jsonb_build_object('queue', %(queue)s::text))"),),
+    "_causes": (
+        ("RD007", "select rdq._causes(jsonb_build_object('queue', %(queue)s::text), null, null)"),
+    ),
+    "find_cause": (("RD007", "select rdq.find_cause(%(queue)s, '0123456789abcdef')"),),
     "why_waiting": (("RD003", "select rdq.why_waiting(%(waiting)s)"),),
     "_held_up_by": (("RD003", "select rdq._held_up_by(%(running)s)"),),
     "reclaim": (("RD007", "select rdq.reclaim(10, array[%(queue)s])"),),
