@@ -201,10 +201,11 @@ declare
     (select r.redrive_id from rdq.redrive_run r where r.request_hash = run.request_hash), 'operator'
   );
 begin
-  -- The times of a filter are written in the zone of its session.
+  -- The times of a filter are written in the zone of its session, and a cause loses fingerprints as it is redriven.
   if (
     select count(distinct (
-      r.filter - '{since,until}'::text[], (r.filter ->> 'since')::timestamptz, (r.filter ->> 'until')::timestamptz,
+      r.filter - array['since', 'until', case when r.filter ? 'cause' then 'fingerprints' end],
+      (r.filter ->> 'since')::timestamptz, (r.filter ->> 'until')::timestamptz,
       r.to_queue, r.to_handler, r.to_handler_version
     ))
     from unnest(array[known, run]) r
