@@ -19,7 +19,8 @@ select is(concat_ws(' ', c.lanes, cardinality(c.fingerprints), c.message, c.held
 from rdq.causes(max_rows => 1) c;
 select is(c.cause, c.fingerprints[1], 'a cause that is not folded is named by its fingerprint') from rdq.causes('{"handler": "h"}') c;
 select set_eq(
-  $$ select queue, cause, count(*) filter (where status = 'PENDING'), count(*) filter (where status = 'DEAD'), count(distinct lane)
+  $$ select queue, cause, count(*) filter (where status = 'PENDING') as failing, count(*) filter (where status = 'DEAD') as dead,
+      count(distinct lane)
     from rdq.failures group by 1, 2 $$,
   'select queue, cause, failing, dead, lanes from rdq.causes', 'the two views agree');
 select is(

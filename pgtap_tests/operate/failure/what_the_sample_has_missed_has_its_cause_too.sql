@@ -6,7 +6,7 @@ select plan(5);
 
 -- More tenants than the sample has tasks.
 select pg_temp.write_waiting('q', 1100, 'Refused');
-update rdq.attempt set message = format('sync tenant shop%s: connection refused', translate(left(task_id::text, 8), '0123456789', 'ghikmnpqrs'));
+update rdq.attempt set message = format('sync tenant shop%sx: connection refused', translate(left(task_id::text, 8), '0123456789', 'ghikmnpqrs'));
 create temporary table chosen as select pg_temp.largest() as filter;
 
 select is(pg_temp.causes(), 'Refused ~1100+0', 'an estimate is marked');
@@ -28,7 +28,7 @@ $$;
 select is(
   jsonb_path_query_array(
     pg_temp.plan_of($$ select cause from rdq.failures where status = 'DEAD' $$)::jsonb,
-    'strict $.** ? (@."Parent Relationship" == "InitPlan")."Actual Loops" ? (@ > 1)'
+    'strict $.** ? (@."Parent Relationship" like_regex "Plan$")."Actual Loops" ? (@ > 1)'
   ), '[]', 'the causes of a queue are looked up once, and not for a queue that has no such row');
 
 select * from finish();
