@@ -98,7 +98,7 @@ begin
     from (
       select d.fingerprint, d.message, d.lane_id from rdq._dead_matching(filter, patterns) d where reads_all
       union all
-      select d.* from rdq._oldest_and_newest(filter - 'fingerprint', patterns, groups, budget) d where not reads_all
+      select d.* from rdq._oldest_and_newest(filter - '{fingerprint,fingerprints}'::text[], patterns, groups, budget) d where not reads_all
     ) l
     where l.fingerprint in (select g.cause ->> 'fingerprint' from jsonb_array_elements(groups) g (cause))
     group by l.fingerprint
