@@ -369,13 +369,14 @@ select f.task_id, q.queue, f.cause, f.fingerprint, f.status, f.handler, f.lane, 
   f.error_class, f.code_version, f.dead_reason, f.next_attempt_at
 from rdq.queue q
 -- The subselects of names depend only on the queue. So each runs once for a queue, and only if a row of it needs a cause.
+-- A range makes the planner expect few rows. With "=", it would read the whole table for each small queue beside a large one.
 cross join lateral (
   select
     d.task_id, coalesce((select rdq._cause_names(q.queue)) ->> d.fingerprint, d.fingerprint) collate "C" as cause, d.fingerprint,
     'DEAD' as status, d.handler, (select t.lane from rdq.task t where t.id = d.task_id) as lane, d.error_type, d.message,
     d.dead_at as failed_at, d.error_class, d.code_version, d.reason as dead_reason, null::timestamptz as next_attempt_at
   from rdq.dead d
-  where d.queue = q.queue and d.reason <> 'CANCELLED'
+  where d.queue between q.queue and q.queue and d.reason <> 'CANCELLED'
   union all
   select
     d.task_id,
@@ -391,7 +392,7 @@ cross join lateral (
     select a.* from rdq.attempt a where a.task_id = d.task_id and a.outcome <> 'RELEASED' order by a.attempt_no desc limit 1
   ) a
   cross join lateral (select rdq._retry_fingerprint(a.task_id) collate "C" as fingerprint offset 0) p
-  where d.queue = q.queue and d.has_history and a.life = d.life and a.outcome <> 'SUCCEEDED'
+  where d.queue between q.queue and q.queue and d.has_history and a.life = d.life and a.outcome <> 'SUCCEEDED'
 ) f
 where (select rdq._queue_patterns('viewer')) is null
   or q.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
