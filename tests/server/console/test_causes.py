@@ -82,6 +82,39 @@ def test_the_pages_of_causes_show_each_once(console: Api) -> None:
     assert len(found) == len(set(found)) == 31
 
 
+def test_an_outage_across_tenants_is_one_row_with_one_button(console: Api) -> None:
+    incident, ada = Incident(console.site), visitor(console, "operator")
+    incident.hit_tenants(150, "PERMANENT")
+    incident.hit_tenants(20, "TRANSIENT")
+    listed = ada.get(incident.causes)
+    assert len(re.findall('id="cause-', listed.text)) == 2
+    page = ada.get(link(listed, "<strong>Refused"))
+    assert "Dead letters 150" in words(page)
+    assert "Failing 20" in words(page)
+    assert "I am on it" in words(send(ada, page, "Save the note", note="I am on it"))
+    assert "Acknowledged" in words(ada.get(incident.causes))
+
+    dry_run = send(ada, page, "Retry these tasks now, and go on", per_second="")
+    assert "next attempt of 20 tasks forward" in words(dry_run)
+    run = send(ada, dry_run, "Start the redrive of 150")
+    assert "Fingerprints 150" in words(run)
+    assert "Refused in sync" in words(ada.get("/redrives"))
+
+
+def test_a_cause_without_dead_letters_has_a_page_under_each_of_its_names(console: Api) -> None:
+    incident, viewer = Incident(console.site, 0), visitor(console, "viewer")
+    incident.hit_tenants(6, "TRANSIENT")
+    names = "select array[cause, fingerprint] from rdq.failures where queue = %s and lane = 'shopb'"
+    addresses = [f"/causes/{name}?queue={incident.queue}" for name in incident.value(names)]
+    for address in addresses:
+        assert "Dead letters 0" in (shown := words(viewer.get(address)))
+        assert "Failing 6" in shown
+        assert "Failing 1" in words(viewer.get(f"{address}&lane=shopc"))
+    incident.value("select rdq.retry_now(task_id) from rdq.failures where queue = %s")
+    incident.work(None)
+    assert "No task has this cause now" in words(visitor(console, "viewer").get(addresses[0]))
+
+
 def test_text_of_strangers_is_harmless_and_visible(console: Api) -> None:
     incident, client = Incident(console.site), visitor(console, "operator")
     incident.happen(5, '<img>"\u202e\x1b<!-- content -->', "<img>\u202e")
