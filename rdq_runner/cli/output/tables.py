@@ -31,6 +31,7 @@ STYLES: Final = {
     "AMBIGUOUS": "yellow",
     "HALTED": "bold red",
     "OPEN": "red",
+    "failing": "red",
     "PROBING": "yellow",
     "RAMPING": "yellow",
     "DEAD": "red",
@@ -54,7 +55,7 @@ _WHY: Final = _FREE_TEXT | _ERROR_TYPES | {"dead_reason", "dead_reasons"}
 _NAME_WIDTH: Final = 40
 # These are often empty, so a table has them only if some row has a value.
 _OPTIONAL: Final = frozenset(
-    {"lane", "held_up_by", "blocked_until", "breaker", "task_id", "last_error_type", "last_message"}
+    {"lane", "held_up_by", "blocked_until", "task_id", "last_error_type", "last_message"}
     | {"presumed"}
 )
 _PERCENTAGES: Final = frozenset({"share", "halt_at"})
