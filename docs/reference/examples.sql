@@ -522,6 +522,9 @@ select rdq.pause_lane('ledger', 'account 9', 'an audit', until => now() + interv
 -- view rdq.lanes
 select queue, lane, running, waiting, dead, blocked_by from rdq.lanes;
 
+-- rdq.lane_health
+select lane, state, attempts, failed, error_type from rdq.lanes, rdq.lane_health(queue, lane);
+
 -- rdq.lane_status
 select waiting, blocked_by, pause_reason, per_second, burst, weight
 from rdq.lane_status('ledger', 'account 9');

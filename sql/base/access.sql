@@ -153,7 +153,7 @@ as $$
         dlq_list, dlq_groups, dlq_recent, dlq_totals, dlq_timeline, archived_groups, archived_letters,
         retry_groups, retry_list, attempt_limit, queue_overview,
         dead_letter_timeline, history, envelope, dlq_export, fingerprint, redrive_status, redrives, purges, audit_log, endpoints, runners, doctor,
-        lanes, lane_status, lane_stats, why_waiting, dead_letter_totals, full_id, search, grants,
+        lanes, lane_status, lane_health, lane_stats, why_waiting, dead_letter_totals, full_id, search, grants,
         _lane_names, _lane_states, _held_up_by, _doctor, _queue_patterns, _spent, _may_see_redrive, _payload_fields, _visible_activity,
         causes, failures, _causes, _cause_names, _retry_fingerprint,
         sources, _sent_at, _sent_from, _sent_span, _word_characters}'),

@@ -161,6 +161,7 @@ CALLS = {
         "doctor": "()",
         "lanes": "",
         "lane_status": "(%(q)s, 'a')",
+        "lane_health": "(%(q)s, 'a')",
         "retry_groups": "()",
         "retry_list": "()",
         "attempt_limit": "(%(due)s)",

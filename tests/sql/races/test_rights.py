@@ -142,6 +142,7 @@ ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
     "resume_lane": (("RD007", "select rdq.resume_lane(%(queue)s, %(queue)s)"),),
     "redrive_lane": (("RD007", "select rdq.redrive_lane(%(queue)s, %(queue)s)"),),
     "correct_times": (("RD007", "select rdq.correct_times(%(queue)s)"),),
+    "lane_health": (("RD007", "select rdq.lane_health(%(queue)s, %(queue)s)"),),
     "lane_status": (("RD007", "select rdq.lane_status(%(queue)s, %(queue)s)"),),
     "skip": (("RD003", "select rdq.skip(%(dead)s)"),),
     "retry_now": (("RD003", "select rdq.retry_now(%(waiting)s)"),),
