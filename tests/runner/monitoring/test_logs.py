@@ -32,7 +32,7 @@ def test_a_transition_is_one_json_line(queue: Queue, watch: Watch) -> None:
     queue.wait_for("DEAD", task)
     watched.process.stop()
     lines = [json.loads(line) for line in watched.process.output.splitlines()]
-    begin, end = (line for line in lines if line.get("task") == str(task) and "hint" not in line)
+    begin, _, end = (line for line in lines if line.get("task") == str(task))
     for line in (begin, end):
         assert (line["queue"], line["handler"], line["attempt"]) == ("q", "fail", 1)
     assert begin["event"] == "attempt begins"

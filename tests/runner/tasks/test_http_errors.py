@@ -18,6 +18,7 @@ import pytest
 import requests
 
 from rdq_runner import Handlers, Permanent
+from rdq_runner.operations.wording.answers import error_title
 from rdq_runner.tasks.attempts import attempt
 from rdq_runner.testing import make_task
 from rdq_runner.text.storable import CUT
@@ -101,6 +102,7 @@ def test_the_status_decides_and_the_cause_stays_the_same(partner, get):
             assert before.error_class is None
             assert after == replace(before, error_class=expected, detail=after.detail)
             assert after.detail["status"] == status
+            assert error_title(after.type, after.message) == f"{after.type} {status}"
 
 
 @pytest.mark.parametrize("get", CLIENTS)
