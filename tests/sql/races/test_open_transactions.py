@@ -160,6 +160,7 @@ CALLS = {
         "sources": "",
         "doctor": "()",
         "lanes": "",
+        "lane_health": "(%(q)s, 'a')",
         "lane_status": "(%(q)s, 'a')",
         "causes": "",
         "failures": "",
