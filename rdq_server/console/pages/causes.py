@@ -7,6 +7,7 @@ from starlette.responses import RedirectResponse, Response
 
 from rdq_runner.operations import queries
 from rdq_runner.operations.statements import call, filtered, query
+from rdq_runner.operations.wording.answers import error_title
 from rdq_runner.operations.wording.retries import last_attempts
 from rdq_server.console import charts, samples
 from rdq_server.console.charts import DAY, KEPT
@@ -103,7 +104,7 @@ async def cause(page: Page) -> View | Response:
             "payloads": await samples.payloads(page, dead["letters"] + retries["tasks"]),
         }
 
-    title = f"{known['error_type'] or 'No error'} in {known['handler']}"
+    title = f"{error_title(known['error_type'], known.get('message'))} in {known['handler']}"
     return View("cause.html", title, later=later, live=5, fingerprint=name, known=known)
 
 

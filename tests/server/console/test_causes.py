@@ -5,6 +5,7 @@ import re
 from datetime import UTC, datetime
 
 import pytest
+from psycopg.types.json import Jsonb
 
 from rdq_server.console.counts import Counted, Counts
 from tests.support.browsers import ENVIRONMENT, visitor, words
@@ -113,6 +114,16 @@ def test_a_cause_without_dead_letters_has_a_page_under_each_of_its_names(console
     incident.value("select rdq.retry_now(task_id) from rdq.failures where queue = %s")
     incident.work(None)
     assert "No task has this cause now" in words(visitor(console, "viewer").get(addresses[0]))
+
+
+def test_a_cause_shows_the_status_and_the_answer_of_a_service(console: Api) -> None:
+    incident, viewer = Incident(console.site, 0), visitor(console, "viewer")
+    error = {"type": "httpx.HTTPStatusError", "message": "Client error '422 Unprocessable Entity'"}
+    failure = Jsonb({**error, "detail": {"status": 422, "body": "<b>no currency"}})
+    incident.value("select rdq.submit(%s, 'h', 'x', error => %s)", failure)
+    page = viewer.get(link(viewer.get(incident.causes), "<strong>httpx.HTTPStatusError 422"))
+    assert "<h1>httpx.HTTPStatusError 422 in h</h1>" in page.text
+    assert "Answer 422: <b>no currency" in words(page)
 
 
 def test_text_of_strangers_is_harmless_and_visible(console: Api) -> None:

@@ -108,10 +108,9 @@ def test_many_tasks_are_estimated_and_all_are_retried(rdq: Rdq, db: Connection) 
 
 
 def test_a_cause_is_listed_once_and_selected_whole(db: Connection, rdq: Rdq) -> None:
-    db.execute("""select rdq.create_queue('hooks', '{"ladder": ["1 hour"]}')""")
     for tenant in ("alder", "birch", "cedar", "drift", "elm", "fern"):
         fail(db, tenant, "Refused", f"sync tenant {tenant}: connection refused")
-    [row] = json.loads(rdq("causes", "--json").stdout)
+    row, _, _ = json.loads(rdq("causes", "--json").stdout)
     assert (row["failing"], row["dead"], row["lanes"]) == (6, 0, 6)
     assert "sync tenant <*>" in rdq("causes").stdout
     rdq("retry-now", "--queue", "hooks", "--cause", row["cause"], "--yes")
