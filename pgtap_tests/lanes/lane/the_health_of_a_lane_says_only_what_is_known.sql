@@ -23,14 +23,14 @@ select is(pg_temp.health('b'), 'flowing 0/20', 'only the last twenty attempts co
 select pg_temp.pass('6 minutes');
 select is(pg_temp.health('b'), 'ready 0/20', 'an old success does not show that it flows');
 
-select rdq.alter_queue('q', '{"breaker": {"sample": 2}}'), pg_temp.put('e f', 2);
-select pg_temp.start(), pg_temp.fail('e1 e2'), pg_temp.report('f1 f2', '{"type": "http.503", "retry_after": 20}');
-select is(pg_temp.health('e') || ', ' || pg_temp.health('f'), 'breaker 2/2 FAILED, retry_after 2/2 http.503',
+select rdq.alter_queue('q', '{"breaker": {"sample": 3}}'), pg_temp.put('e f', 3);
+select pg_temp.start(), pg_temp.fail('e1 e2 e3'), pg_temp.report('f1 f2 f3', '{"type": "http.503", "retry_after": 20}');
+select is(pg_temp.health('e') || ', ' || pg_temp.health('f'), 'breaker 3/3 FAILED, retry_after 3/3 http.503',
   'with a breaker, the two stops are told apart too');
 select matches(string_agg(d.finding, ';'), '^lane "e" [^;]*$', 'also by the doctor')
 from rdq.doctor() d where d.finding ~ 'open circuit breaker';
 select pg_temp.pass('1 minute');
-select is(pg_temp.health('e') || ', ' || pg_temp.health('f'), 'breaker 2/2 FAILED, ramping 2/2 http.503', 'and while they probe');
+select is(pg_temp.health('e') || ', ' || pg_temp.health('f'), 'breaker 3/3 FAILED, ramping 3/3 http.503', 'and while they probe');
 
 select rdq.alter_queue('q', '{"keep_succeeded": "1 minute"}');
 select is(pg_temp.health('c'), 'ready 0/0', 'failures do not count once the successes beside them may be deleted');
