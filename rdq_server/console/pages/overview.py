@@ -10,6 +10,7 @@ from rdq_server.console.pages.causes import described
 from rdq_server.core.database import Row
 
 CAUSES: Final = 6
+TROUBLED: Final = ("dead_head", "breaker", "failing", "paused", "retry_after")
 
 
 async def overview(page: Page) -> View:
@@ -38,15 +39,11 @@ async def overview(page: Page) -> View:
             "redrives": redrives,
             "sources": sources,
             "runners": [runner for runner in runners if runner["alive"]],
-            "lanes": lanes and list(filter(_is_stopped, lanes))[:5],
+            "lanes": lanes and [lane for lane in lanes if lane["state"] in TROUBLED][:5],
             "findings": await _unless_slow(page, query("doctor")),
         }
 
     return View("overview.html", "Overview", later=later, live=5, span=span)
-
-
-def _is_stopped(lane: Row) -> bool:
-    return lane["blocked_by"] in ("paused", "dead_head") or lane["breaker"] in ("OPEN", "PROBING")
 
 
 async def _unless_slow(page: Page, statement: Statement) -> list[Row] | None:
