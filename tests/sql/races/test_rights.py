@@ -30,6 +30,8 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
     "dead_letter_trends": ("select * from rdq.dead_letter_trends(group_by => 'queue')",),
     "cause_notes": ("select * from rdq.cause_notes()",),
     "dead_letter_totals": ("select * from rdq.dead_letter_totals('handler')",),
+    "causes": ("select * from rdq.causes", "select * from rdq.causes()"),
+    "failures": ("select * from rdq.failures",),
     "dlq_list": ("select * from rdq.dlq_list()",),
     "dlq_export": ("select * from rdq.dlq_export()", "select rdq.dlq_export(archived => true)"),
     "dlq_groups": ("select * from rdq.dlq_groups()",),
@@ -143,6 +145,7 @@ ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
     "resume_lane": (("RD007", "select rdq.resume_lane(%(queue)s, %(queue)s)"),),
     "redrive_lane": (("RD007", "select rdq.redrive_lane(%(queue)s, %(queue)s)"),),
     "correct_times": (("RD007", "select rdq.correct_times(%(queue)s)"),),
+    "lane_health": (("RD007", "select rdq.lane_health(%(queue)s, %(queue)s)"),),
     "lane_status": (("RD007", "select rdq.lane_status(%(queue)s, %(queue)s)"),),
     "skip": (("RD003", "select rdq.skip(%(dead)s)"),),
     "retry_now": (("RD003", "select rdq.retry_now(%(waiting)s)"),),
@@ -150,6 +153,11 @@ ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
         name: (("RD007", f"select rdq.{name}(jsonb_build_object('queue', %(queue)s::text))"),)
         for name in ("retry_groups", "retry_list", "retry_now_batch", "dlq_archive", "dlq_restore")
     },
+    "causes": (("RD007", "select rdq.causes(jsonb_build_object('queue', %(queue)s::text))"),),
+    "_causes": (
+        ("RD007", "select rdq._causes(jsonb_build_object('queue', %(queue)s::text), null, null)"),
+    ),
+    "find_cause": (("RD007", "select rdq.find_cause(%(queue)s, '0123456789abcdef')"),),
     "why_waiting": (("RD003", "select rdq.why_waiting(%(waiting)s)"),),
     "_held_up_by": (("RD003", "select rdq._held_up_by(%(running)s)"),),
     "reclaim": (("RD007", "select rdq.reclaim(10, array[%(queue)s])"),),
@@ -200,6 +208,8 @@ HARMLESS: Mapping[str, str] = {
     "_payload_fields": "select rdq._payload_fields('mails', '')",
     "attempt_limit": "select l.* from rdq.tasks t, rdq.attempt_limit(t.task_id) l",
     "_visible_activity": "select rdq._visible_activity('mails')",
+    "_cause_names": "select rdq._cause_names('mails')",
+    "_retry_fingerprint": "select rdq._retry_fingerprint(task_id) from rdq.tasks",
     "_word_characters": "select rdq._word_characters()",
     "_sent_at": "select rdq._sent_at(now())",
     "_sent_from": "select rdq._sent_from()",
