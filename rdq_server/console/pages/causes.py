@@ -49,7 +49,7 @@ async def described(page: Page, rows: list[Row], span: charts.Span) -> list[Row]
         for note in reversed(await page.rows(query("cause_notes", **which))):
             owners[note["fingerprint"]]["note"] = note
         deaths = query("dead_letter_trends", **span.filters | which, bucket=span.bucket)
-        for trend in await page.rows(deaths) if span.has_trends else ():
+        for trend in (await page.counted(deaths)).rows if span.has_trends else ():
             row = owners[trend["name"]]
             before = row["trend"]["counts"] if row["trend"] else [0] * len(trend["counts"])
             counts = [a + b for a, b in zip(before, trend["counts"], strict=True)]

@@ -92,7 +92,7 @@ def test_an_outage_across_tenants_is_one_row_with_one_button(console: Api) -> No
     page = ada.get(link(listed, "<strong>Refused"))
     assert "Dead letters 150" in words(page)
     assert "Failing 20" in words(page)
-    assert "I am on it" in words(send(ada, page, "Save the note", note="I am on it"))
+    assert "Acknowledged" in words(send(ada, page, "Save the note", state="ACKNOWLEDGED"))
     assert "Acknowledged" in words(ada.get(incident.causes))
 
     dry_run = send(ada, page, "Retry these tasks now, and go on", per_second="")
