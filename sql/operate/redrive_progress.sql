@@ -144,7 +144,7 @@ begin
         c.fingerprint = rdq._cause_of(t.handler, earlier.attempt, k.reason) or (
           ((latest.attempt).stack is null) <> ((earlier.attempt).stack is null)
           and (latest.attempt).error_type = (earlier.attempt).error_type
-          and rdq._gist((latest.attempt).message, false) is not distinct from rdq._gist((earlier.attempt).message, false)
+          and rdq._gist((latest.attempt).message) is not distinct from rdq._gist((earlier.attempt).message)
         ) is true as same_cause
       from task k
       cross join lateral (select t.handler from rdq.task t where t.id = k.task_id limit 1) t
