@@ -99,7 +99,7 @@ def filtered(function: str, filters: Arguments, /, **arguments: object) -> State
 def bulk(function: str, given: Arguments, /, **more: object) -> Statement:
     """Call a function that takes a ``filter`` and ``options``. Each value goes where it belongs."""
     options = {**given, **more}
-    filters = {name: options.pop(name) for name in _FILTERS if name in options}
+    filters: Arguments = {name: options.pop(name) for name in _FILTERS if name in options}
     return query(function, filter=json_object(filters), options=json_object(options))
 
 
