@@ -152,7 +152,7 @@ create or replace function rdq._codes(message text) returns text
 language plpgsql immutable strict parallel safe
 as $$
 declare
-  parts constant text[] collate "C" := rdq._split_around(message, E'\\m[A-Z]?[0-9]+(?:[-.,:/][0-9]+)*\\M');
+  parts constant text[] collate "C" := rdq._split_around(message, E'\\m[A-Z]{0,2}[0-9]+(?:[-.,:/][0-9]+)*\\M');
   label text collate "C";
   codes text;
 begin
@@ -160,7 +160,17 @@ begin
     continue when octet_length(parts[i]) > 6;
     label := lower(rtrim(right(parts[i - 1], 24), E' :=(["''\\-'));
     if label like any ('{%code,%status,%errno,%signal,%sqlstate}') then
-      continue when label like any ('{%barcode,%zip%,%post%code}');
+      -- Two letters and many digits are rather a voucher or an article.
+      continue when label like any ('{%barcode,%zip%,%post%code}') or parts[i] similar to '[A-Z]{2}___%';
+    elsif right(parts[i - 1], 4) in ('ORA-', 'PLS-', 'TNS-', 'ERR-') then
+      -- Other prefixes are those of orders and articles.
+      null;
+    elsif parts[i] >= 'A' then
+      -- R01, AC04 and E1042 look like seats and shelves. So they must be announced, or be short and begin a clause.
+      continue when label not like all ('{%return,%reason,%error,%returned,%answered,%responded,%replied,%rejected,%declined,%refused}')
+        and label not like '%failed with' and not (
+          parts[i] similar to '[A-Z]+__' and (parts[i - 1] = '' or right(parts[i - 1], 1) in ('(', '[') or right(parts[i - 1], 2) = ': ')
+        );
     else
       -- A status of HTTP or SMTP stands before its phrase, or after a word or mark that announces it. It counts nothing.
       continue when length(parts[i]) <> 3 or parts[i] !~ '30[1278]|4[0-2][0-9]|4[35]1|5[0-5][0-9]'

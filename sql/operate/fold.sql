@@ -95,38 +95,37 @@ language plpgsql stable
 -- Runs with the settings of _fold().
 as $$
 declare
-  forms text[] collate "C" := array(
-    select replace(replace(translate(w.wording, E'\x1e', ''), '<id>', '<*>'), '<value>', '<*>') from unnest(wordings) w (wording)
-  );
+  forms text[] collate "C" := array(select replace(translate(w.wording, E'\x1e', ''), '<value>', '<id>') from unnest(wordings) w (wording));
   distinct_forms text[] collate "C";
   counts jsonb;
   masked jsonb;
 begin
-  -- The rarest words go first, so a second round finds the first name that many surnames share, or another slot.
+  -- The rarest words go first. A later round finds the first name that many surnames share, or another slot.
   for round in 1 .. 3 loop
     distinct_forms := array(select distinct unnest(forms));
-    exit when cardinality(distinct_forms) < 5;
     counts := rdq._frequent_words(distinct_forms, null, 1);
     with slot as materialized (
-      select f.form, s.*, rdq._slot_needs(s.before, s.value, s.after) as needs
+      select f.form, s.*, split_part(rtrim(s.before), ' ', -1) as label, rdq._values_needed(s.before, s.content, s.after) as needs
       from unnest(distinct_forms) f (form)
       cross join lateral rdq._slots(f.form, counts) s
     ),
+    -- The values of a slot are of one kind, so they vote. A slot that an earlier round has masked takes the rest along.
     judged as (
-      select s.*, s.needs is not null and max(s.rank) over place >= case when avg((s.needs = 5 is true)::integer) over place > 0.67 then 5 else 50 end as varies
-      from (
-        select s.*, dense_rank() over (partition by s.outline, s.label, s.needs is null order by s.value) * (s.needs is not null)::integer as rank
-        from slot s
-      ) s
-      window place as (partition by s.outline, s.label)
+      select s.*, s.needs is not null and (
+        bool_or(s.content = '<*>') over slot
+        or max(s.rank) filter (where s.needs is not null) over slot
+          >= case when avg((s.needs is not distinct from 5)::integer) over slot > 0.67 then 5 else 50 end
+      ) as varies
+      from (select s.*, dense_rank() over (partition by s.outline, s.label order by s.needs is null, s.content) as rank from slot s) s
+      window slot as (partition by s.outline, s.label)
     )
     select jsonb_object_agg(m.form, m.masked) into masked
     from (
-      select j.form, string_agg(j.before || case when j.varies then '<*>' else j.value end || case when j.is_last then j.after else '' end, '' order by j.place)
+      select j.form, string_agg(j.before || case when j.varies then '<*>' else j.content end || j.ending, '' order by j.place)
       from judged j
       group by j.form
-      having bool_or(j.varies)
-    ) m (form, masked);
+    ) m (form, masked)
+    where m.masked <> m.form;
     exit when masked is null;
     forms := array(select coalesce(masked ->> f.form, f.form) from unnest(forms) f (form));
   end loop;
@@ -138,67 +137,82 @@ comment on function rdq._forms(text[]) is 'Returns the outline of each wording, 
 
 create or replace function rdq._outline(form text) returns text
 language sql immutable
--- A masked id has taken the mark after it along.
-return rdq._pattern(translate(form, ':.,', ''));
+-- A name with a digit is an <id> already, which has swallowed the mark after it.
+return rdq._pattern(translate(replace(form collate "C", '<id>', '<*>'), ':.,', ''));
 
 comment on function rdq._outline(text) is 'Returns what is compared of a form: its words, without the marks between them.';
 
 create or replace function rdq._slots(form text, counts jsonb)
-returns table (outline text, label text, place integer, before text, value text, after text, is_last boolean)
+returns table (outline text, place integer, before text, content text, after text, ending text)
 language plpgsql immutable
 as $$
 declare
   words constant text[] collate "C" := rdq._words(form);
   word text collate "C";
   rarest integer;
+  kept integer := 0;
   marked text collate "C" := '';
   parts text[] collate "C";
-  kept integer := 0;
 begin
   foreach word in array words loop
     rarest := least(rarest, (counts -> word)::integer);
   end loop;
   foreach word in array words loop
-    if (counts -> word)::integer >= greatest(5, 2 * rarest) then
+    if (counts -> word)::integer >= greatest(5, 2 * rarest) and not starts_with(word, '<*>') then
       kept := kept + 1;
-    elsif word !~ '[0-9]|<[*]>' and btrim(word, E' \n') <> '' then
+    -- The only digits in a wording are its codes.
+    elsif word !~ E'[0-9]|<id>|^\\s*$' then
       word := E'\x1e' || overlay(word placing E'\x1e' from length(rtrim(word, E' \n:;,.')) + 1 for 0);
     end if;
     marked := marked || word;
   end loop;
-  parts := string_to_array(replace(replace(marked, E'\x1e \x1e', ' '), E'\x1e, \x1e', ', '), E'\x1e');
-  if kept < 2 then
-    return;
-  end if;
+  -- Text and runs of rare words alternate. Wordings that share less than two words are not alike.
+  parts := case when kept >= 2 then string_to_array(replace(replace(marked, E'\x1e \x1e', ' '), E'\x1e, \x1e', ', '), E'\x1e') else '{}' end;
   outline := parts[1];
   for i in 3 .. cardinality(parts) by 2 loop
     outline := outline || '<*>' || parts[i];
   end loop;
   outline := rdq._outline(outline);
   for i in 2 .. cardinality(parts) by 2 loop
-    select i, parts[i - 1], parts[i], parts[i + 1], i + 1 = cardinality(parts) into place, before, value, after, is_last;
-    label := split_part(rtrim(before), ' ', -1);
+    place := i;
+    before := parts[i - 1];
+    content := parts[i];
+    after := parts[i + 1];
+    ending := case when i + 1 = cardinality(parts) then after else '' end;
     return next;
   end loop;
 end
 $$;
 
-comment on function rdq._slots(text, jsonb) is 'Returns the runs of the rarest words of a form, with the text around them.';
+comment on function rdq._slots(text, jsonb) is
+'Returns the runs of the rarest words of a form, with the text around each. ending is the text after the last one.';
 
-create or replace function rdq._slot_needs(before text, value text, after text) returns integer
-language sql immutable
-return case
-  when translate(lower(value collate "C"), '_', ' ') ~ (
-    E'\\m(?:is|are|was|were|has|have|had|be|do|does|not?|cannot|too|because|error|failure|timeout|invalid|missing|unknown|'
-    '[a-z]{3,}ed)\\M') then null
-  when lower(right(before collate "C", 40)) ~ E'(?:found|exists?|(?:unknown|such|for) \\w+(?: id)?): $' then 5
-  when lower(right(before collate "C", 40)) !~ E'[^]:;,.)>=-] $' then 50
-  when lower(right(before collate "C", 40)) ~ (
-    E'\\m(?:field|column|attribute|property|parameter|argument|variable|header|code|reason|status|state|error|missing|invalid|bad|'
-    'not?|cannot|is|are|was|were|be|been|with|(?:because of|due to|failed to|unable to)|[a-z]+ed) $') then 50
-  when after collate "C" ~ '^ (?:is |are )?(?:required|missing|must|field)' then 50
-  when value collate "C" ~ '^[(]|[_.][A-Za-z]|[a-z]{2}[A-Z]|[A-Z]{4}' then 50
-  else 5
-end;
+create or replace function rdq._values_needed(before text, content text, after text) returns integer
+language plpgsql immutable
+as $$
+declare
+  label constant text collate "C" := lower(right(before, 40) collate "C");
+  words constant text collate "C" := content;
+begin
+  return case
+    -- It says what went wrong.
+    when translate(lower(words), '_', ' ') ~ E'\\m(?:is|are|was|were|has|have|does|not?|cannot|too|because|error|timeout|invalid|missing)\\M'
+      or words ~ E' [a-z]{3,}ed\\M' then null
+    -- It is a participle, goes on after a name, is a quoted name from the program, or is spoken of as a field.
+    when words ~ '[a-z]{3}ed$|<[*]> [a-z]|^[(]' or after collate "C" ~ '^ (?:is |are )?(?:required|missing|must|field)' then 50
+    when label ~ E'(?:\\m(?:tenant|user|customer|schema|workspace|organi[sz]ation):?|(?:found|exists?|(?:unknown|such|for) \\w+):) $'
+      and label !~ 'field|column|code|reason|status|error' then 5
+    -- No word introduces it, or one that announces a field or a reason.
+    when label !~ '[^]:;,.)>=-] $' or label ~ (
+      E'\\m(?:field|column|attribute|property|parameter|argument|variable|header|code|reason|status|state|error|missing|invalid|bad|'
+      'not?|cannot|is|are|was|were|be|been|with|because of|(?:due|failed|unable) to|[a-z]{2,}ed) $'
+    ) then 50
+    -- It is written like an identifier.
+    when words ~ '[_.][A-Za-z]|[a-z]{2}[A-Z]|[A-Z]{4}' then 50
+    else 5
+  end;
+end
+$$;
 
-comment on function rdq._slot_needs(text, text, text) is 'Returns how many values a slot needs to be folded; null if this one never is.';
+comment on function rdq._values_needed(text, text, text) is
+'Returns how many different values a slot needs to be taken for a name, to judge by one of them; null if this one is none.';
