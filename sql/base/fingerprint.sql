@@ -161,16 +161,17 @@ begin
     label := lower(rtrim(right(parts[i - 1], 24), E' :=(["''\\-'));
     if label like any ('{%code,%status,%errno,%signal,%sqlstate}') then
       -- Two letters and many digits are rather a voucher or an article.
-      continue when label like any ('{%barcode,%zip%,%post%code}') or parts[i] similar to '[A-Z]{2}___%';
+      continue when label like any ('{%barcode,%zip%,%post%code}') or substr(parts[i], 2) >= 'A' and length(parts[i]) > 4;
     elsif right(parts[i - 1], 4) in ('ORA-', 'PLS-', 'TNS-', 'ERR-') then
       -- Other prefixes are those of orders and articles.
       null;
     elsif parts[i] >= 'A' then
-      -- R01, AC04 and E1042 look like seats and shelves. So they must be announced, or be short and begin a clause.
-      continue when label not like all ('{%return,%reason,%error,%returned,%answered,%responded,%replied,%rejected,%declined,%refused}')
-        and label not like '%failed with' and not (
-          parts[i] similar to '[A-Z]+__' and (parts[i - 1] = '' or right(parts[i - 1], 1) in ('(', '[') or right(parts[i - 1], 2) = ': ')
-        );
+      -- R01, AC04 and E1042 look like seats and shelves. So a word must announce them, or they begin a clause and have two digits.
+      continue when not case
+        when parts[i - 1] = '' or right(parts[i - 1], 1) in ('(', '[') or right(parts[i - 1], 2) = ': '
+        then length(ltrim(parts[i], 'ABCDEFGHIJKLMNOPQRSTUVWXYZ')) = 2
+        else label like any ('{%return,%reason,%error,%returned,%answered,%responded,%replied,%rejected,%declined,%refused,%with}')
+      end;
     else
       -- A status of HTTP or SMTP stands before its phrase, or after a word or mark that announces it. It counts nothing.
       continue when length(parts[i]) <> 3 or parts[i] !~ '30[1278]|4[0-2][0-9]|4[35]1|5[0-5][0-9]'

@@ -116,8 +116,8 @@ begin
         or max(s.rank) filter (where s.needs is not null) over slot
           >= case when avg((s.needs is not distinct from 5)::integer) over slot > 0.67 then 5 else 50 end
       ) as varies
-      from (select s.*, dense_rank() over (partition by s.outline, s.label order by s.needs is null, s.content) as rank from slot s) s
-      window slot as (partition by s.outline, s.label)
+      from (select s.*, dense_rank() over (partition by s.outline, s.place, s.label order by s.needs is null, s.content) as rank from slot s) s
+      window slot as (partition by s.outline, s.place, s.label)
     )
     select jsonb_object_agg(m.form, m.masked) into masked
     from (
@@ -200,6 +200,8 @@ begin
       or words ~ E' [a-z]{3,}ed\\M' then null
     -- It is a participle, goes on after a name, is a quoted name from the program, or is spoken of as a field.
     when words ~ '[a-z]{3}ed$|<[*]> [a-z]|^[(]' or after collate "C" ~ '^ (?:is |are )?(?:required|missing|must|field)' then 50
+    -- It is an article number such as MUG-RED-XL, or its label says that a name follows.
+    when words ~ '^[A-Z]+(?:-[A-Z]+){2,}$' then 5
     when label ~ E'(?:\\m(?:tenant|user|customer|schema|workspace|organi[sz]ation):?|(?:found|exists?|(?:unknown|such|for) \\w+):) $'
       and label !~ 'field|column|code|reason|status|error' then 5
     -- No word introduces it, or one that announces a field or a reason.
