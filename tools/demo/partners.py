@@ -111,6 +111,9 @@ def _halt(stage: Stage, bug: str, chat: Receiver) -> str:
         " hour. The demo ends each backoff instead. A refused connection gets more attempts."
     )
 
+    # One more failure, so that their backoff lasts until umbrella is up.
+    stage.session.execute("""select rdq.retry_now_batch('{"lane": "umbrella"}')""")
+
     def have_died() -> bool:
         stage.session.execute("""select rdq.retry_now_batch('{"lane": "hooli"}')""")
         return bool(stage.ask(f"select dead from rdq.causes where cause = '{bug}'") == ORDERS)
@@ -135,7 +138,7 @@ def _repair(stage: Stage, causes: dict[str, str], redrive: str, umbrella: Receiv
     if stage.ask("""select count(*) from rdq.retry_groups('{"lane": "umbrella"}')"""):
         stage.command(f"retry-now --fingerprint {causes['umbrella']} --per-second 20 --yes")
     stage.command(f"redrive resume {redrive} --yes")
-    stage.command(f"dlq redrive --fingerprint {causes['initech']} --watch --yes")
+    stage.command(f"dlq redrive --fingerprint {causes['initech']} --slow-start --watch --yes")
     left = "select array_agg(distinct lane) from rdq.tasks where status <> 'SUCCEEDED'"
     stage.wait_until("only the orders of globex are left", lambda: stage.ask(left) == ["globex"])
 

@@ -24,7 +24,9 @@ begin
       perform rdq.fail(c.task_id, c.claim_token, 'syscall.ECONNREFUSED', format(
         'sync tenant %1$s: Post "http://directory/tenants/%1$s": dial tcp 10.0.3.7:80: connect: connection refused', tenant))
       from rdq.claim(array[name], 'w', 2) c;
-      perform pg_temp.hear('1 minute');
+      -- So that each tick looks.
+      delete from rdq.incident_log l where l.action = 'LOOKED' and l.queue = name;
+      perform rdq.tick(queues => array[name]);
     end loop;
     perform pg_temp.hear('2 hours');
   end loop;

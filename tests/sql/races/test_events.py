@@ -79,7 +79,9 @@ def test_many_workers_at_once_tell_each_cause_once(open_session: OpenSession):
 
 def test_two_ticks_announce_a_failing_cause_once_and_nobody_waits_for_a_look(first, second):
     error = '{"type": "Down", "class": "TRANSIENT"}'
-    first.execute("select rdq.submit('q', 'h', 'x', error => %s) from generate_series(1, 10)", error)
+    first.execute(
+        "select rdq.submit('q', 'h', 'x', error => %s) from generate_series(1, 10)", error
+    )
     with first.transaction():
         first.tick()
         second.tick()
