@@ -205,14 +205,14 @@ declare
   reached text[];
   strikes integer;
   earlier bigint;
+  standing bigint;
   action text;
   event jsonb;
 begin
   select
     count(*) filter (where i.kind = kind) > 0 as is_open, bool_or(i.is_folded) filter (where i.kind = kind) as is_folded,
     array_agg(i.lane) filter (where i.kind = kind) as lanes,
-    -- Deaths that follow a wide outage, hours later, are the same strikes again.
-    count(distinct i.lane) filter (where kind = 'new_cause' and i.kind <> kind and i.lane <> '') as failing_lanes
+    count(distinct i.lane) filter (where i.kind = 'cause_failing' and i.lane <> '') as failing_lanes
   into known
   from rdq.incident i
   where i.queue = queue collate "C" and i.kind = any ('{cause_failing,new_cause}') and i.fingerprint = any (members collate "C");
@@ -247,14 +247,17 @@ begin
       and l.at > statement_timestamp() - interval '1 hour'
     limit 5
   ) l;
+  -- The lanes of an outage go on counting for the deaths that follow it, hours later. They do so for failures too if they are
+  -- many, because a look then misses some, which would seem new later.
+  standing := case when kind = 'new_cause' or known.failing_lanes >= 25 then known.failing_lanes else 0 end;
   action := case
-    when earlier + known.failing_lanes * known.is_open::integer >= 5 then 'MUTED'
+    when earlier >= 5 or known.is_open and earlier + standing >= 5 then 'MUTED'
     when rdq._logged(queue, 'SENT', '10 minutes') >= 5 then 'HELD'
     else 'SENT'
   end;
   event := rdq._cause_event(
     queue, kind, coalesce((select f.finding from unnest(findings) f (finding) where left(f.finding ->> 'lane', 200) = reached[1] limit 1), findings[1]),
-    reached, pattern, known.is_open, is_last => earlier + known.failing_lanes + strikes >= 5
+    reached, pattern, known.is_open, is_last => earlier + standing + strikes >= 5
   );
   insert into rdq.incident_log (queue, action, kind, strikes, fingerprint, text)
   values (queue, action, kind, strikes, event ->> 'fingerprint', case action when 'HELD' then event ->> 'text' end);

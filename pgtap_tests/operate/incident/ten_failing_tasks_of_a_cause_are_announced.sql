@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/events.psql
-select plan(11);
+select plan(12);
 
 select pg_temp.stumble(9, lane => 'a'), pg_temp.stumble(9, 'F');
 select is(pg_temp.hear(), '', 'nine of each cause are not enough');
@@ -22,6 +22,11 @@ select pg_temp.pass('1 day');
 select rdq.complete(c.task_id, c.claim_token) from rdq.claim('{q}', 'w', 99) c;
 select pg_temp.stumble(10, lane => 'a');
 select alike(pg_temp.hear(), 'Failing: % lane ''a''. ''E''', 'once all have succeeded, the next ten are announced again');
+
+select pg_temp.stumble(1, 'Wide', lane => 'w' || n) from generate_series(1, 25) n;
+select pg_temp.hear();
+select pg_temp.stumble(10, 'Wide', lane => 'w');
+select is(pg_temp.hear('2 hours'), '', 'one more lane is no news while a cause fails in 25');
 
 select pg_temp.stumble(10, 'Late', lane => 'd');
 select rdq.pause_queue('q');
