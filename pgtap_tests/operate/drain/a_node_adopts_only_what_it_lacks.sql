@@ -1,4 +1,4 @@
-begin;
+begin isolation level read committed;  -- as rdq.drop_queue asks for
 select plan(5);
 \ir ../../helpers/roles.psql
 
