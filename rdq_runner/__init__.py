@@ -22,7 +22,14 @@ from rdq_runner.producers.submit import (
     submit_many_async,
 )
 from rdq_runner.tasks.attempts import ChildDied, TimedOut, VersionMismatch
-from rdq_runner.tasks.events import BreakerEvent, DeadEvent, Event, RedriveEvent
+from rdq_runner.tasks.events import (
+    BreakerEvent,
+    DeadEvent,
+    Event,
+    FailingEvent,
+    MoreCausesEvent,
+    RedriveEvent,
+)
 from rdq_runner.tasks.handlers import Handlers, HandlersError
 from rdq_runner.tasks.outcomes import Ambiguous, Cancelled, MalformedPayload, Permanent, Transient
 from rdq_runner.tasks.task import Task
@@ -38,11 +45,13 @@ __all__ = [
     "ChildDied",
     "DeadEvent",
     "Event",
+    "FailingEvent",
     "Handed",
     "Handlers",
     "HandlersError",
     "MalformedPayload",
     "MigrationError",
+    "MoreCausesEvent",
     "NewCall",
     "NewTask",
     "Permanent",

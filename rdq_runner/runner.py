@@ -196,6 +196,7 @@ class Runner:
         self._stopped = threading.Event()
         self._threads: dict[Loop, threading.Thread] = {}
         self._rarely = Rarely()
+        self._kinds_of_failure = Rarely(seconds=3600, most=100)
 
         plan = ClaimPlan(
             queues=None if queues is None else list(queues),
@@ -419,12 +420,21 @@ class Runner:
             return False
         if isinstance(outcome, Release) and outcome.warning and self._rarely.allows(outcome.reason):
             say(logging.WARNING, "runner cannot work", **lease.labels, reason=outcome.reason)
-        if self._log_errors and isinstance(outcome, Failure):
-            error = {"error_type": outcome.type, "message": outcome.message, "stack": outcome.stack}
-            say(logging.WARNING, "attempt failed", **lease.labels, **error)
+        if isinstance(outcome, Failure):
+            self._log_failure(lease, outcome)
         self._wake_reports()
         self._schedule.freed()
         return True
+
+    def _log_failure(self, lease: Lease, failure: Failure) -> None:
+        claim = lease.claim
+        if self._log_errors:
+            error = {"error_type": failure.type, "message": failure.message, "stack": failure.stack}
+            say(logging.WARNING, "attempt failed", **lease.labels, **error)
+        elif self._kinds_of_failure.allows((claim.queue, claim.handler, failure.type)):
+            hint = f"to see why, and any further ones: rdq-runner causes --queue {claim.queue}"
+            fields = {**lease.labels, "error_type": failure.type, "hint": hint}
+            say(logging.WARNING, "first failure of its kind", **fields)
 
     def _guard(self, loop: Loop) -> None:
         """Run a loop; if it fails, the runner cannot work without it and gives up."""

@@ -129,6 +129,8 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir ../migrations/0026.brokers.sql
 \ir ../migrations/0027.stacks.sql
 \ir ../migrations/0028.attempt_by_stack.sql
+\ir ../migrations/0029.slow_start.sql
+\ir ../migrations/0030.announced.sql
 
 -- What everything else uses: callers and their rights, the audit, limits of texts, decisions about failures.
 \ir upgrade/reshape.sql
@@ -206,6 +208,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir operate/redrive_preview.sql
 \ir operate/redrive_step.sql
 \ir operate/canary.sql
+\ir operate/slow_start.sql
 \ir operate/redrive_progress.sql
 \ir operate/cancel.sql
 \ir operate/purge.sql
@@ -219,6 +222,9 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir operate/retry_now.sql
 \ir operate/clock.sql
 \ir operate/seen.sql
+\ir operate/fold.sql
+\ir operate/failure.sql
+\ir operate/incident.sql
 
 -- Dead letters of brokers: taken in, and sent back.
 \ir brokers/trip.sql

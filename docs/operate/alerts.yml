@@ -63,8 +63,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'Queue {{ $labels.queue }}: the circuit breakers of {{ $value }} lanes are open.'
-          action: To see which, select * from rdq.lanes. Check the services that they use. The lanes continue by themselves when these are back.
+          summary: 'Queue {{ $labels.queue }}: {{ $value }} lanes are stopped by their breakers or by Retry-After.'
+          action: To see which, run rdq-runner lane list. Check the services that they use. The lanes continue by themselves when these are back.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#attempts-fail
           console_url: '{{ $externalLabels.rdq_console }}/lanes?queue={{ $labels.queue | urlquery }}'
 

@@ -164,6 +164,18 @@ from rdq.report(:'task_ids', :'claim_tokens', array[
   '{"type": "CardExpired", "message": "card 4712 has expired", "class": "PERMANENT"}'
 ]::jsonb[]);
 
+-- view rdq.causes
+table rdq.causes;
+
+-- rdq.causes
+select cause, message, failing, dead, code_versions from rdq.causes('{"queue": "payments", "error_type": "Card*"}');
+
+-- view rdq.failures
+select task_id, cause, status, error_type, message from rdq.failures where queue = 'payments';
+
+-- rdq.find_cause
+select c.* from rdq.dead_letters d, rdq.find_cause(d.queue, d.fingerprint) c;
+
 -- view rdq.dead_letters
 select task_id, dead_reason, error_type, message, attempts from rdq.dead_letters;
 
@@ -291,6 +303,9 @@ from rdq.redrive_status(:'redrive_id');
 
 -- rdq.redrive_progress
 select fail_fast, summary, retrying, failures from rdq.redrive_progress(:'redrive_id');
+
+-- rdq.redrive_slow_start
+select * from rdq.redrive_slow_start(:'redrive_id');
 
 -- rdq.redrive_outlook
 select still_dead, presumed, sent_to from rdq.redrive_outlook(:'redrive_id');
@@ -521,6 +536,9 @@ select rdq.pause_lane('ledger', 'account 9', 'an audit', until => now() + interv
 
 -- view rdq.lanes
 select queue, lane, running, waiting, dead, blocked_by from rdq.lanes;
+
+-- rdq.lane_health
+select lane, state, attempts, failed, error_type from rdq.lanes, rdq.lane_health(queue, lane);
 
 -- rdq.lane_status
 select waiting, blocked_by, pause_reason, per_second, burst, weight

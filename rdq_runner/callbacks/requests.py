@@ -22,8 +22,9 @@ from yarl import URL
 
 from rdq_runner.callbacks.destinations import Destinations
 from rdq_runner.callbacks.name_lookup import Resolver, TooManyNames
-from rdq_runner.callbacks.verdicts import BODY_BYTES, Exchange, Trouble
+from rdq_runner.callbacks.verdicts import Exchange, Trouble
 from rdq_runner.tasks import shortages
+from rdq_runner.text.responses import BODY_BYTES
 
 _HEAD_BYTES: Final = 65_536
 # RFC 9112, sections 4 and 5.

@@ -4,8 +4,6 @@ The status alone decides; errors while the body is read change nothing. If there
 outcome depends on whether the request was sent, because only then can the receiver have acted.
 """
 
-import codecs
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
@@ -14,7 +12,7 @@ from typing import Final, Literal, cast
 
 from rdq_runner.tasks import http_errors
 from rdq_runner.tasks.outcomes import ErrorClass, Failure, Outcome, Success
-from rdq_runner.text import retry_after, storable
+from rdq_runner.text import responses, retry_after, storable
 from rdq_runner.text.storable import Json
 
 Verdict = Literal["SUCCEEDED"] | ErrorClass
@@ -31,9 +29,6 @@ TroubleKind = Literal[
     "url",
 ]
 
-BODY_BYTES: Final = 4096
-_FIELD_BYTES: Final = 256
-
 # The IETF draft "The Idempotency-Key HTTP Header Field", "Error Scenarios": a receiver answers 409
 # while an earlier request with the key is running, and the client repeats the request unchanged.
 _STILL_RUNNING: Final = 409
@@ -45,9 +40,6 @@ _GRPC: Final[dict[str, Verdict]] = {
     **dict.fromkeys(("CANCELLED", "DATA_LOSS", "DEADLINE_EXCEEDED"), "AMBIGUOUS"),
     **dict.fromkeys(("INTERNAL", "UNAVAILABLE", "UNKNOWN"), "AMBIGUOUS"),
 }
-
-_KEPT_FIELDS: Final = ("content-type", "date", "location", "retry-after", "server")
-_CONTROLS: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,7 +175,7 @@ def grpc_outcome(exchange: Exchange, status: GrpcStatus, rules: Sequence[Rule]) 
     if means == "SUCCEEDED":
         return Success()
     # The server's message may quote the payload, so it goes where the body of a response goes.
-    body = _text(status.message, BODY_BYTES)
+    body = responses.text(status.message)
     return Failure(
         type=f"grpc.{status.code}",
         message=f"gRPC {status.code}",
@@ -200,27 +192,7 @@ def _detail(exchange: Exchange) -> dict[str, Json]:
     if exchange.address:
         detail["address"] = exchange.address
     if exchange.status is not None:
-        detail["status"] = exchange.status
-        detail["headers"] = {
-            name: _text(", ".join(exchange.fields[name]), _FIELD_BYTES)
-            for name in _KEPT_FIELDS
-            if name in exchange.fields
-        }
-        detail["body"] = _body(exchange)
+        detail |= responses.detail(
+            exchange.status, exchange.fields, exchange.body, exchange.body_ended
+        )
     return detail
-
-
-def _body(exchange: Exchange) -> str:
-    # The decoder drops an incomplete character at the end of a body that was cut.
-    decoder = codecs.getincrementaldecoder("utf-8")(errors="replace")
-    text = decoder.decode(exchange.body[:BODY_BYTES], final=exchange.body_ended)
-    if exchange.body_ended:
-        return _text(text, BODY_BYTES)
-    # Always add the mark, because text() adds none if the part that was kept fits the limit.
-    return _text(text, BODY_BYTES - len(storable.CUT)).removesuffix(storable.CUT) + storable.CUT
-
-
-def _text(value: str, limit: int) -> str:
-    # JSON needs six bytes for a control character, so many of them would exceed the limit of the
-    # detail.
-    return storable.text(_CONTROLS.sub("\N{REPLACEMENT CHARACTER}", value), limit)

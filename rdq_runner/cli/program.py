@@ -25,6 +25,7 @@ COMMANDS = OnDemand(
     certify="rdq_runner.cli.certify:certify_postgres",
     queue="rdq_runner.cli.operate.queues:queue",
     lane="rdq_runner.cli.operate.lanes:lane",
+    causes="rdq_runner.cli.dead_letters.causes:causes",
     retries="rdq_runner.cli.operate.retries:retries",
     dlq="rdq_runner.cli.dead_letters.browse:dlq",
     redrive="rdq_runner.cli.operate.redrives:redrive",

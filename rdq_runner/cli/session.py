@@ -18,7 +18,7 @@ from rdq_runner.cli.output.times import absolute
 from rdq_runner.database import conninfo
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.version import SchemaError, check_schema
-from rdq_runner.operations import loaders, statements
+from rdq_runner.operations import loaders, queries, statements
 from rdq_runner.operations.parsing.times import Moment
 from rdq_runner.operations.show_sql import pasteable
 from rdq_runner.operations.statements import Null, Statement
@@ -78,13 +78,15 @@ class CommandSession:
         return at
 
     def resolved(self, values: Mapping[str, object]) -> Row:
-        """Return the values of options with each time among them made absolute."""
+        """Return the values of options with times made absolute, and a cause's fingerprints."""
         resolved: Row = dict(values)
         for name, value in sorted(values.items()):  # since before until
             if isinstance(value, Moment):
                 resolved[name] = self.resolve(
                     value, resolved.get("since") if name == "until" else None
                 )
+        if values.get("cause"):
+            resolved |= next(iter(self.rows(queries.fingerprints_of(values))), {})
         return resolved
 
     def rows(self, statement: Statement) -> list[Row]:

@@ -20,7 +20,7 @@ CAUSES: Final = (
 """The values of ``blocked_by`` in ``rdq.lanes``."""
 
 _COUNTS: Final = {
-    "open_breakers": "Lanes whose circuit breaker is open or probing.",
+    "open_breakers": "Lanes whose breaker is open or probing, or that wait for Retry-After.",
     "paused": "Lanes that are paused.",
     "dead_heads": "Strict lanes that a dead letter stops; counted up to 1000.",
     "waiting": "Lanes in which tasks wait; counted up to 200.",

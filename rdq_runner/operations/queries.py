@@ -60,11 +60,27 @@ def event_senders(queue: str) -> Statement:
 
 
 def lanes(queue: str | None, blocked: bool, max_rows: int) -> Statement:
-    """Return lanes in the order of their view, the worst first."""
+    """Return lanes with their health: the stopped and the failing first, then the longest."""
     conditions = [] if queue is None else ["queue = %(queue)s"]
     if blocked:
         conditions.append("blocked_by is not null")
-    return _page("lanes", conditions, {"queue": queue, "blocked": blocked, "max_rows": max_rows})
+    values = {"queue": queue, "blocked": blocked, "max_rows": max_rows}
+    worst = "array_position('{dead_head,breaker,failing,paused,retry_after}', state)"
+    order = f"{worst}, waiting desc, oldest_due_at, queue, lane"
+    return _page("lanes", conditions, values, ", rdq.lane_health(queue, lane)", order)
+
+
+def lane(queue: str, lane: str) -> Statement:
+    """Return the status and the health of one lane."""
+    status = query("lane_status", queue=queue, lane=lane)
+    return replace(status, text=f"{status.text}, rdq.lane_health(%(queue)s, %(lane)s)")
+
+
+def fingerprints_of(filters: Arguments) -> Statement:
+    """Return the ``fingerprints`` of a filter's ``cause``, so that several calls agree on them."""
+    text = "select fingerprints from rdq.queues, rdq.find_cause(queue, %(cause)s)"
+    which = {name: filters.get(name) for name in ("queue", "cause")}
+    return Statement(f"{text} where queue = %(queue)s and cause = lower(%(cause)s)", which)
 
 
 def last_attempts(filters: Arguments) -> Statement:
@@ -155,9 +171,8 @@ def open_redrives(max_rows: int) -> Statement:
 def redrive_progress(redrive_id: UUID) -> Statement:
     """Return one bulk redrive, with what has gone wrong with its tasks."""
     status = query("redrive_status", redrive_id=redrive_id)
-    more = (
-        f", rdq.redrive_{part}(redrive_id => %(redrive_id)s)" for part in ("progress", "outlook")
-    )
+    parts = ("progress", "outlook", "slow_start")
+    more = (f", rdq.redrive_{part}(redrive_id => %(redrive_id)s)" for part in parts)
     return replace(status, text=status.text + "".join(more))
 
 

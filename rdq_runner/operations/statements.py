@@ -18,11 +18,11 @@ Arguments = Mapping[str, object]
 
 TEXT_FILTERS: Final = (
     *("queue", "handler", "error_type", "error_class", "dead_reason", "fingerprint"),
-    *("lane", "message"),
+    *("cause", "lane", "message"),
 )
 WORD_FILTERS: Final = ("error_class", "dead_reason")
 """Filters that SQL takes in capitals, and that people may type in any case."""
-_FILTERS: Final[tuple[str, ...]] = (*TEXT_FILTERS, "since", "until", "redrive_id", "task_ids")
+_FILTERS: Final = (*TEXT_FILTERS, "since", "until", "redrive_id", "task_ids", "fingerprints")
 _BULK: Final = frozenset(
     {"dlq_redrive", "dlq_purge", "dlq_purge_batch", "dlq_archive", "dlq_restore"}
     | {"archived_groups", "retry_groups", "retry_list", "retry_now_batch"}
@@ -99,7 +99,7 @@ def filtered(function: str, filters: Arguments, /, **arguments: object) -> State
 def bulk(function: str, given: Arguments, /, **more: object) -> Statement:
     """Call a function that takes a ``filter`` and ``options``. Each value goes where it belongs."""
     options = {**given, **more}
-    filters = {name: options.pop(name) for name in _FILTERS if name in options}
+    filters: Arguments = {name: options.pop(name) for name in _FILTERS if name in options}
     return query(function, filter=json_object(filters), options=json_object(options))
 
 

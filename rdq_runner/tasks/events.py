@@ -61,6 +61,38 @@ class DeadEvent(Event):
     message: str | None = None
     code_version: str | None = None
     redrive_count: int = 0
+    lanes: tuple[str, ...] = ()
+    """For ``new_cause``: the lanes that the cause has just reached."""
+    again: bool = False
+    """For ``new_cause``: the cause has spread, or has come back."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class FailingEvent(Event):
+    """Ten or more tasks of one cause wait for a retry. The kind is ``cause_failing``.
+
+    The fields are as in `DeadEvent`, and describe the last failure of one of these tasks.
+    """
+
+    task_id: UUID
+    handler: str
+    fingerprint: str
+    lane: str | None = None
+    error_class: ErrorClass | None = None
+    error_type: str | None = None
+    message: str | None = None
+    code_version: str | None = None
+    lanes: tuple[str, ...] = ()
+    again: bool = False
+
+
+@dataclass(frozen=True, kw_only=True)
+class MoreCausesEvent(Event):
+    """A queue has held back announcements of causes. The kind is ``more_causes``."""
+
+    count: int
+    fingerprints: tuple[str, ...]
+    """Of at most 100 of them."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -85,6 +117,8 @@ _SHAPES: Final[Mapping[str, type[Event]]] = {
     "dead": DeadEvent,
     "new_cause": DeadEvent,
     "cause_returned": DeadEvent,
+    "cause_failing": FailingEvent,
+    "more_causes": MoreCausesEvent,
     "redrive_halted": RedriveEvent,
     "breaker_opened": BreakerEvent,
 }
@@ -93,6 +127,8 @@ _READERS: Final[Mapping[str, Callable[[str], Any]]] = {
     "open_until": datetime.fromisoformat,
     "task_id": UUID,
     "redrive_id": UUID,
+    "lanes": tuple,
+    "fingerprints": tuple,
 }
 
 

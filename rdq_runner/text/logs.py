@@ -99,12 +99,13 @@ def left_out() -> int:
 
 
 class Rarely:
-    """Limits repeated warnings: each once a minute, and at most ten different ones in that time.
+    """Limits repeated warnings: each once in `seconds`, and `most` different ones in that time.
 
     Safe for threads.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, seconds: float = RARELY_SECONDS, most: int = MOST_WARNINGS) -> None:
+        self._seconds, self._most = seconds, most
         self._lock = threading.Lock()
         self._until = 0.0
         self._said: set[Hashable] = set()
@@ -118,9 +119,9 @@ class Rarely:
         now = time.monotonic()
         with self._lock:
             if now >= self._until:
-                self._until = now + RARELY_SECONDS
+                self._until = now + self._seconds
                 self._said.clear()
-            if not always and (what in self._said or len(self._said) >= MOST_WARNINGS):
+            if not always and (what in self._said or len(self._said) >= self._most):
                 return False
             self._said.add(what)
             return True

@@ -78,7 +78,7 @@ class Listener(Loop):
         return self._queues is None or queue in self._queues
 
     def _breaker_switched(self, payload: str) -> None:
-        """Log that a breaker has opened or closed. Ignore other payloads: any role can notify."""
+        """Log that a lane has stopped or goes on. Ignore other payloads: any role can notify."""
         try:
             notice = orjson.loads(payload)
         except orjson.JSONDecodeError:
@@ -86,6 +86,10 @@ class Listener(Loop):
         match notice:
             case {"queue": str(queue)} if not self._works_on(queue):
                 pass
+            case {"retry_after": True, "state": "CLOSED"}:
+                self._due()
+            case {"retry_after": True, "queue": str(queue), "lane": str(lane), "open_until": end}:
+                say(logging.INFO, "lane waits, as asked", queue=queue, lane=lane, until=str(end))
             case {"queue": str(queue), "lane": str(lane), "state": "OPEN", "open_until": str(end)}:
                 say(logging.WARNING, "breaker opened", queue=queue, lane=lane, open_until=end)
             case {"queue": str(queue), "lane": str(lane), "state": "CLOSED"}:

@@ -304,7 +304,7 @@ def _failures(leases: Iterable[Lease]) -> Iterator[Json]:
             continue
         first = firsts.get(failure.stack)
         # In Python, details can be equal that differ in JSON, such as 1 and True.
-        if first and failure.detail is None and first[0] == failure:
+        if first and first[0] == failure and repr(first[0].detail) == repr(failure.detail):
             yield first[1]
         else:
             firsts[failure.stack] = failure, place

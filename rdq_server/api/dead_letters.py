@@ -1,4 +1,4 @@
-"""The routes that list and count dead letters."""
+"""The routes that list and count dead letters, and their causes."""
 
 from datetime import timedelta
 from functools import partial
@@ -64,6 +64,27 @@ class Group(Struct):
     sampled: int
 
 
+class CauseRow(Struct):
+    """A row of `rdq.causes`. Unless it is `exact`, its failing tasks are counted in a sample."""
+
+    queue: str
+    cause: str
+    handler: str
+    error_type: str | None
+    message: str | None
+    failing: int
+    dead: int
+    lanes: int
+    exact: bool
+    fingerprints: list[str]
+    top_lanes: list[LaneCount]
+    held: dict[str, int]
+    code_versions: list[str]
+    first_failed_at: Time
+    last_failed_at: Time
+    growing: bool
+
+
 class Total(Struct):
     """A row of `rdq.dlq_totals`."""
 
@@ -127,6 +148,17 @@ class TrendQuery(CauseFilter):
     max_rows: MaxRows = 100
 
 
+@route("GET", "/causes", paged(Page[CauseRow]), errors=[404, 429])
+async def list_causes(call: Call, query: PageQuery) -> Response:
+    """List what is wrong: the dead tasks and those that wait for a retry, by cause.
+
+    The largest comes first. To act on one, give its `queue` and `cause` to the filter of a
+    redrive, retry, archive or purge. If that takes several requests, give its `fingerprints` too.
+    """
+    read = partial(statements.filtered, "causes", arguments(query))
+    return await listing(call, CauseRow, query, read)
+
+
 @route("GET", "/dead-letters", paged(Page[DeadLetter]), errors=[404, 429])
 async def list_dead_letters(call: Call, query: PageQuery) -> Response:
     """List dead letters, newest first. Each comes once, even if others die in between."""
@@ -135,7 +167,7 @@ async def list_dead_letters(call: Call, query: PageQuery) -> Response:
 
 @route("GET", "/dead-letters/groups", paged(Page[Group]), errors=[404, 429])
 async def list_groups(call: Call, query: PageQuery) -> Response:
-    """Group dead letters by their cause, with the largest group first.
+    """Group dead letters by their fingerprint, with the largest group first.
 
     Give `until`, so that new deaths do not move a group to another page.
     """

@@ -100,7 +100,7 @@ class Queue(QueueStats):
 
 
 class Lane(Struct):
-    """A row of `rdq.lanes`."""
+    """A row of `rdq.lanes`, with the columns of `rdq.lane_health`."""
 
     queue: str
     lane: str
@@ -121,6 +121,10 @@ class Lane(Struct):
     weight: int | None
     pause_reason: str | None
     own_settings: Object | None
+    state: str
+    attempts: int
+    failed: int
+    error_type: str | None
 
 
 class LaneQuery(Input):
@@ -174,7 +178,7 @@ async def resume_queue(call: Call, queue: Name, body: Reason, query: Seen) -> No
 
 @route("GET", "/lanes", {200: Top[Lane]})
 async def list_lanes(call: Call, query: LaneQuery) -> Top[Lane]:
-    """List lanes: first those that are stopped, then those in which most tasks wait."""
+    """List lanes: first those that are stopped or failing, then those in which most tasks wait."""
     read = partial(queries.lanes, query.queue, query.blocked)
     return await top(call, Lane, query.max_rows, read)
 

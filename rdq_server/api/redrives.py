@@ -30,7 +30,7 @@ from rdq_server.http.streams import EVENTS, event
 
 
 class Redrive(Struct):
-    """A row of `rdq.redrives`, `rdq.redrive_progress` and `rdq.redrive_outlook`.
+    """A row of `rdq.redrives`, `rdq.redrive_progress`, `_outlook` and `_slow_start`.
 
     In a list, it ends with `cause`.
     """
@@ -73,6 +73,8 @@ class Redrive(Struct):
     window_ends_at: Time | UnsetType | None = UNSET
     intake_missing: bool | UnsetType | None = UNSET
     unheard: list[str] | UnsetType | None = UNSET
+    slow_start: bool | UnsetType = UNSET
+    max_out: int | UnsetType | None = UNSET
 
 
 class Event(Struct):
@@ -115,7 +117,8 @@ async def start_redrive(call: Call, body: NewRedrive, headers: RedriveHeaders) -
     """Redrive the dead letters that match a filter.
 
     The answer is a 202 with a Location. With `dry_run` it is a 200 that says how many match, and
-    warns of those that would probably die again.
+    warns of those that would probably die again. Give `slow_start`, so that a fix that did not work
+    meets only ten tasks.
 
     You get a 409 if an unfinished redrive or purge of the same dead letters began after `seen_at`,
     or if more than `seen_count` match, or none. Cancelled tasks match only by `dead_reason` or
@@ -176,7 +179,11 @@ async def pause_redrive(call: Call, redrive_id: UUID, body: Reason) -> Redrive:
 
 @route("POST", "/redrives/{redrive_id}/resume", {200: Redrive}, errors=[409])
 async def resume_redrive(call: Call, redrive_id: UUID, body: Reason, query: Seen) -> Redrive:
-    """Continue a redrive that is paused or has halted. With `fail_fast`, a canary is retried."""
+    """Continue a redrive that is paused or has halted.
+
+    With `slow_start`, it begins with ten tasks again, and takes along those that are failing or
+    have died. With `fail_fast`, a canary is retried.
+    """
     resume = statements.as_seen(
         "resume_redrive", query.seen_at, redrive_id=redrive_id, reason=body.reason
     )

@@ -12,7 +12,7 @@ from rdq_runner.operations.limits import LEAST_PER_SECOND, MOST_PER_SECOND
 from rdq_server.api.calls import Call
 from rdq_server.api.contract import route
 from rdq_server.api.lists import Page, Top, listing, paged, top
-from rdq_server.core.dead_letters import Fingerprint
+from rdq_server.core.dead_letters import Cause, Fingerprint, Fingerprints
 from rdq_server.core.shapes import (
     Input,
     MaxRows,
@@ -91,6 +91,8 @@ class RetryFilter(Input, kw_only=True):
     handler: Name | None = None
     error_type: Annotated[Text, Meta(description="A glob.")] | None = None
     fingerprint: Annotated[str, Meta(pattern="^[0-9a-f]{4,16}$")] | None = None
+    cause: Cause | None = None
+    fingerprints: Fingerprints | None = None
     lane: NonEmpty | None = None
     message: Annotated[NonEmpty, Meta(description="A part of the message.")] | None = None
     until: Annotated[Time, Meta(description="The last failure was before this.")] | None = None

@@ -14,6 +14,7 @@ from rdq_runner.database import enumerations
 from rdq_runner.operations import limits, statements
 from rdq_runner.operations.show_sql import pasteable
 from rdq_runner.operations.wording import brokers, stacks
+from rdq_runner.operations.wording.answers import answer, error_title
 from rdq_runner.operations.wording.groups import MESSAGE_HINT, without_lane
 from rdq_runner.operations.wording.waiting import OBSTACLES
 from rdq_runner.tasks.outcomes import ErrorClass
@@ -62,6 +63,8 @@ TEMPLATES.globals.update(
     limits=limits,
     obstacles=OBSTACLES,
     stacks=stacks,
+    answer=answer,
+    error_title=error_title,
     brokers=brokers,
     message_hint=MESSAGE_HINT,
     without_lane=without_lane,

@@ -24,7 +24,7 @@ class Span(NamedTuple):
     @property
     def has_trends(self) -> bool:
         """Whether counts of deaths can answer. They are by the hour, and know no lane or text."""
-        return self.bucket >= HOUR and self.filters.keys().isdisjoint(("lane", "message"))
+        return self.bucket >= HOUR and self.filters.keys().isdisjoint(("cause", "lane", "message"))
 
 
 def span(page: Page, since: datetime | None, shortest: timedelta = DAY) -> Span:

@@ -21,6 +21,7 @@ _COMMANDS: Final = {
     "cancel_purge": "purge cancel <purge_id>",
     "cancel_redrive": "redrive cancel <redrive_id>",
     "cause_notes": "dlq notes !fingerprints",
+    "causes": "causes",
     "code_versions": "dlq versions <queue>",
     "dead_letter_trends": "dlq trends !fingerprints",
     "dlq_archive": "dlq archive",
@@ -97,7 +98,7 @@ def _option(name: str, value: object) -> list[str]:
     match name, value:
         case "per_second", _ if value is NULL:
             return ["--unpaced"]
-        case "seen_at" | "seen_count", _:  # the command looks for itself
+        case "seen_at" | "seen_count" | "fingerprints", _:  # the command looks for itself
             return []
         case _ if value is NULL:
             return []

@@ -6,12 +6,13 @@ from uuid import UUID
 
 import msgspec
 
+from rdq_runner.operations import queries
 from rdq_server.console.page import Page
 from rdq_server.console.text import decoded
 from rdq_server.core.database import Row
 from rdq_server.http.problems import Problem
 
-_EXACT: Final = ("queue", "handler", "error_class", "dead_reason", "fingerprint", "lane")
+_EXACT: Final = ("queue", "handler", "error_class", "dead_reason", "fingerprint", "cause", "lane")
 
 
 def selection(page: Page) -> dict[str, Any]:
@@ -23,6 +24,12 @@ def selection(page: Page) -> dict[str, Any]:
         raise Problem(400, "a filter in the address is empty", "Give it a value, or remove it.")
     filters = page.seen(others=("task_ids", "ticked", "out_of_order", "seen_count", "preview"))
     return filters | ticked(page)
+
+
+async def pinned(page: Page, chosen: dict[str, Any]) -> dict[str, Any]:
+    """Add the fingerprints of a cause, so that every batch of an action takes the same ones."""
+    rows = await page.rows(queries.fingerprints_of(chosen)) if "cause" in chosen else []
+    return chosen | next(iter(rows), {})
 
 
 def ticked(page: Page) -> dict[str, list[UUID]]:
@@ -49,6 +56,8 @@ def seen_at(page: Page) -> datetime:
 def is_same(run: Row, chosen: dict[str, Any]) -> bool:
     """Whether a run has exactly this selection."""
     theirs = decoded(run["filter"])
+    if "cause" in theirs:
+        del theirs["fingerprints"]
 
     def is_equal(name: str) -> bool:
         if name == "task_ids":

@@ -72,5 +72,5 @@ def verdict(
             where = f"{len(unproven):,} of the {len(lanes):,} lanes that failed: {names}{more}"
         return Verdict("warn", finding, f"But it has no recent success in {where}.")
     also = ", some in each lane that failed" if lanes else ""
-    advice = f"{many} of these succeeded{also}. A canary will show whether it is fixed."
+    advice = f"{many} of these succeeded{also}. A slow start will show whether it is fixed."
     return Verdict("good", finding, advice)

@@ -14,6 +14,8 @@ from rdq_runner.tasks.outcomes import ErrorClass
 from rdq_server.core.shapes import Input, MaxRows, Name, Text, Time, arguments
 
 Fingerprint = Annotated[str, Meta(pattern="^[0-9a-f]{16}$")]
+Cause = Annotated[Fingerprint, Meta(description="As in `GET /causes`. It needs `queue`.")]
+Fingerprints = Annotated[list[Fingerprint], Meta(min_length=1, max_length=20000)]
 _PART = "Literal, case-sensitive text within the first 200 characters of the error's message."
 
 
@@ -53,6 +55,8 @@ class CauseFilter(Input, kw_only=True):
 class Filter(CauseFilter, kw_only=True):
     """The filter of `rdq.dlq_list`."""
 
+    cause: Cause | None = None
+    fingerprints: Fingerprints | None = None
     lane: Annotated[Text, Meta(min_length=1)] | None = None
     message: Annotated[Text, Meta(min_length=1, max_length=200, description=_PART)] | None = None
 

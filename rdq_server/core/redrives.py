@@ -42,6 +42,9 @@ class NewRedrive(Start, kw_only=True):
 
     spread: Annotated[float, Meta(ge=0, le=360 * 86400, description="In seconds.")] | None = None
     per_second: Rate | None = None
+    slow_start: (
+        Annotated[bool, Meta(description="Send ten tasks first, and more as they succeed.")] | None
+    ) = None
     canary: Annotated[int, Meta(ge=0, le=MOST_CANARY)] | None = None
     fail_fast: (
         Annotated[bool, Meta(description="Halt at the canary's first failed attempt.")] | None

@@ -7,7 +7,7 @@
 --   the application's frames               _frames
 --
 -- To mix two causes is worse than to split one: a purge or redrive of one would take the other along. So a word counts
--- as data only if its shape or its place says so.
+-- as data only if its shape or its place says so. A name looks like any other word, and is left to operate/fold.sql.
 --
 -- The cost is bounded: 1,000 characters of each message are read, and 500 frames. A pattern takes several microseconds
 -- even if it finds nothing, so most are guarded by a cheaper test. Texts are compared as "C", and letters are named by
@@ -29,30 +29,40 @@ handler, the error type, and the message, in which data is masked and codes are 
 create or replace function rdq._fingerprint(handler text, error_type text, message text, stack text, cause text) returns text
 language plpgsql stable parallel safe
 as $$
-declare
-  essence text := E'\n\n' || cause;
-  frames text;
-  root text;
 begin
-  if cause is null then
-    if stack is not null then
-      frames := rdq._frames(stack);
-      root := rdq._root_cause(stack);
-    end if;
-    -- Many wrappers repeat the message of their cause.
-    if strpos(message collate "C", substr(root, strpos(root, ': ') + 2)) > 0 then
-      root := split_part(root, ': ', 1);
-    elsif root is not null then
-      root := rdq._gist(root, frames is not null);
-    end if;
-    essence := concat(rdq._gist(message, frames is not null), E'\n' || root, E'\n' || frames);
+  if cause is not null then
+    return rdq._digest(handler, error_type, E'\n\n' || cause, null);
   end if;
-  return left(encode(sha256(convert_to(concat(handler, E'\n', error_type, E'\n', essence), 'UTF8')), 'hex'), 16);
+  return rdq._digest(handler, error_type, rdq._wording(message, stack), rdq._frames(stack));
 end
 $$;
 
 comment on function rdq._fingerprint(text, text, text, text, text) is
 'Returns the fingerprint of a failure. cause is the name that the failure gave to its cause, if any.';
+
+create or replace function rdq._digest(handler text, error_type text, wording text, frames text) returns text
+language sql stable parallel safe
+return left(encode(sha256(convert_to(concat(handler, E'\n', error_type, E'\n', wording, E'\n' || frames), 'UTF8')), 'hex'), 16);
+
+comment on function rdq._digest(text, text, text, text) is 'Returns the hash of the parts of a fingerprint.';
+
+create or replace function rdq._wording(message text, stack text) returns text
+language plpgsql stable parallel safe
+as $$
+declare
+  root text := rdq._root_cause(stack);
+begin
+  -- Many wrappers repeat the message of their cause.
+  if strpos(message collate "C", substr(root, strpos(root, ': ') + 2)) > 0 then
+    root := split_part(root, ': ', 1);
+  else
+    root := rdq._gist(root);
+  end if;
+  return concat(rdq._gist(message), E'\n' || root);
+end
+$$;
+
+comment on function rdq._wording(text, text) is 'Returns what a failure and its root cause say, without their data.';
 
 create or replace function rdq._cause_of(handler text, attempt rdq.attempt, reason text) returns text
 language sql stable parallel safe
@@ -72,7 +82,7 @@ return E'0-9A-Za-z\\u00c0-\\u1fff\\u2c00-\\u2dff\\u3040-\\U0010ffff';
 
 comment on function rdq._word_characters() is 'Returns the letters and digits for a bracket expression.';
 
-create or replace function rdq._gist(message text, has_frames boolean) returns text
+create or replace function rdq._gist(message text) returns text
 language plpgsql immutable strict parallel safe
 as $$
 declare
@@ -95,13 +105,6 @@ begin
   end if;
   if gist like any (array['%''%', '%"%', '%`%']) then
     gist := rdq._unquoted(case when strpos(gist, E'\\u') > 0 then regexp_replace(gist, E'\\\\u[0-9a-f]{4}', 'e', 'g') else gist end);
-  end if;
-  -- Names of people, places and months. Without frames, "cannot reach Stripe" could not be told from "cannot reach Redis".
-  if has_frames and gist ~ E'[a-z0-9,] [A-Z\\u00c0-\\u00de]' and gist not like all ('{"% field %","% column %","% type %"}') then
-    gist := regexp_replace(
-      gist, E'([a-z0-9,])(?: (?:[A-Z]''|Mc)?[A-Z\\u00c0-\\u00de](?:-[A-Z]|[a-z\\u00df-\\u024f])*(?:[a-z]\\M|[\\u00df-\\u024f]))+',
-      E'\\1 0', 'g'
-    );
   end if;
   -- URLs, paths and e-mail addresses.
   if gist like any (array['%/%/%', '%@%', E'%\\\\%\\\\%']) then
@@ -143,13 +146,13 @@ begin
 end
 $$;
 
-comment on function rdq._gist(text, boolean) is 'Returns a message with its data masked, followed by its codes.';
+comment on function rdq._gist(text) is 'Returns a message with its data masked, followed by its codes.';
 
 create or replace function rdq._codes(message text) returns text
 language plpgsql immutable strict parallel safe
 as $$
 declare
-  parts constant text[] collate "C" := rdq._split_around(message, E'\\m[A-Z]?[0-9]+(?:[-.,:/][0-9]+)*\\M');
+  parts constant text[] collate "C" := rdq._split_around(message, E'\\m[A-Z]{0,2}[0-9]+(?:[-.,:/][0-9]+)*\\M');
   label text collate "C";
   codes text;
 begin
@@ -157,7 +160,18 @@ begin
     continue when octet_length(parts[i]) > 6;
     label := lower(rtrim(right(parts[i - 1], 24), E' :=(["''\\-'));
     if label like any ('{%code,%status,%errno,%signal,%sqlstate}') then
-      continue when label like any ('{%barcode,%zip%,%post%code}');
+      -- Two letters and many digits are rather a voucher or an article.
+      continue when label like any ('{%barcode,%zip%,%post%code}') or substr(parts[i], 2) >= 'A' and length(parts[i]) > 4;
+    elsif right(parts[i - 1], 4) in ('ORA-', 'PLS-', 'TNS-', 'ERR-') then
+      -- Other prefixes are those of orders and articles.
+      null;
+    elsif parts[i] >= 'A' then
+      -- R01, AC04 and E1042 look like seats and shelves. So a word must announce them, or they begin a clause and have two digits.
+      continue when not case
+        when parts[i - 1] = '' or right(parts[i - 1], 1) in ('(', '[') or right(parts[i - 1], 2) = ': '
+        then length(ltrim(parts[i], 'ABCDEFGHIJKLMNOPQRSTUVWXYZ')) = 2
+        else label like any ('{%return,%reason,%error,%returned,%answered,%responded,%replied,%rejected,%declined,%refused,%with}')
+      end;
     else
       -- A status of HTTP or SMTP stands before its phrase, or after a word or mark that announces it. It counts nothing.
       continue when length(parts[i]) <> 3 or parts[i] !~ '30[1278]|4[0-2][0-9]|4[35]1|5[0-5][0-9]'

@@ -2,7 +2,8 @@
 --
 --   setting   kind            when
 --   on_dead   dead            a task is buried
---   on_event  new_cause       it is the first of its cause, as far as the queue's dead letters and counts of deaths tell
+--   on_event  new_cause       it is the only dead letter of its cause in its lane; operate/incident.sql decides,
+--                             and adds cause_failing and more_causes
 --             cause_returned  it is the first to reopen a resolved cause
 --             redrive_halted  a bulk redrive halts
 --             breaker_opened  a closed breaker opens
@@ -11,8 +12,8 @@
 -- submits it later, and the doctor reports that.
 --
 -- Several workers may each bury the first task of a cause. With a unique key they would wait for each other. So each
--- writes its event to the outbox, and whoever can lock the setting without waiting submits one event for each key, and
--- records that key as sent. That is usually the burial itself, and otherwise the next tick.
+-- writes to the outbox, and whoever can lock the setting without waiting decides: it submits one cause_returned for each
+-- key, and reviews the rows whose setting is "candidate". That is usually the burial itself, and otherwise the next tick.
 --
 -- An event task has the header rdq.event, which no producer can set. Its death is no event.
 
@@ -35,19 +36,16 @@ begin
   loop
     if (batch.hook).setting = 'on_dead' then
       perform rdq._emit(batch.hook, array(select rdq._death_event('dead', l) from unnest(batch.letters) l));
-      continue;
-    end if;
-    insert into rdq.outbox (queue, setting, key, event)
-    select (f.letter).queue, 'on_event', n.key, rdq._death_event(n.kind, f.letter)
-    from (
-      select distinct on (l.fingerprint, l.code_version) l as letter
-      from unnest(batch.letters) l
-      order by l.fingerprint, l.code_version, l.dead_at desc
-    ) f
-    cross join lateral rdq._news(f.letter, batch.times) n
-    where n.kind is not null;
-    if found then
-      perform rdq._send_outbox(batch.hook, 1000);
+    elsif rdq._note_news(batch.letters, batch.times) then
+      begin
+        -- To fold takes milliseconds, so in a flood it is left to the tick.
+        if rdq._logged((batch.hook).queue, 'REVIEWED', '10 minutes') < 5 then
+          perform rdq._review_deaths(batch.hook, 200);
+        end if;
+        perform rdq._send_outbox(batch.hook, 1000);
+      exception when others then
+        null;  -- The tick tries again, and reports the error.
+      end;
     end if;
   end loop;
 end
@@ -55,47 +53,79 @@ $$;
 
 comment on function rdq._tell_deaths(uuid[]) is 'Submits the events of tasks that _bury() has just buried and counted.';
 
-create or replace function rdq._news(letter rdq.dead, burial_times timestamptz[], out kind text, out key text)
-language plpgsql stable
+create or replace function rdq._note_news(letters rdq.dead[], burial_times timestamptz[]) returns boolean
+language plpgsql
 set enable_seqscan = off
 set enable_bitmapscan = off
 set enable_sort = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
-declare
-  resolved_at constant timestamptz := (
-    select n.resolved_at
-    from rdq.cause_note n
-    where n.queue = letter.queue and n.fingerprint = letter.fingerprint and n.resolved_at <= letter.dead_at
-      and array_position(n.old_versions, letter.code_version) is null
-  );
 begin
-  key := concat_ws('/', letter.queue, letter.fingerprint, extract(epoch from resolved_at));
-  if resolved_at is not null then
-    if not exists (select from rdq.outbox o where o.key = _news.key) then
-      kind := 'cause_returned';
-    end if;
-  -- The deaths of this very burial have its times. Dead letters, from dead_by_cause, may be older than all counts.
-  elsif coalesce(
-    (select true from rdq._counts_of_cause(letter.queue, letter.fingerprint, '-infinity') c where c.last_at <> all (burial_times) limit 1),
-    (
-      select true
-      from rdq.dead d
-      where d.queue = letter.queue and d.fingerprint = letter.fingerprint and d.dead_at <> all (burial_times)
-      order by d.reason, d.error_class
-      limit 1
-    ),
-    (select true from rdq.archived a where a.queue = letter.queue and a.fingerprint = letter.fingerprint limit 1)
-  ) is null then
-    kind := 'new_cause';
-  end if;
+  with noted as materialized (
+    select l.*, k.key, n.resolved_at is not null and (select true from rdq.outbox o where o.key = k.key limit 1) is null as has_returned
+    from (
+      select distinct on (l.fingerprint, l.lane_id, l.code_version) l as letter, l.queue, l.fingerprint, l.lane_id
+      from unnest(letters) l
+      where l.reason <> 'CANCELLED'
+      order by l.fingerprint, l.lane_id, l.code_version, l.dead_at desc
+    ) l
+    left join lateral (
+      select n.* from rdq.cause_note n where n.queue = l.queue and n.fingerprint = l.fingerprint and n.resolved_at <= (l.letter).dead_at limit 1
+    ) n on true
+    cross join concat_ws('/', l.queue, l.fingerprint, coalesce(extract(epoch from n.resolved_at)::text, 'candidate')) k (key)
+    where array_position(n.old_versions, (l.letter).code_version) is null
+  ),
+  candidate as materialized (
+    select n.*, row_number() over (partition by n.fingerprint) as place
+    from noted n
+    where not n.has_returned
+      -- The deaths of this very burial have its times. Reads at most 100 others, from dead_by_cause or dead_by_lane_cause.
+      and (
+        select true
+        from (
+          (
+            select d.reason from rdq.dead d
+            where n.lane_id is null and d.queue = n.queue and d.fingerprint = n.fingerprint and d.dead_at <> all (burial_times)
+            order by d.reason desc, d.error_class desc
+          ) union all (
+            select d.reason from rdq.dead d
+            where d.lane_id = n.lane_id and d.queue = n.queue and d.fingerprint = n.fingerprint and d.dead_at <> all (burial_times)
+            order by d.code_version, d.handler
+          )
+          limit 100
+        ) d
+        where d.reason <> 'CANCELLED'
+        limit 1
+      ) is null
+      -- A redriven task that dies as it did before was never repaired.
+      and case when (n.letter).life = 0 then true else n.fingerprint is distinct from (
+        select rdq._cause_of((n.letter).handler, a, null)
+        from rdq.attempt a
+        where a.task_id = (n.letter).task_id and a.life < (n.letter).life and a.outcome <> 'RELEASED'
+        order by a.attempt_no desc
+        limit 1
+      ) end
+  )
+  insert into rdq.outbox (queue, setting, key, event)
+  (select distinct on (n.key) n.queue, 'on_event', n.key, rdq._death_event('cause_returned', n.letter) from noted n where n.has_returned)
+  union all
+  select c.queue, 'candidate', c.key, rdq._death_event('new_cause', c.letter) || jsonb_build_object('again', (
+    select true from rdq._counts_of_cause(c.queue, c.fingerprint, '-infinity') k
+    where k.last_at <> all (burial_times) and k.reason <> 'CANCELLED' limit 1
+  ))
+  from candidate c
+  -- Five lanes mute a cause. More would only fill the outbox of a queue that has a lane for each task.
+  where case when c.place <= 5 then c.place + (
+    select count(distinct o.event ->> 'lane') from (select o.event from rdq.outbox o where o.key = c.key and not o.sent limit 50) o
+  ) <= 5 end;
+  return found;
 end
 $$;
 
-comment on function rdq._news(rdq.dead, timestamptz[]) is
-'Tells whether a new dead letter has a new cause, or one that has returned; kind is null if neither. Deaths that bring the
-same news have the same key.';
+comment on function rdq._note_news(rdq.dead[], timestamptz[]) is
+'Writes into the outbox those new dead letters of a queue that reopen a resolved cause, or are candidates for new_cause. Tells
+whether there were any. A cancel is neither, and nor is a death under a version that is known to lack the fix.';
 
 create or replace function rdq._tell_halt(run rdq.redrive_run) returns void
 language plpgsql
@@ -289,6 +319,24 @@ comment on function rdq._submit_events(jsonb, jsonb[]) is
 'Submits all of the events, or none. Returns null, or why it could not. It needs no right: _set_event_targets() has
 checked that of whoever chose the target.';
 
+create or replace function rdq._lock_hook(hook rdq.event_target) returns boolean
+language plpgsql
+as $$
+begin
+  -- An update, so that a transaction with an older snapshot cannot take the lock afterwards.
+  update rdq.event_target s
+  set problem = s.problem
+  where (s.queue, s.setting) = (
+    select o.queue, o.setting from rdq.event_target o where o.queue = hook.queue and o.setting = hook.setting for update skip locked
+  );
+  return found;
+exception when serialization_failure then
+  return false;
+end
+$$;
+
+comment on function rdq._lock_hook(rdq.event_target) is 'Locks a setting if nobody else has it, and tells whether it did.';
+
 create or replace function rdq._send_outbox(hook rdq.event_target, most integer) returns void
 language plpgsql
 set enable_seqscan = off
@@ -300,10 +348,10 @@ declare
   waiting rdq.outbox[];
   fresh rdq.outbox[];
 begin
-  select s.* into hook from rdq.event_target s where s.queue = hook.queue and s.setting = hook.setting for update skip locked;
-  if not found then
+  if not rdq._lock_hook(hook) then
     return;
   end if;
+  select s.* into hook from rdq.event_target s where s.queue = hook.queue and s.setting = hook.setting;
   -- Read after the lock, so this shows all that others have sent.
   waiting := array(
     select o from rdq.outbox o where o.queue = hook.queue and o.setting = hook.setting and not o.sent order by o.at, o.id limit most
@@ -314,10 +362,12 @@ begin
     where (select true from rdq.outbox o where o.key = (f.entry).key and o.sent limit 1) is null
     order by (f.entry).at
   );
+  if cardinality(waiting) = 0 then
+    return;
+  end if;
   hook.problem := case when hook.target is not null and cardinality(fresh) > 0 then
     rdq._submit_events(hook.target, array(select f.event from unnest(fresh) f))
   end;
-  -- Even if it is the same, so that a transaction with an older snapshot cannot take the lock.
   update rdq.event_target s set problem = hook.problem where s.queue = hook.queue and s.setting = hook.setting;
   if hook.problem is null then
     delete from rdq.outbox o

@@ -76,6 +76,8 @@ begin
   end loop;
   delete from rdq.event_target s where s.queue = drop_queue.queue collate "C";
   delete from rdq.outbox o where o.queue = drop_queue.queue collate "C";
+  delete from rdq.incident i where i.queue = drop_queue.queue collate "C";
+  delete from rdq.incident_log l where l.queue = drop_queue.queue collate "C";
   delete from rdq.lane l where l.queue = drop_queue.queue collate "C";
   delete from rdq.turn t where t.queue = drop_queue.queue collate "C";
   delete from rdq.gate g where g.queue = drop_queue.queue collate "C";

@@ -23,7 +23,7 @@ begin
   purged := 0;
   -- Redrives come first, because they take dedupe keys, and the other parts release some. A submit that waits for a
   -- released key may hold one that a redrive needs.
-  foreach part in array '{redrives,leases,deadlines,retention,claim requests,trends,events,purges,stacks,low water}'::text[] loop
+  foreach part in array '{redrives,leases,deadlines,retention,claim requests,trends,incidents,events,purges,stacks,low water}'::text[] loop
     begin
       case part
         when 'redrives' then redriven := rdq._advance_redrives(max_tasks, rdq._queue_patterns('upkeep'));
@@ -36,6 +36,7 @@ begin
         when 'claim requests' then perform rdq._forget_claims(10 * max_tasks, chosen);
         -- A count is much less work than a task, and one tick has to keep up with many workers.
         when 'trends' then perform rdq._fold_deaths(10 * max_tasks, chosen);
+        when 'incidents' then perform rdq._watch_incidents(max_tasks, chosen);
         when 'events' then perform rdq._send_outboxes(max_tasks, chosen);
         when 'purges' then purged := purged + rdq._advance_purges(max_tasks, rdq._queue_patterns('upkeep'));
         when 'stacks' then perform rdq._sweep_loose_stacks(10 * max_tasks);
@@ -58,6 +59,7 @@ comment on function rdq.tick(integer, text[], interval) is
 - continues bulk redrives and purges that take dead letters from the caller''s queues,
 - forgets the `request_id` of claims that have ended, up to ten times `max_tasks` of them,
 - adds up the counts of deaths, which keeps `rdq.dead_letter_trends` fast,
+- looks for failing causes in the queues that have `on_event`, in each at most every 20 seconds,
 - submits the events of `on_dead` and `on_event` that could not be submitted at once,
 - deletes ended tasks whose retention has passed, and the stacks that a purge had to leave.
 

@@ -11,7 +11,11 @@
 -- Probes are tasks that have not failed yet, if there are any: one that has may fail because of its own payload.
 --
 -- A report switches the breaker at once if the gate is free. If not, nothing is lost: each claim judges too, before it
--- starts anything. Retry-After stops a lane in the same way, also in a queue without a breaker.
+-- starts anything.
+--
+-- Retry-After holds a lane by open_until too, but it does not trip the breaker: the cooldown is null in a queue without a
+-- breaker, and zero in one with a breaker, where the lane probes and ramps up afterwards. A service may ask for that every
+-- second, so a hold is neither in the audit nor an event.
 
 create or replace function rdq._judged(settings rdq.queue, gate rdq.gate, moment timestamptz, hold_until timestamptz)
 returns rdq.gate
@@ -24,18 +28,18 @@ declare
   health record;
 begin
   if hold_until > moment then
+    gate.cooldown := case when breaker is null then null when rdq._is_tripped(gate) then gate.cooldown else '0' end;
     gate.open_until := greatest(gate.open_until, hold_until);
-    gate.cooldown := case when breaker is not null then coalesce(gate.cooldown, first_cooldown) end;
   elsif breaker is null then
     -- Only a Retry-After that has not passed still stops the lane.
-    gate.open_until := case when gate.cooldown is null then rdq._later(gate.open_until, moment) end;
+    gate.open_until := case when not rdq._is_tripped(gate) then rdq._later(gate.open_until, moment) end;
     gate.cooldown := null;
   elsif gate.open_until is null or gate.open_until <= moment then
     health := rdq._health(settings, gate, moment);
     if health.failed >= (breaker ->> 'share')::numeric * health.attempts
       and health.attempts >= (case when gate.cooldown is null then sample else 1 end)
     then
-      gate.cooldown := least(coalesce(2 * gate.cooldown, first_cooldown), (breaker ->> 'cap')::interval);
+      gate.cooldown := least(coalesce(2 * nullif(gate.cooldown, '0'), first_cooldown), (breaker ->> 'cap')::interval);
       gate.open_until := moment + gate.cooldown;
     elsif health.attempts > 0 then
       gate.open_until := null;
@@ -49,6 +53,13 @@ $$;
 
 comment on function rdq._judged(rdq.queue, rdq.gate, timestamptz, timestamptz) is
 'Returns a gate with its breaker in the state that the last attempts, or a Retry-After, call for. Writes nothing.';
+
+create or replace function rdq._is_tripped(gate rdq.gate) returns boolean
+language sql immutable
+return gate.open_until is not null and (gate.cooldown > interval '0') is true;
+
+comment on function rdq._is_tripped(rdq.gate) is
+'Tells whether failures have opened a breaker, and no probe has succeeded since. A hold for Retry-After does not count.';
 
 create or replace function rdq._health(settings rdq.queue, gate rdq.gate, moment timestamptz, out attempts bigint, out failed bigint)
 language plpgsql stable
@@ -162,12 +173,14 @@ begin
   if after is distinct from gate then
     after.lane := coalesce(gate.lane, rdq._lane_name(gate.lane_id));
     perform rdq._write_gate(after);
-    perform rdq._announce_breaker(gate, after, moment, case
-      when hold_until > moment then 'the endpoint answered with Retry-After'
-      when settings.breaker is not null then format('%s of the last %s attempts failed', h.failed, h.attempts)
-      when gate.cooldown is null then 'the time of Retry-After has passed'
-      else 'the queue has no breaker any more'
-    end)
+    perform rdq._announce_gate(
+      gate, after, moment,
+      is_hold => (hold_until > moment) is true or not (rdq._is_tripped(gate) or rdq._is_tripped(after)),
+      reason => case
+        when settings.breaker is null then 'the queue has no breaker any more'
+        else format('%s of the last %s attempts failed', h.failed, h.attempts)
+      end
+    )
     from rdq._health(settings, gate, moment) h;
   end if;
   return after;
@@ -271,7 +284,7 @@ begin
     after.open_until := null;
     after.cooldown := null;
     after.judged_from := clock_timestamp();
-    perform rdq._write_gate(after), rdq._announce_breaker(before, after, after.judged_from, reason);
+    perform rdq._write_gate(after), rdq._announce_gate(before, after, after.judged_from, false, reason);
   end if;
 exception when lock_not_available then
   perform rdq._refuse_busy(format('lane "%s"', left(lane, 60)));
@@ -279,9 +292,11 @@ end
 $$;
 
 comment on function rdq._close_breaker(text, text, text) is
-'Closes a breaker for an operator, and makes it forget the attempts so far. Waits up to five seconds for a claim.';
+'Closes a breaker or ends a hold for an operator, which is always in the audit, and makes the breaker forget the attempts
+so far. Waits up to five seconds for a claim.';
 
-create or replace function rdq._announce_breaker(before rdq.gate, after rdq.gate, moment timestamptz, reason text) returns void
+create or replace function rdq._announce_gate(before rdq.gate, after rdq.gate, moment timestamptz, is_hold boolean, reason text)
+returns void
 language plpgsql
 as $$
 declare
@@ -292,23 +307,24 @@ begin
     lane := rdq._lane_filter(coalesce(before.lane, after.lane));
     perform rdq._audit(case when opens then 'open_breaker' else 'close_breaker' end,
       queue => before.queue, filter => lane, reason => reason,
-      before => jsonb_build_object('open_until', before.open_until), after => jsonb_build_object('open_until', after.open_until));
+      before => jsonb_build_object('open_until', before.open_until), after => jsonb_build_object('open_until', after.open_until))
+    where not is_hold;
     perform rdq._notify('rdq_lane', (lane || jsonb_build_object(
-      'queue', q.queue, 'state', case when opens then 'OPEN' else 'CLOSED' end, 'open_until', after.open_until
+      'queue', q.queue, 'state', case when opens then 'OPEN' else 'CLOSED' end, 'open_until', after.open_until, 'retry_after', is_hold
     ))::text)
     from rdq.queue q
     where q.queue = before.queue and q.notify;
-    -- Once for each outage: not after a failed probe, and not for a Retry-After in a queue without a breaker.
-    if opens and before.cooldown is null and after.cooldown is not null then
+    -- Once for each outage: not when it opens again while it probes or ramps up.
+    if opens and not is_hold and (before.cooldown > interval '0') is not true then
       perform rdq._tell_breaker(after, reason);
     end if;
   end if;
 end
 $$;
 
-comment on function rdq._announce_breaker(rdq.gate, rdq.gate, timestamptz, text) is
-'Writes a row of the audit if a breaker has opened or closed, and announces it if the queue''s notify is on (NOTIFY
-rdq_lane, with queue, lane, state and open_until as JSON). Submits the event of one that has opened.';
+comment on function rdq._announce_gate(rdq.gate, rdq.gate, timestamptz, boolean, text) is
+'Announces that a gate has opened or closed, if the queue''s notify is on (NOTIFY rdq_lane, with queue, lane, state, open_until
+and retry_after as JSON). Unless it is a hold, writes a row of the audit, and submits the event of a breaker that has opened.';
 
 create or replace function rdq._checked_breaker(value jsonb) returns jsonb
 language plpgsql immutable

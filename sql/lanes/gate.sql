@@ -242,7 +242,7 @@ begin
   end if;
   delete from rdq.gate g where g.lane_id = gate.lane_id;
   if gate.open_until is not null then
-    perform rdq._announce_breaker(gate, null, moment, 'the lane has no tasks any more');
+    perform rdq._announce_gate(gate, null, moment, not rdq._is_tripped(gate), 'the lane has no tasks any more');
   end if;
   return null;
 end

@@ -1,12 +1,15 @@
 -- The canary of a bulk redrive, and the decision to halt.
 --
--- With a canary, a redrive sends a few tasks of each cause first, and the others only when these have succeeded. It halts
--- when one of them dies, which may take hours of retries. With fail_fast, it halts at the first tick that finds one of
--- them failing.
+-- A death may take hours of retries, so a redrive is also judged by its tasks that are failing. Once halt_min were tried,
+-- it halts if nine in ten of them are failing or dead, or with slow start half of them. It also halts if halt_at of those
+-- that have finished are dead.
 --
--- A halt moves no task: the canary goes on with its retries, as whatever a stopped redrive has sent. A resume goes on
--- without a canary, except with fail_fast. Then the tasks of the canary that wait are due at once, a new canary joins them,
--- and only attempts that end from then on count. Those that have died stay dead: a redrive sends no task twice.
+-- With the option canary, a redrive sends a few tasks of each cause first, and the others only when these have succeeded.
+-- It halts when one of them dies. With fail_fast, it halts at the first tick that finds one of them failing.
+--
+-- A halt moves no task: whatever a stopped redrive has sent goes on with its retries. After a resume, only attempts that end
+-- from then on count. With fail_fast, the tasks of the canary that wait are due at once, and a new canary joins them. Tasks
+-- that have died stay dead, except with slow start (slow_start.sql).
 
 create or replace function rdq._judge_redrive(run rdq.redrive_run) returns rdq.redrive_run
 language plpgsql
@@ -23,7 +26,7 @@ begin
   if run.to_queue is not null and not exists (select from rdq.queue q where q.queue = run.to_queue) then
     return rdq._halted(run, format('its target queue "%s" no longer exists', run.to_queue));
   end if;
-  if run.phase = 'CANARY' then
+  if run.phase = 'CANARY' and run.canary > 0 then
     tried_at := (rdq._fail_fast(run.redrive_id)).tried_at;
     retrying := array(
       select f.task_id from rdq._retrying_again(run.redrive_id, null) f where tried_at is not null and f.failed_at >= tried_at
@@ -49,12 +52,65 @@ begin
         case waiting when 0 then 'finished' else 'finished or returned' end, rdq._cause_of_halt(run, '{}', died)));
     end if;
   end if;
-  return run;
+  return rdq._judge_failing(run);
 end
 $$;
 
 comment on function rdq._judge_redrive(rdq.redrive_run) is
 'Decides from what has become of its tasks whether a redrive is halted, and whether its canary has succeeded.';
+
+create or replace function rdq._judge_failing(run rdq.redrive_run) returns rdq.redrive_run
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  share constant numeric := case when rdq._starts_slowly(run) or run.halt_at > 0.9 then run.halt_at when run.halt_at > 0 then 0.9 end;
+  since constant timestamptz := coalesce((rdq._round(run.redrive_id)).began_at, '-infinity');
+  undecided constant bigint := run.sent - run.succeeded - run.died - run.cancelled;
+  died constant bigint := run.died - run.died_before;
+  tried bigint := died + run.succeeded - run.succeeded_before;
+  untried integer := 0;
+  retrying uuid[] := '{}';
+  task record;
+begin
+  -- A failure that is retried writes nothing for its redrive, so each undecided task costs a lookup. None is made if the
+  -- answer cannot matter. Beyond 10,000 tasks, so few steps look that the average cost stays the same.
+  if (tried + undecided >= run.halt_min and died + undecided >= share * (tried + undecided)) is not true or random() * undecided > 10000 then
+    return run;
+  end if;
+  -- Reads redriven_undecided, where those that were sent first mostly come first.
+  for task in
+    select o.task_id, case
+      when (select a.finished_at from rdq._last_failure(o.task_id, o.life) a) >= since then 'failing'
+      when (select l.expires_at from rdq.lease l where l.task_id = o.task_id) >= rdq._sent_from() then 'at its broker'
+    end as fate
+    from rdq.redriven o
+    where o.redrive_id = run.redrive_id and o.outcome is null
+  loop
+    if task.fate is null then
+      untried := untried + 1;
+      exit when untried > 1000;
+      continue;
+    end if;
+    tried := tried + 1;
+    if task.fate = 'failing' then
+      retrying := array_append(retrying, task.task_id);
+    end if;
+  end loop;
+  if tried >= run.halt_min and died + cardinality(retrying) >= share * tried then
+    return rdq._halted(run, format('%s of %s tried tasks failed again%s',
+      died + cardinality(retrying), tried, rdq._cause_of_halt(run, retrying, died)));
+  end if;
+  return run;
+end
+$$;
+
+comment on function rdq._judge_failing(rdq.redrive_run) is
+'Halts a redrive if too many of the tasks that were tried are failing or dead. A message that is back at its broker was tried.';
 
 create or replace function rdq._cause_of_halt(run rdq.redrive_run, retrying uuid[], died bigint) returns text
 language sql stable
@@ -96,7 +152,7 @@ comment on function rdq._fail_fast(uuid) is 'Returns the row of a bulk redrive i
 create or replace function rdq._needs_canary(run rdq.redrive_run) returns boolean
 language sql stable
 as $$
-  select run.phase = 'CANARY' and run.sent = coalesce((rdq._fail_fast(run.redrive_id)).sent_before, 0)
+  select run.phase = 'CANARY' and (rdq._starts_slowly(run) or run.sent = coalesce((rdq._fail_fast(run.redrive_id)).sent_before, 0))
 $$;
 
 comment on function rdq._needs_canary(rdq.redrive_run) is 'Tells whether a redrive has still to send its canary.';
@@ -107,6 +163,15 @@ as $$
 begin
   run.succeeded_before := run.succeeded;
   run.died_before := run.died;
+  insert into rdq.redrive_round as r (redrive_id, began_at, sent_before, cancelled_before)
+  values (run.redrive_id, clock_timestamp(), run.sent, run.cancelled)
+  on conflict (redrive_id) do update
+  set (began_at, sent_before, cancelled_before, repeated) = (excluded.began_at, excluded.sent_before, excluded.cancelled_before, 0)
+  returning case when r.growth is null then run.phase when r.in_order then 'REST' else 'CANARY' end into run.phase;
+  if rdq._starts_slowly(run) then
+    perform rdq._note_repeats(run);
+    return run;
+  end if;
   update rdq.fail_fast f
   set tried_at = clock_timestamp(), sent_before = run.sent
   where f.redrive_id = run.redrive_id and run.phase = 'CANARY';
@@ -120,7 +185,7 @@ end
 $$;
 
 comment on function rdq._resumed(rdq.redrive_run) is
-'Lets a halted redrive forget the failures so far. It then goes on with a new canary, or without one.';
+'Begins a new round of a redrive, which forgets the failures so far. It then goes on with a new canary, or without one.';
 
 create or replace function rdq._send_canary(run rdq.redrive_run) returns rdq.redrive_run
 language plpgsql

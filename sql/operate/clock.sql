@@ -253,7 +253,7 @@ language sql stable
 as $$
   -- A run sends its canary at once, and the rest ten seconds ahead. After a change of its pace, that says nothing.
   select greatest(run.began_at, (
-    select run.next_due_at - interval '1 minute' - coalesce(rdq._periods(run.canary + 1, run.per_second), '0')
+    select run.next_due_at - interval '1 minute' - coalesce(rdq._periods(case when rdq._starts_slowly(run) then 10 else run.canary end + 1, run.per_second), '0')
     where not exists (select from rdq.audit a where a.redrive_id = run.redrive_id and a.action in ('alter_redrive', 'resume_redrive'))
   ))
 $$;

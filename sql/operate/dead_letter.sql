@@ -53,6 +53,9 @@ the last row as `after`. Each dead letter is returned once, even if new ones arr
 
 - `queue`, `handler`, `error_class`, `dead_reason` and `fingerprint` must be equal. Functions that only read also
   accept the first 4 or more digits of a fingerprint, if no other begins with them.
+- `cause`, with `queue`: the dead letters that `rdq.causes` counts for it. It is looked up once, and stands for the fingerprints
+  that it has then. To select the same ones in several calls, also give them as `fingerprints`; `rdq.find_cause` returns them.
+- `fingerprints`: any of these, at most 20,000
 - `error_type` is a glob
 - `lane`: the whole name of a lane. Without `queue`, it matches the lanes of that name in all queues.
 - `message`: a part of the last error''s message, within the first 200 characters, which are all that a dead letter keeps.
@@ -203,7 +206,7 @@ as $$
 declare
   looks constant integer := 10000 + 10 * max_rows;
   redrive constant uuid := filter ->> 'redrive_id';
-  cause constant text := case when redrive is null then filter ->> 'fingerprint' end;
+  cause constant text := case when redrive is null then rdq._only_fingerprint(filter) end;
   only_queue constant text := case when redrive is null and cause is null then filter ->> 'queue' end;
   since_at constant timestamptz := coalesce(rdq._bound(filter, 'since'), '-infinity');
 begin

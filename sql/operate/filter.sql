@@ -12,11 +12,12 @@ begin
   -- A key that was ignored would select more than was meant.
   filter := rdq._read_object('filter', filter, '{
     "queue": "text", "handler": "text", "error_type": "text", "error_class": "text", "dead_reason": "text", "fingerprint": "text",
-    "lane": "text", "message": "text", "since": "date or time", "until": "date or time", "redrive_id": "uuid", "task_ids": "list of uuids"}');
+    "lane": "text", "message": "text", "since": "date or time", "until": "date or time", "redrive_id": "uuid", "task_ids": "list of uuids",
+    "cause": "text", "fingerprints": "array"}');
   select r.* into f
   from jsonb_to_record(filter) r (
     queue text, handler text, error_type text, error_class text, dead_reason text, fingerprint text, lane text, message text,
-    since timestamptz, until timestamptz, redrive_id uuid, task_ids uuid[]
+    since timestamptz, until timestamptz, redrive_id uuid, task_ids uuid[], cause text, fingerprints jsonb
   );
   if f.lane is not null then
     perform rdq._check_lane(f.lane);
@@ -32,6 +33,7 @@ begin
       hint = 'Give 1 to 1000 ids. To act on more dead letters, describe them with a filter.';
   end if;
   return rdq._filter(f.queue, f.handler, f.error_type, f.error_class, f.dead_reason, f.fingerprint, f.since, f.until)
+    || rdq._read_cause(f.queue, f.cause, f.fingerprints)
     || jsonb_strip_nulls(jsonb_build_object(
       'lane', f.lane, 'message', f.message, 'redrive_id', f.redrive_id,
       'task_ids', (select array_agg(distinct t.id order by t.id) from unnest(f.task_ids) t (id))
@@ -41,6 +43,34 @@ $$;
 
 comment on function rdq._read_filter(jsonb) is
 'Returns a filter that a caller has written in the form that _matches() takes. Refuses (RD002) an invalid one.';
+
+create or replace function rdq._read_cause(queue text, cause text, fingerprints jsonb) returns jsonb
+language plpgsql stable
+as $$
+declare
+  name constant text := rdq._pasted_fingerprint(cause);
+  members text[] := rdq._pasted_fingerprints(array(select jsonb_array_elements_text(fingerprints)));
+begin
+  if cause is not null and (queue is null or name collate "C" !~ '^[0-9a-f]{16}$') then
+    raise sqlstate 'RD002' using
+      message = case when queue is null then 'cause is given without queue' else format('cause is not valid: %s', left(cause, 60)) end,
+      hint = 'Give the queue and all 16 digits of the cause, as rdq.causes shows them.';
+  elsif jsonb_array_length(fingerprints) not between 1 and 20000 then
+    raise sqlstate 'RD002' using message = format('fingerprints has %s elements', cardinality(members)), hint = 'Give 1 to 20000.';
+  end if;
+  perform rdq._check_fingerprints(members);
+  -- A cause changes as its tasks come and go. Its fingerprints do not, so a redrive or purge goes on with what it began with.
+  if cause is not null and fingerprints is null then
+    members := (select coalesce(array_agg(n.key), array[name]) from jsonb_each_text(rdq._cause_names(queue)) n where n.value = name);
+  end if;
+  return jsonb_strip_nulls(jsonb_build_object(
+    'cause', name, 'fingerprints', (select array_agg(distinct m.print collate "C" order by m.print collate "C") from unnest(members) m (print))
+  ));
+end
+$$;
+
+comment on function rdq._read_cause(text, text, jsonb) is
+'Returns the keys cause and fingerprints of a filter. It looks up the fingerprints of a cause, unless they are given.';
 
 create or replace function rdq._filter(
   queue text,
@@ -125,6 +155,19 @@ return array(select jsonb_array_elements_text(filter -> 'task_ids')::uuid);
 
 comment on function rdq._task_ids(jsonb) is 'Returns the ids that a filter lists.';
 
+create or replace function rdq._fingerprints(filter jsonb) returns text[]
+language sql immutable parallel safe
+return array(select jsonb_array_elements_text(filter -> 'fingerprints'));
+
+comment on function rdq._fingerprints(jsonb) is 'Returns the fingerprints that a filter lists.';
+
+create or replace function rdq._only_fingerprint(filter jsonb) returns text
+language sql immutable parallel safe
+return coalesce(filter ->> 'fingerprint', case when filter -> 'fingerprints' -> 1 is null then filter -> 'fingerprints' ->> 0 end);
+
+comment on function rdq._only_fingerprint(jsonb) is
+'Returns the one fingerprint that a filter allows, or null. dead_by_fingerprint then has the matches in the order of their deaths.';
+
 create or replace function rdq._bound(filter jsonb, key text) returns timestamptz
 language plpgsql immutable parallel safe
 -- A cast is only stable, so it would be repeated for each row. The times in a filter have an offset from UTC.
@@ -146,7 +189,10 @@ return (filter ->> 'queue' is null or queue collate "C" = filter ->> 'queue')
   and (filter ->> 'error_class' is null or error_class collate "C" = filter ->> 'error_class')
   and (filter ->> 'dead_reason' is null or reason collate "C" = filter ->> 'dead_reason')
   and (filter ->> 'except_reason' is null or reason collate "C" <> filter ->> 'except_reason')
-  and (filter ->> 'fingerprint' is null or fingerprint collate "C" = filter ->> 'fingerprint');
+  and (rdq._only_fingerprint(filter) is null or fingerprint collate "C" = rdq._only_fingerprint(filter))
+  and (filter -> 'fingerprints' is null or fingerprint collate "C" = any (rdq._fingerprints(filter)))
+  -- A cancel is no cause.
+  and (filter ->> 'cause' is null or filter ? 'dead_reason' or reason collate "C" <> 'CANCELLED');
 
 comment on function rdq._cause_matches(jsonb, text, text, text, text, text, text) is
 'The part of _matches() that also applies to counts of deaths.';

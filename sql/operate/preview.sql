@@ -98,7 +98,7 @@ begin
     from (
       select d.fingerprint, d.message, d.lane_id from rdq._dead_matching(filter, patterns) d where reads_all
       union all
-      select d.* from rdq._oldest_and_newest(filter - 'fingerprint', patterns, groups, budget) d where not reads_all
+      select d.* from rdq._oldest_and_newest(filter - '{fingerprint,fingerprints}'::text[], patterns, groups, budget) d where not reads_all
     ) l
     where l.fingerprint in (select g.cause ->> 'fingerprint' from jsonb_array_elements(groups) g (cause))
     group by l.fingerprint
@@ -194,25 +194,12 @@ begin
   -- it would lose most of its words.
   foreach share in array '{0.01,0.1,0.4}'::double precision[] loop
     exit when coalesce(cardinality(forms), 0) <= most;
-    select coalesce(jsonb_object_agg(w.word, true), '{}') into frequent
-    from (
-      select w.word
-      from (select unnest(rdq._words(f.form)) collate "C" as word, f.count from unnest(forms, counts) f (form, count)) w
-      group by w.word
-      having sum(w.count) >= greatest(share * total, 2)
-    ) w;
+    frequent := rdq._frequent_words(forms, counts, greatest(share * total, 2));
     select array_agg(f.form), array_agg(f.example), array_agg(f.count) into forms, examples, counts
     from (
       select case when count(*) = 1 then min(f.form) else m.form end as form, min(f.example) as example, sum(f.count) as count
       from unnest(forms, examples, counts) f (form, example, count)
-      cross join lateral (
-        select case
-          when avg((frequent ? w.word)::integer) >= 0.5
-          then rtrim(string_agg(case when frequent ? w.word then w.word else '<*> ' end, '')) collate "C"
-          else f.form
-        end
-        from unnest(rdq._words(f.form)) w (word)
-      ) m (form)
+      cross join lateral (select case when k.kept >= 0.5 then k.form else f.form end from rdq._masked(f.form, frequent) k) m (form)
       group by m.form
     ) f;
   end loop;
@@ -239,7 +226,7 @@ begin
   return (
     select coalesce(jsonb_agg(f), '[]')
     from (
-      select regexp_replace(f.form, '<[*]>( <[*]>)+', '<*>', 'g') as message, round(f.count)::bigint as count, f.example
+      select rdq._pattern(f.form) as message, round(f.count)::bigint as count, f.example
       from unnest(forms, examples, counts) f (form, example, count)
       order by f.count desc, f.form
       limit most
@@ -251,6 +238,38 @@ $$;
 comment on function rdq._frequent_messages(text[], double precision[]) is
 'Returns the five most frequent forms of messages, with a count and an example each. Words that vary are <*>. A message
 counts as often as its weight says.';
+
+create or replace function rdq._frequent_words(messages text[], counts double precision[], least_count double precision) returns jsonb
+language sql immutable
+as $$
+  select coalesce(jsonb_object_agg(w.word, w.count), '{}')
+  from (
+    select w.word, sum(w.count) as count
+    from (select unnest(rdq._words(m.message)) collate "C", coalesce(m.count, 1) from unnest(messages, counts) m (message, count)) w (word, count)
+    group by w.word
+  ) w
+  where w.count >= least_count
+$$;
+
+comment on function rdq._frequent_words(text[], double precision[], double precision) is
+'Returns the words that occur at least so often in some messages, each with its count. A message without a count occurs once.';
+
+create or replace function rdq._masked(message text, frequent jsonb) returns table (form text, kept numeric)
+language sql immutable
+-- Inlined.
+as $$
+  select rtrim(string_agg(case when frequent ? w.word then w.word else '<*> ' end, '')) collate "C", avg((frequent ? w.word)::integer)
+  from unnest(rdq._words(message)) w (word)
+$$;
+
+comment on function rdq._masked(text, jsonb) is
+'Returns a message with <*> for each word that is not frequent, and the share of its words that are kept.';
+
+create or replace function rdq._pattern(form text) returns text
+language sql immutable
+return regexp_replace(form collate "C", '<[*]>( <[*]>)+', '<*>', 'g');
+
+comment on function rdq._pattern(text) is 'Returns a form with one <*> for each run of them.';
 
 create or replace function rdq._fits_form(message text, form text) returns boolean
 language plpgsql immutable

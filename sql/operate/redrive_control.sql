@@ -19,10 +19,15 @@ as $$
 $$;
 
 comment on function rdq.resume_redrive(uuid, text) is
-'Continues a paused or halted redrive where it stopped. One that had halted is judged only by what happens from now on,
-and no longer waits for its canary. But if it was started with `fail_fast` and its canary has not succeeded, the tasks
-of the canary that wait for a retry are due now, and a new canary joins them. Tasks that died again stay dead: to send
-them, start a redrive with the filter `redrive_id`. Errors: RD003, RD004, RD010.';
+'Continues a paused or halted redrive where it stopped. One that had halted is judged only by what happens from now on.
+
+With `slow_start`, it begins with ten tasks again, and takes along those of its tasks that are failing or have died.
+
+Otherwise it no longer waits for its canary. But if it was started with `fail_fast` and its canary has not succeeded, the
+tasks of the canary that wait for a retry are due now, and a new canary joins them. Tasks that died again stay dead: to send
+them, start a redrive with the filter `redrive_id`.
+
+Errors: RD003, RD004, RD010.';
 
 create or replace function rdq.cancel_redrive(redrive_id uuid, reason text default null) returns void
 language sql security definer
@@ -101,12 +106,13 @@ begin
   run := rdq._count_redriven(run);
   run.state := to_state;
   run.state_reason := rdq._clip_message(reason);
-  if was.state = 'HALTED' and to_state = 'RUNNING' then
+  if to_state = 'RUNNING' and (was.state = 'HALTED' or rdq._starts_slowly(run)) then
     run := rdq._resumed(run);
   end if;
   if to_state = 'CANCELLED' then
     run.finished_at := clock_timestamp();
     delete from rdq.redrive_passed p where p.redrive_id = run.redrive_id;
+    delete from rdq.redrive_repeat p where p.redrive_id = run.redrive_id;
   end if;
   run := rdq._settled(run);
   update rdq.redrive_run r

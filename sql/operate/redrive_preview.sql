@@ -66,7 +66,7 @@ begin
     ) s
     cross join (
       select count(*) as cancelled, count(*) filter (where d.blocks) as blocking
-      from rdq._dead_matching(run.filter, run.queues) d
+      from rdq._dead_matching(run.filter - 'cause', run.queues) d
       where d.reason = 'CANCELLED' and not run.filter ? 'dead_reason'
     ) o
     cross join (

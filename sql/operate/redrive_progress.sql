@@ -63,12 +63,12 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   patterns constant text[] := rdq._queue_patterns('viewer');
-  cause constant text collate "C" := filter ->> 'fingerprint';
+  cause constant text collate "C" := rdq._only_fingerprint(filter);
   narrowed constant jsonb := jsonb_strip_nulls(jsonb_build_object(
     'queue', filter ->> 'queue', 'lane', filter ->> 'lane', 'message', filter ->> 'message'
   ));
 begin
-  return case when cause is not null then coalesce(
+  return case when filter ?| '{fingerprint,cause}' then coalesce(
     (
       select concat(coalesce(d.error_type, d.reason), ' in ', d.handler, ': ' || nullif(rdq._one_line(d.message), ''))
       from rdq._newest_of_cause(cause, 'infinity', 100) d
@@ -78,7 +78,8 @@ begin
     (
       select concat(coalesce(c.error_type, c.reason), ' in ', c.handler)
       from unnest(coalesce(rdq._queues_within(narrowed, patterns), array(select q.queue from rdq.queue q))) q (queue)
-      cross join lateral rdq._counts_of_cause(q.queue, cause, '-infinity') c
+      cross join unnest(case when cause is null then rdq._fingerprints(filter) else array[cause] end) f (member)
+      cross join lateral rdq._counts_of_cause(q.queue, f.member, '-infinity') c
       limit 1
     )
   ) end;
@@ -86,9 +87,9 @@ end
 $$;
 
 comment on function rdq.cause_name(jsonb) is
-'Names the cause that a filter selects by its `fingerprint`, such as that of a redrive or a purge: `KeyError in charge:
-''amount''`. The message is that of a recent dead letter, and is left out when none is left. Returns null if the filter has no
-fingerprint, or if no task of your queues has died of it in 90 days.';
+'Names the cause that a filter selects by its `fingerprint` or `cause`, such as that of a redrive or a purge: `KeyError in charge:
+''amount''`. The message is that of a recent dead letter, and is left out when none is left or the cause is folded. Returns
+null if the filter has neither key, or if no task of your queues has died of it in 90 days.';
 
 create or replace function rdq._retrying_again(redrive_id uuid, max_tasks integer)
 returns table (task_id uuid, queue text, failed_at timestamptz, due_at timestamptz)
@@ -144,7 +145,7 @@ begin
         c.fingerprint = rdq._cause_of(t.handler, earlier.attempt, k.reason) or (
           ((latest.attempt).stack is null) <> ((earlier.attempt).stack is null)
           and (latest.attempt).error_type = (earlier.attempt).error_type
-          and rdq._gist((latest.attempt).message, false) is not distinct from rdq._gist((earlier.attempt).message, false)
+          and rdq._gist((latest.attempt).message) is not distinct from rdq._gist((earlier.attempt).message)
         ) is true as same_cause
       from task k
       cross join lateral (select t.handler from rdq.task t where t.id = k.task_id limit 1) t

@@ -1,21 +1,22 @@
--- Bulk redrive: puts many dead letters back, and stops by itself if they die again.
+-- Bulk redrive: puts many dead letters back, and stops by itself if they fail again.
 --
 -- A bulk redrive is a row of rdq.redrive_run. rdq.tick continues it in limited batches, in the order in which the tasks
--- died. It never touches a task that died after it began, nor a cancelled one that was not asked for (_redrivable()).
+-- died. It never takes a task that died after it began, nor a cancelled one that was not asked for (_redrivable()).
 --
---   RUNNING    sends tasks               HALTED      too many died again; an operator decides
+--   RUNNING    sends tasks               HALTED      too many failed again; an operator decides
 --   PAUSED     an operator stopped it    CANCELLED   an operator ended it        DONE   everything is sent
 --
--- With a canary, it sends a few tasks of each cause first, and the others only when these have succeeded. With a pace,
--- it sends tasks at most ten seconds before they are due, so that stopping the redrive really stops it, and none while
--- those that it has sent are overdue, so that they do not pile up and then start at once. It waits while the next task
--- would go to a paused queue. It skips dead letters that another transaction has locked, and returns to them later; so
--- a step never waits, and neither does an operator who wants to pause or cancel.
+-- With slow start, it sends ten tasks first, and more as these succeed. With a pace, it sends tasks at most ten seconds
+-- before they are due, so that stopping the redrive really stops it, and none while those that it has sent are overdue, so
+-- that they do not pile up and then start at once. It waits while the next task would go to a paused queue. It skips dead
+-- letters that another transaction has locked, and returns to them later; so a step never waits, and neither does an
+-- operator who wants to pause or cancel.
 --
 -- rdq.redriven has a row for each task that was sent, until the task has ended and is counted. So the tasks sent are
 -- always those that succeeded, died again or were cancelled, and those that are still undecided.
 --
--- This file starts a redrive. The other redrive_*.sql preview, step, control and show it; canary.sql halts it.
+-- This file starts a redrive. The other redrive_*.sql preview, step, control and show it; slow_start.sql limits it, and
+-- canary.sql halts it.
 
 create or replace function rdq.redrive_where(
   queue text default null,
@@ -79,7 +80,8 @@ unless you ask for them with `dead_reason` or `task_ids`.
   that it has sent is more than two seconds overdue.
 - `canary`: sends this many tasks first, some of each cause, and the rest only when they have succeeded
 - `halt_at`, `halt_min`: halts the redrive when this share of the finished tasks has died again, but only after at
-  least `halt_min` have finished. A null `halt_at` never halts.
+  least `halt_min` have finished. It also halts when `halt_min` tasks were tried and nine in ten of them, or a larger
+  `halt_at`, are failing or dead. A null `halt_at` never halts.
 - `to_queue`, `to_handler`, `to_handler_version`: send the tasks to another place, permanently. If a payload is larger
   than the `max_payload_bytes` of `to_queue`, none is sent.
 - `out_of_order`: allows a redrive into strict lanes that have not waited for these tasks
@@ -88,7 +90,8 @@ unless you ask for them with `dead_reason` or `task_ids`.
 - `request_id`: any text of up to 240 bytes. If your role has already started a redrive with it, the call returns that
   one as it is now, and changes nothing. So a request whose answer was lost can be sent again.
 
-The redrive halts too if a task of the canary dies; `rdq.dlq_redrive` can halt at its first failure.
+Without a canary or a pace, all may be sent before any has failed; `rdq.dlq_redrive` with `slow_start` prevents that.
+The redrive halts too if a task of the canary dies.
 It waits while a queue that its next tasks go to is paused. It
 skips a dead letter if a live task has its dedupe key, or if it was submitted after its own deadline. If another
 transaction has locked a dead letter, it is sent after that transaction has ended. `NOTIFY rdq_redrive` announces
@@ -103,14 +106,18 @@ language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-  given constant record := rdq._read_action(filter, options, '{spread, per_second, dry_run, reason, canary, fail_fast, halt_at,
-    halt_min, to_queue, to_handler, to_handler_version, out_of_order, request_id, seen_at, seen_count}');
+  given constant record := rdq._read_action(filter, options, '{spread, per_second, dry_run, reason, slow_start, canary, fail_fast,
+    halt_at, halt_min, to_queue, to_handler, to_handler_version, out_of_order, request_id, seen_at, seen_count}');
   typed constant jsonb := rdq._typed_members('options.', options, '{
     "spread": "duration", "per_second": "number", "canary": "integer", "fail_fast": "boolean", "halt_at": "number", "halt_min": "integer",
-    "to_queue": "text", "to_handler": "text", "to_handler_version": "text", "out_of_order": "boolean", "request_id": "text"}');
+    "slow_start": "boolean", "to_queue": "text", "to_handler": "text", "to_handler_version": "text", "out_of_order": "boolean",
+    "request_id": "text"}');
   run rdq.redrive_run := rdq._requested_redrive(given.selection, typed, not given.dry_run);
   fails_fast constant boolean := typed ->> 'fail_fast';
+  is_slow constant boolean := (typed ->> 'slow_start')::boolean is true;
   counts jsonb;
+  share record;
+  targets text[];
 begin
   if given.dry_run then
     -- One pass over the dead letters gives their number, the groups and most warnings.
@@ -132,24 +139,33 @@ begin
     return query
     select
       null::uuid, 'DRY_RUN', run.matched, 0::bigint, 0::bigint, groups,
-      rdq._overlaps(rdq._redrivable(run.filter), run.queues) || rdq._source_warnings(run) || rdq._redrive_warnings(run, counts);
+      rdq._overlaps(rdq._redrivable(run.filter), run.queues) || rdq._source_warnings(run) || rdq._redrive_warnings(run, counts)
+        || array(
+          select 'nothing guards this redrive: if the fix did not work, it may send them all before it halts; slow start would try ten'
+          where not is_slow and run.canary = 0 and run.matched > 10
+        );
     return;
   end if;
   if rdq._store_redrive(run) then
     perform rdq._check_order(run);
     perform rdq._check_sizes(run) where run.to_queue is not null;
     -- One row for each queue, so that everybody who may see a queue can see what was done to it.
-    perform rdq._audit('redrive_where', queue => s.queue, redrive_id => run.redrive_id, filter => s.audited_filter,
-      affected => s.matched, reason => run.reason, after => jsonb_strip_nulls(jsonb_build_object(
-        'to_queue', run.to_queue, 'to_handler', run.to_handler, 'to_handler_version', run.to_handler_version,
-        'out_of_order', nullif(run.out_of_order, false)
-      )))
-    from (
+    for share in
       select s.* from rdq._selected_by_queue(rdq._redrivable(run.filter), run.queues, run.began_at) s
       union all
       select run.filter ->> 'queue', 0, run.filter where run.matched = 0
       order by 1
-    ) s;
+    loop
+      targets := targets || coalesce(run.to_queue, share.queue);
+      perform rdq._audit('redrive_where', queue => share.queue, redrive_id => run.redrive_id, filter => share.audited_filter,
+        affected => share.matched, reason => run.reason, after => jsonb_strip_nulls(jsonb_build_object(
+          'to_queue', run.to_queue, 'to_handler', run.to_handler, 'to_handler_version', run.to_handler_version,
+          'out_of_order', nullif(run.out_of_order, false)
+        )));
+    end loop;
+    if is_slow then
+      run := rdq._begin_slowly(run, targets);
+    end if;
     run := rdq._advance_redrive(run, 10000);
     insert into rdq.fail_fast (redrive_id, tried_at) select run.redrive_id, run.began_at where fails_fast;
   else
@@ -163,8 +179,16 @@ end
 $$;
 
 comment on function rdq.dlq_redrive(jsonb, jsonb) is
-'Starts a bulk redrive as `rdq.redrive_where` does, unless things have changed since you looked. `filter` is that of
-`rdq.dlq_list`. `options` has any of the other parameters of that function, and these preconditions:
+'Starts a bulk redrive as `rdq.redrive_where` does. `filter` is that of `rdq.dlq_list`, and `options` has any of the
+other parameters of that function.
+
+With the option `"slow_start": true`, the redrive may have ten tasks out, and one more for each that has succeeded. A task
+is out from when it is sent until it succeeds. The first ten are spread over causes, lanes and ages; if a queue has strict
+lanes or is the source of a broker, they are the oldest. In a source each success allows ten more. Once ten were tried and
+half of those tried are failing or dead, the redrive halts. It is `DONE` when everything is sent and it can no longer halt.
+`per_second` and `spread` remain as a ceiling; `canary`, `fail_fast`, `halt_at` and `halt_min` cannot be given with it.
+
+Two options refuse the call if things have changed since you looked:
 
 - `seen_at`: the time of your dry run. What died later is left alone. The call is refused if a redrive or purge has begun
   since then, has not finished, and will take some of the same dead letters; and after a restore or regroup in the queue.
@@ -201,10 +225,11 @@ declare
     (select r.redrive_id from rdq.redrive_run r where r.request_hash = run.request_hash), 'operator'
   );
 begin
-  -- The times of a filter are written in the zone of its session.
+  -- The times of a filter are written in the zone of its session, and a cause loses fingerprints as it is redriven.
   if (
     select count(distinct (
-      r.filter - '{since,until}'::text[], (r.filter ->> 'since')::timestamptz, (r.filter ->> 'until')::timestamptz,
+      r.filter - array['since', 'until', case when r.filter ? 'cause' then 'fingerprints' end],
+      (r.filter ->> 'since')::timestamptz, (r.filter ->> 'until')::timestamptz,
       r.to_queue, r.to_handler, r.to_handler_version
     ))
     from unnest(array[known, run]) r
@@ -341,6 +366,14 @@ begin
     raise sqlstate 'RD002' using
       message = format('request_id has %s bytes', octet_length(request_id)),
       hint = 'Give 1 to 240 bytes, such as a random UUID.';
+  end if;
+  if (options ->> 'slow_start')::boolean then
+    if run.canary > 0 or (options ->> 'fail_fast')::boolean or options ?| '{halt_at,halt_min}' then
+      raise sqlstate 'RD002' using
+        message = 'slow_start is given with canary, fail_fast, halt_at or halt_min',
+        hint = 'Leave these out: slow start has its own canary, and halts when half of the tried tasks fail.';
+    end if;
+    run.halt_min := 10;
   end if;
   run.request_hash := sha256(convert_to(quote_literal(rdq._caller()) || request_id, 'UTF8'));
   run.began_at := clock_timestamp();

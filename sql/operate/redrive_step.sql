@@ -9,17 +9,17 @@ begin
     run := rdq._judge_redrive(run);
   end if;
   if run.state = 'RUNNING' and rdq._needs_canary(run) then
-    run := rdq._send_canary(run);
+    run := case when rdq._starts_slowly(run) then rdq._send_spread(run) else rdq._send_canary(run) end;
   elsif run.state = 'RUNNING' and run.phase = 'REST' then
     run := rdq._send_next(run, max_tasks);
   end if;
   run := rdq._settled(run);
   update rdq.redrive_run r
   set (
-    state, state_reason, phase, finished_at, settled_at, sent, succeeded, died, cancelled, key_held, no_span,
+    state, state_reason, phase, finished_at, settled_at, sent, succeeded, died, died_before, cancelled, key_held, no_span,
     no_longer_dead, next_due_at, cursor_at, cursor_id
   ) = (
-    run.state, run.state_reason, run.phase, run.finished_at, run.settled_at, run.sent, run.succeeded, run.died,
+    run.state, run.state_reason, run.phase, run.finished_at, run.settled_at, run.sent, run.succeeded, run.died, run.died_before,
     run.cancelled, run.key_held, run.no_span, run.no_longer_dead, run.next_due_at, run.cursor_at, run.cursor_id
   )
   where r.redrive_id = run.redrive_id;
@@ -102,10 +102,9 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   start_at constant timestamptz := greatest(run.next_due_at, moment);
-  batch constant integer := case
-    when run.per_second is null then max_tasks
-    else least(max_tasks, greatest(0, floor(extract(epoch from moment + interval '10 seconds' - start_at) * run.per_second) + 1))
-  end;
+  batch constant integer := least(max_tasks, rdq._room(run), case when run.per_second is not null then
+    greatest(0, floor(extract(epoch from moment + interval '10 seconds' - start_at) * run.per_second) + 1)
+  end);
   overdue constant text := 'it waits for tasks that are overdue';
   closed text[];
   task_ids uuid[];
@@ -121,6 +120,9 @@ begin
     return run;
   end if;
   run.state_reason := nullif(run.state_reason, overdue);
+  if exists (select from rdq.redrive_repeat p where p.redrive_id = run.redrive_id) then
+    return rdq._repeat(run, batch);
+  end if;
   closed := rdq._closed_queues(run);
   select array_agg(d.task_id), array_agg(d.dead_at), min(d.ordinality) filter (where d.queue = any (closed))
   into task_ids, deaths, first_closed
@@ -144,7 +146,7 @@ begin
     );
   end if;
   run := rdq._send(run, coalesce(task_ids, '{}'));
-  if done and not exists (select from rdq.redrive_passed p where p.redrive_id = run.redrive_id) then
+  if done and not exists (select from rdq.redrive_passed p where p.redrive_id = run.redrive_id) and not rdq._may_halt(run) then
     run.state := 'DONE';
     run.state_reason := null;
     run.finished_at := clock_timestamp();
@@ -157,7 +159,7 @@ end
 $$;
 
 comment on function rdq._send_next(rdq.redrive_run, integer) is
-'Sends the next batch of a redrive, as large as its pace allows. Ends the redrive when none is left.';
+'Sends the next batch of a redrive, as large as its pace and its slow start allow. Ends the redrive when none is left.';
 
 create or replace function rdq._has_overdue(redrive_id uuid) returns boolean
 language plpgsql stable

@@ -258,7 +258,7 @@ begin
     union all
     select 'purge', p.purge_id, p.filter, p.queues from rdq.purge_run p where p.state = 'RUNNING'
   ) r
-  where r.filter ? 'fingerprint' and coalesce(r.filter ->> 'queue', queue) = queue and rdq._permitted(queue, r.queues)
+  where r.filter ?| '{fingerprint,fingerprints}' and coalesce(r.filter ->> 'queue', queue) = queue and rdq._permitted(queue, r.queues)
   limit 1;
   if found then
     raise sqlstate 'RD004' using

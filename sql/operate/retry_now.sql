@@ -97,16 +97,19 @@ begin
     limit most_examined
   ) w;
   chosen := array(
-    select c.ticket
-    from (
-      select d::rdq.due as ticket, t.handler, a::rdq.attempt as attempt
+    with failed as materialized (
+      select d::rdq.due as ticket, case when selection ?| '{fingerprint,fingerprints}' then rdq._cause_of(t.handler, a, null) end as fingerprint
       from unnest(examined) d
       cross join lateral rdq._last_failure(d.task_id, d.life) a
       cross join lateral (select t.handler from rdq.task t where t.id = d.task_id limit 1) t
       where rdq._failure_matches(t.handler, a, selection)
-      offset 0
-    ) c
-    where not selection ? 'fingerprint' or rdq._cause_of(c.handler, c.attempt, null) = selection ->> 'fingerprint'
+    )
+    select f.ticket
+    from failed f
+    where (not selection ? 'fingerprint' or f.fingerprint = selection ->> 'fingerprint')
+      and (not selection ? 'fingerprints' or f.fingerprint = any (
+        (select rdq._selected_fingerprints(selection, array_agg(f.fingerprint), array_agg((f.ticket).task_id)) from failed f)::text[]
+      ))
   );
   -- A ticket with another due time is a later one: the task has run meanwhile, or somebody else has hurried it.
   locked := array(

@@ -74,8 +74,8 @@ comment on function rdq.retry_groups(jsonb, integer) is
 last attempt since the last redrive has failed or vanished; releases do not count. Its `fingerprint` is the one that
 it gets if it dies of that attempt.
 
-`filter` has any of `queue`, `handler`, `error_type`, `fingerprint`, `lane` and `message`, as for dead letters, and
-`until`: the last failure was before this time.
+`filter` has any of `queue`, `handler`, `error_type`, `error_class`, `fingerprint`, `cause`, `fingerprints`, `lane` and
+`message`, as for dead letters. `since` and `until` limit the time of the last failure.
 
 - `estimated`: the counts come from a sample. They are exact while at most 1,000 tasks are retrying, and at most 5,000
   wait that are retrying, were redriven, or have an id or a dedupe key of their producer''s. A sample is fair to small
@@ -199,7 +199,7 @@ create or replace function rdq._retry_filter(filter jsonb, capability text) retu
 language plpgsql stable
 as $$
 begin
-  perform rdq._check_keys('filter', filter, '{queue, handler, error_type, fingerprint, lane, message, until}');
+  perform rdq._check_keys('filter', filter, '{queue, handler, error_type, error_class, fingerprint, cause, fingerprints, lane, message, since, until}');
   filter := rdq._read_filter(filter);
   if filter ? 'queue' then
     perform rdq._require(capability, filter ->> 'queue'), rdq._queue(filter ->> 'queue');
@@ -218,11 +218,26 @@ return (filter ->> 'handler' is null or handler = filter ->> 'handler')
   and (filter ->> 'error_type' is null
     or coalesce(attempt.error_type, nullif(attempt.outcome, 'FAILED')) like rdq._like(filter ->> 'error_type'))
   and (filter ->> 'message' is null or strpos(left(attempt.message, 200) collate "C", filter ->> 'message') > 0)
+  and (filter ->> 'error_class' is null or attempt.error_class = filter ->> 'error_class')
+  and (filter ->> 'since' is null or attempt.finished_at >= (filter ->> 'since')::timestamptz)
   and (filter ->> 'until' is null or attempt.finished_at < (filter ->> 'until')::timestamptz);
 
 comment on function rdq._failure_matches(text, rdq.attempt, jsonb) is
 'Tells whether the last failure of a task matches a filter. The caller checks queue and lane, which the ticket has, and
 the fingerprint, which is dear.';
+
+create or replace function rdq._selected_fingerprints(filter jsonb, fingerprints text[], task_ids uuid[]) returns text[]
+language plpgsql stable
+as $$
+begin
+  return rdq._fingerprints(filter) || array(
+    select f.fingerprint from rdq._fold_each(fingerprints, task_ids) f where f.cause = filter ->> 'cause' and filter -> 'fingerprints' -> 1 is not null
+  );
+end
+$$;
+
+comment on function rdq._selected_fingerprints(jsonb, text[], uuid[]) is
+'Returns the fingerprints that a filter lists. Those of a cause came from a sample, so it adds those among some tasks that have this cause.';
 
 create or replace function rdq._retrying(filter jsonb)
 returns table (
@@ -303,7 +318,10 @@ begin
     n.finished_at, n.due_at, h.held_by, n.weight, n.is_sample
   from named n
   cross join lateral rdq._held_by(n.queue, n.lane_id) h (held_by)
-  where starts_with(n.fingerprint collate "C", coalesce(filter ->> 'fingerprint', ''));
+  where starts_with(n.fingerprint collate "C", coalesce(filter ->> 'fingerprint', ''))
+    and (not filter ? 'fingerprints' or n.fingerprint = any (
+      (select rdq._selected_fingerprints(filter, array_agg(n.fingerprint), array_agg(n.task_id)) from named n)::text[]
+    ));
 end
 $$;
 

@@ -123,6 +123,8 @@ set enable_incremental_sort = off
 set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
+declare
+  first_at timestamptz := after_at;
 begin
   if filter ? 'task_ids' then
     return query
@@ -133,12 +135,21 @@ begin
     order by d.dead_at, d.task_id
     limit max_rows;
   else
+    -- No index has several fingerprints in this order, so the walk begins at the first match of any.
+    if filter -> 'fingerprints' -> 1 is not null then
+      select greatest(coalesce(min(f.dead_at), 'infinity') - interval '1 microsecond', after_at) into first_at
+      from unnest(rdq._fingerprints(filter)) p (fingerprint)
+      cross join lateral (
+        select d.dead_at from rdq.dead d where d.fingerprint = any (array[p.fingerprint]) and d.dead_at >= after_at
+        order by d.fingerprint, d.dead_at limit 1
+      ) f;
+    end if;
     -- Starts at the cursor and reads the index that fits the filter: a thousand take 1 ms. Sorting all that is left took
     -- 170 ms with 90,000 left.
     return query
     select d.task_id, d.queue, d.dead_at
     from rdq._dead_matching(filter, patterns) d
-    where (d.dead_at, d.task_id) > (after_at, after_id) and d.dead_at <= died_until
+    where (d.dead_at, d.task_id) > (first_at, after_id) and d.dead_at <= died_until
     order by d.dead_at, d.task_id
     limit max_rows;
   end if;

@@ -1,4 +1,4 @@
--- Doctor, the lanes: finds lanes that have stopped.
+-- Doctor, the lanes: finds lanes that have stopped, or that lack a breaker or a rate.
 --
 -- A queue may have a million lanes. So each check looks at a hundred or so, and makes one finding for the queue: it
 -- names one lane, and counts the others. The name of a lane may come from a stranger, and be long. So advice never
@@ -23,6 +23,7 @@ as $$
   cross join lateral (
     select 'warning' as severity, l.* from rdq._doctor_dead_heads(q) l
     union all select 'warning', l.* from rdq._doctor_breakers(q) l
+    union all select 'info', l.* from rdq._doctor_unguarded_lanes(q) l
     union all select 'warning', l.* from rdq._doctor_paused_lanes(q) l where o.has_work
     union all select 'error', l.* from rdq._doctor_stranded_lanes(q, deep) l where o.has_work
   ) f
@@ -66,12 +67,49 @@ as $$
     format('select * from rdq.lanes where queue = %L and open_until is not null;'
       '  -- check the service that these tasks call; the breaker closes by itself', settings.queue)
   from (select g.* from rdq.gate g where g.queue = settings.queue and g.open_until is not null limit 100) g
-  where settings.breaker is not null
+  where settings.breaker is not null and rdq._is_tripped(g)
   order by g.open_until desc
   limit 1
 $$;
 
 comment on function rdq._doctor_breakers(rdq.queue) is 'Finds lanes whose breaker is open or probing.';
+
+create or replace function rdq._doctor_unguarded_lanes(settings rdq.queue)
+returns table (lane text, lanes bigint, finding text, advice text)
+language sql stable
+as $$
+  select distinct on (l.is_throttled)
+    rdq._lane_name(l.lane_id), count(*) over (partition by l.is_throttled),
+    case when l.is_throttled
+      then 'was told to slow down (HTTP 429), and has no rate'
+      else format('has failed in %s of its last %s attempts, and no breaker keeps its tasks from using up theirs', a.failed, a.attempts)
+    end,
+    case when l.is_throttled
+      then format('select rdq.set_lane(queue, lane, ''{"per_second": 10}'') from rdq.tasks where task_id = %L;'
+        '  -- instead of 10, give the rate that the service allows', l.task_id)
+      else format('select rdq.alter_queue(%L, ''{"breaker": {"sample": 20}}'');  -- stops a lane while most of its attempts fail', settings.queue)
+    end
+  from (
+    select d.lane_id, min(d.task_id::text) as task_id,
+      bool_or(f.error_type = 'http.429' or f.detail -> 'status' = '429') is true as is_throttled
+    from rdq._tried_tasks(settings.queue, statement_timestamp(), 50) t
+    cross join lateral (select d.task_id, d.lane_id from rdq.due d where d.task_id = t.task_id limit 1) d
+    cross join lateral rdq._last_failure(t.task_id, t.life) f
+    where d.lane_id is not null
+    group by d.lane_id
+  ) l
+  cross join lateral rdq._lane_rules(settings, l.lane_id) r
+  cross join lateral rdq._last_attempts(settings, l.lane_id) a
+  -- A source refuses a breaker. Otherwise this asks whether one with the default settings would open.
+  where case when l.is_throttled
+    then r.per_second is null
+    else settings.breaker is null and a.attempts >= 20 and 2 * a.unanswered >= a.attempts and not rdq._returns(settings.queue)
+  end
+  order by l.is_throttled, a.failed desc, l.lane_id
+$$;
+
+comment on function rdq._doctor_unguarded_lanes(rdq.queue) is
+'Finds lanes in which a rate would help, and those in which a breaker would, among those of the next retries.';
 
 create or replace function rdq._doctor_paused_lanes(settings rdq.queue)
 returns table (lane text, lanes bigint, finding text, advice text)

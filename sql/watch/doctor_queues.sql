@@ -139,21 +139,28 @@ set enable_sort = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
-  -- Retries wait among the tickets that are not due. A pause or a breaker may hold those that are.
+  -- Retries wait among the tickets that are not due. A pause or a breaker may hold those that are. rdq.causes would tell
+  -- more, but it reads every ticket and counts every dead letter, which is too dear for a check that runs every minute.
   select
-    case when r.tasks >= 100 then 'warning' else 'info' end, q.queue,
-    format('at least %s tasks have failed and wait for a retry; the most frequent error is %s', r.tasks, rdq._one_line(r.error_type)),
-    format('rdq-runner retries --queue %s  # shows why; after a fix, rdq-runner retry-now ends their backoff', q.queue)
+    'warning', q.queue,
+    format('at least %s tasks of handler %s have failed with %s, and wait for a retry', r.tasks, r.handler, rdq._one_line(r.error_type)),
+    format('select * from rdq.causes where queue = %L;  -- shows why; after a fix, retry-now ends their backoff', q.queue)
   from rdq.queue q
   cross join lateral (
-    select count(*) as tasks, mode() within group (order by coalesce(a.error_type, a.outcome)) as error_type
-    from rdq._tried_tasks(q.queue, statement_timestamp(), 1000) d
+    select t.handler, coalesce(a.error_type, a.outcome) as error_type, count(*) as tasks
+    from rdq._tried_tasks(q.queue, statement_timestamp(), 500) d
     cross join lateral (select a.error_type, a.outcome from rdq._last_failure(d.task_id, d.life) a) a
+    cross join lateral (select t.handler from rdq.task t where t.id = d.task_id limit 1) t
+    group by 1, 2
+    having count(*) >= 10
+    order by 3 desc, 1, 2
+    limit 3
   ) r
-  where rdq._permitted(q.queue, patterns) and r.tasks >= 10
+  where rdq._permitted(q.queue, patterns)
 $$;
 
-comment on function rdq._doctor_retrying(text[]) is 'Finds queues in which many tasks wait for a retry.';
+comment on function rdq._doctor_retrying(text[]) is
+'Finds errors with which ten or more tasks of one handler wait for a retry: the three most frequent of each queue.';
 
 create or replace function rdq._tried_tasks(queue text, moment timestamptz, most integer) returns table (task_id uuid, life integer)
 language sql stable

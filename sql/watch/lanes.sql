@@ -66,6 +66,84 @@ comment on function rdq.lane_status(text, text) is
 'Returns the state of one lane, as the view `rdq.lanes` shows it, without looking at the others. It also answers for
 a lane that has no task. Errors: RD001, RD002, RD007.';
 
+create or replace function rdq.lane_health(queue text, lane text)
+returns table (state text, attempts bigint, failed bigint, error_type text)
+language plpgsql stable security definer rows 1
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  its_id constant uuid := rdq._lane_id(queue, lane);
+  settings rdq.queue;
+begin
+  perform rdq._require('viewer', queue), rdq._check_lane(lane);
+  settings := rdq._queue(queue);
+  return query
+  select
+    case
+      when b.blocked_by in ('paused', 'dead_head') then b.blocked_by
+      when rdq._is_tripped(g) then 'breaker'
+      when g.open_until > moment then 'retry_after'
+      when settings.paused_at is not null then 'queue_paused'
+      when g.cooldown is not null then 'ramping'
+      when 2 * a.failed > a.attempts and not rdq._returns(settings.queue) then 'failing'
+      else coalesce(
+        b.blocked_by, rdq._queue_block(settings), case when a.succeeded_at > moment - interval '5 minutes' then 'flowing' else 'ready' end
+      )
+    end,
+    a.attempts, a.failed, a.error_type
+  from rdq._lane_block(settings, its_id) b
+  cross join rdq._last_attempts(settings, its_id) a
+  left join rdq.gate g on g.lane_id = its_id;
+end
+$$;
+
+comment on function rdq.lane_health(text, text) is
+'Says in one word how a lane is doing. For all lanes: `select * from rdq.lanes, rdq.lane_health(queue, lane)`.
+
+`attempts` counts the lane''s last 20 attempts within a day and within `keep_succeeded`, with all that were reported together
+with the oldest. `failed` counts those that did not succeed, whatever their class, and `error_type` is their most frequent.
+`state` is the first of these that applies:
+
+- `paused`, `dead_head`: as `blocked_by` in `rdq.lanes`
+- `breaker`: failures have opened its breaker, and no probe has succeeded yet
+- `retry_after`: it waits, as the service has asked. `rdq.lanes` shows this as an open breaker too.
+- `queue_paused`: its queue is paused
+- `ramping`: its breaker lets more and more tasks through, after one of the two stops above
+- `failing`: more than half of `attempts` have failed. Never in a source that sends letters back, whose successes come late.
+- `order`, `max_running`, `rate`, `queue_max_running`: as `blocked_by`
+- `flowing`: one of `attempts` has succeeded in the last five minutes
+- `ready`: nothing holds it back, and nothing shows that it works
+
+Errors: RD001, RD002, RD007.';
+
+create or replace function rdq._last_attempts(settings rdq.queue, lane_id uuid)
+returns table (attempts bigint, failed bigint, error_type text, succeeded_at timestamptz, unanswered bigint)
+language sql stable
+-- Inlined into its callers. Reads attempt_by_lane backwards, and takes whole batches within keep_succeeded, as _health() does.
+as $$
+  select
+    count(*), count(*) filter (where a.outcome <> 'SUCCEEDED'),
+    mode() within group (order by coalesce(a.error_type, a.outcome)) filter (where a.outcome <> 'SUCCEEDED'),
+    max(a.finished_at) filter (where a.outcome = 'SUCCEEDED'),
+    count(*) filter (where a.outcome = 'LEASE_EXPIRED' or a.error_class <> 'PERMANENT')
+  from (
+    select a.outcome, a.error_class, a.error_type, a.finished_at
+    from rdq.attempt a
+    where a.lane_id = _last_attempts.lane_id and a.finished_at > statement_timestamp() - least(settings.keep_succeeded, interval '1 day')
+    order by a.finished_at desc
+    fetch first 20 rows with ties
+  ) a
+$$;
+
+comment on function rdq._last_attempts(rdq.queue, uuid) is
+'Returns one row with the counts of lane_health(). unanswered counts the failures that would count for a breaker.';
+
 create or replace function rdq._lane_names(queue text) returns setof text
 language plpgsql stable security definer rows 10
 set search_path = pg_catalog, pg_temp
@@ -110,12 +188,12 @@ comment on view rdq.lanes is
 'The lanes that have live tasks, are stopped, or have settings of their own. The worst come first: those that are
 stopped, then those in which most tasks wait. `running` includes handlers that have not stopped yet after a cancel or a
 timeout. `waiting` and `dead` count up to 1000. `head_task_id` is the task that comes next, or that a strict lane waits
-for. `breaker` is `CLOSED`, `OPEN`, `PROBING` or `RAMPING`.
+for. `breaker` is `CLOSED`, `OPEN`, `PROBING` or `RAMPING`. `rdq.lane_health` says whether its attempts succeed.
 
 `blocked_by` says why the lane can start no task now, and `blocked_until` when that ends by itself:
 
 - `paused`: somebody has paused the lane
-- `breaker`: its breaker is open, or it waits for probes to end
+- `breaker`: its breaker is open, or it waits for `Retry-After` or for probes to end
 - `dead_head`: it is strict, and its first task is a dead letter
 - `order`: it is strict, and its first task runs or waits for its time
 - `max_running`, `rate`: it has reached this limit
@@ -136,7 +214,7 @@ begin
     when w.cause = 'queue_paused' then jsonb_build_object('reason', settings.pause_reason)
     when w.cause = 'queue_max_running' then jsonb_build_object('max_running', settings.max_running)
     when w.cause = 'paused' then jsonb_build_object('reason', s.pause_reason)
-    when w.cause = 'breaker' then jsonb_build_object('breaker', s.breaker)
+    when w.cause = 'breaker' then jsonb_build_object('breaker', s.breaker, 'state', (select h.state from rdq.lane_health(task.queue, task.lane) h))
     when w.cause in ('dead_head', 'order') then jsonb_build_object('head_task_id', s.head_task_id)
     when w.cause = 'max_running' then jsonb_build_object('max_running', s.max_running, 'running', s.running)
     when w.cause = 'rate' then jsonb_build_object('per_second', s.per_second, 'burst', s.burst)
@@ -155,6 +233,8 @@ which the cause ends by itself, if that is known. The causes are those of `block
 - `scheduled`: its `run_at` has not come
 - `backoff`: it waits for its next attempt
 - `ready`: nothing holds it back, and it waits for a worker
+
+For the cause `breaker`, `detail` has the `state` of `rdq.lane_health`, which tells `Retry-After` from failures.
 
 Errors: RD003.';
 
@@ -203,7 +283,7 @@ $$;
 comment on function rdq.lane_stats() is
 'Counts the lanes of each queue that you may see, for monitoring. A queue in which all counts are zero has no row.
 
-- `open_breakers`: lanes whose breaker is open or probing
+- `open_breakers`: lanes whose breaker is open or probing, or that wait for `Retry-After`
 - `paused`: lanes that are paused
 - `dead_heads`: strict lanes that a dead letter stops, or will stop when they reach it; counted up to 1000
 - `waiting`: lanes in which tasks wait. If there are more than 200, it looks at a sample of 200.

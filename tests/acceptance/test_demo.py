@@ -221,8 +221,8 @@ def test_the_story_over_http_comes_true_and_its_commands_can_be_pasted(start: St
 def test_the_story_of_five_partners_comes_true_on_default_settings(start: Start) -> None:
     demo = start("--partners")
     assert demo.ended() == 0, demo.output
-    assert "3 of a canary of 3 failed again: KeyError, the same cause" in demo.output
-    assert demo.output.count("New cause: a task of `notify` died") == 3
+    assert demo.output.count("Failing: ten or more tasks of `notify`") >= 2
+    assert "A cause has spread: a task of `notify` died" in demo.output
     assert not demo.folder.exists()
 
 

@@ -23,7 +23,7 @@ def test_the_three_stories_have_all_the_sql_of_the_page() -> None:
 def test_a_handler_gets_its_lane_and_a_breaker_with_the_stated_defaults(
     database: str, db: Connection
 ) -> None:
-    assert "charge|1||CLOSED|" in follow("When a dependency is down", database)
+    assert "charge|ready|1|" in follow("When a dependency is down", database)
     text = (ROOT / PAGE).read_text(encoding="utf-8")
     stated = re.findall(r"`(share|sample|cooldown|cap|probes)` \((.*?)\)", text)
     assert len(stated) == 5

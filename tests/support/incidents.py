@@ -32,6 +32,17 @@ class Incident:
         self.value("select rdq.submit(%s, 'charge', 'x') from generate_series(1, %s)", count)
         self.work(error, version)
 
+    def hit_tenants(self, count: int, error_class: str) -> None:
+        """Let a task fail for each of some tenants, in its lane, with a message that names it."""
+        self.value(
+            "select rdq.submit(%s, 'sync', 'x', lane => name, error => jsonb_build_object("
+            " 'type', 'Refused', 'class', %s::text, 'retry_after', 600,"
+            " 'message', 'sync tenant ' || name || ': connection refused'))"
+            " from generate_series(1, %s) n,"
+            " concat('shop', translate(n::text, '0123456789', 'abcxyfghik')) name",
+            *(error_class, count),
+        )
+
     def work(self, error: str | None = "KeyError", version: str = "v12") -> None:
         """Let the due tasks die of an error, or succeed."""
         failure = error and Jsonb({"type": error, "message": error, "class": "PERMANENT"})

@@ -46,6 +46,7 @@ EXAMPLES = {
     "redrive_task": Example("operator", "dead"),
     "cancel_task": Example("operator", "waiting"),
     "purge_task": Example("operator", "dead"),
+    "list_causes": Example("viewer", given=_QUEUE),
     "list_retry_groups": Example("viewer", given=_QUEUE),
     "list_retries": Example("viewer", given=_QUEUE),
     "retry_now": Example("operator", "retrying", {**_QUEUE, "until": LATER}),

@@ -65,6 +65,7 @@ COMMANDS = """
     lane list
     lane show ledger a
     lane resume ledger a
+    causes
     retries
     retries --tasks
     retry-now --queue mail --dry-run

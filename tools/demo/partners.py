@@ -3,8 +3,9 @@
 import json
 import subprocess
 import time
+from collections.abc import Callable
 from contextlib import ExitStack
-from typing import Final
+from typing import Any, Final
 
 import httpx
 
@@ -12,15 +13,17 @@ from tools.demo import screen
 from tools.demo.service import Receiver
 from tools.demo.stage import Stage, check
 
+Events = list[dict[str, Any]]
+
 ORDERS: Final = 12
-# The partner that each cause hits, and a part of its message.
+REASON: Final = "currency is required"
+# The partner that each cause hits first, and how the chat hears of it.
 CAUSES: Final = {
-    "globex": "410 Gone",
-    "initech": "422 Unprocessable",
-    "umbrella": "Connection refused",
-    "hooli": "address",
+    "globex": "new_cause",
+    "initech": "new_cause",
+    "umbrella": "cause_failing",
+    "hooli": "cause_failing",
 }
-DOOMED: Final = ("globex", "initech", "hooli")
 
 
 def play(stage: Stage) -> None:
@@ -30,9 +33,9 @@ def play(stage: Stage) -> None:
     """
     with ExitStack() as life:
         partners = {
-            "acme": Receiver(),
+            "acme": Receiver(reason=REASON),
             "globex": Receiver(lambda _: 410),
-            "initech": Receiver(lambda body: 204 if b"currency" in body else 422),
+            "initech": Receiver(_demand_currency, REASON),
             "umbrella": Receiver(),
             "hooli": Receiver(),
         }
@@ -47,16 +50,20 @@ def play(stage: Stage) -> None:
             "RDQ_ALLOW_DESTINATIONS": "127.0.0.1",
         }
         console = _start_console(stage, life)
-        causes = _fail(stage, console)
-        _die(stage, chat)
+        causes = _fail(stage, console, chat)
+        _spread(stage, partners["acme"], chat)
         redrive = _halt(stage, causes["hooli"], chat)
         _repair(stage, causes, redrive, partners["umbrella"])
         _put_aside(stage, causes["globex"])
 
 
-def _fail(stage: Stage, console: str) -> dict[str, str]:
-    """Return the fingerprint of each partner's failures."""
-    screen.heading("1. Four causes, seen before anything has died")
+def _demand_currency(body: bytes) -> int:
+    return 204 if b"currency" in body else 422
+
+
+def _fail(stage: Stage, console: str, chat: Receiver) -> dict[str, str]:
+    """Return the cause of each partner's failures."""
+    screen.heading("1. Four causes, and the chat knows within a minute")
     screen.say(
         "A shop posts orders to five partners with httpx. Each partner is a lane. The queue has"
         " default settings, except that it tells a chat of events."
@@ -73,61 +80,57 @@ def _fail(stage: Stage, console: str) -> dict[str, str]:
         "  unnest('{acme, globex, initech, umbrella, hooli}'::text[]) partner"
     )
     stage.start_runner("shop-1", "webhooks", "alerts", release=1, module="webhooks")
-    retrying = "select coalesce(sum(count), 0) from rdq.retry_groups()"
-    stage.wait_until("each order was tried", lambda: stage.ask(retrying) == len(CAUSES) * ORDERS)
-    stage.command("retries")
-    groups = stage.session.execute(
-        "select fingerprint, lanes, sample_message from rdq.retry_groups()"
-    )
-    causes = {}
-    for fingerprint, lanes, message in groups:
-        [lane] = [each["lane"] for each in lanes]
-        check(f"why {lane} fails", CAUSES[lane] in message, True)
-        causes[lane] = fingerprint
-    check("the partners that fail", sorted(causes), sorted(CAUSES))
-    screen.say("The console's overview shows the same, for as long as the demo runs:")
-    screen.show(console)
-    page = httpx.get(console, trust_env=False, timeout=30).text
-    missing = [word for cause in CAUSES.items() for word in cause if word not in page]
-    check("what the overview lacks", missing, [])
+    events = _read_chat(stage, chat, "the chat has heard of four causes", lambda e: len(e) >= 4)
+    check("what the chat was told", {e["lane"]: e["kind"] for e in events}, CAUSES)
     waited = stage.ask("select extract(epoch from now() - min(finished_at)) from rdq.attempt")
     check("all that within a minute of the first failure", waited < 60, True)
-    return causes
+    stage.command("causes")
+    pages = {e["lane"]: httpx.get(e["url"], trust_env=False, timeout=30) for e in events}
+    check("what the links answer", {page.status_code for page in pages.values()}, {200})
+    check("the console has the answer of initech", REASON in pages["initech"].text, True)
+    screen.say(f'The links work while the demo runs. That of initech has its answer: "{REASON}".')
+    return {event["lane"]: event["fingerprint"] for event in events}
 
 
-def _die(stage: Stage, chat: Receiver) -> None:
-    screen.heading("2. One message for each cause that kills")
-    screen.say(
-        "Left alone, the orders of three partners would die of their fifth attempt, in a quarter"
-        " of an hour. The demo ends each backoff instead. A refused connection gets more attempts."
+def _spread(stage: Stage, acme: Receiver, chat: Receiver) -> None:
+    screen.heading("2. A known cause reaches a second partner")
+    screen.say("Now acme demands a currency too.")
+    acme.status = _demand_currency
+    stage.run(
+        "select rdq.submit('webhooks', 'notify', lane => 'acme',\n"
+        """  payload => '{"id": 2001, "address": {"city": "Oslo"}}'::jsonb)"""
     )
-    hurry = "select rdq.retry_now_batch(jsonb_build_object('lane', l)) from unnest(%s::text[]) l"
-
-    def have_died() -> bool:
-        stage.session.execute(hurry, [list(DOOMED)])
-        return bool(stage.ask("select count(*) from rdq.dead") == len(DOOMED) * ORDERS)
-
-    stage.wait_until("they have died", have_died)
-    _read_chat(stage, chat, ["new_cause"] * len(DOOMED))
-    lanes = [json.loads(body)["lane"] for body in chat.received]
-    check("the partners that the chat names", sorted(lanes), sorted(DOOMED))
-    stage.command("dlq groups")
+    _read_chat(stage, chat, "the chat names acme", lambda e: e[-1].get("lane") == "acme", skip=4)
 
 
 def _halt(stage: Stage, bug: str, chat: Receiver) -> str:
     """Return the id of the redrive that has halted."""
-    screen.heading("3. A canary of the unfixed bug")
+    screen.heading("3. A redrive of the unfixed bug")
+    screen.say(
+        "Left alone, the orders of hooli would die of their fifth attempt, in a quarter of an"
+        " hour. The demo ends each backoff instead. A refused connection gets more attempts."
+    )
+
+    # One more failure, so that their backoff lasts until umbrella is up.
+    stage.session.execute("""select rdq.retry_now_batch('{"lane": "umbrella"}')""")
+
+    def have_died() -> bool:
+        stage.session.execute("""select rdq.retry_now_batch('{"lane": "hooli"}')""")
+        return bool(stage.ask(f"select dead from rdq.causes where cause = '{bug}'") == ORDERS)
+
+    stage.wait_until("they have died", have_died)
     begin = time.monotonic()
-    stage.command(f"dlq redrive --fingerprint {bug} --canary 3 --fail-fast --watch --yes", 6)
+    stage.command(f"dlq redrive --fingerprint {bug} --slow-start --watch --yes", 6)
     screen.note(f"that took {time.monotonic() - begin:.0f} s")
-    check("the redrive", stage.ask("select state || ' ' || sent from rdq.redrives"), "HALTED 3")
-    _read_chat(stage, chat, ["new_cause"] * len(DOOMED) + ["redrive_halted"], skip=len(DOOMED))
+    check("the redrive", stage.ask("select state || ' ' || sent from rdq.redrives"), "HALTED 10")
+    last = {"redrive_halted", "more_causes"}
+    _read_chat(stage, chat, "the chat knows", lambda e: last <= {x["kind"] for x in e}, skip=5)
     return str(stage.ask("select redrive_id from rdq.redrives"))
 
 
 def _repair(stage: Stage, causes: dict[str, str], redrive: str, umbrella: Receiver) -> None:
     screen.heading("4. The fix, retry now, and a redrive")
-    screen.say("Release 2 fixes the bug and sends what initech demands, and umbrella is up again.")
+    screen.say("Release 2 fixes the bug and sends the currency, and umbrella is up again.")
     stage.stop_runner(stage.runners["shop-1"])
     stage.start_runner("shop-2", "webhooks", "alerts", release=2, module="webhooks")
     umbrella.start()
@@ -135,7 +138,7 @@ def _repair(stage: Stage, causes: dict[str, str], redrive: str, umbrella: Receiv
     if stage.ask("""select count(*) from rdq.retry_groups('{"lane": "umbrella"}')"""):
         stage.command(f"retry-now --fingerprint {causes['umbrella']} --per-second 20 --yes")
     stage.command(f"redrive resume {redrive} --yes")
-    stage.command(f"dlq redrive --fingerprint {causes['initech']} --watch --yes")
+    stage.command(f"dlq redrive --fingerprint {causes['initech']} --slow-start --watch --yes")
     left = "select array_agg(distinct lane) from rdq.tasks where status <> 'SUCCEEDED'"
     stage.wait_until("only the orders of globex are left", lambda: stage.ask(left) == ["globex"])
 
@@ -152,13 +155,15 @@ def _put_aside(stage: Stage, gone: str) -> None:
     screen.say("They are back as they were, with their payloads and every attempt.")
 
 
-def _read_chat(stage: Stage, chat: Receiver, kinds: list[str], skip: int = 0) -> None:
-    told = "select count(*) from rdq.tasks where queue = 'alerts' and status = 'SUCCEEDED'"
-    stage.wait_until("the chat was told", lambda: stage.ask(told) >= len(kinds))
+def _read_chat(
+    stage: Stage, chat: Receiver, what: str, is_all: Callable[[Events], bool], skip: int = 0
+) -> Events:
+    """Wait for messages, and show all but the first few."""
+    stage.wait_until(what, lambda: is_all([json.loads(body) for body in chat.received]))
     events = [json.loads(body) for body in chat.received]
     for event in events[skip:]:
         screen.show(event["text"])
-    check("the messages of the chat", [event["kind"] for event in events], kinds)
+    return events
 
 
 def _start_console(stage: Stage, life: ExitStack) -> str:

@@ -3,6 +3,7 @@
 import socketserver
 import threading
 from collections.abc import Callable
+from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
 from types import TracebackType
 from typing import Self
@@ -15,14 +16,16 @@ class Receiver(socketserver.ThreadingTCPServer):
     are refused.
 
     :param status: says how it answers a body.
+    :param reason: the body of a refusal.
     """
 
     daemon_threads = True
     request_queue_size = 128
 
-    def __init__(self, status: Callable[[bytes], int] = lambda _: 204) -> None:
+    def __init__(self, status: Callable[[bytes], int] = lambda _: 204, reason: str = "") -> None:
         super().__init__(("127.0.0.1", 0), _Request, bind_and_activate=False)
         self.status = status
+        self.reason = reason
         self.receipts: dict[object, bytes] = {}
         self._thread = threading.Thread(target=self.serve_forever, args=[0.05], daemon=True)
         self.server_bind()
@@ -64,8 +67,11 @@ class _Request(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
         self.server.receipts.setdefault(self.headers["Idempotency-Key"] or object(), body)
-        self.send_response(self.server.status(body))
+        status = self.server.status(body)
+        self.send_response(status)
         self.end_headers()
+        if status >= HTTPStatus.BAD_REQUEST:
+            self.wfile.write(self.server.reason.encode())
 
     def log_message(self, format: str, *arguments: object) -> None:  # noqa: A002
         """Leave the screen to the story."""

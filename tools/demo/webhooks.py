@@ -15,7 +15,7 @@ release_2 = Handlers()
 _client = httpx.Client(trust_env=False)
 
 
-@release_1.handler("notify")
+@release_1.handler("notify", http_errors=True)
 def notify(task: Task) -> None:
     """Post an order to the partner that is its lane. Pick-up orders have no address."""
     order = task.json()

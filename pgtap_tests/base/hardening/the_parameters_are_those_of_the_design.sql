@@ -61,6 +61,7 @@ insert into promised values
   ('resume_lane', 2, '{queue,lane,reason}'),
   ('redrive_lane', 2, '{queue,lane,reason,out_of_order}'),
   ('skip', 1, '{task_id,reason}'),
+  ('lane_health', 2, '{queue,lane}'),
   ('lane_status', 2, '{queue,lane}'),
   ('lane_stats', 0, '{}'),
   ('why_waiting', 1, '{task_id}'),

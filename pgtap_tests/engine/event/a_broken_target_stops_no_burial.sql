@@ -42,7 +42,8 @@ select is(array_agg(o.setting::text), '{on_event}', 'removing a setting discards
 
 select rdq.purge_where('q');
 select rdq.drop_queue('q');
-select is_empty($$ select from rdq.outbox union all select from rdq.event_target $$, 'dropping the queue leaves nothing');
+select is_empty($$ select from rdq.outbox union all select from rdq.event_target
+  union all select from rdq.incident union all select from rdq.incident_log $$, 'dropping the queue leaves nothing');
 select is(a.before -> 'on_event' ->> 'handler', 'chat', 'but the audit') from rdq.audit a where a.action = 'drop_queue' and a.queue = 'q';
 
 select * from finish();

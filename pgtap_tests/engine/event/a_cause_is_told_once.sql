@@ -7,9 +7,8 @@ select rdq.tick();
 select pg_temp.die();
 select is(pg_temp.told(), 'new_cause E', 'many deaths of one cause are one event');
 
-select rdq.purge_where('q');
 select pg_temp.die(), pg_temp.die(error_type => 'F');
-select is(pg_temp.told(), 'new_cause E, new_cause F', 'a purge does not make it new, but another error is');
+select is(pg_temp.told(), 'new_cause E, new_cause F', 'another error is another event');
 
 select rdq.create_queue('old'), pg_temp.die(queue => 'old', error_type => 'Old');
 select rdq.tick();

@@ -18,7 +18,7 @@ select is(pg_temp.why('_1'), 'queue_max_running {"max_running": 1}', 'for room i
 select rdq.alter_queue('q', '{"max_running": null, "lane_max_running": 1}');
 select is(pg_temp.why('a2'), 'max_running {"running": 1, "max_running": 1}', 'for room in its lane');
 select pg_temp.report('a1', '{"type": "http.429", "retry_after": 300}');
-select is(pg_temp.why('a2'), 'breaker 5 {"breaker": "OPEN"}', 'for a breaker');
+select is(pg_temp.why('a2'), 'breaker 5 {"state": "retry_after", "breaker": "OPEN"}', 'for a breaker');
 select rdq.resume_lane('q', 'a'), rdq.alter_queue('q', '{"lane_order": "strict"}');
 select is(pg_temp.why('a1'), 'backoff 1440', 'for its retry');
 select is(pg_temp.why('a2'), 'order 1440', 'for the retry of the task before it');

@@ -13,6 +13,14 @@ insert into sample values
   (false, '"%s" is required', 'email', 'name'),
   (false, 'missing fields: %s', 'email, name', 'sku, price'),
   (false, 'cannot reach %s', 'Stripe', 'Redis'),
+  (false, 'query failed: %s', 'ORA-00001', 'ORA-00060'),
+  (false, 'ACH return %s for payment 7', 'R01', 'R02'),
+  (false, 'transfer 7 rejected: %s', 'AC04', 'AM04'),
+  (false, 'provider error %s', 'E1042', 'E1043'),
+  (true, 'seat %s is taken', 'A12', 'C31'),
+  (true, '%s: out of stock', 'SKU-00001', 'SKU-00060'),
+  (true, 'Error: %s not found', 'C1042', 'C1043'),
+  (true, 'coupon code %s has expired', 'XM2025', 'BF2026'),
   (true, 'order %s is gone', '404', '500'),
   (true, 'got %s bytes', '404', '500'),
   (true, 'zip code %s is unknown', '1010', '8001'),
@@ -35,7 +43,7 @@ insert into sample values
   (false, E'goroutine 1:\nmain.%s(0xc0)\n\t/srv/main.go:9 +0x1d', 'street', 'zip', true),
   (true, E'goroutine 1:\nmain.f(%s)\n\t/srv/main.go:9 +0x1d', '0xc0, {0xa}', '0xdead', true);
 
-select plan(count(*)::integer + 2) from sample;
+select plan(count(*)::integer + 3) from sample;
 
 select is(
   count(distinct rdq._fingerprint(
@@ -46,6 +54,10 @@ from sample s
 cross join lateral (values (format(s.template, s.one)), (format(s.template, s.other))) f (content)
 group by s.is_same, s.template, s.one, s.other;
 
+select isnt(
+  rdq._fingerprint('h', 'E', 'refused: 7 Account Closed', '  at f (/a.js:1:2)', null),
+  rdq._fingerprint('h', 'E', 'refused: 7 Account Frozen', '  at f (/a.js:1:2)', null),
+  'words with capitals count, also beside frames');
 select is(
   rdq.fingerprint('h', 'E', 'order 42 of ''bob'' failed'),
   left(encode(sha256(convert_to(E'h\nE\norder <id> of <value> failed', 'UTF8')), 'hex'), 16),

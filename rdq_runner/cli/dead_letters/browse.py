@@ -23,6 +23,7 @@ from rdq_runner.cli.sources import mention_way_back
 from rdq_runner.cli.typed import Word, duration
 from rdq_runner.operations.statements import Arguments, filtered
 from rdq_runner.operations.wording import stacks
+from rdq_runner.operations.wording.answers import answer
 from rdq_runner.text.terminal import visible
 
 LIST_COLUMNS: Final = (
@@ -308,6 +309,8 @@ def _describe(envelope: Row, attempts: list[Row], output: Output, now: datetime)
     for name in ("dead", "payload", "envelope_version"):
         shown.pop(name, None)
     shown["message"] = shown["message"] or _presumption(last)
+    if said := answer(last.get("detail")):
+        shown["answer"] = said
     shown["attempts"] = attempts[-1]["attempt_no"] if attempts else 0
     shown["payload"] = readable(payload_of(envelope)) if "payload" in envelope else _HIDDEN
     shown |= {n: datetime.fromisoformat(v) for n, v in shown.items() if v and n.endswith("_at")}

@@ -1,4 +1,4 @@
-"""``rdq-runner dlq`` trends, versions, note, notes and regroup: what is known of causes."""
+"""``rdq-runner causes``, and ``dlq`` trends, versions, note, notes and regroup."""
 
 from datetime import timedelta
 from math import ceil
@@ -8,18 +8,49 @@ import click
 
 from rdq_runner.cli.command import command
 from rdq_runner.cli.dead_letters.browse import say_if_cut
-from rdq_runner.cli.dead_letters.filters import trend_options
-from rdq_runner.cli.options import limit_option, reason_option
+from rdq_runner.cli.dead_letters.filters import filter_options, trend_options
+from rdq_runner.cli.options import after_option, limit_option, reason_option
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.session import CommandSession
 from rdq_runner.cli.typed import Word, duration, past
 from rdq_runner.operations.parsing.times import Moment
-from rdq_runner.operations.statements import Arguments, query
+from rdq_runner.operations.statements import Arguments, filtered, query
 
+_CAUSE_COLUMNS: Final = (
+    *("cause", "failing", "dead", "queue", "handler", "lanes", "last_failed_at"),
+    *("error_type", "message"),
+)
 _TREND_COLUMNS: Final = ("name", "count", "growing", "trend", "last_dead_at")
 _VERSION_COLUMNS: Final = ("code_version", "attempts", "successes", "at_least", "looked_back_to")
 _NOTE_COLUMNS: Final = ("fingerprint", "queue", "state", "resolved_in", "ticket_url", "note")
 _BARS: Final = "·▁▂▃▄▅▆▇█"
+
+
+@command(None, "causes")
+@filter_options
+@limit_option()
+@after_option
+def causes(
+    session: CommandSession, output: Output, filter_: Arguments, limit: int, after: str | None
+) -> None:
+    """Show what is wrong: failing and dead tasks, by cause.
+
+    A failing task waits for a retry. Failures that differ only by a name are one cause, whose
+    message has <*>. Give --queue and --cause to 'retry-now' and to the 'dlq' commands.
+
+    \b
+    Example:
+      rdq-runner causes
+      rdq-runner causes --queue payments --since 2h
+    """
+    rows = session.rows(filtered("causes", session.resolved(filter_), max_rows=limit, after=after))
+    is_marked = output.is_table and not all(row["exact"] for row in rows)
+    if is_marked:
+        rows = [{**r, "failing": f"{'~' * (not r['exact'])}{r['failing']}".rjust(8)} for r in rows]
+    output.table(rows, _CAUSE_COLUMNS, session.now)
+    if is_marked:
+        click.echo("~ estimated from a sample, which may miss a rare cause", err=True)
+    output.offer_more(rows, limit)
 
 
 @command(None, "trends")

@@ -17,9 +17,10 @@ TEXT_FILTERS: Final = {
     "error_type": "Type of the last error; * matches any text, ? one character.",
     "error_class": f"Class of the last error: {', '.join(get_args(ErrorClass))}.",
     "dead_reason": f"Why the task died: {', '.join(DEAD_REASONS)}.",
-    "fingerprint": "Cause, as 'dlq groups' prints it. To look, 4 digits may be enough.",
+    "fingerprint": "Fingerprint, as 'dlq groups' prints it. To look, 4 digits may be enough.",
 }
 LETTER_FILTERS: Final = {
+    "cause": "Cause, as 'causes' prints it, with all its fingerprints. Needs --queue.",
     "lane": "Lane name.",
     "message": "Text within the first 200 characters of the last error's message; case-sensitive.",
 }

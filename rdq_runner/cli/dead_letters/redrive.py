@@ -4,7 +4,7 @@ from uuid import UUID
 
 import click
 
-from rdq_runner.cli.command import command
+from rdq_runner.cli.command import command, on_terminal
 from rdq_runner.cli.dead_letters.filters import selection_options
 from rdq_runner.cli.dead_letters.previews import Preview, change_as_previewed, mention_archived
 from rdq_runner.cli.dead_letters.redrive_options import (
@@ -62,15 +62,17 @@ def redrive_dead_letters(
     the task first; the audit keeps the old values.
 
     With a filter, it shows what matches, with warnings about tasks that would probably die again,
-    and asks for confirmation. Tasks that die after the preview are not redriven. --canary tries a
-    few tasks before the rest, and with --fail-fast their first failure halts the redrive. --spread
-    and --per-second protect a service that has just recovered. Cancelled tasks are left out, unless
-    you ask for them with --dead-reason CANCELLED or --task.
+    and asks for confirmation. Tasks that die after the preview are not redriven. Cancelled tasks
+    are left out, unless you ask for them with --dead-reason CANCELLED or --task.
+
+    When it asks at a terminal, the redrive starts slowly, so a fix that did not work meets only ten
+    tasks. With --yes, give --slow-start for that. --spread and --per-second set a ceiling, which
+    protects a service that has just recovered.
 
     \b
     Example:
       rdq-runner dlq redrive 01980000-0000-7000-8000-000000000000 --run-at 2h
-      rdq-runner dlq redrive --queue payments --canary 20 --fail-fast --watch
+      rdq-runner dlq redrive --queue payments --slow-start --watch
       rdq-runner dlq redrive --queue payments --error-type '*Timeout*' --dry-run
     """
     if (request_id if task_id else if_life) is not None:
@@ -91,6 +93,8 @@ def redrive_dead_letters(
         return None
     if edit:
         raise click.UsageError("only one task can be edited; give its TASK_ID")
+    if not confirmation.yes and on_terminal():
+        pace = pace.guarded()
     options = {**vars(pace), **vars(target)}
 
     def look(filters: Row) -> Preview:

@@ -75,6 +75,7 @@ class Pace:
 
     per_second: float | None
     spread: timedelta | None
+    slow_start: bool | None
     canary: int | None
     fail_fast: bool | None
     halt_at: float | Null | None
@@ -83,9 +84,14 @@ class Pace:
     def __bool__(self) -> bool:
         return any(value is not None for value in vars(self).values())
 
+    def guarded(self) -> "Pace":
+        """Return the pace with slow start, unless it already says how to guard the redrive."""
+        guards = (self.slow_start, self.canary, self.fail_fast, self.halt_at, self.halt_min)
+        return replace(self, slow_start=True) if all(each is None for each in guards) else self
+
     def __str__(self) -> str:
         """Return how a question names it: "10 per second, 5 of them first as a canary"."""
-        parts = []
+        parts = ["with slow start"] if self.slow_start else []
         if self.per_second is not None:
             parts.append(f"{self.per_second:g} per second")
         if self.spread is not None:
@@ -196,6 +202,12 @@ target_options = option_group(
 pace_options = option_group(
     "pace",
     Pace,
+    click.option(
+        "--slow-start/--no-slow-start",
+        default=None,
+        help="Send ten tasks first and more as they succeed; halt if half of them fail."
+        "  [default: if it asks]",
+    ),
     click.option("--per-second", type=float, metavar="N", help="Tasks to send per second."),
     click.option(
         "--spread", type=duration, metavar="DURATION", help="Send evenly over this time: '10m'."

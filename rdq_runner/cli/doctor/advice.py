@@ -16,6 +16,10 @@ COMMANDS: Final = {
     "rdq.create_queue('{}')": "queue create {}",
     "rdq.resume_queue('{}')": "queue resume {}",
     "rdq.alter_queue('{}', '{\"max_running\": {}}')": "queue alter {} max_running={}",
+    "rdq.alter_queue('{}', '{\"breaker\": {\"sample\": {}}}')": (
+        "queue alter {} 'breaker={{\"sample\": {}}}'"
+    ),
+    "* from rdq.causes where queue = '{}'": "causes --queue {}",
     "* from rdq.dead_letter_groups(queue => '{}')": "dlq groups --queue {}",
     "* from rdq.dead_letter_groups(redrive_id => '{}')": "dlq groups --redrive {}",
     "* from rdq.regroup('{}')": "dlq regroup --queue {}",
@@ -31,7 +35,8 @@ COMMANDS: Final = {
     "runner, code_version, started_at from rdq.runners where alive": "top",
 }
 _OF_A_LANE: Final = re.compile(
-    r"rdq\.(resume|redrive)_lane\(queue, lane\) from rdq\.tasks where task_id = '([0-9a-f-]+)'"
+    r"rdq\.(resume|redrive|set)_lane\(queue, lane(?:, '{\"per_second\": ([0-9]+)}')?\)"
+    r" from rdq\.tasks where task_id = '([0-9a-f-]+)'"
 )
 
 
@@ -52,8 +57,9 @@ def _words(selection: str, connection: Connection) -> str | None:
         if match := re.fullmatch(pattern, selection):
             return words.format(*match.groups())
     if match := _OF_A_LANE.fullmatch(selection):
-        query = queries.lane_of(UUID(match[2]))
+        query = queries.lane_of(UUID(match[3]))
         for queue, lane in connection.execute(query.text, query.arguments):
             if len(lane) <= LONGEST_NAME:
-                return f"lane {match[1]} {lane_arguments(queue, lane)}"
+                rate = f" per_second={match[2]}" if match[2] else ""
+                return f"lane {match[1]} {lane_arguments(queue, lane)}{rate}"
     return None

@@ -21,8 +21,8 @@ from rdq_runner.operations.statements import NULL
 from rdq_runner.operations.wording.waiting import OBSTACLES, lane_arguments
 
 COLUMNS: Final = (
-    *("queue", "lane", "blocked_by", "waiting", "running"),
-    *("dead", "blocked_until", "oldest_due_at", "breaker"),
+    *("queue", "lane", "state", "waiting", "running"),
+    *("dead", "blocked_until", "oldest_due_at"),
 )
 
 _queue = click.argument("queue")
@@ -46,8 +46,8 @@ def _list(
 ) -> None:
     """List lanes, the worst first.
 
-    Lanes that are stopped come first, then those in which most tasks wait. Waiting tasks and dead
-    letters are counted up to 1000.
+    Lanes that are stopped or failing come first, then those in which most tasks wait. Waiting tasks
+    and dead letters are counted up to 1000.
 
     \b
     Example:
@@ -244,12 +244,14 @@ def _show_reopened(
     row = _find(session, queue, lane)
     cause = row["blocked_by"]
     state = f"its tasks are still held up by {OBSTACLES[cause]}" if cause else "nothing holds it up"
+    if row["state"] == "failing":
+        state += "; {failed} of its last {attempts} attempts have failed".format_map(row)
     output.answer(row, session.now, done, _counts(row), state)
 
 
 def _find(session: CommandSession, queue: str, lane: str) -> Row:
-    [status] = session.query("lane_status", queue=queue, lane=lane)
-    return {"queue": queue, "lane": lane, **status}
+    status = session.row(queries.lane(queue, lane))
+    return {"queue": queue, "lane": lane, "state": status["state"], **status}
 
 
 def _counts(row: Row) -> str:

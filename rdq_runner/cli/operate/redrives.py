@@ -140,8 +140,10 @@ def _resume(
 ) -> Exit | None:
     """Continue a bulk redrive that was paused or has halted.
 
-    A halted redrive no longer waits for its canary, unless it was started with --fail-fast. Then
-    the canary's tasks that wait for a retry are due now, a new canary joins them, and the rest
+    A slow start begins with ten tasks again, and takes along those that are failing or have died.
+
+    Another halted redrive no longer waits for its canary, unless it was started with --fail-fast.
+    Then the canary's tasks that wait for a retry are due now, a new canary joins them, and the rest
     waits for both. Tasks that died again stay dead; 'dlq redrive --redrive ID' sends them.
 
     \b
@@ -155,8 +157,10 @@ def _resume(
     remaining = unsent(row)
     offer_to_send_again(row)
     has_canary = remaining > 0 and row["state"] == "HALTED" and retries_canary(row)
-    canary = ", a new canary first" if has_canary else ""
-    if not ask(f"Continue this redrive, with {remaining} tasks still to send{canary}?", yes=yes):
+    how = ", a new canary first" if has_canary else ""
+    if row["slow_start"]:
+        how = ", slowly, and those that failed again" if row["summary"] else ", slowly"
+    if not ask(f"Continue this redrive, with {remaining} tasks still to send{how}?", yes=yes):
         return Exit.REFUSED
     session.rows(as_seen("resume_redrive", seen_at, redrive_id=redrive_id, reason=reason))
     show_redrive(session, output, redrive_id, then="watch")

@@ -11,7 +11,12 @@ import click
 import psycopg
 
 from rdq_runner.cli.command import command
-from rdq_runner.cli.dead_letters.filters import TEXT_FILTERS, filter_group, text_option
+from rdq_runner.cli.dead_letters.filters import (
+    LETTER_FILTERS,
+    TEXT_FILTERS,
+    filter_group,
+    text_option,
+)
 from rdq_runner.cli.exits import Exit
 from rdq_runner.cli.options import (
     Confirmation,
@@ -33,7 +38,8 @@ from rdq_runner.text.terminal import visible
 
 _FILTERS: Final = {
     **{name: TEXT_FILTERS[name] for name in ("queue", "handler", "error_type")},
-    "fingerprint": "Cause, as 'retries' prints it. To look, 4 digits are enough.",
+    "fingerprint": "Fingerprint, as 'retries' prints it. To look, 4 digits are enough.",
+    "cause": LETTER_FILTERS["cause"],
     "lane": "Lane name.",
     "message": "A part of the message of the last error.",
 }
@@ -137,7 +143,7 @@ def retry_now(
         if any(task["attempt_count"] + 1 >= task["attempt_limit"] for task in before):
             warn("this is its last attempt: it dies if that fails too")
         return None
-    filter_ = {**filter_, "until": session.query_clock()}
+    filter_ = {**session.resolved(filter_), "until": session.query_clock()}
     groups = session.rows(filtered("retry_groups", filter_, max_rows=_MOST_GROUPS))
     matched = sum(group["count"] for group in groups)
     estimated = any(group["estimated"] for group in groups)

@@ -28,6 +28,7 @@ from rdq_runner.operations import queries
 from rdq_runner.operations.parsing.times import Moment
 from rdq_runner.operations.statements import query
 from rdq_runner.operations.wording import brokers
+from rdq_runner.operations.wording.answers import answer
 from rdq_runner.operations.wording.waiting import advice
 
 _TIMES: Final = {
@@ -122,6 +123,8 @@ def _show(session: CommandSession, output: Output, task_id: UUID) -> None:
         if (reason := row.pop("limit_reason")) != "EXHAUSTED":
             row["attempt_count"] += f", the limit for {reason}"
         row = {name: value for name, value in row.items() if value or name not in _OF_LETTERS}
+        for attempt in session.query("history", task_id=task_id, max_rows=1):
+            row |= {"answer": said} if (said := answer(attempt["detail"])) else {}
     output.record(row, session.now)
     if output.is_table:
         mention_way_back(session, task_id)

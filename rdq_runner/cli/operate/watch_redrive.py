@@ -21,6 +21,7 @@ from rdq_runner.operations.wording.redrives import (
     setback,
     still_dead,
     succeeded,
+    takes_along,
 )
 from rdq_runner.operations.wording.waiting import obstacle
 from rdq_runner.text.terminal import visible
@@ -100,8 +101,9 @@ def _has_ended(row: Row) -> bool:
 
 
 def _needs_telling(row: Row) -> bool:
-    # Retries may take hours. But a canary that fails fast is about to halt.
-    return _has_ended(row) or (row["retrying"] > 0 and not retries_canary(row))
+    # Retries may take hours. But a slow start, or a canary that fails fast, may be about to halt.
+    may_halt = retries_canary(row) or (takes_along(row) and not row["held_up_by"])
+    return _has_ended(row) or (row["retrying"] > 0 and not may_halt)
 
 
 def _follow(
@@ -171,8 +173,8 @@ def _progress(row: Row, now: datetime) -> str:
 
 
 def offer_to_send_again(row: Row) -> None:
-    """Say how to send the tasks that died again, which no resume does."""
-    if row["still_dead"]:
+    """Say how to send the tasks that died again, unless a resume will."""
+    if row["still_dead"] and not takes_along(row):
         click.echo(
             f"a redrive sends no task twice; to send the {still_dead(row)} that died,"
             f" after a fix:\n  rdq-runner dlq redrive --redrive {row['redrive_id']}",

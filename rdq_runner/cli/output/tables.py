@@ -31,6 +31,7 @@ STYLES: Final = {
     "AMBIGUOUS": "yellow",
     "HALTED": "bold red",
     "OPEN": "red",
+    "failing": "red",
     "PROBING": "yellow",
     "RAMPING": "yellow",
     "DEAD": "red",
@@ -45,6 +46,7 @@ CELL_CHARACTERS: Final = 200
 # left out, because half a number reads as a wrong number.
 _FREE_TEXT: Final = frozenset(
     {"message", "sample_message", "last_message", "reason", "state_reason", "note", "cause"}
+    | {"answer"}
 )
 _FREE_TEXT_WIDTH: Final = 30
 _ERROR_TYPES: Final = frozenset({"error_type", "error_types", "last_error_type"})
@@ -53,7 +55,7 @@ _WHY: Final = _FREE_TEXT | _ERROR_TYPES | {"dead_reason", "dead_reasons"}
 _NAME_WIDTH: Final = 40
 # These are often empty, so a table has them only if some row has a value.
 _OPTIONAL: Final = frozenset(
-    {"lane", "held_up_by", "blocked_until", "breaker", "task_id", "last_error_type", "last_message"}
+    {"lane", "held_up_by", "blocked_until", "task_id", "last_error_type", "last_message"}
     | {"presumed"}
 )
 _PERCENTAGES: Final = frozenset({"share", "halt_at"})

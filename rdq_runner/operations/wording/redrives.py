@@ -35,6 +35,11 @@ def retries_canary(run: Mapping[str, Any]) -> bool:
     return bool(run["fail_fast"] and run["canary_out"])
 
 
+def takes_along(run: Mapping[str, Any]) -> bool:
+    """Whether a resume would send the tasks that died again, as that of a slow start does."""
+    return bool(run["slow_start"] and run["finished_at"] is None)
+
+
 def succeeded(run: Mapping[str, Any]) -> str:
     """Name the successes of a row of ``rdq.redrive_outlook``."""
     marks = {"ALL": " (presumed)", "SOME": " (some presumed)"}

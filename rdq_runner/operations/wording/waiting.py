@@ -14,8 +14,12 @@ _EXPLANATIONS: Final = {
     ),
     "paused": ("Its lane is paused{reason}.{ends} To resume it now:", "lane resume {lane}"),
     "breaker": (
-        "Attempts have failed, so the circuit breaker of its lane {breaker}. The lane"
+        "The circuit breaker of its lane {breaker}. The lane"
         " recovers by itself, and waiting uses up no attempts. To close the breaker now:",
+        "lane resume {lane}",
+    ),
+    "retry_after": (
+        "Its lane waits, as the service has asked with Retry-After.{ends} To go on now:",
         "lane resume {lane}",
     ),
     "dead_head": (
@@ -71,7 +75,7 @@ OBSTACLES: Final = {
     "queue_paused": "a paused queue",
     "queue_max_running": "a full queue",
     "paused": "a paused lane",
-    "breaker": "a circuit breaker",
+    "breaker": "a circuit breaker or Retry-After",
     "dead_head": "an earlier dead letter",
     "order": "a lane's order",
     "max_running": "a full lane",
@@ -99,6 +103,7 @@ def advice(task: Mapping[str, Any], cause: Mapping[str, Any], when: str | None) 
         "ends": f" This ends {when}." if when else "",
     }
     name = "ready_to_send" if cause["cause"] == "ready" and task["destination"] else cause["cause"]
+    name = "retry_after" if detail.get("state") == "retry_after" else name
     for place, template in enumerate(_EXPLANATIONS.get(name, _CHANGED)):
         text = visible(template.format_map(values))
         yield f"rdq-runner {text}" if place % 2 else text

@@ -8,7 +8,7 @@ from starlette.responses import Response
 from rdq_runner.operations.statements import bulk, filtered
 from rdq_server.console import batches
 from rdq_server.console.page import Page, Routes, View
-from rdq_server.console.selections import seen_at, selection
+from rdq_server.console.selections import pinned, seen_at, selection
 from rdq_server.console.text import decoded, plural
 
 
@@ -37,7 +37,7 @@ async def dry_run(page: Page) -> View:
 
 async def move(verb: str, to: str, page: Page) -> Response:
     """Archive or restore what a page has shown."""
-    chosen, moved = selection(page), f"{verb}d"
+    chosen, moved = await pinned(page, selection(page)), f"{verb}d"
     seen = {"seen_at": seen_at(page), "seen_count": page.parse("seen_count", int)}
     batch = bulk(f"dlq_{verb}", chosen, **seen, reason=page.get("reason"))
     done = await batches.run(

@@ -1,4 +1,4 @@
-"""What died, since when, and under which version."""
+"""What fails and what has died, since when, and under which version."""
 
 from datetime import timedelta
 from typing import Any, Final
@@ -7,14 +7,18 @@ from starlette.responses import RedirectResponse, Response
 
 from rdq_runner.operations import queries
 from rdq_runner.operations.statements import call, filtered, query
+from rdq_runner.operations.wording.answers import error_title
+from rdq_runner.operations.wording.retries import last_attempts
 from rdq_server.console import charts, samples
 from rdq_server.console.charts import DAY, KEPT
 from rdq_server.console.page import Page, Routes, View, paged
 from rdq_server.console.selections import overlapping
 from rdq_server.console.verdicts import latest, verdict
+from rdq_server.core.database import Row
 from rdq_server.http.problems import Problem
 
 PAGE: Final = 25
+_NONE_FAILING: Final[Row] = {"retrying": None, "tasks": [], "warning": None}
 
 
 async def causes(page: Page) -> View:
@@ -24,91 +28,151 @@ async def causes(page: Page) -> View:
 
     async def later() -> dict[str, Any]:
         counted = await page.counted(
-            filtered("dlq_groups", filters, max_rows=PAGE + 1, after=page.get("after"))
-        )
-        groups = counted.rows[:PAGE]
-        shown = [group["fingerprint"] for group in groups] or None
-        deaths = query("dead_letter_trends", **span.filters, fingerprints=shown, bucket=span.bucket)
-        trends = await page.rows(deaths) if span.has_trends else []
-        notes, redrives = await page.read(
-            query("cause_notes", queue=filters.get("queue"), fingerprints=shown),
-            queries.open_redrives(50),
+            filtered("causes", filters, max_rows=PAGE + 1, after=page.get("after"))
         )
         return {
-            "groups": groups,
-            "total": round(groups[0]["count"] / groups[0]["share"]) if groups else 0,
+            "causes": await described(page, counted.rows[:PAGE], span),
             "counted_at": counted.at,
             "after": paged(counted.rows, size=PAGE)["after"],
-            "trends": {trend["name"]: trend for trend in trends},
-            "notes": {note["fingerprint"]: note for note in reversed(notes)},
-            "redrives": overlapping(redrives, filters),
+            "redrives": overlapping(await page.rows(queries.open_redrives(50)), filters),
         }
 
     return View("causes.html", "Causes", later=later, live=5, span=span)
 
 
+async def described(page: Page, rows: list[Row], span: charts.Span) -> list[Row]:
+    """Add the latest `note` and the `trend` of their fingerprints to rows of ``rdq.causes``."""
+    rows = [{**row, "note": None, "trend": None} for row in rows]
+    for queue in sorted({row["queue"] for row in rows}):
+        owners = {each: r for r in rows if r["queue"] == queue for each in r["fingerprints"]}
+        which: Row = {"queue": queue, "fingerprints": list(owners), "max_rows": 10_000}
+        for note in reversed(await page.rows(query("cause_notes", **which))):
+            owners[note["fingerprint"]]["note"] = note
+        deaths = query("dead_letter_trends", **span.filters | which, bucket=span.bucket)
+        for trend in (await page.counted(deaths)).rows if span.has_trends else ():
+            row = owners[trend["name"]]
+            before = row["trend"]["counts"] if row["trend"] else [0] * len(trend["counts"])
+            counts = [a + b for a, b in zip(before, trend["counts"], strict=True)]
+            row["trend"] = {**trend, "counts": counts, "growing": row["growing"]}
+    return rows
+
+
 async def cause(page: Page) -> View | Response:
-    """Show one cause, also after its last dead letter has gone."""
+    """Show one cause, also after its last task has gone.
+
+    With a queue, the name of a folded cause and each of its fingerprints lead to all of it.
+    """
     filters = page.filters()
-    which = {"fingerprint": filters["fingerprint"], "queue": filters.get("queue")}
-    ever = {**which, "since": page.moment(f"{KEPT.days}d")}
-    newest, trend, by_queue = await page.read(
+    name, queue = filters["fingerprint"], filters.get("queue")
+    which, ever = {"queue": queue, "fingerprint": name}, page.moment(f"{KEPT.days}d")
+    newest, trend = await page.read(
         filtered("dlq_list", which, max_rows=1),
-        query("dead_letter_trends", **ever, bucket=DAY),
-        query("dead_letter_trends", **ever, bucket=DAY, group_by="queue"),
+        query("dead_letter_trends", **which, since=ever, bucket=DAY),
     )
-    if not newest and not trend:
-        raise Problem(404, "no task of your queues has died of this cause")
-    known = (newest or trend)[0]
-    if (whole := known.get("fingerprint") or known["name"]) != which["fingerprint"]:
-        return RedirectResponse(page.url("/causes", whole, **page.query), 303)
-    queues = sorted({row["name"] for row in by_queue} | {row["queue"] for row in newest})
+    if not (found := newest or trend or await _rows_of(page, which)):
+        if not queue and page.path.startswith("/causes"):
+            raise Problem(404, "no task of your queues is failing of this cause, or has died of it")
+        return View("cause_over.html", "No task has this cause now", live=5)
+    known = found[0]
+    if (full := known.get("fingerprint") or known.get("name") or name) != name:
+        return RedirectResponse(page.url("/causes", full, **page.query), 303)
+
+    async def later() -> dict[str, Any]:
+        chosen, members = filters, {"fingerprint": name}
+        whole = (
+            (await page.counted(query("find_cause", queue=queue, name=name))).rows if queue else []
+        )
+        if is_folded := bool(whole and whole[0]["fingerprints"][1:]):
+            chosen = {**filters, "fingerprint": None, "cause": whole[0]["cause"]}
+            members = {"fingerprint": None, "fingerprints": whole[0]["fingerprints"]}
+        counted = await page.counted(filtered("causes", chosen | members))
+        queues = {row["queue"] for row in (*counted.rows, *newest)}
+        dead = await _dead(page, chosen | members, members, known, queues)
+        if folded := counted.rows[0] if is_folded and counted.rows else None:
+            dead["group"] = dead["group"] and dead["group"] | {"count": folded["dead"]}
+        failing = [row for row in counted.rows if row["failing"]]
+        retries = await _failing(page, chosen | members) if failing else _NONE_FAILING
+        return {
+            **dead,
+            **retries,
+            "rows": counted.rows,
+            "failing": failing,
+            "folded": folded,
+            "chosen": chosen,
+            "counted_at": min(counted.at, dead["counted_at"]),
+            "sample": await samples.last_attempt(page, dead["letters"] or retries["tasks"]),
+            "payloads": await samples.payloads(page, dead["letters"] + retries["tasks"]),
+        }
+
+    title = f"{error_title(known['error_type'], known.get('message'))} in {known['handler']}"
+    return View("cause.html", title, later=later, live=5, fingerprint=name, known=known)
+
+
+async def _rows_of(page: Page, which: Row) -> list[Row]:
+    """Return the rows of ``rdq.causes`` that have a fingerprint, or else the one of that name."""
+    rows = (await page.counted(filtered("causes", which))).rows
+    if rows or not which["queue"]:
+        return rows
+    named = {"queue": which["queue"], "cause": which["fingerprint"]}
+    return (await page.counted(filtered("causes", named))).rows
+
+
+async def _failing(page: Page, filters: Row) -> Row:
+    """Describe the tasks of a cause that wait for a retry. This is the preview of Retry now."""
+    groups, _ = await page.counted(filtered("retry_groups", filters, max_rows=1))
+    tasks, _ = await page.counted(filtered("retry_list", filters, max_rows=PAGE))
+    [last] = (await page.counted(queries.last_attempts(filters))).rows
+    return {"retrying": next(iter(groups), None), "tasks": tasks, "warning": last_attempts(last)}
+
+
+async def _dead(page: Page, filters: Row, members: Row, known: Row, seen_in: set[str]) -> Row:
+    """Describe the dead letters and the past of a cause, whose fingerprints `members` selects."""
+    which = {**members, "queue": filters.get("queue")}
+    ever = {**which, "since": page.moment(f"{KEPT.days}d"), "bucket": DAY}
+    by_queue, deaths, runners, paused, redrives, sources = await page.read(
+        query("dead_letter_trends", **ever, group_by="queue"),
+        query("dead_letter_trends", **ever, group_by="code_version"),
+        queries.RUNNERS,
+        queries.PAUSED_QUEUES,
+        queries.open_redrives(50),
+        queries.sources(),
+    )
+    queues = sorted(seen_in | {row["name"] for row in by_queue}) or [known["queue"]]
     if "since" in filters:
         span = charts.span(page, filters["since"], shortest=timedelta(minutes=10))
     else:
-        span = charts.span(page, trend[0]["first_dead_at"] if trend else None)
-
-    async def later() -> dict[str, Any]:
-        counted = await page.counted(filtered("dlq_groups", filters, max_rows=1))
-        ran = await page.counted(query("code_versions", queue=queues[0], handler=known["handler"]))
-        listed = await page.listed("dlq_list", filters, PAGE)
-        letters = listed["rows"]
-        deaths, notes, runners, paused, redrives, sources = await page.read(
-            query("dead_letter_trends", **ever, bucket=DAY, group_by="code_version"),
-            query("cause_notes", queue=queues[0], fingerprints=[whole]),
-            queries.RUNNERS,
-            queries.PAUSED_QUEUES,
-            queries.open_redrives(50),
-            queries.sources(),
-        )
-        lanes = None
-        if newest and (last := latest(ran.rows)):
-            evidence = filtered("fix_evidence", which, code_version=last["code_version"])
-            lanes = (await page.counted(evidence)).rows
-        # An intake that only collects works on no queue.
-        working = [r for r in runners if r["alive"] and r["queues"] != []]
-        alive = [r for r in working if set(r["queues"] or queues) & set(queues)]
-        about = {**filters, "handler": known["handler"], "queue": None if queues[1:] else queues[0]}
-        return {
-            "group": next(iter(counted.rows), None),
-            "counted_at": counted.at,
-            "letters": letters,
-            "is_archived": bool(await page.rows(filtered("archived_letters", filters, max_rows=1))),
-            "after": listed["after"],
-            "sample": await samples.last_attempt(page, letters),
-            "payloads": await samples.payloads(page, letters),
-            "timeline": await charts.by_version(page, span),
-            "verdict": verdict(deaths, ran.rows, alive, partial=len(queues) > 1, lanes=lanes),
-            "note": next(iter(notes), {}),
-            "runners": alive,
-            "sources": [source for source in sources if source["queue"] in queues],
-            "paused": [row["queue"] for row in paused],
-            "redrives": overlapping(redrives, about),
-        }
-
-    values: dict[str, Any] = {"known": known, "queues": queues, "span": span}
-    title = f"{known['error_type'] or 'No error'} in {known['handler']}"
-    return View("cause.html", title, later=later, live=5, fingerprint=whole, **values)
+        span = charts.span(page, min((row["first_dead_at"] for row in deaths), default=None))
+    span = span._replace(filters=span.filters | members)
+    counted = await page.counted(filtered("dlq_groups", filters, max_rows=1))
+    ran = await page.counted(query("code_versions", queue=queues[0], handler=known["handler"]))
+    listed = await page.listed("dlq_list", filters, PAGE)
+    fingerprints = members.get("fingerprints") or [members["fingerprint"]]
+    notes = await page.rows(query("cause_notes", queue=queues[0], fingerprints=fingerprints))
+    lanes = None
+    if last := latest(ran.rows):
+        evidence = filtered("fix_evidence", which, code_version=last["code_version"])
+        lanes = (await page.counted(evidence)).rows if counted.rows or "task_id" in known else None
+    # An intake that only collects works on no queue.
+    working = [r for r in runners if r["alive"] and r["queues"] != []]
+    alive = [r for r in working if set(r["queues"] or queues) & set(queues)]
+    about = {**filters, "handler": known["handler"], "queue": None if queues[1:] else queues[0]}
+    return {
+        "queues": queues,
+        "span": span,
+        "group": next(iter(counted.rows), None),
+        "counted_at": counted.at,
+        "letters": listed["rows"],
+        "has_died": bool(deaths or counted.rows) or "task_id" in known,
+        "is_archived": bool(await page.rows(filtered("archived_letters", filters, max_rows=1))),
+        "after": listed["after"],
+        "timeline": await charts.by_version(page, span),
+        "verdict": verdict(deaths, ran.rows, alive, partial=len(queues) > 1, lanes=lanes),
+        "note": next(iter(notes), {}),
+        "runners": alive,
+        "sources": [source for source in sources if source["queue"] in queues],
+        "paused": [row["queue"] for row in paused],
+        "redrives": overlapping(redrives, about),
+    }
 
 
 async def note(page: Page) -> Response:
@@ -129,5 +193,7 @@ async def note(page: Page) -> Response:
 ROUTES: Routes = {
     "GET /causes": causes,
     "GET /causes/{fingerprint}": cause,
+    "GET /retries": causes,
+    "GET /retries/{fingerprint}": cause,
     "POST /causes/{fingerprint}/note": note,
 }

@@ -58,7 +58,7 @@ async def lanes(page: Page) -> View:
     """List the worst lanes, or show one. A lane's name can be any text, so it is in the query."""
     if page.get("lane"):
         name, lane = await _lane(page)
-        [row] = await page.rows(query("lane_status", queue=name, lane=lane))
+        [row] = await page.rows(queries.lane(name, lane))
         row |= {"queue": name, "lane": lane}
         return View("lane.html", lane, live=5, lane=row)
     if page.get("queue"):

@@ -7,7 +7,6 @@ from starlette.responses import Response
 
 from rdq_runner.database.enumerations import OPEN_REDRIVE_STATES
 from rdq_runner.operations import queries
-from rdq_runner.operations.limits import HALT_AT
 from rdq_runner.operations.statements import NULL, as_seen, bulk, call, query
 from rdq_runner.operations.wording.redrives import (
     fate,
@@ -15,6 +14,7 @@ from rdq_runner.operations.wording.redrives import (
     setback,
     still_dead,
     succeeded,
+    takes_along,
     unsent,
 )
 from rdq_server.console.page import Page, Routes, View, paged
@@ -24,8 +24,8 @@ from rdq_server.core.errors import Error
 from rdq_server.http.problems import Problem
 
 PAGE: Final = 25
-USUAL: Final = {"canary": 20, "fail_fast": True, "per_second": 50, "halt_at": HALT_AT}
-"""What the form suggests. These are no defaults: in SQL, a redrive has no canary and no pace."""
+CANARY: Final = 20
+"""For a request that has neither the field ``canary`` nor ``slow_start``."""
 _DONE: Final = {"pause": "paused", "cancel": "cancelled"}
 
 
@@ -46,7 +46,7 @@ async def dry_run(page: Page) -> View:
     async def later() -> dict[str, Any]:
         try:
             [plan], runs, paused = await page.read(
-                bulk("dlq_redrive", chosen, **order, dry_run=True),
+                bulk("dlq_redrive", chosen, **order, slow_start=True, dry_run=True),
                 queries.open_redrives(50),
                 queries.PAUSED_QUEUES,
             )
@@ -65,16 +65,17 @@ async def dry_run(page: Page) -> View:
         paused = [row for row in paused if chosen.get("queue") in (None, row["queue"])]
         return {"plan": plan, "groups": groups, "notes": notes, "others": others, "paused": paused}
 
-    pace = {**USUAL, **order, "request_id": str(uuid4())}
+    pace = {"slow_start": True, **order, "request_id": str(uuid4())}
     return View("redrive_new.html", "Preview of a redrive", later=later, chosen=chosen, pace=pace)
 
 
 async def start(page: Page) -> Response:
     """Start a redrive. The same form starts only one, however often it is sent."""
     chosen, halt = selection(page), page.parse("halt_percent", float)
-    canary = page.parse("canary", int)
+    canary, is_slow = page.parse("canary", int), page.get("slow_start") == "yes"
     pace = {
-        "canary": USUAL["canary"] if canary is None else canary or None,
+        "slow_start": is_slow or None,
+        "canary": CANARY if canary is None and not is_slow else canary or None,
         "fail_fast": (page.get("fail_fast") == "yes" and canary != 0) or None,
         "per_second": page.parse("per_second", float),
         "halt_at": halt and halt / 100,
@@ -121,6 +122,7 @@ async def redrive(page: Page) -> View:
         setback=setback(run, page.now),
         failures=[{**failure, "fate": fate(failure)} for failure in decoded(run["failures"])],
         retries_canary=retries_canary(run),
+        takes_along=takes_along(run),
         paused=[queue for queue in queues if queue["queue"] in targets],
         has_runner=any(
             r["alive"] and (r["queues"] is None or targets & {*r["queues"]}) for r in runners

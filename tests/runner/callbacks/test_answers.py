@@ -5,8 +5,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from rdq_runner.callbacks.verdicts import BODY_BYTES, Exchange, Trouble, outcome, rules, verdict
+from rdq_runner.callbacks.verdicts import Exchange, Trouble, outcome, rules, verdict
 from rdq_runner.tasks.outcomes import Failure, Success
+from rdq_runner.text.responses import BODY_BYTES
 from rdq_runner.text.storable import CUT, DETAIL_BYTES
 
 NOW = datetime(2026, 11, 6, tzinfo=UTC)

@@ -51,12 +51,12 @@ def test_retry_after_stops_only_its_lane_and_is_announced(
     start()
     [notice] = [json.loads(n.payload) for n in listener.notifies(timeout=30, stop_after=1)]
     until = datetime.fromisoformat(notice.pop("open_until"))
-    assert notice == {"queue": "q", "lane": "hook", "state": "OPEN"}
+    assert notice == {"queue": "q", "lane": "hook", "state": "OPEN", "retry_after": True}
     assert 3600 <= until.timestamp() - busy.requests[0].at < 3630
     held = queue.send()
     queue.wait_for("SUCCEEDED", queue.send(handler="other"))
     assert (queue.status(held), len(busy.requests)) == ("PENDING", 1)
-    assert switches(queue) == [("open_breaker", "hook")]
+    assert switches(queue) == []
 
 
 def test_a_lane_goes_on_after_retry_after_and_the_log_says_so(
@@ -70,7 +70,5 @@ def test_a_lane_goes_on_after_retry_after_and_the_log_says_so(
     wait_until(queue.listener)
     queue.wait_for("SUCCEEDED", queue.send(), queue.send())
     assert busy.requests[1].at - busy.requests[0].at >= 1
-    assert switches(queue) == [("open_breaker", "hook"), ("close_breaker", "hook")]
-    wait_until(lambda: "breaker closed" in events(caplog))
-    lines = [(r.msg, vars(r)["rdq_fields"]["lane"]) for r in caplog.records if "breaker" in r.msg]
-    assert lines == [("breaker opened", "hook"), ("breaker closed", "hook")]
+    wait_until(lambda: "lane waits, as asked" in events(caplog))
+    assert not [record for record in caplog.records if "breaker" in record.msg]

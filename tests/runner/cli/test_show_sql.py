@@ -78,6 +78,7 @@ CALLS: dict[str, tuple[list[str], int]] = {
     "token list": ([], 0),
     "token revoke": (["{token}"], 0),
     "audit": (["--queue", "payments", "--since", "2h", "--who", "x", "--task", "{dead}"], 0),
+    "causes": (["--queue", "payments"], 0),
     "retries": (["--queue", "payments"], 0),
     "retry-now": (["--queue", "payments", "--dry-run"], 4),
     "submit": (["payments", "charge", "[42]", "--header", "a=b", "--run-at", "2h"], 0),

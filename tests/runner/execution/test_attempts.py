@@ -184,7 +184,8 @@ def test_the_log_has_each_transition_and_no_secret(queue: Queue, run: Run) -> No
     queue.wait_for("DEAD", task)
     longest = time.monotonic() - submitted_at
     runner.stop()
-    begin, end = (line for line in runner.events if line.get("task") == str(task))
+    begin, first, end = (line for line in runner.events if line.get("task") == str(task))
+    assert (first["level"], first["event"]) == ("warning", "first failure of its kind")
     assert begin["event"] == "attempt begins"
     assert end["event"] == "attempt ended"
     assert (end["queue"], end["handler"], end["attempt"]) == ("q", "raise", 1)

@@ -11,10 +11,11 @@ from uuid import UUID
 
 import pytest
 
+from rdq_runner import Handlers, MalformedPayload, Permanent, Task
 from rdq_runner.text.logs import Fields, JsonFormatter, Lines, TextFormatter, left_out, say_each
 from tests.runner.monitoring.conftest import Watch
 from tests.support.queues import Queue
-from tests.support.runners import Run
+from tests.support.runners import Run, Start
 
 
 def record(event: str, name: str = "rdq_runner", **fields: object) -> logging.LogRecord:
@@ -31,7 +32,7 @@ def test_a_transition_is_one_json_line(queue: Queue, watch: Watch) -> None:
     queue.wait_for("DEAD", task)
     watched.process.stop()
     lines = [json.loads(line) for line in watched.process.output.splitlines()]
-    begin, end = (line for line in lines if line.get("task") == str(task))
+    begin, _, end = (line for line in lines if line.get("task") == str(task))
     for line in (begin, end):
         assert (line["queue"], line["handler"], line["attempt"]) == ("q", "fail", 1)
     assert begin["event"] == "attempt begins"
@@ -69,6 +70,30 @@ def test_the_level_warning_leaves_out_the_lines_of_attempts(queue: Queue, run: R
     queue.wait_for_outcomes("RELEASED", unknown)
     runner.stop()
     assert {line["level"] for line in runner.events} == {"warning"}
+
+
+def test_the_first_failure_of_each_kind_is_a_warning_without_its_message(
+    queue: Queue, start: Start, caplog: pytest.LogCaptureFixture
+) -> None:
+    def refuse(task: Task) -> None:
+        raise (Permanent if task.text == "a" else MalformedPayload)("s3cret", detail="s3cret")
+
+    handlers = Handlers()
+    for name in ("charge", "mail"):
+        handlers.handler(name)(refuse)
+    tasks = [queue.submit_text("charge", kind) for kind in "aabb"] + [
+        queue.submit_text("mail", "a")
+    ]
+    start(handlers=handlers)
+    queue.wait_for("DEAD", *tasks)
+    said = [vars(r)["rdq_fields"] for r in caplog.records if r.msg == "first failure of its kind"]
+    assert sorted((line["handler"], line["error_type"].split(".")[-1]) for line in said) == [
+        ("charge", "MalformedPayload"),
+        ("charge", "Permanent"),
+        ("mail", "Permanent"),
+    ]
+    assert said[0]["hint"].endswith("rdq-runner causes --queue q")
+    assert "s3cret" not in caplog.text
 
 
 def test_a_value_cannot_forge_another_line_or_field() -> None:

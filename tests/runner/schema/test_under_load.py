@@ -239,7 +239,8 @@ def test_no_client_of_the_release_notices_an_upgrade(
             client.stop()
         assert [client.error for client in clients] == [None] * len(clients)
         assert (runner.stop(), api.stop()) == (0, 0)
-        problems += [str(line) for line in runner.events if line["level"] in ("warning", "error")]
+        unplanned = [line for line in runner.events if line["event"] != "first failure of its kind"]
+        problems += [str(line) for line in unplanned if line["level"] in ("warning", "error")]
         problems += [line for line in api.log.splitlines() if '"level": "info"' not in line]
 
     # One transaction keeps its tables locked. If that takes long, a tick leaves a part to the next.

@@ -10,8 +10,10 @@ from rdq_runner import (
     BreakerEvent,
     DeadEvent,
     Event,
+    FailingEvent,
     Handlers,
     MalformedPayload,
+    MoreCausesEvent,
     RedriveEvent,
     Task,
 )
@@ -35,6 +37,9 @@ def test_every_kind_that_the_database_makes_has_its_class_with_all_keys(db):
         select rdq.note_cause('q', fingerprint, 'RESOLVED') from rdq.dead;
         select rdq.redrive_where('q', canary => 1);
         select rdq.fail(task_id, claim_token, 'E') from rdq.claim('{q}', 'w');
+        select rdq.alter_queue('q', '{"max_attempts": 9}');
+        select rdq.submit('q', 'h', 'x', error => jsonb_build_object('type', chr(65 + n / 10)))
+        from generate_series(0, 49) n;
         select rdq.tick();
         """)
     rows = db.execute("select payload from rdq.task where queue = 'alerts'")
@@ -44,11 +49,14 @@ def test_every_kind_that_the_database_makes_has_its_class_with_all_keys(db):
         "dead": DeadEvent,
         "new_cause": DeadEvent,
         "cause_returned": DeadEvent,
+        "cause_failing": FailingEvent,
+        "more_causes": MoreCausesEvent,
         "redrive_halted": RedriveEvent,
         "breaker_opened": BreakerEvent,
     }
     for event, body in zip(events, bodies, strict=True):
-        assert vars(event).keys() == body.keys()
+        only_of_new_cause = {"lanes", "again"} if event.kind in ("dead", "cause_returned") else ()
+        assert vars(event).keys() == {*body, *only_of_new_cause}
         for name, value in vars(event).items():
             assert isinstance(value, UUID) == name.endswith("_id")
             assert isinstance(value, datetime) == (name in ("at", "open_until"))

@@ -1,6 +1,8 @@
 """With ``http_errors``, the exceptions of real HTTP clients are classed as callbacks are."""
 
 import asyncio
+import gzip
+import socket
 import subprocess
 import sys
 import threading
@@ -16,8 +18,10 @@ import pytest
 import requests
 
 from rdq_runner import Handlers, Permanent
+from rdq_runner.operations.wording.answers import error_title
 from rdq_runner.tasks.attempts import attempt
 from rdq_runner.testing import make_task
+from rdq_runner.text.storable import CUT
 
 
 class Partner(BaseHTTPRequestHandler):
@@ -89,14 +93,16 @@ def wrapped_in(kind):
 
 
 @pytest.mark.parametrize("get", CLIENTS)
-def test_the_status_decides_and_nothing_else_changes(partner, get):
+def test_the_status_decides_and_the_cause_stays_the_same(partner, get):
     classes = {"PERMANENT": [404, 410, 422], "TRANSIENT": [408, 429, 503], "AMBIGUOUS": [500, 502]}
     for expected, statuses in classes.items():
         for status in statuses:
             before = failure(get, f"{partner}/{status}")
             after = failure(get, f"{partner}/{status}", http_errors=True)
             assert before.error_class is None
-            assert after == replace(before, error_class=expected)
+            assert after == replace(before, error_class=expected, detail=after.detail)
+            assert after.detail["status"] == status
+            assert error_title(after.type, after.message) == f"{after.type} {status}"
 
 
 @pytest.mark.parametrize("get", CLIENTS)
@@ -111,6 +117,87 @@ def test_retry_after_is_obeyed_and_overload_holds_the_lane(partner, get):
         found = failure(get, f"{partner}/{path}", http_errors=True)
         assert (found.retry_after, found.hold_lane) == expected
     assert failure(get, f"{partner}/429?Retry-After=120").retry_after is None
+
+
+@contextmanager
+def answering(body, *fields):
+    """Serve one 422 in a single write, and keep the connection open."""
+    fields = fields or (f"Content-Length: {len(body)}",)
+    head = "\r\n".join(["HTTP/1.1 422 Unprocessable", "Set-Cookie: secret", *fields, "", ""])
+    done = threading.Event()
+
+    def serve():
+        with server.accept()[0] as client:
+            client.recv(65536)
+            client.sendall(head.encode() + body)
+            done.wait()
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        threading.Thread(target=serve, daemon=True).start()
+        try:
+            yield f"http://127.0.0.1:{server.getsockname()[1]}"
+        finally:
+            done.set()
+
+
+def detail(get, body, *fields):
+    with answering(body, *fields) as url:
+        found = failure(get, url, http_errors=True)
+    assert found.error_class == "PERMANENT"
+    return found.detail
+
+
+# urllib leaves it to the collector to close a response that has not ended.
+unclosed = pytest.mark.filterwarnings("ignore::ResourceWarning")
+
+
+@unclosed
+@pytest.mark.parametrize("get", [*CLIENTS[:3], urllib.request.urlopen])
+def test_the_beginning_of_the_answer_is_kept(get):
+    assert detail(get, b"no such zip") == {"status": 422, "headers": {}, "body": "no such zip"}
+    chunks = b"2\r\nno\r\n4\r\n zip\r\n0\r\n\r\n"
+    assert detail(get, chunks, "Transfer-Encoding: chunked")["body"] == "no zip"
+    assert detail(get, "ü".encode() * 3000)["body"] == "ü" * 2041 + CUT
+    assert detail(get, b"\0\xff\x1b")["body"] == "\N{REPLACEMENT CHARACTER}" * 3
+    for charset, expected in {"ISO-8859-1": "ü", "zlib": "\N{REPLACEMENT CHARACTER}"}.items():
+        fields = ("Content-Length: 1", f"Content-Type: text/plain; charset={charset}")
+        assert detail(get, b"\xfc", *fields)["body"] == expected
+
+
+@pytest.mark.parametrize("get", CLIENTS[:3])
+def test_a_compressed_answer_is_kept_as_the_client_has_unpacked_it(get):
+    packed = gzip.compress(b"no such zip")
+    fields = (f"Content-Length: {len(packed)}", "Content-Encoding: gzip")
+    assert detail(get, packed, *fields)["body"] == "no such zip"
+
+
+@unclosed
+def test_nobody_waits_for_the_rest_of_an_answer():
+    def streaming_requests(url):
+        requests.get(url, stream=True).raise_for_status()
+
+    def streaming_httpx(url):
+        with httpx.stream("GET", url, verify=False) as response:
+            response.raise_for_status()
+
+    for get, expected in {
+        streaming_requests: None,
+        streaming_httpx: None,
+        with_urllib: None,
+        urllib.request.urlopen: f"no{CUT}",
+        with_aiohttp: f"no{CUT}",
+    }.items():
+        assert detail(get, b"no", "Content-Length: 100").get("body") == expected
+    assert "body" not in detail(urllib.request.urlopen, b"", "Content-Length: 100")
+
+
+def test_an_answer_that_the_handler_has_read_with_aiohttp_is_kept():
+    async def get(url):
+        async with aiohttp.ClientSession() as session, session.get(url) as response:
+            await response.text()
+            response.raise_for_status()
+
+    assert detail(lambda url: asyncio.run(get(url)), b"no such zip")["body"] == "no such zip"
 
 
 def test_the_handler_has_the_last_word(partner):
@@ -138,6 +225,7 @@ def test_in_a_group_the_strictest_class_and_the_longest_wait_count(partner):
 
     found = failure(get_all, ["429?Retry-After=9", "502?Retry-After=3"], http_errors=True)
     assert (found.error_class, found.retry_after) == ("AMBIGUOUS", 9)
+    assert found.detail["status"] == 502
 
 
 def test_an_error_without_a_status_of_the_partner_is_left_alone(partner):

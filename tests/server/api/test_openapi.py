@@ -62,7 +62,7 @@ def test_the_shapes_have_the_columns_and_parameters_of_the_catalogue(site: Site)
         names -= {"sent", "retry_within"} if shape is queues.Source else set()
         assert set(shape.__struct_fields__) == names, source
     for shape, function in FUNCTIONS.items():
-        only_in_json = {"seen_at", "seen_count", "lane", "message", "fail_fast"}
+        only_in_json = {"seen_at", "seen_count", "lane", "message", "fail_fast", "slow_start"}
         parameters = set(site.value(PARAMETERS, function))
         assert set(shape.__struct_fields__) - only_in_json == parameters - only_in_json
 

@@ -1,5 +1,6 @@
 """Retrying tasks over HTTP: their causes, their list, and retry now."""
 
+from tests.support.incidents import Incident
 from tests.support.scenes import LATER
 from tests.support.servers import Api, Site, problem
 
@@ -28,3 +29,17 @@ def test_retrying_tasks_are_shown_by_cause_and_retried_now(api: Api, site: Site)
     assert client.get(f"/v1/queues/{queue}").json()["in_backoff"] == 1
     client.post(f"/v1/tasks/{task}/cancel")
     problem(client.post(f"/v1/tasks/{task}/retry-now"), 409)
+
+
+def test_a_listed_cause_selects_its_failing_and_its_dead_tasks(api: Api, site: Site) -> None:
+    client, incident = api.client("operator"), Incident(site)
+    incident.hit_tenants(6, "PERMANENT")
+    incident.hit_tenants(2, "TRANSIENT")
+    page = client.get("/v1/causes", params={"queue": incident.queue, "max_rows": 1})
+    [outage], [bug] = page.json()["items"], client.get(page.links["next"]["url"]).json()["items"]
+    assert [(row["failing"], row["dead"]) for row in (outage, bug)] == [(2, 6), (0, 3)]
+    chosen = {"queue": incident.queue, "cause": outage["cause"], "until": LATER}
+    assert len(client.get("/v1/dead-letters", params=chosen).json()["items"]) == 6
+    chosen["fingerprints"] = outage["fingerprints"]
+    assert client.post("/v1/retries/retry-now", json=chosen).json()["retried"] == 2
+    assert client.post("/v1/redrives", json=chosen).json()["matched"] == 6

@@ -5,6 +5,7 @@ import re
 from datetime import UTC, datetime
 
 import pytest
+from psycopg.types.json import Jsonb
 
 from rdq_server.console.counts import Counted, Counts
 from tests.support.browsers import ENVIRONMENT, visitor, words
@@ -78,9 +79,51 @@ def test_the_pages_of_causes_show_each_once(console: Api) -> None:
         incident.happen(1, "E" + "r" * length)
     first = client.get(incident.causes)
     second = client.get(link(first, "Next page"))
-    found = re.findall(r'id="cause-(\w+)"', first.text + second.text)
+    found = re.findall(r'id="cause-(\w+)-', first.text + second.text)
     assert len(found) == len(set(found)) == 31
-    assert "33 dead letters" in words(second)
+
+
+def test_an_outage_across_tenants_is_one_row_with_one_button(console: Api) -> None:
+    incident, ada = Incident(console.site), visitor(console, "operator")
+    incident.hit_tenants(150, "PERMANENT")
+    incident.hit_tenants(20, "TRANSIENT")
+    listed = ada.get(incident.causes)
+    assert len(re.findall('id="cause-', listed.text)) == 2
+    page = ada.get(link(listed, "<strong>Refused"))
+    assert "Dead letters 150" in words(page)
+    assert "Failing 20" in words(page)
+    assert "Acknowledged" in words(send(ada, page, "Save the note", state="ACKNOWLEDGED"))
+    assert "Acknowledged" in words(ada.get(incident.causes))
+
+    dry_run = send(ada, page, "Retry these tasks now, and go on", per_second="")
+    assert "next attempt of 20 tasks forward" in words(dry_run)
+    run = send(ada, dry_run, "Start the redrive of 150")
+    assert "Fingerprints 150" in words(run)
+    assert "Refused in sync" in words(ada.get("/redrives"))
+
+
+def test_a_cause_without_dead_letters_has_a_page_under_each_of_its_names(console: Api) -> None:
+    incident, viewer = Incident(console.site, 0), visitor(console, "viewer")
+    incident.hit_tenants(6, "TRANSIENT")
+    names = "select array[cause, fingerprint] from rdq.failures where queue = %s and lane = 'shopb'"
+    addresses = [f"/causes/{name}?queue={incident.queue}" for name in incident.value(names)]
+    for address in addresses:
+        assert "Dead letters 0" in (shown := words(viewer.get(address)))
+        assert "Failing 6" in shown
+        assert "Failing 1" in words(viewer.get(f"{address}&lane=shopc"))
+    incident.value("select rdq.retry_now(task_id) from rdq.failures where queue = %s")
+    incident.work(None)
+    assert "No task has this cause now" in words(visitor(console, "viewer").get(addresses[0]))
+
+
+def test_a_cause_shows_the_status_and_the_answer_of_a_service(console: Api) -> None:
+    incident, viewer = Incident(console.site, 0), visitor(console, "viewer")
+    error = {"type": "httpx.HTTPStatusError", "message": "Client error '422 Unprocessable Entity'"}
+    failure = Jsonb({**error, "detail": {"status": 422, "body": "<b>no currency"}})
+    incident.value("select rdq.submit(%s, 'h', 'x', error => %s)", failure)
+    page = viewer.get(link(viewer.get(incident.causes), "<strong>httpx.HTTPStatusError 422"))
+    assert "<h1>httpx.HTTPStatusError 422 in h</h1>" in page.text
+    assert "Answer 422: <b>no currency" in words(page)
 
 
 def test_text_of_strangers_is_harmless_and_visible(console: Api) -> None:

@@ -226,7 +226,7 @@ def test_the_command_of_a_later_page_continues_the_list(console: Api) -> None:
     desk.incident.value("select rdq.redrive_where(%s, error_type => 'KeyError')")
     desk.incident.happen(2)
     for path, name, key in (
-        ("/causes", "dlq groups", "fingerprint"),
+        ("/causes", "causes", "cause"),
         ("/redrives", "redrive list", "redrive_id"),
         ("/audit", "audit", "id"),
     ):

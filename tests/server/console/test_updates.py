@@ -38,12 +38,12 @@ def shows_in_place(page: Page, selector: str, text: str) -> None:
 def test_items_and_a_first_row_come_to_the_overview(page: Page, incident: Incident) -> None:
     visit(page, "/")
     incident.value("select rdq.pause_lane(%s, 'ship')")
-    shows_in_place(page, "#section-stopped-lanes .badge", "Paused")
+    shows_in_place(page, "#section-stopped-or-failing-lanes .badge", "Paused")
     incident.value("select rdq.pause_lane(%s, 'refund')")
     incident.happen(1)
-    shows_in_place(page, "[data-outdated]", "No task has died")
+    shows_in_place(page, "[data-outdated]", "No task is failing or dead")
     page.get_by_text("Page changed").click()
-    expect(page.locator("#section-stopped-lanes li")).to_have_count(2)
+    expect(page.locator("#section-stopped-or-failing-lanes li")).to_have_count(2)
     expect(page.locator("#content :is([data-outdated], [style*=height])")).to_have_count(0)
 
 

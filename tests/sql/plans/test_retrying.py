@@ -79,3 +79,24 @@ def test_a_look_at_a_storm_reads_a_sample_and_finds_the_small_causes(
     before = pages.so_far(db)
     db.execute(idle)
     assert pages.so_far(db) - before < 200
+
+
+@pytest.mark.slow
+def test_a_tick_finds_a_small_cause_beside_a_storm_in_a_fixed_number_of_pages(
+    db: psycopg.Connection[Any],
+) -> None:
+    db.execute("""select rdq.create_queue('small'),
+        rdq.create_queue('q', '{"on_event": {"queue": "small", "handler": "chat"}}')""")
+    db.execute(_FILL.format(tasks=TASKS).encode())
+    db.execute("analyze rdq.due, rdq.task, rdq.attempt")
+    db.execute("begin; select rdq.tick(); rollback")
+    for most in (20_000, 500):  # the second does not look
+        begin = time.monotonic()
+        query = "explain (analyze, buffers, format json) select rdq.tick()"
+        [([explained],)] = db.execute(query).fetchall()
+        read = explained["Plan"]["Shared Hit Blocks"] + explained["Plan"]["Shared Read Blocks"]
+        print(f"a tick: {read} pages, {time.monotonic() - begin:.3f} s")
+        assert read < most
+    told = db.execute("""select convert_from(payload, 'UTF8')::jsonb ->> 'error_type'
+        from rdq.task where handler = 'chat' order by 1""")
+    assert told.fetchall() == [("ConnectError",), ("Rejected",)]

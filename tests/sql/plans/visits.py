@@ -16,15 +16,15 @@ from tests.support.waiting import wait_until
 FULL = bool(os.environ.get("RDQ_TEST_FULL"))
 FIRST_BYTE_SECONDS = 0.1
 BUFFERS = {
-    # The newest 250 dead letters of twelve causes are on 3,000 pages.
-    "/": 7_000,
-    "/causes": 6_000,
+    # Both count the dead letters in the index of causes, and fold their 500 fingerprints.
+    "/": 12_000,
+    "/causes": 8_500,
     "/causes?queue=q1&since=24h": 8_000,
     "/causes?redrive_id={redrive_id}": 2_000,
     # The index of causes has no times, so this reads the table once.
     "/causes?until=1h": 35_000,
     "/causes/{fingerprint}": 19_000,
-    "/causes/{fingerprint}?until=1h": 19_000,
+    "/causes/{fingerprint}?until=1h": 22_000,
     "/dead-letters": 1_500,
     "/dead-letters?until=10d&handler=rare": 3_000,
     # From here to the dry runs, the cost is that of the 2,000 dead letters that are chosen.
@@ -39,8 +39,8 @@ BUFFERS = {
     "/archive": 500,
     "/archive/export.jsonl": 1_000,
     "/dead-letters/export.jsonl?task_ids={task_id}": 1_000,
-    "/retries": 1_500,
-    "/retries/{fingerprint}": 1_500,
+    "/retries": 8_500,
+    "/retries/{fingerprint}": 19_000,
     "/redrives": 500,
     "/redrives/{redrive_id}": 500,
     "/purges/{purge_id}": 100,

@@ -68,13 +68,36 @@ def test_many_workers_at_once_tell_each_cause_once(open_session: OpenSession):
 
     def work(session: Session) -> None:
         for number in range(30):
-            die(session, "ABCDEFGHIJ"[number % 10])
+            die(session, "ABCDE"[number // 6])
             session.tick()
 
     for call in [worker.start(work, worker) for worker in workers]:
         call.result(60)
     workers[0].tick()
-    assert told(workers[0]) == "A B C D E F G H I J"
+    assert told(workers[0]) == "A B C D E"
+
+
+def test_two_ticks_announce_a_failing_cause_once_and_nobody_waits_for_a_look(first, second):
+    error = '{"type": "Down", "class": "TRANSIENT"}'
+    first.execute(
+        "select rdq.submit('q', 'h', 'x', error => %s) from generate_series(1, 10)", error
+    )
+    with first.transaction():
+        first.tick()
+        second.tick()
+        die(second)
+    second.tick()
+    assert told(second) == "Down E"
+
+
+def test_an_error_in_an_announcement_fails_no_burial_and_loses_nothing(first):
+    first.execute("alter table rdq.incident add constraint broken check (false)")
+    die(first)
+    [([problem],)] = first.rows("select problems from rdq.tick()")
+    assert problem.startswith("incidents: ")
+    first.execute("alter table rdq.incident drop constraint broken")
+    first.tick()
+    assert told(first) == "E"
 
 
 @pytest.mark.parametrize(

@@ -20,6 +20,10 @@ from (
 select rdq.pause_queue('paused'), rdq.claim('{full}', 'r');
 select rdq.pause_lane(queue, lane) from rdq.task where queue = 'held';
 select rdq.fail(task_id, claim_token, 'E') from rdq.claim('{open}', 'r');
+select rdq.create_queue('down'), rdq.submit('down', 'h', 'x', lane => lane)
+from unnest('{dead,busy}'::text[]) lane, generate_series(1, 20);
+select rdq.fail(task_id, claim_token, case lane when 'busy' then 'http.429' else 'E' end)
+from rdq.claim('{down}', 'r', 40);
 select rdq.cancel(task_id) from rdq.claim('{strict}', 'r');
 select rdq.release(array[task_id], array[claim_token]) from rdq.claim('{unknown}', 'r', 3);
 update rdq.due set due_at = now() - interval '1 hour';
@@ -54,6 +58,8 @@ def test_each_command_that_the_doctor_advises_can_be_run(database: str, db: Conn
     assert db.execute("select blocked_by from rdq.lanes where queue = 'held'").fetchall() == [
         (None,)
     ]
+    guards = "select breaker, per_second from rdq.lane_status('down', 'busy')"
+    assert db.execute(guards).fetchall() == [("CLOSED", 10)]
 
 
 def test_the_advice_stays_sql_if_the_name_of_a_lane_is_too_long_for_a_command(

@@ -66,6 +66,22 @@ def test_a_list_shows_the_worst_lanes_first(rdq: Rdq, db: Connection) -> None:
     rdq("lane", "list", "--queue", "nope", exits=4)
 
 
+def test_a_failing_lane_comes_before_longer_ones_and_its_task_shows_the_answer(
+    rdq: Rdq, db: Connection
+) -> None:
+    [task] = submit(db, "down")
+    db.execute(
+        "select rdq.fail(task_id, claim_token, 'E', detail => %s) from rdq.claim('{q}', 'w')",
+        [Jsonb({"status": 502, "body": "no upstream\x1b[2J"})],
+    )
+    submit(db, "long", 3)
+    rows = [line.split()[1:3] for line in rdq("lane", "list").stdout.splitlines()[1:]]
+    assert rows == [["down", "failing"], ["long", "ready"]]
+    assert "1 of its last 1 attempts have failed" in rdq("lane", "resume", "q", "down").stdout
+    for command in ("task", "dlq"):
+        assert " 502: no upstream\\x1b[2J" in rdq(command, "show", task).stdout
+
+
 def test_dead_letters_have_a_column_for_the_lane_only_if_one_has_a_lane(
     rdq: Rdq, db: Connection
 ) -> None:
@@ -129,6 +145,7 @@ FAIL = "select rdq.fail(task_id, claim_token, error_type => 'E') from rdq.claim(
         ({}, "update rdq.due set due_at = now() + '90 min'", "scheduled to start in 1h"),
         ({}, FAIL, "Its next attempt is due in "),
         ({"breaker": {"sample": 2, "cooldown": 600}}, FAIL, "breaker of its lane is open"),
+        ({}, FAIL.replace("'E'", "'http.429', retry_after => '1h'"), "as the service has asked"),
         ({"max_running": 1}, CLAIM, "Its queue already runs as many tasks as it may (1)."),
         ({"lane_max_running": 1}, CLAIM, "Its lane already runs as many tasks as it may (1)."),
         ({"lane_per_second": 0.001}, CLAIM, "rate of 0.001 per second. This ends in "),

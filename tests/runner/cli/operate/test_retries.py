@@ -105,3 +105,13 @@ def test_many_tasks_are_estimated_and_all_are_retried(rdq: Rdq, db: Connection) 
     assert " 1 task: KeyError" in shown
     done = json.loads(rdq("retry-now", "--all", "--per-second", 1e6, "--yes", "--json").stdout)
     assert (done["retried"], done["skipped"], done["held"]) == (2505, 0, {})
+
+
+def test_a_cause_is_listed_once_and_selected_whole(db: Connection, rdq: Rdq) -> None:
+    for tenant in ("alder", "birch", "cedar", "drift", "elm", "fern"):
+        fail(db, tenant, "Refused", f"sync tenant {tenant}: connection refused")
+    row, _, _ = json.loads(rdq("causes", "--json").stdout)
+    assert (row["failing"], row["dead"], row["lanes"]) == (6, 0, 6)
+    assert "sync tenant <*>" in rdq("causes").stdout
+    rdq("retry-now", "--queue", "hooks", "--cause", row["cause"], "--yes")
+    assert due(db) == 6

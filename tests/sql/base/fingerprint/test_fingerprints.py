@@ -17,16 +17,28 @@ from tests.conftest import Connection
 
 CORPUS = Path(__file__).with_name("failures.jsonl.gz")
 FAILURES = [json.loads(line) for line in gzip.decompress(CORPUS.read_bytes()).splitlines()]
-FINGERPRINT = "select rdq._fingerprint(%(handler)s, %(error_type)s, %(message)s, %(stack)s, null)"
+DIE = """
+    select c.task_id, rdq.fail(
+      c.task_id, c.claim_token, %(error_type)s, %(message)s,
+      stack => %(stack)s, error_class => 'PERMANENT'
+    )
+    from rdq.claim('{q}', 'tester') c
+"""
 
 
 def test_nine_causes_in_ten_are_exact_and_few_failures_are_mixed(db: Connection) -> None:
-    groups_of, labels_in, groups = defaultdict(set), defaultdict(set), []
+    db.execute("select rdq.create_queue('q')")
+    labels = {}
     for failure in FAILURES:
-        [(group,)] = db.execute(FINGERPRINT, failure)
-        groups_of[failure["label"]].add(group)
-        labels_in[group].add(failure["label"])
+        db.execute("select rdq.submit('q', %(handler)s, 'x')", failure)
+        [(task_id, _)] = db.execute(DIE, failure)
+        labels[task_id] = failure["label"]
+    groups_of, labels_in, groups = defaultdict(set), defaultdict(set), []
+    for task_id, group in db.execute("select task_id, cause from rdq.failures"):
+        groups_of[labels[task_id]].add(group)
+        labels_in[group].add(labels[task_id])
         groups.append(group)
+    assert len(groups) == len(FAILURES)
     exact = [len(own) == 1 and len(labels_in[min(own)]) == 1 for own in groups_of.values()]
     assert sum(exact) / len(exact) >= 0.9
     assert sum(len(labels_in[group]) > 1 for group in groups) / len(groups) <= 0.04

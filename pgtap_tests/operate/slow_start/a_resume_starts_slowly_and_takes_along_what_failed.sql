@@ -1,0 +1,53 @@
+begin;
+\ir ../../helpers/common.psql
+\ir ../../helpers/time.psql
+\ir ../../helpers/canary.psql
+select plan(14);
+
+select pg_temp.die(50);
+select pg_temp.start_slowly() as id \gset
+select pg_temp.work(6, 'KeyError'), pg_temp.work(4, 'KeyError', 'PERMANENT');
+select alike(pg_temp.ticked(:'id'), 'HALTED: 10 of 10 %', 'it halts');
+
+select rdq.resume_redrive(:'id');
+select is(pg_temp.ticked(:'id'), 'RUNNING', 'a resume forgets those failures');
+select pg_temp.ticked(:'id');
+select is(pg_temp.work(100, 'KeyError'), 10::bigint, 'if nothing was fixed, it too tries only ten');
+select alike(pg_temp.ticked(:'id'), 'HALTED: 10 of 10 %', 'and halts again');
+
+select rdq.resume_redrive(:'id');
+select pg_temp.ticked(:'id');
+select is(pg_temp.work(100, null), 10::bigint, 'after the fix, a new canary succeeds');
+select pg_temp.ticked(:'id');
+select is(array[s.sent, s.died, s.undecided], '{30,0,20}', 'then come those that had failed or died, and each counts once')
+from rdq.redrive_status(:'id') s;
+select is(pg_temp.work(100, null), 20::bigint, 'none waits for its backoff');
+select is(pg_temp.ticked(:'id'), 'DONE', 'the rest follows');
+select pg_temp.work(100, null);
+select pg_temp.ticked(:'id');
+select is(array[s.sent, s.succeeded, s.died, q.dead], '{50,50,0,0}', 'and no dead letter is left') from rdq.redrive_status(:'id') s, rdq.queue_stats q;
+
+select pg_temp.die(100);
+select pg_temp.start_slowly() as id \gset
+select pg_temp.work(7, null), pg_temp.work(3, 'KeyError', 'PERMANENT');
+select rdq.pause_redrive(:'id'), rdq.resume_redrive(:'id');
+select is(g.max_out, 10::bigint, 'a resume after a pause starts slowly too') from rdq.redrive_slow_start(:'id') g;
+select array_agg(d.task_id) as died from rdq.dead d where d.redrive_id = :'id' \gset
+select rdq.archive((:'died'::uuid[])[1]);
+select rdq.redrive((:'died'::uuid[])[2]), pg_temp.work(1, 'KeyError', 'PERMANENT');
+select pg_temp.ticked(:'id');
+select pg_temp.work(100, null);
+select pg_temp.ticked(:'id');
+select is(
+  array(select pg_temp.status_of(d.id) from unnest(:'died'::uuid[]) d (id)), '{DEAD,DEAD,PENDING}',
+  'it leaves what somebody else has archived or redriven since');
+select is(s.died, 2::bigint, 'and those still count as dead') from rdq.redrive_status(:'id') s;
+
+select pg_temp.work(1, 'KeyError');
+select rdq.pause_redrive(:'id'), rdq.resume_redrive(:'id');
+select is(count(*), 1::bigint, 'each resume notes anew what to take along') from rdq.redrive_repeat;
+select rdq.cancel_redrive(:'id');
+select is_empty('table rdq.redrive_repeat', 'and a cancel forgets it');
+
+select * from finish();
+rollback;

@@ -1,0 +1,23 @@
+"""What a service has answered to a failed attempt."""
+
+import re
+from typing import Final
+
+# The type is the same for all statuses. The messages of httpx, urllib, requests and aiohttp begin
+# "Client error '422", "HTTP Error 422", "422 Client Error" and "422, message".
+_HTTP_ERRORS: Final = (".HTTPStatusError", ".HTTPError", ".ClientResponseError")
+_STATUS: Final = re.compile(r"[A-Za-z ']{0,20}([345][0-9][0-9])\b")
+
+
+def error_title(error_type: str | None, message: str | None) -> str:
+    """Return the type of an error, with the status if it is one of an HTTP client."""
+    status = (error_type or "").endswith(_HTTP_ERRORS) and _STATUS.match(message or "")
+    return f"{error_type} {status[1]}" if status else error_type or "No error"
+
+
+def answer(detail: object) -> str | None:
+    """Return the status and the body in the detail of an attempt, if it has a body."""
+    match detail:
+        case {"status": int(status) | str(status), "body": str(body)} if body.strip():
+            return f"{status}: {body.strip()}".replace("\r\n", "\n")
+    return None

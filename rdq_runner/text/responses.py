@@ -1,0 +1,54 @@
+"""What the history keeps of a response that is no success, for callbacks and handlers alike.
+
+A body may quote the payload or a secret. So it is kept only in the detail of a failure, which is
+not logged, is not part of an event, and does not count for the fingerprint.
+"""
+
+import codecs
+import re
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from rdq_runner.text import storable
+from rdq_runner.text.storable import Json
+
+BODY_BYTES: Final = 4096
+_FIELD_BYTES: Final = 256
+
+_KEPT_FIELDS: Final = ("content-type", "date", "location", "retry-after", "server")
+_CONTROLS: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
+# A stranger names the charset, and some of Python's codecs are not for text. Any other is UTF-8.
+_CHARSET: Final = re.compile(
+    r"charset=\"?(iso-8859-(?:15|[1-9])|windows-125[0-8]|utf-16[lb]e|shift_jis|euc-kr|gbk|big5)\b",
+    re.IGNORECASE | re.ASCII,
+)
+
+
+def detail(
+    status: int, fields: Mapping[str, Sequence[str]], body: bytes | None, ended: bool
+) -> dict[str, Json]:
+    """Return the status, some headers, and the beginning of the body, if that is known.
+
+    :param fields: all values of each header, by name in lower case.
+    :param ended: nothing follows `body`.
+    """
+    headers = {name: ", ".join(fields[name]) for name in _KEPT_FIELDS if name in fields}
+    kept: dict[str, Json] = {
+        "status": status,
+        "headers": {name: text(value, _FIELD_BYTES) for name, value in headers.items()},
+    }
+    if body is not None:
+        ended = ended and len(body) <= BODY_BYTES
+        charset = _CHARSET.search(headers.get("content-type", ""))
+        # The decoder drops an incomplete character at the end of a body that was cut.
+        decoder = codecs.getincrementaldecoder(charset[1] if charset else "utf-8")("replace")
+        start = decoder.decode(body[:BODY_BYTES], final=ended)
+        kept["body"] = text(start if ended else start + storable.CUT)
+    return kept
+
+
+def text(value: str, limit: int = BODY_BYTES) -> str:
+    """Return a text of a response as it is stored."""
+    # JSON needs six bytes for a control character, so many of them would exceed the limit of the
+    # detail.
+    return storable.text(_CONTROLS.sub("\N{REPLACEMENT CHARACTER}", value), limit)

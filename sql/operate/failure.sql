@@ -1,0 +1,407 @@
+-- Failures: one list of what is wrong. It has the tasks that are dead or wait for a retry, and their causes.
+--
+-- A cause is a fingerprint in one queue, or several that fold.sql takes for one. Nothing is stored for it. Lists and filters
+-- agree on the causes because all of them fold the same fingerprints, in _members(): those of all dead letters of the queue,
+-- and those of the sample that _retrying() draws. A fingerprint that the sample has missed is folded with those beside which
+-- it is found later. That gives it the same cause, because the name of a cause does not depend on its members.
+--
+-- A cancelled task is no failure, and an archived one was put aside, so neither is here.
+
+create or replace function rdq.causes(filter jsonb default '{}', max_rows integer default 100, after text default null)
+returns table (
+  queue text,
+  cause text,
+  handler text,
+  error_type text,
+  message text,
+  failing bigint,
+  dead bigint,
+  lanes bigint,
+  exact boolean,
+  fingerprints text[],
+  top_lanes jsonb,
+  held jsonb,
+  code_versions text[],
+  first_failed_at timestamptz,
+  last_failed_at timestamptz,
+  growing boolean,
+  page text
+)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  perform rdq._check_count('max_rows', max_rows);
+  return query select c.* from rdq._causes(filter, max_rows, after) c;
+end
+$$;
+
+comment on function rdq.causes(jsonb, integer, text) is
+'Returns a page of the view `rdq.causes`, with whole messages and more columns. It counts only the tasks that match `filter`,
+which is that of `rdq.dlq_list`. For a failing task, `since` and `until` limit the time of its last failure; `dead_reason`,
+`redrive_id` and `task_ids` leave only dead letters.
+
+- `fingerprints`: all that the cause has, whatever the filter; the one with the most matching dead letters comes first
+- `top_lanes`: the five lanes with the most tasks, each with `lane` and `count`
+- `held`: how many failing tasks cannot start even when they are due, as in `rdq.retry_groups`
+- `code_versions`: those under which tasks have died
+- `first_failed_at`, `last_failed_at`: a dead letter counts with the time of its death
+- `growing`: a task has died of it in the last five minutes
+
+For the next page, give the value of `page` in the last row as `after`. A cause whose counts change in between may move to
+another page.
+
+Errors: RD001, RD002, RD003, RD007.';
+
+create or replace function rdq.find_cause(queue text, name text) returns table (cause text, fingerprints text[])
+language sql stable security definer rows 1
+set search_path = pg_catalog, pg_temp
+as $$
+  select rdq._require('viewer', queue), rdq._queue(queue), rdq._check_fingerprints(array[rdq._pasted_fingerprint(name)]);
+
+  select n.value, array_agg(n.key order by n.key collate "C")
+  from jsonb_each_text(rdq._cause_names(queue)) n
+  group by n.value
+  having bool_or(rdq._pasted_fingerprint(name) collate "C" in (n.key, n.value));
+$$;
+
+comment on function rdq.find_cause(text, text) is
+'Returns the cause in a queue that has this name or this fingerprint, with all its fingerprints; no row if none of its tasks is
+failing or dead. It counts nothing.
+
+Errors: RD001, RD002, RD007.';
+
+create or replace function rdq._causes(filter jsonb, max_rows integer, after text)
+returns table (
+  queue text, cause text, handler text, error_type text, message text, failing bigint, dead bigint, lanes bigint, exact boolean,
+  fingerprints text[], top_lanes jsonb, held jsonb, code_versions text[], first_failed_at timestamptz, last_failed_at timestamptz,
+  growing boolean, page text
+)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+set work_mem = '32MB'
+as $$
+declare
+  patterns constant text[] collate "C" := rdq._queue_patterns('viewer');
+  visible constant jsonb := rdq._visible_filter(filter);
+  of_dead constant jsonb := rdq._redrivable(rdq._without_idle_bounds(visible));
+  in_index constant boolean := rdq._counts_in_index(of_dead);
+  queues constant text[] collate "C" := coalesce(rdq._queues_within(visible, patterns), array(select q.queue from rdq.queue q));
+  has_retrying constant boolean := not visible ?| '{dead_reason,redrive_id,task_ids}';
+  -- These conditions get a sample of their own, in which a rare match is not missed.
+  is_narrowed constant boolean := visible ?| '{handler,error_type,error_class,lane,message,since,until}';
+  last_row constant text[] collate "C" := string_to_array(after collate "C", ' ');
+begin
+  if after collate "C" !~ '^[0-9]{1,18} [0-9a-f]{16} [^ ]+$' then
+    raise sqlstate 'RD002' using
+      message = format('after is not valid: %s', left(after, 80)),
+      hint = 'Give the value of the column "page" in the last row of the previous page.';
+  end if;
+  return query
+  with sample as materialized (
+    select r.* from unnest(queues) q (queue) cross join lateral rdq._retrying(jsonb_build_object('queue', q.queue)) r
+  ),
+  retrying as materialized (
+    select s.*
+    from sample s
+    where has_retrying and not is_narrowed and rdq._cause_matches(visible - 'cause', s.queue, null, null, null, null, s.fingerprint)
+    union all
+    select r.*
+    from unnest(queues) q (queue)
+    cross join lateral rdq._retrying(visible || jsonb_build_object('queue', q.queue)) r
+    where has_retrying and is_narrowed
+  ),
+  -- Dead letters are counted from dead_by_cause and their lanes from dead_by_lane_cause, or both in one pass of the table.
+  part (queue, fingerprint, lane_id, reason, code_version, failing, dead, in_lane, is_sample, held_by, first_at, last_at) as materialized (
+    select
+      d.queue, d.fingerprint, d.lane_id, d.reason, d.code_version, 0::double precision, case when in_index then 0 else count(*) end,
+      count(*)::double precision, false, null::text, min(case when not in_index then d.dead_at end), max(case when not in_index then d.dead_at end)
+    from rdq._dead_matching(of_dead, patterns) d
+    where not in_index or d.lane_id is not null
+    group by d.lane_id, d.queue, d.fingerprint, d.code_version, d.handler, d.error_type, d.reason
+    union all
+    select c.queue, c.fingerprint, null, c.reason, c.code_version, 0, c.size, 0, false, null, null, null
+    from rdq._causes_counted(of_dead, patterns) c
+    where in_index
+    union all
+    select r.queue, r.fingerprint, rdq._lane_id(r.queue, r.lane), null, null, r.weight, 0, r.weight, r.is_sample, r.held_by, null, null
+    from retrying r
+  ),
+  -- Where both have a fingerprint, the queue's own sample decides.
+  member as materialized (
+    select distinct on (1, 2) q.queue, m.fingerprint collate "C", m.cause collate "C", m.pattern
+    from (select distinct p.queue from part p) q
+    cross join lateral (
+      select 1 as rank, m.*
+      from (select array_agg(s.fingerprint), array_agg(s.task_id) from sample s where s.queue = q.queue) s (prints, ids)
+      cross join lateral rdq._members(q.queue, s.prints, s.ids) m
+      union all
+      select 2, m.*
+      from (select array_agg(r.fingerprint), array_agg(r.task_id) from retrying r where r.queue = q.queue and is_narrowed) r (prints, ids)
+      cross join lateral rdq._fold_each(r.prints, r.ids) m
+    ) m
+    order by 1, 2, m.rank
+  ),
+  named as materialized (
+    select p.*, coalesce(m.cause, p.fingerprint) as cause
+    from part p
+    left join member m on (m.queue, m.fingerprint) = (p.queue, p.fingerprint)
+  ),
+  shown as materialized (
+    select c.*
+    from (
+      select
+        n.queue, n.cause, round(sum(n.failing))::bigint as failing, sum(n.dead)::bigint as dead, not bool_or(n.is_sample) as exact,
+        array_agg(n.held_by) filter (where n.held_by is not null) as holds, array_agg(n.failing) filter (where n.held_by is not null) as weights,
+        coalesce(array_agg(distinct n.code_version) filter (where n.code_version is not null), '{}') as versions
+      from named n
+      group by 1, 2
+    ) c
+    where after is null or (-c.failing - c.dead, c.cause, c.queue) > (-last_row[1]::bigint, last_row[2], last_row[3])
+    order by c.failing + c.dead desc, c.cause, c.queue
+    limit max_rows
+  ),
+  -- Only the causes of this page are described: by their fingerprints, of which the largest lends its message, and by their lanes.
+  print as (
+    select p.queue, p.cause, p.fingerprint, p.dead, e.handler, e.error_type, e.message, e.first_at, e.last_at
+    from (
+      select n.queue, n.cause, n.fingerprint, sum(n.dead)::bigint, array_agg(distinct n.reason), min(n.first_at), max(n.last_at)
+      from named n
+      where n.dead > 0 and (n.queue, n.cause) in (select s.queue, s.cause from shown s)
+      group by 1, 2, 3
+    ) p (queue, cause, fingerprint, dead, reasons, first_at, last_at)
+    cross join lateral rdq._group_ends(
+      p.fingerprint, array[p.queue], p.reasons, p.dead, of_dead - 'fingerprints' || jsonb_build_object('queue', p.queue), null, p.first_at, p.last_at
+    ) e
+    union all
+    select r.queue, n.cause, r.fingerprint, 0, r.handler, r.error_type, r.message, r.first_failed_at, r.failed_at
+    from retrying r
+    join (select distinct n.queue, n.fingerprint, n.cause from named n) n on (n.queue, n.fingerprint) = (r.queue, r.fingerprint)
+  ),
+  described as (
+    select
+      p.queue, p.cause, min(p.handler) as handler, min(p.error_type) as error_type, min(p.first_at) as first_at, max(p.last_at) as last_at,
+      (array_agg(p.message order by p.dead desc, p.last_at desc))[1] as message,
+      (array_agg(p.fingerprint order by p.dead desc, p.fingerprint))[1] as largest, max(p.last_at) filter (where p.dead > 0) as last_dead_at
+    from print p
+    group by 1, 2
+  ),
+  in_lanes as (
+    select l.queue, l.cause, count(*) as lanes, (array_agg(l.lane_id order by l.size desc, l.lane_id))[:5] as ids,
+      (array_agg(l.size order by l.size desc))[:5] as sizes
+    from (select n.queue, n.cause, n.lane_id, round(sum(n.in_lane)) as size from named n where n.lane_id is not null group by 1, 2, 3) l
+    group by 1, 2
+  )
+  select
+    s.queue, s.cause, d.handler, d.error_type, coalesce(f.pattern, d.message), s.failing, s.dead, coalesce(l.lanes, 0), s.exact,
+    d.largest || array_remove(f.prints, d.largest),
+    (
+      select coalesce(jsonb_agg(jsonb_build_object('lane', n.lane, 'count', t.size) order by t.size desc, n.lane collate "C"), '[]')
+      from unnest(l.ids, l.sizes) t (id, size)
+      cross join rdq._lane_name(t.id) w (whole)
+      cross join rdq._clip(w.whole, 1024) n (lane)
+    ),
+    rdq._count_holds(s.holds, s.weights), s.versions, d.first_at, d.last_at, rdq._is_growing(d.last_dead_at) is true,
+    concat_ws(' ', s.failing + s.dead, s.cause, s.queue)
+  from shown s
+  join described d on (d.queue, d.cause) = (s.queue, s.cause)
+  left join in_lanes l on (l.queue, l.cause) = (s.queue, s.cause)
+  left join (
+    select m.queue, m.cause, min(m.pattern) as pattern, array_agg(m.fingerprint order by m.fingerprint) as prints from member m group by 1, 2
+  ) f on (f.queue, f.cause) = (s.queue, s.cause)
+  order by s.failing + s.dead desc, s.cause, s.queue;
+end
+$$;
+
+comment on function rdq._causes(jsonb, integer, text) is 'Does the work of causes(). Returns all rows if max_rows is null.';
+
+create or replace view rdq.causes with (security_barrier) as
+select
+  c.queue, c.cause, c.handler, c.error_type,
+  case when length(c.line) > c.room then left(c.line, c.room - 3) || '...' else c.line end as message,
+  c.failing, c.dead, c.lanes, c.exact
+from (
+  -- In psql, the other columns and the lines between all of them take 66 characters.
+  select c.*, regexp_replace(c.message, '[[:cntrl:][:space:]]+', ' ', 'g') as line, greatest(
+    54 - max(greatest(length(c.queue), 5)) over () - max(greatest(length(c.handler), 7)) over ()
+      - max(greatest(length(c.error_type), 10)) over () + 7 - max(greatest(length(c.dead::text), 4)) over (), 20
+  ) as room
+  from rdq._causes('{}', null, null) with ordinality c
+) c
+order by c.ordinality;
+
+comment on view rdq.causes is
+'What is wrong: a row for each cause of each queue that you may see, the largest first. `failing` counts the tasks that wait for
+a retry, `dead` the dead letters, and `lanes` the lanes that have either. Cancelled and archived tasks do not count.
+
+- `cause`: a fingerprint, or the name of five or more that look alike. Give it to a filter as `cause`, with the `queue`. Of a
+  queue''s dead letters, at most 10,000 fingerprints are folded.
+- `message`: that of one task, or the pattern of the look-alikes. It is cut so that the rows fit 120 columns, but to no less than
+  20 characters. `rdq.causes()` and `rdq.failures` have it whole.
+- `exact`: false if `failing` and `lanes` are estimated from the sample of `rdq.retry_groups`. `dead` is always exact.
+
+It counts in all your queues, whatever the conditions of the query. `rdq.causes(filter)` reads only what matches.';
+
+create or replace function rdq._members(queue text, fingerprints text[], task_ids uuid[])
+returns table (fingerprint text, cause text, pattern text)
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  known record;
+begin
+  -- Jumps through dead_by_cause, and reads one dead letter for each fingerprint and reason.
+  with recursive hop (queue, fingerprint, reason, task_id) as (
+    select _members.queue collate "C", '' collate "C", '' collate "C", null::uuid
+    union all
+    select d.*
+    from hop h
+    cross join lateral (
+      select d.queue, d.fingerprint, d.reason, d.task_id
+      from rdq.dead d
+      where (d.queue, d.fingerprint, d.reason) > (h.queue, h.fingerprint, h.reason)
+      order by d.queue, d.fingerprint, d.reason
+      limit 1
+    ) d
+    where d.queue = h.queue
+  )
+  select array_agg(h.fingerprint) as prints, array_agg(h.task_id) as ids into known
+  from (select h.* from hop h where h.reason not in ('', 'CANCELLED') limit 10000) h;
+  return query select f.* from rdq._fold_each(known.prints || fingerprints, known.ids || task_ids) f;
+end
+$$;
+
+comment on function rdq._members(text, text[], uuid[]) is
+'Folds the fingerprints of a queue: the first 10,000 of its dead letters, and those of its sample of retrying tasks, which are given.';
+
+create or replace function rdq._fold_each(fingerprints text[], task_ids uuid[])
+returns table (fingerprint text, cause text, pattern text)
+language plpgsql stable
+as $$
+begin
+  return query
+  select f.*
+  from (
+    select array_agg(t.fingerprint), array_agg(t.task_id)
+    from (
+      select t.*, row_number() over () % (1 + count(*) over () / 5000) as batch
+      from (select distinct on (1) t.fingerprint collate "C", t.task_id from unnest(fingerprints, task_ids) t (fingerprint, task_id) order by 1, 2) t
+    ) t
+    group by t.batch
+  ) t (prints, ids)
+  cross join lateral rdq._fold(t.prints, t.ids) f;
+end
+$$;
+
+comment on function rdq._fold_each(text[], uuid[]) is 'Does what _fold() does, for any number of tasks, whose fingerprints may repeat.';
+
+create or replace function rdq._cause_names(queue text, unsampled boolean default false) returns jsonb
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  names jsonb;
+  has_folded boolean;
+begin
+  if rdq._permitted(queue collate "C", rdq._queue_patterns('viewer')) is not true then
+    return null;
+  end if;
+  select jsonb_object_agg(m.fingerprint, m.cause), count(distinct m.cause) < count(*) into names, has_folded
+  from (select array_agg(r.fingerprint), array_agg(r.task_id) from rdq._retrying(jsonb_build_object('queue', queue)) r) r (prints, ids)
+  cross join lateral rdq._members(queue collate "C", r.prints, r.ids) m;
+  if not (unsampled and has_folded) then
+    return names;
+  end if;
+  return (
+    select jsonb_object_agg(a.fingerprint, a.cause)
+    from (
+      select array_agg(rdq._cause_of(k.handler, k.attempt, null)), array_agg((k.attempt).task_id)
+      from (
+        -- Of equal failures, only one gets a fingerprint.
+        select distinct on (a.stack collate "C", a.message collate "C", a.error_type, a.outcome, a.detail ->> 'rdq_cause', t.handler)
+          t.handler, a::rdq.attempt as attempt
+        from rdq.due d
+        join rdq.task t on t.id = d.task_id
+        cross join lateral rdq._last_failure(d.task_id, d.life) a
+        where d.queue = _cause_names.queue collate "C" and d.has_history
+      ) k
+    ) k (prints, ids)
+    cross join lateral rdq._fold_each(k.prints, k.ids) a
+  );
+end
+$$;
+
+comment on function rdq._cause_names(text, boolean) is
+'Returns an object with the cause of each fingerprint of _members(), or null if the caller may not see the queue. With unsampled,
+it folds the fingerprints of all retrying tasks instead, if the queue has a folded cause.';
+
+create or replace function rdq._retry_fingerprint(task_id uuid) returns text
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return (
+    select rdq._cause_of(t.handler, a, null)
+    from rdq.due d
+    join rdq.task t on t.id = d.task_id
+    cross join lateral rdq._last_failure(d.task_id, d.life) a
+    where d.task_id = _retry_fingerprint.task_id and rdq._permitted(d.queue, rdq._queue_patterns('viewer'))
+  );
+end
+$$;
+
+comment on function rdq._retry_fingerprint(uuid) is 'Returns the fingerprint of a retrying task, if the caller may see it.';
+
+create or replace view rdq.failures with (security_barrier) as
+select f.task_id, q.queue, f.cause, f.fingerprint, f.status, f.handler, f.lane, f.error_type, f.message, f.failed_at,
+  f.error_class, f.code_version, f.dead_reason, f.next_attempt_at
+from rdq.queue q
+-- The subselects of names depend only on the queue. So each runs once for a queue, and only if a row of it needs a cause.
+-- A range makes the planner expect few rows. With "=", it would read the whole table for each small queue beside a large one.
+cross join lateral (
+  select
+    d.task_id, coalesce((select rdq._cause_names(q.queue)) ->> d.fingerprint, d.fingerprint) collate "C" as cause, d.fingerprint,
+    'DEAD' as status, d.handler, (select t.lane from rdq.task t where t.id = d.task_id) as lane, d.error_type, d.message,
+    d.dead_at as failed_at, d.error_class, d.code_version, d.reason as dead_reason, null::timestamptz as next_attempt_at
+  from rdq.dead d
+  where d.queue between q.queue and q.queue and d.reason <> 'CANCELLED'
+  union all
+  select
+    d.task_id,
+    coalesce((select rdq._cause_names(q.queue)) ->> p.fingerprint, (select rdq._cause_names(q.queue, true)) ->> p.fingerprint, p.fingerprint),
+    p.fingerprint, 'PENDING', t.handler, t.lane, coalesce(a.error_type, nullif(a.outcome, 'FAILED')), left(a.message, 200),
+    a.finished_at, a.error_class, a.code_version, null, d.due_at
+  from (
+    select d.* from rdq.due d where d.lane_id is null union all select d.* from rdq.due d where d.lane_id is not null
+  ) d
+  left join rdq.task t on t.id = d.task_id
+  -- Finds what _last_failure() does. The caller would need the right to call that for any task.
+  cross join lateral (
+    select a.* from rdq.attempt a where a.task_id = d.task_id and a.outcome <> 'RELEASED' order by a.attempt_no desc limit 1
+  ) a
+  cross join lateral (select rdq._retry_fingerprint(a.task_id) collate "C" as fingerprint offset 0) p
+  where d.queue between q.queue and q.queue and d.has_history and a.life = d.life and a.outcome <> 'SUCCEEDED'
+) f
+where (select rdq._queue_patterns('viewer')) is null
+  or q.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
+
+comment on view rdq.failures is
+'A row for each task that is dead (`status` is `DEAD`) or waits for a retry (`PENDING`), in the queues that you may see. Cancelled and
+archived tasks are left out, and so is a task while it runs. `cause` is that of `rdq.causes`. The error is that of the last attempt,
+with the first 200 characters of its message. `failed_at` is when that attempt ended, or when the task died.
+
+Conditions on `task_id`, `queue` and `status` use indexes. `cause` and `fingerprint` are computed only if the query has them: that
+costs a look at the causes of the queue, and 0.2 ms for each retrying task. So add `status = ''DEAD''` if you want no others. If the queue has a
+folded cause, the first fingerprint that its sample has missed makes the query read all its retrying tasks once.';
