@@ -159,6 +159,7 @@ THOROUGH = (
     "acceptance/test_dead_letters.py",
     "acceptance/test_demo.py::test_the_story_*",
     "acceptance/test_lanes.py::*while_runners_are_killed",
+    "acceptance/test_slow_start.py::*[[][ot]*]",
     "brokers/test_kafka.py::test_a_letter_of_spring_kafka_*",
     "brokers/test_rabbitmq_frameworks.py::test_spring_*",
     "docs/test_site.py::test_a_browser_*",

@@ -21,9 +21,8 @@ UUID: Final = "01980000-0000-7000-8000-000000000001"
 QUESTION: Final = "[y/N]: "
 
 COMMANDS: Final = {
-    "dlq-groups": "rdq-runner dlq groups --queue payments",
-    "dlq-redrive": "rdq-runner dlq redrive --error-type ConnectionError"
-    " --canary 5 --fail-fast --per-second 20",
+    "causes": "rdq-runner causes",
+    "dlq-redrive": "rdq-runner dlq redrive --error-type ConnectionError --per-second 20",
     "top": "rdq-runner top --once",
 }
 """By the name of the picture, in the order in which they run: each sees what was done before."""

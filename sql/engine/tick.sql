@@ -122,6 +122,7 @@ as $$
 declare
   was rdq.redrive_run;
   run rdq.redrive_run;
+  repeated bigint;
 begin
   -- First a redrive that is stopped, to count the tasks that have ended.
   select r.* into was
@@ -153,12 +154,13 @@ begin
   if not found then
     return 0;
   end if;
+  repeated := (rdq._round(was.redrive_id)).repeated;
   run := rdq._advance_redrive(was, max_tasks);
   if run.state = 'DONE' then
     perform rdq._audit('finish_redrive', queue => run.filter ->> 'queue', redrive_id => run.redrive_id,
       affected => run.sent, after => rdq._redrive_counts(run));
   end if;
-  return run.sent + run.key_held - was.sent - was.key_held;
+  return run.sent + run.key_held - was.sent - was.key_held + coalesce((rdq._round(run.redrive_id)).repeated - repeated, 0);
 end
 $$;
 

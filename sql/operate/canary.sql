@@ -44,13 +44,16 @@ begin
       run.phase := 'REST';
     end if;
   end if;
-  if died + succeeded >= run.halt_min and died >= run.halt_at * (died + succeeded) then
+  if not rdq._starts_slowly(run) and died + succeeded >= run.halt_min and died >= run.halt_at * (died + succeeded) then
     -- A message that is back at its broker fails within seconds, but succeeds only after the window.
     waiting := rdq._count_sent(run.redrive_id, least(died / run.halt_at::numeric + 1, run.sent)::bigint);
     if died >= run.halt_at * (died + succeeded + waiting) then
       return rdq._halted(run, format('%s of %s %s tasks died again%s', died, died + succeeded + waiting,
         case waiting when 0 then 'finished' else 'finished or returned' end, rdq._cause_of_halt(run, '{}', died)));
     end if;
+  end if;
+  if rdq._is_stuck(run) then
+    return rdq._halted(run, format('%s died again%s; the others wait behind in strict lanes', died, rdq._cause_of_halt(run, '{}', died)));
   end if;
   return rdq._judge_failing(run);
 end

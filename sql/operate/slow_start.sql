@@ -5,7 +5,8 @@
 -- speed with every round trip. In a broker's source a success takes a whole window, so each allows ten more.
 --
 -- The first ten are its canary, but it does not wait for all of them. canary.sql halts it once ten were tried and half of
--- those tried are failing or dead. That happens at the latest when all that are out have failed.
+-- those tried are failing or dead. That happens at the latest when all that are out have failed. Strict lanes may
+-- never let ten be tried, so it also halts when it can send no more, and all that is out is dead or waits behind the dead.
 --
 -- A resume begins a new round, which has earned nothing yet. It sends a new canary, then starts again what was failing or
 -- dead, and then goes on with the rest. The canary comes first so that ten hopeless tasks cannot halt every round.
@@ -64,6 +65,35 @@ $$;
 comment on function rdq._may_halt(rdq.redrive_run) is
 'Tells whether a slow start would halt if all its undecided tasks failed. So long it is not DONE, because only a halted
 redrive tells people, and can be resumed.';
+
+create or replace function rdq._is_stuck(run rdq.redrive_run) returns boolean
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  if not rdq._starts_slowly(run) or run.died = run.died_before or run.sent = run.succeeded + run.died + run.cancelled
+    or rdq._room(run) > 0 and run.sent + run.key_held + run.no_span + run.no_longer_dead < run.matched
+  then
+    return false;
+  end if;
+  -- Reads redriven_undecided, up to the first task that can still run.
+  return (
+    select true
+    from rdq.redriven o
+    left join lateral (select d.lane_id, d.seq from rdq.due d where d.task_id = o.task_id limit 1) d on true
+    where o.redrive_id = run.redrive_id and o.outcome is null
+      and (d.seq > (select x.seq from rdq.dead x where x.lane_id = d.lane_id and x.blocks order by x.seq limit 1)) is not true
+    limit 1
+  ) is null and not exists (select from rdq.redriven o where o.redrive_id = run.redrive_id and o.outcome is not null);
+end
+$$;
+
+comment on function rdq._is_stuck(rdq.redrive_run) is
+'Tells whether tasks of a slow start have died, it may send no more, and all that it has out waits behind dead letters.';
 
 create or replace function rdq._begin_slowly(run rdq.redrive_run, targets text[]) returns rdq.redrive_run
 language plpgsql
@@ -138,6 +168,7 @@ while the queue of the oldest is paused.';
 create or replace function rdq._note_repeats(run rdq.redrive_run) returns void
 language plpgsql
 set enable_seqscan = off
+set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$

@@ -27,7 +27,7 @@ VARYING: Final = {
     r"http://\S+": "ADDRESS",
     r"\b(now|(\d+[mh] )?\d+[smh]( ago)?)\b": "TIME",
     r"\b[\w.-]+:\d+\b": "RUNNER",
-    r"\d+ of a canary": "SOME of a canary",
+    r"\d +\d +SUCCEEDED": "SOME SUCCEEDED",
 }
 
 
@@ -78,7 +78,7 @@ class Reader:
             case ["rdq-runner", "submit", *_]:
                 self._command(words[1:])  # the reader keeps looking at the runner
             case ["rdq-runner", "redrive", "cancel", redrive_id, *_]:
-                # A redrive halts at the first death. While a person reads, the others die too.
+                # A redrive halts at failures. While a person reads, those tasks die.
                 show = ["redrive", "show", redrive_id]
                 wait_until(lambda: "undecided" not in self._command(show))
                 self._command(words[1:])

@@ -18,9 +18,9 @@ PEOPLE = {"ada": "operator", "victor": "viewer"}
 ORDER_SECONDS = 20
 TO_TRY = """\
 1. Open the KeyError in payments. Its tasks died under v41, and none has since v42.
-   Redrive it with a canary, and watch it succeed.
+   Redrive it, and watch it succeed.
 2. Do the same with the ValueError in shipping. Nobody has fixed that one, so the
-   canary dies and the redrive halts.
+   first ten fail and the redrive halts.
 3. Open one of its dead letters, change the postcode to 97205, and redrive it.
 4. Look at the lanes of webhooks: one is paused, and one has an open breaker.
 5. Find what you did in the audit. Then sign in as victor, who sees no payloads
