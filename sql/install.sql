@@ -24,6 +24,7 @@
 --   rdq.cancel            buries a task that waits or runs                            operate/cancel.sql
 --   rdq.redrive           moves a dead letter back to rdq.due, with a new budget      operate/redrive.sql
 --   rdq.archive, restore  move a dead letter to rdq.archived, where it stays DEAD     operate/archive.sql
+--   rdq.redrive_many, ... do these for the ids of any query                           operate/many.sql
 --   rdq.import_tasks      writes a task and its history from an envelope              operate/import.sql
 --   rdq.purge, retention  delete a task that has ended, with its attempts             operate/purge.sql
 --
@@ -131,6 +132,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir ../migrations/0028.attempt_by_stack.sql
 \ir ../migrations/0029.slow_start.sql
 \ir ../migrations/0030.announced.sql
+\ir ../migrations/0031.selections.sql
 
 -- What everything else uses: callers and their rights, the audit, limits of texts, decisions about failures.
 \ir upgrade/reshape.sql
@@ -186,6 +188,9 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir lanes/handoff.sql
 
 -- What operators do: look at dead letters, redrive, cancel and purge.
+\ir operate/payload.sql
+\ir operate/fields.sql
+\ir operate/stored_selection.sql
 \ir operate/filter.sql
 \ir operate/dead_letter.sql
 \ir operate/cause.sql
@@ -197,7 +202,6 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir operate/code_version.sql
 \ir operate/prefix.sql
 \ir operate/selection.sql
-\ir operate/payload.sql
 \ir operate/envelope.sql
 \ir operate/redrive.sql
 \ir operate/redrive_edit.sql
@@ -225,6 +229,8 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir operate/fold.sql
 \ir operate/failure.sql
 \ir operate/incident.sql
+\ir operate/bulk_edit.sql
+\ir operate/many.sql
 
 -- Dead letters of brokers: taken in, and sent back.
 \ir brokers/trip.sql
@@ -247,6 +253,10 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir watch/doctor_access.sql
 \ir watch/doctor_server.sql
 \ir brokers/doctor.sql
+
+-- Released functions that have a successor.
+\ir compat/lists.sql
+\ir compat/bulk.sql
 
 -- Last, access. Then retire what earlier versions had, and grant privileges on what is there now.
 \ir base/access.sql

@@ -59,6 +59,7 @@ HEAVY = (
     "acceptance",
     "docs/test_administration.py",
     "docs/test_dead_letters.py",
+    "docs/test_psql.py",
     "docs/test_shell.py",
     "docs/test_tutorial.py",
     "runner/callbacks/test_deliveries.py",

@@ -31,6 +31,8 @@ HEAD = """\
 These are all functions and views of rdq. They are in the schema `rdq`, and grouped by the
 capability that a role needs to use them (`rdq.grant_access`). An inspector is also a viewer, an
 operator also an inspector, and an admin everything but a server.
+People need [the views and the verbs with `_many`](../operate/psql.md); the functions `dlq_*`, which
+take JSON, are for programs.
 Pass optional parameters by name: `max_tasks => 10`.
 [Errors](errors.md) explains the codes, and [concepts](../concepts.md) says what
 happens to a task.
@@ -39,6 +41,12 @@ The examples are one story, which [examples.sql](examples.sql) tells from the be
 as `:'task_id'` are variables of psql: a query that ends with `\\gset` stores its columns in them.
 
 <!-- `make reference` writes this page, from the comments in sql/ and from examples.sql. -->
+"""
+
+OLDER = """\
+## Older functions
+
+These keep working, and need the same capabilities as their successors.
 """
 
 SECTIONS = {
@@ -83,7 +91,7 @@ def reference(dsn: str) -> str:
     """
     examples = run_examples(dsn)
     shown: set[str] = set()
-    parts = [HEAD]
+    parts, older = [HEAD], [OLDER]
     with psycopg.connect(dsn) as connection:
         capabilities = connection.execute("select capability, names from rdq._capabilities()")
         names: dict[str, list[str]] = dict(capabilities.fetchall())
@@ -96,11 +104,12 @@ def reference(dsn: str) -> str:
                 parts.append(f"Columns: `{', '.join(columns)}`\n")
                 parts.append(f"Example:\n\n{examples.pop(f'view rdq.{name}')}")
             for name, overloads in groupby(connection.execute(FUNCTIONS, [new]), itemgetter(0)):
-                parts.append(f"### `rdq.{name}`\n")
-                parts.extend(_described(name, list(overloads)))
-                parts.append(f"Example:\n\n{examples.pop(f'rdq.{name}')}")
+                described = list(_described(name, list(overloads)))
+                section = older if "Superseded by " in described[0] else parts
+                section += [f"### `rdq.{name}`\n", *described]
+                section.append(f"Example:\n\n{examples.pop(f'rdq.{name}')}")
     assert not examples, f"there is nothing of this name: {', '.join(examples)}"
-    return "\n".join(parts)
+    return "\n".join(parts + older)
 
 
 def _described(name: str, overloads: list[tuple[Any, ...]]) -> Iterator[str]:

@@ -95,7 +95,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Queue {{ $labels.queue }}: {{ $value }} new dead letters in the last 15 minutes.'
-          action: To see the causes, select * from rdq.dead_letter_groups('{{ $labels.queue }}'). Fix them, then call rdq.redrive_where.
+          action: To see the causes, select * from rdq.causes where queue = '{{ $labels.queue }}'. Fix them, then call rdq.redrive_many.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#there-are-dead-letters
           console_url: '{{ $externalLabels.rdq_console }}/causes?queue={{ $labels.queue | urlquery }}'
 

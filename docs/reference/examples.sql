@@ -594,3 +594,41 @@ select rdq.settle('billing', 'orders', sent_before => now() - interval '5 minute
 
 -- rdq.purge_audit
 select rdq.purge_audit('1 year', 'our policy');
+
+-- not shown
+select rdq.create_queue('refunds');
+select count(rdq.submit('refunds', 'refund', jsonb_build_object('order', n, 'currency', 'NOR'), lane => 'oslo',
+  error => '{"type": "Refused", "class": "PERMANENT"}'))
+from generate_series(1, 30) n;
+
+-- view rdq.payloads
+select payload ->> 'currency' as currency, count(*)
+from rdq.failures join rdq.payloads using (task_id) where queue = 'refunds' group by 1;
+
+-- rdq.in_common
+select array(select task_id from rdq.failures where queue = 'refunds') as ids \gset
+select * from rdq.in_common(:'ids');
+
+-- rdq.dlq_in_common
+select * from rdq.dlq_in_common('{"queue": "refunds"}');
+
+-- rdq.archive_many
+select * from rdq.archive_many(:'ids', reason => 'until Monday');
+
+-- rdq.restore_many
+select * from rdq.restore_many(:'ids');
+
+-- rdq.redrive_many
+select * from rdq.redrive_many(:'ids', patch => '{"currency": "NKR"}', reason => 'a wrong code');
+
+-- rdq.lane_tasks
+select handler, count(*) from rdq.lane_tasks('refunds', 'oslo') group by 1;
+
+-- rdq.cancel_many
+select * from rdq.cancel_many(:'ids', dry_run => true);
+
+-- rdq.revert_redrive
+select * from rdq.revert_redrive((select redrive_id from rdq.redrives limit 1), 'it is NOK');
+
+-- rdq.purge_many
+select * from rdq.purge_many(:'ids', reason => 'refunded by hand');

@@ -31,6 +31,10 @@ _SOME_DEAD: Final = """
 _SOME_LIVE: Final = """
     (select task_id::text from rdq.lease order by claim_token limit 1)
     union all (select task_id::text from rdq.due limit 1)"""
+_HAS_MANY: Final = "select where to_regproc('rdq.redrive_many') is not null"
+_FAILURES: Final = "array(select task_id from rdq.failures where queue = %s limit %s)"
+_ARCHIVED: Final = "array(select task_id from rdq.archived)"
+_TO_PURGE: Final = "select task_id::text from rdq.dead where queue = 'plain' limit 1"
 
 
 class Workload:
@@ -38,6 +42,8 @@ class Workload:
         self._plan = plan
         self._file = plan.folder / "history/workload.jsonl"
         self._backlog: dict[str, int] = {}
+        self._in_doubt: set[str] = set()
+        """Tasks whose submit may still arrive, and would bring them back after a purge."""
         self.submitted = [0] * PRODUCERS
         self.draining = Event()
         """Ends the producers. The operator then only unblocks the strict lanes."""
@@ -78,11 +84,30 @@ class Workload:
                 for (task,) in client.call(_SOME_LIVE).rows or []:
                     for op in random.choices(["cancel", "redrive"], k=2):
                         self._change(client, op, task)
+            if meddles and client.call(_HAS_MANY).rows:  # not before the upgrade
+                self._change_many(client, random.choice(list(SHARES)))
             if meddles and random.random() < 0.3:
                 queue = random.choice(list(SHARES))
-                call = client.call("select from rdq.redrive_where(%s, halt_at => null)", queue)
-                answer = UNKNOWN if call.rows is None else "yes"
-                record(self._file, {"op": "bulk", "queue": queue, "answer": answer, **call.times})
+                self._bulk(client, queue, "redrive_where(%s, halt_at => null)")
+
+    def _bulk(self, client: Client, queue: str, function: str, *more: object) -> None:
+        call = client.call(f"select from rdq.{function}", queue, *more)
+        answer = UNKNOWN if call.rows is None else "yes"
+        record(self._file, {"op": "bulk", "queue": queue, "answer": answer, **call.times})
+
+    def _change_many(self, client: Client, queue: str) -> None:
+        # An archived task stays DEAD, so the history need not know of these two.
+        client.call(f"select from rdq.restore_many({_ARCHIVED})")
+        client.call(f"select from rdq.archive_many({_FAILURES})", queue, 2)
+        for op, tasks in (("cancel", _SOME_LIVE), ("purge", _TO_PURGE)):
+            for (task,) in client.call(tasks).rows or []:
+                if task in self._in_doubt:
+                    continue
+                call = client.call(f"select skipped from rdq.{op}_many(array[%s::uuid])", task)
+                if call.rows != [(1,)]:  # a task that was skipped may have any state
+                    answer = "yes" if call.rows else UNKNOWN
+                    record(self._file, {"op": op, "task": task, "answer": answer, **call.times})
+        self._bulk(client, queue, f"redrive_many({_FAILURES})", 30)
 
     def _task(self, random: Random, queue: str) -> dict[str, str]:
         outlasts_lease = random.random() < (0.08 if queue == RECORDED else 0.002)
@@ -103,8 +128,12 @@ class Workload:
     def _submit(self, client: Client, queue: str, tasks: list[dict[str, str]]) -> int:
         """Repeat a submit until it is acknowledged, and return how many tasks it has made."""
         statement = "select id::text from rdq.submit_many(%s, %s::jsonb) id"
+        ids = {task["task_id"] for task in tasks}
+        self._in_doubt.update(ids)
         while not self.ended.is_set():
             call = client.call(statement, queue, json.dumps(tasks))
+            self._in_doubt.difference_update(ids if call.rows else ())
+            ids.clear()
             answers = [row[0] for row in call.rows] if call.rows else [UNKNOWN] * len(tasks)
             lines: list[dict[str, object]] = [
                 {"op": "submit", "task": task["task_id"], "queue": queue, "answer": answer}

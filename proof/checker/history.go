@@ -29,6 +29,7 @@ const (
 //	cancel   a call                       answer: yes or no
 //	redrive  a call                       life; answer: yes or no
 //	bulk     a call of a bulk redrive     queue
+//	purge    a call                       answer: yes or no
 //	begin    a handler has begun          client, attempt, end
 //	end      a handler has ended          client, attempt, end, outcome
 //	queue    the settings of a queue      queue, lease, limit, strict
@@ -50,7 +51,7 @@ type record struct {
 }
 
 var ops = []string{
-	"submit", "claim", "renew", "report", "cancel", "redrive", "bulk", "begin", "end", "queue", "fault", "task", "attempt",
+	"submit", "claim", "renew", "report", "cancel", "redrive", "bulk", "purge", "begin", "end", "queue", "fault", "task", "attempt",
 }
 
 func read(folder string) (records []*record, err error) {

@@ -10,7 +10,7 @@ type rule string
 
 const (
 	lostSubmit   rule = "lost-submit"   // a submit was acknowledged, and the tables lack the task
-	fromNowhere  rule = "from-nowhere"  // nobody submitted the task like this
+	fromNowhere  rule = "from-nowhere"  // nobody submitted the task like this, or it was purged
 	hole         rule = "hole"          // a number, a handler's run or an accepted report is no attempt
 	unfinished   rule = "unfinished"    // the task has neither succeeded nor died
 	falseSuccess rule = "false-success" // an attempt has succeeded before its handler did
@@ -79,6 +79,10 @@ func check(records []*record, patience time.Duration) verdict {
 func (h history) checkTask(t *task, patience time.Duration) rule {
 	_, acknowledged := t.submitted()
 	switch {
+	case t.row != nil && t.has(func(c *record) bool { return c.Op == "purge" && c.Answer == "yes" }):
+		return fromNowhere
+	case t.row == nil && len(t.attempts) == 0 && t.has(func(c *record) bool { return c.Op == "purge" && c.Answer != "no" }):
+		return ""
 	case t.row == nil && (acknowledged != never || len(t.joins) > 0):
 		return lostSubmit
 	case t.row != nil && !t.has(func(c *record) bool { return c.Op == "submit" && c.isLike(t.row) }):
@@ -218,6 +222,8 @@ func seen(records []*record) map[string]int {
 			counts["expired leases"]++
 		case r.Op == "cancel" && r.Answer == "yes":
 			counts["cancels"]++
+		case r.Op == "purge" && r.Answer == "yes":
+			counts["purges"]++
 		case r.Op == "redrive" && r.Answer == "yes":
 			counts["single redrives"]++
 		case r.Op == "bulk":

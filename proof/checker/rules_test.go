@@ -199,6 +199,13 @@ func TestEachCorruptionBreaksExactlyItsRule(t *testing.T) {
 	}
 }
 
+func TestOnlyAPurgeExplainsAMissingTask(t *testing.T) {
+	submit := &record{Op: "submit", Task: "gone", Answer: "gone", End: 1}
+	expect(t, check(append(good(), submit, &record{Op: "purge", Task: "gone", Answer: "yes"}), time.Hour))
+	expect(t, check(append(good(), submit, &record{Op: "purge", Task: "gone", Answer: "no"}), time.Hour), lostSubmit)
+	expect(t, check(append(good(), &record{Op: "purge", Task: "eventful", Answer: "yes"}), time.Hour), fromNowhere)
+}
+
 func TestASearchThatRunsOutOfTimeIsAViolation(t *testing.T) {
 	records := []*record{
 		{Op: "submit", Task: "a", Answer: "a"}, {Op: "task", Task: "a", Outcome: "SUCCEEDED"},

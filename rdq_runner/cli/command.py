@@ -20,7 +20,7 @@ from rdq_runner.operations.parsing import ids
 
 Action = Callable[..., Exit | None]
 
-_COMMON: Final = (
+COMMON: Final = (
     *("as_json", "as_jsonl", "wide", "show_sql", "actor"),
     *("all_nodes", "nodes", "dsn", "password_command", "config", "help"),
 )
@@ -35,7 +35,7 @@ class _Command(click.Command):
         for parameter in self.get_params(ctx):
             record = parameter.get_help_record(ctx)
             if isinstance(parameter, click.Option) and record is not None:
-                (common if parameter.name in _COMMON else own).append(record)
+                (common if parameter.name in COMMON else own).append(record)
         for title, records in (("Options", own), ("Common options", common)):
             if records:
                 with formatter.section(title):

@@ -13,7 +13,7 @@ _REWRITES: Final = {
     r" To list the queues: select queue from rdq\.queues;": "\nTo list them: rdq-runner queue list",
     r"select \* from rdq\.(redrive|purge|token)s;": r"rdq-runner \1 list",
     r"select \* from rdq\.doctor\(\);": "rdq-runner doctor",
-    rf"select \* from rdq\.dead_letter_groups\('{_NAME}'\);": r"rdq-runner dlq groups --queue \1",
+    rf"select \* from rdq\.causes where queue = '{_NAME}';": r"rdq-runner causes --queue \1",
     rf"select payload from rdq\.payload\('{_NAME}'\);": r"rdq-runner dlq show \1 --payload",
     rf"select status, count\(\*\) from rdq\.tasks where queue = '{_NAME}' group by status": (
         r"'rdq-runner queue show \1'"
@@ -24,9 +24,9 @@ _REWRITES: Final = {
     r"call rdq\.tick\(\) until it purges none": "let a runner delete them",
     r"call rdq\.dead_letter_timeline": "use 'rdq-runner dlq timeline'",
     r"(with|see) rdq\.(create|alter|pause|resume)_queue\b": r"\1 'rdq-runner queue \2'",
-    r"with rdq\.cancel(_where)?\b": "with 'rdq-runner task cancel'",
-    r"with rdq\.purge_where\b": "with 'rdq-runner dlq purge'",
-    r"(with|after) rdq\.(?:dlq_)?(restore|skip)\b": r"\1 'rdq-runner dlq \2'",
+    r"with rdq\.cancel(_many)?\b": "with 'rdq-runner task cancel'",
+    r"with rdq\.purge_many\b": "with 'rdq-runner dlq purge'",
+    r"(with|after) rdq\.(restore|skip)(_many)?\b": r"\1 'rdq-runner dlq \2'",
     r"with rdq\.history\b": "with 'rdq-runner dlq history'",
     r"see rdq\.audit_log\b": "see 'rdq-runner audit'",
 }

@@ -1,6 +1,7 @@
 """The statements that are more than one call: they read views, join, or choose columns."""
 
 from dataclasses import replace
+from datetime import datetime
 from typing import Final
 from uuid import UUID
 
@@ -124,6 +125,22 @@ def tasks(queue: str, status: str, max_rows: int, after: str | None) -> Statemen
         " where task_id = t.task_id and (select true from rdq.sources s where s.queue = t.queue)"
     )
     return replace(page, text=f"{page.text} t, rdq.attempt_limit(t.task_id), lateral ({later}) v")
+
+
+def lane_tasks(queue: str, lane: str, max_rows: int, after: str | None) -> Statement:
+    """Return a page of the tasks that wait in a lane, with the columns of `tasks`."""
+    arguments = {"queue": queue, "lane": lane, "max_rows": max_rows, "after": after}
+    page = select("t.*, a.*, w.page from ", "lane_tasks", arguments)
+    task = "lateral (select * from rdq.tasks where task_id = w.task_id limit 1) t"
+    return replace(page, text=f"{page.text} w, {task}, rdq.attempt_limit(w.task_id) a")
+
+
+def cancel_lane(queue: str, lane: str, until: datetime, reason: str | None = None) -> Statement:
+    """Cancel the tasks that wait in a lane, and were submitted before a time."""
+    ids = "select task_id from rdq.lane_tasks(%(queue)s, %(lane)s) where created_at < %(until)s"
+    text = f"select * from rdq.cancel_many(array({ids}), reason => %(reason)s)"
+    values = {"queue": queue, "lane": lane, "until": until, "reason": reason}
+    return Statement(text, values, "cancel_many")
 
 
 def attempts(task_id: UUID, max_rows: int, after: int | None) -> Statement:

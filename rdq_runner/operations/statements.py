@@ -18,7 +18,7 @@ Arguments = Mapping[str, object]
 
 TEXT_FILTERS: Final = (
     *("queue", "handler", "error_type", "error_class", "dead_reason", "fingerprint"),
-    *("cause", "lane", "message"),
+    *("cause", "lane", "message", "where"),
 )
 WORD_FILTERS: Final = ("error_class", "dead_reason")
 """Filters that SQL takes in capitals, and that people may type in any case."""
@@ -26,6 +26,7 @@ _FILTERS: Final = (*TEXT_FILTERS, "since", "until", "redrive_id", "task_ids", "f
 _BULK: Final = frozenset(
     {"dlq_redrive", "dlq_purge", "dlq_purge_batch", "dlq_archive", "dlq_restore"}
     | {"archived_groups", "retry_groups", "retry_list", "retry_now_batch"}
+    | {"cancel_many", "revert_redrive"}
 )
 
 

@@ -24,7 +24,8 @@ class Span(NamedTuple):
     @property
     def has_trends(self) -> bool:
         """Whether counts of deaths can answer. They are by the hour, and know no lane or text."""
-        return self.bucket >= HOUR and self.filters.keys().isdisjoint(("cause", "lane", "message"))
+        unknown = ("cause", "lane", "message", "where")
+        return self.bucket >= HOUR and self.filters.keys().isdisjoint(unknown)
 
 
 def span(page: Page, since: datetime | None, shortest: timedelta = DAY) -> Span:

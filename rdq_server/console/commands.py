@@ -18,6 +18,7 @@ _COMMANDS: Final = {
     "archived_letters": "dlq archived --tasks",
     "audit_log": "audit",
     "cancel": "task cancel <task_id>",
+    "cancel_many": "task cancel !until",
     "cancel_purge": "purge cancel <purge_id>",
     "cancel_redrive": "redrive cancel <redrive_id>",
     "cause_notes": "dlq notes !fingerprints",
@@ -26,6 +27,7 @@ _COMMANDS: Final = {
     "dead_letter_trends": "dlq trends !fingerprints",
     "dlq_archive": "dlq archive",
     "dlq_groups": "dlq groups",
+    "dlq_in_common": "dlq in-common",
     "dlq_list": "dlq list",
     "dlq_purge": "dlq purge --background",
     "dlq_recent": "dlq groups !fingerprints",
@@ -37,6 +39,7 @@ _COMMANDS: Final = {
     "envelope": "dlq show <task_id> !brief",
     "history": "dlq history <task_id> !max_rows !before",
     "lane_status": "lane show <queue> <lane>",
+    "lane_tasks": "task list <queue> PENDING",
     "lanes": "lane list",
     "note_cause": "dlq note <queue> <fingerprint>",
     "pause_lane": "lane pause <queue> <lane>",
@@ -58,6 +61,7 @@ _COMMANDS: Final = {
     "retry_list": "retries --tasks",
     "retry_now": "retry-now <task_id>",
     "retry_now_batch": "retry-now !until",
+    "revert_redrive": "redrive revert <redrive_id>",
     "runners": "top --once",
     "search": "task search <term> !max_rows",
     "skip": "dlq skip <task_id>",
@@ -85,8 +89,9 @@ def command(statement: Statement) -> str | None:
         if isinstance(members := given.get(name), Jsonb):
             del given[name]
             given |= members.obj
-    words = [word for word in usage if word[0] not in "<!"]
+    words = [word for word in usage if word[0] not in "<!" and not word.isupper()]
     places = [_word(given.pop(word[1:-1])) for word in usage if word[0] == "<"]
+    places += filter(str.isupper, usage)
     options = [w for name in given if f"!{name}" not in usage for w in _option(name, given[name])]
     if any(place.startswith("-") for place in places):
         return " ".join(map(shell_word, ["rdq-runner", *words, *options, "--", *places]))

@@ -56,6 +56,7 @@ def seen_at(page: Page) -> datetime:
 def is_same(run: Row, chosen: dict[str, Any]) -> bool:
     """Whether a run has exactly this selection."""
     theirs = decoded(run["filter"])
+    theirs.pop("selection", None)
     if "cause" in theirs:
         del theirs["fingerprints"]
 

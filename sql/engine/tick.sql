@@ -23,7 +23,7 @@ begin
   purged := 0;
   -- Redrives come first, because they take dedupe keys, and the other parts release some. A submit that waits for a
   -- released key may hold one that a redrive needs.
-  foreach part in array '{redrives,leases,deadlines,retention,claim requests,trends,incidents,events,purges,stacks,low water}'::text[] loop
+  foreach part in array '{redrives,leases,deadlines,retention,claim requests,trends,incidents,events,purges,selections,stacks,low water}'::text[] loop
     begin
       case part
         when 'redrives' then redriven := rdq._advance_redrives(max_tasks, rdq._queue_patterns('upkeep'));
@@ -39,6 +39,7 @@ begin
         when 'incidents' then perform rdq._watch_incidents(max_tasks, chosen);
         when 'events' then perform rdq._send_outboxes(max_tasks, chosen);
         when 'purges' then purged := purged + rdq._advance_purges(max_tasks, rdq._queue_patterns('upkeep'));
+        when 'selections' then perform rdq._forget_selections(10 * max_tasks);
         when 'stacks' then perform rdq._sweep_loose_stacks(10 * max_tasks);
         when 'low water' then perform rdq._raise_low_water(chosen);
       end case;

@@ -74,7 +74,7 @@ comment on function rdq.redrive_lane(text, text, text, boolean) is
 lane goes on exactly where it stopped.
 
 Dead letters that a strict lane has already passed stay dead, unless `out_of_order` is true. If the queue''s
-`lane_on_dead` is `skip`, that holds for all of them, and the call is refused without it. As in `rdq.redrive_where`,
+`lane_on_dead` is `skip`, that holds for all of them, and the call is refused without it. As in `rdq.dlq_redrive`,
 a task also stays dead if a live task has its dedupe key, or if it was submitted after its own deadline. But a later
 task that waits behind a dead letter lends its key to the earlier one, and the tasks of a strict lane that have the same
 key, such as parked repeats, are all sent, and run in their order.

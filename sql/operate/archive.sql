@@ -120,6 +120,7 @@ as $$
 declare
   selection constant jsonb := rdq._visible_filter(filter);
   patterns constant text[] := rdq._queue_patterns('viewer');
+  listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   -- Reads the matches once, and adds them up in a hash table. The samples are the ends of archived_by_fingerprint.
@@ -154,6 +155,8 @@ begin
     offset 0
   ) s
   order by g.size desc, g.fingerprint;
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 
@@ -187,6 +190,7 @@ declare
   selection constant jsonb := rdq._visible_filter(filter);
   patterns constant text[] := rdq._queue_patterns('viewer');
   last record := rdq._page_end(after);
+  listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   return query
@@ -197,6 +201,8 @@ begin
   where after is null or (a.dead_at, a.task_id) < (last.at, last.task_id)
   order by a.dead_at desc, a.task_id desc
   limit max_rows;
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 

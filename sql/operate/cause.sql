@@ -36,6 +36,7 @@ as $$
 declare
   patterns constant text[] collate "C" := rdq._queue_patterns('viewer');
   visible constant jsonb := rdq._as_ids_if_few(rdq._visible_filter(filter), patterns);
+  listed bigint;
 begin
   return query
   with cause as materialized (
@@ -45,6 +46,8 @@ begin
   from cause c
   join rdq._contents(visible, patterns, (select jsonb_agg(a) from cause a)) s on s.fingerprint = c.fingerprint
   order by c.count desc, c.fingerprint collate "C";
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 
@@ -90,6 +93,7 @@ declare
   patterns constant text[] collate "C" := rdq._queue_patterns('viewer');
   key constant text collate "C" := group_by;
   in_index constant boolean := rdq._counts_in_index(visible);
+  listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   if (key in ('error_type', 'handler', 'code_version', 'lane')) is not true then
@@ -137,6 +141,8 @@ begin
   join cause c on array[c.value] = array[b.value]
   group by b.value, b.size
   order by 2 desc, 1, 8;
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 
@@ -148,88 +154,6 @@ outage that hits ten handlers is ten groups in `rdq.dlq_groups`, and one error t
 `name` is the error type, handler, code version or lane; it is null for dead letters that have none. Lanes of the same
 name in two queues are two rows. `causes` counts the fingerprints, and `share` is the part of all matching dead letters,
 from 0 to 1.
-
-Errors: RD001, RD002, RD003, RD007.';
-
-create or replace function rdq.dead_letter_groups(
-  queue text default null,
-  handler text default null,
-  error_type text default null,
-  error_class text default null,
-  dead_reason text default null,
-  fingerprint text default null,
-  since timestamptz default null,
-  until timestamptz default null,
-  max_rows integer default 100,
-  redrive_id uuid default null,
-  after text default null
-) returns table (
-  fingerprint text,
-  handler text,
-  error_type text,
-  count bigint,
-  first_dead_at timestamptz,
-  last_dead_at timestamptz,
-  queues text[],
-  dead_reasons text[],
-  error_classes text[],
-  code_versions text[],
-  sample_task_id uuid,
-  sample_message text,
-  share double precision,
-  growing boolean,
-  page text
-)
-language sql stable security definer
-set search_path = pg_catalog, pg_temp
-as $$
-  select g.*
-  from rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until), redrive_id) v (filter)
-  cross join rdq._queue_patterns('viewer') p (patterns)
-  cross join rdq._count_groups(v.filter, p.patterns, max_rows, after collate "C") n (counts)
-  cross join rdq._dead_letter_groups(v.filter, p.patterns, n.counts) g
-$$;
-
-comment on function rdq.dead_letter_groups(text, text, text, text, text, text, timestamptz, timestamptz, integer, uuid, text) is
-'Does what `rdq.dlq_groups` does, with the filter of `rdq.dead_letters`, but reads no messages and lanes.
-
-Errors: RD001, RD002, RD003, RD007.';
-
-create or replace function rdq.dead_letter_totals(
-  group_by text,
-  queue text default null,
-  handler text default null,
-  error_type text default null,
-  error_class text default null,
-  dead_reason text default null,
-  fingerprint text default null,
-  since timestamptz default null,
-  until timestamptz default null,
-  max_rows integer default 100,
-  redrive_id uuid default null
-) returns table (
-  name text,
-  count bigint,
-  share double precision,
-  causes bigint,
-  error_types text[],
-  handlers text[],
-  code_versions text[],
-  queues text[]
-)
-language sql stable security definer
-set search_path = pg_catalog, pg_temp
-as $$
-  select *
-  from rdq.dlq_totals(
-    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
-      || jsonb_build_object('redrive_id', redrive_id),
-    group_by, max_rows
-  )
-$$;
-
-comment on function rdq.dead_letter_totals(text, text, text, text, text, text, text, timestamptz, timestamptz, integer, uuid) is
-'Does what `rdq.dlq_totals` does, with the filter of `rdq.dead_letters`.
 
 Errors: RD001, RD002, RD003, RD007.';
 
@@ -346,7 +270,7 @@ create or replace function rdq._counts_in_index(filter jsonb) returns boolean
 language sql stable
 -- An index entry whose page was not vacuumed since it changed costs a look into the table. If most do, reading the table
 -- once takes half the time, and 30,000 pages instead of a million; unless a condition in dead_by_cause may leave few rows.
-return not filter ?| '{since,until,lane,message,redrive_id,task_ids}' and (
+return not filter ?| '{since,until,lane,message,redrive_id,task_ids,where,selection}' and (
   filter ?| '{handler,error_class,dead_reason}' or (
     select c.relallvisible >= 0.9 * pg_relation_size(c.oid) / current_setting('block_size')::integer
     from pg_class c

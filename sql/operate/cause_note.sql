@@ -92,25 +92,28 @@ as $$
     rdq._visible(jsonb_strip_nulls(jsonb_build_object('queue', queue))),
     rdq._check_fingerprints(rdq._pasted_fingerprints(fingerprints)), rdq._check_count('max_rows', max_rows);
 
-  select
-    n.queue, n.fingerprint, case when back.id is null then n.state else 'REOPENED' end, n.ticket_url, n.note,
-    n.resolved_in, n.resolved_at, back.code_version, n.noted_by, n.noted_at
-  from (
-    select n.*
-    from rdq.cause_note n
-    where rdq._permitted(n.queue, (select rdq._queue_patterns('viewer')))
-      and (cause_notes.queue is null or n.queue = cause_notes.queue collate "C")
-      and (fingerprints is null or n.fingerprint = any (rdq._pasted_fingerprints(fingerprints) collate "C"))
+  with listed as (
+    select
+      n.queue, n.fingerprint, case when back.id is null then n.state else 'REOPENED' end, n.ticket_url, n.note,
+      n.resolved_in, n.resolved_at, back.code_version, n.noted_by, n.noted_at
+    from (
+      select n.*
+      from rdq.cause_note n
+      where rdq._permitted(n.queue, (select rdq._queue_patterns('viewer')))
+        and (cause_notes.queue is null or n.queue = cause_notes.queue collate "C")
+        and (fingerprints is null or n.fingerprint = any (rdq._pasted_fingerprints(fingerprints) collate "C"))
+      order by n.noted_at desc
+      limit max_rows
+    ) n
+    left join lateral (
+      select c.id, c.code_version
+      from rdq._counts_of_cause(n.queue, n.fingerprint, n.resolved_at) c
+      where array_position(n.old_versions, c.code_version) is null
+      limit 1
+    ) back on true
     order by n.noted_at desc
-    limit max_rows
-  ) n
-  left join lateral (
-    select c.id, c.code_version
-    from rdq._counts_of_cause(n.queue, n.fingerprint, n.resolved_at) c
-    where array_position(n.old_versions, c.code_version) is null
-    limit 1
-  ) back on true
-  order by n.noted_at desc;
+  )
+  select l.* from listed l where (select rdq._say_if_cut(count(*), max_rows, 1000) is not null from listed)
 $$;
 
 comment on function rdq.cause_notes(text, text[], integer) is
@@ -166,7 +169,7 @@ begin
   if locked.noted_at is null and cardinality(rdq._versions_of_cause(queue, fingerprint)) = 0 then
     raise sqlstate 'RD003' using
       message = format('queue "%s" has no cause %s', queue, fingerprint),
-      hint = format('To see its causes: select * from rdq.dead_letter_groups(%L);', queue);
+      hint = format('To see its causes: select * from rdq.causes where queue = %L;', queue);
   end if;
   return locked;
 end

@@ -35,6 +35,7 @@ as $$
 declare
   visible constant jsonb := rdq._visible_filter(filter);
   last_row constant record := rdq._page_end(after);
+  listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   return query
@@ -42,6 +43,8 @@ begin
   from rdq._newest_dead(visible, rdq._queue_patterns('viewer'), max_rows, last_row.at, last_row.task_id) with ordinality d
   cross join lateral (select l.* from rdq._dead_letter l where l.task_id = d.task_id limit 1) l
   order by d.ordinality;
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 
@@ -60,55 +63,12 @@ the last row as `after`. Each dead letter is returned once, even if new ones arr
 - `lane`: the whole name of a lane. Without `queue`, it matches the lanes of that name in all queues.
 - `message`: a part of the last error''s message, within the first 200 characters, which are all that a dead letter keeps.
   It is literal text, in which upper and lower case differ.
+- `where`, with `queue`: `FIELD=VALUE` as `rdq.in_common` writes them, such as `currency=NOR and customer.email=(absent)`. The `$.`
+  may be left out. A value that is not JSON is a text, so `42` is a number and `"42"` is not. Redacted fields never match. It needs
+  the capability `inspector`, and reads the payloads of all that match the other conditions.
 - `since` and `until` limit the time of death; `until` itself is excluded
 - `redrive_id`: only tasks that this bulk redrive sent, that died again, and that have not been redriven since
 - `task_ids`: only these tasks, at most 1,000
-
-Errors: RD001, RD002, RD003, RD007.';
-
-create or replace function rdq.dead_letters(
-  queue text default null,
-  handler text default null,
-  error_type text default null,
-  error_class text default null,
-  dead_reason text default null,
-  fingerprint text default null,
-  since timestamptz default null,
-  until timestamptz default null,
-  max_rows integer default 100,
-  after text default null,
-  redrive_id uuid default null
-) returns table (
-  task_id uuid,
-  queue text,
-  handler text,
-  dead_at timestamptz,
-  dead_reason text,
-  error_class text,
-  error_type text,
-  message text,
-  fingerprint text,
-  code_version text,
-  attempts bigint,
-  redrive_count integer,
-  created_at timestamptz,
-  page text,
-  redrive_id uuid,
-  lane text
-)
-language sql stable security definer
-set search_path = pg_catalog, pg_temp
-as $$
-  select *
-  from rdq.dlq_list(
-    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
-      || jsonb_build_object('redrive_id', redrive_id),
-    max_rows, after
-  )
-$$;
-
-comment on function rdq.dead_letters(text, text, text, text, text, text, timestamptz, timestamptz, integer, text, uuid) is
-'Does what `rdq.dlq_list` does, with a parameter for each key of the filter except `lane`, `message` and `task_ids`.
 
 Errors: RD001, RD002, RD003, RD007.';
 
@@ -124,6 +84,19 @@ from rdq.dead d
 cross join lateral (select t.created_at, t.lane from rdq.task t where t.id = d.task_id limit 1) t;
 
 comment on view rdq._dead_letter is 'Shows dead letters as people see them, but in all queues.';
+
+create or replace function rdq._say_if_cut(listed bigint, max_rows integer, default_rows integer default 100) returns void
+language plpgsql stable
+as $$
+begin
+  if listed = max_rows and max_rows = default_rows then
+    raise notice 'the list ends at its limit of % rows, so there may be more', max_rows
+      using hint = 'Give a larger max_rows. Views, such as rdq.causes and rdq.failures, have no limit.';
+  end if;
+end
+$$;
+
+comment on function rdq._say_if_cut(bigint, integer, integer) is 'Raises a notice if a list has reached its default limit.';
 
 create or replace function rdq._page(at timestamptz, task_id uuid) returns text
 language sql stable

@@ -86,6 +86,7 @@ declare
   last constant record := rdq._page_end(after);
   letter record;
   bytes bigint := 0;
+  listed integer := 0;
 begin
   if after is null and archived then
     select count(*) into matched from rdq._archived_matching(selection, patterns);
@@ -103,8 +104,12 @@ begin
     page := rdq._page(letter.dead_at, letter.task_id);
     return next;
     bytes := bytes + pg_column_size(envelope);
+    listed := listed + 1;
     exit when bytes > 4194304;
   end loop;
+  if listed < matched then
+    raise notice 'this page has % of % dead letters', listed, matched using hint = 'Give the page of its last row as after.';
+  end if;
 end
 $$;
 

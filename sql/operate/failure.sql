@@ -30,9 +30,13 @@ returns table (
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
+declare
+  listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   return query select c.* from rdq._causes(filter, max_rows, after) c;
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 
@@ -92,7 +96,7 @@ declare
   queues constant text[] collate "C" := coalesce(rdq._queues_within(visible, patterns), array(select q.queue from rdq.queue q));
   has_retrying constant boolean := not visible ?| '{dead_reason,redrive_id,task_ids}';
   -- These conditions get a sample of their own, in which a rare match is not missed.
-  is_narrowed constant boolean := visible ?| '{handler,error_type,error_class,lane,message,since,until}';
+  is_narrowed constant boolean := visible ?| '{handler,error_type,error_class,lane,message,since,until,where}';
   last_row constant text[] collate "C" := string_to_array(after collate "C", ' ');
 begin
   if after collate "C" !~ '^[0-9]{1,18} [0-9a-f]{16} [^ ]+$' then
@@ -366,7 +370,7 @@ comment on function rdq._retry_fingerprint(uuid) is 'Returns the fingerprint of 
 
 create or replace view rdq.failures with (security_barrier) as
 select f.task_id, q.queue, f.cause, f.fingerprint, f.status, f.handler, f.lane, f.error_type, f.message, f.failed_at,
-  f.error_class, f.code_version, f.dead_reason, f.next_attempt_at
+  f.error_class, f.code_version, f.dead_reason, f.next_attempt_at, f.redrive_id
 from rdq.queue q
 -- The subselects of names depend only on the queue. So each runs once for a queue, and only if a row of it needs a cause.
 -- A range makes the planner expect few rows. With "=", it would read the whole table for each small queue beside a large one.
@@ -374,7 +378,7 @@ cross join lateral (
   select
     d.task_id, coalesce((select rdq._cause_names(q.queue)) ->> d.fingerprint, d.fingerprint) collate "C" as cause, d.fingerprint,
     'DEAD' as status, d.handler, (select t.lane from rdq.task t where t.id = d.task_id) as lane, d.error_type, d.message,
-    d.dead_at as failed_at, d.error_class, d.code_version, d.reason as dead_reason, null::timestamptz as next_attempt_at
+    d.dead_at as failed_at, d.error_class, d.code_version, d.reason as dead_reason, null::timestamptz as next_attempt_at, d.redrive_id
   from rdq.dead d
   where d.queue between q.queue and q.queue and d.reason <> 'CANCELLED'
   union all
@@ -382,7 +386,8 @@ cross join lateral (
     d.task_id,
     coalesce((select rdq._cause_names(q.queue)) ->> p.fingerprint, (select rdq._cause_names(q.queue, true)) ->> p.fingerprint, p.fingerprint),
     p.fingerprint, 'PENDING', t.handler, t.lane, coalesce(a.error_type, nullif(a.outcome, 'FAILED')), left(a.message, 200),
-    a.finished_at, a.error_class, a.code_version, null, d.due_at
+    a.finished_at, a.error_class, a.code_version, null, d.due_at,
+    (select o.redrive_id from rdq.redriven o where o.task_id = d.task_id and o.life = d.life)
   from (
     select d.* from rdq.due d where d.lane_id is null union all select d.* from rdq.due d where d.lane_id is not null
   ) d
@@ -400,7 +405,8 @@ where (select rdq._queue_patterns('viewer')) is null
 comment on view rdq.failures is
 'A row for each task that is dead (`status` is `DEAD`) or waits for a retry (`PENDING`), in the queues that you may see. Cancelled and
 archived tasks are left out, and so is a task while it runs. `cause` is that of `rdq.causes`. The error is that of the last attempt,
-with the first 200 characters of its message. `failed_at` is when that attempt ended, or when the task died.
+with the first 200 characters of its message. `failed_at` is when that attempt ended, or when the task died. `redrive_id` is the bulk
+redrive after which it has failed again.
 
 Conditions on `task_id`, `queue` and `status` use indexes. `cause` and `fingerprint` are computed only if the query has them: that
 costs a look at the causes of the queue, and 0.2 ms for each retrying task. So add `status = ''DEAD''` if you want no others. If the queue has a

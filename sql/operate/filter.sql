@@ -1,7 +1,7 @@
 -- Filter: what the conditions on dead letters mean, and which are refused.
 --
 -- Lists, groups and bulk actions take the same filter, so an operator sees exactly what an action will change. A filter
--- reads no stack and no payload, because the ticket of a dead letter has every value that it can name.
+-- reads only the tickets of dead letters, unless it has a condition on payloads ("where", fields.sql).
 
 create or replace function rdq._read_filter(filter jsonb) returns jsonb
 language plpgsql stable
@@ -13,12 +13,18 @@ begin
   filter := rdq._read_object('filter', filter, '{
     "queue": "text", "handler": "text", "error_type": "text", "error_class": "text", "dead_reason": "text", "fingerprint": "text",
     "lane": "text", "message": "text", "since": "date or time", "until": "date or time", "redrive_id": "uuid", "task_ids": "list of uuids",
-    "cause": "text", "fingerprints": "array"}');
+    "cause": "text", "fingerprints": "array", "where": "text"}');
   select r.* into f
   from jsonb_to_record(filter) r (
     queue text, handler text, error_type text, error_class text, dead_reason text, fingerprint text, lane text, message text,
     since timestamptz, until timestamptz, redrive_id uuid, task_ids uuid[], cause text, fingerprints jsonb
   );
+  if rdq._where_path(filter ->> 'where') is not null then
+    if f.queue is null then
+      raise sqlstate 'RD002' using message = 'where is given without queue', hint = 'Give the queue whose payloads are to be read.';
+    end if;
+    perform rdq._require('inspector', f.queue);
+  end if;
   if f.lane is not null then
     perform rdq._check_lane(f.lane);
   end if;
@@ -35,7 +41,7 @@ begin
   return rdq._filter(f.queue, f.handler, f.error_type, f.error_class, f.dead_reason, f.fingerprint, f.since, f.until)
     || rdq._read_cause(f.queue, f.cause, f.fingerprints)
     || jsonb_strip_nulls(jsonb_build_object(
-      'lane', f.lane, 'message', f.message, 'redrive_id', f.redrive_id,
+      'lane', f.lane, 'message', f.message, 'redrive_id', f.redrive_id, 'where', filter -> 'where',
       'task_ids', (select array_agg(distinct t.id order by t.id) from unnest(f.task_ids) t (id))
     ));
 end
@@ -209,7 +215,12 @@ return rdq._cause_matches(filter, letter.queue, letter.handler, letter.error_typ
   and (filter ->> 'redrive_id' is null or letter.redrive_id = (filter ->> 'redrive_id')::uuid)
   and (filter -> 'task_ids' is null or letter.task_id = any (rdq._task_ids(filter)))
   and (patterns is null or letter.queue like any (patterns))
-  and (filter ->> 'lane' is null or letter.lane_id = rdq._lane_id(letter.queue, filter ->> 'lane'));
+  and (filter ->> 'lane' is null or letter.lane_id = rdq._lane_id(letter.queue, filter ->> 'lane'))
+  and case
+    when filter ? 'selection' then rdq._is_selected((filter ->> 'selection')::uuid, letter.dead_at, letter.task_id)
+    when filter ? 'where' then (rdq._document(letter.task_id) @@ rdq._where_path(filter ->> 'where')) is true
+    else true
+  end;
 
 comment on function rdq._matches(rdq.dead, jsonb, text[]) is
 'Tells whether a dead letter matches a filter, and its queue matches patterns. Only this function defines what a
@@ -227,7 +238,11 @@ language sql stable
 as $$
   select d.*
   from rdq.dead d
+  -- The planner makes this an inner join for a stored selection, and otherwise removes it.
+  left join rdq.selected s
+    on (s.selection_id, s.dead_at, s.task_id) = (coalesce(filter ->> 'selection', repeat('0', 32))::uuid, d.dead_at, d.task_id)
   where case
+      when filter ? 'selection' then s.task_id is not null
       -- "is true" leaves only dead_by_redrive: a canary of twenty may share its cause with a million others.
       when filter ? 'redrive_id' then d.redrive_id = (filter ->> 'redrive_id')::uuid and rdq._matches(d, filter - 'lane', patterns) is true
       else rdq._matches(d, filter - 'lane', patterns)

@@ -54,8 +54,75 @@ end
 $$;
 
 comment on function rdq.payload_text(uuid) is
-'Returns what `rdq.payload` does, as text. To look into a JSON payload, cast the result to `jsonb`. Errors: RD002 (the
+'Returns what `rdq.payload` does, as text. For many tasks, use the view `rdq.payloads`. Errors: RD002 (the
 payload is not UTF-8, or contains a NUL byte), RD003, RD007.';
+
+create or replace function rdq._hidden_by_queue() returns jsonb
+language sql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select jsonb_object_agg(q.queue, rdq._hidden_paths(q.queue))
+  from rdq.queue q
+  where rdq._permitted(q.queue, (select rdq._queue_patterns('inspector')))
+$$;
+
+comment on function rdq._hidden_by_queue() is 'Returns the hidden paths of each queue whose payloads the caller may see.';
+
+create or replace function rdq._shown_payload(payload bytea, paths jsonb) returns bytea
+language sql stable strict security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select coalesce(rdq._redacted(payload, array(select jsonb_array_elements_text(paths))), payload)
+$$;
+
+comment on function rdq._shown_payload(bytea, jsonb) is 'Returns a payload without the values at these paths, or null if they are null.';
+
+create or replace function rdq._as_text(payload bytea) returns text
+language plpgsql immutable strict
+as $$
+begin
+  return pg_catalog.convert_from(payload, 'UTF8');
+exception when data_exception then
+  return null;
+end
+$$;
+
+comment on function rdq._as_text(bytea) is 'Returns a payload as text, or null if it is none.';
+
+create or replace function rdq._as_jsonb(payload bytea) returns jsonb
+language plpgsql immutable strict
+as $$
+begin
+  return pg_catalog.convert_from(payload, 'UTF8')::pg_catalog.jsonb;
+exception when data_exception or program_limit_exceeded then
+  return null;
+end
+$$;
+
+comment on function rdq._as_jsonb(bytea) is 'Returns a payload as jsonb, or null if it is none.';
+
+-- This is no security barrier, because a join could then not look tasks up by id, and would parse every payload in the table.
+-- Instead, each column checks the right itself, so a reader's condition never gets a hidden value. Nor does it get the ids of
+-- other queues: conditions run in the order of their costs, and a subscript costs nothing.
+create or replace view rdq.payloads as
+select
+  t.id as task_id, rdq._as_jsonb(s.content) as payload, rdq._as_text(s.content) as payload_text,
+  case when h.paths is not null then coalesce(t.headers, '{}') end as headers
+from rdq.task t
+cross join lateral (select (select rdq._hidden_by_queue())[t.queue] as paths) h
+cross join lateral (select case when h.paths = '[]' then t.payload else rdq._shown_payload(t.payload, h.paths) end as content) s
+where h.paths is not null;
+
+comment on view rdq.payloads is
+'The payload and headers of each task in the queues that you may inspect, redacted as by `rdq.payload`. `payload` is null if
+`jsonb` cannot hold it, and `payload_text` if it is not UTF-8 text. Join it by `task_id`, to `rdq.failures` for example. A condition on
+the payload alone reads all tasks, also those that have succeeded.';
+
+create or replace function rdq._base64(payload bytea) returns text
+language sql immutable
+return translate(encode(payload, 'base64'), E'\n', '');
+
+comment on function rdq._base64(bytea) is 'Returns a payload as the audit and envelopes have it.';
 
 create or replace function rdq._payload_fields(queue text, payload bytea) returns jsonb
 language plpgsql stable security definer
@@ -68,7 +135,7 @@ begin
     return '{}';
   end if;
   redacted := rdq._redacted(payload, rdq._hidden_paths(queue) collate "C");
-  return jsonb_build_object('payload', translate(encode(coalesce(redacted, payload), 'base64'), E'\n', ''))
+  return jsonb_build_object('payload', rdq._base64(coalesce(redacted, payload)))
     || case when redacted is null then '{}'::jsonb else '{"redacted": true}' end;
 end
 $$;

@@ -11,7 +11,8 @@ set lock_timeout = '5s'
 as $$
 declare
   given constant record := rdq._read_action(filter, options, '{dry_run, reason, expected, seen_at, seen_count}');
-  selection constant jsonb := given.selection;
+  id constant uuid := rdq.uuid_v7();
+  selection jsonb := given.selection;
   patterns constant text[] := rdq._queue_patterns('operator');
   moment timestamptz;
   run rdq.purge_run;
@@ -28,8 +29,12 @@ begin
     return query select null::uuid, 'DRY_RUN', matched, 0::bigint, rdq._overlaps(selection, patterns), groups;
     return;
   end if;
+  if selection ? 'where' then
+    selection := selection || jsonb_build_object('selection', id);
+    perform rdq._store_selection(selection, patterns, moment);
+  end if;
   insert into rdq.purge_run as p (purge_id, state, filter, queues, matched, reason, actor, began_at)
-  values (rdq.uuid_v7(), 'RUNNING', selection, patterns, matched, rdq._clip_message(given.reason), rdq._actor(), moment)
+  values (id, 'RUNNING', selection, patterns, matched, rdq._clip_message(given.reason), rdq._actor(), moment)
   returning p.* into run;
   perform rdq._audit('start_purge', queue => s.queue, affected => s.matched, reason => given.reason,
     filter => s.audited_filter || jsonb_build_object('purge_id', run.purge_id))
@@ -106,79 +111,10 @@ The audit gets a row `purge_where` for each queue.
 
 Errors: RD001, RD002, RD003, RD004 (`expected` or a precondition does not hold), RD007, RD010.';
 
-create or replace function rdq.start_purge(
-  queue text default null,
-  handler text default null,
-  error_type text default null,
-  error_class text default null,
-  dead_reason text default null,
-  fingerprint text default null,
-  since timestamptz default null,
-  until timestamptz default null,
-  dry_run boolean default false,
-  reason text default null,
-  redrive_id uuid default null,
-  task_ids uuid[] default null,
-  expected bigint default null
-) returns table (purge_id uuid, state text, matched bigint, purged bigint, warnings text[])
-language sql security definer
-set search_path = pg_catalog, pg_temp
-as $$
-  select p.purge_id, p.state, p.matched, p.purged, p.warnings
-  from rdq.dlq_purge(
-    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
-      || jsonb_build_object('redrive_id', redrive_id, 'task_ids', task_ids),
-    jsonb_build_object('dry_run', dry_run, 'reason', rdq._clip_message(reason), 'expected', expected)
-  ) p
-$$;
-
-comment on function rdq.start_purge(text, text, text, text, text, text, timestamptz, timestamptz, boolean, text, uuid, uuid[], bigint) is
-'Does what `rdq.dlq_purge` does, with parameters for the options, and for the filter except `lane` and `message`.
-
-Errors: RD001, RD002, RD003, RD004 (another number than `expected` matches), RD007, RD010.';
-
-create or replace function rdq.purge_where(
-  queue text default null,
-  handler text default null,
-  error_type text default null,
-  error_class text default null,
-  dead_reason text default null,
-  fingerprint text default null,
-  since timestamptz default null,
-  until timestamptz default null,
-  dry_run boolean default false,
-  reason text default null,
-  max_tasks integer default 10000,
-  redrive_id uuid default null,
-  task_ids uuid[] default null,
-  expected bigint default null
-) returns table (purged bigint, remaining bigint)
-language sql security definer
-set search_path = pg_catalog, pg_temp
-as $$
-  select *
-  from rdq.dlq_purge_batch(
-    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
-      || jsonb_build_object('redrive_id', redrive_id, 'task_ids', task_ids),
-    jsonb_build_object('dry_run', dry_run, 'reason', rdq._clip_message(reason), 'max_tasks', max_tasks, 'expected', expected)
-  )
-$$;
-
-comment on function rdq.purge_where(text, text, text, text, text, text, timestamptz, timestamptz, boolean, text, integer, uuid, uuid[], bigint) is
-'Deletes dead letters that match the filter, oldest first. Returns how many it deleted and how many remain. One
-call deletes at most `max_tasks` (up to 10,000), and stops after half of the `statement_timeout`: call it again,
-each time in a new transaction, until none remains. `rdq.start_purge` goes on by itself instead.
-
-The filter is that of `rdq.dead_letters`; an empty one is refused. `dry_run` only counts. Dead letters that
-another transaction has locked are skipped. The audit gets one row for each queue.
-
-- `task_ids`: only these tasks, at most 1,000. Those that are not dead letters of your queues do not match.
-- `expected`: the number of dead letters that you have seen. The call is refused if more or fewer match.
-
-Errors: RD001, RD002, RD003, RD004 (another number than `expected` matches), RD007, RD010.';
-
 create or replace view rdq.purges with (security_barrier) as
-select p.purge_id, p.state, p.filter, p.matched, p.purged, p.reason, p.actor, p.began_at, p.finished_at
+select
+  p.purge_id, p.state, case when p.filter ? 'where' then rdq._shown_filter(p.filter) else p.filter end as filter,
+  p.matched, p.purged, p.reason, p.actor, p.began_at, p.finished_at
 from rdq.purge_run p
 where rdq._may_see_redrive(p.queues, p.filter, (select rdq._queue_patterns('viewer')))
 order by p.purge_id desc;

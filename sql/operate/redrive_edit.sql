@@ -76,7 +76,7 @@ different now. Only this function and _reroute() change tasks.';
 create or replace function rdq._editable(task rdq.task) returns jsonb
 language sql stable
 return jsonb_build_object(
-  'payload', translate(encode(task.payload, 'base64'), E'\n', ''),
+  'payload', rdq._base64(task.payload),
   'content_type', task.content_type,
   'headers', task.headers,
   'queue', task.queue,

@@ -78,7 +78,7 @@ begin
       values
         (case when selection ? 'except_reason' then o.cancelled end, null,
           '{was|were} cancelled on purpose and {is|are} left out: to redrive {it|them}, select {it|them} by the dead reason CANCELLED or by id'),
-        (case when selection ? 'task_ids' then o.cancelled end, null,
+        (case when selection ?| '{task_ids,selection}' then o.cancelled end, null,
           'of the tasks that you picked {was|were} cancelled on purpose, and will run'),
         (case when selection ? 'except_reason' then o.blocking end, null,
           'of the cancelled tasks {holds|hold} up a strict lane: later tasks of that lane wait until {it is|they are} skipped, purged or redriven'),

@@ -18,88 +18,6 @@
 -- This file starts a redrive. The other redrive_*.sql preview, step, control and show it; slow_start.sql limits it, and
 -- canary.sql halts it.
 
-create or replace function rdq.redrive_where(
-  queue text default null,
-  handler text default null,
-  error_type text default null,
-  error_class text default null,
-  dead_reason text default null,
-  fingerprint text default null,
-  since timestamptz default null,
-  until timestamptz default null,
-  spread interval default null,
-  per_second double precision default null,
-  dry_run boolean default false,
-  reason text default null,
-  canary integer default null,
-  halt_at double precision default 0.5,
-  halt_min integer default 20,
-  to_queue text default null,
-  to_handler text default null,
-  to_handler_version text default null,
-  out_of_order boolean default false,
-  redrive_id uuid default null,
-  task_ids uuid[] default null,
-  request_id text default null
-) returns table (
-  redrive_id uuid,
-  state text,
-  matched bigint,
-  sent bigint,
-  skipped bigint,
-  groups jsonb,
-  warnings text[]
-)
-language sql security definer
-set search_path = pg_catalog, pg_temp
-set extra_float_digits = 1
-as $$
-  select *
-  from rdq.dlq_redrive(
-    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
-      || jsonb_build_object('redrive_id', redrive_id, 'task_ids', task_ids),
-    jsonb_build_object(
-      'spread', extract(epoch from spread), 'per_second', per_second, 'dry_run', dry_run, 'reason', rdq._clip_message(reason),
-      'canary', canary, 'halt_at', halt_at, 'halt_min', halt_min, 'to_queue', to_queue, 'to_handler', to_handler,
-      'to_handler_version', to_handler_version, 'out_of_order', out_of_order, 'request_id', request_id
-    )
-  )
-$$;
-
-comment on function rdq.redrive_where(text, text, text, text, text, text, timestamptz, timestamptz, interval, double precision, boolean, text, integer, double precision, integer, text, text, text, boolean, uuid, uuid[], text) is
-'Starts a bulk redrive: puts back every dead letter that matches the filter now, and none that dies later. The
-filter is that of `rdq.dead_letters`; an empty one is refused. The call itself sends the first batch, at most
-10,000 tasks, and `rdq.tick` the others. `rdq.redrive_status` shows the progress. Cancelled tasks do not match,
-unless you ask for them with `dead_reason` or `task_ids`.
-
-- `dry_run`: changes nothing; returns how many dead letters match, their largest groups with the most frequent messages
-  and lanes of each, and warnings about those that are left out, that would probably die again, or that an unfinished
-  redrive or purge is about to take. If more than 10,000 match, the warnings about deadlines and dedupe keys are estimated
-  from a sample of that size. So are those that say where a broker''s letters will be sent, and how many cannot be.
-- `spread` or `per_second`: sends the tasks evenly over this time, or at this rate. It sends nothing while a task
-  that it has sent is more than two seconds overdue.
-- `canary`: sends this many tasks first, some of each cause, and the rest only when they have succeeded
-- `halt_at`, `halt_min`: halts the redrive when this share of the finished tasks has died again, but only after at
-  least `halt_min` have finished. It also halts when `halt_min` tasks were tried and nine in ten of them, or a larger
-  `halt_at`, are failing or dead. A null `halt_at` never halts.
-- `to_queue`, `to_handler`, `to_handler_version`: send the tasks to another place, permanently. If a payload is larger
-  than the `max_payload_bytes` of `to_queue`, none is sent.
-- `out_of_order`: allows a redrive into strict lanes that have not waited for these tasks
-- `redrive_id`: only tasks that died again after this earlier redrive
-- `task_ids`: only these tasks, at most 1,000. Those that are not dead letters of your queues do not match.
-- `request_id`: any text of up to 240 bytes. If your role has already started a redrive with it, the call returns that
-  one as it is now, and changes nothing. So a request whose answer was lost can be sent again.
-
-Without a canary or a pace, all may be sent before any has failed; `rdq.dlq_redrive` with `slow_start` prevents that.
-The redrive halts too if a task of the canary dies.
-It waits while a queue that its next tasks go to is paused. It
-skips a dead letter if a live task has its dedupe key, or if it was submitted after its own deadline. If another
-transaction has locked a dead letter, it is sent after that transaction has ended. `NOTIFY rdq_redrive` announces
-every change of state. The tasks run within the limits, the breaker and the order of their lanes.
-
-Errors: RD001, RD002, RD003, RD004 (a task would run out of order), RD006, RD007, RD010, RD011 (`request_id` was used
-with another filter or target).';
-
 create or replace function rdq.dlq_redrive(filter jsonb, options jsonb default '{}')
 returns table (redrive_id uuid, state text, matched bigint, sent bigint, skipped bigint, groups jsonb, warnings text[])
 language plpgsql security definer
@@ -107,7 +25,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   given constant record := rdq._read_action(filter, options, '{spread, per_second, dry_run, reason, slow_start, canary, fail_fast,
-    halt_at, halt_min, to_queue, to_handler, to_handler_version, out_of_order, request_id, seen_at, seen_count}');
+    halt_at, halt_min, to_queue, to_handler, to_handler_version, out_of_order, request_id, patch, seen_at, seen_count}');
   typed constant jsonb := rdq._typed_members('options.', options, '{
     "spread": "duration", "per_second": "number", "canary": "integer", "fail_fast": "boolean", "halt_at": "number", "halt_min": "integer",
     "slow_start": "boolean", "to_queue": "text", "to_handler": "text", "to_handler_version": "text", "out_of_order": "boolean",
@@ -115,9 +33,8 @@ declare
   run rdq.redrive_run := rdq._requested_redrive(given.selection, typed, not given.dry_run);
   fails_fast constant boolean := typed ->> 'fail_fast';
   is_slow constant boolean := (typed ->> 'slow_start')::boolean is true;
+  patch constant jsonb := coalesce(rdq._as_jsonb(convert_to(typed ->> 'patch', 'UTF8')), nullif(typed -> 'patch', 'null'));
   counts jsonb;
-  share record;
-  targets text[];
 begin
   if given.dry_run then
     -- One pass over the dead letters gives their number, the groups and most warnings.
@@ -136,6 +53,7 @@ begin
   if given.dry_run then
     perform rdq._check_order(run);
     perform rdq._check_sizes(run) where run.to_queue is not null;
+    perform rdq._check_edits(run, patch) where patch is not null;
     return query
     select
       null::uuid, 'DRY_RUN', run.matched, 0::bigint, 0::bigint, groups,
@@ -146,27 +64,15 @@ begin
         );
     return;
   end if;
+  if patch is not null or run.filter ? 'where' then
+    run.filter := run.filter || jsonb_strip_nulls(jsonb_build_object('selection', run.redrive_id, 'edit', case when patch is not null then 'patch' end));
+  end if;
   if rdq._store_redrive(run) then
+    perform rdq._store_selection(rdq._redrivable(given.selection) || run.filter, run.queues, run.began_at, patch) where run.filter ? 'selection';
     perform rdq._check_order(run);
     perform rdq._check_sizes(run) where run.to_queue is not null;
-    -- One row for each queue, so that everybody who may see a queue can see what was done to it.
-    for share in
-      select s.* from rdq._selected_by_queue(rdq._redrivable(run.filter), run.queues, run.began_at) s
-      union all
-      select run.filter ->> 'queue', 0, run.filter where run.matched = 0
-      order by 1
-    loop
-      targets := targets || coalesce(run.to_queue, share.queue);
-      perform rdq._audit('redrive_where', queue => share.queue, redrive_id => run.redrive_id, filter => share.audited_filter,
-        affected => share.matched, reason => run.reason, after => jsonb_strip_nulls(jsonb_build_object(
-          'to_queue', run.to_queue, 'to_handler', run.to_handler, 'to_handler_version', run.to_handler_version,
-          'out_of_order', nullif(run.out_of_order, false)
-        )));
-    end loop;
-    if is_slow then
-      run := rdq._begin_slowly(run, targets);
-    end if;
-    run := rdq._advance_redrive(run, 10000);
+    perform rdq._check_edits(run, patch) where patch is not null;
+    run := rdq._begin_redrive(run, is_slow);
     insert into rdq.fail_fast (redrive_id, tried_at) select run.redrive_id, run.began_at where fails_fast;
   else
     run := rdq._requested_before(run);
@@ -179,8 +85,34 @@ end
 $$;
 
 comment on function rdq.dlq_redrive(jsonb, jsonb) is
-'Starts a bulk redrive as `rdq.redrive_where` does. `filter` is that of `rdq.dlq_list`, and `options` has any of the
-other parameters of that function.
+'Starts a bulk redrive: puts back every dead letter that matches the filter now, and none that dies later. `filter` is that of
+`rdq.dlq_list`; an empty one is refused. The call itself sends the first batch, at most 10,000 tasks, and `rdq.tick` the others.
+`rdq.redrive_status` shows the progress. Cancelled tasks do not match, unless you ask for them with `dead_reason` or `task_ids`.
+`options` has any of:
+
+- `reason`: for the audit
+- `dry_run`: changes nothing; returns how many dead letters match, their largest groups with the most frequent messages
+  and lanes of each, and warnings about those that are left out, that would probably die again, or that an unfinished
+  redrive or purge is about to take. If more than 10,000 match, the warnings about deadlines and dedupe keys are estimated
+  from a sample of that size. So are those that say where a broker''s letters will be sent, and how many cannot be.
+- `spread` or `per_second`: sends the tasks evenly over this time, or at this rate. It sends nothing while a task
+  that it has sent is more than two seconds overdue.
+- `canary`: sends this many tasks first, some of each cause, and the rest only when they have succeeded
+- `halt_at`, `halt_min` (0.5 and 20): halts the redrive when this share of the finished tasks has died again, but only after at
+  least `halt_min` have finished. It also halts when `halt_min` tasks were tried and nine in ten of them, or a larger
+  `halt_at`, are failing or dead. A null `halt_at` never halts.
+- `to_queue`, `to_handler`, `to_handler_version`: send the tasks to another place, permanently. If a payload is larger
+  than the `max_payload_bytes` of `to_queue`, none is sent.
+- `out_of_order`: allows a redrive into strict lanes that have not waited for these tasks
+- `patch`: edits every payload, as in `rdq.redrive_many`. It is an object, or the text of one.
+- `request_id`: any text of up to 240 bytes. If your role has already started a redrive with it, the call returns that
+  one as it is now, and changes nothing. So a request whose answer was lost can be sent again.
+
+Without a canary or a pace, all may be sent before any has failed; `slow_start` prevents that. The redrive halts too if
+a task of the canary dies. It waits while a queue that its next tasks go to is paused. It
+skips a dead letter if a live task has its dedupe key, or if it was submitted after its own deadline. If another
+transaction has locked a dead letter, it is sent after that transaction has ended. `NOTIFY rdq_redrive` announces
+every change of state. The tasks run within the limits, the breaker and the order of their lanes.
 
 With the option `"slow_start": true`, the redrive may have ten tasks out, and one more for each that has succeeded. A task
 is out from when it is sent until it succeeds. The first ten are spread over causes, lanes and ages; if a queue has strict
@@ -199,7 +131,38 @@ redrive halts when a task of the canary has died, which can take hours of retrie
 
 Calls with preconditions take turns in each queue, so of two at the same moment only one starts.
 
-Errors: those of `rdq.redrive_where`, and RD004 if a precondition fails.';
+Errors: RD001, RD002, RD003, RD004 (a precondition fails, or a task would run out of order), RD006, RD007, RD010, RD011
+(`request_id` was used with another filter or target).';
+
+create or replace function rdq._begin_redrive(run rdq.redrive_run, is_slow boolean) returns rdq.redrive_run
+language plpgsql
+as $$
+declare
+  share record;
+  targets text[];
+begin
+  -- One row for each queue, so that everybody who may see a queue can see what was done to it.
+  for share in
+    select s.* from rdq._selected_by_queue(rdq._redrivable(run.filter), run.queues, run.began_at) s
+    union all
+    select run.filter ->> 'queue', 0, run.filter where run.matched = 0
+    order by 1
+  loop
+    targets := targets || coalesce(run.to_queue, share.queue);
+    perform rdq._audit('redrive_where', queue => share.queue, redrive_id => run.redrive_id, filter => share.audited_filter,
+      affected => share.matched, reason => run.reason, after => jsonb_strip_nulls(jsonb_build_object(
+        'to_queue', run.to_queue, 'to_handler', run.to_handler, 'to_handler_version', run.to_handler_version,
+        'out_of_order', nullif(run.out_of_order, false)
+      )));
+  end loop;
+  if is_slow then
+    run := rdq._begin_slowly(run, targets);
+  end if;
+  return rdq._advance_redrive(run, 10000);
+end
+$$;
+
+comment on function rdq._begin_redrive(rdq.redrive_run, boolean) is 'Audits a bulk redrive that has just been stored, and does its first step.';
 
 create or replace function rdq._store_redrive(run rdq.redrive_run) returns boolean
 language plpgsql
@@ -228,7 +191,7 @@ begin
   -- The times of a filter are written in the zone of its session, and a cause loses fingerprints as it is redriven.
   if (
     select count(distinct (
-      r.filter - array['since', 'until', case when r.filter ? 'cause' then 'fingerprints' end],
+      r.filter - array['since', 'until', 'selection', case when r.filter ? 'cause' then 'fingerprints' end],
       (r.filter ->> 'since')::timestamptz, (r.filter ->> 'until')::timestamptz,
       r.to_queue, r.to_handler, r.to_handler_version
     ))

@@ -41,7 +41,8 @@ comment on function rdq._held_up_by(uuid) is
 
 create or replace view rdq.redrives with (security_barrier) as
 select
-  r.redrive_id, r.state, r.state_reason, r.filter, r.matched, r.sent,
+  r.redrive_id, r.state, r.state_reason, case when r.filter ? 'where' then rdq._shown_filter(r.filter) else r.filter end as filter,
+  r.matched, r.sent,
   r.succeeded + u.succeeded as succeeded,
   r.died + u.died as died,
   r.sent - r.succeeded - r.died - r.cancelled - u.succeeded - u.died - u.cancelled as undecided,

@@ -195,6 +195,7 @@ as $$
 declare
   start_at constant timestamptz := greatest(run.next_due_at, clock_timestamp());
   step constant interval := make_interval(secs => coalesce(1 / run.per_second, 0));
+  to_edit constant rdq.dead[] := case when run.filter ? 'edit' then rdq._letters(task_ids) end;
   moved bigint;
   locked uuid[];
   held uuid[];
@@ -215,6 +216,9 @@ begin
     to_queue => run.to_queue, to_handler => run.to_handler, to_handler_version => run.to_handler_version,
     out_of_order => run.out_of_order
   ) r;
+  if to_edit is not null then
+    perform rdq._edit_sent(run, to_edit);
+  end if;
   run.sent := run.sent + moved;
   run.next_due_at := start_at + step * cardinality(task_ids);
   delete from rdq.redrive_passed p

@@ -34,6 +34,8 @@ returns table (
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
+declare
+  listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   return query
@@ -66,6 +68,8 @@ begin
     ) l
   ) l
   order by g.size desc, g.fingerprint;
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 
@@ -112,6 +116,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   last_row constant record := rdq._page_end(after collate "C");
+  listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   return query
@@ -127,6 +132,8 @@ begin
   ) r
   cross join lateral rdq._budget(r.task_id) b
   order by r.due_at, r.task_id;
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 
@@ -199,7 +206,7 @@ create or replace function rdq._retry_filter(filter jsonb, capability text) retu
 language plpgsql stable
 as $$
 begin
-  perform rdq._check_keys('filter', filter, '{queue, handler, error_type, error_class, fingerprint, cause, fingerprints, lane, message, since, until}');
+  perform rdq._check_keys('filter', filter, '{queue, handler, error_type, error_class, fingerprint, cause, fingerprints, lane, message, where, since, until}');
   filter := rdq._read_filter(filter);
   if filter ? 'queue' then
     perform rdq._require(capability, filter ->> 'queue'), rdq._queue(filter ->> 'queue');
@@ -218,6 +225,7 @@ return (filter ->> 'handler' is null or handler = filter ->> 'handler')
   and (filter ->> 'error_type' is null
     or coalesce(attempt.error_type, nullif(attempt.outcome, 'FAILED')) like rdq._like(filter ->> 'error_type'))
   and (filter ->> 'message' is null or strpos(left(attempt.message, 200) collate "C", filter ->> 'message') > 0)
+  and (filter ->> 'where' is null or rdq._document(attempt.task_id) @@ rdq._where_path(filter ->> 'where'))
   and (filter ->> 'error_class' is null or attempt.error_class = filter ->> 'error_class')
   and (filter ->> 'since' is null or attempt.finished_at >= (filter ->> 'since')::timestamptz)
   and (filter ->> 'until' is null or attempt.finished_at < (filter ->> 'until')::timestamptz);

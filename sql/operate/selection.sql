@@ -58,7 +58,7 @@ create or replace function rdq._redrivable(filter jsonb) returns jsonb
 language sql immutable
 -- A cancelled task keeps the fingerprint, class and type of its last failure, so these cannot tell it from the others.
 -- This is applied where a filter is used and never stored, so it also holds for redrives that an earlier version began.
-return case when filter ?| '{dead_reason,task_ids}' then filter else filter || '{"except_reason": "CANCELLED"}' end;
+return case when filter ?| '{dead_reason,task_ids,selection}' then filter else filter || '{"except_reason": "CANCELLED"}' end;
 
 comment on function rdq._redrivable(jsonb) is
 'Narrows a filter to what a bulk redrive takes: no cancelled task, unless the filter asks for it by reason or id.';
@@ -126,7 +126,15 @@ as $$
 declare
   first_at timestamptz := after_at;
 begin
-  if filter ? 'task_ids' then
+  if filter ? 'selection' then
+    return query
+    select d.task_id, d.queue, d.dead_at
+    from rdq.selected s
+    cross join lateral (select d.* from rdq.dead d where d.task_id = s.task_id limit 1) d
+    where s.selection_id = (filter ->> 'selection')::uuid and (s.dead_at, s.task_id) > (after_at, after_id) and d.dead_at = s.dead_at
+    order by s.dead_at, s.task_id
+    limit max_rows;
+  elsif filter ? 'task_ids' then
     return query
     select d.task_id, d.queue, d.dead_at
     from unnest(rdq._task_ids(filter)) t (id)

@@ -53,43 +53,6 @@ are missing. Every dead letter of the time range is read; for whole hours, `rdq.
 
 Errors: RD001, RD002, RD003, RD007.';
 
-create or replace function rdq.dead_letter_timeline(
-  queue text default null,
-  handler text default null,
-  error_type text default null,
-  error_class text default null,
-  dead_reason text default null,
-  fingerprint text default null,
-  since timestamptz default null,
-  until timestamptz default null,
-  bucket interval default '1 hour',
-  max_rows integer default 1000,
-  redrive_id uuid default null
-) returns table (
-  bucket_at timestamptz,
-  fingerprint text,
-  handler text,
-  error_type text,
-  code_version text,
-  count bigint,
-  cut boolean
-)
-language sql stable security definer
-set search_path = pg_catalog, pg_temp
-as $$
-  select *
-  from rdq.dlq_timeline(
-    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
-      || jsonb_build_object('redrive_id', redrive_id),
-    bucket, max_rows
-  )
-$$;
-
-comment on function rdq.dead_letter_timeline(text, text, text, text, text, text, timestamptz, timestamptz, interval, integer, uuid) is
-'Does what `rdq.dlq_timeline` does, with the filter of `rdq.dead_letters`.
-
-Errors: RD001, RD002, RD003, RD007.';
-
 create or replace function rdq._default_since(bucket interval) returns timestamptz
 language sql volatile
 return clock_timestamp() - case when bucket > interval '1 hour' then interval '7 days' else interval '1 day' end;

@@ -15,7 +15,7 @@ as $$
       q.queue, q.paused_at, statement_timestamp() - q.paused_at as paused_for,
       coalesce(' (' || rdq._one_line(q.pause_reason) || ')', '') as why,
       case when starts_with(q.pause_reason, rdq._drain_reason(''))
-        then 'rdq-runner doctor --all-nodes  # finish the drain; resuming now could run a task on two nodes'
+        then 'select queue, pause_reason from rdq.queues;  -- then, in a shell: rdq-runner doctor --all-nodes  # finish the drain; resuming now could run a task on two nodes'
         else format('select rdq.resume_queue(%L);', q.queue)
       end as resume,
       statement_timestamp() - least(o.due_at, o.laned_at) as due_for, statement_timestamp() - o.expires_at as expired_for,
@@ -35,7 +35,8 @@ as $$
     end,
     case when w.alive > 0
       then format('select * from rdq.runners where queues is null or %L = any (queues);  -- if all are busy, start another or raise its --concurrency', q.queue)
-      else format('rdq-runner run --queue %s --handlers myapp.handlers  # the module with your handlers', q.queue)
+      else format('select * from rdq.runners where alive;'
+        '  -- then, in a shell: rdq-runner run --queue %s --handlers myapp.handlers  # the module with your handlers', q.queue)
     end
   from queue q
   cross join lateral rdq._workers_of(q.queue) w
@@ -144,7 +145,7 @@ as $$
   select
     'warning', q.queue,
     format('at least %s tasks of handler %s have failed with %s, and wait for a retry', r.tasks, r.handler, rdq._one_line(r.error_type)),
-    format('select * from rdq.causes where queue = %L;  -- shows why; after a fix, retry-now ends their backoff', q.queue)
+    format('select * from rdq.causes where queue = %L;  -- shows why', q.queue)
   from rdq.queue q
   cross join lateral (
     select t.handler, coalesce(a.error_type, a.outcome) as error_type, count(*) as tasks
@@ -267,7 +268,7 @@ as $$
     format('%s, the oldest for %s%s', rdq._counted(rdq._dead_letters_since(q.queue, '-infinity'), 'dead letter', 'dead letters'),
       rdq._in_words(q.dead_for),
       '; growing: ' || rdq._counted(nullif(fresh, 0), 'died', 'died') || ' in the last five minutes'),
-    format('select * from rdq.dead_letter_groups(queue => %L);', q.queue)
+    format('select * from rdq.causes where queue = %L;', q.queue)
   from queue q
   cross join lateral rdq._dead_letters_since(q.queue, statement_timestamp() - interval '5 minutes') fresh
   where q.dead_for is not null
@@ -321,8 +322,8 @@ as $$
     format('%s after %s of %s%s', r.what, r.sent + r.key_held + r.no_span + r.no_longer_dead, r.matched, ': ' || rdq._one_line(r.state_reason)),
     case r.state
       when 'RUNNING' then 'select * from rdq.tick();  -- runners and intakes do this, and so does rdq-server --upkeep'
-      when 'HALTED' then format('select * from rdq.dead_letter_groups(redrive_id => %1$L);'
-        '  -- shows why; before you start a new redrive, end this one: select rdq.cancel_redrive(%1$L);', r.redrive_id)
+      when 'HALTED' then format('select summary from rdq.redrive_progress(%1$L);'
+        '  -- shows why; after a fix, resume it, or end it: select rdq.cancel_redrive(%1$L);', r.redrive_id)
       else format('select rdq.resume_redrive(%1$L);  -- or: select rdq.cancel_redrive(%1$L);', r.redrive_id)
     end
   from (

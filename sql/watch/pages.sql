@@ -34,13 +34,16 @@ set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
-  select
-    t.task_id, t.queue, t.handler, t.handler_version, t.status, t.attempt_count, t.max_attempts, t.redrive_count,
-    t.next_attempt_at, t.lease_expires_at, t.runner, t.give_up_at, t.finished_at, t.dead_reason, t.last_error_class,
-    t.last_error_type, t.last_message, t.dedupe_key, t.created_at, t.lane, rdq._page(k.at, k.task_id)
-  from rdq._task_keys(queue collate "C", status collate "C", max_rows, after collate "C") with ordinality k
-  cross join lateral (select t.* from rdq.tasks t where t.task_id = k.task_id limit 1) t
-  order by k.ordinality
+  with listed as (
+    select
+      t.task_id, t.queue, t.handler, t.handler_version, t.status, t.attempt_count, t.max_attempts, t.redrive_count,
+      t.next_attempt_at, t.lease_expires_at, t.runner, t.give_up_at, t.finished_at, t.dead_reason, t.last_error_class,
+      t.last_error_type, t.last_message, t.dedupe_key, t.created_at, t.lane, rdq._page(k.at, k.task_id)
+    from rdq._task_keys(queue collate "C", status collate "C", max_rows, after collate "C") with ordinality k
+    cross join lateral (select t.* from rdq.tasks t where t.task_id = k.task_id limit 1) t
+    order by k.ordinality
+  )
+  select l.* from listed l where (select rdq._say_if_cut(count(*), max_rows) is not null from listed)
 $$;
 
 comment on function rdq.tasks(text, text, integer, text) is
@@ -54,6 +57,38 @@ For the next page, give the value of `page` in the last row as `after`. A page c
 except that it reads all tasks that share their time with one of its own, such as those with the same `run_at`.
 
 Errors: RD001, RD002, RD007.';
+
+create or replace function rdq.lane_tasks(queue text, lane text, max_rows integer default null, after text default null)
+returns table (task_id uuid, handler text, next_attempt_at timestamptz, created_at timestamptz, page text)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  its_id constant uuid := rdq._lane_id(queue, lane);
+  last_row constant record := rdq._page_end(coalesce(after, '-infinity 00000000-0000-0000-0000-000000000000'));
+begin
+  perform rdq._require('viewer', queue), rdq._queue(queue), rdq._check_lane(lane), rdq._check_count('max_rows', coalesce(max_rows, 1));
+  return query
+  select d.task_id, t.handler, d.due_at, t.created_at, rdq._page(d.due_at, d.task_id)
+  from (
+    select d.task_id, d.due_at
+    from rdq.due d
+    where d.lane_id = its_id and (d.due_at, d.task_id) > (last_row.at, last_row.task_id)
+    order by d.due_at, d.task_id
+    limit max_rows
+  ) d
+  cross join lateral (select t.handler, t.created_at from rdq.task t where t.id = d.task_id limit 1) t;
+end
+$$;
+
+comment on function rdq.lane_tasks(text, text, integer, text) is
+'Returns the tasks that wait in a lane, the first due first: all of them, or a page of `max_rows`. For the next page, give the value
+of `page` in the last row as `after`. Errors: RD001, RD002, RD007.';
 
 create or replace function rdq.audit_log(
   queue text default null,
@@ -84,6 +119,7 @@ declare
     when queue is not null then 'queue'
     else 'time'
   end;
+  listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   return query
@@ -115,6 +151,8 @@ begin
   cross join lateral (select l.* from rdq.audit_log l where l.id = k.id limit 1) l
   order by k.at desc, k.id desc
   limit max_rows;
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 

@@ -271,14 +271,15 @@ seconds.';
 
 create or replace view rdq.audit_log with (security_barrier) as
 select
-  a.id, a.at, a.actor, a.action, a.queue, a.task_id, a.redrive_id, a.filter, a.affected, a.reason,
+  a.id, a.at, a.actor, a.action, a.queue, a.task_id, a.redrive_id,
+  case when a.filter ? 'where' then rdq._shown_filter(a.filter) else a.filter end as filter, a.affected, a.reason,
   case
-    when a.action = 'redrive' and a.before ? 'payload'
+    when a.action in ('redrive', 'revert') and a.before ? 'payload'
       then a.before || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.before ->> 'payload', 'base64'))
     else a.before
   end as before,
   case
-    when a.action = 'redrive' and a.after ? 'payload'
+    when a.action in ('redrive', 'revert') and a.after ? 'payload'
       then a.after || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.after ->> 'payload', 'base64'))
     else a.after
   end as after,

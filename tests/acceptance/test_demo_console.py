@@ -50,12 +50,12 @@ def redrive(client: httpx.Client, queue: str) -> str:
     page = client.get("/redrives/new", params={"queue": queue, "until": until}).text
     [(action, form)] = re.findall(r'action="(/redrives/new.*?)"(.*?)</form>', page, re.DOTALL)
     fields = dict(re.findall(r'name="(\w+)" value="(.*?)"', form))
-    assert int(fields["canary"]) > 0
+    assert fields["slow_start"] == "yes"
     return client.post(unescape(action), data={**fields, "per_second": ""}).headers["location"]
 
 
 @pytest.mark.slow
-def test_one_canary_succeeds_and_one_halts_and_every_alert_has_its_page(told: str) -> None:
+def test_one_redrive_succeeds_and_one_halts_and_every_alert_has_its_page(told: str) -> None:
     ada, victor = signed_in(told, "ada"), signed_in(told, "victor")
     fixed, broken = redrive(ada, "payments"), redrive(ada, "shipping")
     assert victor.get("/redrives/new?queue=payments").status_code == 403

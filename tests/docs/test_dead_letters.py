@@ -45,7 +45,11 @@ ACTIONS_OF_COMMANDS |= {"create_token", "revoke_token"}
 ACTIONS_OF_COMMANDS |= {"retry_now", "retry_now_batch", "regroup", "archive", "restore"}
 ID = f"'{night_page.ID}'"
 CAUSE = f"""'{{"queue": "payments", "fingerprint": "{night_page.FINGERPRINT}"}}'"""
-FURTHER_STATEMENTS = [
+STATEMENTS = [
+    "set rdq.actor = 'ada';",
+    "select rdq.pause_queue('payments');",
+    "select rdq.resume_queue('payments');",
+    f"""select * from rdq.dlq_redrive({CAUSE}, '{{"slow_start": true}}');""",
     """select * from rdq.dlq_timeline('{"queue": "payments"}', '5 minutes', 20);""",
     """select * from rdq.dlq_totals('{"queue": "payments"}', 'error_type');""",
     """select * from rdq.dlq_list('{"lane": "acme", "message": "422 Unprocessable"}');""",
@@ -298,7 +302,7 @@ def run_shown(command: str) -> str:
 def test_each_statement_for_psql_does_what_it_says(scene: Scene, database: str) -> None:
     psql = Psql(database)
     try:
-        for statement in night_page.statements() + FURTHER_STATEMENTS:
+        for statement in STATEMENTS:
             output = psql.paste(scene.set_for(statement))
             assert "(0 rows)" not in output, statement
     finally:
@@ -342,6 +346,10 @@ def test_the_page_explains_every_warning_of_a_dry_run(db: Connection) -> None:
         ['{"class": "PERMANENT"}'],
     )
     db.execute("select rdq.skip(%s)", [skipped])
+    db.execute(
+        "select rdq.submit('q', 'h', 'x', error => %s) from generate_series(1, 10)",
+        ['{"class": "PERMANENT"}'],
+    )
     db.execute("select rdq.pause_queue('q')")
     db.execute("select rdq.redrive_where('q')")
     [(warnings,)] = db.execute(

@@ -18,7 +18,7 @@ FAULTS = {
 }
 EVENTS = {
     *("expired leases", "refused reports", "unknown answers", "joined submits"),
-    *("cancels", "single redrives", "bulk redrives", "redriven tasks"),
+    *("cancels", "single redrives", "bulk redrives", "redriven tasks", "purges"),
 }
 
 

@@ -23,11 +23,6 @@ def shell_lines(page: str = PAGE) -> list[str]:
     return [line.strip() for block in blocks(page, "sh") for line in block.splitlines()]
 
 
-def statements() -> list[str]:
-    """Return what is to be typed into psql, in the page's order."""
-    return re.findall(r"\S.*?(?:;|\\gset)$", documents.statements(PAGE), re.DOTALL | re.MULTILINE)
-
-
 def rows_of(heading: str) -> list[list[str]]:
     """Return the cells of the table whose first column has this heading."""
     [table] = re.findall(rf"^\| {heading} \|.*\n\|[ |-]+\n((?:\|.*\n)+)", TEXT, re.MULTILINE)

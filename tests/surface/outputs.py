@@ -41,6 +41,9 @@ FILL = """
     select rdq.create_queue('bulk');
     select rdq.submit('bulk', handler, '{}'::json, error => '{"type": "E", "class": "PERMANENT"}')
     from (values ('many', 1010), ('some', 9), ('few', 2)) v (handler, n), generate_series(1, n);
+    select rdq.create_queue('odd');
+    select rdq.submit('odd', 'h', '{"a": 1}'::json, lane => 'a', error => '{"class": "PERMANENT"}')
+    from generate_series(1, 20);
     select rdq.create_queue('forgotten');
     select rdq.submit('forgotten', 'print', '{}'::json);
     update rdq.due set due_at = due_at - interval '2 days' where queue = 'forgotten';
@@ -76,6 +79,10 @@ COMMANDS = """
     dlq list --queue pay
     dlq groups --by error-type
     dlq timeline
+    dlq in-common --queue odd
+    dlq redrive --queue odd --where a=1 --patch '{"a":2}' --yes
+    task cancel --queue odd --lane a --dry-run
+    redrive revert <redrive_id>
     dlq trends
     dlq versions pay
     dlq groups --queue pay

@@ -52,13 +52,14 @@ select pg_temp.can('worker', '{version,revision,my_access,exchange,claim,heartbe
   policies,callbacks,callbacks_by_protocol,runner_seen,runner_gone,abandon_claim,redelivery,source_seen,take_in,origins,sent,settle}');
 select pg_temp.can('viewer', '{version,revision,my_access,tasks,queues,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,
   dead_letter_timeline,dead_letter_trends,code_versions,cause_notes,redrive_progress,redrive_outlook,cause_name,fix_evidence,history,envelope,dlq_export,fingerprint,redrive_status,redrives,purges,audit_log,endpoints,runners,doctor,
-  causes,failures,find_cause,retry_groups,retry_list,attempt_limit,queue_overview,
+  causes,failures,find_cause,redrive_slow_start,lane_tasks,retry_groups,retry_list,attempt_limit,queue_overview,
   lanes,lane_status,lane_health,lane_stats,why_waiting,dead_letter_totals,dlq_list,dlq_groups,dlq_recent,dlq_totals,dlq_timeline,full_id,search,grants,sources,archived_groups,archived_letters}');
 select pg_temp.can('operator', '{version,revision,my_access,tasks,queues,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,
   dead_letter_timeline,dead_letter_trends,code_versions,cause_notes,redrive_progress,redrive_outlook,cause_name,fix_evidence,history,envelope,dlq_export,fingerprint,redrive_status,redrives,purges,audit_log,endpoints,runners,doctor,redrive,redrive_where,pause_redrive,resume_redrive,cancel_redrive,purge,
+  payloads,in_common,dlq_in_common,redrive_many,archive_many,restore_many,purge_many,cancel_many,revert_redrive,
   dlq_redrive,dlq_purge,dlq_purge_batch,resume_redrive_as_seen,resume_queue_as_seen,resume_lane_as_seen,pause_lane_as_seen,
   alter_redrive,start_purge,cancel_purge,purge_where,cancel,cancel_where,retry_now,retry_now_batch,correct_times,pause_queue,resume_queue,reclaim,tick,
-  causes,failures,find_cause,retry_groups,retry_list,attempt_limit,queue_overview,
+  causes,failures,find_cause,redrive_slow_start,lane_tasks,retry_groups,retry_list,attempt_limit,queue_overview,
   lanes,lane_status,lane_health,lane_stats,why_waiting,dead_letter_totals,dlq_list,dlq_groups,dlq_recent,dlq_totals,dlq_timeline,payload,payload_text,full_id,search,grants,sources,archived_groups,archived_letters,archive,restore,dlq_archive,dlq_restore,pause_lane,resume_lane,skip,note_cause,regroup,redrive_lane}');
 select is(pg_temp.forbidden('rdq_test_admin'), '{authenticate,end_session,known_redrive,known_tasks,session_has_ended}',
   'an admin may do everything but what only a server needs');
@@ -78,7 +79,7 @@ select is(
    cross join unnest('{producer,worker,viewer,operator,admin}'::text[]) c (name)
    where p.pronamespace = 'rdq'::regnamespace and p.proname like E'\\_%'
      and has_function_privilege('rdq_test_' || c.name, p.oid, 'execute')),
-  '{_cause_names,_causes,_doctor,_held_up_by,_lane_names,_lane_states,_may_see_redrive,_payload_fields,_queue_patterns,_retry_fingerprint,_sent_at,_sent_from,_sent_span,_spent,_visible_activity,_word_characters}',
+  '{_as_jsonb,_as_text,_cause_names,_causes,_doctor,_held_up_by,_hidden_by_queue,_lane_names,_lane_states,_may_see_redrive,_payload_fields,_queue_patterns,_retry_fingerprint,_sent_at,_sent_from,_sent_span,_shown_filter,_shown_payload,_spent,_visible_activity,_word_characters}',
   'of the private functions only those that views call, or the fingerprint() of 0.2.0');
 
 select * from finish();

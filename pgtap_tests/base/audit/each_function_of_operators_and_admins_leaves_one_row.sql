@@ -59,6 +59,10 @@ insert into sample (name, prepare, act, idle) values
     '{"rdq.purge((select d.task_id from rdq.due d limit 1))", rdq.purge(gen_random_uuid())}'),
   ('archive', null, $$rdq.archive(pg_temp.dead(), 'why')$$, '{rdq.archive((select task_id from rdq.archived)), rdq.archive(gen_random_uuid())}'),
   ('restore', null, $$rdq.restore((select task_id from rdq.archived), 'why')$$, '{rdq.restore(pg_temp.dead())}'),
+  ('archive_many', null, $$rdq.archive_many(array[pg_temp.dead()], reason => 'why')$$, array['rdq.archive_many(array[pg_temp.dead()], true)']),
+  ('restore_many', null, $$rdq.restore_many(array(select task_id from rdq.archived), reason => 'why')$$, array['rdq.restore_many(null)']),
+  ('cancel_many', null, $$rdq.cancel_many(array[rdq.submit('q', 'h', 'x')], reason => 'why')$$, array['rdq.cancel_many(array[pg_temp.dead()])']),
+  ('purge_many', null, $$rdq.purge_many(array[pg_temp.dead()], reason => 'why')$$, array['rdq.purge_many(array[gen_random_uuid()])']),
   ('purge_where', 'pg_temp.dead()', 'rdq.purge_where(queue => ''q'', reason => ''why'')',
     '{rdq.purge_where(queue => ''q''), rdq.purge_where(), rdq.purge_where(queue => ''none'')}'),
   ('start_purge', $$pg_temp.write_dead('q', 1001)$$, $$rdq.start_purge('q', reason => 'why')$$,
@@ -111,6 +115,11 @@ insert into sample (name, act, idle, rows) values
 insert into sample (name, act, idle, rows) values
   ('dlq_archive', $$rdq.dlq_archive('{"queue": "q"}', '{"dry_run": true}')$$, '{}', 0),
   ('dlq_restore', $$rdq.dlq_restore('{"queue": "q"}')$$, '{}', 0);
+
+-- These leave a row for each edit: see operate/bulk_edit.
+insert into sample (name, act, idle, rows) values
+  ('redrive_many', 'rdq.redrive_many(array[pg_temp.dead()], dry_run => true)', '{}', 0),
+  ('revert_redrive', 'rdq.revert_redrive(gen_random_uuid())', '{}', 0);
 
 create function pg_temp.age_audit() returns void
 language sql

@@ -14,7 +14,7 @@ select is(
   'and two that have come since');
 select pg_temp.pass('6 minutes');
 select is(pg_temp.found('q'), 'info: 3 dead letters, the oldest for 3 hours', 'a while ago');
-select is(d.advice, $$select * from rdq.dead_letter_groups(queue => 'q');$$, 'the advice groups them') from rdq.doctor() d;
+select is(d.advice, $$select * from rdq.causes where queue = 'q';$$, 'the advice groups them') from rdq.doctor() d;
 select pg_temp.write_dead('q', 1000);
 select is(
   pg_temp.found('q'), 'info: more than 1000 dead letters, the oldest for 3 hours; growing: 1000 died in the last five minutes',

@@ -16,7 +16,7 @@ select matches(
   pg_temp.found('q'),
   E'^warning: 1 task is due, the oldest for [78]\\d seconds, and no runner of this queue was seen in the last 30 seconds; other workers are not seen until they claim$',
   'for longer, and nobody was seen');
-select is(d.advice ~ '^rdq-runner run --queue q ', true, 'the advice starts one') from rdq.doctor() d where d.subject = 'q';
+select is(d.advice ~ '^select .*; .* rdq-runner run --queue q ', true, 'the advice starts one') from rdq.doctor() d where d.subject = 'q';
 
 select rdq.runner_seen('r of other', 'host', rdq.version(), queues => '{other}');
 select matches(pg_temp.found('q'), 'no runner of this queue was seen', 'a runner of another queue does not count');

@@ -16,6 +16,7 @@ from rdq_runner.cli.dead_letters.previews import (
     show_contents,
 )
 from rdq_runner.cli.exits import Exit
+from rdq_runner.cli.many import change_many, ids_option, refuse_other_options
 from rdq_runner.cli.options import (
     Confirmation,
     after_option,
@@ -44,6 +45,7 @@ _confirmation = confirmation_options("Show what matches, and change nothing.")
 @command(None, "archive", changes=True)
 @optional_task_id
 @selection_options
+@ids_option
 @_all
 @_confirmation
 def archive(session: CommandSession, output: Output, **given: Any) -> Exit | None:
@@ -65,6 +67,7 @@ def archive(session: CommandSession, output: Output, **given: Any) -> Exit | Non
 @command(None, "restore", changes=True)
 @optional_task_id
 @selection_options
+@ids_option
 @_all
 @_confirmation
 def restore(session: CommandSession, output: Output, **given: Any) -> Exit | None:
@@ -122,9 +125,13 @@ def _move(
     output: Output,
     task_id: UUID | None,
     filter_: Arguments,
+    listed: list[UUID] | None,
     everything: bool,
     confirmation: Confirmation,
 ) -> Exit | None:
+    if listed is not None:
+        refuse_other_options()
+        return change_many(session, output, verb, listed, confirmation)[0]
     if task_id is not None:
         if filter_ or everything or confirmation.dry_run:
             raise click.UsageError("a TASK_ID cannot be combined with a filter, --all or --dry-run")

@@ -59,6 +59,7 @@ _task_id = click.argument("task_id", type=shortened_id("task"))
 
 @click.group(
     commands=OnDemand(
+        **{"in-common": "rdq_runner.cli.dead_letters.causes:in_common"},
         trends="rdq_runner.cli.dead_letters.causes:trends",
         versions="rdq_runner.cli.dead_letters.causes:versions",
         note="rdq_runner.cli.dead_letters.causes:note",

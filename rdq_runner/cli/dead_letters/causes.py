@@ -1,4 +1,4 @@
-"""``rdq-runner causes``, and ``dlq`` trends, versions, note, notes and regroup."""
+"""``rdq-runner causes``, and ``dlq`` in-common, trends, versions, note, notes and regroup."""
 
 from datetime import timedelta
 from math import ceil
@@ -20,6 +20,7 @@ _CAUSE_COLUMNS: Final = (
     *("cause", "failing", "dead", "queue", "handler", "lanes", "last_failed_at"),
     *("error_type", "message"),
 )
+_SHARES: Final = ("share", "usual_share")
 _TREND_COLUMNS: Final = ("name", "count", "growing", "trend", "last_dead_at")
 _VERSION_COLUMNS: Final = ("code_version", "attempts", "successes", "at_least", "looked_back_to")
 _NOTE_COLUMNS: Final = ("fingerprint", "queue", "state", "resolved_in", "ticket_url", "note")
@@ -51,6 +52,29 @@ def causes(
     if is_marked:
         click.echo("~ estimated from a sample, which may miss a rare cause", err=True)
     output.offer_more(rows, limit)
+
+
+@command(None, "in-common", needs="inspector")
+@filter_options
+def in_common(session: CommandSession, output: Output, filter_: Arguments) -> None:
+    """Show what the payloads of failed tasks share.
+
+    It lists what is frequent among them, and rare among the successes of their handler. Give a
+    row to --where as FIELD=VALUE.
+
+    \b
+    Example:
+      rdq-runner dlq in-common --queue payments
+    """
+    rows = session.rows(filtered("dlq_in_common", session.resolved(filter_)))
+    for row in rows:
+        row |= {name: float(row[name]) for name in _SHARES if row[name] is not None}
+        if output.is_table:
+            row |= {name: f"{row[name]:5.0%}" for name in _SHARES if row[name] is not None}
+    if rows or not output.is_table:
+        output.table(rows, ("field", "value", *_SHARES), session.now)
+    else:
+        click.echo("nothing stands out")
 
 
 @command(None, "trends")

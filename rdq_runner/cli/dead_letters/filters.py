@@ -23,6 +23,7 @@ LETTER_FILTERS: Final = {
     "cause": "Cause, as 'causes' prints it, with all its fingerprints. Needs --queue.",
     "lane": "Lane name.",
     "message": "Text within the first 200 characters of the last error's message; case-sensitive.",
+    "where": "Field of the payload: currency=NOR, or 'a.b=(absent) and c=1'. Needs --queue.",
 }
 """What only a dead letter has, and the counts of deaths do not."""
 TIME_FILTERS: Final = {
@@ -38,7 +39,9 @@ def text_option(name: str, text: str) -> Any:
     return click.option(f"--{name.replace('_', '-')}", type=kind, metavar="TEXT", help=text, **once)
 
 
-def _once(_context: click.Context, _option: click.Parameter, values: tuple[str, ...]) -> str | None:
+def _once(_context: click.Context, option: click.Parameter, values: tuple[str, ...]) -> str | None:
+    if values and option.name == "where":
+        return " and ".join(values)
     if len(set(values)) > 1:
         raise click.BadParameter("it can be given only once; run the command for each value")
     return values[0] if values else None

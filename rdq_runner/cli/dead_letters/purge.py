@@ -15,6 +15,7 @@ from rdq_runner.cli.dead_letters.previews import (
     next_batch,
 )
 from rdq_runner.cli.exits import Exit
+from rdq_runner.cli.many import change_many, ids_option, refuse_other_options
 from rdq_runner.cli.options import Confirmation, confirmation_options, optional_task_id
 from rdq_runner.cli.output.results import Output, counted
 from rdq_runner.cli.session import CommandSession, Row
@@ -28,6 +29,7 @@ _BATCH = 10000
 @command(None, "purge", changes=True)
 @optional_task_id
 @selection_options
+@ids_option
 @click.option("--all", "everything", is_flag=True, help="All dead letters that you may purge.")
 @click.option(
     "--batch", type=click.IntRange(1, _BATCH), help="Tasks per transaction.  [default: 10000]"
@@ -42,6 +44,7 @@ def purge(
     output: Output,
     task_id: UUID | None,
     filter_: Arguments,
+    listed: list[UUID] | None,
     everything: bool,
     batch: int | None,
     background: bool,
@@ -60,6 +63,9 @@ def purge(
       rdq-runner dlq purge 01980000-0000-7000-8000-000000000000 --reason 'a test'
       rdq-runner dlq purge --queue payments --until '30 days ago' --dry-run
     """
+    if listed is not None:
+        refuse_other_options()
+        return change_many(session, output, "purge", listed, confirmation)[0]
     if background and (task_id or batch):
         raise click.UsageError("--background cannot be combined with a TASK_ID or --batch")
     if task_id is not None:

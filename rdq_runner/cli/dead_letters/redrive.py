@@ -1,5 +1,6 @@
 """``rdq-runner dlq redrive``: runs dead letters again, one or many."""
 
+from dataclasses import replace
 from uuid import UUID
 
 import click
@@ -16,6 +17,7 @@ from rdq_runner.cli.dead_letters.redrive_options import (
     target_options,
 )
 from rdq_runner.cli.exits import Exit
+from rdq_runner.cli.many import change_many, ids_option, refuse_other_options
 from rdq_runner.cli.operate.redrives import interval_option, show_redrive
 from rdq_runner.cli.operate.watch_redrive import watch
 from rdq_runner.cli.options import Confirmation, confirmation_options, optional_task_id
@@ -28,6 +30,7 @@ from rdq_runner.operations.statements import Arguments, bulk, query
 @command(None, "redrive", changes=True)
 @optional_task_id
 @selection_options
+@ids_option
 @click.option("--all", "everything", is_flag=True, help="All dead letters that you may redrive.")
 @pace_options
 @click.option("--watch", "watching", is_flag=True, help="Show the progress until the end.")
@@ -46,6 +49,7 @@ def redrive_dead_letters(
     output: Output,
     task_id: UUID | None,
     filter_: Arguments,
+    listed: list[UUID] | None,
     everything: bool,
     pace: Pace,
     watching: bool,
@@ -69,12 +73,26 @@ def redrive_dead_letters(
     tasks. With --yes, give --slow-start for that. --spread and --per-second set a ceiling, which
     protects a service that has just recovered.
 
+    --patch edits each task when it is sent, and 'redrive revert' undoes that. With --patch or
+    --ids-from, slow start is the default in scripts too.
+
     \b
     Example:
       rdq-runner dlq redrive 01980000-0000-7000-8000-000000000000 --run-at 2h
       rdq-runner dlq redrive --queue payments --slow-start --watch
       rdq-runner dlq redrive --queue payments --error-type '*Timeout*' --dry-run
     """
+    if listed is not None:
+        slow = ["slow_start"] if pace.slow_start else []
+        refuse_other_options("patch", "per_second", "out_of_order", "watching", "interval", *slow)
+        how = {
+            "patch": edit.patch,
+            "per_second": pace.per_second,
+            "out_of_order": target.out_of_order,
+        }
+        status, row = change_many(session, output, "redrive", listed, confirmation, **how)
+        run_id = row["redrive_id"]
+        return watch(session, output, run_id, interval) if watching and run_id else status
     if (request_id if task_id else if_life) is not None:
         raise click.UsageError("--if-life needs a TASK_ID, and --request-id needs a filter")
     if task_id is not None:
@@ -91,16 +109,18 @@ def redrive_dead_letters(
         if output.is_table:
             mention_way_back(session, task_id)
         return None
-    if edit:
-        raise click.UsageError("only one task can be edited; give its TASK_ID")
-    if not confirmation.yes and on_terminal():
+    if replace(edit, patch=None):
+        raise click.UsageError("only one task can be edited so; give its TASK_ID, or use --patch")
+    if edit or (not confirmation.yes and on_terminal()):
         pace = pace.guarded()
-    options = {**vars(pace), **vars(target)}
+    options = {**vars(pace), **vars(target), "patch": edit.patch}
 
     def look(filters: Row) -> Preview:
         row = session.row(bulk("dlq_redrive", filters | options, dry_run=True))
         mention_archived(session, filters, matched := row["matched"])
-        question = f"Redrive {counted(matched)}, {pace}{target}?"
+        question = (
+            f"{'Patch and redrive' if edit else 'Redrive'} {counted(matched)}, {pace}{target}?"
+        )
         return Preview(row, matched, question, row["warnings"])
 
     def change(seen: Row, _: Preview) -> Exit | None:

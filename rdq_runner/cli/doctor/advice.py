@@ -20,8 +20,7 @@ COMMANDS: Final = {
         "queue alter {} 'breaker={{\"sample\": {}}}'"
     ),
     "* from rdq.causes where queue = '{}'": "causes --queue {}",
-    "* from rdq.dead_letter_groups(queue => '{}')": "dlq groups --queue {}",
-    "* from rdq.dead_letter_groups(redrive_id => '{}')": "dlq groups --redrive {}",
+    "summary from rdq.redrive_progress('{}')": "redrive show {}",
     "* from rdq.regroup('{}')": "dlq regroup --queue {}",
     "* from rdq.history('{}')": "dlq history {}",
     "rdq.skip('{}')": "dlq skip {}",
@@ -42,6 +41,8 @@ _OF_A_LANE: Final = re.compile(
 
 def for_shell(advice: str, connection: Connection) -> str:
     """Return the advice as a command with its remark; unchanged if only SQL can do it."""
+    if named := advice.partition("  -- then, in a shell: ")[2]:
+        return named
 
     def command(statement: re.Match[str]) -> str:
         words = _words(statement[1], connection)

@@ -209,6 +209,23 @@ def _cancel(session: CommandSession, output: Output, redrive_id: UUID, reason: s
     show_redrive(session, output, redrive_id)
 
 
+@command(redrive, "revert", changes=True)
+@_id
+@reason_option
+def _revert(session: CommandSession, output: Output, redrive_id: UUID, reason: str | None) -> None:
+    """Cancel a bulk redrive, and undo its patch.
+
+    Its tasks that wait or have died are dead letters again, with their old payloads. If some were
+    running, run it again.
+
+    \b
+    Example:
+      rdq-runner redrive revert 01980000-0000-7000-8000-000000000000
+    """
+    [row] = session.query("revert_redrive", redrive_id=redrive_id, reason=reason)
+    output.record(row, session.now)
+
+
 def show_redrive(
     session: CommandSession, output: Output, redrive_id: UUID, then: str | None = None
 ) -> None:

@@ -40,6 +40,7 @@ _FILTERS: Final = {
     **{name: TEXT_FILTERS[name] for name in ("queue", "handler", "error_type")},
     "fingerprint": "Fingerprint, as 'retries' prints it. To look, 4 digits are enough.",
     "cause": LETTER_FILTERS["cause"],
+    "where": LETTER_FILTERS["where"],
     "lane": "Lane name.",
     "message": "A part of the message of the last error.",
 }

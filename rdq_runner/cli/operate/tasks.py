@@ -11,6 +11,7 @@ import click
 from rdq_runner.cli.batches import in_batches
 from rdq_runner.cli.command import command, shortened_id
 from rdq_runner.cli.exits import CommandError, Exit
+from rdq_runner.cli.many import change_many, ids_option, refuse_other_options
 from rdq_runner.cli.options import (
     Confirmation,
     after_option,
@@ -26,7 +27,7 @@ from rdq_runner.cli.sources import mention_sources, mention_way_back
 from rdq_runner.cli.typed import Word, past
 from rdq_runner.operations import queries
 from rdq_runner.operations.parsing.times import Moment
-from rdq_runner.operations.statements import query
+from rdq_runner.operations.statements import query, select
 from rdq_runner.operations.wording import brokers
 from rdq_runner.operations.wording.answers import answer
 from rdq_runner.operations.wording.waiting import advice
@@ -50,10 +51,17 @@ def task() -> None:
 @command(task, "list")
 @click.argument("queue")
 @click.argument("status", type=Word([*_TIMES]), metavar="STATUS")
+@click.option("--lane", metavar="TEXT", help="Only the tasks that wait in this lane.")
 @limit_option(most=10000)
 @after_option
 def _list(
-    session: CommandSession, output: Output, queue: str, status: str, limit: int, after: str | None
+    session: CommandSession,
+    output: Output,
+    queue: str,
+    status: str,
+    lane: str | None,
+    limit: int,
+    after: str | None,
 ) -> None:
     """List the tasks of a queue that have a status.
 
@@ -63,7 +71,12 @@ def _list(
     Example:
       rdq-runner task list payments PENDING
     """
-    rows = session.rows(queries.tasks(queue, status, limit, after))
+    if lane is None:
+        rows = session.rows(queries.tasks(queue, status, limit, after))
+    elif status == "PENDING":
+        rows = session.rows(queries.lane_tasks(queue, lane, limit, after))
+    else:
+        raise click.UsageError("--lane needs the status PENDING; 'dlq list' has the dead letters")
     when = ("sent_at", "destination") if any(row["sent_at"] for row in rows) else (_TIMES[status],)
     columns = ("task_id", *when, "presumed", "attempts", "handler", "lane", *_LAST_ERROR)
     if output.is_table:
@@ -163,6 +176,8 @@ def _why(session: CommandSession, output: Output, task_id: UUID) -> None:
 @optional_task_id
 @click.option("--queue", metavar="TEXT", help="Queue name.")
 @click.option("--handler", metavar="TEXT", help="Handler name.")
+@click.option("--lane", metavar="TEXT", help="All tasks that wait in this lane of --queue.")
+@ids_option
 @click.option(
     "--status",
     type=Word(["PENDING", "IN_FLIGHT"]),
@@ -175,6 +190,8 @@ def _cancel(
     session: CommandSession,
     output: Output,
     task_id: UUID | None,
+    lane: str | None,
+    listed: list[UUID] | None,
     confirmation: Confirmation,
     **filter_: object,
 ) -> Exit | None:
@@ -191,6 +208,16 @@ def _cancel(
       rdq-runner task cancel 01980000-0000-7000-8000-000000000000 --reason mistake
       rdq-runner task cancel --queue mails --handler newsletter --since 1h
     """
+    if listed is not None:
+        refuse_other_options()
+    elif lane is not None:
+        given = {name for name, value in filter_.items() if value not in (None, "PENDING")}
+        if task_id or given != {"queue"}:
+            raise click.UsageError("--lane needs --queue, and takes no other filter")
+        waiting = select("task_id from ", "lane_tasks", {"queue": filter_["queue"], "lane": lane})
+        listed = [row["task_id"] for row in session.rows(waiting)]
+    if listed is not None:
+        return change_many(session, output, "cancel", listed, confirmation)[0]
     if (task_id is not None) == any(value is not None for value in filter_.values()):
         raise click.UsageError("give either a TASK_ID or a filter such as --queue")
     if task_id is not None:

@@ -11,7 +11,7 @@ from rdq_runner.operations.wording.answers import error_title
 from rdq_runner.operations.wording.retries import last_attempts
 from rdq_server.console import charts, samples
 from rdq_server.console.charts import DAY, KEPT
-from rdq_server.console.page import Page, Routes, View, paged
+from rdq_server.console.page import Page, Routes, View, paged, unless_slow
 from rdq_server.console.selections import overlapping
 from rdq_server.console.verdicts import latest, verdict
 from rdq_server.core.database import Row
@@ -99,6 +99,7 @@ async def cause(page: Page) -> View | Response:
             "failing": failing,
             "folded": folded,
             "chosen": chosen,
+            "in_common": await _in_common(page, chosen | members, dead["queues"]),
             "counted_at": min(counted.at, dead["counted_at"]),
             "sample": await samples.last_attempt(page, dead["letters"] or retries["tasks"]),
             "payloads": await samples.payloads(page, dead["letters"] + retries["tasks"]),
@@ -115,6 +116,16 @@ async def _rows_of(page: Page, which: Row) -> list[Row]:
         return rows
     named = {"queue": which["queue"], "cause": which["fingerprint"]}
     return (await page.counted(filtered("causes", named))).rows
+
+
+async def _in_common(page: Page, filters: Row, queues: list[str]) -> list[Row]:
+    """Return what the tasks share, each row with the `where` that narrows the page to it."""
+    if queues[1:] or not page.may("inspector", queues[0]):
+        return []
+    found = await unless_slow(page.counted(filtered("dlq_in_common", filters)))
+    before = f"{filters['where']} and " if "where" in filters else ""
+    rows = found.rows if found else []
+    return [{**row, "where": f"{before}{row['field']}={row['value']}"} for row in rows]
 
 
 async def _failing(page: Page, filters: Row) -> Row:

@@ -91,7 +91,11 @@ async def submit(page: Page) -> View | Response:
         await tasks.check_life(page, letter.task)
         letter.check_dead()
         change = await rendering.aside(
-            lambda: _replacement(letter, typed, notation) if notation else _patch(letter, typed)
+            lambda: (
+                _replacement(letter, typed, notation)
+                if notation
+                else patch_of(letter.content, typed)
+            )
         )
         statement = tasks.redrive_statement(page, letter.task, **change.arguments)
         review = sha256(repr(change).encode()).hexdigest()
@@ -125,7 +129,8 @@ def _replacement(letter: Letter, typed: str, notation: Notation) -> Change:
     )
 
 
-def _patch(letter: Letter, typed: str) -> Change:
+def patch_of(content: bytes, typed: str) -> Change:
+    """Read a patch, and show what it makes of a payload."""
     patch = payloads.read(typed, "text")
     hint = 'Name only the members that change, as in {"currency": "EUR"}.'
     _check_size(len(patch), payloads.MOST_SHOWN_BYTES)
@@ -135,11 +140,11 @@ def _patch(letter: Letter, typed: str) -> Change:
     if rb"\u0000" in patch:  # PostgreSQL would quote the patch in its log
         raise Problem(400, r"a patch cannot contain \u0000", "PostgreSQL cannot read it.")
     try:
-        new = payloads.indented(payloads.patched(letter.content, patch)) or ""
+        new = payloads.indented(payloads.patched(content, patch)) or ""
     except (ValueError, RecursionError):
         raise Problem(400, "the patch cannot be applied to this payload", hint) from None
     flat = payloads.read(typed, "spaced").decode()
-    return Change({"patch": flat}, payloads.indented(letter.content) or "", new)
+    return Change({"patch": flat}, payloads.indented(content) or "", new)
 
 
 def _check_size(size: int, most: int) -> None:

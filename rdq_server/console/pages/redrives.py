@@ -1,5 +1,6 @@
 """Bulk redrives: the dry run, the start, and watching and steering one."""
 
+from functools import partial
 from typing import Any, Final
 from uuid import UUID, uuid4
 
@@ -7,7 +8,7 @@ from starlette.responses import Response
 
 from rdq_runner.database.enumerations import OPEN_REDRIVE_STATES
 from rdq_runner.operations import queries
-from rdq_runner.operations.statements import NULL, as_seen, bulk, call, query
+from rdq_runner.operations.statements import NULL, as_seen, bulk, call, filtered, query
 from rdq_runner.operations.wording.redrives import (
     fate,
     retries_canary,
@@ -17,11 +18,14 @@ from rdq_runner.operations.wording.redrives import (
     takes_along,
     unsent,
 )
+from rdq_server.console import payloads, rendering
+from rdq_server.console.differences import side_by_side
 from rdq_server.console.page import Page, Routes, View, paged
+from rdq_server.console.pages.edits import patch_of
 from rdq_server.console.selections import looked_at, seen_at, selection
 from rdq_server.console.text import decoded, plural
 from rdq_server.core.errors import Error
-from rdq_server.http.problems import Problem
+from rdq_server.http.problems import Problem, explained
 
 PAGE: Final = 25
 CANARY: Final = 20
@@ -65,12 +69,42 @@ async def dry_run(page: Page) -> View:
         paused = [row for row in paused if chosen.get("queue") in (None, row["queue"])]
         return {"plan": plan, "groups": groups, "notes": notes, "others": others, "paused": paused}
 
-    pace = {"slow_start": True, **order, "request_id": str(uuid4())}
-    return View("redrive_new.html", "Preview of a redrive", later=later, chosen=chosen, pace=pace)
+    edit = await _patch_preview(page, chosen, order)
+    pace = {"slow_start": True, **order, "patch": edit["patch"], "request_id": str(uuid4())}
+    title = "Preview of a redrive"
+    return View("redrive_new.html", title, later=later, chosen=chosen, pace=pace, edit=edit)
 
 
-async def start(page: Page) -> Response:
-    """Start a redrive. The same form starts only one, however often it is sent."""
+async def _patch_preview(
+    page: Page, chosen: dict[str, Any], order: dict[str, Any]
+) -> dict[str, Any]:
+    """Check the form's patch against all the dead letters, and show what it does to the newest."""
+    typed = page.form.get("patch", "")
+    edit = {"typed": typed, "patch": None, "pairs": None, "problem": None}
+    try:
+        for row in (
+            await page.rows(filtered("dlq_list", chosen, max_rows=1)) if typed.strip() else ()
+        ):
+            read = query("payload", task_id=row["task_id"], max_bytes=payloads.MOST_SHOWN_BYTES)
+            [old] = await page.rows(read)
+            content = b"" if old["truncated"] else bytes(old["payload"])
+            change = await rendering.aside(partial(patch_of, content, typed))
+            await page.rows(bulk("dlq_redrive", chosen | order | change.arguments, dry_run=True))
+            return edit | change.arguments | {"pairs": side_by_side(change.old, change.new, 3)}
+    except Error as error:
+        return edit | {"problem": explained(error)}
+    return edit
+
+
+async def start(page: Page) -> View | Response:
+    """Start a redrive. The same form starts only one, however often it is sent.
+
+    With a patch whose difference has not been shown, it shows that instead.
+    """
+    patch = page.form.get("patch", "").strip()
+    is_unseen = page.get("review") or patch != page.form.get("reviewed", "").strip()
+    if is_unseen and "preview" not in page.query:
+        return await dry_run(page)
     chosen, halt = selection(page), page.parse("halt_percent", float)
     canary, is_slow = page.parse("canary", int), page.get("slow_start") == "yes"
     pace = {
@@ -79,6 +113,7 @@ async def start(page: Page) -> Response:
         "fail_fast": (page.get("fail_fast") == "yes" and canary != 0) or None,
         "per_second": page.parse("per_second", float),
         "halt_at": halt and halt / 100,
+        "patch": patch.removeprefix("\ufeff") or None,
         "reason": page.get("reason"),
         "request_id": page.get("request_id"),
     }
@@ -131,7 +166,7 @@ async def redrive(page: Page) -> View:
 
 
 async def steer(page: Page) -> Response:
-    """Pause, resume or cancel a redrive, or change its pace."""
+    """Pause, resume, cancel or revert a redrive, or change its pace."""
     redrive_id, move, reason = page.id("redrive_id"), page.get("move"), page.get("reason")
     if move == "resume":
         await page.do(
@@ -142,6 +177,11 @@ async def steer(page: Page) -> Response:
         pace = NULL if (typed := page.parse("per_second", float)) is None else typed
         await page.do(call("alter_redrive", redrive_id=redrive_id, per_second=pace, reason=reason))
         message = "You have changed the pace."
+    elif move == "revert":
+        [row] = await page.do(query("revert_redrive", redrive_id=redrive_id, reason=reason))
+        skipped = ", ".join(f"{tasks} {why}" for why, tasks in decoded(row["skipped_why"]).items())
+        message = f"You have reverted the edit of {plural(row['reverted'], 'task')}."
+        message += f" Skipped: {skipped}." if skipped else ""
     elif move in _DONE:
         await page.do(call(f"{move}_redrive", redrive_id=redrive_id, reason=reason))
         message = f"You have {_DONE[move]} the redrive."

@@ -28,7 +28,8 @@ SOURCES: dict[type[msgspec.Struct], str] = {
     dead_letters.Bucket: "dead_letter_timeline()",
     dead_letters.Trend: "dead_letter_trends()",
     redrives.RedriveStart: "redrive_where()",
-    redrives.Redrive: "redrives, rdq.redrive_progress(null), rdq.redrive_outlook(null)",
+    redrives.Redrive: "redrives, rdq.redrive_progress(null), rdq.redrive_outlook(null),"
+    " rdq.redrive_slow_start(null)",
     purges.PurgeStart: "dlq_purge(null)",
     purges.Purge: "purges",
     queues.QueueStats: "queue_overview()",

@@ -16,8 +16,14 @@ def test_a_cached_count_limits_the_redrive_and_is_gone_after_it(console: Api) ->
     incident.happen(2)
     assert "3 failed as PERMANENT" in words(preview)
     send(client, preview, "Start the redrive of 3")
-    assert incident.redrives("matched, canary, actor") == [(3, 20, "ada")]
+    assert incident.redrives("matched, halt_min, actor") == [(3, 10, "ada")]
     assert "Preview redrive of 4" in words(client.get(incident.cause))
+
+
+def test_without_the_tick_for_slow_start_all_are_sent(console: Api) -> None:
+    incident, client = Incident(console.site, 30), visitor(console, "operator")
+    send(client, client.get(incident.dry_run), "Start", slow_start="")
+    assert incident.redrives("sent") == [(30,)]
 
 
 def test_a_form_that_is_sent_four_times_at_once_starts_one_redrive(console: Api) -> None:
@@ -70,10 +76,10 @@ def test_a_redrive_is_steered_and_says_what_holds_it_up(console: Api) -> None:
 def test_a_halted_redrive_is_resumed_only_by_somebody_who_saw_it_halt(console: Api) -> None:
     incident, client = Incident(console.site, 30), visitor(console, "operator")
     preview = client.get(incident.dry_run)
-    path = send(client, preview, "Start", per_second="", fail_fast="").url.path
+    path = send(client, preview, "Start").url.path
     incident.halt()
     assert client.post(f"{path}/resume").status_code == 409
-    assert "You have resumed" in words(send(client, client.get(path), "Resume without a canary"))
+    assert "You have resumed" in words(send(client, client.get(path), "Resume the redrive"))
 
 
 def test_breaking_a_strict_order_takes_a_step_of_its_own(console: Api) -> None:

@@ -5,6 +5,9 @@ from tests.support.incidents import Incident, link, send
 from tests.support.servers import Api
 from tests.support.waiting import wait_until
 
+CANARY = {"slow_start": "", "canary": "2", "fail_fast": "yes"}
+"""What the form of 0.2.1 sends."""
+
 
 def fail_again(incident: Incident) -> list[str]:
     """Let the due tasks fail as they did before, so that they are retried."""
@@ -23,7 +26,7 @@ def tick_until(incident: Incident, columns: str, *values: object) -> None:
 def test_the_console_halts_at_the_first_failure_and_links_to_the_tasks(console: Api) -> None:
     incident, client = Incident(console.site, 30), visitor(console, "operator")
     preview = client.get(link(client.get(incident.cause), "Preview redrive of 30"))
-    path = send(client, preview, "Start", canary="2", per_second="").url.path
+    path = send(client, preview, "Start", **CANARY).url.path
     failed = fail_again(incident)
     tick_until(incident, "state", "HALTED")
     page = client.get(path)
@@ -36,7 +39,7 @@ def test_the_console_halts_at_the_first_failure_and_links_to_the_tasks(console: 
 
 def test_a_halt_leads_to_a_redrive_of_those_that_died_again(console: Api) -> None:
     incident, client = Incident(console.site), visitor(console, "operator")
-    path = send(client, client.get(incident.dry_run), "Start", canary="2", per_second="").url.path
+    path = send(client, client.get(incident.dry_run), "Start", **CANARY).url.path
     incident.work()
     tick_until(incident, "state", "HALTED")
     died = client.get(link(client.get(path), "redrive the 2 that died again"))

@@ -100,9 +100,7 @@ def test_an_old_tab_does_not_overrule_a_later_halt(console: Api) -> None:
     path = send(ada, ada.get(incident.dry_run), "Start", per_second="").url.path
     earlier = console.site.value("select now()").isoformat()
     incident.halt()
-    assert "it has halted" in words(
-        send(ada, ada.get(path), "Resume with a canary", seen_at=earlier)
-    )
+    assert "it has halted" in words(send(ada, ada.get(path), "Resume the redrive", seen_at=earlier))
 
 
 def test_an_error_message_adds_no_lines_or_mentions_to_the_summary(console: Api) -> None:

@@ -102,7 +102,7 @@ def test_the_whole_night(console: Api, site: Site, tabs: Tabs, script: bool) -> 
         query = "select count(*) from rdq.tasks where queue = %s and status = %s"
         return int(site.value(query, queue, status))
 
-    # Three clicks lead from the alert to a canary. Nothing is fixed yet, so the redrive halts.
+    # Three clicks lead from the alert to a redrive. Nothing is fixed yet, so the redrive halts.
     with release(site, queue, 1) as runner:
         wait_until(lambda: tasks("DEAD") == 33)
         page.goto(alert_link(queue))
@@ -122,7 +122,7 @@ def test_the_whole_night(console: Api, site: Site, tabs: Tabs, script: bool) -> 
         ada.act("Pause the queue…", "no rate for euros", f"Pause {queue}")
         runner.stop()
 
-    # Fix it, do a dry run, send a canary and the rest, and watch.
+    # Fix it, do a dry run, redrive, and watch.
     with release(site, queue, 2):
         seen = "select count(*) from rdq.runners where code_version = 'v2' and %s = any(queues)"
         wait_until(lambda: site.value(seen, queue))
@@ -132,7 +132,6 @@ def test_the_whole_night(console: Api, site: Site, tabs: Tabs, script: bool) -> 
         ada.sees("Runners have v2 now")
         ada.follow("Preview redrive of 30")
         assert tasks("DEAD") == 33
-        ada.type("canary", "5")
         ada.type("reason", "v2 knows euros")
         ada.follow("Start the redrive of 30")
         ada.sees("Every task has succeeded")
@@ -171,7 +170,7 @@ def test_two_people_see_what_the_other_did_and_nothing_is_sent_twice(
     ada.follow("Start the redrive of 30")
     grace.follow("Start the redrive of 30")
     grace.sees("ada has started a redrive")
-    assert incident.redrives("actor, sent") == [("ada", 20)]
+    assert incident.redrives("actor, sent") == [("ada", 10)]
 
     watching.dispatch_event("body", "visibilitychange")  # updates it at once
     expect(watching.locator(".value").first).to_have_text("10")

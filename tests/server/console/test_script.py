@@ -21,7 +21,7 @@ def show(page: Page, visible: bool = True) -> None:
     )
 
 
-def test_three_clicks_without_script_lead_from_an_alert_to_a_canary(
+def test_three_clicks_without_script_lead_from_an_alert_to_a_slow_start(
     console: Api, tabs: Tabs
 ) -> None:
     incident, phone = Incident(console.site, 30), {"width": 320, "height": 640}
@@ -32,7 +32,7 @@ def test_three_clicks_without_script_lead_from_an_alert_to_a_canary(
     for text in ("KeyError in charge", "Preview redrive of 30", "Start the redrive of 30"):
         page.get_by_text(text).click()
         assert page.evaluate("document.documentElement.scrollWidth") <= 320
-    assert incident.redrives("sent, canary_out") == [(20, True)]
+    assert incident.redrives("sent") == [(10,)]
     expect(page.locator("[http-equiv=refresh]")).to_have_count(1)
     page.get_by_role("link", name="Stop refreshing").click()
     expect(page.locator("[http-equiv=refresh]")).to_have_count(0)
@@ -85,13 +85,13 @@ def test_the_copied_sql_has_what_was_typed(console: Api, tabs: Tabs) -> None:
     incident, clipboard = Incident(console.site), ["clipboard-read", "clipboard-write"]
     page = tabs.open(console, console.site.role("operator"), permissions=clipboard)
     page.goto(incident.dry_run)
-    page.get_by_label("Canary").fill("2")
+    page.get_by_label("At most").fill("2")
     page.get_by_text("SQL and command", exact=True).click()
-    expect(page.locator("form .sql")).to_contain_text("--canary 2 ")
+    expect(page.locator("form .sql")).to_contain_text("--per-second 2")
     page.get_by_role("button", name="Copy as psql").click()
     assert incident.redrives() == []
     console.site.db.execute(page.evaluate("navigator.clipboard.readText()"))
-    assert incident.redrives("canary") == [(2,)]
+    assert incident.redrives("per_second") == [(2,)]
 
 
 def test_updates_stop_in_a_hidden_tab_and_say_when_one_is_signed_out(

@@ -63,7 +63,7 @@ def test_a_flood_can_be_narrowed_redriven_with_a_canary_and_purged(site: Site) -
         with step(api, "dry run of a purge", 0.1):
             preview = client.get(link(cause, "Purge"))
         with step(api, "purge", 0.1, besides=40_000):
-            purge = send(client, preview, "Delete", expected=str(SIZE - 20), reason="spam")
+            purge = send(client, preview, "Delete", expected=str(SIZE - 10), reason="spam")
         assert "Deleted 1,000" in words(purge)
 
 

@@ -298,7 +298,7 @@ def test_a_retry_after_is_kept_while_a_claim_has_the_gate(first: Session, second
             assert second.claim() == []
     assert claim_all(second) == []
     assert first.value("select open_until > now() + '59 min' from rdq.lanes")
-    assert first.value(OPENINGS) == 1
+    assert first.value(OPENINGS) == 0
 
 
 @pytest.mark.parametrize("on_dead", ["block", "park"])

@@ -45,6 +45,8 @@ select rdq.submit(%(q)s, 'h', 'x') from generate_series(1, 8);
 select count(*) from rdq.claim(array[%(q)s], 'tester', 4);
 select rdq.redrive_where(%(q)s, per_second => 0.001);
 select rdq.pause_redrive(r.redrive_id) from rdq.redrive_where(%(q)s, per_second => 0.001) r;
+select rdq.redrive_many(
+  array[rdq.submit(%(q)s, 'h', 'x', error => '{"class": "PERMANENT"}')], payloads => '{1}');
 select rdq.submit(%(q)s, 'retrying', 'x', error => '{"type": "E"}');
 select rdq.archive(rdq.submit(%(q)s, 'h', 'x', error => '{"class": "PERMANENT"}'));
 -- No lane waits for it, and it has a fingerprint that a regroup changes.
@@ -72,6 +74,8 @@ select
   (select a.task_id from rdq.archived a where a.queue = %(q)s) as archived,
   (select redrive_id from rdq.redrives where state = 'RUNNING' and filter ->> 'queue' = %(q)s)
     as running,
+  (select redrive_id from rdq.redrives where filter ? 'edit' and filter ->> 'queue' = %(q)s)
+    as edited,
   (select redrive_id from rdq.redrives where state = 'PAUSED' and filter ->> 'queue' = %(q)s)
     as paused
 from rdq.lease l
@@ -161,6 +165,7 @@ CALLS = {
         "sources": "",
         "doctor": "()",
         "lanes": "",
+        "lane_tasks": "(%(q)s, 'a')",
         "lane_health": "(%(q)s, 'a')",
         "lane_status": "(%(q)s, 'a')",
         "causes": "",
@@ -173,9 +178,15 @@ CALLS = {
         "lane_stats": "()",
         "why_waiting": "(%(due)s)",
     },
-    "inspector": {"payload": "(%(dead)s)", "payload_text": "(%(dead)s)"},
+    "inspector": {"payload": "(%(dead)s)", "payload_text": "(%(dead)s)", "payloads": "", "in_common": "(array[%(dead)s])", "dlq_in_common": "(jsonb_build_object('queue', %(q)s::text))"},
     "operator": {
         "redrive": "(%(dead)s, 'edited'::text)",
+        "redrive_many": "(array[%(dead)s, %(retrying)s])",
+        "archive_many": "(array[%(loose)s])",
+        "restore_many": "(array[%(archived)s])",
+        "purge_many": "(array[%(dead)s])",
+        "cancel_many": "(array[%(due)s, %(held)s])",
+        "revert_redrive": "(%(edited)s)",
         "redrive_where": "(%(q)s)",
         "pause_redrive": "(%(running)s)",
         "resume_redrive": "(%(paused)s)",

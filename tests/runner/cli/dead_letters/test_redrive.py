@@ -17,16 +17,17 @@ from tests.support.terminal import Terminal
 QUESTION = "[y/N]"
 
 
-def test_tasks_that_die_after_the_preview_are_not_redriven(database: str, dead: Dead) -> None:
+def test_tasks_that_die_after_the_preview_are_not_redriven(
+    database: str, db: Connection, dead: Dead
+) -> None:
     dead.letters(40)
     with Terminal(database, "dlq", "redrive", "--queue", "payments") as terminal:
         terminal.expect(QUESTION)
-        assert "Redrive 40 dead letters, all at once?" in terminal.output
+        assert "Redrive 40 dead letters, with slow start?" in terminal.output
         dead.letters(500)
         terminal.type("y")
         assert terminal.ended() == 0
-    assert dead.count() == 500
-    assert dead.work(succeed=True) == 40
+    assert db.execute("select matched, sent from rdq.redrives").fetchall() == [(40, 10)]
 
 
 def test_a_filter_that_ends_in_the_future_ends_at_the_preview(database: str, dead: Dead) -> None:

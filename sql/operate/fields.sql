@@ -1,0 +1,273 @@
+-- Fields of payloads and headers: which ones failed tasks have in common, and the filter "where", which selects by them.
+--
+-- Both write a field and its value alike, so each row of rdq.in_common is a condition. Both see a payload without what its
+-- queue redacts, whoever asks: their results end up in links, in the audit and in chats.
+
+create or replace function rdq.in_common(task_ids uuid[]) returns table (field text, value text, share numeric, usual_share numeric)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  patterns constant text[] := rdq._queue_patterns('inspector');
+  given uuid[];
+  successes uuid[];
+begin
+  perform rdq._check_ids(task_ids);
+  with sample as materialized (
+    select g.id, t.queue, t.handler
+    from (select distinct uuid_hash_extended(g.id, 0), g.id from unnest(task_ids) g (id) order by 1) g
+    cross join lateral (select t.queue, t.handler from rdq.task t where t.id = g.id limit 1) t
+    where rdq._permitted(t.queue, patterns)
+    limit 1000
+  )
+  -- Reads attempt_by_success backwards. Each handler gets as large a part of the successes as it has of the sample.
+  select array(select s.id from sample s), array(
+    select a.task_id
+    from (select s.queue, s.handler, 1000 * count(*) / sum(count(*)) over () as part from sample s group by 1, 2 order by 3 desc limit 10) h
+    cross join lateral (
+      select a.task_id
+      from (select a.task_id from rdq.attempt a where a.queue = h.queue and a.outcome = 'SUCCEEDED' order by a.finished_at desc limit 10000) a
+      where (select t.handler from rdq.task t where t.id = a.task_id) = h.handler
+      limit h.part
+    ) a
+    order by uuid_hash_extended(a.task_id, 0)
+  )
+  into given, successes;
+  return query select c.* from rdq._standing_out(rdq._documents(given), rdq._documents(successes)) c;
+end
+$$;
+
+comment on function rdq.in_common(uuid[]) is
+'Finds what the payloads and headers of up to a million tasks share: what is frequent among them (`share`), and rare among the
+latest successes of their handlers (`usual_share`). It returns the twenty clearest findings, and no row if nothing stands out.
+
+`field` is a path such as `$.customer.email`, `$.items[*].sku` or `headers.tenant`. `value` is JSON, `(absent)`, or a type such
+as `(string)`. The field `$` is absent if the payload is not JSON, or is hidden as a whole. Redacted values are never shown,
+not even to admins, and tasks of queues that you may not inspect are ignored.
+
+Without successes, `usual_share` is null. It then names values that most tasks have, which may be harmless, and fields that a
+tenth or more lack or have with another type.
+
+Each side is a sample of at most 1,000 tasks and about 2 MiB, and the successes are among the queue''s last 10,000. It reads the
+first 500 values of a task, six levels deep, and compares those of up to 60 characters.
+
+Errors: RD002.';
+
+create or replace function rdq.dlq_in_common(filter jsonb) returns table (field text, value text, share numeric, usual_share numeric)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  visible constant jsonb := rdq._visible_filter(filter);
+  patterns constant text[] := rdq._queue_patterns('inspector');
+begin
+  perform rdq._require('inspector', visible ->> 'queue') where visible ? 'queue';
+  return query
+  select c.*
+  from rdq.in_common(array(
+    select d.task_id from rdq._newest_dead(rdq._redrivable(visible), patterns, 2500) d
+    union all
+    select d.task_id from rdq._oldest_selected(rdq._redrivable(visible), patterns, 'infinity', 2500, '-infinity') d
+    union all
+    select r.task_id from rdq._retrying(visible) r where not visible ?| '{dead_reason,redrive_id,task_ids}'
+  )) c;
+end
+$$;
+
+comment on function rdq.dlq_in_common(jsonb) is
+'Does what `rdq.in_common` does, for a filter of `rdq.causes`. It draws from the 2,500 oldest and the 2,500 newest dead letters
+that match, and from the sample of retrying tasks. Errors: RD001, RD002, RD003, RD007.';
+
+create or replace function rdq._document(task_id uuid) returns jsonb
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  payload jsonb;
+  headers jsonb;
+begin
+  select rdq._as_jsonb(case q.redact when '{}' then t.payload else coalesce(rdq._redacted(t.payload, q.redact), t.payload) end), t.headers
+  into payload, headers
+  from rdq.task t
+  join rdq.queue q on q.queue = t.queue
+  where t.id = task_id;
+  return jsonb_build_object('headers', coalesce(headers, '{}'))
+    || case when payload <> rdq._redaction_mark()::jsonb then jsonb_build_object('$', payload) else '{}' end;
+end
+$$;
+
+comment on function rdq._document(uuid) is 'Returns the "headers" of a task, and as "$" its redacted payload if that is JSON.';
+
+create or replace function rdq._documents(task_ids uuid[]) returns jsonb[]
+language plpgsql stable
+as $$
+declare
+  documents jsonb[] := '{}';
+  bytes bigint := 0;
+begin
+  for place in 1 .. cardinality(task_ids) loop
+    documents[place] := rdq._document(task_ids[place]);
+    bytes := bytes + pg_column_size(documents[place]);
+    exit when bytes > 2097152 and place >= 20;
+  end loop;
+  return documents;
+end
+$$;
+
+comment on function rdq._documents(uuid[]) is 'Returns the documents of the first tasks: 2 MiB of them, but at least twenty.';
+
+create or replace function rdq._facts(document jsonb) returns table (field text, parent text, type text, value text)
+language sql immutable
+as $$
+  with recursive node (field, parent, content, depth) as (
+    select r.key collate "C", null::text collate "C", r.value, 0 from jsonb_each(document) r
+    union all
+    select n.field || c.step, n.field, c.content, n.depth + 1
+    from node n
+    cross join lateral (
+      select case when m.key collate "C" ~ '^[A-Za-z0-9_-]+$' then '.' || m.key else '."' || m.key || '"' end, m.value
+      from jsonb_each(case jsonb_typeof(n.content) when 'object' then n.content end) m
+      where length(m.key) <= 60 and m.key collate "C" !~ E'["\\\\[:cntrl:]]'
+      union all
+      (select '[*]', e.value from jsonb_array_elements(case jsonb_typeof(n.content) when 'array' then n.content end) e limit 20)
+    ) c (step, content)
+    where n.depth < 6 and jsonb_typeof(n.content) in ('object', 'array')
+  )
+  select distinct n.field, n.parent, f.type, f.value
+  from (select n.*, jsonb_typeof(nullif(n.content, rdq._redaction_mark()::jsonb)) as type from node n limit 500) n
+  cross join lateral (
+    select null, null
+    union all
+    select n.type, '(' || n.type || ')' where n.type <> 'null'
+    union all
+    select n.type, n.content::text where case when n.type not in ('object', 'array') then length(n.content::text) <= 60 end
+  ) f (type, value)
+$$;
+
+comment on function rdq._facts(jsonb) is
+'Returns for each field of a document that it is there (with a null value), its type, and its value. A redacted one is only there.';
+
+create or replace function rdq._standing_out(here jsonb[], usual jsonb[])
+returns table (field text, value text, share numeric, usual_share numeric)
+language sql stable
+set jit = off
+set enable_nestloop = off
+set plan_cache_mode = force_generic_plan
+as $$
+  with counted as materialized (
+    select f.field, f.parent, f.type, f.value, count(*) filter (where d.is_here) as n, count(*) filter (where not d.is_here) as m
+    from (select true, unnest(here) union all select false, unnest(usual)) d (is_here, document)
+    cross join lateral rdq._facts(d.document) f
+    group by 1, 2, 3, 4
+    having count(*) >= 3
+  ),
+  -- A field is absent from the tasks that have its root. That says nothing new if its parent is absent from the same ones.
+  fact as (
+    select c.field, c.type, c.value, c.n, c.m, c.value like '(%' or c.type = 'null' as is_shape, t.n as present
+    from counted c
+    join counted t on t.field = c.field and t.value is null
+    where c.value is not null
+    union all
+    select c.field, null, '(absent)', coalesce(r.n, cardinality(here)) - c.n, coalesce(r.m, cardinality(usual)) - c.m, true, c.n
+    from counted c
+    left join counted r on r.field = left(c.parent, 1) and r.value is null
+    left join counted p on p.field = c.parent and p.value = case when c.field like '%]' then '(array)' else '(object)' end
+    where c.value is null and (c.parent is null or p.n > c.n)
+  ),
+  finding as (
+    select f.*, s.*
+    from fact f
+    cross join lateral (
+      select f.n::numeric / nullif(cardinality(here), 0) as share, f.m::numeric / nullif(cardinality(usual), 0) as usual_share
+    ) s
+    where f.n >= 3 and s.share >= 0.1 and (s.usual_share > s.share / 2) is not true and (
+      rdq._is_more_frequent(f.n, cardinality(here), f.m, cardinality(usual))
+      -- With too few successes to tell, the tasks are compared with each other.
+      or cardinality(usual) < 30 and case
+        when f.value = '(absent)' then f.present >= 0.25 * cardinality(here)
+        when f.is_shape then f.n < f.present / 2.0
+        else rdq._is_more_frequent(f.n, cardinality(here), 500000, 1000000)
+      end
+    )
+  )
+  select f.field, f.value, round(f.share, 2), round(f.usual_share, 2)
+  from finding f
+  -- A type says nothing new if a value explains it.
+  where not exists (select from finding v where (v.field, v.type) = (f.field, f.type) and f.is_shape and not v.is_shape and v.n >= 0.9 * f.n)
+  order by f.share - coalesce(f.usual_share, 0) desc, f.field, f.value
+  limit 20
+$$;
+
+comment on function rdq._standing_out(jsonb[], jsonb[]) is 'Does the work of in_common() for the documents of both samples.';
+
+create or replace function rdq._is_more_frequent(hits bigint, size integer, other_hits bigint, other_size integer) returns boolean
+language sql immutable
+-- After Anscombe's transform, a share among n has the variance 1 / (4n + 2), whatever the share is.
+return asin(sqrt((hits + 0.375) / (size + 0.75))) - asin(sqrt((other_hits + 0.375) / (other_size + 0.75)))
+  > 3.2 * sqrt(1.0 / (4 * size + 2) + 1.0 / (4 * other_size + 2));
+
+comment on function rdq._is_more_frequent(bigint, integer, bigint, integer) is
+'Tells whether one share exceeds another by more than chance would in one of about 1,500 samples.';
+
+create or replace function rdq._where_path(conditions text) returns jsonpath
+language plpgsql immutable strict
+as $$
+declare
+  step constant text := E'\\.[A-Za-z0-9_-]+|\\."[^"\\\\[:cntrl:]]*"|\\[\\*\\]';
+  rest text collate "C" := btrim(conditions);
+  parts text[] collate "C";
+  path text;
+  key text;
+  tests text[];
+begin
+  loop
+    parts := regexp_match(
+      case when rest ~ '^([$]|headers[.])' then rest else '$.' || rest end,
+      '^([$]|headers)((?:' || step || E')*) *= *("(?:[^"\\\\]|\\\\.)*"|[^ "=](?:(?! and ).)*)(?: +and +(.+))?$'
+    );
+    if parts is null or length(conditions) > 1000 then
+      -- The value may be personal, so the error does not repeat it.
+      raise sqlstate 'RD002' using
+        message = 'where is not FIELD=VALUE, or has more than 1000 characters',
+        hint = 'Examples are currency=NOR, customer.email=(absent), and: amount=(string) and headers.tenant="acme"';
+    end if;
+    path := '$.' || to_json(parts[1]);
+    tests := tests || case when parts[2] <> '' then format('exists(%s)', path) end;
+    for key in select m.part[1] from regexp_matches(parts[2], step, 'g') m (part) loop
+      path := path || case when key like '.%' then '."' || btrim(substr(key, 2), '"') || '"' else key end;
+      -- Nothing is known of what is in a redacted value, not even that it is absent.
+      tests := tests || format('!exists(%s ? (@ == %s))', path, rdq._redaction_mark());
+    end loop;
+    parts[3] := rtrim(parts[3]);
+    tests := tests || case
+      when parts[3] = '(absent)' then format('!exists(%s)', path)
+      when parts[3] ~ '^[(](string|number|boolean|object|array)[)]$' then format('%s.type() == "%s"', path, btrim(parts[3], '()'))
+      when jsonb_typeof(rdq._as_jsonb(convert_to(parts[3], 'UTF8'))) not in ('object', 'array') then format('%s == %s', path, parts[3]::jsonb)
+      else format('%s == %s', path, to_json(parts[3]))
+    end;
+    rest := parts[4];
+    exit when rest is null;
+  end loop;
+  return array_to_string(tests, ' && ')::jsonpath;
+end
+$$;
+
+comment on function rdq._where_path(text) is 'Translates the filter "where" into a test of a _document(). Refuses (RD002) an invalid one.';
+
+create or replace function rdq._shown_filter(filter jsonb) returns jsonb
+language sql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select case
+    when rdq._permitted(filter ->> 'queue', rdq._queue_patterns('inspector')) then filter
+    else filter || jsonb_build_object('where', rdq._redaction_mark()::jsonb)
+  end
+$$;
+
+comment on function rdq._shown_filter(jsonb) is 'Hides the "where" of a stored filter from those who may not see payloads.';

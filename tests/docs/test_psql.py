@@ -1,0 +1,72 @@
+"""An operator who is not the owner types docs/operate/psql.md, and sees what the page shows."""
+
+from contextlib import closing
+from uuid import uuid4
+
+import pytest
+
+from rdq_runner import Handlers, Permanent, Runner
+from tests.docs.test_dead_letters import Psql
+from tests.support.documents import fenced
+from tests.support.waiting import wait_until
+
+CAUSE = "5f0c2a9be1d47c36"
+SHOP = """
+    select rdq.create_queue('payments');
+    create table orders as
+    select n as id, case when n <= 50 then 'closed' else 'open' end as state,
+      n || '@example.org' as email
+    from generate_series(1, 600) n;
+    grant select on orders to public;
+    select rdq.submit('payments', 'charge', jsonb_strip_nulls(jsonb_build_object(
+      'order', id, 'currency', case when id <= 350 then 'NOR' else 'NOK' end, 'customer',
+      jsonb_build_object('email', case when id not between 351 and 500 then email end))))
+    from orders
+    """
+
+handlers = Handlers()
+
+
+class Refused(Permanent):
+    __module__ = "builtins"
+
+
+@handlers.handler("charge")
+def charge(task):
+    order = task.json()
+    if order["currency"] != "NOK" or "email" not in order["customer"]:
+        raise Refused("the bank says 422")
+
+
+@pytest.fixture
+def role(db):
+    name = f"ada_{uuid4().hex}"
+    db.execute(f"create role {name}")
+    db.execute("select rdq.grant_access(%s, 'operator', '{payments}')", [name])
+    yield name
+    db.execute(f"drop owned by {name}; drop role {name}")
+
+
+@pytest.mark.slow
+def test_the_incident_goes_as_the_page_tells(db, database, role, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    db.execute(SHOP)
+    live = "select from rdq.tasks where status in ('PENDING', 'IN_FLIGHT')"
+    busy = "select from rdq.redrives where state = 'RUNNING' or undecided > 0"
+    with Runner(database, queues=["payments"], handlers=handlers), closing(Psql(database)) as psql:
+        wait_until(lambda: not db.execute(live).fetchall())
+        [(cause,)] = db.execute("select cause from rdq.causes")
+        answer = psql.paste(f"set role {role};")
+        for language, shown in fenced("docs/operate/psql.md"):
+            text = shown.replace(CAUSE, cause)
+            if language == "text":
+                assert text in answer
+                continue
+            if "import_tasks" in text:
+                assert db.execute("table rdq.causes").fetchall() == []
+                db.execute("select rdq.grant_access(%s, 'admin', '{payments}')", [role])
+            wait_until(lambda: not db.execute(busy).fetchall(), 120)
+            lines = psql.paste(text).splitlines()
+            assert all(len(line) <= 120 for line in lines), lines
+            answer = "".join(f"{line.rstrip()}\n" for line in lines)
+        psql.paste("discard temp;")
