@@ -10,7 +10,7 @@ create table if not exists rdq.selected (
   selection_id uuid not null,
   dead_at timestamptz not null,
   task_id uuid not null,
-  -- What the redrive gives this task as its payload.
+  -- The new payload of this task, or its own patch.
   payload bytea,
   primary key (selection_id, dead_at, task_id)
 );

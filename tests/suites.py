@@ -148,6 +148,7 @@ THOROUGH = (
     "runner/schema/test_install.py::test_any_way_after_any_other_*[[]with_[!r]*-with_[!r]*]",
     "runner/schema/test_releases.py::test_every_row_*[[]with_[!r]*-[!4]*]",
     "runner/schema/test_releases.py::test_no_installer_*[[][!4]*]",
+    "runner/schema/test_releases.py::*[[]with_[!r]*-4ff38f1*",
     "runner/schema/test_under_load.py::*[[]da8fc4f-*]",
     "runner/schema/test_under_load.py::*[[]*[!0]]",
     "runner/schema/test_wheel.py::*from_a_git_url*",

@@ -2,6 +2,7 @@
 
 import csv
 import io
+import re
 from typing import Final
 from uuid import UUID
 
@@ -17,6 +18,8 @@ from rdq_runner.operations.parsing import files, ids
 from rdq_runner.operations.statements import query
 
 _MOST_BYTES: Final = 100 * 1024 * 1024
+# What spreadsheets and psql write around a column.
+_FRAME: Final = re.compile(r"(task[ _]?)?id|sep=|-+|\(\d+ rows?\)", re.IGNORECASE)
 
 
 def read_ids(name: str) -> list[UUID]:
@@ -27,7 +30,7 @@ def read_ids(name: str) -> list[UUID]:
             text = files.decoded(files.read(file, _MOST_BYTES))
         lines = csv.reader(io.StringIO(text.replace(";", ",").replace("\t", ","), newline=None))
         for row in lines:
-            if "".join(row).strip() and row[0].strip().lower() not in ("task_id", "id"):
+            if "".join(row).strip() and not _FRAME.fullmatch(row[0].strip()):
                 if len(digits := ids.digits(row[0])) != 32:
                     raise ValueError(f"line {lines.line_num} does not begin with a whole task id")
                 if any(len(ids.digits(cell)) == 32 for cell in row[1:]):
@@ -84,5 +87,7 @@ def change_many(
             return Exit.REFUSED, row
         row = session.row(query(f"{verb}_many", **arguments))
         status = Exit.DONE if row["skipped"] < len(task_ids) else Exit.NOTHING
+    if confirmation.dry_run:
+        click.echo("this is a dry run: nothing was changed", err=True)
     output.record(row, session.now)
     return status, row

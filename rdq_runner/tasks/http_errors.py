@@ -3,12 +3,14 @@
 No client is imported here. Their exceptions are recognized by name.
 """
 
+import time
 import traceback
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from fnmatch import fnmatchcase
+from http.client import HTTPException
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
@@ -37,6 +39,7 @@ _CLASSES: Final[Mapping[str, ErrorClass]] = {
 # These speak of the service, not of one request. rdq._hold_lanes knows them for callbacks.
 _OVERLOADED: Final = (429, 503)
 _MOST_CAUSES: Final = 10
+_BODY_SECONDS: Final = 0.25
 
 
 class _Response(NamedTuple):
@@ -46,8 +49,8 @@ class _Response(NamedTuple):
     ended: bool
 
 
-# These return what has arrived of a body, and whether that is all. They must not wait, and the
-# public ways would: the handler's timeout does not apply here, and its client may be closed.
+# These return what has arrived of a body, and whether that is all. The public ways could wait
+# for ever: the handler's timeout does not apply here, and its client may be closed.
 
 
 def _of_aiohttp(error: Any) -> tuple[bytes, bool]:
@@ -66,8 +69,17 @@ def _of_requests(error: Any) -> tuple[bytes, bool]:
 
 
 def _of_urllib(error: Any) -> tuple[bytes, bool]:
-    error.fp.fp.raw._sock.setblocking(False)
-    return error.read(responses.BODY_BYTES + 1), not error.length
+    # urllib raises before the body arrives, and its handlers have a thread that can wait a moment.
+    socket, body, until = error.fp.fp.raw._sock, b"", time.monotonic() + _BODY_SECONDS
+    with suppress(OSError, HTTPException):
+        while len(body) <= responses.BODY_BYTES and "content-encoding" not in error.headers:
+            if error.fp.isclosed() or error.fp.length == 0:
+                return body, not error.fp.length
+            if (left := until - time.monotonic()) <= 0:
+                break
+            socket.settimeout(left)
+            body += error.fp.read1(responses.BODY_BYTES + 1)
+    return body, False
 
 
 _CLIENTS: Final[Mapping[str, tuple[Callable[[Any], Any], Callable[[Any], tuple[bytes, bool]]]]] = {
@@ -136,7 +148,11 @@ def _response(error: BaseException, errors: Classes) -> _Response | None:
             with suppress(Exception):
                 body, ended = read(error)
             fields = {name.lower(): [value] for name, value in (headers or {}).items()}
-            return _Response(int(status), fields, body, ended) if status >= 300 else None
+            return (
+                _Response(int(status), fields, body if body or ended else None, ended)
+                if status >= 300
+                else None
+            )
         if error.__cause__ is None or classify(error, errors):
             return None
         error = error.__cause__

@@ -39,12 +39,12 @@ end
 $$;
 
 comment on function rdq.revert_redrive(uuid, text) is
-'Undoes the `patch` or `payloads` of a bulk redrive, and cancels the redrive. Its tasks that wait or have died get their old
+'Undoes the edits of a bulk redrive, and cancels the redrive. Its tasks that wait or have died get their old
 payloads back, with all that is hidden from you, and are dead letters again. Their cause is that of their last failure.
 
 `skipped_why` counts those that have `succeeded` with the edit, that are `running` or locked, that were `reverted` before, and
-that somebody has `changed` since: redriven, archived or purged. Call it again for those that were running. It needs the rows of
-the audit, and adds one for each task.
+that somebody has `changed` since: redriven, archived or purged. So only the last edit of a task can be undone. Call it again
+for those that were running. It needs the rows of the audit, and adds one for each task.
 
 Errors: RD003, RD004 (the redrive has no edit), RD010.';
 
@@ -93,7 +93,7 @@ set plan_cache_mode = force_custom_plan
 as $$
 declare
   mark constant bytea := convert_to(rdq._redaction_mark(), 'UTF8');
-  patch_bytes constant integer := octet_length(patch::text);
+  hidden constant jsonb := rdq._hidden_by_queue();
   bad record;
 begin
   if jsonb_typeof(patch) <> 'object' or patch = '{}' or patch @? 'strict $.**{33}' or strpos(patch::text, rdq._redaction_mark()) > 0 then
@@ -105,15 +105,20 @@ begin
   from rdq._dead_matching(rdq._redrivable(run.filter), run.queues) d
   cross join lateral (
     select case
-      when patch is not null and jsonb_typeof(rdq._as_jsonb(t.payload)) is distinct from 'object' then 'is not a JSON object'
-      when position(mark in s.payload) > 0 then 'would have a hidden value overwritten by ' || rdq._redaction_mark()
+      when jsonb_typeof(p.change) <> 'object' or p.change @? 'strict $.**{33}' then 'has a patch that is no object, or is too deep'
+      when p.change is not null and jsonb_typeof(rdq._as_jsonb(t.payload)) is distinct from 'object' then 'is not a JSON object'
+      when position(mark in s.payload) > 0
+        or p.change is null and hidden -> d.queue <> '[]' and rdq._shown_payload(t.payload, hidden -> d.queue) <> t.payload
+        then 'would lose a hidden value'
       -- A patch adds itself, and a space after colons and commas. It is tried only where that might be too much.
-      when 2 * octet_length(t.payload) + patch_bytes <= q.max_payload_bytes then null
-      when octet_length(coalesce(s.payload, rdq._patched(t, patch))) > q.max_payload_bytes then 'would be larger than max_payload_bytes'
+      when 2 * octet_length(t.payload) + octet_length(p.change::text) <= q.max_payload_bytes then null
+      when octet_length(case when p.change is null then s.payload else rdq._patched(t, p.change) end) > q.max_payload_bytes
+        then 'would be larger than max_payload_bytes'
     end as fault
     from rdq.task t
     join rdq.queue q on q.queue = coalesce(run.to_queue, d.queue)
     left join rdq.selected s on patch is null and (s.selection_id, s.dead_at, s.task_id) = (run.redrive_id, d.dead_at, d.task_id)
+    cross join lateral (select case run.filter ->> 'edit' when 'patches' then rdq._as_jsonb(s.payload) else patch end as change) p
     where t.id = d.task_id
     limit 1
   ) f
@@ -121,14 +126,42 @@ begin
   group by f.fault;
   if found then
     raise sqlstate 'RD002' using
-      message = format('the payload of %s of these tasks, such as %s, %s; nothing was changed', bad.tasks, bad.example, bad.fault),
-      hint = 'Leave them out. A patch needs JSON objects, and keeps what is hidden from you.';
+      message = format('the payload of %s of these tasks %s; nothing was changed', bad.tasks, bad.fault),
+      hint = format('One is %s. A patch needs an object, and keeps its hidden values.', bad.example);
   end if;
 end
 $$;
 
 comment on function rdq._check_edits(rdq.redrive_run, jsonb) is
-'Refuses (RD002) a bulk redrive unless its patch, or else its stored payloads, can be applied to all its tasks.';
+'Refuses (RD002) a bulk redrive unless its patch, or else its stored edits, can be applied to all its tasks.';
+
+create or replace function rdq._patch_warnings(run rdq.redrive_run, patch jsonb) returns text[]
+language plpgsql stable strict
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  sample constant uuid[] := array(
+    select d.task_id from rdq._dead_matching(rdq._redrivable(run.filter), run.queues) d order by uuid_hash_extended(d.task_id, 0) limit 1000
+  );
+  patched constant jsonb := (
+    select jsonb_object_agg(f.field, f.value) from rdq._facts(jsonb_build_object('$', patch)) f where f.value not like '(%' and f.type <> 'null'
+  );
+begin
+  return array(
+    select format('the patch replaces %s or more different values of %s: if some of them are right, narrow the selection', count(distinct f.value), f.field)
+    from unnest(rdq._documents(sample)) d (document)
+    cross join lateral rdq._facts(d.document) f
+    where f.value <> patched ->> f.field and f.value not like '(%'
+    group by f.field
+    having count(distinct f.value) > 1
+  );
+end
+$$;
+
+comment on function rdq._patch_warnings(rdq.redrive_run, jsonb) is
+'Warns of fields in which a sample of the tasks differs. No slow start notices a good value that is replaced by another good one.';
 
 create or replace function rdq._letters(task_ids uuid[]) returns rdq.dead[]
 language sql stable
@@ -150,10 +183,11 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  patch constant jsonb := (select s.patch from rdq.selection s where s.selection_id = run.redrive_id);
+  for_all constant jsonb := (select s.patch from rdq.selection s where s.selection_id = run.redrive_id);
   own_actor constant text := current_setting('rdq.actor', true);
   letter rdq.dead;
   task rdq.task;
+  change jsonb;
   edited bytea;
 begin
   -- The edit is the operator's, not that of the runner whose tick applies it.
@@ -162,9 +196,19 @@ begin
     continue when (select o.redrive_id from rdq.redriven o where o.task_id = letter.task_id and o.life = letter.life + 1)
       is distinct from run.redrive_id;
     task := rdq._task(letter.task_id);
-    edited := case when patch is not null then rdq._patched(task, patch) else (
+    change := coalesce(for_all, rdq._as_jsonb((
       select s.payload from rdq.selected s where (s.selection_id, s.dead_at, s.task_id) = (run.redrive_id, letter.dead_at, letter.task_id)
-    ) end;
+    )));
+    edited := case run.filter ->> 'edit' when 'payloads' then convert_to(change::text, 'UTF8') else rdq._patched(task, change) end;
+    if edited is null then
+      raise sqlstate 'RD002' using message = format('task %s was reverted while it was sent', task.id), hint = 'Resume the redrive.';
+    end if;
+    -- A payload that was right already keeps its bytes, and so its idempotency key; unless that would confirm a guess.
+    if rdq._as_jsonb(edited) = rdq._as_jsonb(task.payload)
+      and rdq._redacted(convert_to(change::text, 'UTF8'), (rdq._queue(letter.queue)).redact) is null
+    then
+      edited := task.payload;
+    end if;
     perform rdq._edit(task, edited, null, null);
     -- Also if nothing has changed, or the audit would confirm the guess of a hidden value. The redrive is named in the filter,
     -- because the column lists how it was steered.

@@ -53,7 +53,8 @@ begin
     end if;
   end if;
   if rdq._is_stuck(run) then
-    return rdq._halted(run, format('%s died again%s; the others wait behind in strict lanes', died, rdq._cause_of_halt(run, '{}', died)));
+    return rdq._halted(run, concat(
+      nullif(died, 0) || ' died again' || rdq._cause_of_halt(run, '{}', died) || '; ', 'its tasks wait behind dead letters in strict lanes'));
   end if;
   return rdq._judge_failing(run);
 end

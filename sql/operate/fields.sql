@@ -237,24 +237,24 @@ begin
         message = 'where is not FIELD=VALUE, or has more than 1000 characters',
         hint = 'Examples are currency=NOR, customer.email=(absent), and: amount=(string) and headers.tenant="acme"';
     end if;
-    path := '$.' || to_json(parts[1]);
+    -- Lax mode would take a value for an array of it, and the reverse. In strict mode, each step is tested before it is taken.
+    path := format('$ ? (exists(@.%1$s)).%1$s', to_json(parts[1]));
     tests := tests || case when parts[2] <> '' then format('exists(%s)', path) end;
     for key in select m.part[1] from regexp_matches(parts[2], step, 'g') m (part) loop
-      path := path || case when key like '.%' then '."' || btrim(substr(key, 2), '"') || '"' else key end;
+      path := path || format(' ? (exists(@%1$s))%1$s', case when key like '.%' then '."' || btrim(substr(key, 2), '"') || '"' else key end);
       -- Nothing is known of what is in a redacted value, not even that it is absent.
       tests := tests || format('!exists(%s ? (@ == %s))', path, rdq._redaction_mark());
     end loop;
     parts[3] := rtrim(parts[3]);
-    tests := tests || case
-      when parts[3] = '(absent)' then format('!exists(%s)', path)
-      when parts[3] ~ '^[(](string|number|boolean|object|array)[)]$' then format('%s.type() == "%s"', path, btrim(parts[3], '()'))
-      when jsonb_typeof(rdq._as_jsonb(convert_to(parts[3], 'UTF8'))) not in ('object', 'array') then format('%s == %s', path, parts[3]::jsonb)
-      else format('%s == %s', path, to_json(parts[3]))
-    end;
+    tests := tests || case parts[3] when '(absent)' then format('!exists(%s)', path) else format('exists(%s ? (@%s))', path, case
+      when parts[3] ~ '^[(](string|number|boolean|object|array)[)]$' then format('.type() == "%s"', btrim(parts[3], '()'))
+      when jsonb_typeof(rdq._as_jsonb(convert_to(parts[3], 'UTF8'))) not in ('object', 'array') then format(' == %s', parts[3]::jsonb)
+      else format(' == %s', to_json(parts[3]))
+    end) end;
     rest := parts[4];
     exit when rest is null;
   end loop;
-  return array_to_string(tests, ' && ')::jsonpath;
+  return ('strict ' || array_to_string(tests, ' && '))::jsonpath;
 end
 $$;
 

@@ -11,6 +11,7 @@ create or replace function rdq.redrive_many(
   per_second double precision default null,
   patch jsonb default null,
   payloads jsonb[] default null,
+  patches jsonb[] default null,
   out_of_order boolean default false
 ) returns table (redrive_id uuid, redriving bigint, retried bigint, skipped bigint, skipped_why jsonb)
 language plpgsql security definer
@@ -18,21 +19,25 @@ set search_path = pg_catalog, pg_temp
 set extra_float_digits = 1
 as $$
 declare
-  edit constant text := case when patch is not null then 'patch' when payloads is not null then 'payloads' end;
+  edit constant text := case when patch is not null then 'patch' when payloads is not null then 'payloads' when patches is not null then 'patches' end;
   run rdq.redrive_run := rdq._requested_redrive('{}', jsonb_build_object(
     'slow_start', true, 'reason', rdq._clip_message(reason), 'per_second', per_second, 'out_of_order', out_of_order
   ), counted => false);
   chosen record;
   warning text;
 begin
-  perform rdq._check_ids(task_ids), rdq._check_payloads(task_ids, payloads, patch);
+  if num_nonnulls(patch, payloads, patches) > 1 then
+    raise sqlstate 'RD002' using message = 'more than one of patch, payloads and patches is given', hint = 'Give one of them.';
+  end if;
+  perform rdq._check_ids(task_ids), rdq._check_pairs(task_ids, coalesce(payloads, patches));
+  perform rdq._expect_dead(cardinality(task_ids));
   insert into rdq.selection (selection_id, patch) values (run.redrive_id, patch);
-  chosen := rdq._select_ids(run, task_ids, payloads);
+  chosen := rdq._select_ids(run, task_ids, coalesce(payloads, patches));
   run.matched := chosen.dead;
   run.filter := jsonb_strip_nulls(jsonb_build_object('selection', run.redrive_id, 'queue', chosen.queue, 'edit', edit));
   perform rdq._check_order(run);
   perform rdq._check_edits(run, patch) where edit is not null;
-  foreach warning in array rdq._overlaps(run.filter, run.queues) || case when dry_run is not false then
+  foreach warning in array rdq._overlaps(run.filter, run.queues) || rdq._patch_warnings(run, patch) || case when dry_run is not false then
     rdq._source_warnings(run) || rdq._redrive_warnings(run, (select rdq._count_groups(run.filter, run.queues, 100, null)))
   end loop
     -- Two lines, so that it fits a terminal.
@@ -58,15 +63,16 @@ begin
 end
 $$;
 
-comment on function rdq.redrive_many(uuid[], boolean, text, double precision, jsonb, jsonb[], boolean) is
+comment on function rdq.redrive_many(uuid[], boolean, text, double precision, jsonb, jsonb[], jsonb[], boolean) is
 'Runs up to a million tasks again. Dead letters, also cancelled ones, go into a bulk redrive with slow start: `redriving` counts
 them, and `rdq.redrive_status(redrive_id)` shows what becomes of them. Tasks that wait for a retry become due, without slow
 start: `retried` counts those. `redrive_id` is null in a dry run, and if no task is dead.
 
 - `dry_run`: changes nothing, and raises the warnings of a redrive as notices. It cannot run on a standby.
-- `per_second`: a ceiling, for each of the two kinds
-- `patch`: a JSON merge patch (RFC 7396) for every payload: its members replace those of the payload, and null removes one
-- `payloads`: instead of `patch`, a new payload for each id, in the same order
+- `per_second`: a ceiling, for each of the two kinds. A retry that is due sooner by itself keeps its time.
+- `patch`: a JSON merge patch (RFC 7396) for every payload: objects are merged, other values replaced, and null removes one
+- `patches`: instead, a patch for each id, in the same order
+- `payloads`: instead, a new payload for each id. It cannot replace one of which something is hidden from you.
 - `out_of_order`: allows a redrive into strict lanes that have not waited for these tasks
 
 An edit is applied when its task is sent, and `rdq.revert_redrive` undoes it. If it cannot be applied to all dead letters, the
@@ -149,28 +155,24 @@ $$;
 
 comment on function rdq._check_ids(uuid[]) is 'Refuses (RD002) what is no list of up to a million ids, and says if it is empty.';
 
-create or replace function rdq._check_payloads(task_ids uuid[], payloads jsonb[], patch jsonb) returns void
-language plpgsql stable
+create or replace function rdq._check_pairs(task_ids uuid[], payloads jsonb[]) returns void
+language plpgsql stable strict
 as $$
 begin
-  if payloads is null then
-    return;
-  elsif patch is not null then
-    raise sqlstate 'RD002' using message = 'both payloads and patch are given', hint = 'Give one of them.';
-  elsif exists (
+  if exists (
     select
     from unnest(task_ids, payloads) g (task_id, payload)
     group by g.task_id
     having g.task_id is null or count(g.payload) < count(*) or count(distinct g.payload) > 1
   ) then
     raise sqlstate 'RD002' using
-      message = format('%s ids and %s payloads do not give each task exactly one; nothing was changed', cardinality(task_ids), cardinality(payloads)),
-      hint = 'Give a payload for each id, in the same order. None may be null, and a repeated id needs the same one.';
+      message = format('%s ids and %s edits do not give each task exactly one; nothing was changed', cardinality(task_ids), cardinality(payloads)),
+      hint = 'Give a payload or patch for each id, in the same order. None may be null, and a repeated id needs the same one.';
   end if;
 end
 $$;
 
-comment on function rdq._check_payloads(uuid[], jsonb[], jsonb) is 'Refuses (RD002) payloads that do not pair up with the ids.';
+comment on function rdq._check_pairs(uuid[], jsonb[]) is 'Refuses (RD002) payloads or patches that do not pair up with the ids.';
 
 create or replace function rdq._select_ids(
   run rdq.redrive_run, task_ids uuid[], payloads jsonb[], out dead bigint, out queue text, out others uuid[]
@@ -223,6 +225,7 @@ declare
   alike record;
   moved uuid[];
 begin
+  perform rdq._expect_dead(cardinality(ids)) where 'dead' = any (from_states);
   for place in 1 .. cardinality(ids) by step loop
     for alike in
       select t.queue, case when t.queue is null then 'unknown' else t.state end as state, array_agg(g.id) as ids, count(*) as tasks

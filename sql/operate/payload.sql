@@ -102,8 +102,8 @@ $$;
 comment on function rdq._as_jsonb(bytea) is 'Returns a payload as jsonb, or null if it is none.';
 
 -- This is no security barrier, because a join could then not look tasks up by id, and would parse every payload in the table.
--- Instead, each column checks the right itself, so a reader's condition never gets a hidden value. Nor does it get the ids of
--- other queues: conditions run in the order of their costs, and a subscript costs nothing.
+-- Instead, each column checks the right itself, so a reader's condition never gets a hidden value. Nor does it get the rows of
+-- other queues: conditions run in the order of their costs, and a subscript costs nothing. The statistics of the ids are not guarded.
 create or replace view rdq.payloads as
 select
   t.id as task_id, rdq._as_jsonb(s.content) as payload, rdq._as_text(s.content) as payload_text,

@@ -58,7 +58,7 @@ begin
     select
       null::uuid, 'DRY_RUN', run.matched, 0::bigint, 0::bigint, groups,
       rdq._overlaps(rdq._redrivable(run.filter), run.queues) || rdq._source_warnings(run) || rdq._redrive_warnings(run, counts)
-        || array(
+        || rdq._patch_warnings(run, patch) || array(
           select 'nothing guards this redrive: if the fix did not work, it may send them all before it halts; slow start would try ten'
           where not is_slow and run.canary = 0 and run.matched > 10
         );
@@ -106,7 +106,8 @@ comment on function rdq.dlq_redrive(jsonb, jsonb) is
 - `out_of_order`: allows a redrive into strict lanes that have not waited for these tasks
 - `patch`: edits every payload, as in `rdq.redrive_many`. It is an object, or the text of one.
 - `request_id`: any text of up to 240 bytes. If your role has already started a redrive with it, the call returns that
-  one as it is now, and changes nothing. So a request whose answer was lost can be sent again.
+  one as it is now, and changes nothing. So a request whose answer was lost can be sent again. With another `patch`, it
+  is another request.
 
 Without a canary or a pace, all may be sent before any has failed; `slow_start` prevents that. The redrive halts too if
 a task of the canary dies. It waits while a queue that its next tasks go to is paused. It
@@ -338,7 +339,7 @@ begin
     end if;
     run.halt_min := 10;
   end if;
-  run.request_hash := sha256(convert_to(quote_literal(rdq._caller()) || request_id, 'UTF8'));
+  run.request_hash := sha256(convert_to(quote_literal(rdq._caller()) || request_id || coalesce(options ->> 'patch', ''), 'UTF8'));
   run.began_at := clock_timestamp();
   run.next_due_at := run.began_at;
   run.redrive_id := rdq.uuid_v7();

@@ -8,11 +8,18 @@ begin
   if run.state = 'RUNNING' then
     run := rdq._judge_redrive(run);
   end if;
-  if run.state = 'RUNNING' and rdq._needs_canary(run) then
-    run := case when rdq._starts_slowly(run) then rdq._send_spread(run) else rdq._send_canary(run) end;
-  elsif run.state = 'RUNNING' and run.phase = 'REST' then
-    run := rdq._send_next(run, max_tasks);
-  end if;
+  begin
+    if run.state = 'RUNNING' and rdq._needs_canary(run) then
+      run := case when rdq._starts_slowly(run) then rdq._send_spread(run) else rdq._send_canary(run) end;
+      -- A slow start of fewer than ten ends at once.
+      run := case when run.phase = 'REST' and run.state = 'RUNNING' and run.sent = run.matched then rdq._send_next(run, max_tasks) else run end;
+    elsif run.state = 'RUNNING' and run.phase = 'REST' then
+      run := rdq._send_next(run, max_tasks);
+    end if;
+  exception when sqlstate 'RD002' then
+    -- A revert has changed a payload since the patch was checked. Every later step would fail too.
+    run := rdq._halted(run, sqlerrm);
+  end;
   run := rdq._settled(run);
   update rdq.redrive_run r
   set (
@@ -106,6 +113,9 @@ declare
     greatest(0, floor(extract(epoch from moment + interval '10 seconds' - start_at) * run.per_second) + 1)
   end);
   overdue constant text := 'it waits for tasks that are overdue';
+  in_order constant boolean := (rdq._round(run.redrive_id)).in_order;
+  has_repeats constant boolean := exists (select from rdq.redrive_repeat p where p.redrive_id = run.redrive_id);
+  sent_before constant bigint := run.sent;
   closed text[];
   task_ids uuid[];
   deaths timestamptz[];
@@ -120,7 +130,7 @@ begin
     return run;
   end if;
   run.state_reason := nullif(run.state_reason, overdue);
-  if exists (select from rdq.redrive_repeat p where p.redrive_id = run.redrive_id) then
+  if has_repeats and in_order then
     return rdq._repeat(run, batch);
   end if;
   closed := rdq._closed_queues(run);
@@ -129,9 +139,17 @@ begin
   from rdq._oldest_selected(rdq._redrivable(run.filter), run.queues, run.began_at, batch, run.cursor_at, run.cursor_id) with ordinality d;
   -- The cursor stops before a dead letter whose queue is closed.
   task_ids := nullif(task_ids[:coalesce(first_closed - 1, batch)], '{}');
+  if has_repeats and task_ids is null then
+    return rdq._repeat(run, batch);
+  elsif in_order then
+    run := rdq._send_heads(run, task_ids);
+    if run.sent > sent_before then
+      return run;
+    end if;
+  end if;
   run.cursor_at := coalesce(deaths[cardinality(task_ids)], run.cursor_at);
   run.cursor_id := coalesce(task_ids[cardinality(task_ids)], run.cursor_id);
-  done := coalesce(cardinality(task_ids), 0) < batch and first_closed is null;
+  done := coalesce(cardinality(task_ids), 0) < batch and first_closed is null and not has_repeats;
   if done and task_ids is null then
     -- Goes back to the dead letters that were locked, if they match. A row whose task is no longer dead is deleted by _send().
     delete from rdq.redrive_passed p

@@ -8,8 +8,8 @@
 -- those tried are failing or dead. That happens at the latest when all that are out have failed. Strict lanes may
 -- never let ten be tried, so it also halts when it can send no more, and all that is out is dead or waits behind the dead.
 --
--- A resume begins a new round, which has earned nothing yet. It sends a new canary, then starts again what was failing or
--- dead, and then goes on with the rest. The canary comes first so that ten hopeless tasks cannot halt every round.
+-- A resume begins a new round, which has earned nothing yet. It sends a new canary, then the rest, and last what was failing or
+-- dead, so that a few hopeless tasks cannot halt every round. Where an order is kept, those have to come first.
 
 create or replace function rdq.redrive_slow_start(redrive_id uuid) returns table (slow_start boolean, max_out bigint)
 language sql stable security definer rows 1
@@ -75,8 +75,11 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
-  if not rdq._starts_slowly(run) or run.died = run.died_before or run.sent = run.succeeded + run.died + run.cancelled
-    or rdq._room(run) > 0 and run.sent + run.key_held + run.no_span + run.no_longer_dead < run.matched
+  if not rdq._starts_slowly(run) or run.sent = run.succeeded + run.died + run.cancelled
+    or rdq._room(run) > 0 and (
+      run.sent + run.key_held + run.no_span + run.no_longer_dead < run.matched
+      or exists (select from rdq.redrive_repeat p where p.redrive_id = run.redrive_id)
+    )
   then
     return false;
   end if;
@@ -93,7 +96,7 @@ end
 $$;
 
 comment on function rdq._is_stuck(rdq.redrive_run) is
-'Tells whether tasks of a slow start have died, it may send no more, and all that it has out waits behind dead letters.';
+'Tells whether a slow start may send no more, and all that it has out waits behind dead letters.';
 
 create or replace function rdq._begin_slowly(run rdq.redrive_run, targets text[]) returns rdq.redrive_run
 language plpgsql
@@ -165,6 +168,36 @@ comment on function rdq._send_spread(rdq.redrive_run) is
 'Sends the canary of a slow start: ten tasks, spread over causes, lanes and ages, since a fix may cure only some. It waits
 while the queue of the oldest is paused.';
 
+create or replace function rdq._send_heads(run rdq.redrive_run, task_ids uuid[]) returns rdq.redrive_run
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  selection constant jsonb := rdq._redrivable(run.filter);
+  heads constant uuid[] := array(
+    select h.task_id
+    from (select d.lane_id, count(*) as tasks from unnest(rdq._letters(task_ids)) d where d.blocks group by 1) l
+    cross join lateral (select d.* from rdq.dead d where d.lane_id = l.lane_id and d.blocks order by d.seq limit l.tasks) h
+    where h.dead_at <= run.began_at and rdq._matches(h, selection, run.queues)
+  );
+begin
+  if not heads <@ task_ids then
+    -- As with a canary, those that cannot be sent are counted when their turn comes.
+    run.phase := 'CANARY';
+    run := rdq._send(run, heads);
+    run.phase := 'REST';
+  end if;
+  return run;
+end
+$$;
+
+comment on function rdq._send_heads(rdq.redrive_run, uuid[]) is
+'If some of the next dead letters would only wait behind ones that died later, sends as many from the front of their strict lanes.';
+
 create or replace function rdq._note_repeats(run rdq.redrive_run) returns void
 language plpgsql
 set enable_seqscan = off
@@ -198,9 +231,11 @@ declare
   closed constant text[] := rdq._closed_queues(run);
   chosen rdq.redrive_repeat[];
   dead_ids uuid[];
+  died_since uuid[];
   waiting_ids uuid[];
   locked uuid[];
   revived integer;
+  revived_of_before integer;
   hurried integer;
 begin
   -- Somebody else may have redriven, cancelled or purged a task since it was noted.
@@ -209,16 +244,19 @@ begin
     coalesce(array_agg(p.task_id order by p.failed_at) filter (where d.redrive_id = run.redrive_id and d.reason <> 'CANCELLED'), '{}'),
     array_agg(p.task_id order by p.failed_at) filter (
       where (select true from rdq.redriven o where o.task_id = p.task_id and o.redrive_id = run.redrive_id and o.outcome is null limit 1)
-    )
-  into chosen, dead_ids, waiting_ids
+    ),
+    coalesce(array_agg(p.task_id) filter (where d.dead_at > p.failed_at), '{}')
+  into chosen, dead_ids, waiting_ids, died_since
   from (select p as entry, p.* from rdq.redrive_repeat p where p.redrive_id = run.redrive_id order by p.failed_at, p.task_id limit max_tasks) p
-  left join lateral (select d.redrive_id, d.reason, d.queue from rdq.dead d where d.task_id = p.task_id limit 1) d on true
+  left join lateral (select d.redrive_id, d.reason, d.queue, d.dead_at from rdq.dead d where d.task_id = p.task_id limit 1) d on true
   having bool_or(d.queue = any (closed)) is not true;
   if chosen is null then
     return run;
   end if;
-  select count(*) filter (where r.skipped is null), coalesce(array_agg(r.task_id) filter (where r.skipped = 'locked'), '{}')
-  into revived, locked
+  select
+    count(*) filter (where r.skipped is null), count(*) filter (where r.skipped is null and r.task_id <> all (died_since)),
+    coalesce(array_agg(r.task_id) filter (where r.skipped = 'locked'), '{}')
+  into revived, revived_of_before, locked
   from rdq._redrive(
     dead_ids, array(select start_at + step * n from generate_series(0, cardinality(dead_ids) - 1) n),
     died_until => moment, redrive_id => run.redrive_id, out_of_order => run.out_of_order
@@ -230,7 +268,7 @@ begin
   update rdq.redrive_round r set repeated = r.repeated + revived + hurried where r.redrive_id = run.redrive_id;
   -- A task counts once: one that had died is undecided again.
   run.died := run.died - revived;
-  run.died_before := run.died_before - revived;
+  run.died_before := run.died_before - revived_of_before;
   run.next_due_at := start_at + step * (revived + hurried);
   return run;
 end

@@ -13,15 +13,34 @@ set plan_cache_mode = force_custom_plan
 as $$
 declare
   id constant uuid := filter ->> 'selection';
+  stored bigint;
 begin
   insert into rdq.selection (selection_id, patch) values (id, patch);
   insert into rdq.selected (selection_id, dead_at, task_id)
   select id, d.dead_at, d.task_id from rdq._dead_matching(filter - 'selection', patterns) d where d.dead_at <= died_until;
+  get diagnostics stored = row_count;
+  perform rdq._expect_dead(stored);
 end
 $$;
 
 comment on function rdq._store_selection(jsonb, text[], timestamptz, jsonb) is
 'Fills the selection that a filter names with the dead letters that match its other conditions.';
+
+create or replace function rdq._expect_dead(letters bigint) returns void
+language plpgsql
+as $$
+begin
+  if letters > 1000 and (select c.reltuples between 0 and 100 from pg_class c where c.oid = 'rdq.dead'::regclass)
+    and not current_setting('transaction_read_only')::boolean
+  then
+    analyze (skip_locked) rdq.dead;
+  end if;
+end
+$$;
+
+comment on function rdq._expect_dead(bigint) is
+'Analyzes rdq.dead if a flood has come since it was found empty. The planner would take any index for as good as the primary key,
+and read all of it for each lookup.';
 
 create or replace function rdq._is_selected(selection_id uuid, dead_at timestamptz, task_id uuid) returns boolean
 language plpgsql stable

@@ -2,8 +2,8 @@
 
 comment on schema rdq is 'Retries and dead letters. To see what is wrong, find out why, and run it again:
 table rdq.causes;
-select * from rdq.in_common(array(select task_id from rdq.failures where cause = ''...''));
-select * from rdq.redrive_many(array(select task_id from rdq.failures where cause = ''...''));';
+select * from rdq.in_common(array(select task_id from rdq.failures where queue = ''...'' and cause = ''...''));
+select * from rdq.redrive_many(array(select task_id from rdq.failures where queue = ''...'' and cause = ''...''));';
 
 revoke all on all functions in schema rdq from public;
 revoke all on all tables in schema rdq from public;

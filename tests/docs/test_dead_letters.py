@@ -41,7 +41,7 @@ ACTIONS = {
 ACTIONS_OF_COMMANDS = ACTIONS - {"purge"} | {"create_queue", "alter_queue", "cancel_where"}
 ACTIONS_OF_COMMANDS |= {"set_lane", "pause_lane", "resume_lane", "redrive_lane", "skip"}
 ACTIONS_OF_COMMANDS |= {"note_cause", "alter_redrive", "start_purge", "purge_batch", "cancel_purge"}
-ACTIONS_OF_COMMANDS |= {"create_token", "revoke_token"}
+ACTIONS_OF_COMMANDS |= {"create_token", "revoke_token", "revert"}
 ACTIONS_OF_COMMANDS |= {"retry_now", "retry_now_batch", "regroup", "archive", "restore"}
 ID = f"'{night_page.ID}'"
 CAUSE = f"""'{{"queue": "payments", "fingerprint": "{night_page.FINGERPRINT}"}}'"""
@@ -134,6 +134,9 @@ class Scene:
         return text
 
     def _subject(self, text: str) -> object:
+        if "redrive revert" in text:
+            edit = "select redrive_id from rdq.redrive_many(%s, payloads => '{1}')"
+            return self._db.execute(edit, [self._dead.letters(queue="mails")]).fetchall()[0][0]
         if re.search(r"--redrive|redrive_id =>", text):
             return self._kill_a_canary()
         if re.search(
@@ -327,6 +330,10 @@ def test_the_page_explains_every_warning_of_a_dry_run(db: Connection) -> None:
         "select rdq.submit('q', 'short', 'z', give_up_at => now() + '9 seconds', error => %s)",
         ['{"class": "PERMANENT"}'],
     )
+    db.execute(
+        "select rdq.submit('q', 'h', 'x', error => %s) from generate_series(1, 10)",
+        ['{"class": "PERMANENT"}'],
+    )
     for error_class in ("PERMANENT", "AMBIGUOUS"):
         db.execute(
             """
@@ -346,10 +353,6 @@ def test_the_page_explains_every_warning_of_a_dry_run(db: Connection) -> None:
         ['{"class": "PERMANENT"}'],
     )
     db.execute("select rdq.skip(%s)", [skipped])
-    db.execute(
-        "select rdq.submit('q', 'h', 'x', error => %s) from generate_series(1, 10)",
-        ['{"class": "PERMANENT"}'],
-    )
     db.execute("select rdq.pause_queue('q')")
     db.execute("select rdq.redrive_where('q')")
     [(warnings,)] = db.execute(

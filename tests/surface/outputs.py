@@ -82,7 +82,7 @@ COMMANDS = """
     dlq in-common --queue odd
     dlq redrive --queue odd --where a=1 --patch '{"a":2}' --yes
     task cancel --queue odd --lane a --dry-run
-    redrive revert <redrive_id>
+    redrive revert <redrive_id> --yes
     dlq trends
     dlq versions pay
     dlq groups --queue pay

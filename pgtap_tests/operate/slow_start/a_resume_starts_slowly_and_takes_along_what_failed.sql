@@ -2,7 +2,7 @@ begin;
 \ir ../../helpers/common.psql
 \ir ../../helpers/time.psql
 \ir ../../helpers/canary.psql
-select plan(14);
+select plan(15);
 
 select pg_temp.die(50);
 select pg_temp.start_slowly() as id \gset
@@ -19,15 +19,16 @@ select rdq.resume_redrive(:'id');
 select pg_temp.ticked(:'id');
 select is(pg_temp.work(100, null), 10::bigint, 'after the fix, a new canary succeeds');
 select pg_temp.ticked(:'id');
-select is(array[s.sent, s.died, s.undecided], '{30,0,20}', 'then come those that had failed or died, and each counts once')
+select is(pg_temp.work(100, null), 20::bigint, 'the rest follows, so hopeless tasks cannot hold it back');
+select pg_temp.ticked(:'id');
+select is(array[s.sent, s.died, s.undecided], '{50,0,20}', 'then come those that had failed or died, and each counts once')
 from rdq.redrive_status(:'id') s;
 select is(pg_temp.work(100, null), 20::bigint, 'none waits for its backoff');
-select is(pg_temp.ticked(:'id'), 'DONE', 'the rest follows');
-select pg_temp.work(100, null);
+select is(pg_temp.ticked(:'id'), 'DONE', 'it ends');
 select pg_temp.ticked(:'id');
 select is(array[s.sent, s.succeeded, s.died, q.dead], '{50,50,0,0}', 'and no dead letter is left') from rdq.redrive_status(:'id') s, rdq.queue_stats q;
 
-select pg_temp.die(100);
+select pg_temp.die(20);
 select pg_temp.start_slowly() as id \gset
 select pg_temp.work(7, null), pg_temp.work(3, 'KeyError', 'PERMANENT');
 select rdq.pause_redrive(:'id'), rdq.resume_redrive(:'id');

@@ -92,7 +92,7 @@ def trends(
     by: str | None,
     limit: int,
 ) -> None:
-    """Count deaths by the hour, also those that were redriven or purged.
+    """Count deaths by the hour, also redriven or purged ones.
 
     These counts have no lanes and messages; 'dlq timeline' can select by them.
 

@@ -212,7 +212,10 @@ def _cancel(session: CommandSession, output: Output, redrive_id: UUID, reason: s
 @command(redrive, "revert", changes=True)
 @_id
 @reason_option
-def _revert(session: CommandSession, output: Output, redrive_id: UUID, reason: str | None) -> None:
+@yes_option
+def _revert(
+    session: CommandSession, output: Output, redrive_id: UUID, reason: str | None, yes: bool
+) -> Exit | None:
     """Cancel a bulk redrive, and undo its patch.
 
     Its tasks that wait or have died are dead letters again, with their old payloads. If some were
@@ -222,8 +225,11 @@ def _revert(session: CommandSession, output: Output, redrive_id: UUID, reason: s
     Example:
       rdq-runner redrive revert 01980000-0000-7000-8000-000000000000
     """
+    if not ask("End this redrive, and give its tasks their old payloads?", yes=yes):
+        return Exit.REFUSED
     [row] = session.query("revert_redrive", redrive_id=redrive_id, reason=reason)
     output.record(row, session.now)
+    return None
 
 
 def show_redrive(

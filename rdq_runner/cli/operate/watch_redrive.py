@@ -193,6 +193,8 @@ def _conclude(row: Row) -> Exit:
             f"to cancel it: rdq-runner redrive cancel {redrive_id}",
             err=True,
         )
+    if "edit" in row["filter"] and row["summary"]:
+        click.echo(f"to undo its edits: rdq-runner redrive revert {redrive_id}", err=True)
     offer_to_send_again(row)
     if row["state"] in _STOPPED:
         return Exit.STOPPED

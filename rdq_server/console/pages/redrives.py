@@ -46,11 +46,19 @@ async def redrives(page: Page) -> View:
 async def dry_run(page: Page) -> View:
     """Say what a redrive would do. This page never updates, so its button means what it shows."""
     chosen, order = selection(page), _order(page)
+    edit = await _patch_preview(page, chosen, order)
 
     async def later() -> dict[str, Any]:
         try:
             [plan], runs, paused = await page.read(
-                bulk("dlq_redrive", chosen, **order, slow_start=True, dry_run=True),
+                bulk(
+                    "dlq_redrive",
+                    chosen,
+                    **order,
+                    patch=edit["patch"],
+                    slow_start=True,
+                    dry_run=True,
+                ),
                 queries.open_redrives(50),
                 queries.PAUSED_QUEUES,
             )
@@ -69,7 +77,6 @@ async def dry_run(page: Page) -> View:
         paused = [row for row in paused if chosen.get("queue") in (None, row["queue"])]
         return {"plan": plan, "groups": groups, "notes": notes, "others": others, "paused": paused}
 
-    edit = await _patch_preview(page, chosen, order)
     pace = {"slow_start": True, **order, "patch": edit["patch"], "request_id": str(uuid4())}
     title = "Preview of a redrive"
     return View("redrive_new.html", title, later=later, chosen=chosen, pace=pace, edit=edit)

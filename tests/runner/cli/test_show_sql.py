@@ -48,6 +48,8 @@ CALLS: dict[str, tuple[list[str], int]] = {
     "dlq trends": (["--bucket", "2h", "--by", "code-version"], 0),
     "dlq versions": (["payments", "--since", "2h"], 0),
     "dlq note": (["payments", "{cause}", "--resolved-in", "v2"], 0),
+    "dlq in-common": (["--queue", "payments", "--where", "a=o'hara"], 0),
+    "redrive revert": (["{patched}", "--yes"], 0),
     "dlq notes": ([], 0),
     "dlq show": (["{dead}"], 0),
     "dlq history": (["{dead}"], 0),
@@ -120,7 +122,10 @@ def scene(dead: Dead, db: Connection, monkeypatch: pytest.MonkeyPatch, tmp_path:
     )
     [(envelope,)] = db.execute("select rdq.envelope(%s)::text", [first])
     (tmp_path / "one.jsonl").write_text(envelope)
+    edit = "select redrive_id from rdq.redrive_many(%s, payloads => '{1}')"
+    [(patched,)] = db.execute(edit, [dead.letters()])
     return {
+        "patched": patched,
         "folder": tmp_path,
         "envelope": tmp_path / "one.jsonl",
         "purge": purge,

@@ -41,11 +41,12 @@ VARIANTS = (
 # By the address of its form: the page that has the button, and what is typed besides a reason.
 BUTTONS: dict[str, tuple[str, dict[str, str]]] = {
     "/causes/{fingerprint}/note": ("/causes/{fingerprint}", {"note": AWKWARD, "state": "OPEN"}),
-    "/redrives/new": ("/redrives/new", {"canary": "1", "halt_percent": "7"}),
+    "/redrives/new": ("/redrives/new", {"canary": "1", "halt_percent": "7", "review": ""}),
     f"{REDRIVE}/pause": (REDRIVE, {}),
     f"{REDRIVE}/resume": (REDRIVE, {}),
     f"{REDRIVE}/pace": (REDRIVE, {"per_second": ""}),
     f"{REDRIVE}/cancel": (REDRIVE, {}),
+    "/lanes/cancel": (LANE, {}),
     "/purges/new": ("/purges/new", {"expected": "3"}),
     "/purges/{purge_id}/cancel": ("/purges/{purge_id}", {}),
     "/retries/{fingerprint}/now": ("/retries/{fingerprint}", {"per_second": "7"}),
@@ -143,7 +144,7 @@ class Desk:
 
     def shell(self, line: str) -> Result:
         """Run a command, and confirm it if it asks."""
-        asks = r"\S+ ((dlq (redrive|purge|archive|restore)|retry-now) -|redrive resume)"
+        asks = r"\S+ ((dlq (redrive|purge|archive|restore)|retry-now|task cancel) -|redrive resume)"
         confirmed = ["--yes"] if re.match(asks, line) else []
         split = subprocess.check_output(["bash", "-c", rf"printf '%s\0' {line}"], text=True)
         arguments = [*split.split("\0")[1:-1], *confirmed]

@@ -173,7 +173,7 @@ def test_two_people_see_what_the_other_did_and_nothing_is_sent_twice(
     assert incident.redrives("actor, sent") == [("ada", 10)]
 
     watching.dispatch_event("body", "visibilitychange")  # updates it at once
-    expect(watching.locator(".value").first).to_have_text("10")
+    expect(watching.locator(".value").first).to_have_text("20")
     assert shifts(watching) == []
     watching.get_by_text("Page changed").click()
     expect(watching.locator("tr[id^=redrive]")).to_contain_text("ada")

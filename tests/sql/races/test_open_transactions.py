@@ -178,7 +178,13 @@ CALLS = {
         "lane_stats": "()",
         "why_waiting": "(%(due)s)",
     },
-    "inspector": {"payload": "(%(dead)s)", "payload_text": "(%(dead)s)", "payloads": "", "in_common": "(array[%(dead)s])", "dlq_in_common": "(jsonb_build_object('queue', %(q)s::text))"},
+    "inspector": {
+        "payload": "(%(dead)s)",
+        "payload_text": "(%(dead)s)",
+        "payloads": "",
+        "in_common": "(array[%(dead)s])",
+        "dlq_in_common": "(jsonb_build_object('queue', %(q)s::text))",
+    },
     "operator": {
         "redrive": "(%(dead)s, 'edited'::text)",
         "redrive_many": "(array[%(dead)s, %(retrying)s])",

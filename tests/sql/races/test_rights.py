@@ -31,6 +31,8 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
     "cause_notes": ("select * from rdq.cause_notes()",),
     "dead_letter_totals": ("select * from rdq.dead_letter_totals('handler')",),
     "causes": ("select * from rdq.causes", "select * from rdq.causes()"),
+    "payloads": ("select * from rdq.payloads",),
+    "_hidden_by_queue": ("select rdq._hidden_by_queue()",),
     "failures": ("select * from rdq.failures",),
     "dlq_list": ("select * from rdq.dlq_list()",),
     "dlq_export": ("select * from rdq.dlq_export()", "select rdq.dlq_export(archived => true)"),
@@ -145,6 +147,10 @@ ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
     "resume_lane": (("RD007", "select rdq.resume_lane(%(queue)s, %(queue)s)"),),
     "redrive_lane": (("RD007", "select rdq.redrive_lane(%(queue)s, %(queue)s)"),),
     "correct_times": (("RD007", "select rdq.correct_times(%(queue)s)"),),
+    "lane_tasks": (("RD007", "select rdq.lane_tasks(%(queue)s, %(queue)s)"),),
+    "dlq_in_common": (
+        ("RD007", "select rdq.dlq_in_common(jsonb_build_object('queue', %(queue)s::text))"),
+    ),
     "lane_health": (("RD007", "select rdq.lane_health(%(queue)s, %(queue)s)"),),
     "lane_status": (("RD007", "select rdq.lane_status(%(queue)s, %(queue)s)"),),
     "skip": (("RD003", "select rdq.skip(%(dead)s)"),),
@@ -197,6 +203,9 @@ BULK: Mapping[str, tuple[str, str]] = {
 }
 """What takes all that it may: how many it says they are, and how many it then takes."""
 
+BY_IDS = ("redrive_many", "archive_many", "restore_many", "purge_many", "cancel_many")
+"""What counts the tasks of the other team as unknown."""
+
 HARMLESS: Mapping[str, str] = {
     "version": "select rdq.version()",
     "revision": "select rdq.revision()",
@@ -214,6 +223,10 @@ HARMLESS: Mapping[str, str] = {
     "_sent_at": "select rdq._sent_at(now())",
     "_sent_from": "select rdq._sent_from()",
     "_sent_span": "select rdq._sent_span()",
+    "_as_jsonb": "select rdq._as_jsonb('')",
+    "_as_text": "select rdq._as_text('')",
+    "_shown_payload": "select rdq._shown_payload('', '[]')",
+    "_shown_filter": "select rdq._shown_filter('{}')",
     "_spent": "select rdq._spent(1, 1, 1)",
     "_may_see_redrive": "select rdq._may_see_redrive('{}', '{}', '{}')",
 }
@@ -279,7 +292,7 @@ def client(place: Place, request: pytest.FixtureRequest) -> Client:
 
 def test_whatever_an_operator_can_call_is_tested_here(place: Place) -> None:
     callable_names = place.value("select rdq._capability_names('operator')")
-    assert set(callable_names) == {*LOOKS, *ACTS, *HARMLESS}
+    assert set(callable_names) == {*LOOKS, *ACTS, *HARMLESS, *BY_IDS, "in_common", "revert_redrive"}
     assert set(BULK) <= set(ACTS)
     overloads = "select count(*) from pg_proc where oid::regprocedure::text like 'rdq.redrive(%%'"
     payloads = {query.partition("::")[2][:5] for _, query in ACTS["redrive"]}
@@ -292,6 +305,17 @@ def test_an_operator_sees_its_own_and_nothing_of_others(place: Place, client: Cl
             rows = client.ask(query, {})
             assert place.told_of(place.ours, rows), f"{name} shows nothing"
             assert not place.told_of(place.theirs, rows), f"{name} tells of others"
+
+
+def test_the_ids_of_others_are_unknown(place: Place, client: Client) -> None:
+    before, theirs = place.stored_of(place.theirs), asdict(place.theirs)
+    ids = "array[%(dead)s, %(loose)s, %(archived)s, %(waiting)s, %(held)s]"
+    for name in BY_IDS:
+        [row] = client.ask(f"select * from rdq.{name}({ids})", theirs, keep=True)
+        assert row["skipped_why"] == {"unknown": 5}
+    assert client.ask(f"select * from rdq.in_common({ids})", theirs) == []
+    assert refusal(client, "select rdq.revert_redrive(%(running)s)", theirs)[0] == "RD003"
+    assert place.stored_of(place.theirs) == before
 
 
 def test_what_is_counted_is_its_own(place: Place, client: Client) -> None:

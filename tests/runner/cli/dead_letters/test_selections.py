@@ -25,7 +25,7 @@ def test_a_patch_for_a_common_field_starts_slowly_and_is_reverted(rdq, db, dead,
     run = json.loads(rdq("dlq", "redrive", *where, "--patch", patch, "--yes", "--json").stdout)
     patched = "select count(*) from rdq.payloads where payload @> %s"
     assert (run["matched"], db.execute(patched, [patch]).fetchone()) == (45, (10,))
-    rdq("redrive", "revert", run["redrive_id"])
+    rdq("redrive", "revert", run["redrive_id"], "--yes")
     assert (dead.count(), db.execute(patched, [patch]).fetchone()) == (50, (0,))
 
 
@@ -34,6 +34,7 @@ def test_a_patch_for_a_common_field_starts_slowly_and_is_reverted(rdq, db, dead,
     [
         ("{}\n{}", "utf-8"),
         ('task_id;note\r\n"{}";a\r\n{};b\r\n;\r\n', "utf-8-sig"),
+        (" Task Id \n-----\n {}\n {}\n(2 rows)\n\n", "utf-8"),
         (" {}\r\r {} \r", "utf-16"),
     ],
 )

@@ -85,7 +85,7 @@ def test_findings_are_printed_with_advice_the_worst_first(
         "         rdq-runner run --queue q --handlers myapp.handlers",
         "         # the module with your handlers",
         "info     q: 1 dead letter, the oldest for 3 hours",
-        "         rdq-runner dlq groups --queue q",
+        "         rdq-runner causes --queue q",
         "1 error, 1 warning, 1 info",
     ]
 
@@ -96,7 +96,7 @@ def test_in_json_each_finding_is_an_object(database: str, trouble: Connection) -
     names = ("severity", "subject", "finding")
     assert done.exit_code == 8
     findings = json.loads(done.stdout)
-    assert [finding.pop("advice").split()[1] for finding in findings] == ["queue", "run", "dlq"]
+    assert [finding.pop("advice").split()[1] for finding in findings] == ["queue", "run", "causes"]
     assert findings == [dict(zip(names, row, strict=True)) for row in rows]
 
 
