@@ -53,7 +53,7 @@ begin
   redriving := run.matched;
   -- Without the edit, another attempt would be in vain. With it, no slow start would guard them.
   select m.* into retried, skipped, skipped_why
-  from rdq._many('retry', case when edit is null then '{retrying}' else '{}' end::text[], chosen.others, dry_run, reason, per_second,
+  from rdq._many('retry_many', case when edit is null then '{retrying}' else '{}' end::text[], chosen.others, dry_run, reason, per_second,
     repeated => cardinality(task_ids) - chosen.dead - cardinality(chosen.others)) m;
   if skipped_why ? 'retrying' then
     raise notice '% still wait for a retry, and only dead letters can be edited', skipped_why -> 'retrying'
@@ -91,7 +91,7 @@ language sql security definer
 set search_path = pg_catalog, pg_temp
 as $$
   select rdq._check_ids(task_ids);
-  select * from rdq._many('archive', '{dead}', task_ids, dry_run, reason);
+  select * from rdq._many('archive_many', '{dead}', task_ids, dry_run, reason);
 $$;
 
 comment on function rdq.archive_many(uuid[], boolean, text) is
@@ -104,7 +104,7 @@ language sql security definer
 set search_path = pg_catalog, pg_temp
 as $$
   select rdq._check_ids(task_ids);
-  select * from rdq._many('restore', '{archived}', task_ids, dry_run, reason);
+  select * from rdq._many('restore_many', '{archived}', task_ids, dry_run, reason);
 $$;
 
 comment on function rdq.restore_many(uuid[], boolean, text) is
@@ -117,7 +117,7 @@ language sql security definer
 set search_path = pg_catalog, pg_temp
 as $$
   select rdq._check_ids(task_ids);
-  select * from rdq._many('purge', '{dead,blocking,archived}', task_ids, dry_run, reason);
+  select * from rdq._many('purge_many', '{dead,blocking,archived}', task_ids, dry_run, reason);
 $$;
 
 comment on function rdq.purge_many(uuid[], boolean, text) is
@@ -130,7 +130,7 @@ language sql security definer
 set search_path = pg_catalog, pg_temp
 as $$
   select rdq._check_ids(task_ids);
-  select * from rdq._many('cancel', '{waiting,retrying,running}', task_ids, dry_run, reason);
+  select * from rdq._many('cancel_many', '{waiting,retrying,running}', task_ids, dry_run, reason);
 $$;
 
 comment on function rdq.cancel_many(uuid[], boolean, text) is
@@ -238,7 +238,7 @@ begin
       if not dry_run and moved <> '{}' then
         moved := rdq._apply_verb(verb, alike.queue, moved, began_at, reason collate "C", per_second, next_at);
         next_at := next_at + coalesce(rdq._periods(cardinality(moved), per_second), '0');
-        perform rdq._audit(verb || '_many', alike.queue, filter => jsonb_build_object('task_ids', moved),
+        perform rdq._audit(verb, alike.queue, filter => jsonb_build_object('task_ids', moved),
           affected => cardinality(moved), reason => reason)
         where moved <> '{}';
       end if;
@@ -287,18 +287,18 @@ declare
   archived_since timestamptz;
 begin
   case verb
-    when 'archive' then
+    when 'archive_many' then
       ids := array(select a.task_id from rdq._archive(ids, died_until) a);
-    when 'restore' then
+    when 'restore_many' then
       perform rdq._lock_selected_queues(jsonb_build_object('queue', queue));
       select coalesce(array_agg(a.task_id), '{}'), min(a.archived_at) into ids, archived_since from rdq._restore(ids) a;
       perform rdq._check_not_taken(ids, archived_since);
-    when 'purge' then
+    when 'purge_many' then
       perform from rdq._restore(ids);
       ids := array(select p.task_id from rdq._purge(ids, died_until) p);
-    when 'cancel' then
+    when 'cancel_many' then
       ids := array(select c.task_id from rdq._cancel_many(ids, ids, cardinality(ids), reason) c);
-    when 'retry' then
+    when 'retry_many' then
       ids := array(select d.task_id from rdq.due d where d.task_id = any (ids) for update skip locked);
       perform rdq._retry_now(ids, per_second, greatest(start_at, clock_timestamp()));
   end case;
