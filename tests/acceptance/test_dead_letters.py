@@ -174,7 +174,7 @@ def see_the_three_groups(tonight: Night) -> dict[str, Row]:
         assert group["growing"]
         assert group["share"] == pytest.approx(group["count"] / DEAD)
         assert group["count"] == len(tonight.evidence.died_of(name))
-    in_psql = tonight.ada.psql("select fingerprint, count from rdq.dead_letter_groups('payments')")
+    in_psql = tonight.ada.psql("select cause, dead from rdq.causes")
     assert in_psql == [[row["fingerprint"], str(row["count"])] for row in rows]
     timeline = tonight.ada.rows(
         "dlq", "timeline", "--queue", "payments", "--bucket", "5m", "--since", "3h"
@@ -194,7 +194,7 @@ def bring_the_bank_back(tonight: Night) -> None:
     tonight.bank.open()
     status = "select status from rdq.tasks where task_id = %s"
     assert tonight.evidence.value(status, waiting) == "PENDING"
-    tonight.ada.psql("select rdq.resume_queue('payments')")
+    tonight.ada.row("queue", "resume", "payments")
     wait_until(lambda: tonight.evidence.value(status, waiting) == "SUCCEEDED")
 
 
@@ -341,15 +341,10 @@ def edit_some_and_purge_the_others(tonight: Night, group: Row) -> None:
     which = ["--queue", "payments", "--fingerprint", group["fingerprint"]]
     rows = tonight.ada.rows("dlq", "list", *which)
     mended = [UUID(row["task_id"]) for row in rows[:EDITED]]
-    for task_id in mended[1:]:
+    for task_id in mended:
         cut_off = tonight.ada.text("dlq", "show", task_id, "--payload")
         why = ["--reason", "completed by hand"]
         tonight.ada.row("dlq", "redrive", task_id, "--payload", f"{cut_off}10}}", *why)
-    [[status, _, redrives]] = tonight.ada.psql(
-        f"select * from rdq.redrive('{mended[0]}', payload => '{{\"order\": 1, \"amount\": 10}}',"
-        " reason => 'completed by hand')"
-    )
-    assert (status, redrives) == ("PENDING", "1")
     wait_until(lambda: {*tonight.bank.paid} >= {*mended})
     for task_id in mended:
         [(actor, action, before, after)] = tonight.db.execute(

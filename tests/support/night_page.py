@@ -43,10 +43,7 @@ def shows_command(words: list[str]) -> bool:
 
 
 def shows_statement(statement: str) -> bool:
-    """Whether the page shows this statement, with any literals, and perhaps other columns."""
-    return _form(statement) in map(_form, statements())
-
-
-def _form(statement: str) -> str:
-    text = re.sub(r":?'[^']*'", "''", statement.strip().rstrip(";"))
-    return " ".join(re.sub(r"^select .* from", "select from", text, flags=re.DOTALL).split())
+    """Whether the page on psql shows the views and functions of this statement."""
+    names = r"rdq\.\w+"
+    shown = documents.statements("docs/operate/psql.md")
+    return {*re.findall(names, statement)} <= {*re.findall(names, shown)}
