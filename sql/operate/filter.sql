@@ -238,9 +238,12 @@ language sql stable
 as $$
   select d.*
   from rdq.dead d
-  -- The planner makes this an inner join for a stored selection, and otherwise removes it.
-  left join rdq.selected s
-    on (s.selection_id, s.dead_at, s.task_id) = (coalesce(filter ->> 'selection', repeat('0', 32))::uuid, d.dead_at, d.task_id)
+  -- The planner makes this an inner join for a stored selection, and otherwise removes it. It must then name no column of d,
+  -- or a count could not come from an index alone.
+  left join rdq.selected s on case
+    when filter ? 'selection' then (s.selection_id, s.dead_at, s.task_id) = ((filter ->> 'selection')::uuid, d.dead_at, d.task_id)
+    else (s.selection_id, s.dead_at, s.task_id) = (repeat('0', 32)::uuid, 'epoch', repeat('0', 32)::uuid)
+  end
   where case
       when filter ? 'selection' then s.task_id is not null
       -- "is true" leaves only dead_by_redrive: a canary of twenty may share its cause with a million others.

@@ -200,7 +200,9 @@ def bring_the_bank_back(tonight: Night) -> None:
 
 def redrive_what_the_bank_refused(tonight: Night, group: Row) -> None:
     which = ["--queue", "payments", "--fingerprint", group["fingerprint"]]
-    shown = tonight.ada.document("dlq", "redrive", *which, "--dry-run", exits=Exit.WOULD_CHANGE)
+    shown = tonight.ada.document(
+        "dlq", "redrive", *which, "--slow-start", "--dry-run", exits=Exit.WOULD_CHANGE
+    )
     assert (shown["matched"], shown["warnings"]) == (REFUSED, [])
     refused = tonight.evidence.died_of("ConnectionRefusedError")
     before = len(tonight.bank.paid)
@@ -272,7 +274,9 @@ def check_the_pace(tonight: Night, task_ids: list[UUID]) -> None:
 
 def redrive_the_bug_too_early(tonight: Night, group: Row, runner: Watched) -> str:
     which = ["--queue", "payments", "--fingerprint", group["fingerprint"]]
-    shown = tonight.ada.document("dlq", "redrive", *which, "--dry-run", exits=Exit.WOULD_CHANGE)
+    shown = tonight.ada.document(
+        "dlq", "redrive", *which, "--slow-start", "--dry-run", exits=Exit.WOULD_CHANGE
+    )
     assert shown["matched"] == YEN
     assert [warning.partition(" ")[0] for warning in shown["warnings"]] == [str(YEN)] * 2
     assert "AMBIGUOUS" in shown["warnings"][0]

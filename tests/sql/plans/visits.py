@@ -23,8 +23,9 @@ BUFFERS = {
     "/causes?redrive_id={redrive_id}": 2_000,
     # The index of causes has no times, so this reads the table once.
     "/causes?until=1h": 35_000,
-    "/causes/{fingerprint}": 19_000,
-    "/causes/{fingerprint}?until=1h": 22_000,
+    # Two thirds are the bounded sample of what the tasks have in common.
+    "/causes/{fingerprint}": 68_000,
+    "/causes/{fingerprint}?until=1h": 71_000,
     "/dead-letters": 1_500,
     "/dead-letters?until=10d&handler=rare": 3_000,
     # From here to the dry runs, the cost is that of the 2,000 dead letters that are chosen.
@@ -40,7 +41,7 @@ BUFFERS = {
     "/archive/export.jsonl": 1_000,
     "/dead-letters/export.jsonl?task_ids={task_id}": 1_000,
     "/retries": 8_500,
-    "/retries/{fingerprint}": 19_000,
+    "/retries/{fingerprint}": 68_000,
     "/redrives": 500,
     "/redrives/{redrive_id}": 500,
     "/purges/{purge_id}": 100,
