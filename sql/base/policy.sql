@@ -24,6 +24,60 @@ comment on function rdq._classify(text, text, jsonb) is
 'Decides the class of an error: the class that the worker gave, otherwise that of the first of the queue''s
 error_rules whose glob matches the error type, otherwise AMBIGUOUS.';
 
+create or replace function rdq._classify_chains(chains jsonb, rules jsonb) returns text
+language plpgsql immutable parallel safe
+as $$
+declare
+  classes text[];
+begin
+  if jsonb_typeof(chains) = 'array' then
+    for place in 0 .. jsonb_array_length(chains) - 1 loop
+      classes := classes || rdq._classify_chain(chains -> place, rules);
+    end loop;
+  end if;
+  return case when 'PERMANENT' = any (classes) then 'PERMANENT' when 'AMBIGUOUS' = any (classes) then 'AMBIGUOUS' else classes[1] end;
+end
+$$;
+
+comment on function rdq._classify_chains(jsonb, jsonb) is
+'Decides the class of errors that came together: the strictest counts. Returns null if there are none.';
+
+create or replace function rdq._classify_chain(chain jsonb, rules jsonb) returns text
+language plpgsql immutable parallel safe
+as $$
+declare
+  last constant integer := case when jsonb_typeof(chain) = 'array' then jsonb_array_length(chain) else 0 end - 1;
+  link jsonb;
+begin
+  for depth in 0 .. last loop
+    link := chain -> depth;
+    if rdq._is_class(coalesce(link ->> 'class', '')) then
+      return link ->> 'class';
+    elsif jsonb_typeof(link -> 'status') = 'number' then
+      -- With these four, the receiver says that it has not acted. After any other 5xx it may have.
+      return case
+        when link -> 'status' in ('408', '425', '429', '503') then 'TRANSIENT'
+        when link -> 'status' between '300' and '499' then 'PERMANENT'
+        else 'AMBIGUOUS'
+      end;
+    end if;
+  end loop;
+  for place in 0 .. jsonb_array_length(rules) - 1 loop
+    for depth in 0 .. last loop
+      if rdq._clip_type(chain -> depth ->> 'type') like rdq._like(rules -> place ->> 'match') then
+        return rules -> place ->> 'class';
+      end if;
+    end loop;
+  end loop;
+  return case when chain @> '[{"unsent": true}]' then 'TRANSIENT' else 'AMBIGUOUS' end;
+end
+$$;
+
+comment on function rdq._classify_chain(jsonb, jsonb) is
+'Decides the class of an error and its causes, outermost first: by the first class or HTTP status among them, otherwise by
+the first of the error_rules that matches any of their types. Otherwise it is TRANSIENT if no connection was made, and else
+AMBIGUOUS.';
+
 create or replace function rdq._delay(
   attempt integer,
   backoff_base interval,

@@ -108,11 +108,15 @@ begin
   end if;
   -- Takes each text out only once. jsonb_each() and a check of its type would copy it twice more.
   return (
-    select jsonb_object_agg(f.key, case f.key when 'detail' then rdq._clip_detail(failure -> 'detail') else to_jsonb(f.clipped) end)
+    select jsonb_object_agg(f.key, case f.key
+      when 'detail' then rdq._clip_detail(failure -> 'detail')
+      when 'chains' then failure -> 'chains'
+      else to_jsonb(f.clipped)
+    end)
     from (
       select k.key, rdq._clip_stack(c.content) as clipped
-      from unnest('{type,message,stack,cause,class,at,retry_after,hold_lane,still_running,detail}'::text[]) k (key)
-      cross join lateral (select case when k.key <> 'detail' then failure ->> k.key end as content offset 0) c
+      from unnest('{type,message,stack,cause,class,at,retry_after,hold_lane,still_running,detail,chains}'::text[]) k (key)
+      cross join lateral (select case when k.key not in ('detail', 'chains') then failure ->> k.key end as content offset 0) c
       where failure ? k.key
     ) f
   );

@@ -204,6 +204,23 @@ $$;
 comment on function rdq._attempt(rdq.lease, text, timestamptz, text) is
 'Returns an attempt that did not fail. _conclude() gives it its number and stores it.';
 
+create or replace function rdq._error_rules(queue text) returns jsonb
+language plpgsql stable
+as $$
+begin
+  return coalesce((select q.error_rules from rdq.queue q where q.queue = _error_rules.queue collate "C"), '[]');
+end
+$$;
+
+comment on function rdq._error_rules(text) is 'Returns the error_rules of a queue. As a subquery, it would keep its caller from being inlined.';
+
+create or replace function rdq._reported_class(failure jsonb, queue text) returns text
+language sql stable
+return coalesce(failure ->> 'class', case when failure ? 'chains' then rdq._classify_chains(failure -> 'chains', rdq._error_rules(queue)) end);
+
+comment on function rdq._reported_class(jsonb, text) is
+'Returns the class that a failure states, or that follows from its chains. Null leaves it to _classify(), by the type.';
+
 create or replace function rdq._failed_attempt(
   task_id uuid,
   attempt_no integer,
@@ -218,7 +235,7 @@ create or replace function rdq._failed_attempt(
 language sql stable
 -- By position, because only that is inlined. Built by name, this row and the ticket cost a retry storm 4 % more server time.
 return row(
-  task_id, attempt_no, life, queue, 'FAILED', failure ->> 'class', rdq._clip_type(failure ->> 'type'),
+  task_id, attempt_no, life, queue, 'FAILED', rdq._reported_class(failure, queue), rdq._clip_type(failure ->> 'type'),
   rdq._clip_message(failure ->> 'message'), rdq._clip_stack(failure ->> 'stack'),
   case
     -- These are how some languages write "none". As a name, they would join unrelated failures.

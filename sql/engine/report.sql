@@ -121,6 +121,9 @@ is stored as the key `rdq_cause` of the detail. To send a failure only once, giv
 - `still_running`: the handler could not be stopped, as after a timeout. It counts for limits and strict order until
   you report or release the claim once more, or the lease ends.
 
+Without a `class`, `chains` may give the facts that decide it. It has an array for each error that came together, with the
+error and its causes, outermost first, each as `{"type", "class", "status", "unsent"}`.
+
 In the result, `stale` is true if the caller had lost the claim: nothing changed, and `status` is the task''s
 current state. `error_class` is the class that the failure was given, by the worker or by the queue''s rules.
 
