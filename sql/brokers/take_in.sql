@@ -267,7 +267,7 @@ language sql immutable
 return case
   when jsonb_typeof(letter -> 'error') is distinct from 'object' then '{}'
   when letter #>> '{error,class}' = 'PERMANENT' then letter -> 'error'
-  else (letter -> 'error') - 'class'
+  else (letter -> 'error') - 'class' - 'chains'
 end;
 
 comment on function rdq._failure_of(jsonb) is 'Returns the failure of a letter. Only error_rules may call it TRANSIENT.';

@@ -23,7 +23,7 @@ begin
     select
       t.id, t.queue, h.key_hash, t.ordinality,
       t.error is not null and rdq._classify(
-        t.error ->> 'class', t.error ->> 'type', (select q.error_rules from rdq.queue q where q.queue = t.queue)
+        rdq._reported_class(t.error, t.queue), t.error ->> 'type', rdq._error_rules(t.queue)
       ) = 'PERMANENT' as dies_at_once
     from unnest(errors, tasks) with ordinality as t (error)
     cross join lateral (select sha256(convert_to(t.dedupe_key, 'UTF8')) as key_hash) h
