@@ -12,7 +12,8 @@ slow. Before a connection is used again, the session settings of the last handle
 import asyncio
 import logging
 import threading
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Any, Final
 
@@ -29,7 +30,7 @@ from rdq_runner.tasks.attempts import outcome_of
 from rdq_runner.tasks.calls import call, call_async
 from rdq_runner.tasks.handlers import Registration
 from rdq_runner.tasks.leases import Lease
-from rdq_runner.tasks.outcomes import Committed, Failure, Outcome, Release
+from rdq_runner.tasks.outcomes import Committed, Failure, Outcome, Permanent, Release
 from rdq_runner.tasks.shortages import handed_back
 from rdq_runner.text import storable
 from rdq_runner.text.logs import say
@@ -226,7 +227,8 @@ def _commit(connection: psycopg.Connection[Any], handler: Registration, lease: L
     """Call a handler and complete its task, in one transaction."""
     outcome = _LOST
     with connection.transaction() as transaction:
-        call(handler.function, lease.task, connection)
+        with _kept_open(connection):
+            call(handler.function, lease.task, connection)
         try:
             if complete(connection, lease.claim):
                 return Committed()
@@ -241,7 +243,8 @@ async def _commit_async(
 ) -> Outcome:
     outcome = _LOST
     async with connection.transaction() as transaction:
-        await call_async(handler.function, lease.task, connection)
+        with _kept_open(connection):
+            await call_async(handler.function, lease.task, connection)
         try:
             if await complete_async(connection, lease.claim):
                 return Committed()
@@ -249,6 +252,19 @@ async def _commit_async(
             outcome = _LOCKED
         raise psycopg.Rollback(transaction)
     return outcome
+
+
+@contextmanager
+def _kept_open(connection: psycopg.BaseConnection[Any]) -> Iterator[None]:
+    """Fail for good if the block ends the transaction, because a retry could repeat its writes.
+
+    psycopg refuses ``commit()`` and ``rollback()`` here, but not the statements.
+    """
+    try:
+        yield
+    finally:
+        if connection.info.transaction_status == TransactionStatus.IDLE:
+            raise Permanent("the handler has ended rdq's transaction; check what it has written")
 
 
 def _not_started(error: BaseException) -> Release:

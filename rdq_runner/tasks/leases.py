@@ -21,6 +21,9 @@ from rdq_runner.tasks.task import Task
 
 _QUEUE_AND_HANDLER: Final = attrgetter("claim.queue", "claim.handler")
 
+# Even a long lease is renewed so often, because that is how a handler learns of a cancel.
+LONGEST_RENEWAL_SECONDS = 5.0
+
 
 @dataclass(eq=False, slots=True)
 class Lease:
@@ -65,7 +68,7 @@ class Lease:
 
     def plan_renewal(self, now: float) -> None:
         """Renew after a third of the lease, which leaves time for a second and a third try."""
-        self.renew_at = now + self.claim.lease_seconds / 3
+        self.renew_at = now + min(self.claim.lease_seconds / 3, LONGEST_RENEWAL_SECONDS)
 
     def cancel(self) -> None:
         """Ask the handler to stop."""

@@ -31,6 +31,7 @@ ErrorClass = Literal["TRANSIENT", "PERMANENT", "AMBIGUOUS"]
 TIMED_OUT: Final = "rdq_runner.TimedOut"
 
 _TYPE_BYTES: Final = 255
+_MOST_CAUSES: Final = 100
 _UNAVAILABLE: Final = "details unavailable"
 _LONGEST_WAIT_SECONDS: Final = 1e9
 
@@ -156,6 +157,7 @@ class Failure:
     """The attempt failed. PostgreSQL can store every field; `retry_after` is in seconds.
 
     :param still_running: the handler has not ended, and keeps its place in its lane.
+    :param chains: the types of its causes and members, for the queue's rules.
     """
 
     type: str
@@ -167,6 +169,7 @@ class Failure:
     hold_lane: bool = False
     cause: str | None = None
     still_running: bool = False
+    chains: Json = None
 
     def document(self) -> dict[str, Json]:
         """Return the failure in the form that ``rdq.report`` takes. What is None is left out."""
@@ -176,6 +179,7 @@ class Failure:
             "stack": self.stack,
             "detail": self.detail,
             "class": self.error_class,
+            "chains": self.chains,
             "retry_after": self.retry_after,
             "hold_lane": self.hold_lane or None,
             "cause": self.cause,
@@ -212,6 +216,8 @@ def describe(error: BaseException, errors: Classes = MappingProxyType({})) -> Fa
         _or(None, tracebacks.stack, error),
         error_class=_or(None, classify, error, errors),
     )
+    if failure.error_class is None:
+        failure.chains = _or(None, _chains, error, errors)
     if issubclass(type(error), (HandlerError, BaseExceptionGroup)):
         raised = [cast(HandlerError, e) for e in leaves(error) if issubclass(type(e), HandlerError)]
         failure.detail = next(_each(_detail, raised), None)
@@ -219,6 +225,23 @@ def describe(error: BaseException, errors: Classes = MappingProxyType({})) -> Fa
         failure.hold_lane = any(_each(_holds_lane, raised))
         failure.cause = next(_each(_cause, raised), None)
     return failure
+
+
+def _chains(error: BaseException, errors: Classes) -> Json:
+    """Return the key ``chains`` of a failure, or None if its type says all."""
+    members = leaves(error)
+    if members[0] is error and error.__cause__ is None:
+        return None
+    chains: dict[str, Json] = {}
+    for member in members:
+        links = [error] if member is error else [error, member]
+        while (cause := links[-1].__cause__) is not None and len(links) < _MOST_CAUSES:
+            links.append(cause)
+        chain: list[Json] = [{"type": type_name(type(link))} for link in links]
+        if known := classify(member, errors):
+            chain = [{"class": known}]
+        chains[repr(chain)] = chain
+    return [*chains.values()]
 
 
 def leaves(error: BaseException) -> list[BaseException]:

@@ -23,7 +23,7 @@ LEAST_PATIENCE_SECONDS: Final = 1.0
 
 
 class Heartbeat(Loop):
-    """Renews all leases when a third of the shortest one has passed.
+    """Renews all leases when a third of the shortest one has passed, or five seconds.
 
     A server that does not answer is given up after a sixth of the shortest lease. For leases of two
     seconds or more, this leaves time for a second and a third try.
