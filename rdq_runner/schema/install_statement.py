@@ -1,4 +1,4 @@
-"""`install.sql` as one statement, for the migrations of Django and Alembic.
+"""`install.sql` as one statement, for Django, Alembic and the plain script of the SDKs.
 
 `migrate` needs connections of its own. A statement runs on the connection that the framework has:
 in its transaction, with its role and its driver.

@@ -1,0 +1,31 @@
+"""Writes the plain SQL script that the SDKs, Flyway and goose run.
+
+python -m tools.script           writes it
+python -m tools.script --check   fails if it is not current
+
+It lies in the Go module, because Go embeds neither links nor files of other folders. The other SDKs
+link to it.
+"""
+
+import sys
+from pathlib import Path
+from typing import Final
+
+from rdq_runner.schema.install_statement import install_statement
+
+FILE: Final = Path(__file__).parents[1] / "sdks/go/rdq.sql"
+_SCRIPT: Final = """\
+-- Installs or upgrades rdq, in one statement that any driver can run. It leaves a current or newer
+-- schema alone. Generated from sql/ and migrations/ by "make release"; do not edit.
+
+-- +goose Up
+-- +goose StatementBegin{};
+-- +goose StatementEnd
+"""
+
+if __name__ == "__main__":
+    script = _SCRIPT.format(install_statement()).encode()
+    if "--check" not in sys.argv:
+        FILE.write_bytes(script)
+    elif FILE.read_bytes() != script:
+        sys.exit("sdks/go/rdq.sql is not current. Run: make release")
