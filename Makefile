@@ -63,6 +63,7 @@ test-minimum: $(MINIMUM)/installed
 
 release: .venv/contributing
 	$(BIN)/python -m tools.revision
+	$(BIN)/python -m tools.script
 	$(BIN)/python -m tests.surface
 
 lint: .venv/contributing lint-go lint-java lint-typescript
@@ -71,6 +72,7 @@ lint: .venv/contributing lint-go lint-java lint-typescript
 	$(BIN)/mypy
 	$(BIN)/lint-imports --no-logo --no-cache
 	$(BIN)/python -m tools.lint_sql
+	$(BIN)/python -m tools.script --check
 	$(BIN)/python -m tools.revision --check
 
 lint-go:
