@@ -1,6 +1,7 @@
 import { call, codeOf, isPool, type Queryable, survivePoolErrors } from "./database.js";
 import { type Envelope, parseEnvelope } from "./envelope.js";
 import { describeFailure } from "./failure.js";
+import { script } from "./script.js";
 import type { TaskType } from "./task.js";
 
 /** The options of a client. */
@@ -104,6 +105,15 @@ export class Rdq {
   /** Returns a client with the same options whose calls join this transaction. It neither commits nor rolls back. */
   within(transaction: Queryable): Rdq {
     return new Rdq(transaction, this.#options);
+  }
+
+  /**
+   * Installs or upgrades the schema, in one transaction. It is safe at every start of every process: they take turns,
+   * and a current or newer schema is left alone.
+   */
+  async migrate(): Promise<void> {
+    const level = isPool(this.#db) ? "set transaction isolation level read committed;\n" : "";
+    await this.#db.query(level + (await script()), []);
   }
 
   /** Submits a task. In a transaction, it exists once that commits. */

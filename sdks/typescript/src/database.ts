@@ -6,7 +6,7 @@ import { causes } from "./failure.js";
  * A pool or client of `pg`, or anything else that runs a statement and resolves to `{ rows }` or to the rows.
  *
  * So that an adapter is one line, the values are strings, each placeholder appears once and in order, and no statement
- * has a question mark.
+ * but that of `migrate` has a question mark.
  */
 export interface Queryable {
   query(text: string, values: string[]): PromiseLike<{ rows: unknown[] } | unknown[]>;
@@ -21,7 +21,11 @@ export async function call<Row>(db: Queryable, text: string, ...values: string[]
     const isPg = isPool(db) || "getTypeParser" in db;
     const result = await (isPg ? (db as pg.Pool).query({ text, values, types: UNPARSED }) : db.query(text, values));
     const rows: unknown[] = Array.isArray(result) ? result : result.rows;
-    return rows.map((row) => JSON.parse(String(Object.values(row as object)[0])) as Row);
+    return rows.map((row) => {
+      const value: unknown = Object.values(row as object)[0];
+      // A plugin of Kysely may have parsed it.
+      return (typeof value === "string" || Buffer.isBuffer(value) ? JSON.parse(String(value)) : value) as Row;
+    });
   } catch (error) {
     throw typed(error, text);
   }

@@ -14,10 +14,13 @@ export interface TaskErrorOptions extends ErrorOptions {
 /**
  * A failure whose class the handler knows. For any other error, the queue's `error_rules` decide.
  *
- * It may be anywhere in a chain of causes, and the outermost one counts. An `AggregateError` has a class only if all
- * its members agree. The history always takes its type and message from the root cause.
+ * It may be anywhere in a chain of causes, and the outermost one counts. Of an `AggregateError`, the strictest
+ * member counts. The history always takes its type and message from the root cause.
  */
 export abstract class TaskError extends Error {
+  static {
+    brand(this, "TaskError");
+  }
   /** The class as the history shows it. */
   abstract readonly errorClass: ErrorClass;
   /** The shortest wait before the next attempt. */
@@ -39,6 +42,7 @@ export abstract class TaskError extends Error {
 export class TransientError extends TaskError {
   static {
     this.prototype.name = "TransientError";
+    brand(this, "TransientError");
   }
   readonly errorClass = "TRANSIENT";
 }
@@ -47,6 +51,7 @@ export class TransientError extends TaskError {
 export class PermanentError extends TaskError {
   static {
     this.prototype.name = "PermanentError";
+    brand(this, "PermanentError");
   }
   readonly errorClass = "PERMANENT";
 }
@@ -55,14 +60,39 @@ export class PermanentError extends TaskError {
 export class AmbiguousError extends TaskError {
   static {
     this.prototype.name = "AmbiguousError";
+    brand(this, "AmbiguousError");
   }
   readonly errorClass = "AMBIGUOUS";
+}
+
+/**
+ * An HTTP answer that is no success. Its status decides the class, and the retry obeys its `Retry-After`.
+ *
+ * @example
+ * if (!response.ok) throw new HttpError(response.status, response.headers.get("retry-after"));
+ */
+export class HttpError extends Error {
+  static {
+    brand(this, "HttpError");
+  }
+  readonly status: number;
+  /** The wait that the service has asked for, or `NaN`. */
+  readonly retryAfterMs: number;
+
+  constructor(status: number, retryAfter?: string | null) {
+    super(`the service has answered ${status}`);
+    const wait = retryAfter?.trim() ?? "";
+    this.name = `http.${status}`;
+    this.status = status;
+    this.retryAfterMs = wait.endsWith("GMT") ? Date.parse(wait) - Date.now() : Number(wait || NaN) * 1000;
+  }
 }
 
 /** The reason of a handler's signals. Its `name` is `AbortError`, by which libraries know not to retry. */
 export class CancelledError extends Error {
   static {
     this.prototype.name = "AbortError";
+    brand(this, "AbortError");
   }
 }
 
@@ -90,6 +120,7 @@ export type RdqErrorReason = (typeof REASONS)[keyof typeof REASONS] | "OTHER";
 export class RdqError extends Error {
   static {
     this.prototype.name = "RdqError";
+    brand(this, "RdqError");
   }
   /** The SQLSTATE, such as `RD001`. */
   readonly code: string;
@@ -101,4 +132,15 @@ export class RdqError extends Error {
     this.code = code;
     this.reason = (REASONS as Record<string, RdqErrorReason>)[code] ?? "OTHER";
   }
+}
+
+/** Lets `instanceof` know the errors of a class from another copy of this package. Subclasses are not affected. */
+function brand(kind: { prototype: Error }, name: string): void {
+  const key = Symbol.for(`rdq.${name}`);
+  Object.defineProperty(kind.prototype, key, { value: true });
+  Object.defineProperty(kind, Symbol.hasInstance, {
+    value(this: unknown, value: unknown): boolean {
+      return this === kind ? key in Object(value) : Function.prototype[Symbol.hasInstance].call(this, value);
+    },
+  });
 }

@@ -1,17 +1,26 @@
 // Describes whatever was thrown with the keys that rdq.report takes.
 
 import { inspect } from "node:util";
-import { type ErrorClass, TaskError } from "./errors.js";
+import { type ErrorClass, HttpError, TaskError } from "./errors.js";
 
 export interface Failure {
   type: string;
   message: string;
   stack?: string | undefined;
   class?: ErrorClass | undefined;
+  chains?: Link[][] | undefined;
   cause?: string | undefined;
   retry_after?: number | undefined;
   hold_lane?: boolean | undefined;
   still_running?: boolean;
+}
+
+/** What is known of one error in a chain of causes. The database decides what follows from it. */
+interface Link {
+  type?: string | undefined;
+  class?: ErrorClass;
+  status?: number;
+  unsent?: true;
 }
 
 /** `instanceof Error` would miss errors of another realm, and those that were sent as plain objects. */
@@ -24,9 +33,10 @@ export interface ErrorLike {
 const MOST_CHARACTERS = 131_072;
 const MOST_CAUSES = 100;
 const MOST_SIBLINGS = 10;
+const MOST_LINKS = 10_000;
 const LONGEST_WAIT_SECONDS = 1e9;
 
-/** Returns the type and message of the root cause, all stacks, and what a TaskError says. It never throws. */
+/** Returns the type and message of the root cause, all stacks, and the facts for its class. It never throws. */
 export function describeFailure(thrown: unknown): Failure {
   try {
     const chain = causes(thrown);
@@ -35,8 +45,11 @@ export function describeFailure(thrown: unknown): Failure {
       const message = typeof thrown === "string" ? thrown : inspect(thrown, { depth: 0, breakLength: Infinity });
       return { type: "NonError", message: storable(message) };
     }
-    const own = verdict(thrown, new Set());
-    const wait = (own?.retryAfterMs ?? NaN) / 1000;
+    const { chains, marks } = factsOf(thrown);
+    const waiting = marks.filter(({ retryAfterMs = 0 }) => retryAfterMs > 0);
+    const wait = Math.max(...waiting.map(({ retryAfterMs = 0 }) => retryAfterMs / 1000));
+    const group = marks.map((mark) => mark instanceof TaskError && mark.groupAs).find(Boolean);
+    const stated = chains.length === 1 ? chains[0]?.[0]?.class : undefined;
     // rdq finds the root cause of a stack after the last of these words.
     const stacks = [...chain.map(stackOf), ...(typeof root.cause === "string" ? [root.cause] : [])];
     return {
@@ -44,10 +57,11 @@ export function describeFailure(thrown: unknown): Failure {
       // If the root cause has no message, the nearest wrapper has the best one.
       message: storable(chain.findLast((link) => link.message)?.message ?? ""),
       stack: storable(stacks.join("\nCaused by: ")),
-      class: own?.errorClass,
-      cause: own?.groupAs && storable(own.groupAs),
-      retry_after: Number.isNaN(wait) ? undefined : Math.min(Math.max(wait, 0), LONGEST_WAIT_SECONDS),
-      hold_lane: own?.holdLane,
+      class: stated,
+      chains: stated ? undefined : chains,
+      cause: group ? storable(group) : undefined,
+      retry_after: wait > 0 ? Math.min(wait, LONGEST_WAIT_SECONDS) : undefined,
+      hold_lane: waiting.some((mark) => (mark instanceof TaskError ? mark.holdLane : [429, 503].includes(mark.status))),
     };
   } catch {
     // One of its getters has thrown.
@@ -80,15 +94,35 @@ function members(error: ErrorLike): unknown[] {
     : [];
 }
 
-function verdict(error: unknown, path: Set<unknown>): TaskError | undefined {
-  if (error instanceof TaskError) return error;
-  if (!isErrorLike(error) || path.has(error) || path.size >= MOST_CAUSES) return undefined;
-  path.add(error);
-  const [first, ...others] = (members(error).length ? members(error) : [error.cause]).map((next) =>
-    verdict(next, path),
-  );
-  path.delete(error);
-  return others.every((other) => other?.errorClass === first?.errorClass) ? first : undefined;
+/** Returns each different way from an error to a root cause. One of our own errors stands for its whole way. */
+function factsOf(thrown: unknown): { chains: Link[][]; marks: (TaskError | HttpError)[] } {
+  const chains = new Map<string, Link[]>();
+  const marks: (TaskError | HttpError)[] = [];
+  const add = (...chain: Link[]) => chains.set(JSON.stringify(chain), chain);
+  let left = MOST_LINKS;
+  const walk = (error: unknown, above: Link[]): void => {
+    if (!isErrorLike(error) || left-- <= 0 || above.length >= MOST_CAUSES) {
+      add(...above);
+    } else if (error instanceof TaskError || error instanceof HttpError) {
+      marks.push(error);
+      add(error instanceof TaskError ? { class: error.errorClass } : { status: error.status });
+    } else {
+      const inner = members(error).length ? members(error) : [error.cause].filter(isErrorLike);
+      // fetch wraps every fault of the network in a TypeError, which a rule for bugs must not match.
+      const isFetch = inner.length > 0 && /^(fetch failed|terminated)$/.test(error.message);
+      const type = isFetch ? undefined : storable(typeOf(error));
+      if (inner.length === 0) add(...above, isUnsent(error) ? { type, unsent: true } : { type });
+      for (const next of inner) walk(next, [...above, { type }]);
+    }
+  };
+  walk(thrown, []);
+  return { chains: [...chains.values()], marks };
+}
+
+/** Whether no connection was made. A timeout or a missing route says so only if it comes from connecting. */
+function isUnsent({ syscall, code }: ErrorLike): boolean {
+  const codes: unknown[] = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT"];
+  return syscall === "connect" || syscall === "getaddrinfo" || codes.includes(code);
 }
 
 /** Most subclasses inherit the name `Error`, and Node's system errors differ only in their `code`. */

@@ -3,9 +3,17 @@ export type { NewTask, RdqOptions, SubmitOptions, Submitted } from "./client.js"
 export type { Queryable } from "./database.js";
 export { parseEnvelope } from "./envelope.js";
 export type { DeadLetter, Envelope, PastAttempt } from "./envelope.js";
-export { AmbiguousError, CancelledError, PermanentError, RdqError, TaskError, TransientError } from "./errors.js";
+export {
+  AmbiguousError,
+  CancelledError,
+  HttpError,
+  PermanentError,
+  RdqError,
+  TaskError,
+  TransientError,
+} from "./errors.js";
 export type { ErrorClass, RdqErrorReason, TaskErrorOptions } from "./errors.js";
 export { defineBytesTask, defineTask } from "./task.js";
 export type { Handler, Middleware, Task, TaskContext, TaskType, TransactionalHandler } from "./task.js";
-export type { Logger, WorkerOptions } from "./worker/settings.js";
+export type { Logger, Metrics, WorkerOptions } from "./worker/settings.js";
 export { Worker } from "./worker/worker.js";

@@ -1,6 +1,6 @@
 import type pg from "pg";
 import type { Queryable } from "./database.js";
-import { PermanentError } from "./errors.js";
+import { readJson, writeJson } from "./json.js";
 
 /** Ties a queue and a handler's name to the type of a payload. Producers and workers share it. */
 export interface TaskType<T> {
@@ -14,10 +14,9 @@ export interface TaskType<T> {
   readonly decode: (bytes: Buffer) => T;
 }
 
-const UTF8 = new TextDecoder("utf-8", { fatal: true });
-
 /**
- * Defines tasks whose payloads are JSON.
+ * Defines tasks whose payloads are JSON. A submit refuses what JSON would lose, such as a `Set` or `NaN`. An integer that
+ * a number cannot hold arrives as a `BigInt`.
  *
  * @param parse checks the payload before the handler gets it, as the `parse` of a Zod schema does. Without it, the type
  * is taken on trust.
@@ -29,11 +28,7 @@ export function defineTask<T>(queue: string, handler: string, parse?: (json: unk
     queue,
     handler,
     contentType: "application/json",
-    encode(payload) {
-      const json = JSON.stringify(payload) as string | undefined;
-      if (json === undefined) throw new TypeError(`the payload is ${typeof payload}, which JSON cannot express`);
-      return Buffer.from(json);
-    },
+    encode: writeJson,
     decode: (bytes) => (parse ? parse(readJson(bytes)) : (readJson(bytes) as T)),
   };
 }
@@ -50,15 +45,6 @@ export function defineBytesTask(queue: string, handler: string): TaskType<Uint8A
     },
     decode: (bytes) => bytes,
   };
-}
-
-function readJson(bytes: Buffer): unknown {
-  try {
-    return JSON.parse(UTF8.decode(bytes));
-  } catch {
-    // The parser's message quotes the payload, which not every reader of the history may see.
-    throw new PermanentError("the payload is not JSON in UTF-8");
-  }
 }
 
 /** A task, as one attempt sees it. */
@@ -110,7 +96,7 @@ export interface TaskContext {
 /** Does the work of a task, and throws or rejects if it fails. Its result is awaited, and otherwise ignored. */
 export type Handler<T> = (task: Task<T>, context: TaskContext) => unknown;
 
-/** A handler with a client in an open transaction, which it must neither end nor release. */
+/** A handler with a client in an open transaction, which it must not end. A transaction within it is a savepoint. */
 export type TransactionalHandler<T> = (task: Task<T>, context: TaskContext, client: pg.PoolClient) => unknown;
 
 /** Wraps every attempt, and sees the payload as bytes. It must return or await `next()`, which runs the handler. */

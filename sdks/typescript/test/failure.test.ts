@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { createRequire } from "node:module";
 import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
-import { AmbiguousError, type Envelope, PermanentError, TransientError } from "rdq";
+import { AmbiguousError, type Envelope, HttpError, PermanentError, TransientError } from "rdq";
 import { HOUR_MS, newType, newWorker, rdq } from "./support.js";
 
 /** Lets a task fail of each value, from the same line. */
@@ -22,6 +23,48 @@ async function failOf(errors: unknown[], maxAttempts = 1): Promise<Envelope[]> {
 }
 
 class CardDeclined extends Error {}
+const copy = createRequire(import.meta.url)("rdq") as typeof import("rdq");
+
+test("instanceof knows the errors of another copy, and still tells classes apart", () => {
+  class Own extends PermanentError {}
+  const error: unknown = new copy.PermanentError("no");
+  assert.notEqual(copy.PermanentError, PermanentError);
+  assert.deepEqual(
+    [PermanentError, TransientError, Own].map((kind) => error instanceof kind),
+    [true, false, false],
+  );
+});
+
+test("Retry-After is read as seconds or as a date", () => {
+  const waits = ["7200", new Date(Date.now() + 2 * HOUR_MS).toUTCString(), "soon", null];
+  assert.deepEqual(
+    waits.map((wait) => Math.round(new HttpError(503, wait).retryAfterMs / HOUR_MS)),
+    [2, 2, NaN, NaN],
+  );
+});
+
+test("the log has the first failure of a kind, and messages only on request; metrics have all, even if they throw", async () => {
+  for (const logErrors of [false, true]) {
+    const type = await newType();
+    await rdq.submitMany(type, [{ payload: 1 }, { payload: 2 }]);
+    const [log, samples]: [string[], string[]] = [[], []];
+    const metrics = (name: string, labels: object) => {
+      samples.push(`${name} ${Object.values(labels).slice(1).join()}`);
+      assert.notEqual(name, "rdq_retries_total");
+    };
+    await newWorker({ logErrors, metrics }, log)
+      .handle(type, () => Promise.reject(new CardDeclined("secret")))
+      .runUntilIdle();
+    assert.equal(log.filter((line) => line.includes("CardDeclined")).length, logErrors ? 2 : 1);
+    assert.equal(log.join().includes("secret"), logErrors);
+    const each = [
+      "rdq_attempts_total work,FAILED,AMBIGUOUS",
+      "rdq_attempt_duration_seconds work",
+      "rdq_retries_total work",
+    ];
+    assert.deepEqual(samples, [...each, ...each]);
+  }
+});
 
 test("the type and message are those of the root cause, whatever is thrown", async () => {
   const cycle = new Error("outer");
@@ -85,13 +128,17 @@ test("one wrapper keeps different causes apart, and data does not split one", as
   );
 });
 
-test("the outermost class counts, and that of an AggregateError only if its members agree", async () => {
+test("the outermost class counts, and the strictest of an AggregateError", async () => {
   const [never, later] = [new PermanentError("never"), new TransientError("later", { retryAfterMs: 5 * HOUR_MS })];
   const cases: [Error, string][] = [
     [new Error("wrapped", { cause: never }), "PERMANENT"],
     [new AmbiguousError("perhaps", { cause: never, retryAfterMs: NaN }), "AMBIGUOUS"],
     [new AggregateError([never, never]), "PERMANENT"],
-    [new AggregateError([never, later]), "AMBIGUOUS"], // the queue's default
+    [new AggregateError([later, never]), "PERMANENT"],
+    [new AggregateError([later, "a string"]), "AMBIGUOUS"],
+    [new copy.PermanentError("of another copy"), "PERMANENT"],
+    [Object.assign(new Error("connecting"), { code: "ETIMEDOUT", syscall: "connect" }), "TRANSIENT"],
+    [Object.assign(new Error("reading"), { code: "ETIMEDOUT", syscall: "read" }), "AMBIGUOUS"],
     [new TransientError("for ever", { retryAfterMs: Infinity }), "TRANSIENT"],
     [later, "TRANSIENT"],
   ];

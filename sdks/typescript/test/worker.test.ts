@@ -136,18 +136,26 @@ test("a shutdown waits for handlers, and those that stop for it spend no attempt
   ]);
 });
 
-test("after the grace, handlers are handed back, whether they return, throw or hang", async (t) => {
+test("after the grace, handlers are handed back together, but none while it runs", async (t) => {
+  const { opened, open } = gate();
   const type = await newType<string>();
   const submitted = await rdq.submitMany(type, [{ payload: "returns" }, { payload: "throws" }, { payload: "hangs" }]);
   let started = 0;
   const worker = newWorker().handle(type, async ({ payload }, { signal }) => {
     started++;
-    await (payload === "hangs" ? gate().opened : once(signal, "abort"));
+    await (payload === "hangs" ? opened : once(signal, "abort"));
     assert.equal(payload, "returns");
   });
   const stop = start(t, worker);
   await until(() => started === 3);
   await stop();
+  const ends = "select count(*), count(distinct finished_at) from rdq.attempt where queue = $1";
+  assert.deepEqual(await rows(ends, type.queue), [["2", "1"]]);
+  const expiry = async () => String(await rows("select expires_at::text from rdq.lease where queue = $1", type.queue));
+  const first = await expiry();
+  await until(async () => (await expiry()) > first);
+  open();
+  await until(async () => !(await expiry()));
   for (const { id } of submitted)
     assert.deepEqual([await outcomes(id), (await rdq.envelope(id)).attemptCount], [["RELEASED"], 0]);
 });
@@ -240,6 +248,7 @@ test("a mistake in the setup is reported at once", async () => {
   assert.throws(() => new Worker({ timeoutMs: Infinity }), RangeError);
   assert.throws(() => new Worker({ connection: pool as never }), /opens its own connections/);
   assert.throws(() => new Worker().handle(type, String).handle(type, String), /has a handler work already/);
+  assert.throws(() => new Worker().handle(defineTask("q", "sendMail"), String), /no task can name/);
   await assert.rejects(new Worker().run(), /needs a handler/);
   await assert.rejects(new Worker().handle(type, String).run(), { reason: "UNKNOWN_QUEUE" });
   await assert.rejects(new Worker({ connection: { database: "rdq_absent" } }).handle(type, String).run(), {

@@ -1,8 +1,9 @@
-import type pg from "pg";
-import { call, ignore, isPool, type Queryable } from "../database.js";
+import { setImmediate } from "node:timers/promises";
+import { call, isPool, type Queryable } from "../database.js";
 import { CancelledError } from "../errors.js";
 import { causes, describeFailure, type Failure } from "../failure.js";
 import type { Task, TaskContext } from "../task.js";
+import { now } from "./alarm.js";
 import type { Body, Settings } from "./settings.js";
 
 export type Outcome =
@@ -37,7 +38,7 @@ class Cancellation {
 }
 
 /** A transactional handler could not start, which is not the task's fault. */
-class NoConnectionError extends Error {}
+export class NoConnectionError extends Error {}
 
 /**
  * One claim of a task, known by its token: a worker may hold two of the same task, of which the older one is lost.
@@ -52,11 +53,17 @@ export class Attempt {
   refusedUntil: number | undefined;
   isRunning = true;
   timedOut = false;
+  isObserved = false;
+  readonly claimedAt = now();
+  endedAt: number | undefined;
 
   readonly #hard = new Cancellation();
   readonly #soft = new Cancellation();
   #completing = false;
   #timer: NodeJS.Timeout | undefined;
+  #timeoutMs = Infinity;
+  #deadline = Infinity;
+  #changed: (() => void) | undefined;
 
   constructor(
     readonly task: Task<Buffer>,
@@ -90,23 +97,32 @@ export class Attempt {
   /** Runs the handler, and calls `changed` when it has timed out or ended. It never rejects. */
   async run(body: Body, timeoutMs: number | undefined, changed: () => void): Promise<void> {
     if (timeoutMs !== undefined) {
-      this.#timer = setTimeout(() => {
-        this.#timeOut(timeoutMs);
-        changed();
-      }, timeoutMs);
+      // In a turn of its own, a quick handler ends before a neighbour can block the event loop past its timeout.
+      await setImmediate();
+      [this.#timeoutMs, this.#changed] = [timeoutMs, changed];
+      this.#startClock();
     }
     try {
-      await body(this.task, new Context(this));
+      await body(this.task, new Context(this), this);
+      this.#checkClock();
       // Many handlers answer an abort by returning, with their work half done.
       this.end(this.#completing ? undefined : this.#wasInterrupted() ? CANCELLED : SUCCEEDED);
     } catch (error) {
+      this.#checkClock();
       this.end(this.#judge(error));
     }
     changed();
   }
 
+  /** Waits for something that the handler needs before it can begin. Its timeout counts from then. */
+  async offTheClock<T>(wait: Promise<T>): Promise<T> {
+    clearTimeout(this.#timer);
+    return wait.finally(() => this.#startClock());
+  }
+
   async complete(transaction: Queryable): Promise<void> {
     if (isPool(transaction)) throw new TypeError("complete needs the client of a transaction, and this is a pool");
+    this.#checkClock();
     if (this.#hard.reason) throw this.#hard.reason;
     this.#completing = true;
     try {
@@ -139,20 +155,33 @@ export class Attempt {
     this.interrupt(NOT_HELD);
   }
 
-  /** Gives up on a handler that still runs at the end of a shutdown. After a timeout, it keeps its place. */
+  /** Hands back a task whose handler will not go on. */
   abandon(): void {
-    this.end(this.timedOut ? undefined : CANCELLED);
+    this.end(CANCELLED);
   }
 
   /** Ends the attempt, unless it has ended. Without an outcome, it needs no report. */
   end(outcome: Outcome | undefined): void {
     if (this.isRunning && outcome) this.outcomes.push(outcome);
     this.isRunning = false;
+    this.endedAt ??= now();
     clearTimeout(this.#timer);
   }
 
-  #timeOut(timeoutMs: number): void {
-    const message = `the handler has not ended within ${timeoutMs / 1000} s`;
+  #startClock(): void {
+    if (this.#timeoutMs === Infinity || !this.isRunning) return;
+    this.#deadline = now() + this.#timeoutMs;
+    this.#timer = setTimeout(() => this.#timeOut(), this.#timeoutMs).unref();
+  }
+
+  /** No timer fires while a handler blocks the event loop. */
+  #checkClock(): void {
+    if (!this.#completing && now() > this.#deadline) this.#timeOut();
+  }
+
+  #timeOut(): void {
+    if (this.timedOut || !this.isRunning) return;
+    const message = `the handler has not ended within ${this.#timeoutMs / 1000} s`;
     // The type is that of every runner, so that one error rule fits all.
     const failure: Failure = {
       type: "rdq_runner.TimedOut",
@@ -164,6 +193,7 @@ export class Attempt {
     this.outcomes.push({ kind: "failed", failure });
     this.timedOut = true;
     this.interrupt(message);
+    this.#changed?.();
   }
 
   #wasInterrupted(): boolean {
@@ -201,43 +231,5 @@ class Context implements TaskContext {
 
   get complete(): TaskContext["complete"] {
     return (transaction) => this.#attempt.complete(transaction);
-  }
-}
-
-/** Does some work in a transaction that also completes the task. */
-export async function inTransaction(
-  pool: pg.Pool,
-  context: TaskContext,
-  work: (client: pg.PoolClient) => unknown,
-): Promise<void> {
-  const { signal } = context;
-  const client = await pool.connect().catch((cause: unknown) => {
-    throw new NoConnectionError("there is no connection for the transaction", { cause });
-  });
-  let released = false;
-  const release = (destroy: boolean) => {
-    if (!released) client.release(destroy);
-    released = true;
-  };
-  // pg knows no signals. Closing the connection rolls back, also under a handler that never returns.
-  const abort = () => release(true);
-  // The pool does not listen to a client that it has lent.
-  client.on("error", ignore);
-  signal.addEventListener("abort", abort);
-  try {
-    signal.throwIfAborted();
-    await client.query("begin isolation level read committed").catch((cause: unknown) => {
-      throw new NoConnectionError("the connection for the transaction is broken", { cause });
-    });
-    await work(client);
-    await context.complete(client);
-    await client.query("commit");
-  } catch (error) {
-    await client.query("rollback").catch(abort);
-    throw error;
-  } finally {
-    signal.removeEventListener("abort", abort);
-    release(false);
-    client.off("error", ignore);
   }
 }

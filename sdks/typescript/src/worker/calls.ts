@@ -4,7 +4,8 @@ import { hostname } from "node:os";
 import { codeOf } from "../database.js";
 import type { Task } from "../task.js";
 import { now } from "./alarm.js";
-import { Attempt, type Outcome } from "./attempt.js";
+import { Attempt } from "./attempt.js";
+import type { Observer, Verdict } from "./observer.js";
 import type { Row, Session } from "./session.js";
 import { LONGEST_TIMER_MS, type Settings } from "./settings.js";
 
@@ -19,7 +20,9 @@ const CLAIMS = "rdq.unless_locked($1::uuid[], $2::uuid[]), $2::uuid[]";
 const EXCHANGE = `
   select
     claim_token, task_id,
-    case when claim_token is null then json_build_array(claim_refused, stale, dead_reason, error_class) end,
+    case when claim_token is null then json_build_object(
+      'claimRefused', claim_refused, 'stale', stale, 'deadReason', dead_reason, 'errorClass', error_class
+    ) end,
     queue, handler, encode(payload, 'base64'), content_type, nullif(headers, '{}'), lane, handler_version,
     attempt_no, attempt_count, redrive_count, date_part('epoch', created_at), date_part('epoch', give_up_at),
     date_part('epoch', lease_expires_at - claimed_at), date_part('epoch', statement_timestamp() - claimed_at)
@@ -47,11 +50,22 @@ type Answer = [
   lease: string,
   passed: string,
 ];
-type Note = [claimRefused: string | null, stale: boolean | null, deadReason: string | null, errorClass: string | null];
+type Note = Verdict & { claimRefused: string | null };
 
 /** Returns the ids and the tokens as array literals. UUIDs need none of the escaping that pg would spend time on. */
 export function claimsOf(attempts: readonly Attempt[]): [string, string] {
   return [`{${attempts.map(({ task }) => task.id).join()}}`, `{${attempts.map(({ token }) => token).join()}}`];
+}
+
+/** Groups the attempts whose next reports can share a call. One that was refused goes alone. */
+export function alike(attempts: readonly Attempt[]): Iterable<Attempt[]> {
+  const groups = new Map<unknown, Attempt[]>();
+  for (const attempt of attempts) {
+    const next = attempt.outcomes[0];
+    const key = attempt.refusedUntil === undefined ? next?.kind === "released" && next.reason : attempt;
+    if (next && !groups.get(key)?.push(attempt)) groups.set(key, [attempt]);
+  }
+  return groups.values();
 }
 
 /** The calls of the exchanger, with a method for each function. `queues` are those served now; `spare` is in seconds. */
@@ -60,6 +74,7 @@ export class Calls {
     readonly session: Session,
     private readonly settings: Settings,
     private readonly queues: ReadonlySet<string>,
+    private readonly observer: Observer,
   ) {}
 
   /** Reports the next success or failure of these attempts, and returns the attempts that it has claimed. */
@@ -81,17 +96,29 @@ export class Calls {
     ];
     const askedAt = now();
     const claimed = [];
+    const notes = new Map<string, Note>();
     for (const row of await this.session.query<Answer>(EXCHANGE, values, "rdq_exchange")) {
       const [token, id, note] = row;
-      if (token === null) this.#log(id, JSON.parse(note) as Note);
+      if (token === null) notes.set(id, JSON.parse(note) as Note);
       else claimed.push(new Attempt(taskOf(row), token, Number(row[15]) * 1000, askedAt - Number(row[16]) * 1000, log));
     }
+    for (const { claimRefused } of notes.values()) if (claimRefused) log("warn", `Cannot claim: ${claimRefused}`);
+    for (const attempt of reports) this.observer.ended(attempt, notes.get(attempt.task.id));
     return claimed;
   }
 
-  async release(attempt: Attempt, { reason, delayMs }: Outcome & { kind: "released" }): Promise<void> {
+  /** Reports attempts that are released for one reason, or that have all succeeded or failed. */
+  async report(attempts: readonly Attempt[]): Promise<void> {
+    const next = attempts[0]?.outcomes[0];
+    if (next?.kind !== "released") {
+      await this.exchange(attempts, 0);
+      return;
+    }
     const sql = `select rdq.release(${CLAIMS}, $3::text, make_interval(secs => $4::float8))`;
-    await this.session.query(sql, [...claimsOf([attempt]), reason, delayMs / 1000]);
+    const held = new Set(
+      (await this.session.query(sql, [...claimsOf(attempts), next.reason, next.delayMs / 1000])).flat(),
+    );
+    for (const attempt of attempts) this.observer.ended(attempt, { stale: !held.has(attempt.task.id) });
   }
 
   /** Returns the milliseconds until a task is due, which are negative if it is overdue, and infinite if none waits. */
@@ -103,7 +130,7 @@ export class Calls {
 
   /** Fails if rdq is not installed, or is too old for this SDK. */
   async checkSchema(): Promise<void> {
-    const advice = `this SDK needs revision ${NEEDED_REVISION} or newer: run rdq-runner migrate`;
+    const advice = `this SDK needs revision ${NEEDED_REVISION} or newer: run rdq-runner migrate, or call rdq.migrate()`;
     const [row] = await this.session.query("select rdq.revision()").catch((cause: unknown) => {
       const code = codeOf(cause);
       if (code !== "3F000" && code !== "42883") throw cause;
@@ -156,15 +183,6 @@ export class Calls {
 
   async runnerGone(): Promise<void> {
     await this.session.query("select rdq.runner_gone($1::text)", [this.settings.name]);
-  }
-
-  /** A handler's error is in the history, and not here, because it may quote the payload. */
-  #log(id: string, [claimRefused, stale, deadReason, errorClass]: Note): void {
-    const { log } = this.settings;
-    if (claimRefused) log("warn", `Cannot claim: ${claimRefused}`);
-    else if (stale) log("debug", `The report of task ${id} was stale`);
-    else if (deadReason) log("warn", `Task ${id} is a dead letter (${deadReason})`);
-    else if (errorClass) log("info", `Task ${id} has failed (${errorClass}), and will be retried`);
   }
 }
 

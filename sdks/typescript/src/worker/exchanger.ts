@@ -3,11 +3,13 @@ import { codeOf, ignore } from "../database.js";
 import type { Failure } from "../failure.js";
 import { Alarm, now } from "./alarm.js";
 import type { Attempt } from "./attempt.js";
-import { Calls } from "./calls.js";
+import { alike, Calls } from "./calls.js";
 import { Listener } from "./listener.js";
+import { Observer } from "./observer.js";
 import { renew, Renewer } from "./renewer.js";
 import { Session, summary } from "./session.js";
 import type { Routes, Settings } from "./settings.js";
+import { keepStragglers } from "./stragglers.js";
 
 /** After the grace: how long aborted handlers have to end, and then how long the last reports may take. */
 const ABORT_GRACE_MS = 1000;
@@ -43,6 +45,7 @@ export class Exchanger {
   readonly #inDoubt = new Set<string>();
   readonly #renewer: Renewer;
   readonly #listener: Listener;
+  readonly #observer: Observer;
 
   #phase: "working" | "draining" | "over" = "working";
   #shutdown: NodeJS.Timeout[] = [];
@@ -68,8 +71,9 @@ export class Exchanger {
       if (!this.#cutOff && now() >= this.#spareUntil) this.#outageBegan = this.#session.answeredAt;
       this.#cutOff = true;
     };
-    this.#calls = new Calls(this.#session, settings, this.#served);
-    this.#second = new Calls(new Session(settings), settings, this.#served);
+    this.#observer = new Observer(settings, routes);
+    this.#calls = this.#newCalls(this.#session);
+    this.#second = this.#newCalls();
     this.#renewer = new Renewer(settings, this.#held);
     this.#listener = new Listener(settings, queues, () => {
       this.#notified = true;
@@ -117,7 +121,7 @@ export class Exchanger {
       }, this.settings.graceMs + afterMs);
     this.#shutdown = [
       step(0, () => this.#held.forEach((attempt) => attempt.interrupt("the worker has shut down"))),
-      step(ABORT_GRACE_MS, () => this.#held.forEach((attempt) => attempt.abandon())),
+      step(ABORT_GRACE_MS, () => this.#leaveStragglers()),
       step(ABORT_GRACE_MS + REPORT_GRACE_MS, () => {
         this.#phase = "over";
         void this.#close();
@@ -126,6 +130,19 @@ export class Exchanger {
     this.#held.forEach((attempt) => attempt.cancel("the worker is shutting down"));
     this.#alarm.ring();
   };
+
+  #newCalls(session = new Session(this.settings)): Calls {
+    return new Calls(session, this.settings, this.#served, this.#observer);
+  }
+
+  #leaveStragglers(): void {
+    // One whose timeout is not reported yet stays, because that report may be under way.
+    const running = [...this.#held].filter(({ isRunning, outcomes }) => isRunning && outcomes.length === 0);
+    if (running.length === 0) return;
+    this.settings.log("warn", `${running.length} handlers ignore their signals, and keep their tasks until they end`);
+    for (const attempt of running) this.#held.delete(attempt);
+    void keepStragglers(running, () => this.#newCalls());
+  }
 
   async #close(): Promise<void> {
     await Promise.all([this.#session.close(), this.#second.session.close()]);
@@ -158,7 +175,7 @@ export class Exchanger {
   }
 
   async #turn(): Promise<void> {
-    await this.#reportSingly();
+    await this.#reportApart();
     if (this.#cutOff) {
       // A claim or tick takes back expired leases, ours too. So first report and renew.
       await this.#session.query("select");
@@ -176,7 +193,7 @@ export class Exchanger {
 
   /** Reports what can share a call, and claims for so many slots if there is a reason to expect tasks. */
   async #exchange(room: number): Promise<void> {
-    const reports = [...this.#held].filter((attempt) => attempt.outcomes.length > 0 && !goesSingly(attempt));
+    const reports = [...this.#held].filter((attempt) => attempt.outcomes.length > 0 && !goesApart(attempt));
     const announced = room > 0 && this.#notified;
     // Cleared before the claim, so that a notification that arrives during it leads to another.
     if (announced) this.#notified = false;
@@ -254,27 +271,38 @@ export class Exchanger {
     }
   }
 
-  /** Sends releases, and the reports that were refused, each in a call of its own. */
-  async #reportSingly(): Promise<void> {
+  /** Sends releases, in a call for each reason, and the reports that were refused, each in a call of its own. */
+  async #reportApart(): Promise<void> {
+    const due = [];
     for (const attempt of this.#held) {
       if (attempt.isSettled) {
         // Its own transaction has completed it, which has freed a place as a report does.
+        this.#observer.ended(attempt);
         this.#reported(attempt);
-      } else if (goesSingly(attempt) && now() >= (attempt.refusedUntil ?? 0)) {
-        const [outcome] = attempt.outcomes;
-        try {
-          await (outcome?.kind === "released"
-            ? this.#calls.release(attempt, outcome)
-            : this.#calls.exchange([attempt], 0));
-          this.#reported(attempt);
-        } catch (error) {
-          if (!this.#session.isConnected()) throw error;
-          this.settings.log("warn", `Cannot report ${attempt.label}, and will try again: ${summary(error)}`);
-          attempt.refusedUntil = now() + UPKEEP_INTERVAL_MS;
-          // The database's encoding lacks a character, and would refuse it for ever.
-          if (outcome?.kind === "failed" && codeOf(error).startsWith("22")) outcome.failure = inAscii(outcome.failure);
-        }
+      } else if (goesApart(attempt) && now() >= (attempt.refusedUntil ?? 0)) {
+        due.push(attempt);
       }
+    }
+    for (const group of alike(due)) await this.#report(group);
+  }
+
+  /** One locked task fails the call of all. Halving finds it in a few round trips. */
+  async #report(group: readonly Attempt[]): Promise<void> {
+    try {
+      await this.#calls.report(group);
+      for (const attempt of group) this.#reported(attempt);
+    } catch (error) {
+      const [attempt] = group;
+      if (!attempt || !this.#session.isConnected()) throw error;
+      if (group.length > 1) {
+        await this.#report(group.slice(0, group.length >> 1));
+        return this.#report(group.slice(group.length >> 1));
+      }
+      this.settings.log("warn", `Cannot report ${attempt.label}, and will try again: ${summary(error)}`);
+      attempt.refusedUntil = now() + UPKEEP_INTERVAL_MS;
+      const [outcome] = attempt.outcomes;
+      // The database's encoding lacks a character, and would refuse it for ever.
+      if (outcome?.kind === "failed" && codeOf(error).startsWith("22")) outcome.failure = inAscii(outcome.failure);
     }
   }
 
@@ -338,7 +366,7 @@ export class Exchanger {
   }
 }
 
-function goesSingly({ outcomes, refusedUntil }: Attempt): boolean {
+function goesApart({ outcomes, refusedUntil }: Attempt): boolean {
   return outcomes[0]?.kind === "released" || refusedUntil !== undefined;
 }
 

@@ -13,12 +13,15 @@ export class Session {
   patienceMs = 30_000;
   /** A worker that starts in an outage does not know when that began, and assumes a day ago. */
   answeredAt = -86_400_000;
+  /** False behind a pooler, which may lend the server's session to others, so that nothing may be left in it. */
+  isDirect = false;
   onBreak: () => void = ignore;
   onNotification: (payload: string) => void = ignore;
 
   readonly #settings: Settings;
   readonly #inDoubt = new WeakSet<pg.Client>();
   #client: pg.Client | undefined;
+  #needsTransactions = false;
   #calls = 0;
   #closed = false;
   #failures = 0;
@@ -32,7 +35,7 @@ export class Session {
     return this.#client !== undefined;
   }
 
-  /** Runs a statement in autocommit. With a name, it is prepared once. */
+  /** Runs a statement in autocommit. With a name, it is prepared once on a direct connection. */
   async query<R = Row>(text: string, values: unknown[] = [], name = ""): Promise<R[]> {
     if (this.#closed) throw new Error("the worker has stopped");
     let opening = !this.#client;
@@ -43,11 +46,13 @@ export class Session {
     this.#calls++;
     try {
       if (opening) {
-        await client.connect();
-        await client.query("set default_transaction_isolation = 'read committed'");
+        await this.#open(client);
         opening = false;
       }
-      const { rows } = await client.query({ text, values, name, rowMode: "array", types: UNPARSED });
+      if (this.#needsTransactions) await client.query("begin isolation level read committed");
+      const answer = client.query({ text, values, name: this.isDirect ? name : "", rowMode: "array", types: UNPARSED });
+      // After an error, a commit rolls back.
+      const { rows } = await (this.#needsTransactions ? answer.finally(() => client.query("commit")) : answer);
       if (this.#inDoubt.has(client)) throw new Error("the commit was cancelled before the standby had it");
       this.answeredAt = now();
       return rows as R[];
@@ -84,6 +89,16 @@ export class Session {
     if (this.#calls === 0) await client.end();
     clearTimeout(impatience);
     this.#drop(client);
+  }
+
+  async #open(client: pg.Client & { processID?: number }): Promise<void> {
+    await client.connect();
+    const text = "select pg_backend_pid(), current_setting('transaction_isolation')";
+    const [[pid, level] = []] = (await client.query<Row>({ text, rowMode: "array", types: UNPARSED })).rows;
+    // A pooler makes up the process id that it tells at the login.
+    this.isDirect = Number(pid) === client.processID;
+    this.#needsTransactions = !this.isDirect && level !== "read committed";
+    if (this.isDirect) await client.query("set default_transaction_isolation = 'read committed'");
   }
 
   #create(): pg.Client {

@@ -2,9 +2,13 @@ import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import type pg from "pg";
 import type { Task, TaskContext } from "../task.js";
+import type { Attempt } from "./attempt.js";
 
-/** Takes a worker's messages, which quote neither payloads nor handlers' errors. `console` and pino fit. */
+/** Takes a worker's messages, which quote no payload, and errors only with `logErrors`. `console` and pino fit. */
 export type Logger = Record<"debug" | "info" | "warn" | "error", (message: string) => void>;
+
+/** Takes a sample of a metric: add it to a counter, or to a histogram if the name ends with `_seconds`. */
+export type Metrics = (name: string, labels: Readonly<Record<string, string>>, value: number) => void;
 
 /** The options of a worker. A time may be at most 24 days, which is the limit of Node's timers. */
 export interface WorkerOptions {
@@ -27,10 +31,14 @@ export interface WorkerOptions {
   codeVersion?: string | undefined;
   /** By default, warnings and errors go to the console. */
   logger?: Logger | undefined;
+  /** Logs every failure with its message and stack, which may quote secrets. By default, only the first of each type. */
+  logErrors?: boolean | undefined;
+  /** Gets the metrics of each attempt once it is recorded, under the names that the Python runner has. */
+  metrics?: Metrics | undefined;
 }
 
 /** A handler with its decoding, and perhaps its middleware. */
-export type Body = (task: Task<Buffer>, context: TaskContext) => unknown;
+export type Body = (task: Task<Buffer>, context: TaskContext, attempt: Attempt) => unknown;
 
 /** The bodies, by queue and then by handler. */
 export type Routes = ReadonlyMap<string, ReadonlyMap<string, Body>>;
@@ -43,6 +51,8 @@ export interface Settings {
   graceMs: number;
   name: string;
   codeVersion: string | undefined;
+  logErrors: boolean;
+  metrics: Metrics | undefined;
   log: (level: keyof Logger, message: string) => void;
 }
 
@@ -64,6 +74,8 @@ export function settingsOf(options: WorkerOptions): Settings {
     graceMs: whole("graceMs", options.graceMs, 0, LONGEST_TIMER_MS) ?? 20_000,
     name: label("name", options.name) ?? `${hostname()}:${process.pid}:${randomUUID().slice(0, 6)}`,
     codeVersion: label("codeVersion", options.codeVersion),
+    logErrors: options.logErrors ?? false,
+    metrics: options.metrics,
     log(level, message) {
       try {
         if (logger) logger[level](message);

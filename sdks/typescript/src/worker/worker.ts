@@ -2,15 +2,15 @@ import type pg from "pg";
 import { survivePoolErrors } from "../database.js";
 import { PermanentError } from "../errors.js";
 import type { Handler, Middleware, Task, TaskType, TransactionalHandler } from "../task.js";
-import { inTransaction } from "./attempt.js";
 import { Exchanger } from "./exchanger.js";
 import { type Body, type Settings, settingsOf, type WorkerOptions } from "./settings.js";
+import { inTransaction } from "./transaction.js";
 
 const STOP_SIGNALS = ["SIGINT", "SIGTERM"] as const;
 
 /**
  * Claims the tasks of its handlers' queues, runs them, and reports the results. While it runs, it has three connections
- * of its own, or four once 200 tasks end together, and it outlasts any outage of the database.
+ * of its own, or four once 64 tasks end together, and it outlasts any outage of the database.
  *
  * Handlers share the event loop with the renewal of their leases, so move long computations to a worker thread.
  *
@@ -30,23 +30,16 @@ export class Worker {
 
   /** Registers the handler of a type, and serves its queue. A payload that cannot be decoded is a dead letter. */
   handle<T>(type: TaskType<T>, handler: Handler<NoInfer<T>>): this {
-    this.#requireIdle();
-    const bodies = this.#bodies.get(type.queue) ?? new Map<string, Body>();
-    if (typeof handler !== "function") throw new TypeError(`the handler ${type.handler} is no function`);
-    if (bodies.has(type.handler)) throw new Error(`the queue ${type.queue} has a handler ${type.handler} already`);
-    this.#bodies.set(
-      type.queue,
-      bodies.set(type.handler, (task, context) => handler(decode(type, task), context)),
-    );
-    return this;
+    return this.#register(type, handler, (task, context) => handler(decode(type, task), context));
   }
 
   /** Registers a handler that gets a client of your pool, in a transaction that also completes the task. */
   handleInTransaction<T>(type: TaskType<T>, pool: pg.Pool, handler: TransactionalHandler<NoInfer<T>>): this {
     survivePoolErrors(pool);
-    return this.handle(type, (task, context) =>
-      inTransaction(pool, context, (client) => handler(task, context, client)),
-    );
+    return this.#register(type, handler, (bytes, context, attempt) => {
+      const task = decode(type, bytes);
+      return inTransaction(pool, attempt, (client) => handler(task, context, client));
+    });
   }
 
   /** Wraps every attempt. The first middleware is the outermost, and all are outside a handler's transaction. */
@@ -60,6 +53,7 @@ export class Worker {
    * Works until `signal` aborts; without one, until SIGINT or SIGTERM, of which a second one ends the process. Then it
    * claims no more, and reports handlers as they end. After `graceMs`, it aborts the rest and hands their tasks back,
    * which costs no attempt. It resolves at most seven seconds after that, even in an outage, and can then be run again.
+   * A handler that ignores its signal keeps its task, also after that, until it or the process ends.
    *
    * It rejects only at its start, if the login is refused, the schema is too old, or the schema, a queue or a right is
    * missing. If the database cannot be reached, it keeps trying. A queue that is dropped or forbidden later is logged,
@@ -102,18 +96,32 @@ export class Worker {
     }
   }
 
+  #register({ queue, handler: name }: { queue: string; handler: string }, handler: unknown, body: Body): this {
+    this.#requireIdle();
+    const bodies = this.#bodies.get(queue) ?? new Map<string, Body>();
+    if (!/^[a-z0-9][a-z0-9._-]{0,239}$/.test(name)) {
+      throw new RangeError(
+        `no task can name the handler "${name}": use up to 240 of a-z 0-9 . _ -, first a letter or digit`,
+      );
+    }
+    if (typeof handler !== "function") throw new TypeError(`the handler ${name} is no function`);
+    if (bodies.has(name)) throw new Error(`the queue ${queue} has a handler ${name} already`);
+    this.#bodies.set(queue, bodies.set(name, body));
+    return this;
+  }
+
   #requireIdle(): void {
     if (this.#running) throw new Error("the worker is running");
   }
 }
 
 function wrap(inner: Body, middleware: Middleware): Body {
-  return async (task, context) => {
+  return async (task, context, attempt) => {
     let running = 0;
     await middleware(task, context, async () => {
       running++;
       try {
-        await inner(task, context);
+        await inner(task, context, attempt);
       } finally {
         running--;
       }

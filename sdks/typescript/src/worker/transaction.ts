@@ -1,0 +1,131 @@
+// The transaction of a handler, which also completes its task.
+
+import { connect } from "node:net";
+import type pg from "pg";
+import { call, ignore, UNPARSED } from "../database.js";
+import { PermanentError } from "../errors.js";
+import { type Attempt, NoConnectionError } from "./attempt.js";
+
+// The setting ends with the transaction, and so shows whether it is still ours. Unlike a query for the transaction's id,
+// it takes no snapshot, and does not hold back vacuum.
+const BEGIN = "begin isolation level read committed; set local rdq.handling = 'on'; show transaction_read_only";
+const IS_OURS = "select (current_setting('rdq.handling', true) is not distinct from 'on')::text";
+const CONTROL =
+  /^\s*(?:(begin|start)|(commit|end)|rollback|abort)(?:\s+(?:work|transaction))?(?: isolation level read committed)?[\s;]*$/i;
+const MOST_READ_ONLY = 20;
+const CANCEL_PATIENCE_MS = 2000;
+
+/** It is permanent, because another attempt could repeat what this one has committed. */
+const ended = () => new PermanentError("the handler must not end rdq's transaction; check what it has written");
+
+export async function inTransaction(
+  pool: pg.Pool,
+  attempt: Attempt,
+  work: (client: pg.PoolClient) => unknown,
+): Promise<void> {
+  const { signal } = attempt;
+  const client = await attempt.offTheClock(begin(pool)).catch((cause: unknown) => {
+    throw new NoConnectionError("there is no connection for the transaction", { cause });
+  });
+  const guard = new Guard(client);
+  let dropped: Promise<void> | undefined;
+  // pg knows no signals. Closing the connection rolls back, but only once its statement has ended.
+  const drop = () => {
+    guard.isOpen = false;
+    dropped ??= cancelStatement(client).then(() => client.release(true));
+  };
+  signal.addEventListener("abort", drop);
+  try {
+    signal.throwIfAborted();
+    await Promise.resolve(guard.handle)
+      .then(work)
+      .finally(async () => {
+        guard.isOpen = false;
+        // If this fails, so does the completion.
+        const [isOurs] = await call<boolean>(client, IS_OURS).catch(() => [true]);
+        if (!isOurs) throw ended();
+      });
+    if (guard.isRolledBack) throw ended();
+    await attempt.complete(client);
+    await client.query("commit");
+  } catch (error) {
+    await (dropped ?? client.query("rollback").catch(drop));
+    throw error;
+  } finally {
+    signal.removeEventListener("abort", drop);
+    if (dropped) await dropped;
+    else client.off("error", ignore).release();
+  }
+}
+
+/** After a failover, a pool may keep connections to a server that has become read-only. This closes those that it meets. */
+async function begin(pool: pg.Pool): Promise<pg.PoolClient> {
+  for (let tries = 0; tries < MOST_READ_ONLY; tries++) {
+    const client = await pool.connect();
+    // The pool does not listen to a client that it has lent.
+    client.on("error", ignore);
+    let isWritable = false;
+    try {
+      const results: unknown = await client.query({ text: BEGIN, rowMode: "array", types: UNPARSED });
+      isWritable = (results as pg.QueryArrayResult[]).at(-1)?.rows[0]?.[0] === "off";
+    } finally {
+      if (!isWritable) client.release(true);
+    }
+    if (isWritable) return client;
+  }
+  throw new Error("the database is read-only");
+}
+
+/** Lends a client that cannot be released, or used after its attempt. A transaction on it becomes a savepoint. */
+class Guard {
+  readonly handle: pg.PoolClient;
+  isOpen = true;
+  isRolledBack = false;
+  #depth = 0;
+
+  constructor(client: pg.PoolClient) {
+    const send = client.query.bind(client) as (...all: unknown[]) => unknown;
+    const query = (first: string | { text?: string }, ...rest: unknown[]): unknown => {
+      const instead = this.#translate(typeof first === "string" ? first : (first.text ?? ""));
+      if (!(instead instanceof Error)) return send(instead ?? first, ...rest);
+      const callback = rest.at(-1);
+      return typeof callback === "function"
+        ? setImmediate(callback as (error: Error) => void, instead)
+        : Promise.reject(instead);
+    };
+    this.handle = new Proxy(client, {
+      get: (target, key): unknown => (key === "query" ? query : key === "release" ? ignore : Reflect.get(target, key)),
+    });
+  }
+
+  #translate(text: string): string | Error | undefined {
+    if (!this.isOpen) return new Error("the transaction of this attempt has ended");
+    const [controls, begins, commits] = CONTROL.exec(text) ?? [];
+    if (!controls) return undefined;
+    if (begins) return `savepoint rdq_${++this.#depth}`;
+    if (this.#depth > 0) return `${commits ? "release" : "rollback to"} rdq_${this.#depth--}`;
+    if (commits) return ended();
+    // The rollback follows when the handler has ended, so that nothing runs outside the transaction until then.
+    this.isRolledBack = true;
+    return "";
+  }
+}
+
+/** Sends PostgreSQL's CancelRequest, which needs no free connection, and passes a pooler. pg has no call for it. */
+function cancelStatement(client: pg.PoolClient): Promise<unknown> {
+  const {
+    host,
+    port,
+    processID = 0,
+    secretKey = 0,
+  } = client as unknown as pg.Client & { processID?: number; secretKey?: number };
+  const request = Buffer.alloc(16);
+  [request.length, 80_877_102, processID, secretKey].forEach((word, place) => request.writeInt32BE(word, 4 * place));
+  const socket = host.startsWith("/") ? connect(`${host}/.s.PGSQL.${port}`) : connect(port, host);
+  socket
+    .setTimeout(CANCEL_PATIENCE_MS, () => socket.destroy())
+    .on("error", ignore)
+    .resume()
+    .write(request);
+  return new Promise((resolve) => socket.on("close", resolve));
+}
