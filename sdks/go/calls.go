@@ -57,16 +57,16 @@ func (c *calls) exchange(ctx context.Context, reports []*claim, room int, spare 
 		&deadReason, &class, &stale, &refusal,
 	}
 	ids, tokens := keys(reports)
+	verdicts := map[pgtype.UUID]verdict{}
 	err := c.query(ctx, func(row scanner) error {
 		headers = nil
 		if err := row.Scan(columns...); err != nil {
 			return err
 		}
-		// A failure's text is in the history, and not in the log, because it may quote the payload.
 		switch {
 		case token.Valid:
 			claimed := &claim{
-				id: id, token: token, pool: c.pool,
+				id: id, token: token, pool: c.pool, claimedAt: time.Now(),
 				lease: expires.Time.Sub(claimedAt.Time), renewedAt: time.Now().Add(claimedAt.Time.Sub(now.Time)),
 			}
 			claimed.task = Task[[]byte]{Payload: payload, TaskInfo: TaskInfo{
@@ -78,34 +78,37 @@ func (c *calls) exchange(ctx context.Context, reports []*claim, room int, spare 
 			claims = append(claims, claimed)
 		case refusal.Valid:
 			c.log.Warn("rdq: cannot claim", "error", refusal.String)
-		case stale.Bool:
-			c.log.Debug("rdq: a report was stale", "task_id", id.String())
-		case deadReason.Valid:
-			c.log.Warn("rdq: a task is a dead letter", "task_id", id.String(), "reason", deadReason.String)
 		default:
-			c.log.Info("rdq: a task has failed, and will be retried", "task_id", id.String(), "class", class.String)
+			verdicts[id] = verdict{stale.Bool, class.String, deadReason.String}
 		}
 		return nil
 	}, exchangeSQL, ids, tokens, failures, c.queues, c.config.Name, room, c.config.CodeVersion, spare, request)
+	for _, reported := range reports {
+		reported.reports[0].verdict = verdicts[reported.id]
+	}
 	return claims, err
 }
 
 var beyondASCII = regexp.MustCompile(`[^[:ascii:]]|\\u202[89]`)
 
-// report sends the first report of one claim, of any kind.
-func (c *calls) report(ctx context.Context, claimed *claim) error {
-	one, r := []*claim{claimed}, claimed.reports[0]
+// report sends the first report of one claim, or of several that are released for one reason.
+func (c *calls) report(ctx context.Context, claims []*claim) error {
+	r := claims[0].reports[0]
 	if r.release != "" {
-		ids, tokens := keys(one)
-		return c.query(ctx, nil, `
+		ids, tokens := keys(claims)
+		held, err := c.queryIDs(ctx, `
 			select rdq.release(rdq.unless_locked($1::uuid[], $2::uuid[]), $2::uuid[], $3::text, make_interval(secs => $4::float8))`,
 			ids, tokens, r.release, r.delay.Seconds())
+		for _, released := range claims {
+			released.reports[0].stale = !held[released.id]
+		}
+		return err
 	}
-	_, err := c.exchange(ctx, one, 0, nil, "")
+	_, err := c.exchange(ctx, claims, 0, nil, "")
 	if r.failure != nil && strings.HasPrefix(sqlState(err), "22") {
 		// The database's encoding lacks a character, and would refuse it for ever.
 		*r.failure = beyondASCII.ReplaceAllLiteralString(*r.failure, `\u003f`)
-		_, err = c.exchange(ctx, one, 0, nil, "")
+		_, err = c.exchange(ctx, claims, 0, nil, "")
 	}
 	return err
 }
@@ -122,7 +125,7 @@ func (c *calls) untilDue(ctx context.Context) (time.Duration, error) {
 
 // checkSchema fails if rdq is not installed, or is too old for this package.
 func (c *calls) checkSchema(ctx context.Context) error {
-	const advice = "this SDK needs revision %d or newer: run rdq-runner migrate"
+	const advice = "this SDK needs revision %d or newer: run rdq-runner migrate, or call rdq.Migrate"
 	var revision int
 	err := c.query(ctx, into(&revision), "select rdq.revision()")
 	switch code := sqlState(err); {

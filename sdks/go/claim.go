@@ -26,38 +26,46 @@ type claim struct {
 	ctx       context.Context
 	cancel    context.CancelCauseFunc
 
+	timeout   time.Duration                   // zero if there is none
+	alarm     *time.Timer                     // reports the timeout of a handler that does not return
+	restarted atomic.Pointer[context.Context] // see restartClock
+
 	completed atomic.Bool // the handler's transaction completes the task
-	unstarted atomic.Bool // there was no connection for that transaction
+	unstarted atomic.Bool // there is no connection yet for that transaction
 
 	renewedAt time.Time // guarded by leases.mu
 
 	// Only the exchanger uses the rest.
-	reports         []report
-	ended, timedOut bool
-	refused         bool // the database has refused its report, which now goes singly
-	retryAt         time.Time
+	reports            []report
+	ended, timedOut    bool
+	observed           bool
+	claimedAt, endedAt time.Time
+	refused            bool // the database has refused its report, which now goes singly
+	retryAt            time.Time
 }
 
 // A report says how an attempt has ended. The zero value is a success.
 type report struct {
-	failure *string       // as JSON
+	failure *string // as JSON
+	logged  *Failure
 	release string        // why the task is handed back, which costs no attempt
 	delay   time.Duration // of a release
+	verdict               // once it is answered
 }
 
 var stopped = report{release: "the worker has stopped the handler"}
 
-func failed(failure Failure, stillRunning bool) report {
-	text := failure.encodeWith(&stillRunning)
-	return report{failure: &text}
+func failed(failure described) report {
+	text := failure.encode()
+	return report{failure: &text, logged: &failure.Failure}
 }
 
 // timedOut has the type of every runner's timeouts, so that one error rule fits all.
 func timedOut(timeout time.Duration, stack string) *report {
-	r := failed(Failure{
+	r := failed(described{StillRunning: true, Failure: Failure{
 		Type: "rdq_runner.TimedOut", Class: ClassAmbiguous, Cause: "timeout", Stack: stack,
 		Message: fmt.Sprintf("the handler has not ended within %g s", timeout.Seconds()),
-	}, true)
+	}})
 	return &r
 }
 
@@ -78,8 +86,13 @@ func (c *claim) run(handle handler, timeout time.Duration, tell func(event)) {
 		ctx, cancel = context.WithTimeoutCause(ctx, timeout, ErrTimedOut)
 		defer cancel()
 		// A handler that heeds its context gets to say where it was.
-		alarm := time.AfterFunc(timeout+cancelGrace, func() { tell(event{claim: c, timeout: timedOut(timeout, "")}) })
-		defer alarm.Stop()
+		c.timeout = timeout
+		c.alarm = time.AfterFunc(timeout+cancelGrace, func() {
+			if !c.unstarted.Load() {
+				tell(event{claim: c, timeout: timedOut(timeout, "")})
+			}
+		})
+		defer c.alarm.Stop()
 	}
 	err := errGoexit
 	defer func() {
@@ -91,10 +104,30 @@ func (c *claim) run(handle handler, timeout time.Duration, tell func(event)) {
 	err = catching(ctx, func(ctx context.Context) error { return handle(ctx, &task) })
 }
 
+// restartClock gives a handler its whole timeout from now on. The context has the values of ctx,
+// and also ends with it, unless for the old timeout.
+func (c *claim) restartClock(ctx context.Context) context.Context {
+	own, stop := context.WithTimeoutCause(c.ctx, c.timeout, ErrTimedOut)
+	c.restarted.Store(&own)
+	c.alarm.Reset(c.timeout + cancelGrace)
+	next, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	next, stopNext := context.WithTimeoutCause(next, c.timeout, ErrTimedOut)
+	context.AfterFunc(c.ctx, func() { cancel(context.Cause(c.ctx)); stopNext(); stop() })
+	context.AfterFunc(ctx, func() {
+		if cause := context.Cause(ctx); cause != ErrTimedOut {
+			cancel(cause)
+		}
+	})
+	return next
+}
+
 var errGoexit = errors.New("the handler has called runtime.Goexit")
 
 func (c *claim) judge(ctx context.Context, err error, timeout time.Duration) event {
 	e := event{claim: c, ended: true}
+	if later := c.restarted.Load(); later != nil {
+		ctx = *later
+	}
 	if err == nil && !c.completed.Load() {
 		// Many handlers answer the end of their context by returning nil, with their work half done.
 		err = context.Cause(ctx)
@@ -114,7 +147,7 @@ func (c *claim) judge(ctx context.Context, err error, timeout time.Duration) eve
 		// After a cancellation, libraries return all kinds of errors, and none is the task's fault.
 		e.end = &stopped
 	default:
-		r := failed(Describe(err), false)
+		r := failed(describe(err))
 		e.end = &r
 	}
 	return e

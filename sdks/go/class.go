@@ -3,6 +3,7 @@ package rdq
 import (
 	"fmt"
 	"runtime"
+	"strconv"
 	"time"
 )
 
@@ -18,7 +19,7 @@ const (
 
 // Transient marks an error that will pass, such as an outage: the task is retried with its whole
 // budget. Like [Permanent] and [Ambiguous], it returns nil for nil, and its result may be wrapped
-// or joined. Of several marks, the first that [errors.As] would find counts.
+// or joined. Of nested marks the outermost counts, and of joined errors the strictest.
 func Transient(err error, options ...FailureOption) error { return mark(ClassTransient, err, options) }
 
 // Permanent marks an error that no retry can mend: the task becomes a dead letter at once.
@@ -26,6 +27,19 @@ func Permanent(err error, options ...FailureOption) error { return mark(ClassPer
 
 // Ambiguous marks an error after which the work may or may not be done: the task gets few retries.
 func Ambiguous(err error, options ...FailureOption) error { return mark(ClassAmbiguous, err, options) }
+
+// HTTPError describes an answer that is no success. Its status decides the class, and the retry
+// obeys retryAfter, which is the value of the header Retry-After, or empty.
+func HTTPError(status int, retryAfter string) error {
+	m := &marked{error: fmt.Errorf("the service has answered %d", status), status: status}
+	if seconds, err := strconv.ParseFloat(retryAfter, 64); err == nil && seconds > 0 {
+		m.says.RetryAfter = time.Duration(min(seconds, 1e9) * float64(time.Second))
+	} else if at, err := time.Parse(time.RFC1123, retryAfter); err == nil {
+		m.says.RetryAfter = max(time.Until(at), 0)
+	}
+	m.says.HoldLane = status == 429 || status == 503
+	return m
+}
 
 // A FailureOption adds to what [Transient], [Permanent] or [Ambiguous] says.
 type FailureOption func(*Failure)
@@ -47,8 +61,9 @@ func GroupAs(name string) FailureOption {
 
 type marked struct {
 	error
-	says  Failure
-	where string
+	says   Failure
+	where  string
+	status int // of an HTTPError, which has no class of its own
 }
 
 func (m *marked) Unwrap() error { return m.error }

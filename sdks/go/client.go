@@ -141,7 +141,7 @@ func (c *Client[Tx]) handOver(ctx context.Context, db query, task encoded, faile
 	if failed == nil {
 		return nil, nil
 	}
-	failure := Describe(failed)
+	failure := describe(failed)
 	submitted, err := task.submit(ctx, db, failure.encode())
 	if err != nil {
 		return nil, errors.Join(err, failed)

@@ -65,13 +65,16 @@ func (x *exchanger) end(c *claim, r *report) {
 	if c.ended {
 		return
 	}
-	c.ended = true
+	c.ended, c.endedAt = true, time.Now()
 	c.cancel(nil)
 	x.running--
 	if c.timedOut {
 		x.hung--
 	}
 	if r == nil {
+		if !c.timedOut {
+			x.observer.ended(c, report{})
+		}
 		x.settle(c)
 	} else {
 		x.enqueue(c, r)
@@ -86,6 +89,9 @@ func (x *exchanger) enqueue(c *claim, r *report) {
 
 // abandon gives up on the handlers that still run. One that has timed out keeps its place.
 func (x *exchanger) abandon() {
+	if x.running > 0 {
+		x.log.Warn("rdq: handlers ignore their contexts, and their tasks will run again; end this process", "count", x.running)
+	}
 	for _, c := range x.leases.all() {
 		if c.timedOut {
 			x.end(c, nil)

@@ -33,6 +33,7 @@ type exchanger struct {
 	claiming, handling context.Context
 	stop               context.CancelFunc // ends claiming
 	untilIdle          bool
+	observer           observer
 
 	// Other goroutines use only these.
 	leases  leases
@@ -107,7 +108,7 @@ func (x *exchanger) run(ctx context.Context) {
 }
 
 func (x *exchanger) turn(ctx context.Context) error {
-	if err := x.reportSingly(ctx); err != nil {
+	if err := x.reportApart(ctx); err != nil {
 		return err
 	}
 	if x.cutOff {
@@ -142,7 +143,7 @@ func (x *exchanger) turn(ctx context.Context) error {
 // reportAndClaim reports what can share a call, and claims for so many slots if there is a reason
 // to expect tasks.
 func (x *exchanger) reportAndClaim(ctx context.Context, room int) error {
-	reports := slices.DeleteFunc(slices.Clone(x.unreported), (*claim).goesSingly)
+	reports := slices.DeleteFunc(slices.Clone(x.unreported), (*claim).goesApart)
 	announced := x.notified
 	// No notification announces the place that a report frees in a lane.
 	if announced || x.claimInDoubt || len(reports) > 0 {
@@ -213,31 +214,49 @@ func (x *exchanger) reportBesideClaim(ctx context.Context, reports []*claim, roo
 	return err
 }
 
-func (c *claim) goesSingly() bool { return c.refused || c.reports[0].release != "" }
+func (c *claim) goesApart() bool { return c.refused || c.reports[0].release != "" }
 
-// reportSingly sends releases, and the reports that were refused, each in a call of its own.
-func (x *exchanger) reportSingly(ctx context.Context) error {
-	var answered []*claim
-	defer func() { x.reported(answered...) }()
+// reportApart sends releases, in a call for each reason, and the reports that were refused, each
+// in a call of its own.
+func (x *exchanger) reportApart(ctx context.Context) error {
+	groups := map[any][]*claim{}
 	for _, c := range x.unreported {
-		if !c.goesSingly() || time.Now().Before(c.retryAt) {
-			continue
+		if reason := c.reports[0].release; !c.refused && reason != "" {
+			groups[reason] = append(groups[reason], c)
+		} else if c.refused && !time.Now().Before(c.retryAt) {
+			groups[c] = []*claim{c}
 		}
-		switch err := x.report(ctx, c); {
-		case err == nil:
-			answered = append(answered, c)
-		case x.conn == nil:
+	}
+	for _, group := range groups {
+		if err := x.reportGroup(ctx, group); err != nil {
 			return err
-		default:
-			x.log.Warn("rdq: cannot report a task, and will try again", "task", c.task.TaskInfo, "error", err.Error())
-			c.refused, c.retryAt = true, time.Now().Add(upkeepInterval)
 		}
+	}
+	return nil
+}
+
+func (x *exchanger) reportGroup(ctx context.Context, group []*claim) error {
+	switch err := x.report(ctx, group); {
+	case err == nil:
+		x.reported(group...)
+	case x.conn == nil:
+		return err
+	case len(group) > 1:
+		// One locked task fails the call of all. Halving finds it in a few round trips.
+		if err := x.reportGroup(ctx, group[:len(group)/2]); err != nil {
+			return err
+		}
+		return x.reportGroup(ctx, group[len(group)/2:])
+	default:
+		x.log.Warn("rdq: cannot report a task, and will try again", "task", group[0].task.TaskInfo, "error", err.Error())
+		group[0].refused, group[0].retryAt = true, time.Now().Add(upkeepInterval)
 	}
 	return nil
 }
 
 func (x *exchanger) reported(claims ...*claim) {
 	for _, c := range claims {
+		x.observer.ended(c, c.reports[0])
 		c.reports, c.refused, c.retryAt = c.reports[1:], false, time.Time{}
 		x.settle(c)
 	}

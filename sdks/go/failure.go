@@ -1,6 +1,7 @@
 package rdq
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -50,23 +51,43 @@ type Failure struct {
 // The message is the whole text, because in Go the wrappers say what a stack says elsewhere: a
 // refused connection to the bank is another cause than one to the mail server. Of an [errors.Join],
 // only the first error counts. The stack has all of them, and the chain down to the root.
-func Describe(err error) (failure Failure) {
+//
+// The class is that of the marks, and empty if there are none or they differ. The database has the
+// last word, since it also weighs the errors without a mark.
+func Describe(err error) Failure { return describe(err).Failure }
+
+// described is a failure as rdq.report takes it.
+type described struct {
+	Failure
+	Chains       [][]link `json:"chains,omitzero"`
+	Seconds      float64  `json:"retry_after,omitzero"`
+	StillRunning bool     `json:"still_running"`
+}
+
+func describe(err error) (failure described) {
 	defer func() {
 		// The methods of the error may be broken too, as those of a nil pointer are.
 		if recover() != nil {
-			failure = Failure{Type: nameOf(err), Message: "the error could not be described"}
+			failure = described{Failure: Failure{Type: nameOf(err), Message: "the error could not be described"}}
 		}
 	}()
 	if p, ok := err.(*panicked); ok {
-		return Failure{Type: "panic", Message: storable(p.text), Stack: storable(p.Error() + "\n\n" + p.frames)}
+		return described{Failure: Failure{Type: "panic", Message: storable(p.text), Stack: storable(p.Error() + "\n\n" + p.frames)}}
 	}
 	stack := []string{err.Error()}
-	for _, link := range tree(err) {
-		if m, ok := link.(*marked); ok {
-			failure = m.says
+	var found facts
+	found.walk(err, nil)
+	failure.Chains = found.chains
+	for i, m := range found.marks {
+		if i == 0 && m.says.Class != "" {
+			failure.Class = m.says.Class
 			stack = append(stack, fmt.Sprintf("Marked %s in %s", m.says.Class, m.where))
-			break
+		} else if m.says.Class != failure.Class {
+			failure.Class = ""
 		}
+		failure.Cause = cmp.Or(failure.Cause, m.says.Cause)
+		failure.RetryAfter = max(failure.RetryAfter, m.says.RetryAfter)
+		failure.HoldLane = failure.HoldLane || m.says.HoldLane
 	}
 	links := chain(err)
 	if i := slices.IndexFunc(links, is[fmt.Formatter]); i >= 0 {
@@ -103,17 +124,13 @@ func Describe(err error) (failure Failure) {
 	return failure
 }
 
-// encode returns the failure as rdq.report takes it.
-func (f Failure) encode() string { return f.encodeWith(nil) }
-
-// encodeWith also says whether the handler still runs, unless that is nil.
-func (f Failure) encodeWith(stillRunning *bool) string {
+func (d described) encode() string {
+	if len(d.Chains) > 1 {
+		d.Class = "" // it would overrule the chains
+	}
+	d.Seconds = min(d.RetryAfter.Seconds(), 1e9)
 	// Texts and finite numbers cannot fail.
-	text, _ := json.Marshal(struct {
-		Failure
-		Seconds      float64 `json:"retry_after,omitzero"`
-		StillRunning *bool   `json:"still_running,omitzero"`
-	}{f, min(f.RetryAfter.Seconds(), 1e9), stillRunning})
+	text, _ := json.Marshal(d)
 	return string(text)
 }
 
@@ -164,6 +181,9 @@ func rootType(links []error) string {
 }
 
 func typeOf(err error) string {
+	if m, ok := err.(*marked); ok && m.status != 0 {
+		return fmt.Sprintf("http.%d", m.status)
+	}
 	if known, ok := err.(sqlError); ok {
 		return nameOf(err) + "." + known.SQLState()
 	}

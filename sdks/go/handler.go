@@ -3,7 +3,6 @@ package rdq
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"reflect"
@@ -88,7 +87,7 @@ func Handle[T Payload](handlers *Handlers, handle func(context.Context, *Task[T]
 	}
 	HandleRaw(handlers, sample.Kind(), func(ctx context.Context, raw *Task[[]byte]) error {
 		task := &Task[T]{TaskInfo: raw.TaskInfo}
-		if err := json.Unmarshal(raw.Payload, &task.Payload); err != nil {
+		if err := decode(raw.Payload, &task.Payload); err != nil {
 			return Permanent(fmt.Errorf("decode the payload: %w", err))
 		}
 		return handle(ctx, task)
@@ -96,28 +95,10 @@ func Handle[T Payload](handlers *Handlers, handle func(context.Context, *Task[T]
 }
 
 // HandleTx is [Handle] with a transaction from the worker's pool, at read committed. If the handler
-// returns nil, its writes commit together with the task's success. It must not end the transaction.
+// returns nil, its writes commit together with the task's success. It must not end the transaction,
+// or the task is a dead letter; tx.Begin makes a savepoint. Its timeout counts from its start.
 func HandleTx[T Payload](handlers *Handlers, handle func(context.Context, pgx.Tx, *Task[T]) error) {
 	Handle(handlers, func(ctx context.Context, task *Task[T]) error {
-		tx, err := task.claim.pool.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.ReadCommitted})
-		if err != nil {
-			task.claim.unstarted.Store(true)
-			return fmt.Errorf("begin the handler's transaction: %w", err)
-		}
-		defer tx.Rollback(ctx)
-		// A handler that ignores its context must not keep its locks from the next attempt.
-		socket := tx.Conn().PgConn().Conn()
-		keep := context.AfterFunc(ctx, func() { socket.Close() })
-		defer keep()
-		if err := handle(ctx, tx, task); err != nil {
-			return err
-		}
-		if !keep() {
-			return context.Cause(ctx)
-		}
-		if err := task.CompleteTx(ctx, tx); err != nil {
-			return err
-		}
-		return tx.Commit(ctx)
+		return task.claim.inTransaction(ctx, func(ctx context.Context, tx pgx.Tx) error { return handle(ctx, tx, task) })
 	})
 }

@@ -104,14 +104,8 @@ func (l *leases) renew(ctx context.Context, s *session) error {
 	if len(claims) == 0 {
 		return nil
 	}
-	kept := make(map[pgtype.UUID]bool, len(claims))
 	ids, tokens := keys(claims)
-	err := s.query(ctx, func(row scanner) error {
-		var id pgtype.UUID
-		err := row.Scan(&id)
-		kept[id] = true
-		return err
-	}, "select rdq.heartbeat($1::uuid[], $2::uuid[])", ids, tokens)
+	kept, err := s.queryIDs(ctx, "select rdq.heartbeat($1::uuid[], $2::uuid[])", ids, tokens)
 	if err != nil {
 		return err
 	}

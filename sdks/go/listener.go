@@ -16,7 +16,16 @@ const probeInterval = 15 * time.Second
 func listen(ctx context.Context, s *session, queues []string, due signal) {
 	defer s.close()
 	for ctx.Err() == nil {
-		err := s.query(ctx, nil, "listen rdq_due")
+		shared, err := sharesSessions(ctx, s)
+		if shared {
+			s.log.Warn("rdq: cannot listen behind this pooler: the worker polls")
+			s.close()
+			signal(nil).await(ctx, time.Hour)
+			continue
+		}
+		if err == nil {
+			err = s.query(ctx, nil, "listen rdq_due")
+		}
 		if err == nil {
 			s.worked()
 			// What was announced before this moment is lost.
@@ -28,6 +37,24 @@ func listen(ctx context.Context, s *session, queues []string, due signal) {
 		s.close()
 		signal(nil).await(ctx, s.failed(ctx, err))
 	}
+}
+
+// sharesSessions detects a transaction pooler, where LISTEN would stay on a session that others
+// get. It shows itself by giving one client two server processes, or two clients the same.
+func sharesSessions(ctx context.Context, s *session) (bool, error) {
+	const ask = "select pg_backend_pid()"
+	var ours, pid int
+	if err := s.query(ctx, into(&ours), ask); err != nil || !s.pooled {
+		return false, err
+	}
+	other := &session{pool: s.pool}
+	defer other.close()
+	for _, client := range slices.Repeat([]*session{s, other}, 5) {
+		if err := client.query(ctx, into(&pid), ask); err != nil || (pid == ours) != (client == s) {
+			return err == nil, err
+		}
+	}
+	return false, nil
 }
 
 // hear passes notifications on for a while, and then probes the connection.

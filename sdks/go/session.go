@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
@@ -33,6 +34,8 @@ type session struct {
 	failures   int
 	// PostgreSQL has warned that a failover can undo the last commit.
 	inDoubt bool
+	// A pooler may lend the server's session to others, so nothing may be left in it.
+	pooled, needsTransactions bool
 }
 
 func (s *session) connect(ctx context.Context) (err error) {
@@ -48,6 +51,7 @@ func (s *session) connect(ctx context.Context) (err error) {
 		}
 	}
 	config.ConnConfig.OnNotification = nil
+	config.ConnConfig.DescriptionCacheCapacity = 32
 	s.inDoubt = false
 	onNotice := config.ConnConfig.OnNotice
 	config.ConnConfig.OnNotice = func(conn *pgconn.PgConn, notice *pgconn.Notice) {
@@ -67,14 +71,39 @@ func (s *session) connect(ctx context.Context) (err error) {
 		err = config.AfterConnect(ctx, s.conn)
 	}
 	if err == nil {
-		_, err = s.conn.Exec(ctx, `
-			select set_config('default_transaction_isolation', 'read committed', false)
-			where current_setting('transaction_isolation') <> 'read committed'`)
+		err = s.adapt(ctx)
 	}
 	if err != nil {
 		s.close()
 	}
 	return err
+}
+
+// adapt sees to it that calls on a new connection run at read committed.
+func (s *session) adapt(ctx context.Context) error {
+	var pid int64
+	var level string
+	err := viaPgx(s.conn)(ctx, into(&pid, &level),
+		"select pg_backend_pid(), current_setting('transaction_isolation')", pgx.QueryExecModeExec)
+	// A pooler makes up the process id that it tells at the login.
+	s.pooled = pid != int64(s.conn.PgConn().PID())
+	s.needsTransactions = s.pooled && level != "read committed"
+	if err == nil && !s.pooled && level != "read committed" {
+		_, err = s.conn.Exec(ctx, "set default_transaction_isolation = 'read committed'")
+	}
+	return err
+}
+
+func (s *session) send(ctx context.Context, row func(scanner) error, statement string, args []any) error {
+	if s.pooled {
+		args = append([]any{pgx.QueryExecModeCacheDescribe}, args...)
+	}
+	if !s.needsTransactions {
+		return viaPgx(s.conn)(ctx, row, statement, args...)
+	}
+	return pgx.BeginTxFunc(ctx, s.conn, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) error {
+		return viaPgx(tx)(ctx, row, statement, args...)
+	})
 }
 
 func (s *session) query(ctx context.Context, row func(scanner) error, statement string, args ...any) error {
@@ -83,7 +112,7 @@ func (s *session) query(ctx context.Context, row func(scanner) error, statement 
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	err := viaPgx(s.conn)(ctx, row, statement, args...)
+	err := s.send(ctx, row, statement, args)
 	if err == nil && s.inDoubt {
 		err = errUnreplicated
 	}
@@ -96,6 +125,17 @@ func (s *session) query(ctx context.Context, row func(scanner) error, statement 
 		s.close()
 	}
 	return err
+}
+
+// queryIDs runs a statement that returns the ids of tasks.
+func (s *session) queryIDs(ctx context.Context, statement string, args ...any) (map[pgtype.UUID]bool, error) {
+	ids := map[pgtype.UUID]bool{}
+	return ids, s.query(ctx, func(row scanner) error {
+		var id pgtype.UUID
+		err := row.Scan(&id)
+		ids[id] = true
+		return err
+	}, statement, args...)
 }
 
 // failed logs the first of a series of errors and every thirtieth, and returns how long to wait.

@@ -132,7 +132,7 @@ func (o SubmitOpts) encode() (*string, error) {
 		Error   json.RawMessage `json:"error,omitzero"`
 	}{SubmitOpts: o, Seconds: o.Delay.Seconds()}
 	if o.Err != nil {
-		wire.Error = json.RawMessage(Describe(o.Err).encode())
+		wire.Error = json.RawMessage(describe(o.Err).encode())
 	}
 	data, err := json.Marshal(wire)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -24,6 +25,8 @@ const (
 
 // How long the last reports of a shutdown may take.
 var reportGrace = 5 * time.Second
+
+var validName = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,239}$`)
 
 // WorkerConfig is the configuration of a [Worker]. Queues and Handlers are required.
 type WorkerConfig struct {
@@ -47,8 +50,15 @@ type WorkerConfig struct {
 	Name string
 	// CodeVersion is recorded with each attempt, so that a failure can be traced to a deploy.
 	CodeVersion string
-	// Logger is [slog.Default] by default. It never gets payloads, headers or the errors of handlers.
+	// Logger is [slog.Default] by default. It never gets payloads or headers.
 	Logger *slog.Logger
+	// LogErrors logs every failure with its message and stack, which may quote secrets. By default,
+	// only the first failure of each type is logged, without them.
+	LogErrors bool
+	// Metrics gets samples of each attempt once it is recorded, under the names that the Python
+	// runner has. Add them to a counter, or to a histogram if the name ends with _seconds. It must
+	// not block.
+	Metrics func(name string, labels map[string]string, value float64)
 }
 
 // Worker claims tasks, runs their handlers, and reports how they ended.
@@ -61,7 +71,7 @@ type Worker struct {
 // NewWorker returns a worker with the handlers that are registered by now. It does not connect yet.
 //
 // A running worker opens up to four connections with the pool's configuration, beyond its MaxConns.
-// Only [HandleTx] borrows from the pool. A pooler must be in session mode.
+// Only [HandleTx] borrows from the pool. Behind a transaction pooler, the worker polls.
 func NewWorker(pool *pgxpool.Pool, config *WorkerConfig) (*Worker, error) {
 	if pool == nil || config == nil || len(config.Queues) == 0 || config.Handlers == nil || len(config.Handlers.byKind) == 0 {
 		return nil, invalid("a worker needs a pool, a queue and a handler")
@@ -82,6 +92,9 @@ func NewWorker(pool *pgxpool.Pool, config *WorkerConfig) (*Worker, error) {
 
 	handlers := map[string]handler{}
 	for kind, handle := range c.Handlers.byKind {
+		if !validName.MatchString(kind) {
+			return nil, invalid("no task can have the kind %q: use up to 240 of a-z 0-9 . _ -, first a letter or digit", kind)
+		}
 		for _, around := range slices.Backward(c.Middleware) {
 			inner := handle
 			handle = func(ctx context.Context, task *Task[[]byte]) error {
@@ -125,7 +138,7 @@ func (w *Worker) run(ctx context.Context, untilIdle bool) error {
 	x := &exchanger{
 		calls:    calls{*newSession("report and claim"), &w.config, w.config.Queues},
 		aside:    calls{*newSession("report"), &w.config, nil},
-		handlers: w.handlers,
+		handlers: w.handlers, observer: observer{Worker: w},
 		claiming: claiming, handling: handling, untilIdle: untilIdle, stop: stop,
 		leases: leases{held: map[*claim]struct{}{}, short: make(signal, 1)},
 		events: make(chan event, w.config.Concurrency), done: reporting.Done(),

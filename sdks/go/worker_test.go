@@ -321,3 +321,43 @@ func TestAWrongConfigurationIsRefusedAtTheStart(t *testing.T) {
 	equal(t, errors.Is(worker.Run(b.ctx), rdq.ErrUnknownQueue), true)
 	equal(t, errors.Is(b.worker(rdq.WorkerConfig{Name: strings.Repeat("x", 9999)}).Run(b.ctx), rdq.ErrInvalidArgument), true)
 }
+
+func TestAShutdownReleasesTasksTogether(t *testing.T) {
+	b := newBed(t)
+	rdq.Handle(b.handlers, func(context.Context, charging) error { <-b.ctx.Done(); return nil })
+	for range 5 {
+		b.submit(Charge{}, nil)
+	}
+	stop := b.start(rdq.WorkerConfig{Grace: 1})
+	b.until(func() bool { return b.number("select count(*) from rdq.lease where queue = $1", b.queue) == 5 })
+	stop()
+	equal(t, b.number("select count(distinct finished_at) from rdq.attempt where queue = $1", b.queue), 1)
+}
+
+type loose struct {
+	ID    int64
+	Extra any
+}
+
+func (loose) Kind() string { return "loose" }
+
+func TestAPayloadArrivesUnchangedOrNotAtAll(t *testing.T) {
+	b := newBed(t)
+	rdq.Handle(b.handlers, func(context.Context, *rdq.Task[loose]) error { return nil })
+	for payload, want := range map[string]rdq.Status{
+		` null`:                            rdq.StatusDead,
+		`{"Extra": [1234567890123456789]}`: rdq.StatusDead,
+		`{"ID": 1234567890123456789, "Extra": [1.0, 1700000000000000]}`: rdq.StatusSucceeded,
+	} {
+		id := b.submit(rdq.Raw{Handler: "loose", Bytes: []byte(payload)}, nil)
+		b.drain(rdq.WorkerConfig{})
+		equal(t, b.envelope(id).Status, want)
+	}
+}
+
+func TestAKindThatNoTaskCanHaveIsRefused(t *testing.T) {
+	b := newBed(t)
+	rdq.HandleRaw(b.handlers, "SendMail", func(context.Context, *rdq.Task[[]byte]) error { return nil })
+	_, err := rdq.NewWorker(b.pool, &rdq.WorkerConfig{Queues: []string{b.queue}, Handlers: b.handlers})
+	equal(t, errors.Is(err, rdq.ErrInvalidArgument), true)
+}

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -27,21 +28,49 @@ func fetch(ctx context.Context, task *rdq.Task[[]byte]) error {
 		return err
 	}
 	defer response.Body.Close()
+	if response.StatusCode >= 300 {
+		return rdq.HTTPError(response.StatusCode, response.Header.Get("Retry-After"))
+	}
 	body, err := io.ReadAll(response.Body)
 	if err != nil {
 		return err
 	}
-	switch err := errors.New(string(body)); string(body) {
+	switch string(body) {
 	case "ok":
-		return nil
+	case "block":
+		time.Sleep(12 * time.Second)
+	case "lane":
+		return errors.New(task.Lane)
+	default:
+		return errorOf(string(body), errors.New(string(body)))
+	}
+	return nil
+}
+
+type CardExpired struct{ error }
+
+func (e CardExpired) Unwrap() error { return e.error }
+
+func errorOf(body string, err error) error {
+	if one, other, ok := strings.Cut(body, " and "); ok {
+		return errors.Join(errorOf(one, err), errorOf(other, err))
+	}
+	if outer, inner, ok := strings.Cut(body, " from "); ok {
+		return errorOf(outer, errorOf(inner, err))
+	}
+	switch body {
+	case "plain":
+		return &os.PathError{Op: "read", Err: err}
+	case "expired":
+		return CardExpired{err}
+	case "later":
+		return rdq.Transient(err, rdq.RetryAfter(time.Hour))
 	case "transient":
 		return rdq.Transient(err)
 	case "permanent":
 		return rdq.Permanent(err)
 	case "retry-after":
 		return rdq.Transient(err, rdq.RetryAfter(time.Hour), rdq.HoldLane())
-	case "lane":
-		return errors.New(task.Lane)
 	default:
 		return err
 	}

@@ -1,0 +1,60 @@
+package rdq
+
+import (
+	"net"
+	"slices"
+	"syscall"
+)
+
+const mostVisits = 10_000
+
+// A link is what is known of one error in a chain. The database decides what follows from it.
+type link struct {
+	Type   string `json:"type,omitzero"`
+	Class  Class  `json:"class,omitzero"`
+	Status int    `json:"status,omitzero"`
+	Unsent bool   `json:"unsent,omitzero"` // no connection was made
+}
+
+// facts has each different way from an error to a root cause. A mark stands for its whole way.
+type facts struct {
+	chains [][]link
+	marks  []*marked
+	visits int
+}
+
+func (f *facts) walk(err error, above []link) {
+	if m, ok := err.(*marked); ok {
+		f.marks = append(f.marks, m)
+		f.add([]link{{Class: m.says.Class, Status: m.status}})
+		return
+	}
+	inner := wrapped(err)
+	if nameOf(err) == "fmt.wrapErrors" && !isLabel(err) {
+		inner = slices.DeleteFunc(inner, isLabel)
+	}
+	if name := typeOf(err); name != plainType || len(inner)+len(above) == 0 {
+		op, _ := err.(*net.OpError)
+		unsent := op != nil && op.Op == "dial" || is[*net.DNSError](err) || err == syscall.ECONNREFUSED
+		above = append(slices.Clip(above), link{Type: storable(name), Unsent: unsent})
+	}
+	if f.visits++; len(inner) == 0 || len(above) >= mostLinks || f.visits >= mostVisits {
+		f.add(above)
+		return
+	}
+	for _, next := range inner {
+		f.walk(next, above)
+	}
+}
+
+func (f *facts) add(chain []link) {
+	if !slices.ContainsFunc(f.chains, func(other []link) bool { return slices.Equal(chain, other) }) {
+		f.chains = append(f.chains, chain)
+	}
+}
+
+// isLabel tells whether an error is only a text, as the first in fmt.Errorf("%w: %w", ErrBank, err).
+func isLabel(err error) bool {
+	all := tree(err)
+	return rootType(all) == plainType && !slices.ContainsFunc(all, is[*marked])
+}
