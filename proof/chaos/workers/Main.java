@@ -1,10 +1,10 @@
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import com.zaxxer.hikari.HikariDataSource;
 import java.io.FileOutputStream;
 import java.io.IOException;
 import java.time.Instant;
 import java.time.temporal.ChronoUnit;
-import org.postgresql.ds.PGSimpleDataSource;
 import rdq.JsonCodec;
 import rdq.PermanentException;
 import rdq.TaskType;
@@ -40,8 +40,8 @@ public class Main {
 
   public static void main(String[] args) throws IOException {
     history = new FileOutputStream(System.getenv("HISTORY"), true);
-    var database = new PGSimpleDataSource();
-    database.setUrl("jdbc:postgresql://127.0.0.1:" + System.getenv("PGPORT") + "/postgres?user=postgres");
+    var database = new HikariDataSource();
+    database.setJdbcUrl("jdbc:postgresql://127.0.0.1:" + System.getenv("PGPORT") + "/postgres?user=postgres");
     var worker = Worker.builder(database, JsonCodec.of(value -> null, (json, type) -> null));
     for (String queue : System.getenv("RDQ_QUEUES").split(" ")) {
       worker.handle(TaskType.ofBytes(queue, "work"), Main::work);

@@ -5,6 +5,7 @@
   <dependencies>
     <dependency><groupId>org.postgresql</groupId><artifactId>postgresql</artifactId><version>42.7.14</version></dependency>
     <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>2.0.20</version></dependency>
+    <dependency><groupId>com.zaxxer</groupId><artifactId>HikariCP</artifactId><version>7.1.0</version></dependency>
   </dependencies>
   <build><plugins>
     <plugin><artifactId>maven-dependency-plugin</artifactId><version>3.11.0</version></plugin>

@@ -2,6 +2,8 @@ package rdq;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import java.io.IOException;
+import java.io.UncheckedIOException;
 import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
@@ -92,6 +94,20 @@ public final class Rdq {
   /** Returns the codec of the payloads. */
   public JsonCodec codec() {
     return codec;
+  }
+
+  /**
+   * Installs or upgrades the schema, in a transaction of its own. It is safe at every start of every process: they take
+   * turns, and a current or newer schema is left alone.
+   */
+  public void migrate() {
+    try (var file = Rdq.class.getResourceAsStream("rdq.sql")) {
+      String script = new String(file.readAllBytes(), UTF_8);
+      // The driver sends both in one transaction, in autocommit mode too.
+      alone(connection -> Sql.execute(connection, "set transaction isolation level read committed;\n" + script));
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
+    }
   }
 
   /** Submits a task, which exists once your transaction commits. */
@@ -226,15 +242,20 @@ public final class Rdq {
 
   private <T> T alone(Sql.Call<Connection, T> call) {
     try (Connection connection = dataSource.getConnection()) {
-      if (connection.getAutoCommit()) {
-        return call.apply(connection);
-      }
+      boolean commits = !connection.getAutoCommit();
       try {
         T result = call.apply(connection);
-        connection.commit();
+        if (commits) {
+          connection.commit();
+        }
         return result;
       } catch (SQLException | RuntimeException e) {
-        Sql.rollBack(connection, e);
+        if (e instanceof SQLException refusal && "25006".equals(refusal.getSQLState())) {
+          // The primary has become a standby, and the pool would keep lending this connection.
+          Sql.discard(connection);
+        } else if (commits) {
+          Sql.rollBack(connection, e);
+        }
         throw e;
       }
     } catch (SQLException e) {

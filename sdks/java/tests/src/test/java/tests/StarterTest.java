@@ -5,22 +5,26 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.micrometer.core.instrument.simple.SimpleMeterRegistry;
 import java.io.IOException;
 import java.util.List;
 import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
+import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.scheduling.annotation.Async;
 import org.springframework.transaction.annotation.Transactional;
+import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 import rdq.Envelope;
@@ -35,8 +39,12 @@ import rdq.worker.TaskContext;
 
 class StarterTest extends DatabaseTest {
   private ConfigurableApplicationContext start(Class<?> beans, String... properties) {
+    return start(pool, beans, properties);
+  }
+
+  private ConfigurableApplicationContext start(DataSource source, Class<?> beans, String... properties) {
     return new SpringApplicationBuilder(Application.class, beans)
-        .initializers(context -> context.getBeanFactory().registerSingleton("dataSource", pool))
+        .initializers(context -> context.getBeanFactory().registerSingleton("dataSource", source))
         .properties("spring.main.banner-mode=off", "queue=" + queue, "ledger=" + ledger)
         .properties(properties)
         .run();
@@ -87,6 +95,53 @@ class StarterTest extends DatabaseTest {
   }
 
   @Test
+  void aSubmitAfterTheEndOfATransactionIsStoredWithoutAutoCommitOrASecondConnection() {
+    var manual = pool("manual");
+    manual.setAutoCommit(false);
+    manual.setMaximumPoolSize(1);
+    try (manual; var context = start(manual, Application.class)) {
+      var template = context.getBean(TransactionTemplate.class);
+      Runnable submit = () -> context.getBean(Rdq.class).submit(charge.with(new Charge(1)));
+      for (boolean commits : List.of(true, false)) {
+        template.executeWithoutResult(status -> {
+          TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+            @Override
+            public void afterCommit() {
+              submit.run();
+            }
+
+            @Override
+            public void afterCompletion(int how) {
+              template.executeWithoutResult(joined -> submit.run());
+            }
+          });
+          if (!commits) {
+            submit.run();
+            status.setRollbackOnly();
+          }
+        });
+      }
+      assertEquals(3, tasks().size());
+    }
+  }
+
+  @Test
+  void aTransactionalHandlerOutlastsARenewalUnderRepeatableReadAndIsMeasured() throws Exception {
+    var strict = pool("strict");
+    strict.setTransactionIsolation("TRANSACTION_REPEATABLE_READ");
+    try (strict; var context = start(strict, Shop.class)) {
+      awaitOutcomes(submit(77), "SUCCEEDED");
+      var health = context.getBean("rdqHealthIndicator", HealthIndicator.class);
+      assertEquals("UP", health.health().getStatus().getCode());
+      context.getBean(RdqWorker.class).stop();
+      assertEquals("DOWN", health.health().getStatus().getCode());
+      var meters = context.getBean(SimpleMeterRegistry.class);
+      assertEquals(1, meters.get("rdq.attempts").tags("queue", queue, "outcome", "SUCCEEDED").counter().count());
+      assertEquals(1, meters.get("rdq.attempt.duration").timer().count());
+    }
+  }
+
+  @Test
   void aMethodThatCannotBeAHandlerStopsTheStart() {
     var error = assertThrows(IllegalStateException.class, () -> start(Wrong.class, "logging.level.root=off").close());
     assertTrue(error.getMessage().contains("Wrong.all"), error.getMessage());
@@ -124,6 +179,11 @@ class StarterTest extends DatabaseTest {
     }
 
     @Bean
+    static SimpleMeterRegistry meters() {
+      return new SimpleMeterRegistry();
+    }
+
+    @Bean
     static Middleware middleware() {
       TRACES.clear();
       return (task, context, next) -> {
@@ -150,6 +210,9 @@ class StarterTest extends DatabaseTest {
       db.update(book, task.payload().order());
       if (task.payload().order() == 13) {
         throw new IOException("after the write");
+      } else if (task.payload().order() == 77) {
+        String renew = "update rdq.lease set expires_at = expires_at + '1 s' where task_id = ?";
+        CompletableFuture.runAsync(() -> db.update(renew, task.id())).join();
       } else if (task.payload().order() == 99) {
         CompletableFuture.runAsync(() -> db.queryForList("select rdq.cancel(?)", task.id())).join();
       }

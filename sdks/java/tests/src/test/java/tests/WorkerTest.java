@@ -26,6 +26,7 @@ import java.util.concurrent.locks.LockSupport;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.springframework.jdbc.datasource.DelegatingDataSource;
 import rdq.Envelope;
 import rdq.RdqException;
 import rdq.TaskType;
@@ -221,6 +222,18 @@ class WorkerTest extends DatabaseTest {
   }
 
   @Test
+  void aFutureDecidesItsAttempt() throws InterruptedException {
+    UUID id = submit(1);
+    worker().handleAsync(charge, (task, context) -> CompletableFuture.failedFuture(new IOException())).build().runUntilIdle();
+    assertEquals(Optional.of("java.io.IOException"), firstAttempt(id).errorType());
+  }
+
+  @Test
+  void aNameThatNoTaskCanHaveIsRefused() {
+    assertThrows(IllegalArgumentException.class, () -> worker().handle(TaskType.ofBytes(queue, "Mail"), (task, context) -> {}));
+  }
+
+  @Test
   void aCompletionThatWasRolledBackIsNoSuccess() throws InterruptedException {
     UUID id = submit(1);
     worker().handle(charge, (task, context) -> {
@@ -239,7 +252,7 @@ class WorkerTest extends DatabaseTest {
     try (var hostile = pool("hostile")) {
       hostile.setAutoCommit(false);
       hostile.setTransactionIsolation("TRANSACTION_SERIALIZABLE");
-      Worker worker = Worker.builder(hostile, CODEC).handle(charge, (task, context) -> {}).build();
+      Worker worker = Worker.builder(new DelegatingDataSource(hostile), CODEC).handle(charge, (task, context) -> {}).build();
       for (int round = 0; round < 2; round++) {
         UUID id = submit(round);
         worker.runUntilIdle();

@@ -1,13 +1,22 @@
 package rdq.internal;
 
+import java.io.IOException;
 import java.io.PrintWriter;
 import java.io.StringWriter;
+import java.net.ConnectException;
+import java.net.NoRouteToHostException;
+import java.net.SocketTimeoutException;
+import java.net.UnknownHostException;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.function.Supplier;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
+import rdq.HttpStatusException;
 import rdq.TaskException;
 
 /** Describes an exception with the keys that {@code rdq.report} takes. */
@@ -20,21 +29,70 @@ public final class Failure {
 
   private Failure() {}
 
-  /** Returns the type and message of the root cause, the whole stack, and what a {@link TaskException} says. */
+  /** Returns the type and message of the root cause, the whole stack, and the facts for its class. */
   public static Map<String, Object> of(Throwable error) {
     List<Throwable> chain = chain(error);
     var failure = new HashMap<String, Object>();
-    failure.put("type", chain.get(chain.size() - 1).getClass().getName());
+    failure.put("type", typeOf(chain.get(chain.size() - 1)));
     // If the root cause has no message, the nearest wrapper has the best one.
     chain.forEach(link -> putText(failure, "message", link::getMessage));
     putText(failure, "stack", () -> stack(error));
-    chain.stream().filter(TaskException.class::isInstance).map(TaskException.class::cast).findFirst().ifPresent(own -> {
-      failure.put("class", own.errorClass());
-      failure.put("hold_lane", own.holdsLane());
-      putText(failure, "cause", () -> own.group().orElse(null));
-      own.retryAfter().ifPresent(wait -> failure.put("retry_after", Math.min(Math.max(Sql.seconds(wait), 0), 1e9)));
-    });
+    var chains = new LinkedHashSet<>(List.of(facts(chain, failure)));
+    // A suppressed exception counts only if it has a class, because most come from cleaning up after the first.
+    suppressed(chain).filter(other -> other.stream().anyMatch(Failure::isMark))
+        .forEach(other -> chains.add(facts(other, failure)));
+    failure.put("chains", chains);
+    if (chains.size() > 1) {
+      failure.remove("class");
+    }
     return failure;
+  }
+
+  /** Returns what is known of each link, from which the database decides. A mark stands for all, and adds to the failure. */
+  private static List<Map<String, ?>> facts(List<Throwable> chain, Map<String, Object> failure) {
+    // A client that has tried again keeps its earlier failures, after which a request may have arrived.
+    boolean triedBefore = suppressed(chain)
+        .anyMatch(other -> other.get(0) instanceof IOException && other.stream().noneMatch(Failure::isUnsent));
+    var links = new ArrayList<Map<String, ?>>();
+    for (Throwable link : chain) {
+      if (link instanceof TaskException own) {
+        failure.put("class", own.errorClass());
+        own.group().ifPresent(name -> failure.putIfAbsent("cause", Json.storable(name)));
+        own.retryAfter().ifPresent(wait -> putWait(failure, wait, own.holdsLane()));
+        return List.of(Map.of("class", own.errorClass()));
+      } else if (link instanceof HttpStatusException http) {
+        http.retryAfter().ifPresent(wait -> putWait(failure, wait, http.status() == 429 || http.status() == 503));
+        return List.of(Map.of("status", http.status()));
+      }
+      links.add(Map.of("type", typeOf(link), "unsent", !triedBefore && isUnsent(link)));
+    }
+    return links;
+  }
+
+  private static Stream<List<Throwable>> suppressed(List<Throwable> chain) {
+    return chain.stream().flatMap(link -> Stream.of(link.getSuppressed())).map(Failure::chain);
+  }
+
+  private static boolean isMark(Throwable link) {
+    return link instanceof TaskException || link instanceof HttpStatusException;
+  }
+
+  /** Tells whether no connection was made. Each HTTP client has its own class for a timeout of that. */
+  private static boolean isUnsent(Throwable link) {
+    return link instanceof ConnectException || link instanceof UnknownHostException || link instanceof NoRouteToHostException
+        || typeOf(link).endsWith("ConnectTimeoutException")
+        || link instanceof SocketTimeoutException && "connect timed out".equalsIgnoreCase(orNull(link::getMessage));
+  }
+
+  private static String typeOf(Throwable link) {
+    return link instanceof HttpStatusException http ? "http." + http.status() : link.getClass().getName();
+  }
+
+  private static void putWait(Map<String, Object> failure, Duration wait, boolean holdsLane) {
+    failure.put("retry_after", Math.min(Math.max(Sql.seconds(wait), (double) failure.getOrDefault("retry_after", 0.0)), 1e9));
+    if (holdsLane) {
+      failure.put("hold_lane", true);
+    }
   }
 
   /** Returns an exception and its causes, the root last. A cycle ends before its first repetition. */

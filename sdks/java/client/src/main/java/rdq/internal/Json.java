@@ -1,14 +1,16 @@
 package rdq.internal;
 
+import java.util.Collection;
 import java.util.Map;
 import java.util.StringJoiner;
+import java.util.stream.Collectors;
 
 /** Writes the arguments of rdq's functions, which the settings of the user's codec must not change. */
 public final class Json {
   private Json() {}
 
   /**
-   * Returns maps, numbers, booleans and null as they are, and anything else as a string.
+   * Returns maps, collections, numbers, booleans and null as they are, and anything else as a string.
    *
    * @throws IllegalArgumentException if PostgreSQL cannot store a string
    */
@@ -17,6 +19,9 @@ public final class Json {
       var members = new StringJoiner(",", "{", "}");
       map.forEach((key, member) -> members.add(quote(key.toString()) + ":" + write(member)));
       return members.toString();
+    }
+    if (value instanceof Collection<?> elements) {
+      return elements.stream().map(Json::write).collect(Collectors.joining(",", "[", "]"));
     }
     boolean literal = value == null || value instanceof Number || value instanceof Boolean;
     return literal ? String.valueOf(value) : quote(value.toString());

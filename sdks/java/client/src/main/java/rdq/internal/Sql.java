@@ -5,10 +5,12 @@ import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.SQLWarning;
+import java.sql.Statement;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import org.postgresql.util.PSQLWarning;
+import org.slf4j.LoggerFactory;
 
 /** Calls rdq's functions through JDBC. */
 public final class Sql {
@@ -29,6 +31,29 @@ public final class Sql {
         }
         return result;
       }
+    }
+  }
+
+  /** Runs statements as they are, and returns the first value that they give, or null. */
+  public static String execute(Connection connection, String sql) throws SQLException {
+    try (Statement statement = connection.createStatement()) {
+      statement.setEscapeProcessing(false);
+      boolean hasRows = statement.execute(sql);
+      requireReplicated(statement.getWarnings());
+      while (!hasRows && statement.getUpdateCount() >= 0) {
+        hasRows = statement.getMoreResults();
+      }
+      ResultSet rows = statement.getResultSet();
+      return hasRows && rows.next() ? rows.getString(1) : null;
+    }
+  }
+
+  /** Breaks a connection, so that its pool does not lend it again. It still has to be closed. */
+  public static void discard(Connection connection) {
+    try {
+      connection.abort(Runnable::run);
+    } catch (SQLException e) {
+      LoggerFactory.getLogger(Sql.class).debug("Cannot abort a connection", e);
     }
   }
 

@@ -2,7 +2,6 @@ package rdq.spring;
 
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
-import java.lang.reflect.UndeclaredThrowableException;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
@@ -19,14 +18,15 @@ import org.springframework.core.MethodIntrospector;
 import org.springframework.core.ResolvableType;
 import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.core.annotation.AnnotationUtils;
+import org.springframework.core.env.Environment;
 import org.springframework.scheduling.annotation.Async;
 import org.springframework.transaction.PlatformTransactionManager;
-import org.springframework.transaction.support.TransactionTemplate;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 import rdq.JsonCodec;
 import rdq.TaskType;
 import rdq.worker.Handler;
+import rdq.worker.Metrics;
 import rdq.worker.Middleware;
 import rdq.worker.Task;
 import rdq.worker.TaskContext;
@@ -76,6 +76,11 @@ public final class RdqWorker implements SmartLifecycle, SmartInitializingSinglet
     }
     if (found) {
       beans.getBeanProvider(Middleware.class).orderedStream().forEach(builder::use);
+      beans.getBeanProvider(Metrics.class).ifAvailable(builder::metrics);
+      builder.logErrors(beans.getBean(Environment.class).getProperty("rdq.worker.log-errors", Boolean.class, false));
+      if (beans.containsBean("rdqConnections")) {
+        builder.connections(beans.getBean("rdqConnections", DataSource.class));
+      }
       worker = Optional.of(builder.build());
     }
   }
@@ -98,6 +103,11 @@ public final class RdqWorker implements SmartLifecycle, SmartInitializingSinglet
   @Override
   public boolean isRunning() {
     return worker.map(Worker::isRunning).orElse(false);
+  }
+
+  /** A process that is not meant to work is healthy. */
+  boolean isHealthy() {
+    return worker.filter(own -> autoStartup || own.isRunning()).map(Worker::isHealthy).orElse(true);
   }
 
   private static Class<?> payloadType(Method method, Class<?> bean) {
@@ -133,24 +143,11 @@ public final class RdqWorker implements SmartLifecycle, SmartInitializingSinglet
     };
     var type = TaskType.of(
         beans.resolveEmbeddedValue(annotation.queue()), beans.resolveEmbeddedValue(annotation.name()), payloadType);
-    builder.handle(type, annotation.transactional() ? inTransaction(handler) : handler);
-  }
-
-  private <T> Handler<T> inTransaction(Handler<T> handler) {
-    var template = new TransactionTemplate(beans.getBean(PlatformTransactionManager.class));
-    return (task, context) -> template.executeWithoutResult(status -> {
-      var connection = Transactions.current(dataSource).orElseThrow(() ->
-          new IllegalStateException("the primary transaction manager is not that of rdq's data source"));
-      try {
-        handler.handle(task, context);
-      } catch (RuntimeException e) {
-        throw e;
-      } catch (Exception e) {
-        throw new UndeclaredThrowableException(e);
-      }
-      // An ORM writes now, so that the lease is locked only for the commit.
-      status.flush();
-      context.complete(connection);
-    });
+    if (annotation.transactional()) {
+      var scope = Transactions.scope(beans.getBean(PlatformTransactionManager.class), dataSource);
+      builder.handleInTransaction(type, scope, (task, context, connection) -> handler.handle(task, context));
+    } else {
+      builder.handle(type, handler);
+    }
   }
 }

@@ -1,15 +1,35 @@
 package rdq.spring;
 
 import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.Map;
 import java.util.Optional;
+import java.util.WeakHashMap;
 import javax.sql.DataSource;
+import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
+import org.springframework.transaction.ConfigurableTransactionManager;
+import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.TransactionExecution;
+import org.springframework.transaction.TransactionExecutionListener;
+import org.springframework.transaction.TransactionStatus;
+import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
+import rdq.RdqException;
+import rdq.worker.TransactionScope;
 
-/** Finds the connection that a transaction manager for JDBC or JPA has bound to this thread. */
-final class Transactions {
-  private Transactions() {}
+/**
+ * Finds the connection that a transaction manager for JDBC or JPA has bound to this thread.
+ *
+ * <p>While Spring runs what was to follow a commit, it still calls the transaction active, although nobody will commit
+ * again. So this listens to the managers, and notes which transactions have ended.
+ */
+final class Transactions implements BeanPostProcessor, TransactionExecutionListener {
+  private static final Map<ConnectionHolder, End> ENDS = Collections.synchronizedMap(new WeakHashMap<>());
 
   /** Returns the data source behind a proxy that would pass off a transaction's connection as a new one. */
   static DataSource target(DataSource dataSource) {
@@ -18,9 +38,84 @@ final class Transactions {
 
   static Optional<Connection> current(DataSource target) {
     // A connection can be bound without a transaction, and then nobody would commit it.
-    return TransactionSynchronizationManager.isActualTransactionActive()
-        && TransactionSynchronizationManager.getResource(target) instanceof ConnectionHolder holder
-        ? Optional.of(holder.getConnection())
-        : Optional.empty();
+    if (!TransactionSynchronizationManager.isActualTransactionActive()
+        || !(TransactionSynchronizationManager.getResource(target) instanceof ConnectionHolder holder)) {
+      return Optional.empty();
+    }
+    End end = ENDS.get(holder);
+    if (end == null && !TransactionSynchronizationManager.isSynchronizationActive()) {
+      // A manager that is no bean has completed its transaction.
+      return Optional.empty();
+    } else if (end != null && end.reached) {
+      try {
+        // Not on a second connection: threads that each hold one and wait for another could drain the pool.
+        holder.getConnection().setAutoCommit(true);
+      } catch (SQLException e) {
+        throw new RdqException(e);
+      }
+    }
+    return Optional.of(holder.getConnection());
+  }
+
+  static TransactionScope scope(PlatformTransactionManager manager, DataSource target) {
+    return work -> {
+      TransactionStatus status = manager.getTransaction(TransactionDefinition.withDefaults());
+      try {
+        work.run(current(target).orElseThrow(() ->
+            new IllegalStateException("the primary transaction manager is not that of rdq's data source")), status::flush);
+      } catch (Throwable error) {
+        try {
+          manager.rollback(status);
+        } catch (RuntimeException e) {
+          error.addSuppressed(e);
+        }
+        throw error;
+      }
+      manager.commit(status);
+    };
+  }
+
+  @Override
+  public Object postProcessBeforeInitialization(Object bean, String name) {
+    if (bean instanceof ConfigurableTransactionManager manager) {
+      var listeners = new ArrayList<>(manager.getTransactionExecutionListeners());
+      listeners.add(this);
+      manager.setTransactionExecutionListeners(listeners);
+    }
+    return bean;
+  }
+
+  @Override
+  public void afterBegin(TransactionExecution transaction, Throwable failure) {
+    if (failure == null && TransactionSynchronizationManager.isSynchronizationActive()) {
+      var end = new End();
+      TransactionSynchronizationManager.registerSynchronization(end);
+      for (Object resource : TransactionSynchronizationManager.getResourceMap().values()) {
+        if (resource instanceof ConnectionHolder holder) {
+          // One that is known belongs to a transaction around this one.
+          ENDS.putIfAbsent(holder, end);
+        }
+      }
+    }
+  }
+
+  /** Learns of the end of a transaction before the application does. */
+  private static final class End implements TransactionSynchronization {
+    private boolean reached;
+
+    @Override
+    public int getOrder() {
+      return HIGHEST_PRECEDENCE;
+    }
+
+    @Override
+    public void afterCommit() {
+      reached = true;
+    }
+
+    @Override
+    public void afterCompletion(int status) {
+      reached = true;
+    }
   }
 }

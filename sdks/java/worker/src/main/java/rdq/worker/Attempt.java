@@ -9,7 +9,8 @@ import java.util.Map;
 import java.util.Queue;
 import java.util.UUID;
 import java.util.concurrent.CancellationException;
-import javax.sql.DataSource;
+import java.util.concurrent.Future;
+import java.util.function.Supplier;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import rdq.Rdq;
@@ -32,11 +33,16 @@ final class Attempt implements TaskContext {
   private final Task<byte[]> task;
   private final UUID token;
   private final long lease;
+  private final long claimedAt = Clock.now();
   private final Queue<Outcome> outcomes = new ArrayDeque<>(2);
   private volatile long renewedAt;
   private volatile boolean cancelled;
   private Thread thread;
-  private Connection transaction;
+  private Runnable onInterrupt = () -> {};
+  private Supplier<Future<?>> clock;
+  private Future<?> alarm;
+  private long endedAt = Clock.NEVER;
+  private boolean observed;
   private boolean interrupted;
   private boolean timedOut;
   private boolean completing;
@@ -74,37 +80,44 @@ final class Attempt implements TaskContext {
     renewedAt = at;
   }
 
-  /** Runs the handler in this thread, and ends the attempt whatever happens. */
-  void run(Rdq.Work handler) {
+  /** Runs the handler in this thread, and ends the attempt whatever happens. The timer sets a timeout, or gives null. */
+  void run(Rdq.Work handler, Supplier<Future<?>> timer) {
+    clock = timer;
     Outcome outcome = new Outcome.Failed(Map.of("type", "unknown", "message", "the error could not be described"));
     try {
       begin();
+      startClock();
       handler.run();
       // Many handlers answer an interrupt by returning, with their work half done.
       outcome = isCompleting() ? null : isInterrupted() ? CANCELLED : new Outcome.Succeeded();
     } catch (Throwable error) {
       outcome = judge(error);
     } finally {
+      stopClock();
       end(outcome);
     }
   }
 
-  /** Runs a handler in a transaction that also completes the task. */
-  <T> void runInTransaction(DataSource dataSource, TransactionalHandler<T> handler, Task<T> typed) throws Exception {
-    try (Connection connection = borrow(dataSource)) {
-      try {
-        setTransaction(connection);
-        beginTransaction(connection);
-        handler.handle(typed, this, connection);
-        complete(connection);
-        connection.commit();
-      } catch (Throwable error) {
-        Sql.rollBack(connection, error);
-        throw error;
-      } finally {
-        setTransaction(null);
-      }
+  /** Gives the handler its whole timeout from now on. */
+  synchronized void startClock() {
+    alarm = clock.get();
+  }
+
+  synchronized void stopClock() {
+    if (alarm != null) {
+      alarm.cancel(false);
     }
+  }
+
+  synchronized double seconds() {
+    return (Math.min(endedAt, Clock.now()) - claimedAt) / (double) Clock.SECOND;
+  }
+
+  /** Returns true once, although an attempt that has timed out has two reports. */
+  synchronized boolean observe() {
+    boolean first = !observed;
+    observed = true;
+    return first;
   }
 
   @Override
@@ -147,14 +160,7 @@ final class Attempt implements TaskContext {
     if (thread != null) {
       thread.interrupt();
     }
-    if (transaction != null) {
-      try {
-        // JDBC ignores interrupts.
-        transaction.abort(Runnable::run);
-      } catch (SQLException e) {
-        LOG.debug("Cannot abort the transaction of {}", task, e);
-      }
-    }
+    onInterrupt.run();
   }
 
   /** Notes that the lease is gone, which is no loss if this attempt has ended it. */
@@ -182,6 +188,9 @@ final class Attempt implements TaskContext {
 
   /** Gives up on a handler that still runs at the end of a shutdown. After a timeout, it keeps its place. */
   synchronized void abandon() {
+    if (thread != null) {
+      LOG.warn("The handler of {} ignores its interrupt, and the task will run again. End this process.", task);
+    }
     end(timedOut ? null : CANCELLED);
   }
 
@@ -191,6 +200,7 @@ final class Attempt implements TaskContext {
       outcomes.add(outcome);
     }
     ended = true;
+    endedAt = Math.min(endedAt, Clock.now());
     thread = null;
   }
 
@@ -220,11 +230,10 @@ final class Attempt implements TaskContext {
     thread = Thread.currentThread();
   }
 
-  private synchronized void setTransaction(Connection connection) {
-    if (connection != null) {
-      throwIfInterrupted();
-    }
-    transaction = connection;
+  /** The action must not block. */
+  synchronized void onInterrupt(Runnable action) {
+    throwIfInterrupted();
+    onInterrupt = action;
   }
 
   private synchronized void throwIfInterrupted() {
@@ -252,40 +261,12 @@ final class Attempt implements TaskContext {
     if (isInterrupted() || cancelled && chain.stream().anyMatch(CancellationException.class::isInstance)) {
       return CANCELLED;
     }
-    if (chain.stream().anyMatch(NoConnection.class::isInstance)) {
+    if (chain.stream().anyMatch(Transaction.NoConnection.class::isInstance)) {
       LOG.warn("Handing back {}: there is no connection for its transaction", task);
       return new Outcome.Released("the worker had no connection for the handler", Duration.ofSeconds(10));
     }
     Map<String, Object> failure = Failure.of(error);
     failure.put("still_running", false);
     return new Outcome.Failed(failure);
-  }
-
-  private static Connection borrow(DataSource dataSource) {
-    try {
-      return dataSource.getConnection();
-    } catch (SQLException e) {
-      throw new NoConnection(e);
-    }
-  }
-
-  /** This is where a connection fails that has died in its pool. */
-  private static void beginTransaction(Connection connection) {
-    try (var statement = connection.createStatement()) {
-      connection.setAutoCommit(false);
-      // The handler may choose another level, as long as it does so first.
-      statement.execute("set transaction isolation level read committed");
-    } catch (SQLException e) {
-      throw new NoConnection(e);
-    }
-  }
-
-  /** A transactional handler could not start, which is not the task's fault. */
-  private static final class NoConnection extends RuntimeException {
-    private static final long serialVersionUID = 1;
-
-    NoConnection(SQLException cause) {
-      super(cause);
-    }
   }
 }

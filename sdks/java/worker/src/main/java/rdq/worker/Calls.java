@@ -8,6 +8,7 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.time.OffsetDateTime;
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -19,6 +20,7 @@ import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import rdq.internal.Json;
 import rdq.internal.Sql;
+import rdq.worker.Observer.Verdict;
 
 /** The SQL of the exchanger, with a method for each function. {@code spare} is in seconds, or null. */
 final class Calls {
@@ -46,9 +48,11 @@ final class Calls {
   private final Session session;
   private final Settings settings;
   private final Set<String> served;
+  private final Observer observer;
   private final String host = hostName();
 
-  Calls(Session session, Settings settings, Set<String> served) {
+  Calls(Session session, Settings settings, Set<String> served, Observer observer) {
+    this.observer = observer;
     this.session = session;
     this.settings = settings;
     this.served = served;
@@ -68,22 +72,27 @@ final class Calls {
         .map(attempt -> attempt.outcome() instanceof Outcome.Failed failed ? Json.write(failed.failure()) : null)
         .toArray(String[]::new);
     Object tokens = Attempt.tokens(reports);
+    var verdicts = new HashMap<UUID, Verdict>();
     // With null for "all have succeeded", the database takes a faster path.
-    return session.query(Calls::answer, EXCHANGE, Attempt.ids(reports), tokens, tokens,
+    List<Attempt> claimed = session.query(row -> answer(row, verdicts), EXCHANGE, Attempt.ids(reports), tokens, tokens,
         Arrays.stream(failures).allMatch(Objects::isNull) ? null : failures, queues(), settings.name(), room,
         settings.codeVersion(), spare, request.toString()).stream().filter(Objects::nonNull).toList();
+    reports.forEach(attempt -> observer.ended(attempt, verdicts.getOrDefault(attempt.task().id(), Verdict.NONE)));
+    return claimed;
   }
 
-  /** Reports one outcome of any kind. */
-  void report(Attempt attempt, Outcome outcome) throws SQLException {
-    List<Attempt> one = List.of(attempt);
-    Object tokens = Attempt.tokens(one);
+  /** Reports the outcome of one attempt, or the release of several. */
+  void report(List<Attempt> group, Outcome outcome) throws SQLException {
+    Object tokens = Attempt.tokens(group);
     if (outcome instanceof Outcome.Released released) {
-      session.execute("select rdq.release(" + CLAIMS + ", ?::text, make_interval(secs => ?::float8))",
-          Attempt.ids(one), tokens, tokens, released.reason(), Sql.seconds(released.delay()));
+      Set<UUID> held = Set.copyOf(session.query(row -> row.getObject(1, UUID.class),
+          "select rdq.release(" + CLAIMS + ", ?::text, make_interval(secs => ?::float8))",
+          Attempt.ids(group), tokens, tokens, released.reason(), Sql.seconds(released.delay())));
+      group.forEach(attempt -> observer.ended(attempt, new Verdict(!held.contains(attempt.task().id()), null, null)));
     } else {
-      session.query(Calls::logReport, "select * from rdq.report(" + CLAIMS + ", array[?::jsonb])",
-          Attempt.ids(one), tokens, tokens, outcome instanceof Outcome.Failed failed ? Json.write(failed.failure()) : null);
+      String failure = outcome instanceof Outcome.Failed failed ? Json.write(failed.failure()) : null;
+      observer.ended(group.get(0), session.query(Calls::verdict, "select * from rdq.report(" + CLAIMS + ", array[?::jsonb])",
+          Attempt.ids(group), tokens, tokens, failure).get(0));
     }
   }
 
@@ -96,7 +105,7 @@ final class Calls {
 
   /** Fails if rdq is not installed, or is too old for this SDK. */
   void checkSchema() throws SQLException {
-    String advice = "; this SDK needs revision " + NEEDED_REVISION + " or newer: run rdq-runner migrate";
+    String advice = "; this SDK needs revision " + NEEDED_REVISION + " or newer: run rdq-runner migrate, or call Rdq.migrate";
     int revision;
     try {
       revision = session.query(row -> row.getInt(1), "select rdq.revision()").get(0);
@@ -152,8 +161,8 @@ final class Calls {
     return served.toArray(String[]::new);
   }
 
-  /** Reads a row of an exchange. Only one with a token is a task; the others are logged, and give null. */
-  private static Attempt answer(ResultSet row) throws SQLException {
+  /** Reads a row of an exchange. Only one with a token is a task; the others give null. */
+  private static Attempt answer(ResultSet row, Map<UUID, Verdict> verdicts) throws SQLException {
     UUID token = row.getObject("claim_token", UUID.class);
     if (token != null) {
       return new Attempt(task(row), token, (long) (row.getDouble("lease") * Clock.SECOND),
@@ -161,22 +170,13 @@ final class Calls {
     } else if (row.getString("claim_refused") != null) {
       LOG.warn("Cannot claim: {}", row.getString("claim_refused"));
     } else {
-      logReport(row);
+      verdicts.put(row.getObject("task_id", UUID.class), verdict(row));
     }
     return null;
   }
 
-  /** Logs what has become of a report. The error is in the history, and not here, because it may quote the payload. */
-  private static Void logReport(ResultSet row) throws SQLException {
-    String id = row.getString("task_id");
-    if (row.getBoolean("stale")) {
-      LOG.debug("The report of task {} was stale", id);
-    } else if (row.getString("dead_reason") != null) {
-      LOG.warn("Task {} is a dead letter ({})", id, row.getString("dead_reason"));
-    } else if (row.getString("error_class") != null) {
-      LOG.info("Task {} has failed ({}), and will be retried", id, row.getString("error_class"));
-    }
-    return null;
+  private static Verdict verdict(ResultSet row) throws SQLException {
+    return new Verdict(row.getBoolean("stale"), row.getString("error_class"), row.getString("dead_reason"));
   }
 
   private static Task<byte[]> task(ResultSet row) throws SQLException {

@@ -3,7 +3,6 @@ package rdq.worker;
 import java.time.Duration;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
-import java.util.concurrent.Future;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.TimeUnit;
@@ -58,19 +57,10 @@ final class Dispatcher implements AutoCloseable {
 
   private void run(Attempt attempt, Settings.Body body, Duration timeout) {
     try {
-      attempt.run(() -> {
-        Future<?> alarm = timeout == null ? null : timer.schedule(() -> {
-          attempt.timeOut(timeout);
-          changed.run();
-        }, timeout.toMillis(), TimeUnit.MILLISECONDS);
-        try {
-          from(0, attempt, body).run();
-        } finally {
-          if (alarm != null) {
-            alarm.cancel(false);
-          }
-        }
-      });
+      attempt.run(from(0, attempt, body), () -> timeout == null ? null : timer.schedule(() -> {
+        attempt.timeOut(timeout);
+        changed.run();
+      }, timeout.toMillis(), TimeUnit.MILLISECONDS));
     } finally {
       changed.run();
     }

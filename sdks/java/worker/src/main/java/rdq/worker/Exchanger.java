@@ -6,6 +6,7 @@ import static rdq.worker.Clock.now;
 
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
@@ -49,6 +50,7 @@ final class Exchanger implements Runnable {
   private final AtomicLong graceEnd = new AtomicLong(NEVER);
   private final Session session;
   private final Calls calls;
+  private final Observer observer;
   private final Dispatcher dispatcher;
   private final Renewer renewer;
   private final Listener listener;
@@ -71,7 +73,8 @@ final class Exchanger implements Runnable {
     this.untilIdle = untilIdle;
     session = new Session(settings.dataSource());
     served = new HashSet<>(List.of(settings.queues()));
-    calls = new Calls(session, settings, served);
+    observer = new Observer(settings);
+    calls = new Calls(session, settings, served, observer);
     dispatcher = new Dispatcher(settings, signal::raise);
     renewer = new Renewer(settings, held);
     listener = new Listener(settings, () -> {
@@ -93,6 +96,10 @@ final class Exchanger implements Runnable {
       }
       noteOutage();
     }
+  }
+
+  boolean isFailing() {
+    return session.isFailing();
   }
 
   /** Begins the shutdown. Any thread may call this. */
@@ -159,7 +166,7 @@ final class Exchanger implements Runnable {
   }
 
   private void turn() throws SQLException {
-    reportSingly();
+    reportApart();
     if (cutOff) {
       // A claim or tick takes back expired leases, ours too. So first report and renew.
       session.call(connection -> null);
@@ -179,7 +186,7 @@ final class Exchanger implements Runnable {
 
   /** Reports what can share a call, and claims for so many slots if there is a reason to expect tasks. */
   private void exchange(int room) throws SQLException {
-    List<Attempt> reports = held.stream().filter(attempt -> attempt.outcome() != null && !goesSingly(attempt)).toList();
+    List<Attempt> reports = held.stream().filter(attempt -> attempt.outcome() != null && !goesApart(attempt)).toList();
     // Cleared before the claim, so that a notification that arrives during it leads to another.
     boolean announced = room > 0 && notified.getAndSet(false);
     // No notification announces the place that a report frees in a lane.
@@ -242,43 +249,58 @@ final class Exchanger implements Runnable {
     }
   }
 
-  private boolean goesSingly(Attempt attempt) {
+  private boolean goesApart(Attempt attempt) {
     return attempt.outcome() instanceof Outcome.Released || refused.containsKey(attempt);
   }
 
-  /** Sends releases, and the reports that were refused, each in a call of its own. */
-  private void reportSingly() throws SQLException {
+  /** Sends releases, in a call for each reason, and the reports that were refused, each in a call of its own. */
+  private void reportApart() throws SQLException {
+    var groups = new HashMap<Object, List<Attempt>>();
     for (Attempt attempt : held) {
       if (attempt.isSettled()) {
         // Its own transaction has completed it, which has freed a place as a report does.
+        observer.ended(attempt, Observer.Verdict.NONE);
         held.remove(attempt);
         claimAt = 0;
-      } else if (goesSingly(attempt) && now() >= refused.getOrDefault(attempt, 0L)) {
-        try {
-          report(attempt);
-          reported(attempt);
-        } catch (SQLException e) {
-          if (!session.isConnected()) {
-            throw e;
-          }
-          LOG.warn("Cannot report {}, and will try again: {}", attempt.task(), new RdqException(e).getMessage());
-          refused.put(attempt, now() + UPKEEP_INTERVAL);
-        }
+      } else if (goesApart(attempt) && now() >= refused.getOrDefault(attempt, 0L)) {
+        groups.computeIfAbsent(refused.containsKey(attempt) ? attempt : attempt.outcome(), key -> new ArrayList<>()).add(attempt);
+      }
+    }
+    for (List<Attempt> group : groups.values()) {
+      report(group);
+    }
+  }
+
+  private void report(List<Attempt> group) throws SQLException {
+    try {
+      send(group, group.get(0).outcome());
+      group.forEach(this::reported);
+    } catch (SQLException e) {
+      if (!session.isConnected()) {
+        throw e;
+      } else if (group.size() > 1) {
+        // One locked task fails the call of all. Halving finds it in a few round trips.
+        report(group.subList(0, group.size() / 2));
+        report(group.subList(group.size() / 2, group.size()));
+      } else {
+        LOG.warn("Cannot report {}, and will try again: {}", group.get(0).task(), new RdqException(e).getMessage());
+        refused.put(group.get(0), now() + UPKEEP_INTERVAL);
       }
     }
   }
 
-  private void report(Attempt attempt) throws SQLException {
+  private void send(List<Attempt> group, Outcome outcome) throws SQLException {
     try {
-      calls.report(attempt, attempt.outcome());
+      calls.report(group, outcome);
     } catch (SQLException e) {
-      if (!(attempt.outcome() instanceof Outcome.Failed failed && String.valueOf(e.getSQLState()).startsWith("22"))) {
+      if (!(outcome instanceof Outcome.Failed failed && String.valueOf(e.getSQLState()).startsWith("22"))) {
         throw e;
       }
       // The database's encoding lacks a character, and would refuse it for ever.
       var plain = new HashMap<>(failed.failure());
       plain.replaceAll((key, value) -> value instanceof String text ? text.replaceAll("\\P{ASCII}", "?") : value);
-      calls.report(attempt, new Outcome.Failed(plain));
+      plain.computeIfPresent("chains", (key, chains) -> chains.toString().matches("\\p{ASCII}*") ? chains : null);
+      calls.report(group, new Outcome.Failed(plain));
     }
   }
 

@@ -7,6 +7,7 @@ import java.util.Arrays;
 import java.util.Set;
 import org.postgresql.PGConnection;
 import org.postgresql.PGNotification;
+import org.slf4j.LoggerFactory;
 
 /** Tells the exchanger when tasks may be due. Notifications are hints: without them, it still polls. */
 final class Listener implements Runnable {
@@ -37,7 +38,14 @@ final class Listener implements Runnable {
     try (session) {
       while (!stopped) {
         try {
-          session.call(this::listen);
+          if (session.isShared()) {
+            // LISTEN would stay on a session that others get.
+            LoggerFactory.getLogger(Worker.class).warn("Cannot listen behind this pooler: the worker polls");
+            session.close();
+            signal.await(3600 * Clock.SECOND);
+          } else {
+            session.call(this::listen);
+          }
         } catch (SQLException | RuntimeException | OutOfMemoryError e) {
           signal.await(session.failed("listen", e));
         }

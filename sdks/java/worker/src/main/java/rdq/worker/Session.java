@@ -6,9 +6,11 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import javax.sql.DataSource;
+import org.postgresql.PGConnection;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import rdq.RdqException;
@@ -23,8 +25,10 @@ final class Session implements AutoCloseable {
 
   private final DataSource dataSource;
   private Connection connection;
+  private boolean direct;
+  private boolean needsTransactions;
   private Duration patience = Duration.ofSeconds(30);
-  private int failures;
+  private volatile int failures;
   /** A worker that starts in an outage does not know when that began, and assumes a day ago. */
   private long answeredAt = -Duration.ofDays(1).toNanos();
 
@@ -33,7 +37,18 @@ final class Session implements AutoCloseable {
   }
 
   <T> List<T> query(Sql.Call<ResultSet, T> reader, String sql, Object... arguments) throws SQLException {
-    List<T> rows = call(open -> Sql.query(open, reader, sql, arguments));
+    List<T> rows = call(open -> {
+      if (!needsTransactions) {
+        return Sql.query(open, reader, sql, arguments);
+      }
+      Sql.execute(open, "begin isolation level read committed");
+      try {
+        return Sql.query(open, reader, sql, arguments);
+      } finally {
+        // After an error, this rolls back.
+        Sql.execute(open, "commit");
+      }
+    });
     answeredAt = Clock.now();
     return rows;
   }
@@ -46,28 +61,65 @@ final class Session implements AutoCloseable {
     boolean opening = connection == null;
     try {
       if (opening) {
-        connection = dataSource.getConnection();
+        connection = OwnConnections.open(dataSource);
         connection.setAutoCommit(true);
       }
       // Without a limit, a network that goes silent would block this thread for ever.
       connection.setNetworkTimeout(Runnable::run, (int) patience.toMillis());
-      if (opening && connection.getTransactionIsolation() != Connection.TRANSACTION_READ_COMMITTED) {
-        connection.setTransactionIsolation(Connection.TRANSACTION_READ_COMMITTED);
+      if (opening) {
+        adapt();
       }
       opening = false;
       return call.apply(connection);
     } catch (SQLException e) {
       // 25006 comes from a primary that has become a standby.
       if (opening || Objects.toString(e.getSQLState(), "08").matches("08.*|57P.*|25006") || connection.isClosed()) {
+        Optional.ofNullable(connection).ifPresent(Sql::discard);
         close();
       }
       throw e;
     }
   }
 
+  /** Sees to it that calls run at read committed, and leave nothing in a session that a pooler may lend to others. */
+  private void adapt() throws SQLException {
+    PGConnection driver = connection.unwrap(PGConnection.class);
+    // A pooler makes up the process id that it tells at the login.
+    direct = serverProcess() == driver.getBackendPID();
+    boolean isStricter = !"read committed".equals(Sql.execute(connection, "show transaction_isolation"));
+    needsTransactions = isStricter && !direct;
+    if (!direct) {
+      driver.setPrepareThreshold(0);
+    } else if (isStricter) {
+      connection.setTransactionIsolation(Connection.TRANSACTION_READ_COMMITTED);
+    }
+  }
+
+  private int serverProcess() throws SQLException {
+    return Integer.parseInt(call(open -> Sql.execute(open, "select pg_backend_pid()")));
+  }
+
+  /** Detects a transaction pooler, which gives one client two server processes, or two clients the same. */
+  boolean isShared() throws SQLException {
+    int ours = serverProcess();
+    try (var other = new Session(dataSource)) {
+      for (int round = 0; round < 5 && !direct; round++) {
+        if (serverProcess() != ours || other.serverProcess() == ours) {
+          return true;
+        }
+      }
+      return false;
+    }
+  }
+
   /** After an error, true means that the database has refused the call, and false that its fate is unknown. */
   boolean isConnected() {
     return connection != null;
+  }
+
+  /** Any thread may ask this. */
+  boolean isFailing() {
+    return failures > 0;
   }
 
   long answeredAt() {

@@ -7,6 +7,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.UUID;
+import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import javax.sql.DataSource;
 import org.slf4j.Logger;
@@ -26,7 +27,7 @@ import rdq.TaskType;
  *     .start();
  * }</pre>
  *
- * <p>It keeps three connections of the data source while it runs, and outlasts any outage of the database.
+ * <p>It keeps three {@linkplain Builder#connections connections} while it runs, and outlasts any outage of the database.
  */
 public final class Worker implements AutoCloseable {
   private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
@@ -75,6 +76,11 @@ public final class Worker implements AutoCloseable {
   /** Tells whether the worker has started, and has not finished its shutdown. */
   public synchronized boolean isRunning() {
     return thread != null && thread.isAlive();
+  }
+
+  /** Tells whether the worker is running, and its last try to report and claim has not failed. */
+  public synchronized boolean isHealthy() {
+    return isRunning() && !exchanger.isFailing();
   }
 
   /**
@@ -135,22 +141,47 @@ public final class Worker implements AutoCloseable {
     private Duration timeout;
     private Duration grace = Duration.ofSeconds(20);
     private boolean shutdownHook;
+    private boolean logErrors;
+    private Metrics metrics;
+    private DataSource connections;
 
     private Builder(DataSource dataSource, JsonCodec codec) {
       this.dataSource = Objects.requireNonNull(dataSource, "dataSource");
       this.codec = Objects.requireNonNull(codec, "codec");
     }
 
-    /** Registers the handler of a type, and serves its queue. A payload that cannot be decoded is a dead letter. */
+    /**
+     * Registers the handler of a type, and serves its queue. A payload that cannot be decoded is a dead letter. Java drops
+     * what a lambda returns here, so use {@link #handleAsync} if that is a future.
+     */
     public <T> Builder handle(TaskType<T> type, Handler<T> handler) {
       Objects.requireNonNull(handler, "handler");
       return register(type, attempt -> handler.handle(decode(attempt.task(), type), attempt));
     }
 
+    /** Registers a handler that returns a future, for which its slot waits. */
+    public <T> Builder handleAsync(TaskType<T> type, AsyncHandler<T> handler) {
+      Objects.requireNonNull(handler, "handler");
+      return handle(type, (task, context) -> {
+        Future<?> work = handler.handle(task, context);
+        try {
+          work.get();
+        } finally {
+          work.cancel(true);
+        }
+      });
+    }
+
     /** Registers a handler that gets a connection of the data source, in a transaction that also completes the task. */
     public <T> Builder handleInTransaction(TaskType<T> type, TransactionalHandler<T> handler) {
+      return handleInTransaction(type, Transaction.on(dataSource), handler);
+    }
+
+    /** Registers such a handler, with the transactions of a framework. */
+    public <T> Builder handleInTransaction(TaskType<T> type, TransactionScope scope, TransactionalHandler<T> handler) {
+      Objects.requireNonNull(scope, "scope");
       Objects.requireNonNull(handler, "handler");
-      return register(type, attempt -> attempt.runInTransaction(dataSource, handler, decode(attempt.task(), type)));
+      return register(type, attempt -> new Transaction(attempt).run(scope, handler, decode(attempt.task(), type)));
     }
 
     /** Wraps every attempt. The first middleware is the outermost, and all are outside a handler's transaction. */
@@ -199,6 +230,27 @@ public final class Worker implements AutoCloseable {
       return this;
     }
 
+    /**
+     * Takes the worker's own connections from a source that handlers do not use. By default, they are opened beside a
+     * {@code HikariDataSource}, and borrowed from any other, where handlers that drain the pool can delay a reconnect.
+     */
+    public Builder connections(DataSource source) {
+      connections = Objects.requireNonNull(source, "source");
+      return this;
+    }
+
+    /** Logs every failure with its message and stack, which may quote secrets. By default, only the first of each type. */
+    public Builder logErrors(boolean all) {
+      logErrors = all;
+      return this;
+    }
+
+    /** Sets what gets the metrics of attempts. */
+    public Builder metrics(Metrics receiver) {
+      metrics = Objects.requireNonNull(receiver, "receiver");
+      return this;
+    }
+
     /** Closes the worker when the JVM shuts down, as on SIGTERM. */
     public Builder registerShutdownHook() {
       shutdownHook = true;
@@ -216,8 +268,8 @@ public final class Worker implements AutoCloseable {
       }
       String runner = name != null ? name
           : Calls.hostName() + ":" + ProcessHandle.current().pid() + ":" + UUID.randomUUID().toString().substring(0, 6);
-      var worker = new Worker(new Settings(dataSource, Map.copyOf(bodies), List.copyOf(middleware), runner, codeVersion,
-          concurrency, pollInterval, timeout, grace));
+      var worker = new Worker(new Settings(connections != null ? connections : dataSource, Map.copyOf(bodies),
+          List.copyOf(middleware), runner, codeVersion, concurrency, pollInterval, timeout, grace, logErrors, metrics));
       if (shutdownHook) {
         Runtime.getRuntime().addShutdownHook(new Thread(worker::close, "rdq-shutdown"));
       }
@@ -225,6 +277,8 @@ public final class Worker implements AutoCloseable {
     }
 
     private Builder register(TaskType<?> type, Settings.Body body) {
+      require(type.handler().matches("[a-z0-9][a-z0-9._-]{0,239}"),
+          "no task can name the handler '" + type.handler() + "': use up to 240 of a-z 0-9 . _ -, first a letter or digit");
       require(bodies.putIfAbsent(new Settings.Route(type.queue(), type.handler()), body) == null,
           "the queue " + type.queue() + " has a handler " + type.handler() + " already");
       return this;
