@@ -121,6 +121,19 @@ class Run:
         )
         self._client.close()
 
+    def refuse(self, status: int, retry_after_seconds: int) -> None:
+        """Answer with a status that is no success."""
+        self._client.write(
+            b"HTTP/1.1 %d No\r\nRetry-After: %d\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+            % (status, retry_after_seconds)
+        )
+        self._client.close()
+
+    def break_off(self) -> None:
+        """Hang up in the middle of the answer. Before its beginning, some clients ask again."""
+        self._client.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\no")
+        self._client.close()
+
 
 class Site(_Server):
     """Receives the requests of the handler ``fetch``. Each task has its own URL."""

@@ -202,6 +202,15 @@ class Queue:
         classes = "select error_class from rdq.history(%s) where outcome = 'FAILED'"
         return str((await self._ask(classes, task))[0])
 
+    async def error_type(self, task: UUID) -> str:
+        """Return the error type of a task's first attempt."""
+        return str((await self._ask("select error_type from rdq.history(%s)", task))[0])
+
+    async def is_held(self, lane: str) -> bool:
+        """Whether a whole lane waits."""
+        held = "select open_until > now() from rdq.gate where lane_id = rdq._lane_id(%s, %s)"
+        return await self._ask(held, self.name, lane) == [True]
+
     async def waits_an_hour(self, task: UUID) -> bool:
         """Whether a task, or its lane, has to wait for about an hour."""
         wait = """

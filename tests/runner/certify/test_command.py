@@ -15,6 +15,7 @@ from psycopg.conninfo import make_conninfo
 
 from rdq_runner.certify.extended import EXTENDED
 from rdq_runner.certify.scenarios import SCENARIOS
+from rdq_runner.certify.situations import SITUATIONS, TABLE
 from rdq_runner.cli.exits import Exit
 from tests.conftest import Connection
 from tests.support.commands import ROOT, rdq_runner
@@ -49,7 +50,7 @@ def start(line: str, dsn: str) -> subprocess.Popen[str]:
     "line",
     [
         *blocks(PAGE, "sh"),
-        "rdq-runner certify-worker --extended --"
+        "rdq-runner certify-worker --extended --situations --"
         " rdq-runner run --handlers tests.runner.certify.handlers",
     ],
     ids=["the example", "the runner"],
@@ -58,7 +59,7 @@ def test_a_correct_worker_passes_every_scenario(line: str, dsn: str) -> None:
     suite = start(line, dsn)
     screen, _ = suite.communicate()
     assert suite.returncode == Exit.DONE, screen
-    expected = SCENARIOS | EXTENDED if "--extended" in line else SCENARIOS
+    expected = SCENARIOS | EXTENDED | SITUATIONS if "--extended" in line else SCENARIOS
     assert re.findall(r"^ok +(\S+)", screen, re.MULTILINE) == list(expected)
     assert max(map(len, screen.splitlines())) <= 80
 
@@ -99,6 +100,14 @@ def test_a_command_that_does_not_exist_is_named() -> None:
 
 def test_the_page_shows_every_scenario_and_the_handler_of_the_example() -> None:
     _, table = (ROOT / PAGE).read_text(encoding="utf-8").split("### The scenarios")
-    assert re.findall(r"^\| `(\S+)`", table, re.MULTILINE) == list(SCENARIOS | EXTENDED)
+    assert re.findall(r"^\| `(\S+)`", table, re.MULTILINE) == list(
+        SCENARIOS | EXTENDED | SITUATIONS
+    )
     [handler] = blocks(PAGE, "python")
     assert handler in (ROOT / "examples/python/worker.py").read_text(encoding="utf-8")
+
+
+def test_the_page_has_the_table_of_fates() -> None:
+    rows = r"^\| [^|]+ \| `([^|]+)` \| `([A-Z]+)`"
+    shown = re.findall(rows, (ROOT / PAGE).read_text(encoding="utf-8"), re.MULTILINE)
+    assert shown == [row[:2] for row in TABLE]

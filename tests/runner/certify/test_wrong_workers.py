@@ -10,6 +10,7 @@ import pytest
 from rdq_runner.certify import trial
 from rdq_runner.certify.extended import EXTENDED
 from rdq_runner.certify.scenarios import SCENARIOS
+from rdq_runner.certify.situations import SITUATIONS
 from rdq_runner.certify.suite import certify
 from tests.support.commands import ROOT
 
@@ -108,6 +109,18 @@ WRONG: Final = {
         "error-classes",
         "did not report a retry_after of one hour",
     ),
+    "takes a broken connection for one that was never made": Wrong(
+        "return Jsonb(",
+        'return Jsonb({"chains": [[{"unsent": True}]]} | ',
+        "fates",
+        "made <broken> TRANSIENT, not AMBIGUOUS",
+    ),
+    "accepts a late return": Wrong(
+        'body != "ok"', 'body not in ("ok", "block")', "late-return", "SUCCEEDED instead of FAILED"
+    ),
+    "renews only when it must": Wrong(
+        'float("inf")) / 3', 'float("inf")) / 2', "long-lease", "whether it still held its task"
+    ),
     "hides the lane": Wrong(
         "RuntimeError(body)", "RuntimeError(None)", "lanes", "with <None> instead"
     ),
@@ -120,7 +133,10 @@ def test_a_wrong_worker_fails_for_the_right_reason(
 ) -> None:
     wrong = WRONG[name]
     (worker := tmp_path / "worker.py").write_text(wrong.source())
-    command, scenarios = [sys.executable, str(worker)], [(SCENARIOS | EXTENDED)[wrong.scenario]]
+    command, scenarios = (
+        [sys.executable, str(worker)],
+        [(SCENARIOS | EXTENDED | SITUATIONS)[wrong.scenario]],
+    )
     # On a busy machine, the short timeout may end an earlier step, or a slow worker may be taken
     # for a sleeping one, so that a race does not happen.
     for timeout in (wrong.timeout_seconds, 5, 10, 20, 20):
@@ -133,4 +149,4 @@ def test_a_wrong_worker_fails_for_the_right_reason(
 
 
 def test_every_scenario_has_a_worker_that_fails_it() -> None:
-    assert {wrong.scenario for wrong in WRONG.values()} == set(SCENARIOS | EXTENDED)
+    assert {wrong.scenario for wrong in WRONG.values()} == set(SCENARIOS | EXTENDED | SITUATIONS)

@@ -55,6 +55,19 @@ def test_a_commit_that_fails_does_not_complete_the_task(queue: Queue, start: Sta
     assert queue.db.execute("select from trace").fetchall() == []
 
 
+@pytest.mark.parametrize("statement", [b"commit", b"rollback"])
+def test_a_handler_that_ends_its_transaction_neither_succeeds_nor_runs_again(
+    queue: Queue, start: Start, statement: bytes
+) -> None:
+    def act(task: Task, connection: psycopg.Connection[Any]) -> None:
+        connection.execute(statement)
+
+    start(handlers=registered(act, transactional=True))
+    task = queue.submit("act")
+    wait_until(lambda: queue.history(task))
+    assert queue.status(task) == "DEAD"
+
+
 def test_a_lost_connection_of_a_transaction_is_transient(queue: Queue, start: Start) -> None:
     def act(task: Task, connection: psycopg.Connection[Any]) -> None:
         if task.attempt_no == 1:
