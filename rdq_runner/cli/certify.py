@@ -18,6 +18,7 @@ from rdq_runner.certify.extended import EXTENDED
 from rdq_runner.certify.over_http import HTTP_SCENARIOS
 from rdq_runner.certify.scenarios import SCENARIOS
 from rdq_runner.certify.scratch import Unusable, other_scratch_databases
+from rdq_runner.certify.situations import SITUATIONS
 from rdq_runner.certify.suite import Verdict, certify
 from rdq_runner.cli.configuration.options import connection_options
 from rdq_runner.cli.exits import CommandError, Exit, refusal
@@ -107,7 +108,7 @@ def certify_postgres(dsn: str, in_place: bool, timeout: float, as_json: bool) ->
 @click.argument("command", nargs=-1, required=True)
 @click.option(
     "--only",
-    type=click.Choice(list(SCENARIOS | HTTP_SCENARIOS | EXTENDED)),
+    type=click.Choice(list(SCENARIOS | HTTP_SCENARIOS | EXTENDED | SITUATIONS)),
     metavar="SCENARIO",
     multiple=True,
     help="Run only this scenario, and show more of the worker's output if it fails; repeatable.",
@@ -129,6 +130,11 @@ def certify_postgres(dsn: str, in_place: bool, timeout: float, as_json: bool) ->
     is_flag=True,
     help="Also test concurrency, error classes and lanes, which not every worker has.",
 )
+@click.option(
+    "--situations",
+    is_flag=True,
+    help="Also test that failures have the same fates as with the runner and the SDKs.",
+)
 @connection_options
 def certify_worker(
     dsn: str,
@@ -137,6 +143,7 @@ def certify_worker(
     timeout: float,
     http: bool,
     extended: bool,
+    situations: bool,
 ) -> None:
     """Test a worker that is written in any language.
 
@@ -154,6 +161,9 @@ def certify_worker(
     if not shutil.which(command[0]):
         raise click.UsageError(f"{command[0]!r} was not found, or is not executable")
     offered = (HTTP_SCENARIOS if http else SCENARIOS) | (EXTENDED if extended or only else {})
+    if situations and http:
+        raise click.UsageError("--situations runs only without --http")
+    offered |= SITUATIONS if (situations or only) and not http else {}
     if others := [name for name in only if name not in offered]:
         raise click.UsageError(f"{others[0]} runs only {'without' if http else 'with'} --http")
     chosen = [scenario for name, scenario in offered.items() if name in only or not only]
