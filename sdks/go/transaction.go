@@ -54,6 +54,7 @@ func (c *claim) inTransaction(ctx context.Context, work func(context.Context, pg
 		conn.CancelRequest(briefly)
 		socket.Close()
 	})
+	defer keep()
 	guarded := &guardedTx{Tx: tx}
 	err = catching(ctx, func(ctx context.Context) error { return work(ctx, guarded) })
 	if !keep() {

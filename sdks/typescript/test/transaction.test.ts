@@ -57,3 +57,17 @@ test("a handler that is stopped leaves no statement running", async (t) => {
   await stop();
   await until(async () => !(await runs()));
 });
+
+test("a shutdown hands back a task that waits for a connection", async (t) => {
+  const [type, small] = [await newType(), new pg.Pool({ max: 1 })];
+  const { id } = await rdq.submit(type, 0);
+  const taken = await small.connect();
+  t.after(async () => {
+    taken.release();
+    await small.end();
+  });
+  const stop = start(t, newWorker().handleInTransaction(type, small, String));
+  await until(() => small.waitingCount);
+  await stop();
+  assert.deepEqual(await outcomes(id), ["RELEASED"]);
+});

@@ -24,7 +24,7 @@ export async function inTransaction(
   work: (client: pg.PoolClient) => unknown,
 ): Promise<void> {
   const { signal } = attempt;
-  const client = await attempt.offTheClock(begin(pool)).catch((cause: unknown) => {
+  const client = await attempt.offTheClock(begin(pool, signal)).catch((cause: unknown) => {
     throw new NoConnectionError("there is no connection for the transaction", { cause });
   });
   const guard = new Guard(client);
@@ -59,9 +59,9 @@ export async function inTransaction(
 }
 
 /** After a failover, a pool may keep connections to a server that has become read-only. This closes those that it meets. */
-async function begin(pool: pg.Pool): Promise<pg.PoolClient> {
+async function begin(pool: pg.Pool, signal: AbortSignal): Promise<pg.PoolClient> {
   for (let tries = 0; tries < MOST_READ_ONLY; tries++) {
-    const client = await pool.connect();
+    const client = await borrow(pool, signal);
     // The pool does not listen to a client that it has lent.
     client.on("error", ignore);
     let isWritable = false;
@@ -74,6 +74,20 @@ async function begin(pool: pg.Pool): Promise<pg.PoolClient> {
     if (isWritable) return client;
   }
   throw new Error("the database is read-only");
+}
+
+/** Stops waiting at the signal, so that a shutdown hands the task back at once. */
+function borrow(pool: pg.Pool, signal: AbortSignal): Promise<pg.PoolClient> {
+  return new Promise((resolve, reject) => {
+    signal.throwIfAborted();
+    const giveUp = () => reject(signal.reason as Error);
+    signal.addEventListener("abort", giveUp);
+    pool.connect().then((client) => {
+      signal.removeEventListener("abort", giveUp);
+      if (signal.aborted) client.release();
+      else resolve(client);
+    }, reject);
+  });
 }
 
 /** Lends a client that cannot be released, or used after its attempt. A transaction on it becomes a savepoint. */
