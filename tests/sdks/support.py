@@ -8,7 +8,7 @@ import sys
 import tempfile
 import tomllib
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlencode
@@ -20,9 +20,10 @@ from rdq_runner.certify.process import environment
 from tests.support.commands import ROOT
 from tests.support.documents import blocks
 from tests.support.networks import Network
+from tests.support.poolers import Pooler
 from tests.support.standbys import absent_standby, cancel_commit, first_claim_waits
 from tests.support.waiting import wait_until
-from tools.brokers.java import QUICK
+from tools.brokers.java import QUICK, running
 
 Environment = Mapping[str, str]
 
@@ -41,13 +42,12 @@ def run(*command: str | Path, cwd: Path | None = None, env: Environment | None =
 def pg_variables(dsn: str) -> Iterator[dict[str, str]]:
     """Yield the PG variables that lead to a database by TCP, which is all that JDBC has."""
     with Network(dsn).running() as network:
-        parts = conninfo_to_dict(network.dsn).items()
-        yield {f"PG{name.replace('dbname', 'database').upper()}": str(part) for name, part in parts}
+        yield variables_of(network.dsn)
 
 
 def certify(server_dsn: str, *command: str | Path) -> None:
     """Put the worker that a command starts through every scenario of certify-worker."""
-    suite = ["-m", "rdq_runner", "certify-worker", "--extended", "--timeout", "60"]
+    suite = ["-m", "rdq_runner", "certify-worker", "--extended", "--situations", "--timeout", "60"]
     run(sys.executable, *suite, "--dsn", server_dsn, "--", *command)
 
 
@@ -81,6 +81,72 @@ def refuses_an_older_schema(dsn: str, *command: str | Path) -> None:
             ended = subprocess.run(command, env=env, capture_output=True, text=True, timeout=300)
             assert ended.returncode != 0
             assert re.search(f"{problem}; .*: run rdq-runner migrate", ended.stdout + ended.stderr)
+
+
+def variables_of(dsn: str) -> dict[str, str]:
+    """Return the PG variables that say the same as a DSN."""
+    parts = conninfo_to_dict(dsn).items()
+    return {f"PG{name.replace('dbname', 'database').upper()}": str(part) for name, part in parts}
+
+
+def runs_the_shop(dsn: str, variables: Environment, log: Path, sdk: str, *command: str) -> None:
+    """Check the first program of a page on a database without rdq, and with nothing on PATH."""
+    settings = [f"{name}={value}" for name, value in variables.items()]
+    words = ["env", "PATH=", *settings, str(shutil.which(command[0])), *command[1:]]
+    expected = ("charged 42", "SUCCEEDED", "irst failure of its kind", "rdq_dead_letters_total")
+    with psycopg.connect(dsn, autocommit=True) as db:
+        db.execute("drop schema rdq cascade")
+        with running(words, log) as shop:
+
+            def has_worked() -> bool:
+                assert shop.poll() is None, log.read_text()
+                return all(part in log.read_text() for part in expected)
+
+            wait_until(has_worked, 300)
+            runners = db.execute("select version, concurrency from rdq.runners").fetchall()
+            assert runners == [(f"{sdk} {VERSION}", 50)]
+            shop.terminate()
+            assert shop.wait(300) == (143 if sdk == "java" else 0)
+        assert "no such order" not in log.read_text()
+        tasks = db.execute("select payload, lane from rdq.task order by lane").fetchall()
+        assert tasks == [(b'{"order":42}', "acme"), (b'{"order":0}', None)]
+        assert db.execute("select id from orders").fetchall() == [(42,)]
+
+
+def shares_a_pooler(dsn: str, mode: str, log: Path, *command: str) -> None:
+    """Check that a certified worker works at read committed, and listens only in session mode."""
+    left = """
+        select current_setting('default_transaction_isolation'),
+          array(select pg_listening_channels()), array(select statement from pg_prepared_statements)
+        """
+    with psycopg.connect(dsn, autocommit=True) as db, ExitStack() as stack:
+        db.execute(
+            f"""
+            alter database "{db.info.dbname}" set default_transaction_isolation = serializable;
+            alter table rdq.attempt
+              add check (current_setting('transaction_isolation') = 'read committed');
+            select rdq.create_queue('q', '{{"max_attempts": 1}}');
+            select rdq.submit('q', 'fetch', 'no URL'::text) from generate_series(1, 100)
+            """.encode()
+        )
+        pooler = Pooler(dsn, mode, 2 if mode == "transaction" else 10)
+        stack.callback(pooler.stop)
+        others = [stack.enter_context(psycopg.connect(pooler.dsn)) for _ in range(2)]
+        env = environment(others[0].info, others[0].info.port, "q", poll_seconds=1)
+        output = stack.enter_context(log.open("w"))
+        worker = stack.enter_context(subprocess.Popen(command, env=env, stderr=output))
+        stack.callback(worker.kill)
+        wait_until(lambda: db.execute("select from rdq.dead").rowcount == 100, 300)
+        if mode == "session":
+            db.execute("select rdq.submit('q', 'fetch', 'no URL'::text)")
+            wait_until(lambda: db.execute("select from rdq.dead").rowcount == 101)
+            assert "the worker polls" not in log.read_text()
+            return
+        wait_until(lambda: "the worker polls" in log.read_text())
+        assert "will try again" not in log.read_text()
+        # Each stays in its transaction, so together they see both sessions.
+        for other in others:
+            assert other.execute(left).fetchall() == [("serializable", [], [])]
 
 
 def jdbc_url(variables: Environment) -> str:
@@ -128,6 +194,7 @@ class JavaSdk:
           <build><plugins>
             <plugin><artifactId>maven-resources-plugin</artifactId><version>3.5.0</version></plugin>
             <plugin><artifactId>maven-compiler-plugin</artifactId><version>3.16.0</version></plugin>
+            <plugin><artifactId>maven-surefire-plugin</artifactId><version>3.6.1</version></plugin>
             <plugin><artifactId>maven-dependency-plugin</artifactId><version>3.11.0</version></plugin>
           </plugins></build>
         </project>

@@ -3,13 +3,10 @@
 import re
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
 
 import pytest
 
-from tests.conftest import Connection
 from tests.sdks.support import (
-    VERSION,
     Environment,
     GoSdk,
     certify,
@@ -17,14 +14,14 @@ from tests.sdks.support import (
     refuses_an_older_schema,
     replays_a_cancelled_claim,
     run,
+    runs_the_shop,
+    shares_a_pooler,
+    variables_of,
 )
-from tests.support.documents import blocks, statements
-from tests.support.waiting import wait_until
-from tools.brokers.java import running
+from tests.support.documents import blocks
+from tests.support.poolers import StartPooler
 
 pytestmark = pytest.mark.timeout(1800)
-
-PATIENCE: Final = 300
 
 
 @pytest.fixture
@@ -57,21 +54,30 @@ def test_a_worker_refuses_an_older_schema(database: str, tmp_path: Path) -> None
     refuses_an_older_schema(database, *GoSdk(tmp_path).program(source))
 
 
-def test_the_program_of_the_page_submits_with_its_order_and_works(
-    variables: Environment, db: Connection, tmp_path: Path
+@pytest.mark.parametrize("mode", ["transaction", "session"])
+def test_a_worker_leaves_nothing_in_a_pooler(database: str, mode: str, tmp_path: Path) -> None:
+    shares_a_pooler(
+        database,
+        mode,
+        tmp_path / "log",
+        *GoSdk(tmp_path).program((Path(__file__).parent / "go/certified.go").read_text()),
+    )
+
+
+@pytest.mark.parametrize("way", ["direct", "pooled"])
+def test_the_program_of_the_page_installs_works_and_shows_a_failure(
+    database: str, variables: Environment, way: str, start_pooler: StartPooler, tmp_path: Path
 ) -> None:
-    db.execute(statements(GoSdk.PAGE).encode())
-    [source] = blocks(GoSdk.PAGE, "go")
-    settings = [f"{name}={value}" for name, value in variables.items()]
-    with running(["env", *settings, *GoSdk(tmp_path).program(source)], tmp_path / "log") as shop:
-        done = "select from rdq.tasks where status = 'SUCCEEDED'"
-        wait_until(lambda: db.execute(done).rowcount or shop.poll() is not None, PATIENCE)
-        assert "charged 42" in (tmp_path / "log").read_text()
-        runners = db.execute("select version, concurrency from rdq.runners").fetchall()
-        assert runners == [(f"go {VERSION}", 50)]
-        shop.terminate()
-        assert shop.wait(PATIENCE) == 0
-    assert db.execute("select payload, lane from rdq.task").fetchall() == [
-        (b'{"order":42}', "acme")
-    ]
-    assert db.execute("select id from orders").fetchall() == [(42,)]
+    if way == "pooled":
+        variables = variables_of(start_pooler("transaction", 2).dsn)
+    source = blocks(GoSdk.PAGE, "go")[0]
+    if way == "pooled":
+        source = source.replace('(ctx, "")', '(ctx, "default_query_exec_mode=cache_describe")')
+    runs_the_shop(database, variables, tmp_path / "log", "go", *GoSdk(tmp_path).program(source))
+
+
+def test_the_page_tests_a_handler(tmp_path: Path) -> None:
+    source, test = blocks(GoSdk.PAGE, "go")
+    project = Path(*GoSdk(tmp_path).program(source)).parent
+    (project / "main_test.go").write_text(test)
+    assert "PASS" in run("go", "test", "-race", "-vet=off", cwd=project)

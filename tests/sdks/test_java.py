@@ -1,7 +1,6 @@
 """The Java SDK, installed as its page says and used by projects outside the checkout."""
 
 import re
-import signal
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -19,8 +18,13 @@ from tests.sdks.support import (
     pg_variables,
     refuses_an_older_schema,
     replays_a_cancelled_claim,
+    run,
+    runs_the_shop,
+    shares_a_pooler,
+    variables_of,
 )
-from tests.support.documents import blocks, statements
+from tests.support.documents import blocks
+from tests.support.poolers import StartPooler
 from tests.support.waiting import wait_until
 from tools.brokers.java import QUICK, running
 from tools.brokers.kafka import Kafka
@@ -44,7 +48,7 @@ def sdk(tmp_path_factory: pytest.TempPathFactory) -> JavaSdk:
 
 @pytest.fixture
 def variables(database: str, db: Connection) -> Iterator[Environment]:
-    db.execute(statements(JavaSdk.PAGE).encode())
+    db.execute("select rdq.create_queue('payments'); create table orders (id integer primary key)")
     with pg_variables(database) as found:
         yield found
 
@@ -67,21 +71,70 @@ def test_a_worker_refuses_an_older_schema(sdk: JavaSdk, database: str) -> None:
     refuses_an_older_schema(database, *sdk.program((PROGRAMS / "Certified.java").read_text()))
 
 
-def test_the_program_of_the_page_submits_with_its_order_and_works(
-    sdk: JavaSdk, variables: Environment, db: Connection, tmp_path: Path
+@pytest.mark.parametrize("mode", ["transaction", "session"])
+def test_a_worker_leaves_nothing_in_a_pooler(
+    sdk: JavaSdk, database: str, mode: str, tmp_path: Path
 ) -> None:
-    with running([*sdk.java, "Shop", jdbc_url(variables)], tmp_path / "log") as shop:
-        done = "select from rdq.tasks where status = 'SUCCEEDED'"
-        wait_until(lambda: db.execute(done).rowcount or shop.poll() is not None, PATIENCE)
-        assert "charged 42" in (tmp_path / "log").read_text()
-        runners = "select version, concurrency from rdq.runners"
-        assert db.execute(runners).fetchall() == [(f"java {VERSION}", 50)]
-        shop.terminate()
-        assert shop.wait(PATIENCE) == 128 + signal.SIGTERM
-    assert db.execute("select payload, lane from rdq.task").fetchall() == [
-        (b'{"order":42}', "acme")
-    ]
-    assert db.execute("select id from orders").fetchall() == [(42,)]
+    shares_a_pooler(
+        database, mode, tmp_path / "log", *sdk.program((PROGRAMS / "Certified.java").read_text())
+    )
+
+
+@pytest.mark.parametrize("way", ["direct", "pooled"])
+def test_the_program_of_the_page_installs_works_and_shows_a_failure(
+    sdk: JavaSdk,
+    database: str,
+    variables: Environment,
+    way: str,
+    start_pooler: StartPooler,
+    tmp_path: Path,
+) -> None:
+    if way == "pooled":
+        variables = variables_of(start_pooler("transaction", 2).dsn)
+    url = jdbc_url(variables) + ("&prepareThreshold=0" if way == "pooled" else "")
+    runs_the_shop(database, {}, tmp_path / "log", "java", *sdk.java, "Shop", url)
+
+
+def test_the_page_tests_a_handler(sdk: JavaSdk) -> None:
+    (plain, _, junit), (shop, _, test) = blocks(sdk.PAGE, "xml"), blocks(sdk.PAGE, "java")
+    sdk.project("tested", plain + junit, shop)
+    (tests := sdk.folder / "tested/src/test/java").mkdir(parents=True)
+    (tests / "ShopTest.java").write_text(test)
+    assert "Tests run: 1, Failures: 0" in sdk.maven("test", cwd=sdk.folder / "tested")
+
+
+@pytest.mark.parametrize("boot", ["4.2.0", "3.5.16"])
+def test_the_starter_migrates_and_shares_transactions_with_jpa(
+    sdk: JavaSdk, boot: str, variables: Environment, db: Connection
+) -> None:
+    starter = (
+        "<groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-{}</artifactId>"
+    )
+    dependencies = f"""
+        <dependency>
+          <groupId>rdq</groupId><artifactId>rdq-spring-boot-starter</artifactId>
+          <version>{VERSION}</version>
+          <exclusions><exclusion>{starter.format("jackson")}</exclusion></exclusions>
+        </dependency>
+        <dependency>{starter.format("data-jpa")}</dependency>
+        <dependency>{starter.format("actuator")}</dependency>
+        """
+    source = (PROGRAMS / "Books.java").read_text()
+    java = sdk.project(boot, dependencies, source, parent=BOOT.replace("4.2.0", boot))
+    db.execute("drop schema rdq cascade")
+    options = (
+        "--rdq.migrate=true",
+        "--rdq.worker.auto-startup=false",
+        "--rdq.worker.log-errors=true",
+    )
+    pool = (
+        f"--spring.datasource.url={jdbc_url(variables)}",
+        "--spring.datasource.hikari.auto-commit=false",
+    )
+    log = run(*java, "shop.Books", *options, *pool)
+    assert "thirteen is unlucky" in log
+    assert "retries: 1.0" in log
+    assert db.execute("select id from orders order by id").fetchall() == [(1,), (2,)]
 
 
 def test_a_spring_kafka_listener_hands_over_and_moves_on_and_a_rollback_leaves_no_task(

@@ -1,16 +1,14 @@
 """The TypeScript SDK, packed as its page says and used by a project outside the checkout."""
 
 import json
-import os
 import re
-import subprocess
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
 import pytest
 
-from tests.conftest import Connection
 from tests.sdks.support import (
     VERSION,
     Environment,
@@ -20,14 +18,16 @@ from tests.sdks.support import (
     refuses_an_older_schema,
     replays_a_cancelled_claim,
     run,
+    runs_the_shop,
+    shares_a_pooler,
+    variables_of,
 )
-from tests.support.documents import blocks, statements
-from tests.support.waiting import wait_until
+from tests.support.documents import blocks
+from tests.support.poolers import StartPooler
 
 pytestmark = pytest.mark.timeout(1800)
 
 PROGRAMS: Final = Path(__file__).parent / "typescript"
-PATIENCE: Final = 300
 
 
 @pytest.fixture(scope="module")
@@ -36,8 +36,7 @@ def sdk(tmp_path_factory: pytest.TempPathFactory) -> TypeScriptSdk:
 
 
 @pytest.fixture
-def variables(database: str, db: Connection) -> Iterator[Environment]:
-    db.execute(statements(TypeScriptSdk.PAGE).encode())
+def variables(database: str) -> Iterator[Environment]:
     with pg_variables(database) as found:
         yield found
 
@@ -60,24 +59,61 @@ def test_a_worker_refuses_an_older_schema(sdk: TypeScriptSdk, database: str) -> 
     refuses_an_older_schema(database, *sdk.program((PROGRAMS / "certified.mjs").read_text()))
 
 
-def test_the_program_of_the_page_submits_with_its_order_and_works(
-    sdk: TypeScriptSdk, variables: Environment, db: Connection
+@pytest.mark.parametrize("mode", ["transaction", "session"])
+def test_a_worker_leaves_nothing_in_a_pooler(
+    sdk: TypeScriptSdk, database: str, mode: str, tmp_path: Path
 ) -> None:
+    shares_a_pooler(
+        database, mode, tmp_path / "log", *sdk.program((PROGRAMS / "certified.mjs").read_text())
+    )
+
+
+@pytest.mark.parametrize("way", ["direct", "pooled"])
+def test_the_program_of_the_page_installs_works_and_shows_a_failure(
+    sdk: TypeScriptSdk,
+    database: str,
+    variables: Environment,
+    way: str,
+    start_pooler: StartPooler,
+    tmp_path: Path,
+) -> None:
+    if way == "pooled":
+        variables = variables_of(start_pooler("transaction", 2).dsn)
     (sdk.project / "shop.mts").write_text(blocks(sdk.PAGE, "typescript")[0])
     build, start = blocks(sdk.PAGE, "sh")[1].splitlines()
     run("sh", "-c", build, cwd=sdk.project)
-    env = {**os.environ, **variables}
-    with subprocess.Popen(start.split(), cwd=sdk.project, env=env, stdout=subprocess.PIPE) as shop:
-        try:
-            done = "select from rdq.tasks where status = 'SUCCEEDED'"
-            wait_until(lambda: db.execute(done).rowcount or shop.poll() is not None, PATIENCE)
-            shop.terminate()
-            assert (shop.communicate(timeout=PATIENCE)[0], shop.returncode) == (b"charged 42\n", 0)
-        finally:
-            shop.kill()
-    tasks = db.execute("select payload, lane from rdq.task").fetchall()
-    assert tasks == [(b'{"order":42}', "acme")]
-    assert db.execute("select id from orders").fetchall() == [(42,)]
+    node, program = start.split()
+    runs_the_shop(database, variables, tmp_path / "log", "ts", node, str(sdk.project / program))
+
+
+def test_the_page_tests_a_handler(sdk: TypeScriptSdk) -> None:
+    (sdk.project / "charge.test.js").write_text(blocks(sdk.PAGE, "javascript")[0])
+    run("sh", "-euc", blocks(sdk.PAGE, "sh")[2], cwd=sdk.project)
+
+
+def test_the_adapters_of_the_page_join_their_transactions(
+    sdk: TypeScriptSdk, variables: Environment
+) -> None:
+    libraries = "knex@3 kysely@0.28 drizzle-orm@0.45 postgres@4 prisma@7 @prisma/client@7"
+    run(
+        "npm",
+        "install",
+        "--ignore-scripts",
+        "--no-audit",
+        *libraries.split(),
+        "@prisma/adapter-pg@7",
+        cwd=sdk.project,
+    )
+    (sdk.project / "schema.prisma").write_text(
+        'generator client {\nprovider = "prisma-client-js"\n}\n'
+        'datasource db {\nprovider = "postgresql"\n}\n'
+    )
+    # Prisma would download an engine that only its migrations need, and look for updates.
+    offline = {"PRISMA_SCHEMA_ENGINE_BINARY": str(shutil.which("false")), "CHECKPOINT_DISABLE": "1"}
+    run("npx", "prisma", "generate", cwd=sdk.project, env=offline)
+    lines = re.sub(r"// (.*)\n(.*);", r'"\1": (tx) => \2,', blocks(sdk.PAGE, "typescript")[1])
+    source = f"const adapters = {{{lines}}};\n" + (PROGRAMS / "adapters.mjs").read_text()
+    run(*sdk.program(source), env=variables)
 
 
 def test_the_package_has_the_version_of_rdq_and_its_lock_names_no_host() -> None:

@@ -1,0 +1,91 @@
+"""The plain script, run by a driver and, as the page says, by Flyway and goose."""
+
+import os
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Final
+from urllib.parse import quote
+
+import psycopg
+import pytest
+
+from rdq_runner.database.version import NEEDED_SCHEMA
+from tests.runner.schema.releases import LATEST, Release
+from tests.sdks.support import JavaSdk, jdbc_url, pg_variables, run
+from tests.support.commands import ROOT
+from tests.support.documents import blocks
+from tools.brokers.java import QUICK
+from tools.script import FILE
+
+pytestmark = pytest.mark.timeout(1800)
+
+PAGE: Final = "docs/sdks/operate.md"
+FLYWAY: Final = "13.13.0"
+_OTHER_DATABASES: Final = "no_clickhouse no_libsql no_mssql no_mysql no_sqlite3 no_vertica no_ydb"
+
+
+def driver(folder: Path) -> Callable[[str], None]:
+    def migrate(dsn: str) -> None:
+        with psycopg.connect(dsn) as db:
+            db.execute(FILE.read_bytes())
+
+    return migrate
+
+
+def flyway(folder: Path) -> Callable[[str], None]:
+    (folder / "src/main/resources/db/migration").mkdir(parents=True)
+    run("sh", "-euc", blocks(PAGE, "sh")[0], cwd=folder, env={"RDQ": str(ROOT)})
+    dependencies = f"""
+        <dependency><groupId>org.flywaydb</groupId>
+          <artifactId>flyway-database-postgresql</artifactId><version>{FLYWAY}</version>
+        </dependency>
+        <dependency><groupId>org.postgresql</groupId>
+          <artifactId>postgresql</artifactId><version>42.7.14</version>
+        </dependency>
+        """
+    (folder / "pom.xml").write_text(JavaSdk.POM.format(parent="", dependencies=dependencies))
+    quick = {"MAVEN_OPTS": " ".join([os.environ.get("MAVEN_OPTS", ""), *QUICK])}
+    run("mvn", "--batch-mode", "dependency:copy-dependencies", cwd=folder, env=quick)
+    program = Path(__file__).parent / "java/Migrate.java"
+
+    def migrate(dsn: str) -> None:
+        with pg_variables(dsn) as variables:
+            path = "src/main/resources:target/dependency/*"
+            url = f"{jdbc_url(variables)}&options={quote(variables['PGOPTIONS'])}"
+            run("java", *QUICK, "-cp", path, program, url, cwd=folder)
+
+    return migrate
+
+
+def goose(folder: Path) -> Callable[[str], None]:
+    (folder / "migrations").mkdir()
+    package = "github.com/pressly/goose/v3/cmd/goose@v3.30.2"
+    run("go", "install", "-tags", _OTHER_DATABASES, package, env={"GOBIN": str(folder)})
+
+    def migrate(dsn: str) -> None:
+        env = {"RDQ": str(ROOT), "DATABASE_URL": dsn, "PATH": f"{folder}:{os.environ['PATH']}"}
+        run("sh", "-euc", blocks(PAGE, "sh")[1], cwd=folder, env=env)
+
+    return migrate
+
+
+@pytest.mark.parametrize("tool", [driver, flyway, goose])
+def test_it_installs_and_upgrades_twice_and_beside_another_run(
+    tool: Callable[[Path], Callable[[str], None]], new_database: Callable[[], str], tmp_path: Path
+) -> None:
+    migrate = tool(tmp_path)
+    empty, old = new_database(), new_database()
+    Release.unpack(LATEST, tmp_path / "release").run(old, "migrate")
+    submit = "select rdq.create_queue('q'); select rdq.submit('q', 'h', '1'::json)"
+    with psycopg.connect(old) as db:
+        db.execute(submit)
+    for dsn, tasks in ((empty, 1), (old, 2)):
+        with psycopg.connect(dsn, autocommit=True) as db, ThreadPoolExecutor() as threads:
+            db.execute("create schema public")  # for the records of the tools
+            # Two runs of goose would race for its own table.
+            list(threads.map(migrate, [dsn] * (1 if tool is goose else 2)))
+            migrate(dsn)
+            assert db.execute("select rdq.version()").fetchone() == (NEEDED_SCHEMA,)
+            db.execute(submit)
+            assert db.execute("select from rdq.claim('{q}', 'w', 9)").rowcount == tasks
