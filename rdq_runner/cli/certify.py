@@ -163,7 +163,8 @@ def certify_worker(
     offered = (HTTP_SCENARIOS if http else SCENARIOS) | (EXTENDED if extended or only else {})
     if situations and http:
         raise click.UsageError("--situations runs only without --http")
-    offered |= SITUATIONS if (situations or only) and not http else {}
+    if (situations or only) and not http:
+        offered = SITUATIONS | offered  # the slow ones start first
     if others := [name for name in only if name not in offered]:
         raise click.UsageError(f"{others[0]} runs only {'without' if http else 'with'} --http")
     chosen = [scenario for name, scenario in offered.items() if name in only or not only]

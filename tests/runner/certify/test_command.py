@@ -59,7 +59,7 @@ def test_a_correct_worker_passes_every_scenario(line: str, dsn: str) -> None:
     suite = start(line, dsn)
     screen, _ = suite.communicate()
     assert suite.returncode == Exit.DONE, screen
-    expected = SCENARIOS | EXTENDED | SITUATIONS if "--extended" in line else SCENARIOS
+    expected = SITUATIONS | SCENARIOS | EXTENDED if "--extended" in line else SCENARIOS
     assert re.findall(r"^ok +(\S+)", screen, re.MULTILINE) == list(expected)
     assert max(map(len, screen.splitlines())) <= 80
 
