@@ -63,8 +63,9 @@ class PoolTest extends DatabaseTest {
     UUID id = submit(1);
     try (var stale = pool("stale"); Worker worker = worker().connections(new DelegatingDataSource(stale))
         .handle(charge, (task, context) -> {}).build()) {
-      try (Connection taken = stale.getConnection()) {
+      for (Connection taken : List.of(stale.getConnection(), stale.getConnection(), stale.getConnection())) {
         run(taken, "set default_transaction_read_only = on");
+        taken.close();
       }
       worker.start();
       awaitOutcomes(id, "SUCCEEDED");
