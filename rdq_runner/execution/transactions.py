@@ -12,8 +12,7 @@ slow. Before a connection is used again, the session settings of the last handle
 import asyncio
 import logging
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
@@ -42,6 +41,11 @@ TAKE_SECONDS: Final = 60.0
 
 _REASON_BYTES: Final = 1000
 
+# psycopg refuses commit() and rollback() in a handler, but not the statements. The setting ends
+# with the transaction. That failure is permanent, because a retry could repeat committed writes.
+_MARK: Final = "set local rdq.handling = 'on'"
+_IS_OURS: Final = "select where current_setting('rdq.handling', true) = 'on'"
+_ENDED: Final = "the handler must not end rdq's transaction; check what it has written"
 _LOST: Final = Release("the lease was lost: the transaction is rolled back")
 _LOCKED: Final = Release("another session holds the task: the transaction is rolled back")
 
@@ -227,8 +231,13 @@ def _commit(connection: psycopg.Connection[Any], handler: Registration, lease: L
     """Call a handler and complete its task, in one transaction."""
     outcome = _LOST
     with connection.transaction() as transaction:
-        with _kept_open(connection):
+        connection.execute(_MARK)
+        try:
             call(handler.function, lease.task, connection)
+        finally:
+            with suppress(psycopg.Error):  # then the completion fails too
+                if _can_answer(connection) and connection.execute(_IS_OURS).rowcount == 0:
+                    raise Permanent(_ENDED)
         try:
             if complete(connection, lease.claim):
                 return Committed()
@@ -243,8 +252,13 @@ async def _commit_async(
 ) -> Outcome:
     outcome = _LOST
     async with connection.transaction() as transaction:
-        with _kept_open(connection):
+        await connection.execute(_MARK)
+        try:
             await call_async(handler.function, lease.task, connection)
+        finally:
+            with suppress(psycopg.Error):  # then the completion fails too
+                if _can_answer(connection) and (await connection.execute(_IS_OURS)).rowcount == 0:
+                    raise Permanent(_ENDED)
         try:
             if await complete_async(connection, lease.claim):
                 return Committed()
@@ -254,17 +268,8 @@ async def _commit_async(
     return outcome
 
 
-@contextmanager
-def _kept_open(connection: psycopg.BaseConnection[Any]) -> Iterator[None]:
-    """Fail for good if the block ends the transaction, because a retry could repeat its writes.
-
-    psycopg refuses ``commit()`` and ``rollback()`` here, but not the statements.
-    """
-    try:
-        yield
-    finally:
-        if connection.info.transaction_status == TransactionStatus.IDLE:
-            raise Permanent("the handler has ended rdq's transaction; check what it has written")
+def _can_answer(connection: psycopg.BaseConnection[Any]) -> bool:
+    return connection.info.transaction_status in (TransactionStatus.IDLE, TransactionStatus.INTRANS)
 
 
 def _not_started(error: BaseException) -> Release:

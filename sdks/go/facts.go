@@ -3,6 +3,7 @@ package rdq
 import (
 	"net"
 	"slices"
+	"strings"
 	"syscall"
 )
 
@@ -30,8 +31,12 @@ func (f *facts) walk(err error, above []link) {
 		return
 	}
 	inner := wrapped(err)
-	if nameOf(err) == "fmt.wrapErrors" && !isLabel(err) {
-		inner = slices.DeleteFunc(inner, isLabel)
+	if nameOf(err) == "fmt.wrapErrors" && !isText(err) {
+		// In fmt.Errorf("%w: %w", ErrBank, err), the first is a label, and no failure of its own.
+		hasMark := slices.ContainsFunc(tree(err), is[*marked])
+		inner = slices.DeleteFunc(inner, func(text error) bool {
+			return isText(text) && (hasMark || strings.Contains(err.Error(), text.Error()+": "))
+		})
 	}
 	if name := typeOf(err); name != plainType || len(inner)+len(above) == 0 {
 		op, _ := err.(*net.OpError)
@@ -53,8 +58,8 @@ func (f *facts) add(chain []link) {
 	}
 }
 
-// isLabel tells whether an error is only a text, as the first in fmt.Errorf("%w: %w", ErrBank, err).
-func isLabel(err error) bool {
+// isText tells whether an error has neither a telling type nor a mark.
+func isText(err error) bool {
 	all := tree(err)
 	return rootType(all) == plainType && !slices.ContainsFunc(all, is[*marked])
 }

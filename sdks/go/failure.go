@@ -52,8 +52,8 @@ type Failure struct {
 // refused connection to the bank is another cause than one to the mail server. Of an [errors.Join],
 // only the first error counts. The stack has all of them, and the chain down to the root.
 //
-// The class is that of the marks, and empty if there are none or they differ. The database has the
-// last word, since it also weighs the errors without a mark.
+// The class is that of the marks, if they agree or one is permanent. The database has the last
+// word, since it also weighs the errors without a mark.
 func Describe(err error) Failure { return describe(err).Failure }
 
 // described is a failure as rdq.report takes it.
@@ -82,6 +82,8 @@ func describe(err error) (failure described) {
 		if i == 0 && m.says.Class != "" {
 			failure.Class = m.says.Class
 			stack = append(stack, fmt.Sprintf("Marked %s in %s", m.says.Class, m.where))
+		} else if m.says.Class == ClassPermanent || failure.Class == ClassPermanent {
+			failure.Class = ClassPermanent
 		} else if m.says.Class != failure.Class {
 			failure.Class = ""
 		}
@@ -125,7 +127,7 @@ func describe(err error) (failure described) {
 }
 
 func (d described) encode() string {
-	if len(d.Chains) > 1 {
+	if len(d.Chains) > 1 && d.Class != ClassPermanent {
 		d.Class = "" // it would overrule the chains
 	}
 	d.Seconds = min(d.RetryAfter.Seconds(), 1e9)

@@ -131,3 +131,11 @@ func TestFailuresOfOneCauseShareAFingerprintAndOthersDoNot(t *testing.T) {
 	contains(t, stack, "index out of range [2] with length 0\n\nrdq_test.second(...)\n\t/")
 	equal(t, strings.Contains(stack, "\nrdq.") || strings.Contains(stack, "\nruntime."), false)
 }
+
+func TestARefusalIsTransientBehindALabelButNotBesideAnotherFailure(t *testing.T) {
+	b := newBed(t)
+	for format, want := range map[string]int{"%w: %w": 1, "charge: %w; refund: %w": 0} {
+		id := b.submit(Charge{}, &rdq.SubmitOpts{Err: fmt.Errorf(format, errDeclined, dialError(1, syscall.ECONNREFUSED))})
+		equal(t, b.number("select count(*) from rdq.history($1::uuid) where error_class = 'TRANSIENT'", id), want)
+	}
+}

@@ -33,7 +33,7 @@ func (o *observer) ended(c *claim, r report) {
 		log.Warn("rdq: attempt failed", "task", task, "error_type", f.Type, "message", f.Message, "stack", f.Stack)
 	} else if f != nil && o.isNew([3]string{task.Queue, task.Handler, f.Type}) {
 		log.Warn("rdq: first failure of its kind", "task", task, "error_type", f.Type,
-			"hint", fmt.Sprintf("to see why: select * from rdq.history('%s')", task.ID))
+			"hint", fmt.Sprintf("to see why, set LogErrors, or: select * from rdq.history('%s')", task.ID))
 	}
 	switch {
 	case r.stale:
@@ -43,7 +43,7 @@ func (o *observer) ended(c *claim, r report) {
 		outcome = "RELEASED"
 	case r.deadReason != "":
 		outcome = "FAILED"
-		log.Warn("rdq: a task is a dead letter", "task_id", task.ID, "reason", r.deadReason)
+		log.Warn("rdq: a task is a dead letter", "task_id", task.ID, "task", task, "reason", r.deadReason)
 	case r.failure != nil:
 		outcome = "FAILED"
 		log.Info("rdq: a task has failed, and will be retried", "task_id", task.ID, "class", r.class)

@@ -8,13 +8,15 @@ const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
 /** @throws TypeError if JSON would lose or change a part of the payload */
 export function writeJson(payload: unknown): Buffer {
+  let tag: string | undefined;
   const json = JSON.stringify(payload, function (this: Record<string, unknown>, key, value: unknown) {
+    if (typeof value === "bigint" && needsBigInt(String(value))) return `${(tag ??= randomUUID())}${value}`;
     const lost = loss(value, this[key], Array.isArray(this));
     if (lost) throw new TypeError(`the payload has ${lost}, which would not arrive as it is; convert it first`);
     return value;
   }) as string | undefined;
   if (json === undefined) throw new TypeError(`the payload is ${typeof payload}, which JSON cannot express`);
-  return Buffer.from(json);
+  return Buffer.from(tag ? json.replace(new RegExp(`"${tag}(-?\\d+)"`, "g"), "$1") : json);
 }
 
 /** Reads an integer that a number would change as a BigInt. */

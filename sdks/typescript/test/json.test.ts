@@ -31,7 +31,7 @@ test("a submit refuses what JSON would lose, and nothing else", () => {
   ]) {
     assert.throws(() => encode({ value }), TypeError);
   }
-  const kept = { large: [1e20, 1e300], nothing: null };
+  const kept = { large: [1e20, 1e300, -1234567890123456789n], nothing: null };
   const sent = encode({ ...kept, absent: undefined, at: new Date(0) });
   assert.deepEqual(decode(Buffer.from(sent)), { ...kept, at: "1970-01-01T00:00:00.000Z" });
 });

@@ -6,6 +6,8 @@ import { hasStatus, newTable, newType, newWorker, outcomes, pool, rdq, rows, sta
 
 for (const [statements, status, booked] of [
   ["1, begin, 2, rollback, BEGIN;, 3, commit", "SUCCEEDED", [1, 3]],
+  ["begin, 1, begin, 2, rollback, commit", "DEAD", []],
+  ["begin, 1", "DEAD", []],
   ["1, commit", "DEAD", []],
   ["1, rollback, 2", "DEAD", []],
   ["1, rollback, nonsense", "PENDING", []],

@@ -55,7 +55,7 @@ def test_a_commit_that_fails_does_not_complete_the_task(queue: Queue, start: Sta
     assert queue.db.execute("select from trace").fetchall() == []
 
 
-@pytest.mark.parametrize("statement", [b"commit", b"rollback"])
+@pytest.mark.parametrize("statement", [b"commit", b"rollback", b"rollback and chain"])
 def test_a_handler_that_ends_its_transaction_neither_succeeds_nor_runs_again(
     queue: Queue, start: Start, statement: bytes
 ) -> None:

@@ -33,7 +33,7 @@ export class Observer {
     const next = attempt.outcomes[0];
     if (next?.kind === "failed") this.#failed(attempt, next.failure);
     if (stale) log("debug", `The report of task ${id} was stale`);
-    else if (deadReason) log("warn", `Task ${id} is a dead letter (${deadReason})`);
+    else if (deadReason) log("warn", `Task ${id} is a dead letter (${deadReason}) of ${queue}/${handler}`);
     else if (errorClass) log("info", `Task ${id} has failed (${errorClass}), and will be retried`);
     if (!metrics) return;
     const outcome = stale ? "STALE" : (next?.kind ?? "succeeded").toUpperCase();
@@ -55,7 +55,8 @@ export class Observer {
     if (logErrors) {
       log("warn", `Attempt failed: ${label}: ${type}: ${message}\n${stack}`);
     } else if (this.#isNew(`${task.queue} ${task.handler} ${type}`)) {
-      log("warn", `First failure of its kind: ${label}: ${type}. To see why: select * from rdq.history('${task.id}')`);
+      const hint = `To see why, set logErrors, or: select * from rdq.history('${task.id}')`;
+      log("warn", `First failure of its kind: ${label}: ${type}. ${hint}`);
     }
   }
 

@@ -46,6 +46,7 @@ export async function inTransaction(
         if (!isOurs) throw ended();
       });
     if (guard.isRolledBack) throw ended();
+    if (guard.isNested) throw new PermanentError("the handler has left a transaction of its own open");
     await attempt.complete(client);
     await client.query("commit");
   } catch (error) {
@@ -66,7 +67,9 @@ async function begin(pool: pg.Pool, signal: AbortSignal): Promise<pg.PoolClient>
     client.on("error", ignore);
     let isWritable = false;
     try {
-      const results: unknown = await client.query({ text: BEGIN, rowMode: "array", types: UNPARSED });
+      // The handler's timeout does not run yet, and the connection may have gone silent in its pool.
+      const query = { text: BEGIN, rowMode: "array", types: UNPARSED, query_timeout: 30_000 };
+      const results: unknown = await client.query(query);
       isWritable = (results as pg.QueryArrayResult[]).at(-1)?.rows[0]?.[0] === "off";
     } finally {
       if (!isWritable) client.release(true);
@@ -95,7 +98,7 @@ class Guard {
   readonly handle: pg.PoolClient;
   isOpen = true;
   isRolledBack = false;
-  #depth = 0;
+  isNested = false;
 
   constructor(client: pg.PoolClient) {
     const send = client.query.bind(client) as (...all: unknown[]) => unknown;
@@ -116,8 +119,15 @@ class Guard {
     if (!this.isOpen) return new Error("the transaction of this attempt has ended");
     const [controls, begins, commits] = CONTROL.exec(text) ?? [];
     if (!controls) return undefined;
-    if (begins) return `savepoint rdq_${++this.#depth}`;
-    if (this.#depth > 0) return `${commits ? "release" : "rollback to"} rdq_${this.#depth--}`;
+    if (begins && this.isNested) {
+      // A rollback of one would undo writes of the other.
+      this.isRolledBack = true;
+      return new PermanentError("two transactions overlap on the handler's client; await one before the next");
+    }
+    if (begins || this.isNested) {
+      this.isNested = !this.isNested;
+      return `${begins ? "savepoint" : commits ? "release" : "rollback to"} rdq_nested`;
+    }
     if (commits) return ended();
     // The rollback follows when the handler has ended, so that nothing runs outside the transaction until then.
     this.isRolledBack = true;

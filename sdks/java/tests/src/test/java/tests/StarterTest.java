@@ -22,6 +22,7 @@ import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.scheduling.annotation.Async;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.transaction.support.TransactionSynchronization;
@@ -122,6 +123,21 @@ class StarterTest extends DatabaseTest {
         });
       }
       assertEquals(3, tasks().size());
+    }
+  }
+
+  @Test
+  void aSubmitInTheTransactionOfAnotherDataSourceIsStored() {
+    var manual = pool("manual");
+    manual.setAutoCommit(false);
+    try (manual; var context = start(manual, Application.class)) {
+      var other = new JdbcTransactionManager(pool);
+      context.getAutowireCapableBeanFactory().initializeBean(other, "other");
+      new TransactionTemplate(other).executeWithoutResult(status -> {
+        context.getBean(JdbcTemplate.class).execute("select");
+        context.getBean(Rdq.class).submit(charge.with(new Charge(1)));
+      });
+      assertEquals(1, tasks().size());
     }
   }
 

@@ -229,6 +229,17 @@ class WorkerTest extends DatabaseTest {
   }
 
   @Test
+  void aFutureThatHasTimedOutIsWaitedForAndNotCancelled() throws Exception {
+    UUID id = submit(1);
+    var work = new CompletableFuture<Void>();
+    try (Worker worker = worker().timeout(Duration.ofSeconds(1)).handleAsync(charge, (task, context) -> work).build()) {
+      worker.start();
+      awaitOutcomes(id, "FAILED");
+      assertEquals(true, work.complete(null));
+    }
+  }
+
+  @Test
   void aNameThatNoTaskCanHaveIsRefused() {
     assertThrows(IllegalArgumentException.class, () -> worker().handle(TaskType.ofBytes(queue, "Mail"), (task, context) -> {}));
   }

@@ -42,7 +42,10 @@ public final class Failure {
     suppressed(chain).filter(other -> other.stream().anyMatch(Failure::isMark))
         .forEach(other -> chains.add(facts(other, failure)));
     failure.put("chains", chains);
-    if (chains.size() > 1) {
+    if (chains.contains(List.of(Map.of("class", "PERMANENT")))) {
+      // A schema that knows no chains must not retry this either.
+      failure.put("class", "PERMANENT");
+    } else if (chains.size() > 1) {
       failure.remove("class");
     }
     return failure;

@@ -17,6 +17,7 @@ import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.transaction.TransactionStatus;
+import org.springframework.transaction.jta.JtaTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import rdq.RdqException;
@@ -43,8 +44,9 @@ final class Transactions implements BeanPostProcessor, TransactionExecutionListe
       return Optional.empty();
     }
     End end = ENDS.get(holder);
-    if (end == null && !TransactionSynchronizationManager.isSynchronizationActive()) {
-      // A manager that is no bean has completed its transaction.
+    if (end == null && (!TransactionSynchronizationManager.isSynchronizationActive()
+        || TransactionSynchronizationManager.getSynchronizations().stream().anyMatch(End.class::isInstance))) {
+      // A manager that is no bean has completed its transaction, or the connection has joined that of another data source.
       return Optional.empty();
     } else if (end != null && end.reached) {
       try {
@@ -77,7 +79,8 @@ final class Transactions implements BeanPostProcessor, TransactionExecutionListe
 
   @Override
   public Object postProcessBeforeInitialization(Object bean, String name) {
-    if (bean instanceof ConfigurableTransactionManager manager) {
+    // Not JTA, whose connections join a transaction after its beginning.
+    if (bean instanceof ConfigurableTransactionManager manager && !(bean instanceof JtaTransactionManager)) {
       var listeners = new ArrayList<>(manager.getTransactionExecutionListeners());
       listeners.add(this);
       manager.setTransactionExecutionListeners(listeners);

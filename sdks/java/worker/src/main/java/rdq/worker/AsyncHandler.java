@@ -9,6 +9,6 @@ import java.util.concurrent.Future;
  */
 @FunctionalInterface
 public interface AsyncHandler<T> {
-  /** Begins the work. The attempt succeeds or fails with the future, which is cancelled if the attempt is. */
+  /** Begins the work. The attempt succeeds or fails with the future. No interrupt reaches it, so ask the context. */
   Future<?> handle(Task<T> task, TaskContext context) throws Exception;
 }

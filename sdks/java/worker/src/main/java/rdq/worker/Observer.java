@@ -40,14 +40,15 @@ final class Observer {
       if (settings.logErrors()) {
         LOG.warn("Attempt failed: {}: {}: {}\n{}", task, type, failed.failure().get("message"), failed.failure().get("stack"));
       } else if (isNew(List.of(task.queue(), task.handler(), type))) {
-        LOG.warn("First failure of its kind: {}: {}. To see why: select * from rdq.history('{}')", task, type, task.id());
+        LOG.warn("First failure of its kind: {}: {}. To see why, set logErrors, or: select * from rdq.history('{}')",
+            task, type, task.id());
       }
     }
     if (verdict.stale()) {
       outcome = "STALE";
       LOG.debug("The report of task {} was stale", task.id());
     } else if (verdict.deadReason() != null) {
-      LOG.warn("Task {} is a dead letter ({})", task.id(), verdict.deadReason());
+      LOG.warn("Task {} is a dead letter ({}) of {}/{}", task.id(), verdict.deadReason(), task.queue(), task.handler());
     } else if (verdict.errorClass() != null) {
       LOG.info("Task {} has failed ({}), and will be retried", task.id(), verdict.errorClass());
     }

@@ -49,8 +49,8 @@ final class Transaction {
   }
 
   <T> void run(TransactionScope scope, TransactionalHandler<T> handler, Task<T> task) throws Exception {
-    attempt.stopClock();
     for (int tries = 1; !begun; tries++) {
+      attempt.stopClock();
       try {
         scope.run((connection, flush) -> within(connection, () -> {
           handler.handle(task, attempt, guarded(connection));
@@ -74,13 +74,13 @@ final class Transaction {
     setOpen(connection);
     try {
       attempt.onInterrupt(() -> Dispatcher.daemons("rdq-abort").newThread(this::abort).start());
+      attempt.startClock();
       if (!"off".equals(Sql.execute(connection, BEGIN))) {
         // After a failover, a pool may keep connections to a server that has become a standby.
         Sql.discard(connection);
         throw new SQLException("the connection is read-only", "25006");
       }
       begun = true;
-      attempt.startClock();
       try {
         work.run();
       } catch (Exception e) {

@@ -167,7 +167,10 @@ public final class Worker implements AutoCloseable {
         try {
           work.get();
         } finally {
-          work.cancel(true);
+          // Cancelling a future need not stop its work, so the attempt keeps its place until that has ended.
+          while (!work.isDone()) {
+            Thread.sleep(20);
+          }
         }
       });
     }
