@@ -1105,6 +1105,23 @@ create table if not exists rdq.incident_log (
 
 create index if not exists incident_log_by_cause on rdq.incident_log (fingerprint, queue, kind) where fingerprint is not null;
 
+-- A fixed set of dead letters: see sql/operate/stored_selection.sql. Its id is that of the redrive or purge that takes it.
+create table if not exists rdq.selection (
+  selection_id uuid primary key,
+  -- The JSON merge patch that the redrive applies to each task.
+  patch jsonb
+);
+
+-- dead_at names one death, so a task that is redriven and dies again is no longer selected.
+create table if not exists rdq.selected (
+  selection_id uuid not null,
+  dead_at timestamptz not null,
+  task_id uuid not null,
+  -- The new payload of this task, or its own patch.
+  payload bytea,
+  primary key (selection_id, dead_at, task_id)
+);
+
 -- Reshape: drops the functions of early schemas whose result is another today, since these cannot be replaced. The
 -- results of all later functions are on record in tests/surface and cannot change, so this list is final.
 --
@@ -3276,8 +3293,8 @@ begin
     raise sqlstate 'RD004' using
       message = format('queue "%s" is not empty', queue),
       hint = format('Only an empty queue can be dropped. To see what is left: select status, count(*) from rdq.tasks where '
-        'queue = %1$L group by status. Cancel live tasks with rdq.cancel_where, and delete dead letters with '
-        'rdq.purge_where, archived ones after rdq.dlq_restore. To delete the succeeded tasks: select rdq.alter_queue(%1$L, ''{"keep_succeeded": 0}''), '
+        'queue = %1$L group by status. Cancel live tasks with rdq.cancel_many, and delete dead letters with '
+        'rdq.purge_many, archived ones after rdq.restore_many. To delete the succeeded tasks: select rdq.alter_queue(%1$L, ''{"keep_succeeded": 0}''), '
         'and then call rdq.tick() until it purges none.', queue);
   end if;
   perform rdq.drop_endpoint(e.queue, e.handler) from rdq.endpoint e where e.queue = drop_queue.queue collate "C";
@@ -8522,7 +8539,7 @@ begin
   purged := 0;
   -- Redrives come first, because they take dedupe keys, and the other parts release some. A submit that waits for a
   -- released key may hold one that a redrive needs.
-  foreach part in array '{redrives,leases,deadlines,retention,claim requests,trends,incidents,events,purges,stacks,low water}'::text[] loop
+  foreach part in array '{redrives,leases,deadlines,retention,claim requests,trends,incidents,events,purges,selections,stacks,low water}'::text[] loop
     begin
       case part
         when 'redrives' then redriven := rdq._advance_redrives(max_tasks, rdq._queue_patterns('upkeep'));
@@ -8538,6 +8555,7 @@ begin
         when 'incidents' then perform rdq._watch_incidents(max_tasks, chosen);
         when 'events' then perform rdq._send_outboxes(max_tasks, chosen);
         when 'purges' then purged := purged + rdq._advance_purges(max_tasks, rdq._queue_patterns('upkeep'));
+        when 'selections' then perform rdq._forget_selections(10 * max_tasks);
         when 'stacks' then perform rdq._sweep_loose_stacks(10 * max_tasks);
         when 'low water' then perform rdq._raise_low_water(chosen);
       end case;
@@ -10103,7 +10121,7 @@ comment on function rdq.redrive_lane(text, text, text, boolean) is
 lane goes on exactly where it stopped.
 
 Dead letters that a strict lane has already passed stay dead, unless `out_of_order` is true. If the queue''s
-`lane_on_dead` is `skip`, that holds for all of them, and the call is refused without it. As in `rdq.redrive_where`,
+`lane_on_dead` is `skip`, that holds for all of them, and the call is refused without it. As in `rdq.dlq_redrive`,
 a task also stays dead if a live task has its dedupe key, or if it was submitted after its own deadline. But a later
 task that waits behind a dead letter lends its key to the earlier one, and the tasks of a strict lane that have the same
 key, such as parked repeats, are all sent, and run in their order.
@@ -11028,10 +11046,629 @@ comment on function rdq._retire_empty(text, rdq.lease[]) is
 'Deletes the gates of those strict lanes of ended leases in which no task waits. Skips locked gates. Returns the leases
 whose lanes still need a turn.';
 
+-- Payloads as people see them.
+--
+-- A viewer sees no payload. An inspector sees it without what the queue's setting redact names, and an admin of the queue
+-- sees all of it. Whatever shows a payload to people passes it through _redacted(); only a claim does not. The content
+-- type plays no part, because an operator can change it.
+--
+-- Payloads are taken apart as json, not as jsonb, so that numbers and the order of keys stay as they were written. The
+-- parser's errors quote their input, so none of them leaves this file.
+
+create or replace function rdq.payload(task_id uuid, max_bytes integer default null)
+returns table (payload bytea, content_type text, size_bytes integer, truncated boolean, redacted boolean)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  queue constant text := (select t.queue from rdq.task t where t.id = task_id);
+begin
+  if max_bytes < 0 then
+    raise sqlstate 'RD002' using
+      message = format('max_bytes is %s', max_bytes),
+      hint = 'Give 0 or more, or null for the whole payload.';
+  end if;
+  perform rdq._require_for_task('inspector', queue, task_id);
+  -- Not by _task(), which reads all of a long payload. octet_length() reads none of it, and substr() its beginning.
+  return query
+  select
+    substr(s.content, 1, least(max_bytes, octet_length(s.content))), rdq._content_type(t.content_type), octet_length(s.content),
+    coalesce(octet_length(s.content) > max_bytes, false), r.content is not null
+  from rdq.task t
+  cross join lateral rdq._redacted(t.payload, rdq._hidden_paths(t.queue)) r (content)
+  cross join lateral (select coalesce(r.content, t.payload)) s (content)
+  where t.id = task_id;
+end
+$$;
+
+comment on function rdq.payload(uuid, integer) is
+'Returns the payload of a task, or its first `max_bytes` bytes, which may end within a character. `truncated` tells
+whether there is more, and `size_bytes` how much you would get without a limit. `redacted` tells whether values were
+replaced by `"[rdq:redacted]"`, as the queue''s setting `redact` demands for everybody but its admins.
+
+Errors: RD002, RD003, RD007.';
+
+create or replace function rdq.payload_text(task_id uuid) returns text
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  return (select convert_from(p.payload, 'UTF8') from rdq.payload(task_id) p);
+exception when character_not_in_repertoire then
+  raise sqlstate 'RD002' using
+    message = format('the payload of task %s is not UTF-8 text', task_id),
+    hint = format('To get its bytes: select payload from rdq.payload(%L);', task_id);
+end
+$$;
+
+comment on function rdq.payload_text(uuid) is
+'Returns what `rdq.payload` does, as text. For many tasks, use the view `rdq.payloads`. Errors: RD002 (the
+payload is not UTF-8, or contains a NUL byte), RD003, RD007.';
+
+create or replace function rdq._hidden_by_queue() returns jsonb
+language sql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select jsonb_object_agg(q.queue, rdq._hidden_paths(q.queue))
+  from rdq.queue q
+  where rdq._permitted(q.queue, (select rdq._queue_patterns('inspector')))
+$$;
+
+comment on function rdq._hidden_by_queue() is 'Returns the hidden paths of each queue whose payloads the caller may see.';
+
+create or replace function rdq._shown_payload(payload bytea, paths jsonb) returns bytea
+language sql stable strict security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select coalesce(rdq._redacted(payload, array(select jsonb_array_elements_text(paths))), payload)
+$$;
+
+comment on function rdq._shown_payload(bytea, jsonb) is 'Returns a payload without the values at these paths, or null if they are null.';
+
+create or replace function rdq._as_text(payload bytea) returns text
+language plpgsql immutable strict
+as $$
+begin
+  return pg_catalog.convert_from(payload, 'UTF8');
+exception when data_exception then
+  return null;
+end
+$$;
+
+comment on function rdq._as_text(bytea) is 'Returns a payload as text, or null if it is none.';
+
+create or replace function rdq._as_jsonb(payload bytea) returns jsonb
+language plpgsql immutable strict
+as $$
+begin
+  return pg_catalog.convert_from(payload, 'UTF8')::pg_catalog.jsonb;
+exception when data_exception or program_limit_exceeded then
+  return null;
+end
+$$;
+
+comment on function rdq._as_jsonb(bytea) is 'Returns a payload as jsonb, or null if it is none.';
+
+-- This is no security barrier, because a join could then not look tasks up by id, and would parse every payload in the table.
+-- Instead, each column checks the right itself, so a reader's condition never gets a hidden value. Nor does it get the rows of
+-- other queues: conditions run in the order of their costs, and a subscript costs nothing. The statistics of the ids are not guarded.
+create or replace view rdq.payloads as
+select
+  t.id as task_id, rdq._as_jsonb(s.content) as payload, rdq._as_text(s.content) as payload_text,
+  case when h.paths is not null then coalesce(t.headers, '{}') end as headers
+from rdq.task t
+cross join lateral (select (select rdq._hidden_by_queue())[t.queue] as paths) h
+cross join lateral (select case when h.paths = '[]' then t.payload else rdq._shown_payload(t.payload, h.paths) end as content) s
+where h.paths is not null;
+
+comment on view rdq.payloads is
+'The payload and headers of each task in the queues that you may inspect, redacted as by `rdq.payload`. `payload` is null if
+`jsonb` cannot hold it, and `payload_text` if it is not UTF-8 text. Join it by `task_id`, to `rdq.failures` for example. A condition on
+the payload alone reads all tasks, also those that have succeeded.';
+
+create or replace function rdq._base64(payload bytea) returns text
+language sql immutable
+return translate(encode(payload, 'base64'), E'\n', '');
+
+comment on function rdq._base64(bytea) is 'Returns a payload as the audit and envelopes have it.';
+
+create or replace function rdq._payload_fields(queue text, payload bytea) returns jsonb
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  redacted bytea;
+begin
+  if rdq._permitted(queue, rdq._queue_patterns('inspector')) is not true then
+    return '{}';
+  end if;
+  redacted := rdq._redacted(payload, rdq._hidden_paths(queue) collate "C");
+  return jsonb_build_object('payload', rdq._base64(coalesce(redacted, payload)))
+    || case when redacted is null then '{}'::jsonb else '{"redacted": true}' end;
+end
+$$;
+
+comment on function rdq._payload_fields(text, bytea) is
+'Returns what an envelope or the audit shows the caller of a payload of this queue, as a JSON object.';
+
+create or replace function rdq._hidden_paths(queue text) returns text[]
+language plpgsql stable
+as $$
+begin
+  if rdq._permitted(queue, rdq._queue_patterns('admin')) then
+    return '{}';
+  end if;
+  -- The audit outlives a queue, and then nobody knows what was secret.
+  return coalesce((select q.redact from rdq.queue q where q.queue = _hidden_paths.queue collate "C"), '{$}');
+end
+$$;
+
+comment on function rdq._hidden_paths(text) is 'Returns the paths that are hidden from the caller in the payloads of a queue.';
+
+create or replace function rdq._redaction_mark() returns text
+language sql immutable
+return '"[rdq:redacted]"';
+
+comment on function rdq._redaction_mark() is 'Returns the JSON text that stands for a hidden value.';
+
+create or replace function rdq._path_steps(path text) returns jsonb
+language sql immutable strict
+return (
+  select coalesce(jsonb_agg(coalesce(s.part[2], s.part[3]) order by s.place), '[]')
+  from regexp_matches(path collate "C", E'(\\.([A-Za-z0-9_-]+)|\\."([^"\\\\]*)"|\\.\\*|\\[\\*\\])', 'g') with ordinality s (part, place)
+  having path collate "C" = concat('$', string_agg(s.part[1], '' order by s.place))
+);
+
+comment on function rdq._path_steps(text) is
+'Returns the keys of a path such as $.items[*]."card number", with null for a wildcard; null if it is not valid.';
+
+create or replace function rdq._are_paths(value jsonb) returns boolean
+language sql immutable
+return case when jsonb_typeof(value) = 'array' then jsonb_array_length(value) <= 100 and not exists (
+  select from jsonb_array_elements_text(value) p (path) where octet_length(p.path) > 240 or rdq._path_steps(p.path) is null
+) end;
+
+comment on function rdq._are_paths(jsonb) is 'Tells whether a value is valid for the setting redact.';
+
+create or replace function rdq._redacted(payload bytea, paths text[]) returns bytea
+language plpgsql stable
+as $$
+declare
+  document json;
+begin
+  if cardinality(paths) = 0 then
+    return null;
+  end if;
+  if octet_length(payload) <= 1048576 then
+    document := convert_from(payload, 'UTF8')::json;
+  end if;
+  -- A bare string may be JSON that was encoded twice. Commas and brackets bound the number of values, each of which may
+  -- take a call of _hide(); a megabyte of empty objects would take many seconds.
+  if json_typeof(document) in ('object', 'array') and length(document::text) - length(translate(document::text, ',[{', '')) <= 20000 then
+    return convert_to(rdq._hide(document, array(select rdq._path_steps(p.path) from unnest(paths) p (path)), 0), 'UTF8');
+  end if;
+  raise data_exception;
+exception when data_exception or program_limit_exceeded then
+  return convert_to(rdq._redaction_mark(), 'UTF8');
+end
+$$;
+
+comment on function rdq._redacted(bytea, text[]) is
+'Returns a payload without the values at these paths, or null if nothing in it is hidden. Hides all of a payload
+that is not a JSON object or array of at most 1 MiB and about 20,000 values.';
+
+create or replace function rdq._hide(value json, paths jsonb[], depth integer) returns text
+language plpgsql stable strict
+as $$
+begin
+  -- Each level parses its text again, so the depth is limited.
+  if '[]' = any (paths) or depth > 32 then
+    return rdq._redaction_mark();
+  end if;
+  case json_typeof(value)
+    when 'object' then
+      return (
+        select '{' || string_agg(format('%s: %s', to_json(m.key), coalesce(h.content, m.value::text)), ', ' order by m.ordinality) || '}'
+        from json_each(_hide.value) with ordinality m
+        cross join lateral rdq._hide(
+          m.value, (select array_agg(p.steps - 0) from unnest(paths) p (steps) where coalesce(p.steps ->> 0 = m.key, true)), depth + 1
+        ) h (content)
+        having count(h.content) > 0
+      );
+    when 'array' then
+      -- A path need not mention an array: it applies to each element as well.
+      paths := array(select unnest(paths) union select p.steps - 0 from unnest(paths) p (steps) where p.steps ->> 0 is null);
+      return (
+        select '[' || string_agg(coalesce(h.content, e.value::text), ', ' order by e.ordinality) || ']'
+        from json_array_elements(_hide.value) with ordinality e
+        cross join lateral rdq._hide(e.value, paths, depth + 1) h (content)
+        having count(h.content) > 0
+      );
+    else
+      return null;
+  end case;
+end
+$$;
+
+comment on function rdq._hide(json, jsonb[], integer) is
+'Does the work of _redacted() for one value, with the steps that are left of the paths that lead to it.';
+
+create or replace function rdq._check_move(queue text, to_queue text) returns void
+language plpgsql stable
+as $$
+begin
+  if to_queue collate "C" <> queue and cardinality(rdq._hidden_paths(queue)) > 0 then
+    raise sqlstate 'RD007' using
+      message = format('queue "%s" redacts its payloads, so only its admins may move tasks out of it', queue),
+      hint = 'Redrive without to_queue, or ask an admin. If you mean the tasks of another queue, name that queue in the filter.';
+  end if;
+end
+$$;
+
+comment on function rdq._check_move(text, text) is
+'Refuses (RD007) to move tasks to another queue, where the caller might see what is hidden from it.';
+
+-- Fields of payloads and headers: which ones failed tasks have in common, and the filter "where", which selects by them.
+--
+-- Both write a field and its value alike, so each row of rdq.in_common is a condition. Both see a payload without what its
+-- queue redacts, whoever asks: their results end up in links, in the audit and in chats.
+
+create or replace function rdq.in_common(task_ids uuid[]) returns table (field text, value text, share numeric, usual_share numeric)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  patterns constant text[] := rdq._queue_patterns('inspector');
+  given uuid[];
+  successes uuid[];
+begin
+  perform rdq._check_ids(task_ids);
+  with sample as materialized (
+    select g.id, t.queue, t.handler
+    from (select distinct uuid_hash_extended(g.id, 0), g.id from unnest(task_ids) g (id) order by 1) g
+    cross join lateral (select t.queue, t.handler from rdq.task t where t.id = g.id limit 1) t
+    where rdq._permitted(t.queue, patterns)
+    limit 1000
+  )
+  -- Reads attempt_by_success backwards. Each handler gets as large a part of the successes as it has of the sample.
+  select array(select s.id from sample s), array(
+    select a.task_id
+    from (select s.queue, s.handler, 1000 * count(*) / sum(count(*)) over () as part from sample s group by 1, 2 order by 3 desc limit 10) h
+    cross join lateral (
+      select a.task_id
+      from (select a.task_id from rdq.attempt a where a.queue = h.queue and a.outcome = 'SUCCEEDED' order by a.finished_at desc limit 10000) a
+      where (select t.handler from rdq.task t where t.id = a.task_id) = h.handler
+      limit h.part
+    ) a
+    order by uuid_hash_extended(a.task_id, 0)
+  )
+  into given, successes;
+  return query select c.* from rdq._standing_out(rdq._documents(given), rdq._documents(successes)) c;
+end
+$$;
+
+comment on function rdq.in_common(uuid[]) is
+'Finds what the payloads and headers of up to a million tasks share: what is frequent among them (`share`), and rare among the
+latest successes of their handlers (`usual_share`). It returns the twenty clearest findings, and no row if nothing stands out.
+
+`field` is a path such as `$.customer.email`, `$.items[*].sku` or `headers.tenant`. `value` is JSON, `(absent)`, or a type such
+as `(string)`. The field `$` is absent if the payload is not JSON, or is hidden as a whole. Redacted values are never shown,
+not even to admins, and tasks of queues that you may not inspect are ignored.
+
+Without successes, `usual_share` is null. It then names values that most tasks have, which may be harmless, and fields that a
+tenth or more lack or have with another type.
+
+Each side is a sample of at most 1,000 tasks and about 2 MiB, and the successes are among the queue''s last 10,000. It reads the
+first 500 values of a task, six levels deep, and compares those of up to 60 characters.
+
+Errors: RD002.';
+
+create or replace function rdq.dlq_in_common(filter jsonb) returns table (field text, value text, share numeric, usual_share numeric)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  visible constant jsonb := rdq._visible_filter(filter);
+  patterns constant text[] := rdq._queue_patterns('inspector');
+begin
+  perform rdq._require('inspector', visible ->> 'queue') where visible ? 'queue';
+  return query
+  select c.*
+  from rdq.in_common(array(
+    select d.task_id from rdq._newest_dead(rdq._redrivable(visible), patterns, 2500) d
+    union all
+    select d.task_id from rdq._oldest_selected(rdq._redrivable(visible), patterns, 'infinity', 2500, '-infinity') d
+    union all
+    select r.task_id from rdq._retrying(visible) r where not visible ?| '{dead_reason,redrive_id,task_ids}'
+  )) c;
+end
+$$;
+
+comment on function rdq.dlq_in_common(jsonb) is
+'Does what `rdq.in_common` does, for a filter of `rdq.causes`. It draws from the 2,500 oldest and the 2,500 newest dead letters
+that match, and from the sample of retrying tasks. Errors: RD001, RD002, RD003, RD007.';
+
+create or replace function rdq._document(task_id uuid) returns jsonb
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  payload jsonb;
+  headers jsonb;
+begin
+  select rdq._as_jsonb(case q.redact when '{}' then t.payload else coalesce(rdq._redacted(t.payload, q.redact), t.payload) end), t.headers
+  into payload, headers
+  from rdq.task t
+  join rdq.queue q on q.queue = t.queue
+  where t.id = task_id;
+  return jsonb_build_object('headers', coalesce(headers, '{}'))
+    || case when payload <> rdq._redaction_mark()::jsonb then jsonb_build_object('$', payload) else '{}' end;
+end
+$$;
+
+comment on function rdq._document(uuid) is 'Returns the "headers" of a task, and as "$" its redacted payload if that is JSON.';
+
+create or replace function rdq._documents(task_ids uuid[]) returns jsonb[]
+language plpgsql stable
+as $$
+declare
+  documents jsonb[] := '{}';
+  bytes bigint := 0;
+begin
+  for place in 1 .. cardinality(task_ids) loop
+    documents[place] := rdq._document(task_ids[place]);
+    bytes := bytes + pg_column_size(documents[place]);
+    exit when bytes > 2097152 and place >= 20;
+  end loop;
+  return documents;
+end
+$$;
+
+comment on function rdq._documents(uuid[]) is 'Returns the documents of the first tasks: 2 MiB of them, but at least twenty.';
+
+create or replace function rdq._facts(document jsonb) returns table (field text, parent text, type text, value text)
+language sql immutable
+as $$
+  with recursive node (field, parent, content, depth) as (
+    select r.key collate "C", null::text collate "C", r.value, 0 from jsonb_each(document) r
+    union all
+    select n.field || c.step, n.field, c.content, n.depth + 1
+    from node n
+    cross join lateral (
+      select case when m.key collate "C" ~ '^[A-Za-z0-9_-]+$' then '.' || m.key else '."' || m.key || '"' end, m.value
+      from jsonb_each(case jsonb_typeof(n.content) when 'object' then n.content end) m
+      where length(m.key) <= 60 and m.key collate "C" !~ E'["\\\\[:cntrl:]]'
+      union all
+      (select '[*]', e.value from jsonb_array_elements(case jsonb_typeof(n.content) when 'array' then n.content end) e limit 20)
+    ) c (step, content)
+    where n.depth < 6 and jsonb_typeof(n.content) in ('object', 'array')
+  )
+  select distinct n.field, n.parent, f.type, f.value
+  from (select n.*, jsonb_typeof(nullif(n.content, rdq._redaction_mark()::jsonb)) as type from node n limit 500) n
+  cross join lateral (
+    select null, null
+    union all
+    select n.type, '(' || n.type || ')' where n.type <> 'null'
+    union all
+    select n.type, n.content::text where case when n.type not in ('object', 'array') then length(n.content::text) <= 60 end
+  ) f (type, value)
+$$;
+
+comment on function rdq._facts(jsonb) is
+'Returns for each field of a document that it is there (with a null value), its type, and its value. A redacted one is only there.';
+
+create or replace function rdq._standing_out(here jsonb[], usual jsonb[])
+returns table (field text, value text, share numeric, usual_share numeric)
+language sql stable
+set jit = off
+set enable_nestloop = off
+set plan_cache_mode = force_generic_plan
+as $$
+  with counted as materialized (
+    select f.field, f.parent, f.type, f.value, count(*) filter (where d.is_here) as n, count(*) filter (where not d.is_here) as m
+    from (select true, unnest(here) union all select false, unnest(usual)) d (is_here, document)
+    cross join lateral rdq._facts(d.document) f
+    group by 1, 2, 3, 4
+    having count(*) >= 3
+  ),
+  -- A field is absent from the tasks that have its root. That says nothing new if its parent is absent from the same ones.
+  fact as (
+    select c.field, c.type, c.value, c.n, c.m, c.value like '(%' or c.type = 'null' as is_shape, t.n as present
+    from counted c
+    join counted t on t.field = c.field and t.value is null
+    where c.value is not null
+    union all
+    select c.field, null, '(absent)', coalesce(r.n, cardinality(here)) - c.n, coalesce(r.m, cardinality(usual)) - c.m, true, c.n
+    from counted c
+    left join counted r on r.field = left(c.parent, 1) and r.value is null
+    left join counted p on p.field = c.parent and p.value = case when c.field like '%]' then '(array)' else '(object)' end
+    where c.value is null and (c.parent is null or p.n > c.n)
+  ),
+  finding as (
+    select f.*, s.*
+    from fact f
+    cross join lateral (
+      select f.n::numeric / nullif(cardinality(here), 0) as share, f.m::numeric / nullif(cardinality(usual), 0) as usual_share
+    ) s
+    where f.n >= 3 and s.share >= 0.1 and (s.usual_share > s.share / 2) is not true and (
+      rdq._is_more_frequent(f.n, cardinality(here), f.m, cardinality(usual))
+      -- With too few successes to tell, the tasks are compared with each other.
+      or cardinality(usual) < 30 and case
+        when f.value = '(absent)' then f.present >= 0.25 * cardinality(here)
+        when f.is_shape then f.n < f.present / 2.0
+        else rdq._is_more_frequent(f.n, cardinality(here), 500000, 1000000)
+      end
+    )
+  )
+  select f.field, f.value, round(f.share, 2), round(f.usual_share, 2)
+  from finding f
+  -- A type says nothing new if a value explains it.
+  where not exists (select from finding v where (v.field, v.type) = (f.field, f.type) and f.is_shape and not v.is_shape and v.n >= 0.9 * f.n)
+  order by f.share - coalesce(f.usual_share, 0) desc, f.field, f.value
+  limit 20
+$$;
+
+comment on function rdq._standing_out(jsonb[], jsonb[]) is 'Does the work of in_common() for the documents of both samples.';
+
+create or replace function rdq._is_more_frequent(hits bigint, size integer, other_hits bigint, other_size integer) returns boolean
+language sql immutable
+-- After Anscombe's transform, a share among n has the variance 1 / (4n + 2), whatever the share is.
+return asin(sqrt((hits + 0.375) / (size + 0.75))) - asin(sqrt((other_hits + 0.375) / (other_size + 0.75)))
+  > 3.2 * sqrt(1.0 / (4 * size + 2) + 1.0 / (4 * other_size + 2));
+
+comment on function rdq._is_more_frequent(bigint, integer, bigint, integer) is
+'Tells whether one share exceeds another by more than chance would in one of about 1,500 samples.';
+
+create or replace function rdq._where_path(conditions text) returns jsonpath
+language plpgsql immutable strict
+as $$
+declare
+  step constant text := E'\\.[A-Za-z0-9_-]+|\\."[^"\\\\[:cntrl:]]*"|\\[\\*\\]';
+  rest text collate "C" := btrim(conditions);
+  parts text[] collate "C";
+  path text;
+  key text;
+  tests text[];
+begin
+  loop
+    parts := regexp_match(
+      case when rest ~ '^([$]|headers[.])' then rest else '$.' || rest end,
+      '^([$]|headers)((?:' || step || E')*) *= *("(?:[^"\\\\]|\\\\.)*"|[^ "=](?:(?! and ).)*)(?: +and +(.+))?$'
+    );
+    if parts is null or length(conditions) > 1000 then
+      -- The value may be personal, so the error does not repeat it.
+      raise sqlstate 'RD002' using
+        message = 'where is not FIELD=VALUE, or has more than 1000 characters',
+        hint = 'Examples are currency=NOR, customer.email=(absent), and: amount=(string) and headers.tenant="acme"';
+    end if;
+    -- Lax mode would take a value for an array of it, and the reverse. In strict mode, each step is tested before it is taken.
+    path := format('$ ? (exists(@.%1$s)).%1$s', to_json(parts[1]));
+    tests := tests || case when parts[2] <> '' then format('exists(%s)', path) end;
+    for key in select m.part[1] from regexp_matches(parts[2], step, 'g') m (part) loop
+      path := path || format(' ? (exists(@%1$s))%1$s', case when key like '.%' then '."' || btrim(substr(key, 2), '"') || '"' else key end);
+      -- Nothing is known of what is in a redacted value, not even that it is absent.
+      tests := tests || format('!exists(%s ? (@ == %s))', path, rdq._redaction_mark());
+    end loop;
+    parts[3] := rtrim(parts[3]);
+    tests := tests || case parts[3] when '(absent)' then format('!exists(%s)', path) else format('exists(%s ? (@%s))', path, case
+      when parts[3] ~ '^[(](string|number|boolean|object|array)[)]$' then format('.type() == "%s"', btrim(parts[3], '()'))
+      when jsonb_typeof(rdq._as_jsonb(convert_to(parts[3], 'UTF8'))) not in ('object', 'array') then format(' == %s', parts[3]::jsonb)
+      else format(' == %s', to_json(parts[3]))
+    end) end;
+    rest := parts[4];
+    exit when rest is null;
+  end loop;
+  return ('strict ' || array_to_string(tests, ' && '))::jsonpath;
+end
+$$;
+
+comment on function rdq._where_path(text) is 'Translates the filter "where" into a test of a _document(). Refuses (RD002) an invalid one.';
+
+create or replace function rdq._shown_filter(filter jsonb) returns jsonb
+language sql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select case
+    when rdq._permitted(filter ->> 'queue', rdq._queue_patterns('inspector')) then filter
+    else filter || jsonb_build_object('where', rdq._redaction_mark()::jsonb)
+  end
+$$;
+
+comment on function rdq._shown_filter(jsonb) is 'Hides the "where" of a stored filter from those who may not see payloads.';
+
+-- Stored selections: the dead letters of a bulk redrive or purge, where a filter would not do.
+--
+-- That is so for a list of ids, for an edit, and for a condition on payloads, which no tick should have to search for. The
+-- filter of such a run has the key "selection", which callers cannot give. The set commits together with its run, and
+-- rdq.tick deletes it when the run has ended.
+
+create or replace function rdq._store_selection(filter jsonb, patterns text[], died_until timestamptz, patch jsonb default null)
+returns void
+language plpgsql
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  id constant uuid := filter ->> 'selection';
+  stored bigint;
+begin
+  insert into rdq.selection (selection_id, patch) values (id, patch);
+  insert into rdq.selected (selection_id, dead_at, task_id)
+  select id, d.dead_at, d.task_id from rdq._dead_matching(filter - 'selection', patterns) d where d.dead_at <= died_until;
+  get diagnostics stored = row_count;
+  perform rdq._expect_dead(stored);
+end
+$$;
+
+comment on function rdq._store_selection(jsonb, text[], timestamptz, jsonb) is
+'Fills the selection that a filter names with the dead letters that match its other conditions.';
+
+create or replace function rdq._expect_dead(letters bigint) returns void
+language plpgsql
+as $$
+begin
+  if letters > 1000 and (select c.reltuples between 0 and 100 from pg_class c where c.oid = 'rdq.dead'::regclass)
+    and not current_setting('transaction_read_only')::boolean
+  then
+    analyze (skip_locked) rdq.dead;
+  end if;
+end
+$$;
+
+comment on function rdq._expect_dead(bigint) is
+'Analyzes rdq.dead if a flood has come since it was found empty. The planner would take any index for as good as the primary key,
+and read all of it for each lookup.';
+
+create or replace function rdq._is_selected(selection_id uuid, dead_at timestamptz, task_id uuid) returns boolean
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+#variable_conflict use_variable
+begin
+  return exists (select from rdq.selected s where (s.selection_id, s.dead_at, s.task_id) = (selection_id, dead_at, task_id));
+end
+$$;
+
+comment on function rdq._is_selected(uuid, timestamptz, uuid) is 'Tells whether a stored selection has this death of a task.';
+
+create or replace function rdq._forget_selections(max_rows integer) returns void
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  ended constant uuid := (
+    select s.selection_id
+    from rdq.selection s
+    where (select r.finished_at is null from rdq.redrive_run r where r.redrive_id = s.selection_id) is not true
+      and (select p.finished_at is null from rdq.purge_run p where p.purge_id = s.selection_id) is not true
+    limit 1
+    for update skip locked
+  );
+begin
+  if ended is not null then
+    delete from rdq.selected s where s.ctid = any (array(select o.ctid from rdq.selected o where o.selection_id = ended limit max_rows));
+    delete from rdq.selection s where s.selection_id = ended and not exists (select from rdq.selected o where o.selection_id = ended);
+  end if;
+end
+$$;
+
+comment on function rdq._forget_selections(integer) is 'Deletes rows of one selection whose run has ended.';
+
 -- Filter: what the conditions on dead letters mean, and which are refused.
 --
 -- Lists, groups and bulk actions take the same filter, so an operator sees exactly what an action will change. A filter
--- reads no stack and no payload, because the ticket of a dead letter has every value that it can name.
+-- reads only the tickets of dead letters, unless it has a condition on payloads ("where", fields.sql).
 
 create or replace function rdq._read_filter(filter jsonb) returns jsonb
 language plpgsql stable
@@ -11043,12 +11680,18 @@ begin
   filter := rdq._read_object('filter', filter, '{
     "queue": "text", "handler": "text", "error_type": "text", "error_class": "text", "dead_reason": "text", "fingerprint": "text",
     "lane": "text", "message": "text", "since": "date or time", "until": "date or time", "redrive_id": "uuid", "task_ids": "list of uuids",
-    "cause": "text", "fingerprints": "array"}');
+    "cause": "text", "fingerprints": "array", "where": "text"}');
   select r.* into f
   from jsonb_to_record(filter) r (
     queue text, handler text, error_type text, error_class text, dead_reason text, fingerprint text, lane text, message text,
     since timestamptz, until timestamptz, redrive_id uuid, task_ids uuid[], cause text, fingerprints jsonb
   );
+  if rdq._where_path(filter ->> 'where') is not null then
+    if f.queue is null then
+      raise sqlstate 'RD002' using message = 'where is given without queue', hint = 'Give the queue whose payloads are to be read.';
+    end if;
+    perform rdq._require('inspector', f.queue);
+  end if;
   if f.lane is not null then
     perform rdq._check_lane(f.lane);
   end if;
@@ -11065,7 +11708,7 @@ begin
   return rdq._filter(f.queue, f.handler, f.error_type, f.error_class, f.dead_reason, f.fingerprint, f.since, f.until)
     || rdq._read_cause(f.queue, f.cause, f.fingerprints)
     || jsonb_strip_nulls(jsonb_build_object(
-      'lane', f.lane, 'message', f.message, 'redrive_id', f.redrive_id,
+      'lane', f.lane, 'message', f.message, 'redrive_id', f.redrive_id, 'where', filter -> 'where',
       'task_ids', (select array_agg(distinct t.id order by t.id) from unnest(f.task_ids) t (id))
     ));
 end
@@ -11239,7 +11882,12 @@ return rdq._cause_matches(filter, letter.queue, letter.handler, letter.error_typ
   and (filter ->> 'redrive_id' is null or letter.redrive_id = (filter ->> 'redrive_id')::uuid)
   and (filter -> 'task_ids' is null or letter.task_id = any (rdq._task_ids(filter)))
   and (patterns is null or letter.queue like any (patterns))
-  and (filter ->> 'lane' is null or letter.lane_id = rdq._lane_id(letter.queue, filter ->> 'lane'));
+  and (filter ->> 'lane' is null or letter.lane_id = rdq._lane_id(letter.queue, filter ->> 'lane'))
+  and case
+    when filter ? 'selection' then rdq._is_selected((filter ->> 'selection')::uuid, letter.dead_at, letter.task_id)
+    when filter ? 'where' then (rdq._document(letter.task_id) @@ rdq._where_path(filter ->> 'where')) is true
+    else true
+  end;
 
 comment on function rdq._matches(rdq.dead, jsonb, text[]) is
 'Tells whether a dead letter matches a filter, and its queue matches patterns. Only this function defines what a
@@ -11257,7 +11905,11 @@ language sql stable
 as $$
   select d.*
   from rdq.dead d
+  -- The planner makes this an inner join for a stored selection, and otherwise removes it.
+  left join rdq.selected s
+    on (s.selection_id, s.dead_at, s.task_id) = (coalesce(filter ->> 'selection', repeat('0', 32))::uuid, d.dead_at, d.task_id)
   where case
+      when filter ? 'selection' then s.task_id is not null
       -- "is true" leaves only dead_by_redrive: a canary of twenty may share its cause with a million others.
       when filter ? 'redrive_id' then d.redrive_id = (filter ->> 'redrive_id')::uuid and rdq._matches(d, filter - 'lane', patterns) is true
       else rdq._matches(d, filter - 'lane', patterns)
@@ -11353,6 +12005,7 @@ as $$
 declare
   visible constant jsonb := rdq._visible_filter(filter);
   last_row constant record := rdq._page_end(after);
+  listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   return query
@@ -11360,6 +12013,8 @@ begin
   from rdq._newest_dead(visible, rdq._queue_patterns('viewer'), max_rows, last_row.at, last_row.task_id) with ordinality d
   cross join lateral (select l.* from rdq._dead_letter l where l.task_id = d.task_id limit 1) l
   order by d.ordinality;
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 
@@ -11378,55 +12033,12 @@ the last row as `after`. Each dead letter is returned once, even if new ones arr
 - `lane`: the whole name of a lane. Without `queue`, it matches the lanes of that name in all queues.
 - `message`: a part of the last error''s message, within the first 200 characters, which are all that a dead letter keeps.
   It is literal text, in which upper and lower case differ.
+- `where`, with `queue`: `FIELD=VALUE` as `rdq.in_common` writes them, such as `currency=NOR and customer.email=(absent)`. The `$.`
+  may be left out. A value that is not JSON is a text, so `42` is a number and `"42"` is not. Redacted fields never match. It needs
+  the capability `inspector`, and reads the payloads of all that match the other conditions.
 - `since` and `until` limit the time of death; `until` itself is excluded
 - `redrive_id`: only tasks that this bulk redrive sent, that died again, and that have not been redriven since
 - `task_ids`: only these tasks, at most 1,000
-
-Errors: RD001, RD002, RD003, RD007.';
-
-create or replace function rdq.dead_letters(
-  queue text default null,
-  handler text default null,
-  error_type text default null,
-  error_class text default null,
-  dead_reason text default null,
-  fingerprint text default null,
-  since timestamptz default null,
-  until timestamptz default null,
-  max_rows integer default 100,
-  after text default null,
-  redrive_id uuid default null
-) returns table (
-  task_id uuid,
-  queue text,
-  handler text,
-  dead_at timestamptz,
-  dead_reason text,
-  error_class text,
-  error_type text,
-  message text,
-  fingerprint text,
-  code_version text,
-  attempts bigint,
-  redrive_count integer,
-  created_at timestamptz,
-  page text,
-  redrive_id uuid,
-  lane text
-)
-language sql stable security definer
-set search_path = pg_catalog, pg_temp
-as $$
-  select *
-  from rdq.dlq_list(
-    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
-      || jsonb_build_object('redrive_id', redrive_id),
-    max_rows, after
-  )
-$$;
-
-comment on function rdq.dead_letters(text, text, text, text, text, text, timestamptz, timestamptz, integer, text, uuid) is
-'Does what `rdq.dlq_list` does, with a parameter for each key of the filter except `lane`, `message` and `task_ids`.
 
 Errors: RD001, RD002, RD003, RD007.';
 
@@ -11442,6 +12054,19 @@ from rdq.dead d
 cross join lateral (select t.created_at, t.lane from rdq.task t where t.id = d.task_id limit 1) t;
 
 comment on view rdq._dead_letter is 'Shows dead letters as people see them, but in all queues.';
+
+create or replace function rdq._say_if_cut(listed bigint, max_rows integer, default_rows integer default 100) returns void
+language plpgsql stable
+as $$
+begin
+  if listed = max_rows and max_rows = default_rows then
+    raise notice 'the list ends at its limit of % rows, so there may be more', max_rows
+      using hint = 'Give a larger max_rows. Views, such as rdq.causes and rdq.failures, have no limit.';
+  end if;
+end
+$$;
+
+comment on function rdq._say_if_cut(bigint, integer, integer) is 'Raises a notice if a list has reached its default limit.';
 
 create or replace function rdq._page(at timestamptz, task_id uuid) returns text
 language sql stable
@@ -11626,6 +12251,7 @@ as $$
 declare
   patterns constant text[] collate "C" := rdq._queue_patterns('viewer');
   visible constant jsonb := rdq._as_ids_if_few(rdq._visible_filter(filter), patterns);
+  listed bigint;
 begin
   return query
   with cause as materialized (
@@ -11635,6 +12261,8 @@ begin
   from cause c
   join rdq._contents(visible, patterns, (select jsonb_agg(a) from cause a)) s on s.fingerprint = c.fingerprint
   order by c.count desc, c.fingerprint collate "C";
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 
@@ -11680,6 +12308,7 @@ declare
   patterns constant text[] collate "C" := rdq._queue_patterns('viewer');
   key constant text collate "C" := group_by;
   in_index constant boolean := rdq._counts_in_index(visible);
+  listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   if (key in ('error_type', 'handler', 'code_version', 'lane')) is not true then
@@ -11727,6 +12356,8 @@ begin
   join cause c on array[c.value] = array[b.value]
   group by b.value, b.size
   order by 2 desc, 1, 8;
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 
@@ -11738,88 +12369,6 @@ outage that hits ten handlers is ten groups in `rdq.dlq_groups`, and one error t
 `name` is the error type, handler, code version or lane; it is null for dead letters that have none. Lanes of the same
 name in two queues are two rows. `causes` counts the fingerprints, and `share` is the part of all matching dead letters,
 from 0 to 1.
-
-Errors: RD001, RD002, RD003, RD007.';
-
-create or replace function rdq.dead_letter_groups(
-  queue text default null,
-  handler text default null,
-  error_type text default null,
-  error_class text default null,
-  dead_reason text default null,
-  fingerprint text default null,
-  since timestamptz default null,
-  until timestamptz default null,
-  max_rows integer default 100,
-  redrive_id uuid default null,
-  after text default null
-) returns table (
-  fingerprint text,
-  handler text,
-  error_type text,
-  count bigint,
-  first_dead_at timestamptz,
-  last_dead_at timestamptz,
-  queues text[],
-  dead_reasons text[],
-  error_classes text[],
-  code_versions text[],
-  sample_task_id uuid,
-  sample_message text,
-  share double precision,
-  growing boolean,
-  page text
-)
-language sql stable security definer
-set search_path = pg_catalog, pg_temp
-as $$
-  select g.*
-  from rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until), redrive_id) v (filter)
-  cross join rdq._queue_patterns('viewer') p (patterns)
-  cross join rdq._count_groups(v.filter, p.patterns, max_rows, after collate "C") n (counts)
-  cross join rdq._dead_letter_groups(v.filter, p.patterns, n.counts) g
-$$;
-
-comment on function rdq.dead_letter_groups(text, text, text, text, text, text, timestamptz, timestamptz, integer, uuid, text) is
-'Does what `rdq.dlq_groups` does, with the filter of `rdq.dead_letters`, but reads no messages and lanes.
-
-Errors: RD001, RD002, RD003, RD007.';
-
-create or replace function rdq.dead_letter_totals(
-  group_by text,
-  queue text default null,
-  handler text default null,
-  error_type text default null,
-  error_class text default null,
-  dead_reason text default null,
-  fingerprint text default null,
-  since timestamptz default null,
-  until timestamptz default null,
-  max_rows integer default 100,
-  redrive_id uuid default null
-) returns table (
-  name text,
-  count bigint,
-  share double precision,
-  causes bigint,
-  error_types text[],
-  handlers text[],
-  code_versions text[],
-  queues text[]
-)
-language sql stable security definer
-set search_path = pg_catalog, pg_temp
-as $$
-  select *
-  from rdq.dlq_totals(
-    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
-      || jsonb_build_object('redrive_id', redrive_id),
-    group_by, max_rows
-  )
-$$;
-
-comment on function rdq.dead_letter_totals(text, text, text, text, text, text, text, timestamptz, timestamptz, integer, uuid) is
-'Does what `rdq.dlq_totals` does, with the filter of `rdq.dead_letters`.
 
 Errors: RD001, RD002, RD003, RD007.';
 
@@ -11936,7 +12485,7 @@ create or replace function rdq._counts_in_index(filter jsonb) returns boolean
 language sql stable
 -- An index entry whose page was not vacuumed since it changed costs a look into the table. If most do, reading the table
 -- once takes half the time, and 30,000 pages instead of a million; unless a condition in dead_by_cause may leave few rows.
-return not filter ?| '{since,until,lane,message,redrive_id,task_ids}' and (
+return not filter ?| '{since,until,lane,message,redrive_id,task_ids,where,selection}' and (
   filter ?| '{handler,error_class,dead_reason}' or (
     select c.relallvisible >= 0.9 * pg_relation_size(c.oid) / current_setting('block_size')::integer
     from pg_class c
@@ -12089,7 +12638,7 @@ as $$
 declare
   ids uuid[];
 begin
-  if filter ? 'message' and not filter ? 'redrive_id' then
+  if filter ?| '{message,where}' and not filter ? 'redrive_id' then
     ids := array(select d.task_id from rdq._dead_matching(filter, patterns) d limit 1001);
   end if;
   return case when cardinality(ids) <= 1000 then filter || jsonb_build_object('task_ids', ids) else filter end;
@@ -12107,7 +12656,7 @@ as $$
 declare
   budget constant integer := case when jsonb_array_length(groups) > 20 then 3000 else 10000 end;
   -- A few matches may be far apart among a million with their fingerprint.
-  reads_all constant boolean := filter ?| '{lane,message,redrive_id,task_ids}'
+  reads_all constant boolean := filter ?| '{lane,message,redrive_id,task_ids,where}'
     and (groups -> 0 ->> 'count')::bigint / (groups -> 0 ->> 'share')::numeric <= budget;
 begin
   return query
@@ -12370,43 +12919,6 @@ comment on function rdq.dlq_timeline(jsonb, interval, integer) is
 
 `cut` is true in every row if there are more than `max_rows`: the oldest bucket may then be incomplete, and earlier ones
 are missing. Every dead letter of the time range is read; for whole hours, `rdq.dead_letter_trends` is much faster.
-
-Errors: RD001, RD002, RD003, RD007.';
-
-create or replace function rdq.dead_letter_timeline(
-  queue text default null,
-  handler text default null,
-  error_type text default null,
-  error_class text default null,
-  dead_reason text default null,
-  fingerprint text default null,
-  since timestamptz default null,
-  until timestamptz default null,
-  bucket interval default '1 hour',
-  max_rows integer default 1000,
-  redrive_id uuid default null
-) returns table (
-  bucket_at timestamptz,
-  fingerprint text,
-  handler text,
-  error_type text,
-  code_version text,
-  count bigint,
-  cut boolean
-)
-language sql stable security definer
-set search_path = pg_catalog, pg_temp
-as $$
-  select *
-  from rdq.dlq_timeline(
-    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
-      || jsonb_build_object('redrive_id', redrive_id),
-    bucket, max_rows
-  )
-$$;
-
-comment on function rdq.dead_letter_timeline(text, text, text, text, text, text, timestamptz, timestamptz, interval, integer, uuid) is
-'Does what `rdq.dlq_timeline` does, with the filter of `rdq.dead_letters`.
 
 Errors: RD001, RD002, RD003, RD007.';
 
@@ -12866,25 +13378,28 @@ as $$
     rdq._visible(jsonb_strip_nulls(jsonb_build_object('queue', queue))),
     rdq._check_fingerprints(rdq._pasted_fingerprints(fingerprints)), rdq._check_count('max_rows', max_rows);
 
-  select
-    n.queue, n.fingerprint, case when back.id is null then n.state else 'REOPENED' end, n.ticket_url, n.note,
-    n.resolved_in, n.resolved_at, back.code_version, n.noted_by, n.noted_at
-  from (
-    select n.*
-    from rdq.cause_note n
-    where rdq._permitted(n.queue, (select rdq._queue_patterns('viewer')))
-      and (cause_notes.queue is null or n.queue = cause_notes.queue collate "C")
-      and (fingerprints is null or n.fingerprint = any (rdq._pasted_fingerprints(fingerprints) collate "C"))
+  with listed as (
+    select
+      n.queue, n.fingerprint, case when back.id is null then n.state else 'REOPENED' end, n.ticket_url, n.note,
+      n.resolved_in, n.resolved_at, back.code_version, n.noted_by, n.noted_at
+    from (
+      select n.*
+      from rdq.cause_note n
+      where rdq._permitted(n.queue, (select rdq._queue_patterns('viewer')))
+        and (cause_notes.queue is null or n.queue = cause_notes.queue collate "C")
+        and (fingerprints is null or n.fingerprint = any (rdq._pasted_fingerprints(fingerprints) collate "C"))
+      order by n.noted_at desc
+      limit max_rows
+    ) n
+    left join lateral (
+      select c.id, c.code_version
+      from rdq._counts_of_cause(n.queue, n.fingerprint, n.resolved_at) c
+      where array_position(n.old_versions, c.code_version) is null
+      limit 1
+    ) back on true
     order by n.noted_at desc
-    limit max_rows
-  ) n
-  left join lateral (
-    select c.id, c.code_version
-    from rdq._counts_of_cause(n.queue, n.fingerprint, n.resolved_at) c
-    where array_position(n.old_versions, c.code_version) is null
-    limit 1
-  ) back on true
-  order by n.noted_at desc;
+  )
+  select l.* from listed l where (select rdq._say_if_cut(count(*), max_rows, 1000) is not null from listed)
 $$;
 
 comment on function rdq.cause_notes(text, text[], integer) is
@@ -12940,7 +13455,7 @@ begin
   if locked.noted_at is null and cardinality(rdq._versions_of_cause(queue, fingerprint)) = 0 then
     raise sqlstate 'RD003' using
       message = format('queue "%s" has no cause %s', queue, fingerprint),
-      hint = format('To see its causes: select * from rdq.dead_letter_groups(%L);', queue);
+      hint = format('To see its causes: select * from rdq.causes where queue = %L;', queue);
   end if;
   return locked;
 end
@@ -13711,7 +14226,7 @@ create or replace function rdq._redrivable(filter jsonb) returns jsonb
 language sql immutable
 -- A cancelled task keeps the fingerprint, class and type of its last failure, so these cannot tell it from the others.
 -- This is applied where a filter is used and never stored, so it also holds for redrives that an earlier version began.
-return case when filter ?| '{dead_reason,task_ids}' then filter else filter || '{"except_reason": "CANCELLED"}' end;
+return case when filter ?| '{dead_reason,task_ids,selection}' then filter else filter || '{"except_reason": "CANCELLED"}' end;
 
 comment on function rdq._redrivable(jsonb) is
 'Narrows a filter to what a bulk redrive takes: no cancelled task, unless the filter asks for it by reason or id.';
@@ -13779,7 +14294,15 @@ as $$
 declare
   first_at timestamptz := after_at;
 begin
-  if filter ? 'task_ids' then
+  if filter ? 'selection' then
+    return query
+    select d.task_id, d.queue, d.dead_at
+    from rdq.selected s
+    cross join lateral (select d.* from rdq.dead d where d.task_id = s.task_id limit 1) d
+    where s.selection_id = (filter ->> 'selection')::uuid and (s.dead_at, s.task_id) > (after_at, after_id) and d.dead_at = s.dead_at
+    order by s.dead_at, s.task_id
+    limit max_rows;
+  elsif filter ? 'task_ids' then
     return query
     select d.task_id, d.queue, d.dead_at
     from unnest(rdq._task_ids(filter)) t (id)
@@ -13860,201 +14383,6 @@ as $$
 $$;
 
 comment on function rdq._overlaps(jsonb, text[]) is 'Returns a warning for each run of _overlapping().';
-
--- Payloads as people see them.
---
--- A viewer sees no payload. An inspector sees it without what the queue's setting redact names, and an admin of the queue
--- sees all of it. Whatever shows a payload to people passes it through _redacted(); only a claim does not. The content
--- type plays no part, because an operator can change it.
---
--- Payloads are taken apart as json, not as jsonb, so that numbers and the order of keys stay as they were written. The
--- parser's errors quote their input, so none of them leaves this file.
-
-create or replace function rdq.payload(task_id uuid, max_bytes integer default null)
-returns table (payload bytea, content_type text, size_bytes integer, truncated boolean, redacted boolean)
-language plpgsql stable security definer
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-  queue constant text := (select t.queue from rdq.task t where t.id = task_id);
-begin
-  if max_bytes < 0 then
-    raise sqlstate 'RD002' using
-      message = format('max_bytes is %s', max_bytes),
-      hint = 'Give 0 or more, or null for the whole payload.';
-  end if;
-  perform rdq._require_for_task('inspector', queue, task_id);
-  -- Not by _task(), which reads all of a long payload. octet_length() reads none of it, and substr() its beginning.
-  return query
-  select
-    substr(s.content, 1, least(max_bytes, octet_length(s.content))), rdq._content_type(t.content_type), octet_length(s.content),
-    coalesce(octet_length(s.content) > max_bytes, false), r.content is not null
-  from rdq.task t
-  cross join lateral rdq._redacted(t.payload, rdq._hidden_paths(t.queue)) r (content)
-  cross join lateral (select coalesce(r.content, t.payload)) s (content)
-  where t.id = task_id;
-end
-$$;
-
-comment on function rdq.payload(uuid, integer) is
-'Returns the payload of a task, or its first `max_bytes` bytes, which may end within a character. `truncated` tells
-whether there is more, and `size_bytes` how much you would get without a limit. `redacted` tells whether values were
-replaced by `"[rdq:redacted]"`, as the queue''s setting `redact` demands for everybody but its admins.
-
-Errors: RD002, RD003, RD007.';
-
-create or replace function rdq.payload_text(task_id uuid) returns text
-language plpgsql stable security definer
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-  return (select convert_from(p.payload, 'UTF8') from rdq.payload(task_id) p);
-exception when character_not_in_repertoire then
-  raise sqlstate 'RD002' using
-    message = format('the payload of task %s is not UTF-8 text', task_id),
-    hint = format('To get its bytes: select payload from rdq.payload(%L);', task_id);
-end
-$$;
-
-comment on function rdq.payload_text(uuid) is
-'Returns what `rdq.payload` does, as text. To look into a JSON payload, cast the result to `jsonb`. Errors: RD002 (the
-payload is not UTF-8, or contains a NUL byte), RD003, RD007.';
-
-create or replace function rdq._payload_fields(queue text, payload bytea) returns jsonb
-language plpgsql stable security definer
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-  redacted bytea;
-begin
-  if rdq._permitted(queue, rdq._queue_patterns('inspector')) is not true then
-    return '{}';
-  end if;
-  redacted := rdq._redacted(payload, rdq._hidden_paths(queue) collate "C");
-  return jsonb_build_object('payload', translate(encode(coalesce(redacted, payload), 'base64'), E'\n', ''))
-    || case when redacted is null then '{}'::jsonb else '{"redacted": true}' end;
-end
-$$;
-
-comment on function rdq._payload_fields(text, bytea) is
-'Returns what an envelope or the audit shows the caller of a payload of this queue, as a JSON object.';
-
-create or replace function rdq._hidden_paths(queue text) returns text[]
-language plpgsql stable
-as $$
-begin
-  if rdq._permitted(queue, rdq._queue_patterns('admin')) then
-    return '{}';
-  end if;
-  -- The audit outlives a queue, and then nobody knows what was secret.
-  return coalesce((select q.redact from rdq.queue q where q.queue = _hidden_paths.queue collate "C"), '{$}');
-end
-$$;
-
-comment on function rdq._hidden_paths(text) is 'Returns the paths that are hidden from the caller in the payloads of a queue.';
-
-create or replace function rdq._redaction_mark() returns text
-language sql immutable
-return '"[rdq:redacted]"';
-
-comment on function rdq._redaction_mark() is 'Returns the JSON text that stands for a hidden value.';
-
-create or replace function rdq._path_steps(path text) returns jsonb
-language sql immutable strict
-return (
-  select coalesce(jsonb_agg(coalesce(s.part[2], s.part[3]) order by s.place), '[]')
-  from regexp_matches(path collate "C", E'(\\.([A-Za-z0-9_-]+)|\\."([^"\\\\]*)"|\\.\\*|\\[\\*\\])', 'g') with ordinality s (part, place)
-  having path collate "C" = concat('$', string_agg(s.part[1], '' order by s.place))
-);
-
-comment on function rdq._path_steps(text) is
-'Returns the keys of a path such as $.items[*]."card number", with null for a wildcard; null if it is not valid.';
-
-create or replace function rdq._are_paths(value jsonb) returns boolean
-language sql immutable
-return case when jsonb_typeof(value) = 'array' then jsonb_array_length(value) <= 100 and not exists (
-  select from jsonb_array_elements_text(value) p (path) where octet_length(p.path) > 240 or rdq._path_steps(p.path) is null
-) end;
-
-comment on function rdq._are_paths(jsonb) is 'Tells whether a value is valid for the setting redact.';
-
-create or replace function rdq._redacted(payload bytea, paths text[]) returns bytea
-language plpgsql stable
-as $$
-declare
-  document json;
-begin
-  if cardinality(paths) = 0 then
-    return null;
-  end if;
-  if octet_length(payload) <= 1048576 then
-    document := convert_from(payload, 'UTF8')::json;
-  end if;
-  -- A bare string may be JSON that was encoded twice. Commas and brackets bound the number of values, each of which may
-  -- take a call of _hide(); a megabyte of empty objects would take many seconds.
-  if json_typeof(document) in ('object', 'array') and length(document::text) - length(translate(document::text, ',[{', '')) <= 20000 then
-    return convert_to(rdq._hide(document, array(select rdq._path_steps(p.path) from unnest(paths) p (path)), 0), 'UTF8');
-  end if;
-  raise data_exception;
-exception when data_exception or program_limit_exceeded then
-  return convert_to(rdq._redaction_mark(), 'UTF8');
-end
-$$;
-
-comment on function rdq._redacted(bytea, text[]) is
-'Returns a payload without the values at these paths, or null if nothing in it is hidden. Hides all of a payload
-that is not a JSON object or array of at most 1 MiB and about 20,000 values.';
-
-create or replace function rdq._hide(value json, paths jsonb[], depth integer) returns text
-language plpgsql stable strict
-as $$
-begin
-  -- Each level parses its text again, so the depth is limited.
-  if '[]' = any (paths) or depth > 32 then
-    return rdq._redaction_mark();
-  end if;
-  case json_typeof(value)
-    when 'object' then
-      return (
-        select '{' || string_agg(format('%s: %s', to_json(m.key), coalesce(h.content, m.value::text)), ', ' order by m.ordinality) || '}'
-        from json_each(_hide.value) with ordinality m
-        cross join lateral rdq._hide(
-          m.value, (select array_agg(p.steps - 0) from unnest(paths) p (steps) where coalesce(p.steps ->> 0 = m.key, true)), depth + 1
-        ) h (content)
-        having count(h.content) > 0
-      );
-    when 'array' then
-      -- A path need not mention an array: it applies to each element as well.
-      paths := array(select unnest(paths) union select p.steps - 0 from unnest(paths) p (steps) where p.steps ->> 0 is null);
-      return (
-        select '[' || string_agg(coalesce(h.content, e.value::text), ', ' order by e.ordinality) || ']'
-        from json_array_elements(_hide.value) with ordinality e
-        cross join lateral rdq._hide(e.value, paths, depth + 1) h (content)
-        having count(h.content) > 0
-      );
-    else
-      return null;
-  end case;
-end
-$$;
-
-comment on function rdq._hide(json, jsonb[], integer) is
-'Does the work of _redacted() for one value, with the steps that are left of the paths that lead to it.';
-
-create or replace function rdq._check_move(queue text, to_queue text) returns void
-language plpgsql stable
-as $$
-begin
-  if to_queue collate "C" <> queue and cardinality(rdq._hidden_paths(queue)) > 0 then
-    raise sqlstate 'RD007' using
-      message = format('queue "%s" redacts its payloads, so only its admins may move tasks out of it', queue),
-      hint = 'Redrive without to_queue, or ask an admin. If you mean the tasks of another queue, name that queue in the filter.';
-  end if;
-end
-$$;
-
-comment on function rdq._check_move(text, text) is
-'Refuses (RD007) to move tasks to another queue, where the caller might see what is hidden from it.';
 
 -- The envelope: a task with its whole history, as one JSON object. import.sql reads it back.
 --
@@ -14144,6 +14472,7 @@ declare
   last constant record := rdq._page_end(after);
   letter record;
   bytes bigint := 0;
+  listed integer := 0;
 begin
   if after is null and archived then
     select count(*) into matched from rdq._archived_matching(selection, patterns);
@@ -14161,8 +14490,12 @@ begin
     page := rdq._page(letter.dead_at, letter.task_id);
     return next;
     bytes := bytes + pg_column_size(envelope);
+    listed := listed + 1;
     exit when bytes > 4194304;
   end loop;
+  if listed < matched then
+    raise notice 'this page has % of % dead letters', listed, matched using hint = 'Give the page of its last row as after.';
+  end if;
 end
 $$;
 
@@ -14574,7 +14907,7 @@ different now. Only this function and _reroute() change tasks.';
 create or replace function rdq._editable(task rdq.task) returns jsonb
 language sql stable
 return jsonb_build_object(
-  'payload', translate(encode(task.payload, 'base64'), E'\n', ''),
+  'payload', rdq._base64(task.payload),
   'content_type', task.content_type,
   'headers', task.headers,
   'queue', task.queue,
@@ -14923,88 +15256,6 @@ about to take.';
 -- This file starts a redrive. The other redrive_*.sql preview, step, control and show it; slow_start.sql limits it, and
 -- canary.sql halts it.
 
-create or replace function rdq.redrive_where(
-  queue text default null,
-  handler text default null,
-  error_type text default null,
-  error_class text default null,
-  dead_reason text default null,
-  fingerprint text default null,
-  since timestamptz default null,
-  until timestamptz default null,
-  spread interval default null,
-  per_second double precision default null,
-  dry_run boolean default false,
-  reason text default null,
-  canary integer default null,
-  halt_at double precision default 0.5,
-  halt_min integer default 20,
-  to_queue text default null,
-  to_handler text default null,
-  to_handler_version text default null,
-  out_of_order boolean default false,
-  redrive_id uuid default null,
-  task_ids uuid[] default null,
-  request_id text default null
-) returns table (
-  redrive_id uuid,
-  state text,
-  matched bigint,
-  sent bigint,
-  skipped bigint,
-  groups jsonb,
-  warnings text[]
-)
-language sql security definer
-set search_path = pg_catalog, pg_temp
-set extra_float_digits = 1
-as $$
-  select *
-  from rdq.dlq_redrive(
-    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
-      || jsonb_build_object('redrive_id', redrive_id, 'task_ids', task_ids),
-    jsonb_build_object(
-      'spread', extract(epoch from spread), 'per_second', per_second, 'dry_run', dry_run, 'reason', rdq._clip_message(reason),
-      'canary', canary, 'halt_at', halt_at, 'halt_min', halt_min, 'to_queue', to_queue, 'to_handler', to_handler,
-      'to_handler_version', to_handler_version, 'out_of_order', out_of_order, 'request_id', request_id
-    )
-  )
-$$;
-
-comment on function rdq.redrive_where(text, text, text, text, text, text, timestamptz, timestamptz, interval, double precision, boolean, text, integer, double precision, integer, text, text, text, boolean, uuid, uuid[], text) is
-'Starts a bulk redrive: puts back every dead letter that matches the filter now, and none that dies later. The
-filter is that of `rdq.dead_letters`; an empty one is refused. The call itself sends the first batch, at most
-10,000 tasks, and `rdq.tick` the others. `rdq.redrive_status` shows the progress. Cancelled tasks do not match,
-unless you ask for them with `dead_reason` or `task_ids`.
-
-- `dry_run`: changes nothing; returns how many dead letters match, their largest groups with the most frequent messages
-  and lanes of each, and warnings about those that are left out, that would probably die again, or that an unfinished
-  redrive or purge is about to take. If more than 10,000 match, the warnings about deadlines and dedupe keys are estimated
-  from a sample of that size. So are those that say where a broker''s letters will be sent, and how many cannot be.
-- `spread` or `per_second`: sends the tasks evenly over this time, or at this rate. It sends nothing while a task
-  that it has sent is more than two seconds overdue.
-- `canary`: sends this many tasks first, some of each cause, and the rest only when they have succeeded
-- `halt_at`, `halt_min`: halts the redrive when this share of the finished tasks has died again, but only after at
-  least `halt_min` have finished. It also halts when `halt_min` tasks were tried and nine in ten of them, or a larger
-  `halt_at`, are failing or dead. A null `halt_at` never halts.
-- `to_queue`, `to_handler`, `to_handler_version`: send the tasks to another place, permanently. If a payload is larger
-  than the `max_payload_bytes` of `to_queue`, none is sent.
-- `out_of_order`: allows a redrive into strict lanes that have not waited for these tasks
-- `redrive_id`: only tasks that died again after this earlier redrive
-- `task_ids`: only these tasks, at most 1,000. Those that are not dead letters of your queues do not match.
-- `request_id`: any text of up to 240 bytes. If your role has already started a redrive with it, the call returns that
-  one as it is now, and changes nothing. So a request whose answer was lost can be sent again.
-
-Without a canary or a pace, all may be sent before any has failed; `rdq.dlq_redrive` with `slow_start` prevents that.
-The redrive halts too if a task of the canary dies.
-It waits while a queue that its next tasks go to is paused. It
-skips a dead letter if a live task has its dedupe key, or if it was submitted after its own deadline. If another
-transaction has locked a dead letter, it is sent after that transaction has ended. `NOTIFY rdq_redrive` announces
-every change of state. The tasks run within the limits, the breaker and the order of their lanes.
-
-Errors: RD001, RD002, RD003, RD004 (a task would run out of order), RD006, RD007, RD010, RD011 (`request_id` was used
-with another filter or target).';
-
 create or replace function rdq.dlq_redrive(filter jsonb, options jsonb default '{}')
 returns table (redrive_id uuid, state text, matched bigint, sent bigint, skipped bigint, groups jsonb, warnings text[])
 language plpgsql security definer
@@ -15012,7 +15263,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   given constant record := rdq._read_action(filter, options, '{spread, per_second, dry_run, reason, slow_start, canary, fail_fast,
-    halt_at, halt_min, to_queue, to_handler, to_handler_version, out_of_order, request_id, seen_at, seen_count}');
+    halt_at, halt_min, to_queue, to_handler, to_handler_version, out_of_order, request_id, patch, seen_at, seen_count}');
   typed constant jsonb := rdq._typed_members('options.', options, '{
     "spread": "duration", "per_second": "number", "canary": "integer", "fail_fast": "boolean", "halt_at": "number", "halt_min": "integer",
     "slow_start": "boolean", "to_queue": "text", "to_handler": "text", "to_handler_version": "text", "out_of_order": "boolean",
@@ -15020,9 +15271,8 @@ declare
   run rdq.redrive_run := rdq._requested_redrive(given.selection, typed, not given.dry_run);
   fails_fast constant boolean := typed ->> 'fail_fast';
   is_slow constant boolean := (typed ->> 'slow_start')::boolean is true;
+  patch constant jsonb := coalesce(rdq._as_jsonb(convert_to(typed ->> 'patch', 'UTF8')), nullif(typed -> 'patch', 'null'));
   counts jsonb;
-  share record;
-  targets text[];
 begin
   if given.dry_run then
     -- One pass over the dead letters gives their number, the groups and most warnings.
@@ -15041,37 +15291,26 @@ begin
   if given.dry_run then
     perform rdq._check_order(run);
     perform rdq._check_sizes(run) where run.to_queue is not null;
+    perform rdq._check_edits(run, patch) where patch is not null;
     return query
     select
       null::uuid, 'DRY_RUN', run.matched, 0::bigint, 0::bigint, groups,
       rdq._overlaps(rdq._redrivable(run.filter), run.queues) || rdq._source_warnings(run) || rdq._redrive_warnings(run, counts)
-        || array(
+        || rdq._patch_warnings(run, patch) || array(
           select 'nothing guards this redrive: if the fix did not work, it may send them all before it halts; slow start would try ten'
           where not is_slow and run.canary = 0 and run.matched > 10
         );
     return;
   end if;
+  if patch is not null or run.filter ? 'where' then
+    run.filter := run.filter || jsonb_strip_nulls(jsonb_build_object('selection', run.redrive_id, 'edit', case when patch is not null then 'patch' end));
+  end if;
   if rdq._store_redrive(run) then
+    perform rdq._store_selection(rdq._redrivable(given.selection) || run.filter, run.queues, run.began_at, patch) where run.filter ? 'selection';
     perform rdq._check_order(run);
     perform rdq._check_sizes(run) where run.to_queue is not null;
-    -- One row for each queue, so that everybody who may see a queue can see what was done to it.
-    for share in
-      select s.* from rdq._selected_by_queue(rdq._redrivable(run.filter), run.queues, run.began_at) s
-      union all
-      select run.filter ->> 'queue', 0, run.filter where run.matched = 0
-      order by 1
-    loop
-      targets := targets || coalesce(run.to_queue, share.queue);
-      perform rdq._audit('redrive_where', queue => share.queue, redrive_id => run.redrive_id, filter => share.audited_filter,
-        affected => share.matched, reason => run.reason, after => jsonb_strip_nulls(jsonb_build_object(
-          'to_queue', run.to_queue, 'to_handler', run.to_handler, 'to_handler_version', run.to_handler_version,
-          'out_of_order', nullif(run.out_of_order, false)
-        )));
-    end loop;
-    if is_slow then
-      run := rdq._begin_slowly(run, targets);
-    end if;
-    run := rdq._advance_redrive(run, 10000);
+    perform rdq._check_edits(run, patch) where patch is not null;
+    run := rdq._begin_redrive(run, is_slow);
     insert into rdq.fail_fast (redrive_id, tried_at) select run.redrive_id, run.began_at where fails_fast;
   else
     run := rdq._requested_before(run);
@@ -15084,8 +15323,35 @@ end
 $$;
 
 comment on function rdq.dlq_redrive(jsonb, jsonb) is
-'Starts a bulk redrive as `rdq.redrive_where` does. `filter` is that of `rdq.dlq_list`, and `options` has any of the
-other parameters of that function.
+'Starts a bulk redrive: puts back every dead letter that matches the filter now, and none that dies later. `filter` is that of
+`rdq.dlq_list`; an empty one is refused. The call itself sends the first batch, at most 10,000 tasks, and `rdq.tick` the others.
+`rdq.redrive_status` shows the progress. Cancelled tasks do not match, unless you ask for them with `dead_reason` or `task_ids`.
+`options` has any of:
+
+- `reason`: for the audit
+- `dry_run`: changes nothing; returns how many dead letters match, their largest groups with the most frequent messages
+  and lanes of each, and warnings about those that are left out, that would probably die again, or that an unfinished
+  redrive or purge is about to take. If more than 10,000 match, the warnings about deadlines and dedupe keys are estimated
+  from a sample of that size. So are those that say where a broker''s letters will be sent, and how many cannot be.
+- `spread` or `per_second`: sends the tasks evenly over this time, or at this rate. It sends nothing while a task
+  that it has sent is more than two seconds overdue.
+- `canary`: sends this many tasks first, some of each cause, and the rest only when they have succeeded
+- `halt_at`, `halt_min` (0.5 and 20): halts the redrive when this share of the finished tasks has died again, but only after at
+  least `halt_min` have finished. It also halts when `halt_min` tasks were tried and nine in ten of them, or a larger
+  `halt_at`, are failing or dead. A null `halt_at` never halts.
+- `to_queue`, `to_handler`, `to_handler_version`: send the tasks to another place, permanently. If a payload is larger
+  than the `max_payload_bytes` of `to_queue`, none is sent.
+- `out_of_order`: allows a redrive into strict lanes that have not waited for these tasks
+- `patch`: edits every payload, as in `rdq.redrive_many`. It is an object, or the text of one.
+- `request_id`: any text of up to 240 bytes. If your role has already started a redrive with it, the call returns that
+  one as it is now, and changes nothing. So a request whose answer was lost can be sent again. With another `patch`, it
+  is another request.
+
+Without a canary or a pace, all may be sent before any has failed; `slow_start` prevents that. The redrive halts too if
+a task of the canary dies. It waits while a queue that its next tasks go to is paused. It
+skips a dead letter if a live task has its dedupe key, or if it was submitted after its own deadline. If another
+transaction has locked a dead letter, it is sent after that transaction has ended. `NOTIFY rdq_redrive` announces
+every change of state. The tasks run within the limits, the breaker and the order of their lanes.
 
 With the option `"slow_start": true`, the redrive may have ten tasks out, and one more for each that has succeeded. A task
 is out from when it is sent until it succeeds. The first ten are spread over causes, lanes and ages; if a queue has strict
@@ -15104,7 +15370,38 @@ redrive halts when a task of the canary has died, which can take hours of retrie
 
 Calls with preconditions take turns in each queue, so of two at the same moment only one starts.
 
-Errors: those of `rdq.redrive_where`, and RD004 if a precondition fails.';
+Errors: RD001, RD002, RD003, RD004 (a precondition fails, or a task would run out of order), RD006, RD007, RD010, RD011
+(`request_id` was used with another filter or target).';
+
+create or replace function rdq._begin_redrive(run rdq.redrive_run, is_slow boolean) returns rdq.redrive_run
+language plpgsql
+as $$
+declare
+  share record;
+  targets text[];
+begin
+  -- One row for each queue, so that everybody who may see a queue can see what was done to it.
+  for share in
+    select s.* from rdq._selected_by_queue(rdq._redrivable(run.filter), run.queues, run.began_at) s
+    union all
+    select run.filter ->> 'queue', 0, run.filter where run.matched = 0
+    order by 1
+  loop
+    targets := targets || coalesce(run.to_queue, share.queue);
+    perform rdq._audit('redrive_where', queue => share.queue, redrive_id => run.redrive_id, filter => share.audited_filter,
+      affected => share.matched, reason => run.reason, after => jsonb_strip_nulls(jsonb_build_object(
+        'to_queue', run.to_queue, 'to_handler', run.to_handler, 'to_handler_version', run.to_handler_version,
+        'out_of_order', nullif(run.out_of_order, false)
+      )));
+  end loop;
+  if is_slow then
+    run := rdq._begin_slowly(run, targets);
+  end if;
+  return rdq._advance_redrive(run, 10000);
+end
+$$;
+
+comment on function rdq._begin_redrive(rdq.redrive_run, boolean) is 'Audits a bulk redrive that has just been stored, and does its first step.';
 
 create or replace function rdq._store_redrive(run rdq.redrive_run) returns boolean
 language plpgsql
@@ -15133,7 +15430,7 @@ begin
   -- The times of a filter are written in the zone of its session, and a cause loses fingerprints as it is redriven.
   if (
     select count(distinct (
-      r.filter - array['since', 'until', case when r.filter ? 'cause' then 'fingerprints' end],
+      r.filter - array['since', 'until', 'selection', case when r.filter ? 'cause' then 'fingerprints' end],
       (r.filter ->> 'since')::timestamptz, (r.filter ->> 'until')::timestamptz,
       r.to_queue, r.to_handler, r.to_handler_version
     ))
@@ -15280,7 +15577,7 @@ begin
     end if;
     run.halt_min := 10;
   end if;
-  run.request_hash := sha256(convert_to(quote_literal(rdq._caller()) || request_id, 'UTF8'));
+  run.request_hash := sha256(convert_to(quote_literal(rdq._caller()) || request_id || coalesce(options ->> 'patch', ''), 'UTF8'));
   run.began_at := clock_timestamp();
   run.next_due_at := run.began_at;
   run.redrive_id := rdq.uuid_v7();
@@ -15350,7 +15647,8 @@ comment on function rdq._held_up_by(uuid) is
 
 create or replace view rdq.redrives with (security_barrier) as
 select
-  r.redrive_id, r.state, r.state_reason, r.filter, r.matched, r.sent,
+  r.redrive_id, r.state, r.state_reason, case when r.filter ? 'where' then rdq._shown_filter(r.filter) else r.filter end as filter,
+  r.matched, r.sent,
   r.succeeded + u.succeeded as succeeded,
   r.died + u.died as died,
   r.sent - r.succeeded - r.died - r.cancelled - u.succeeded - u.died - u.cancelled as undecided,
@@ -15653,7 +15951,7 @@ begin
       values
         (case when selection ? 'except_reason' then o.cancelled end, null,
           '{was|were} cancelled on purpose and {is|are} left out: to redrive {it|them}, select {it|them} by the dead reason CANCELLED or by id'),
-        (case when selection ? 'task_ids' then o.cancelled end, null,
+        (case when selection ?| '{task_ids,selection}' then o.cancelled end, null,
           'of the tasks that you picked {was|were} cancelled on purpose, and will run'),
         (case when selection ? 'except_reason' then o.blocking end, null,
           'of the cancelled tasks {holds|hold} up a strict lane: later tasks of that lane wait until {it is|they are} skipped, purged or redriven'),
@@ -15696,11 +15994,18 @@ begin
   if run.state = 'RUNNING' then
     run := rdq._judge_redrive(run);
   end if;
-  if run.state = 'RUNNING' and rdq._needs_canary(run) then
-    run := case when rdq._starts_slowly(run) then rdq._send_spread(run) else rdq._send_canary(run) end;
-  elsif run.state = 'RUNNING' and run.phase = 'REST' then
-    run := rdq._send_next(run, max_tasks);
-  end if;
+  begin
+    if run.state = 'RUNNING' and rdq._needs_canary(run) then
+      run := case when rdq._starts_slowly(run) then rdq._send_spread(run) else rdq._send_canary(run) end;
+      -- A slow start of fewer than ten ends at once.
+      run := case when run.phase = 'REST' and run.state = 'RUNNING' and run.sent = run.matched then rdq._send_next(run, max_tasks) else run end;
+    elsif run.state = 'RUNNING' and run.phase = 'REST' then
+      run := rdq._send_next(run, max_tasks);
+    end if;
+  exception when sqlstate 'RD002' then
+    -- A revert has changed a payload since the patch was checked. Every later step would fail too.
+    run := rdq._halted(run, sqlerrm);
+  end;
   run := rdq._settled(run);
   update rdq.redrive_run r
   set (
@@ -15794,6 +16099,9 @@ declare
     greatest(0, floor(extract(epoch from moment + interval '10 seconds' - start_at) * run.per_second) + 1)
   end);
   overdue constant text := 'it waits for tasks that are overdue';
+  in_order constant boolean := (rdq._round(run.redrive_id)).in_order;
+  has_repeats constant boolean := exists (select from rdq.redrive_repeat p where p.redrive_id = run.redrive_id);
+  sent_before constant bigint := run.sent;
   closed text[];
   task_ids uuid[];
   deaths timestamptz[];
@@ -15808,7 +16116,7 @@ begin
     return run;
   end if;
   run.state_reason := nullif(run.state_reason, overdue);
-  if exists (select from rdq.redrive_repeat p where p.redrive_id = run.redrive_id) then
+  if has_repeats and in_order then
     return rdq._repeat(run, batch);
   end if;
   closed := rdq._closed_queues(run);
@@ -15817,9 +16125,17 @@ begin
   from rdq._oldest_selected(rdq._redrivable(run.filter), run.queues, run.began_at, batch, run.cursor_at, run.cursor_id) with ordinality d;
   -- The cursor stops before a dead letter whose queue is closed.
   task_ids := nullif(task_ids[:coalesce(first_closed - 1, batch)], '{}');
+  if has_repeats and task_ids is null then
+    return rdq._repeat(run, batch);
+  elsif in_order then
+    run := rdq._send_heads(run, task_ids);
+    if run.sent > sent_before then
+      return run;
+    end if;
+  end if;
   run.cursor_at := coalesce(deaths[cardinality(task_ids)], run.cursor_at);
   run.cursor_id := coalesce(task_ids[cardinality(task_ids)], run.cursor_id);
-  done := coalesce(cardinality(task_ids), 0) < batch and first_closed is null;
+  done := coalesce(cardinality(task_ids), 0) < batch and first_closed is null and not has_repeats;
   if done and task_ids is null then
     -- Goes back to the dead letters that were locked, if they match. A row whose task is no longer dead is deleted by _send().
     delete from rdq.redrive_passed p
@@ -15883,6 +16199,7 @@ as $$
 declare
   start_at constant timestamptz := greatest(run.next_due_at, clock_timestamp());
   step constant interval := make_interval(secs => coalesce(1 / run.per_second, 0));
+  to_edit constant rdq.dead[] := case when run.filter ? 'edit' then rdq._letters(task_ids) end;
   moved bigint;
   locked uuid[];
   held uuid[];
@@ -15903,6 +16220,9 @@ begin
     to_queue => run.to_queue, to_handler => run.to_handler, to_handler_version => run.to_handler_version,
     out_of_order => run.out_of_order
   ) r;
+  if to_edit is not null then
+    perform rdq._edit_sent(run, to_edit);
+  end if;
   run.sent := run.sent + moved;
   run.next_due_at := start_at + step * cardinality(task_ids);
   delete from rdq.redrive_passed p
@@ -15990,7 +16310,8 @@ begin
     end if;
   end if;
   if rdq._is_stuck(run) then
-    return rdq._halted(run, format('%s died again%s; the others wait behind in strict lanes', died, rdq._cause_of_halt(run, '{}', died)));
+    return rdq._halted(run, concat(
+      nullif(died, 0) || ' died again' || rdq._cause_of_halt(run, '{}', died) || '; ', 'its tasks wait behind dead letters in strict lanes'));
   end if;
   return rdq._judge_failing(run);
 end
@@ -16220,8 +16541,8 @@ comment on function rdq._canaries(rdq.redrive_run) is
 -- those tried are failing or dead. That happens at the latest when all that are out have failed. Strict lanes may
 -- never let ten be tried, so it also halts when it can send no more, and all that is out is dead or waits behind the dead.
 --
--- A resume begins a new round, which has earned nothing yet. It sends a new canary, then starts again what was failing or
--- dead, and then goes on with the rest. The canary comes first so that ten hopeless tasks cannot halt every round.
+-- A resume begins a new round, which has earned nothing yet. It sends a new canary, then the rest, and last what was failing or
+-- dead, so that a few hopeless tasks cannot halt every round. Where an order is kept, those have to come first.
 
 create or replace function rdq.redrive_slow_start(redrive_id uuid) returns table (slow_start boolean, max_out bigint)
 language sql stable security definer rows 1
@@ -16287,8 +16608,11 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
-  if not rdq._starts_slowly(run) or run.died = run.died_before or run.sent = run.succeeded + run.died + run.cancelled
-    or rdq._room(run) > 0 and run.sent + run.key_held + run.no_span + run.no_longer_dead < run.matched
+  if not rdq._starts_slowly(run) or run.sent = run.succeeded + run.died + run.cancelled
+    or rdq._room(run) > 0 and (
+      run.sent + run.key_held + run.no_span + run.no_longer_dead < run.matched
+      or exists (select from rdq.redrive_repeat p where p.redrive_id = run.redrive_id)
+    )
   then
     return false;
   end if;
@@ -16305,7 +16629,7 @@ end
 $$;
 
 comment on function rdq._is_stuck(rdq.redrive_run) is
-'Tells whether tasks of a slow start have died, it may send no more, and all that it has out waits behind dead letters.';
+'Tells whether a slow start may send no more, and all that it has out waits behind dead letters.';
 
 create or replace function rdq._begin_slowly(run rdq.redrive_run, targets text[]) returns rdq.redrive_run
 language plpgsql
@@ -16377,6 +16701,36 @@ comment on function rdq._send_spread(rdq.redrive_run) is
 'Sends the canary of a slow start: ten tasks, spread over causes, lanes and ages, since a fix may cure only some. It waits
 while the queue of the oldest is paused.';
 
+create or replace function rdq._send_heads(run rdq.redrive_run, task_ids uuid[]) returns rdq.redrive_run
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  selection constant jsonb := rdq._redrivable(run.filter);
+  heads constant uuid[] := array(
+    select h.task_id
+    from (select d.lane_id, count(*) as tasks from unnest(rdq._letters(task_ids)) d where d.blocks group by 1) l
+    cross join lateral (select d.* from rdq.dead d where d.lane_id = l.lane_id and d.blocks order by d.seq limit l.tasks) h
+    where h.dead_at <= run.began_at and rdq._matches(h, selection, run.queues)
+  );
+begin
+  if not heads <@ task_ids then
+    -- As with a canary, those that cannot be sent are counted when their turn comes.
+    run.phase := 'CANARY';
+    run := rdq._send(run, heads);
+    run.phase := 'REST';
+  end if;
+  return run;
+end
+$$;
+
+comment on function rdq._send_heads(rdq.redrive_run, uuid[]) is
+'If some of the next dead letters would only wait behind ones that died later, sends as many from the front of their strict lanes.';
+
 create or replace function rdq._note_repeats(run rdq.redrive_run) returns void
 language plpgsql
 set enable_seqscan = off
@@ -16410,9 +16764,11 @@ declare
   closed constant text[] := rdq._closed_queues(run);
   chosen rdq.redrive_repeat[];
   dead_ids uuid[];
+  died_since uuid[];
   waiting_ids uuid[];
   locked uuid[];
   revived integer;
+  revived_of_before integer;
   hurried integer;
 begin
   -- Somebody else may have redriven, cancelled or purged a task since it was noted.
@@ -16421,16 +16777,19 @@ begin
     coalesce(array_agg(p.task_id order by p.failed_at) filter (where d.redrive_id = run.redrive_id and d.reason <> 'CANCELLED'), '{}'),
     array_agg(p.task_id order by p.failed_at) filter (
       where (select true from rdq.redriven o where o.task_id = p.task_id and o.redrive_id = run.redrive_id and o.outcome is null limit 1)
-    )
-  into chosen, dead_ids, waiting_ids
+    ),
+    coalesce(array_agg(p.task_id) filter (where d.dead_at > p.failed_at), '{}')
+  into chosen, dead_ids, waiting_ids, died_since
   from (select p as entry, p.* from rdq.redrive_repeat p where p.redrive_id = run.redrive_id order by p.failed_at, p.task_id limit max_tasks) p
-  left join lateral (select d.redrive_id, d.reason, d.queue from rdq.dead d where d.task_id = p.task_id limit 1) d on true
+  left join lateral (select d.redrive_id, d.reason, d.queue, d.dead_at from rdq.dead d where d.task_id = p.task_id limit 1) d on true
   having bool_or(d.queue = any (closed)) is not true;
   if chosen is null then
     return run;
   end if;
-  select count(*) filter (where r.skipped is null), coalesce(array_agg(r.task_id) filter (where r.skipped = 'locked'), '{}')
-  into revived, locked
+  select
+    count(*) filter (where r.skipped is null), count(*) filter (where r.skipped is null and r.task_id <> all (died_since)),
+    coalesce(array_agg(r.task_id) filter (where r.skipped = 'locked'), '{}')
+  into revived, revived_of_before, locked
   from rdq._redrive(
     dead_ids, array(select start_at + step * n from generate_series(0, cardinality(dead_ids) - 1) n),
     died_until => moment, redrive_id => run.redrive_id, out_of_order => run.out_of_order
@@ -16442,7 +16801,7 @@ begin
   update rdq.redrive_round r set repeated = r.repeated + revived + hurried where r.redrive_id = run.redrive_id;
   -- A task counts once: one that had died is undecided again.
   run.died := run.died - revived;
-  run.died_before := run.died_before - revived;
+  run.died_before := run.died_before - revived_of_before;
   run.next_due_at := start_at + step * (revived + hurried);
   return run;
 end
@@ -16699,112 +17058,9 @@ $$;
 comment on function rdq.cancel(uuid, text) is
 'Cancels a task that is `PENDING` or `IN_FLIGHT`: it becomes a dead letter with the reason `CANCELLED`. A worker
 that is running it loses its claim: the next heartbeat says so, and its report is stale. Until that report, or
-until the lease ends, the handler still counts for limits and strict order. `rdq.cancel_where` cancels many.
+until the lease ends, the handler still counts for limits and strict order. `rdq.cancel_many` cancels many.
 
 Errors: RD003, RD004, RD007, RD010.';
-
-create or replace function rdq.cancel_where(
-  queue text default null,
-  handler text default null,
-  status text default null,
-  since timestamptz default null,
-  until timestamptz default null,
-  dry_run boolean default false,
-  reason text default null,
-  max_tasks integer default 10000
-) returns table (cancelled bigint, remaining bigint)
-language plpgsql security definer
-set search_path = pg_catalog, pg_temp
-set lock_timeout = '5s'
-as $$
-declare
-  filter constant jsonb := jsonb_strip_nulls(jsonb_build_object(
-    'queue', queue, 'handler', handler, 'status', status, 'since', since, 'until', until
-  ));
-  queues text[] collate "C";
-  gone record;
-begin
-  perform rdq._check_live_filter(filter);
-  perform rdq._check_count('max_tasks', max_tasks);
-  queues := case when queue is null then rdq._chosen_queues(null, 'operator') else array[queue] end;
-  cancelled := 0;
-  if not dry_run then
-    for gone in
-      select c.queue, count(*) as tasks
-      from rdq._cancel_many(
-        array(select m.task_id from rdq._live_matching(queues, filter) m where m.status = 'PENDING' limit max_tasks),
-        array(select m.task_id from rdq._live_matching(queues, filter) m where m.status = 'IN_FLIGHT' limit max_tasks),
-        max_tasks, reason
-      ) c
-      group by c.queue
-      order by c.queue
-    loop
-      perform rdq._audit('cancel_where', queue => gone.queue, filter => filter, affected => gone.tasks, reason => reason);
-      cancelled := cancelled + gone.tasks;
-    end loop;
-  end if;
-  select count(*) into remaining from rdq._live_matching(queues, filter);
-  return next;
-end
-$$;
-
-comment on function rdq.cancel_where(text, text, text, timestamptz, timestamptz, boolean, text, integer) is
-'Cancels live tasks that match the filter, as `rdq.cancel` does. Returns how many it cancelled and how many remain.
-One call cancels at most `max_tasks` (up to 10,000): call it again, each time in a new transaction, until none
-remains.
-
-- `status`: `PENDING` or `IN_FLIGHT`; null means both
-- `since`, `until`: limit the time of the submit
-- `dry_run`: only counts
-
-An empty filter is refused. Tasks that another transaction has locked are skipped. The audit gets one row for each
-queue.
-
-Errors: RD001, RD002, RD007.';
-
-create or replace function rdq._check_live_filter(filter jsonb) returns void
-language plpgsql stable
-as $$
-begin
-  perform rdq._check_action_filter(filter);
-  if filter ->> 'status' not in ('PENDING', 'IN_FLIGHT') then
-    raise sqlstate 'RD002' using
-      message = format('status is %s', left(filter ->> 'status', 60)),
-      hint = 'Give PENDING or IN_FLIGHT, or null for both. Other tasks cannot be cancelled.';
-  end if;
-  if filter ? 'handler' then
-    perform rdq._check_name('handler', filter ->> 'handler');
-  end if;
-end
-$$;
-
-comment on function rdq._check_live_filter(jsonb) is
-'Refuses (RD001, RD002, RD007) a filter over live tasks that is empty or can never match.';
-
-create or replace function rdq._live_matching(queues text[], filter jsonb)
-returns table (task_id uuid, queue text, status text)
-language sql stable
--- Reads the tickets of the queues, and looks up the task of each.
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-  select l.task_id, l.queue, l.status
-  from (
-    select d.task_id, d.queue, 'PENDING' as status from rdq._waiting d where d.queue = any (queues)
-    union all
-    select l.task_id, l.queue, 'IN_FLIGHT' from rdq.lease l where l.queue = any (queues)
-  ) l
-  cross join lateral (select t.handler, t.created_at from rdq.task t where t.id = l.task_id limit 1) t
-  where coalesce(l.status = filter ->> 'status', true)
-    and coalesce(t.handler = filter ->> 'handler', true)
-    and coalesce(t.created_at >= (filter ->> 'since')::timestamptz, true)
-    and coalesce(t.created_at < (filter ->> 'until')::timestamptz, true)
-$$;
-
-comment on function rdq._live_matching(text[], jsonb) is 'Returns the live tasks of some queues that match a filter.';
 
 create or replace function rdq._cancel_many(pending uuid[], in_flight uuid[], max_tasks integer, reason text)
 returns table (queue text, task_id uuid)
@@ -17044,7 +17300,8 @@ set lock_timeout = '5s'
 as $$
 declare
   given constant record := rdq._read_action(filter, options, '{dry_run, reason, expected, seen_at, seen_count}');
-  selection constant jsonb := given.selection;
+  id constant uuid := rdq.uuid_v7();
+  selection jsonb := given.selection;
   patterns constant text[] := rdq._queue_patterns('operator');
   moment timestamptz;
   run rdq.purge_run;
@@ -17061,8 +17318,12 @@ begin
     return query select null::uuid, 'DRY_RUN', matched, 0::bigint, rdq._overlaps(selection, patterns), groups;
     return;
   end if;
+  if selection ? 'where' then
+    selection := selection || jsonb_build_object('selection', id);
+    perform rdq._store_selection(selection, patterns, moment);
+  end if;
   insert into rdq.purge_run as p (purge_id, state, filter, queues, matched, reason, actor, began_at)
-  values (rdq.uuid_v7(), 'RUNNING', selection, patterns, matched, rdq._clip_message(given.reason), rdq._actor(), moment)
+  values (id, 'RUNNING', selection, patterns, matched, rdq._clip_message(given.reason), rdq._actor(), moment)
   returning p.* into run;
   perform rdq._audit('start_purge', queue => s.queue, affected => s.matched, reason => given.reason,
     filter => s.audited_filter || jsonb_build_object('purge_id', run.purge_id))
@@ -17139,79 +17400,10 @@ The audit gets a row `purge_where` for each queue.
 
 Errors: RD001, RD002, RD003, RD004 (`expected` or a precondition does not hold), RD007, RD010.';
 
-create or replace function rdq.start_purge(
-  queue text default null,
-  handler text default null,
-  error_type text default null,
-  error_class text default null,
-  dead_reason text default null,
-  fingerprint text default null,
-  since timestamptz default null,
-  until timestamptz default null,
-  dry_run boolean default false,
-  reason text default null,
-  redrive_id uuid default null,
-  task_ids uuid[] default null,
-  expected bigint default null
-) returns table (purge_id uuid, state text, matched bigint, purged bigint, warnings text[])
-language sql security definer
-set search_path = pg_catalog, pg_temp
-as $$
-  select p.purge_id, p.state, p.matched, p.purged, p.warnings
-  from rdq.dlq_purge(
-    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
-      || jsonb_build_object('redrive_id', redrive_id, 'task_ids', task_ids),
-    jsonb_build_object('dry_run', dry_run, 'reason', rdq._clip_message(reason), 'expected', expected)
-  ) p
-$$;
-
-comment on function rdq.start_purge(text, text, text, text, text, text, timestamptz, timestamptz, boolean, text, uuid, uuid[], bigint) is
-'Does what `rdq.dlq_purge` does, with parameters for the options, and for the filter except `lane` and `message`.
-
-Errors: RD001, RD002, RD003, RD004 (another number than `expected` matches), RD007, RD010.';
-
-create or replace function rdq.purge_where(
-  queue text default null,
-  handler text default null,
-  error_type text default null,
-  error_class text default null,
-  dead_reason text default null,
-  fingerprint text default null,
-  since timestamptz default null,
-  until timestamptz default null,
-  dry_run boolean default false,
-  reason text default null,
-  max_tasks integer default 10000,
-  redrive_id uuid default null,
-  task_ids uuid[] default null,
-  expected bigint default null
-) returns table (purged bigint, remaining bigint)
-language sql security definer
-set search_path = pg_catalog, pg_temp
-as $$
-  select *
-  from rdq.dlq_purge_batch(
-    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
-      || jsonb_build_object('redrive_id', redrive_id, 'task_ids', task_ids),
-    jsonb_build_object('dry_run', dry_run, 'reason', rdq._clip_message(reason), 'max_tasks', max_tasks, 'expected', expected)
-  )
-$$;
-
-comment on function rdq.purge_where(text, text, text, text, text, text, timestamptz, timestamptz, boolean, text, integer, uuid, uuid[], bigint) is
-'Deletes dead letters that match the filter, oldest first. Returns how many it deleted and how many remain. One
-call deletes at most `max_tasks` (up to 10,000), and stops after half of the `statement_timeout`: call it again,
-each time in a new transaction, until none remains. `rdq.start_purge` goes on by itself instead.
-
-The filter is that of `rdq.dead_letters`; an empty one is refused. `dry_run` only counts. Dead letters that
-another transaction has locked are skipped. The audit gets one row for each queue.
-
-- `task_ids`: only these tasks, at most 1,000. Those that are not dead letters of your queues do not match.
-- `expected`: the number of dead letters that you have seen. The call is refused if more or fewer match.
-
-Errors: RD001, RD002, RD003, RD004 (another number than `expected` matches), RD007, RD010.';
-
 create or replace view rdq.purges with (security_barrier) as
-select p.purge_id, p.state, p.filter, p.matched, p.purged, p.reason, p.actor, p.began_at, p.finished_at
+select
+  p.purge_id, p.state, case when p.filter ? 'where' then rdq._shown_filter(p.filter) else p.filter end as filter,
+  p.matched, p.purged, p.reason, p.actor, p.began_at, p.finished_at
 from rdq.purge_run p
 where rdq._may_see_redrive(p.queues, p.filter, (select rdq._queue_patterns('viewer')))
 order by p.purge_id desc;
@@ -17427,6 +17619,7 @@ as $$
 declare
   selection constant jsonb := rdq._visible_filter(filter);
   patterns constant text[] := rdq._queue_patterns('viewer');
+  listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   -- Reads the matches once, and adds them up in a hash table. The samples are the ends of archived_by_fingerprint.
@@ -17461,6 +17654,8 @@ begin
     offset 0
   ) s
   order by g.size desc, g.fingerprint;
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 
@@ -17494,6 +17689,7 @@ declare
   selection constant jsonb := rdq._visible_filter(filter);
   patterns constant text[] := rdq._queue_patterns('viewer');
   last record := rdq._page_end(after);
+  listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   return query
@@ -17504,6 +17700,8 @@ begin
   where after is null or (a.dead_at, a.task_id) < (last.at, last.task_id)
   order by a.dead_at desc, a.task_id desc
   limit max_rows;
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 
@@ -18734,6 +18932,8 @@ returns table (
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
+declare
+  listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   return query
@@ -18766,6 +18966,8 @@ begin
     ) l
   ) l
   order by g.size desc, g.fingerprint;
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 
@@ -18812,6 +19014,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   last_row constant record := rdq._page_end(after collate "C");
+  listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   return query
@@ -18827,6 +19030,8 @@ begin
   ) r
   cross join lateral rdq._budget(r.task_id) b
   order by r.due_at, r.task_id;
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 
@@ -18899,7 +19104,7 @@ create or replace function rdq._retry_filter(filter jsonb, capability text) retu
 language plpgsql stable
 as $$
 begin
-  perform rdq._check_keys('filter', filter, '{queue, handler, error_type, error_class, fingerprint, cause, fingerprints, lane, message, since, until}');
+  perform rdq._check_keys('filter', filter, '{queue, handler, error_type, error_class, fingerprint, cause, fingerprints, lane, message, where, since, until}');
   filter := rdq._read_filter(filter);
   if filter ? 'queue' then
     perform rdq._require(capability, filter ->> 'queue'), rdq._queue(filter ->> 'queue');
@@ -18918,6 +19123,7 @@ return (filter ->> 'handler' is null or handler = filter ->> 'handler')
   and (filter ->> 'error_type' is null
     or coalesce(attempt.error_type, nullif(attempt.outcome, 'FAILED')) like rdq._like(filter ->> 'error_type'))
   and (filter ->> 'message' is null or strpos(left(attempt.message, 200) collate "C", filter ->> 'message') > 0)
+  and (filter ->> 'where' is null or rdq._document(attempt.task_id) @@ rdq._where_path(filter ->> 'where'))
   and (filter ->> 'error_class' is null or attempt.error_class = filter ->> 'error_class')
   and (filter ->> 'since' is null or attempt.finished_at >= (filter ->> 'since')::timestamptz)
   and (filter ->> 'until' is null or attempt.finished_at < (filter ->> 'until')::timestamptz);
@@ -20037,9 +20243,13 @@ returns table (
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
+declare
+  listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   return query select c.* from rdq._causes(filter, max_rows, after) c;
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 
@@ -20099,7 +20309,7 @@ declare
   queues constant text[] collate "C" := coalesce(rdq._queues_within(visible, patterns), array(select q.queue from rdq.queue q));
   has_retrying constant boolean := not visible ?| '{dead_reason,redrive_id,task_ids}';
   -- These conditions get a sample of their own, in which a rare match is not missed.
-  is_narrowed constant boolean := visible ?| '{handler,error_type,error_class,lane,message,since,until}';
+  is_narrowed constant boolean := visible ?| '{handler,error_type,error_class,lane,message,since,until,where}';
   last_row constant text[] collate "C" := string_to_array(after collate "C", ' ');
 begin
   if after collate "C" !~ '^[0-9]{1,18} [0-9a-f]{16} [^ ]+$' then
@@ -20373,7 +20583,7 @@ comment on function rdq._retry_fingerprint(uuid) is 'Returns the fingerprint of 
 
 create or replace view rdq.failures with (security_barrier) as
 select f.task_id, q.queue, f.cause, f.fingerprint, f.status, f.handler, f.lane, f.error_type, f.message, f.failed_at,
-  f.error_class, f.code_version, f.dead_reason, f.next_attempt_at
+  f.error_class, f.code_version, f.dead_reason, f.next_attempt_at, f.redrive_id
 from rdq.queue q
 -- The subselects of names depend only on the queue. So each runs once for a queue, and only if a row of it needs a cause.
 -- A range makes the planner expect few rows. With "=", it would read the whole table for each small queue beside a large one.
@@ -20381,7 +20591,7 @@ cross join lateral (
   select
     d.task_id, coalesce((select rdq._cause_names(q.queue)) ->> d.fingerprint, d.fingerprint) collate "C" as cause, d.fingerprint,
     'DEAD' as status, d.handler, (select t.lane from rdq.task t where t.id = d.task_id) as lane, d.error_type, d.message,
-    d.dead_at as failed_at, d.error_class, d.code_version, d.reason as dead_reason, null::timestamptz as next_attempt_at
+    d.dead_at as failed_at, d.error_class, d.code_version, d.reason as dead_reason, null::timestamptz as next_attempt_at, d.redrive_id
   from rdq.dead d
   where d.queue between q.queue and q.queue and d.reason <> 'CANCELLED'
   union all
@@ -20389,7 +20599,8 @@ cross join lateral (
     d.task_id,
     coalesce((select rdq._cause_names(q.queue)) ->> p.fingerprint, (select rdq._cause_names(q.queue, true)) ->> p.fingerprint, p.fingerprint),
     p.fingerprint, 'PENDING', t.handler, t.lane, coalesce(a.error_type, nullif(a.outcome, 'FAILED')), left(a.message, 200),
-    a.finished_at, a.error_class, a.code_version, null, d.due_at
+    a.finished_at, a.error_class, a.code_version, null, d.due_at,
+    (select o.redrive_id from rdq.redriven o where o.task_id = d.task_id and o.life = d.life)
   from (
     select d.* from rdq.due d where d.lane_id is null union all select d.* from rdq.due d where d.lane_id is not null
   ) d
@@ -20407,7 +20618,8 @@ where (select rdq._queue_patterns('viewer')) is null
 comment on view rdq.failures is
 'A row for each task that is dead (`status` is `DEAD`) or waits for a retry (`PENDING`), in the queues that you may see. Cancelled and
 archived tasks are left out, and so is a task while it runs. `cause` is that of `rdq.causes`. The error is that of the last attempt,
-with the first 200 characters of its message. `failed_at` is when that attempt ended, or when the task died.
+with the first 200 characters of its message. `failed_at` is when that attempt ended, or when the task died. `redrive_id` is the bulk
+redrive after which it has failed again.
 
 Conditions on `task_id`, `queue` and `status` use indexes. `cause` and `fingerprint` are computed only if the query has them: that
 costs a look at the causes of the queue, and 0.2 ms for each retrying task. So add `status = ''DEAD''` if you want no others. If the queue has a
@@ -20740,6 +20952,553 @@ end
 $$;
 
 comment on function rdq._count_held(text) is 'Announces how many announcements were held back, at most once in ten minutes.';
+
+-- Bulk edits: a bulk redrive may patch or replace the payloads of its tasks. Its filter then has the key "edit".
+--
+-- All tasks are checked at the start, but each is edited only in the transaction that sends it. So a wrong edit reaches no
+-- more tasks than the slow start lets out. Each gets the same row in the audit as a single edit, and a revert reads that row.
+
+create or replace function rdq.revert_redrive(redrive_id uuid, reason text default null)
+returns table (reverted bigint, skipped bigint, skipped_why jsonb)
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  patterns constant text[] := rdq._queue_patterns('operator');
+  run constant rdq.redrive_run := rdq._lock_redrive(redrive_id, '{RUNNING,PAUSED,HALTED,CANCELLED,DONE}', 'revert_redrive');
+begin
+  if not run.filter ? 'edit' then
+    raise sqlstate 'RD004' using
+      message = format('redrive %s edits no payloads; nothing was changed', redrive_id), hint = 'To end it, use rdq.cancel_redrive.';
+  end if;
+  perform rdq.cancel_redrive(redrive_id, reason) where run.finished_at is null;
+  return query
+  with task as materialized (
+    select o.task_id, o.life from rdq.redriven o where o.redrive_id = run.redrive_id and o.outcome is null
+    union all
+    select d.task_id, d.life from rdq.dead d where d.redrive_id = run.redrive_id
+  ),
+  fate as (
+    select rdq._revert(run.redrive_id, t.task_id, t.life, patterns, reason) as fate, count(*) as tasks from task t group by 1
+    union all
+    select 'succeeded', s.succeeded from rdq.redrive_status(run.redrive_id) s
+    union all
+    select 'changed', s.sent - s.succeeded - (select count(*) from task) from rdq.redrive_status(run.redrive_id) s
+  )
+  select t.* from (select array_agg(f.fate), array_agg(f.tasks) from fate f) f (fates, tasks), rdq._totals(f.fates, f.tasks) t;
+end
+$$;
+
+comment on function rdq.revert_redrive(uuid, text) is
+'Undoes the edits of a bulk redrive, and cancels the redrive. Its tasks that wait or have died get their old
+payloads back, with all that is hidden from you, and are dead letters again. Their cause is that of their last failure.
+
+`skipped_why` counts those that have `succeeded` with the edit, that are `running` or locked, that were `reverted` before, and
+that somebody has `changed` since: redriven, archived or purged. So only the last edit of a task can be undone. Call it again
+for those that were running. It needs the rows of the audit, and adds one for each task.
+
+Errors: RD003, RD004 (the redrive has no edit), RD010.';
+
+create or replace function rdq._revert(redrive_id uuid, task_id uuid, life integer, patterns text[], reason text) returns text
+language plpgsql
+-- Runs with the settings of revert_redrive().
+as $$
+#variable_conflict use_variable
+declare
+  queue constant text := coalesce(
+    (select d.queue from rdq.dead d where d.task_id = task_id and d.life = life for update skip locked),
+    (select d.queue from rdq.due d where d.task_id = task_id and d.life = life for update skip locked)
+  );
+  edit rdq.audit;
+begin
+  select a.* into edit from rdq.audit a where a.task_id = task_id and a.before ? 'payload' order by a.at desc, a.id desc limit 1;
+  if queue is null then
+    return 'running';
+  elsif edit.action = 'revert' then
+    return 'reverted';
+  elsif edit.filter ->> 'redrive_id' is distinct from redrive_id::text or not rdq._permitted(queue, patterns) then
+    return 'changed';
+  end if;
+  perform rdq._edit(rdq._task(task_id), decode(edit.before ->> 'payload', 'base64'), null, null);
+  perform rdq._audit('revert', edit.queue, task_id, filter => edit.filter, reason => reason, before => edit.after, after => edit.before);
+  -- A later redrive has chosen it by the payload that it no longer has.
+  delete from rdq.selected s
+  where s.selection_id = any (array(select o.selection_id from rdq.selection o)) and s.task_id = task_id
+    and s.dead_at = (select d.dead_at from rdq.dead d where d.task_id = task_id);
+  delete from rdq.due d where d.task_id = task_id;
+  if found then
+    perform rdq._bury(array[rdq._death(task_id, queue, life, edit.filter ->> 'dead_reason')]);
+  end if;
+  return null;
+end
+$$;
+
+comment on function rdq._revert(uuid, uuid, integer, text[], text) is
+'Undoes the edit of one task, and buries it for its old reason if it waits. Returns null, or why it was skipped.';
+
+create or replace function rdq._check_edits(run rdq.redrive_run, patch jsonb) returns void
+language plpgsql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  mark constant bytea := convert_to(rdq._redaction_mark(), 'UTF8');
+  hidden constant jsonb := rdq._hidden_by_queue();
+  bad record;
+begin
+  if jsonb_typeof(patch) <> 'object' or patch = '{}' or patch @? 'strict $.**{33}' or strpos(patch::text, rdq._redaction_mark()) > 0 then
+    raise sqlstate 'RD002' using
+      message = 'patch is not a JSON object with members, is nested more than 32 levels deep, or contains a redacted value',
+      hint = 'Name only the members that change, as in {"currency": "EUR"}.';
+  end if;
+  select f.fault, count(*) as tasks, min(d.task_id::text collate "C") as example into bad
+  from rdq._dead_matching(rdq._redrivable(run.filter), run.queues) d
+  cross join lateral (
+    select case
+      when jsonb_typeof(p.change) <> 'object' or p.change @? 'strict $.**{33}' then 'has a patch that is no object, or is too deep'
+      when p.change is not null and jsonb_typeof(rdq._as_jsonb(t.payload)) is distinct from 'object' then 'is not a JSON object'
+      when position(mark in s.payload) > 0
+        or p.change is null and hidden -> d.queue <> '[]' and rdq._shown_payload(t.payload, hidden -> d.queue) <> t.payload
+        then 'would lose a hidden value'
+      -- A patch adds itself, and a space after colons and commas. It is tried only where that might be too much.
+      when 2 * octet_length(t.payload) + octet_length(p.change::text) <= q.max_payload_bytes then null
+      when octet_length(case when p.change is null then s.payload else rdq._patched(t, p.change) end) > q.max_payload_bytes
+        then 'would be larger than max_payload_bytes'
+    end as fault
+    from rdq.task t
+    join rdq.queue q on q.queue = coalesce(run.to_queue, d.queue)
+    left join rdq.selected s on patch is null and (s.selection_id, s.dead_at, s.task_id) = (run.redrive_id, d.dead_at, d.task_id)
+    cross join lateral (select case run.filter ->> 'edit' when 'patches' then rdq._as_jsonb(s.payload) else patch end as change) p
+    where t.id = d.task_id
+    limit 1
+  ) f
+  where f.fault is not null and d.dead_at <= run.began_at
+  group by f.fault;
+  if found then
+    raise sqlstate 'RD002' using
+      message = format('the payload of %s of these tasks %s; nothing was changed', bad.tasks, bad.fault),
+      hint = format('One is %s. A patch needs an object, and keeps its hidden values.', bad.example);
+  end if;
+end
+$$;
+
+comment on function rdq._check_edits(rdq.redrive_run, jsonb) is
+'Refuses (RD002) a bulk redrive unless its patch, or else its stored edits, can be applied to all its tasks.';
+
+create or replace function rdq._patch_warnings(run rdq.redrive_run, patch jsonb) returns text[]
+language plpgsql stable strict
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  sample constant uuid[] := array(
+    select d.task_id from rdq._dead_matching(rdq._redrivable(run.filter), run.queues) d order by uuid_hash_extended(d.task_id, 0) limit 1000
+  );
+  patched constant jsonb := (
+    select jsonb_object_agg(f.field, f.value) from rdq._facts(jsonb_build_object('$', patch)) f where f.value not like '(%' and f.type <> 'null'
+  );
+begin
+  return array(
+    select format('the patch replaces %s or more different values of %s: if some of them are right, narrow the selection', count(distinct f.value), f.field)
+    from unnest(rdq._documents(sample)) d (document)
+    cross join lateral rdq._facts(d.document) f
+    where f.value <> patched ->> f.field and f.value not like '(%'
+    group by f.field
+    having count(distinct f.value) > 1
+  );
+end
+$$;
+
+comment on function rdq._patch_warnings(rdq.redrive_run, jsonb) is
+'Warns of fields in which a sample of the tasks differs. No slow start notices a good value that is replaced by another good one.';
+
+create or replace function rdq._letters(task_ids uuid[]) returns rdq.dead[]
+language sql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+  select array(select d from rdq.dead d where d.task_id = any (task_ids))
+$$;
+
+comment on function rdq._letters(uuid[]) is 'Returns the tickets of those of the tasks that are dead letters.';
+
+create or replace function rdq._edit_sent(run rdq.redrive_run, letters rdq.dead[]) returns void
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  for_all constant jsonb := (select s.patch from rdq.selection s where s.selection_id = run.redrive_id);
+  own_actor constant text := current_setting('rdq.actor', true);
+  letter rdq.dead;
+  task rdq.task;
+  change jsonb;
+  edited bytea;
+begin
+  -- The edit is the operator's, not that of the runner whose tick applies it.
+  perform set_config('rdq.actor', run.actor, true);
+  foreach letter in array letters loop
+    continue when (select o.redrive_id from rdq.redriven o where o.task_id = letter.task_id and o.life = letter.life + 1)
+      is distinct from run.redrive_id;
+    task := rdq._task(letter.task_id);
+    change := coalesce(for_all, rdq._as_jsonb((
+      select s.payload from rdq.selected s where (s.selection_id, s.dead_at, s.task_id) = (run.redrive_id, letter.dead_at, letter.task_id)
+    )));
+    edited := case run.filter ->> 'edit' when 'payloads' then convert_to(change::text, 'UTF8') else rdq._patched(task, change) end;
+    if edited is null then
+      raise sqlstate 'RD002' using message = format('task %s was reverted while it was sent', task.id), hint = 'Resume the redrive.';
+    end if;
+    -- A payload that was right already keeps its bytes, and so its idempotency key; unless that would confirm a guess.
+    if rdq._as_jsonb(edited) = rdq._as_jsonb(task.payload)
+      and rdq._redacted(convert_to(change::text, 'UTF8'), (rdq._queue(letter.queue)).redact) is null
+    then
+      edited := task.payload;
+    end if;
+    perform rdq._edit(task, edited, null, null);
+    -- Also if nothing has changed, or the audit would confirm the guess of a hidden value. The redrive is named in the filter,
+    -- because the column lists how it was steered.
+    perform rdq._audit('redrive', letter.queue, task.id, reason => run.reason,
+      filter => jsonb_build_object('redrive_id', run.redrive_id, 'dead_reason', letter.reason),
+      before => jsonb_build_object('payload', rdq._base64(task.payload)), after => jsonb_build_object('payload', rdq._base64(edited)));
+  end loop;
+  perform set_config('rdq.actor', own_actor, true);
+end
+$$;
+
+comment on function rdq._edit_sent(rdq.redrive_run, rdq.dead[]) is
+'Edits those of the former dead letters that a bulk redrive has just sent, in this transaction.';
+
+-- The verbs for many tasks: each acts on the ids of any query, and accounts for every id.
+--
+-- A verb works through the ids in batches, all in the caller's transaction. It looks up the state of each task, and hands
+-- those that fit to the function that also moves single tasks. That one locks the ticket or skips it, so a task that somebody
+-- else has moved meanwhile is only counted. A task of a queue in which the caller is no operator counts as unknown.
+
+create or replace function rdq.redrive_many(
+  task_ids uuid[],
+  dry_run boolean default false,
+  reason text default null,
+  per_second double precision default null,
+  patch jsonb default null,
+  payloads jsonb[] default null,
+  patches jsonb[] default null,
+  out_of_order boolean default false
+) returns table (redrive_id uuid, redriving bigint, retried bigint, skipped bigint, skipped_why jsonb)
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set extra_float_digits = 1
+as $$
+declare
+  edit constant text := case when patch is not null then 'patch' when payloads is not null then 'payloads' when patches is not null then 'patches' end;
+  run rdq.redrive_run := rdq._requested_redrive('{}', jsonb_build_object(
+    'slow_start', true, 'reason', rdq._clip_message(reason), 'per_second', per_second, 'out_of_order', out_of_order
+  ), counted => false);
+  chosen record;
+  warning text;
+begin
+  if num_nonnulls(patch, payloads, patches) > 1 then
+    raise sqlstate 'RD002' using message = 'more than one of patch, payloads and patches is given', hint = 'Give one of them.';
+  end if;
+  perform rdq._check_ids(task_ids), rdq._check_pairs(task_ids, coalesce(payloads, patches));
+  perform rdq._expect_dead(cardinality(task_ids));
+  insert into rdq.selection (selection_id, patch) values (run.redrive_id, patch);
+  chosen := rdq._select_ids(run, task_ids, coalesce(payloads, patches));
+  run.matched := chosen.dead;
+  run.filter := jsonb_strip_nulls(jsonb_build_object('selection', run.redrive_id, 'queue', chosen.queue, 'edit', edit));
+  perform rdq._check_order(run);
+  perform rdq._check_edits(run, patch) where edit is not null;
+  foreach warning in array rdq._overlaps(run.filter, run.queues) || rdq._patch_warnings(run, patch) || case when dry_run is not false then
+    rdq._source_warnings(run) || rdq._redrive_warnings(run, (select rdq._count_groups(run.filter, run.queues, 100, null)))
+  end loop
+    -- Two lines, so that it fits a terminal.
+    raise notice '%', regexp_replace(warning collate "C", ': ', E':\n');
+  end loop;
+  if dry_run is not false or run.matched = 0 then
+    delete from rdq.selected s where s.selection_id = run.redrive_id;
+    delete from rdq.selection s where s.selection_id = run.redrive_id;
+  else
+    perform rdq._store_redrive(run);
+    redrive_id := (rdq._begin_redrive(run, is_slow => true)).redrive_id;
+  end if;
+  redriving := run.matched;
+  -- Without the edit, another attempt would be in vain. With it, no slow start would guard them.
+  select m.* into retried, skipped, skipped_why
+  from rdq._many('retry_many', case when edit is null then '{retrying}' else '{}' end::text[], chosen.others, dry_run, reason, per_second,
+    repeated => cardinality(task_ids) - chosen.dead - cardinality(chosen.others)) m;
+  if skipped_why ? 'retrying' then
+    raise notice '% still wait for a retry, and only dead letters can be edited', skipped_why -> 'retrying'
+      using hint = 'To edit them now, give their ids to rdq.cancel_many, and then the same ids to rdq.redrive_many.';
+  end if;
+  return next;
+end
+$$;
+
+comment on function rdq.redrive_many(uuid[], boolean, text, double precision, jsonb, jsonb[], jsonb[], boolean) is
+'Runs up to a million tasks again. Dead letters, also cancelled ones, go into a bulk redrive with slow start: `redriving` counts
+them, and `rdq.redrive_status(redrive_id)` shows what becomes of them. Tasks that wait for a retry become due, without slow
+start: `retried` counts those. `redrive_id` is null in a dry run, and if no task is dead.
+
+- `dry_run`: changes nothing, and raises the warnings of a redrive as notices. It cannot run on a standby.
+- `per_second`: a ceiling, for each of the two kinds. A retry that is due sooner by itself keeps its time.
+- `patch`: a JSON merge patch (RFC 7396) for every payload: objects are merged, other values replaced, and null removes one
+- `patches`: instead, a patch for each id, in the same order
+- `payloads`: instead, a new payload for each id. It cannot replace one of which something is hidden from you.
+- `out_of_order`: allows a redrive into strict lanes that have not waited for these tasks
+
+An edit is applied when its task is sent, and `rdq.revert_redrive` undoes it. If it cannot be applied to all dead letters, the
+call is refused. With an edit, retrying tasks are skipped.
+
+`skipped_why` counts the other ids by their reason. `repeated` ones were given before, and `unknown` ones are no task of a queue in
+which you are an operator. `changed` tasks were locked or moved by somebody else meanwhile. The rest are in a state that the verb
+does not take: `waiting`, `retrying`, `running`, `succeeded`, `dead`, `archived`, or `blocking` for a dead letter that a strict lane
+waits for. An empty array does nothing, and null is refused.
+
+Errors: RD002, RD004 (a task would run out of order).';
+
+create or replace function rdq.archive_many(task_ids uuid[], dry_run boolean default false, reason text default null)
+returns table (archived bigint, skipped bigint, skipped_why jsonb)
+language sql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select rdq._check_ids(task_ids);
+  select * from rdq._many('archive_many', '{dead}', task_ids, dry_run, reason);
+$$;
+
+comment on function rdq.archive_many(uuid[], boolean, text) is
+'Puts dead letters aside, as `rdq.archive` does.
+It takes up to a million ids in one transaction, and counts the others as `rdq.redrive_many` does. Errors: RD002, RD010.';
+
+create or replace function rdq.restore_many(task_ids uuid[], dry_run boolean default false, reason text default null)
+returns table (restored bigint, skipped bigint, skipped_why jsonb)
+language sql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select rdq._check_ids(task_ids);
+  select * from rdq._many('restore_many', '{archived}', task_ids, dry_run, reason);
+$$;
+
+comment on function rdq.restore_many(uuid[], boolean, text) is
+'Brings archived dead letters back, as `rdq.restore` does.
+It takes up to a million ids in one transaction, and counts the others as `rdq.redrive_many` does. Errors: RD002, RD004, RD010.';
+
+create or replace function rdq.purge_many(task_ids uuid[], dry_run boolean default false, reason text default null)
+returns table (purged bigint, skipped bigint, skipped_why jsonb)
+language sql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select rdq._check_ids(task_ids);
+  select * from rdq._many('purge_many', '{dead,blocking,archived}', task_ids, dry_run, reason);
+$$;
+
+comment on function rdq.purge_many(uuid[], boolean, text) is
+'Deletes dead letters, archived or not, with their payloads and histories. It skips tasks that have succeeded.
+It takes up to a million ids in one transaction, and counts the others as `rdq.redrive_many` does. Errors: RD002, RD010.';
+
+create or replace function rdq.cancel_many(task_ids uuid[], dry_run boolean default false, reason text default null)
+returns table (cancelled bigint, skipped bigint, skipped_why jsonb)
+language sql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select rdq._check_ids(task_ids);
+  select * from rdq._many('cancel_many', '{waiting,retrying,running}', task_ids, dry_run, reason);
+$$;
+
+comment on function rdq.cancel_many(uuid[], boolean, text) is
+'Cancels tasks that wait or run, as `rdq.cancel` does.
+It takes up to a million ids in one transaction, and counts the others as `rdq.redrive_many` does. Errors: RD002, RD010.';
+
+create or replace function rdq._check_ids(task_ids uuid[]) returns void
+language plpgsql stable
+as $$
+begin
+  if (case when task_ids is null or cardinality(task_ids) > 1000000 or array_ndims(task_ids) > 1 then true
+    else array_position(task_ids, null) is not null end)
+  then
+    raise sqlstate 'RD002' using
+      message = 'task_ids is null, contains null or arrays, or has more than a million elements',
+      hint = 'Give array(select task_id from ...). Unlike array_agg, that is empty and not null if nothing matches.';
+  elsif task_ids = '{}' then
+    raise notice 'task_ids is empty, so there is nothing to do';
+  end if;
+end
+$$;
+
+comment on function rdq._check_ids(uuid[]) is 'Refuses (RD002) what is no list of up to a million ids, and says if it is empty.';
+
+create or replace function rdq._check_pairs(task_ids uuid[], payloads jsonb[]) returns void
+language plpgsql stable strict
+as $$
+begin
+  if exists (
+    select
+    from unnest(task_ids, payloads) g (task_id, payload)
+    group by g.task_id
+    having g.task_id is null or count(g.payload) < count(*) or count(distinct g.payload) > 1
+  ) then
+    raise sqlstate 'RD002' using
+      message = format('%s ids and %s edits do not give each task exactly one; nothing was changed', cardinality(task_ids), cardinality(payloads)),
+      hint = 'Give a payload or patch for each id, in the same order. None may be null, and a repeated id needs the same one.';
+  end if;
+end
+$$;
+
+comment on function rdq._check_pairs(uuid[], jsonb[]) is 'Refuses (RD002) payloads or patches that do not pair up with the ids.';
+
+create or replace function rdq._select_ids(
+  run rdq.redrive_run, task_ids uuid[], payloads jsonb[], out dead bigint, out queue text, out others uuid[]
+)
+language sql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+  with given as (
+    select g.task_id, g.payload, d.dead_at, d.queue
+    from (select distinct on (g.task_id) g.* from unnest(task_ids, payloads) g (task_id, payload) order by g.task_id) g
+    left join lateral (select d.dead_at, d.queue from rdq.dead d where d.task_id = g.task_id limit 1) d
+      on d.dead_at <= run.began_at and rdq._permitted(d.queue, run.queues)
+  ),
+  stored as (
+    insert into rdq.selected (selection_id, dead_at, task_id, payload)
+    select run.redrive_id, g.dead_at, g.task_id, convert_to(g.payload::text, 'UTF8') from given g where g.dead_at is not null
+  )
+  select
+    count(g.dead_at), case min(g.queue) when max(g.queue) then min(g.queue) end,
+    coalesce(array_agg(g.task_id) filter (where g.dead_at is null), '{}')
+  from given g
+$$;
+
+comment on function rdq._select_ids(rdq.redrive_run, uuid[], jsonb[]) is
+'Stores the dead letters among the ids as the selection of a redrive. Returns their number, their queue if they have only one,
+and the other ids, each once.';
+
+create or replace function rdq._many(
+  verb text, from_states text[], task_ids uuid[], dry_run boolean, reason text,
+  per_second double precision default null, repeated bigint default 0
+) returns table (done bigint, skipped bigint, skipped_why jsonb)
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+set lock_timeout = '5s'
+as $$
+declare
+  step constant integer := 1000;
+  began_at constant timestamptz := clock_timestamp();
+  patterns constant text[] := rdq._queue_patterns('operator');
+  ids constant uuid[] := array(select distinct t.id from unnest(task_ids) t (id) order by t.id);
+  fates text[] := '{repeated}';
+  counts bigint[] := array[repeated + cardinality(task_ids) - cardinality(ids)];
+  next_at timestamptz := began_at;
+  alike record;
+  moved uuid[];
+begin
+  perform rdq._expect_dead(cardinality(ids)) where 'dead' = any (from_states);
+  for place in 1 .. cardinality(ids) by step loop
+    for alike in
+      select t.queue, case when t.queue is null then 'unknown' else t.state end as state, array_agg(g.id) as ids, count(*) as tasks
+      from unnest(ids[place : place + step - 1]) g (id)
+      left join lateral rdq._state_of(g.id) t on rdq._permitted(t.queue, patterns)
+      group by 1, 2
+      order by 1, 2
+    loop
+      moved := case when alike.state = any (from_states) then alike.ids else '{}' end;
+      if not dry_run and moved <> '{}' then
+        moved := rdq._apply_verb(verb, alike.queue, moved, began_at, reason collate "C", per_second, next_at);
+        next_at := next_at + coalesce(rdq._periods(cardinality(moved), per_second), '0');
+        perform rdq._audit(verb, alike.queue, filter => jsonb_build_object('task_ids', moved),
+          affected => cardinality(moved), reason => reason)
+        where moved <> '{}';
+      end if;
+      fates := fates || array[null, case when alike.state = any (from_states) then 'changed' else alike.state end];
+      counts := counts || array[cardinality(moved), alike.tasks - cardinality(moved)];
+    end loop;
+  end loop;
+  if dry_run is not false then
+    raise notice 'this is a dry run: nothing was changed';
+  end if;
+  return query select t.* from rdq._totals(fates, counts) t;
+exception when lock_not_available then
+  perform rdq._refuse_busy('one of these tasks');
+end
+$$;
+
+comment on function rdq._many(text, text[], uuid[], boolean, text, double precision, bigint) is
+'Applies a verb to those of the tasks that are in one of from_states. The audit lists their ids, up to 1,000 in a row. repeated
+counts ids that the caller has left out already.';
+
+create or replace function rdq._state_of(id uuid) returns table (queue text, state text)
+language sql stable
+-- Inlined into _many().
+as $$
+  select t.queue, coalesce(
+    (select case when d.blocks then 'blocking' else 'dead' end from rdq.dead d where d.task_id = t.id),
+    (select coalesce((select 'retrying' from rdq._last_failure(d.task_id, d.life)), 'waiting') from rdq.due d where d.task_id = t.id),
+    (select 'running' from rdq.lease l where l.task_id = t.id),
+    (select 'archived' from rdq.archived a where a.task_id = t.id),
+    'succeeded'
+  )
+  from rdq.task t
+  where t.id = _state_of.id
+  limit 1
+$$;
+
+comment on function rdq._state_of(uuid) is 'Returns the queue of a task, and its state as skipped_why names it.';
+
+create or replace function rdq._apply_verb(
+  verb text, queue text, ids uuid[], died_until timestamptz, reason text, per_second double precision, start_at timestamptz
+) returns uuid[]
+language plpgsql
+-- Runs with the settings of _many().
+as $$
+declare
+  archived_since timestamptz;
+begin
+  case verb
+    when 'archive_many' then
+      ids := array(select a.task_id from rdq._archive(ids, died_until) a);
+    when 'restore_many' then
+      perform rdq._lock_selected_queues(jsonb_build_object('queue', queue));
+      select coalesce(array_agg(a.task_id), '{}'), min(a.archived_at) into ids, archived_since from rdq._restore(ids) a;
+      perform rdq._check_not_taken(ids, archived_since);
+    when 'purge_many' then
+      perform from rdq._restore(ids);
+      ids := array(select p.task_id from rdq._purge(ids, died_until) p);
+    when 'cancel_many' then
+      ids := array(select c.task_id from rdq._cancel_many(ids, ids, cardinality(ids), reason) c);
+    when 'retry_many' then
+      ids := array(select d.task_id from rdq.due d where d.task_id = any (ids) for update skip locked);
+      perform rdq._retry_now(ids, per_second, greatest(start_at, clock_timestamp()));
+  end case;
+  return ids;
+end
+$$;
+
+comment on function rdq._apply_verb(text, text, uuid[], timestamptz, text, double precision, timestamptz) is
+'Applies a verb to tasks of one queue, and returns those that nobody else has locked or moved.';
+
+create or replace function rdq._totals(fates text[], counts bigint[]) returns table (done bigint, skipped bigint, skipped_why jsonb)
+language sql stable
+as $$
+  select
+    coalesce(sum(f.tasks) filter (where f.fate is null), 0), coalesce(sum(f.tasks) filter (where f.fate is not null), 0),
+    coalesce(jsonb_object_agg(f.fate, f.tasks) filter (where f.fate is not null), '{}')
+  from (select f.fate, sum(f.tasks) as tasks from unnest(fates, counts) f (fate, tasks) where f.tasks > 0 group by 1) f
+$$;
+
+comment on function rdq._totals(text[], bigint[]) is 'Adds up the answer of a verb. A fate is why tasks were skipped, or null if they were not.';
 
 -- Trips: an attempt that sends a message back to its broker. The task stays IN_FLIGHT until the trip has an outcome.
 --
@@ -22256,14 +23015,15 @@ seconds.';
 
 create or replace view rdq.audit_log with (security_barrier) as
 select
-  a.id, a.at, a.actor, a.action, a.queue, a.task_id, a.redrive_id, a.filter, a.affected, a.reason,
+  a.id, a.at, a.actor, a.action, a.queue, a.task_id, a.redrive_id,
+  case when a.filter ? 'where' then rdq._shown_filter(a.filter) else a.filter end as filter, a.affected, a.reason,
   case
-    when a.action = 'redrive' and a.before ? 'payload'
+    when a.action in ('redrive', 'revert') and a.before ? 'payload'
       then a.before || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.before ->> 'payload', 'base64'))
     else a.before
   end as before,
   case
-    when a.action = 'redrive' and a.after ? 'payload'
+    when a.action in ('redrive', 'revert') and a.after ? 'payload'
       then a.after || '{"payload": null}' || rdq._payload_fields(a.queue, decode(a.after ->> 'payload', 'base64'))
     else a.after
   end as after,
@@ -22324,13 +23084,16 @@ set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
-  select
-    t.task_id, t.queue, t.handler, t.handler_version, t.status, t.attempt_count, t.max_attempts, t.redrive_count,
-    t.next_attempt_at, t.lease_expires_at, t.runner, t.give_up_at, t.finished_at, t.dead_reason, t.last_error_class,
-    t.last_error_type, t.last_message, t.dedupe_key, t.created_at, t.lane, rdq._page(k.at, k.task_id)
-  from rdq._task_keys(queue collate "C", status collate "C", max_rows, after collate "C") with ordinality k
-  cross join lateral (select t.* from rdq.tasks t where t.task_id = k.task_id limit 1) t
-  order by k.ordinality
+  with listed as (
+    select
+      t.task_id, t.queue, t.handler, t.handler_version, t.status, t.attempt_count, t.max_attempts, t.redrive_count,
+      t.next_attempt_at, t.lease_expires_at, t.runner, t.give_up_at, t.finished_at, t.dead_reason, t.last_error_class,
+      t.last_error_type, t.last_message, t.dedupe_key, t.created_at, t.lane, rdq._page(k.at, k.task_id)
+    from rdq._task_keys(queue collate "C", status collate "C", max_rows, after collate "C") with ordinality k
+    cross join lateral (select t.* from rdq.tasks t where t.task_id = k.task_id limit 1) t
+    order by k.ordinality
+  )
+  select l.* from listed l where (select rdq._say_if_cut(count(*), max_rows) is not null from listed)
 $$;
 
 comment on function rdq.tasks(text, text, integer, text) is
@@ -22344,6 +23107,38 @@ For the next page, give the value of `page` in the last row as `after`. A page c
 except that it reads all tasks that share their time with one of its own, such as those with the same `run_at`.
 
 Errors: RD001, RD002, RD007.';
+
+create or replace function rdq.lane_tasks(queue text, lane text, max_rows integer default null, after text default null)
+returns table (task_id uuid, handler text, next_attempt_at timestamptz, created_at timestamptz, page text)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  its_id constant uuid := rdq._lane_id(queue, lane);
+  last_row constant record := rdq._page_end(coalesce(after, '-infinity 00000000-0000-0000-0000-000000000000'));
+begin
+  perform rdq._require('viewer', queue), rdq._queue(queue), rdq._check_lane(lane), rdq._check_count('max_rows', coalesce(max_rows, 1));
+  return query
+  select d.task_id, t.handler, d.due_at, t.created_at, rdq._page(d.due_at, d.task_id)
+  from (
+    select d.task_id, d.due_at
+    from rdq.due d
+    where d.lane_id = its_id and (d.due_at, d.task_id) > (last_row.at, last_row.task_id)
+    order by d.due_at, d.task_id
+    limit max_rows
+  ) d
+  cross join lateral (select t.handler, t.created_at from rdq.task t where t.id = d.task_id limit 1) t;
+end
+$$;
+
+comment on function rdq.lane_tasks(text, text, integer, text) is
+'Returns the tasks that wait in a lane, the first due first: all of them, or a page of `max_rows`. For the next page, give the value
+of `page` in the last row as `after`. Errors: RD001, RD002, RD007.';
 
 create or replace function rdq.audit_log(
   queue text default null,
@@ -22374,6 +23169,7 @@ declare
     when queue is not null then 'queue'
     else 'time'
   end;
+  listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
   return query
@@ -22405,6 +23201,8 @@ begin
   cross join lateral (select l.* from rdq.audit_log l where l.id = k.id limit 1) l
   order by k.at desc, k.id desc
   limit max_rows;
+  get diagnostics listed = row_count;
+  perform rdq._say_if_cut(listed, max_rows);
 end
 $$;
 
@@ -23395,7 +24193,7 @@ as $$
       q.queue, q.paused_at, statement_timestamp() - q.paused_at as paused_for,
       coalesce(' (' || rdq._one_line(q.pause_reason) || ')', '') as why,
       case when starts_with(q.pause_reason, rdq._drain_reason(''))
-        then 'rdq-runner doctor --all-nodes  # finish the drain; resuming now could run a task on two nodes'
+        then 'select queue, pause_reason from rdq.queues;  -- then, in a shell: rdq-runner doctor --all-nodes  # finish the drain; resuming now could run a task on two nodes'
         else format('select rdq.resume_queue(%L);', q.queue)
       end as resume,
       statement_timestamp() - least(o.due_at, o.laned_at) as due_for, statement_timestamp() - o.expires_at as expired_for,
@@ -23415,7 +24213,8 @@ as $$
     end,
     case when w.alive > 0
       then format('select * from rdq.runners where queues is null or %L = any (queues);  -- if all are busy, start another or raise its --concurrency', q.queue)
-      else format('rdq-runner run --queue %s --handlers myapp.handlers  # the module with your handlers', q.queue)
+      else format('select * from rdq.runners where alive;'
+        '  -- then, in a shell: rdq-runner run --queue %s --handlers myapp.handlers  # the module with your handlers', q.queue)
     end
   from queue q
   cross join lateral rdq._workers_of(q.queue) w
@@ -23524,7 +24323,7 @@ as $$
   select
     'warning', q.queue,
     format('at least %s tasks of handler %s have failed with %s, and wait for a retry', r.tasks, r.handler, rdq._one_line(r.error_type)),
-    format('select * from rdq.causes where queue = %L;  -- shows why; after a fix, retry-now ends their backoff', q.queue)
+    format('select * from rdq.causes where queue = %L;  -- shows why', q.queue)
   from rdq.queue q
   cross join lateral (
     select t.handler, coalesce(a.error_type, a.outcome) as error_type, count(*) as tasks
@@ -23647,7 +24446,7 @@ as $$
     format('%s, the oldest for %s%s', rdq._counted(rdq._dead_letters_since(q.queue, '-infinity'), 'dead letter', 'dead letters'),
       rdq._in_words(q.dead_for),
       '; growing: ' || rdq._counted(nullif(fresh, 0), 'died', 'died') || ' in the last five minutes'),
-    format('select * from rdq.dead_letter_groups(queue => %L);', q.queue)
+    format('select * from rdq.causes where queue = %L;', q.queue)
   from queue q
   cross join lateral rdq._dead_letters_since(q.queue, statement_timestamp() - interval '5 minutes') fresh
   where q.dead_for is not null
@@ -23701,8 +24500,8 @@ as $$
     format('%s after %s of %s%s', r.what, r.sent + r.key_held + r.no_span + r.no_longer_dead, r.matched, ': ' || rdq._one_line(r.state_reason)),
     case r.state
       when 'RUNNING' then 'select * from rdq.tick();  -- runners and intakes do this, and so does rdq-server --upkeep'
-      when 'HALTED' then format('select * from rdq.dead_letter_groups(redrive_id => %1$L);'
-        '  -- shows why; before you start a new redrive, end this one: select rdq.cancel_redrive(%1$L);', r.redrive_id)
+      when 'HALTED' then format('select summary from rdq.redrive_progress(%1$L);'
+        '  -- shows why; after a fix, resume it, or end it: select rdq.cancel_redrive(%1$L);', r.redrive_id)
       else format('select rdq.resume_redrive(%1$L);  -- or: select rdq.cancel_redrive(%1$L);', r.redrive_id)
     end
   from (
@@ -24694,6 +25493,419 @@ $$;
 comment on function rdq._doctor_sources(text[]) is
 'Finds sources whose letters are not sent or not settled, come back after their window, or have no identity.';
 
+-- The older lists of dead letters, which have a parameter for each condition. They are released, so they keep working.
+
+create or replace function rdq.dead_letters(
+  queue text default null,
+  handler text default null,
+  error_type text default null,
+  error_class text default null,
+  dead_reason text default null,
+  fingerprint text default null,
+  since timestamptz default null,
+  until timestamptz default null,
+  max_rows integer default 100,
+  after text default null,
+  redrive_id uuid default null
+) returns table (
+  task_id uuid,
+  queue text,
+  handler text,
+  dead_at timestamptz,
+  dead_reason text,
+  error_class text,
+  error_type text,
+  message text,
+  fingerprint text,
+  code_version text,
+  attempts bigint,
+  redrive_count integer,
+  created_at timestamptz,
+  page text,
+  redrive_id uuid,
+  lane text
+)
+language sql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select *
+  from rdq.dlq_list(
+    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
+      || jsonb_build_object('redrive_id', redrive_id),
+    max_rows, after
+  )
+$$;
+
+comment on function rdq.dead_letters(text, text, text, text, text, text, timestamptz, timestamptz, integer, text, uuid) is
+'Superseded by the view `rdq.failures`, and for programs `rdq.dlq_list`.
+
+Does what `rdq.dlq_list` does, with a parameter for each key of the filter except `lane`, `message` and `task_ids`.
+
+Errors: RD001, RD002, RD003, RD007.';
+
+create or replace function rdq.dead_letter_groups(
+  queue text default null,
+  handler text default null,
+  error_type text default null,
+  error_class text default null,
+  dead_reason text default null,
+  fingerprint text default null,
+  since timestamptz default null,
+  until timestamptz default null,
+  max_rows integer default 100,
+  redrive_id uuid default null,
+  after text default null
+) returns table (
+  fingerprint text,
+  handler text,
+  error_type text,
+  count bigint,
+  first_dead_at timestamptz,
+  last_dead_at timestamptz,
+  queues text[],
+  dead_reasons text[],
+  error_classes text[],
+  code_versions text[],
+  sample_task_id uuid,
+  sample_message text,
+  share double precision,
+  growing boolean,
+  page text
+)
+language sql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  with listed as (
+    select g.*
+    from rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until), redrive_id) v (filter)
+    cross join rdq._queue_patterns('viewer') p (patterns)
+    cross join rdq._count_groups(v.filter, p.patterns, max_rows, after collate "C") n (counts)
+    cross join rdq._dead_letter_groups(v.filter, p.patterns, n.counts) g
+  )
+  select l.* from listed l where (select rdq._say_if_cut(count(*), max_rows) is not null from listed)
+$$;
+
+comment on function rdq.dead_letter_groups(text, text, text, text, text, text, timestamptz, timestamptz, integer, uuid, text) is
+'Superseded by the view `rdq.causes`, and for programs `rdq.dlq_groups`.
+
+Does what `rdq.dlq_groups` does, with the filter of `rdq.dead_letters`, but reads no messages and lanes.
+
+Errors: RD001, RD002, RD003, RD007.';
+
+create or replace function rdq.dead_letter_totals(
+  group_by text,
+  queue text default null,
+  handler text default null,
+  error_type text default null,
+  error_class text default null,
+  dead_reason text default null,
+  fingerprint text default null,
+  since timestamptz default null,
+  until timestamptz default null,
+  max_rows integer default 100,
+  redrive_id uuid default null
+) returns table (
+  name text,
+  count bigint,
+  share double precision,
+  causes bigint,
+  error_types text[],
+  handlers text[],
+  code_versions text[],
+  queues text[]
+)
+language sql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select *
+  from rdq.dlq_totals(
+    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
+      || jsonb_build_object('redrive_id', redrive_id),
+    group_by, max_rows
+  )
+$$;
+
+comment on function rdq.dead_letter_totals(text, text, text, text, text, text, text, timestamptz, timestamptz, integer, uuid) is
+'Superseded by `rdq.dlq_totals`.
+
+Does what `rdq.dlq_totals` does, with the filter of `rdq.dead_letters`.
+
+Errors: RD001, RD002, RD003, RD007.';
+
+create or replace function rdq.dead_letter_timeline(
+  queue text default null,
+  handler text default null,
+  error_type text default null,
+  error_class text default null,
+  dead_reason text default null,
+  fingerprint text default null,
+  since timestamptz default null,
+  until timestamptz default null,
+  bucket interval default '1 hour',
+  max_rows integer default 1000,
+  redrive_id uuid default null
+) returns table (
+  bucket_at timestamptz,
+  fingerprint text,
+  handler text,
+  error_type text,
+  code_version text,
+  count bigint,
+  cut boolean
+)
+language sql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select *
+  from rdq.dlq_timeline(
+    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
+      || jsonb_build_object('redrive_id', redrive_id),
+    bucket, max_rows
+  )
+$$;
+
+comment on function rdq.dead_letter_timeline(text, text, text, text, text, text, timestamptz, timestamptz, interval, integer, uuid) is
+'Superseded by `rdq.dlq_timeline`.
+
+Does what `rdq.dlq_timeline` does, with the filter of `rdq.dead_letters`.
+
+Errors: RD001, RD002, RD003, RD007.';
+
+-- The older bulk actions, which have a parameter for each condition. They are released, so they keep working.
+
+create or replace function rdq.redrive_where(
+  queue text default null,
+  handler text default null,
+  error_type text default null,
+  error_class text default null,
+  dead_reason text default null,
+  fingerprint text default null,
+  since timestamptz default null,
+  until timestamptz default null,
+  spread interval default null,
+  per_second double precision default null,
+  dry_run boolean default false,
+  reason text default null,
+  canary integer default null,
+  halt_at double precision default 0.5,
+  halt_min integer default 20,
+  to_queue text default null,
+  to_handler text default null,
+  to_handler_version text default null,
+  out_of_order boolean default false,
+  redrive_id uuid default null,
+  task_ids uuid[] default null,
+  request_id text default null
+) returns table (
+  redrive_id uuid,
+  state text,
+  matched bigint,
+  sent bigint,
+  skipped bigint,
+  groups jsonb,
+  warnings text[]
+)
+language sql security definer
+set search_path = pg_catalog, pg_temp
+set extra_float_digits = 1
+as $$
+  select *
+  from rdq.dlq_redrive(
+    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
+      || jsonb_build_object('redrive_id', redrive_id, 'task_ids', task_ids),
+    jsonb_build_object(
+      'spread', extract(epoch from spread), 'per_second', per_second, 'dry_run', dry_run, 'reason', rdq._clip_message(reason),
+      'canary', canary, 'halt_at', halt_at, 'halt_min', halt_min, 'to_queue', to_queue, 'to_handler', to_handler,
+      'to_handler_version', to_handler_version, 'out_of_order', out_of_order, 'request_id', request_id
+    )
+  )
+$$;
+
+comment on function rdq.redrive_where(text, text, text, text, text, text, timestamptz, timestamptz, interval, double precision, boolean, text, integer, double precision, integer, text, text, text, boolean, uuid, uuid[], text) is
+'Superseded by `rdq.redrive_many`, and for programs `rdq.dlq_redrive`.
+
+Does what `rdq.dlq_redrive` does, with parameters for most keys of its filter and options. It has no slow start.';
+
+create or replace function rdq.start_purge(
+  queue text default null,
+  handler text default null,
+  error_type text default null,
+  error_class text default null,
+  dead_reason text default null,
+  fingerprint text default null,
+  since timestamptz default null,
+  until timestamptz default null,
+  dry_run boolean default false,
+  reason text default null,
+  redrive_id uuid default null,
+  task_ids uuid[] default null,
+  expected bigint default null
+) returns table (purge_id uuid, state text, matched bigint, purged bigint, warnings text[])
+language sql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select p.purge_id, p.state, p.matched, p.purged, p.warnings
+  from rdq.dlq_purge(
+    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
+      || jsonb_build_object('redrive_id', redrive_id, 'task_ids', task_ids),
+    jsonb_build_object('dry_run', dry_run, 'reason', rdq._clip_message(reason), 'expected', expected)
+  ) p
+$$;
+
+comment on function rdq.start_purge(text, text, text, text, text, text, timestamptz, timestamptz, boolean, text, uuid, uuid[], bigint) is
+'Superseded by `rdq.purge_many`, and for programs `rdq.dlq_purge`.
+
+Does what `rdq.dlq_purge` does, with parameters for the options, and for the filter except `lane` and `message`.
+
+Errors: RD001, RD002, RD003, RD004 (another number than `expected` matches), RD007, RD010.';
+
+create or replace function rdq.purge_where(
+  queue text default null,
+  handler text default null,
+  error_type text default null,
+  error_class text default null,
+  dead_reason text default null,
+  fingerprint text default null,
+  since timestamptz default null,
+  until timestamptz default null,
+  dry_run boolean default false,
+  reason text default null,
+  max_tasks integer default 10000,
+  redrive_id uuid default null,
+  task_ids uuid[] default null,
+  expected bigint default null
+) returns table (purged bigint, remaining bigint)
+language sql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select *
+  from rdq.dlq_purge_batch(
+    rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, since, until)
+      || jsonb_build_object('redrive_id', redrive_id, 'task_ids', task_ids),
+    jsonb_build_object('dry_run', dry_run, 'reason', rdq._clip_message(reason), 'max_tasks', max_tasks, 'expected', expected)
+  )
+$$;
+
+comment on function rdq.purge_where(text, text, text, text, text, text, timestamptz, timestamptz, boolean, text, integer, uuid, uuid[], bigint) is
+'Superseded by `rdq.purge_many`, and for programs `rdq.dlq_purge_batch`.
+
+Deletes dead letters that match the filter, oldest first. Returns how many it deleted and how many remain. One
+call deletes at most `max_tasks` (up to 10,000), and stops after half of the `statement_timeout`: call it again,
+each time in a new transaction, until none remains. `rdq.start_purge` goes on by itself instead.
+
+The filter is that of `rdq.dead_letters`; an empty one is refused. `dry_run` only counts. Dead letters that
+another transaction has locked are skipped. The audit gets one row for each queue.
+
+- `task_ids`: only these tasks, at most 1,000. Those that are not dead letters of your queues do not match.
+- `expected`: the number of dead letters that you have seen. The call is refused if more or fewer match.
+
+Errors: RD001, RD002, RD003, RD004 (another number than `expected` matches), RD007, RD010.';
+
+create or replace function rdq.cancel_where(
+  queue text default null,
+  handler text default null,
+  status text default null,
+  since timestamptz default null,
+  until timestamptz default null,
+  dry_run boolean default false,
+  reason text default null,
+  max_tasks integer default 10000
+) returns table (cancelled bigint, remaining bigint)
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+as $$
+declare
+  filter constant jsonb := jsonb_strip_nulls(jsonb_build_object(
+    'queue', queue, 'handler', handler, 'status', status, 'since', since, 'until', until
+  ));
+  queues text[] collate "C";
+  gone record;
+begin
+  perform rdq._check_live_filter(filter);
+  perform rdq._check_count('max_tasks', max_tasks);
+  queues := case when queue is null then rdq._chosen_queues(null, 'operator') else array[queue] end;
+  cancelled := 0;
+  if not dry_run then
+    for gone in
+      select c.queue, count(*) as tasks
+      from rdq._cancel_many(
+        array(select m.task_id from rdq._live_matching(queues, filter) m where m.status = 'PENDING' limit max_tasks),
+        array(select m.task_id from rdq._live_matching(queues, filter) m where m.status = 'IN_FLIGHT' limit max_tasks),
+        max_tasks, reason
+      ) c
+      group by c.queue
+      order by c.queue
+    loop
+      perform rdq._audit('cancel_where', queue => gone.queue, filter => filter, affected => gone.tasks, reason => reason);
+      cancelled := cancelled + gone.tasks;
+    end loop;
+  end if;
+  select count(*) into remaining from rdq._live_matching(queues, filter);
+  return next;
+end
+$$;
+
+comment on function rdq.cancel_where(text, text, text, timestamptz, timestamptz, boolean, text, integer) is
+'Superseded by `rdq.cancel_many`.
+
+Cancels live tasks that match the filter, as `rdq.cancel` does. Returns how many it cancelled and how many remain.
+One call cancels at most `max_tasks` (up to 10,000): call it again, each time in a new transaction, until none
+remains.
+
+- `status`: `PENDING` or `IN_FLIGHT`; null means both
+- `since`, `until`: limit the time of the submit
+- `dry_run`: only counts
+
+An empty filter is refused. Tasks that another transaction has locked are skipped. The audit gets one row for each
+queue.
+
+Errors: RD001, RD002, RD007.';
+
+create or replace function rdq._check_live_filter(filter jsonb) returns void
+language plpgsql stable
+as $$
+begin
+  perform rdq._check_action_filter(filter);
+  if filter ->> 'status' not in ('PENDING', 'IN_FLIGHT') then
+    raise sqlstate 'RD002' using
+      message = format('status is %s', left(filter ->> 'status', 60)),
+      hint = 'Give PENDING or IN_FLIGHT, or null for both. Other tasks cannot be cancelled.';
+  end if;
+  if filter ? 'handler' then
+    perform rdq._check_name('handler', filter ->> 'handler');
+  end if;
+end
+$$;
+
+comment on function rdq._check_live_filter(jsonb) is
+'Refuses (RD001, RD002, RD007) a filter over live tasks that is empty or can never match.';
+
+create or replace function rdq._live_matching(queues text[], filter jsonb)
+returns table (task_id uuid, queue text, status text)
+language sql stable
+-- Reads the tickets of the queues, and looks up the task of each.
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+  select l.task_id, l.queue, l.status
+  from (
+    select d.task_id, d.queue, 'PENDING' as status from rdq._waiting d where d.queue = any (queues)
+    union all
+    select l.task_id, l.queue, 'IN_FLIGHT' from rdq.lease l where l.queue = any (queues)
+  ) l
+  cross join lateral (select t.handler, t.created_at from rdq.task t where t.id = l.task_id limit 1) t
+  where coalesce(l.status = filter ->> 'status', true)
+    and coalesce(t.handler = filter ->> 'handler', true)
+    and coalesce(t.created_at >= (filter ->> 'since')::timestamptz, true)
+    and coalesce(t.created_at < (filter ->> 'until')::timestamptz, true)
+$$;
+
+comment on function rdq._live_matching(text[], jsonb) is 'Returns the live tasks of some queues that match a filter.';
+
 -- Access: who may do what, and in which queues.
 --
 -- A capability is a set of functions and views. Granting one gives a role EXECUTE or SELECT on them, and stores the
@@ -24851,11 +26063,13 @@ as $$
         dead_letter_timeline, history, envelope, dlq_export, fingerprint, redrive_status, redrives, purges, audit_log, endpoints, runners, doctor,
         lanes, lane_status, lane_health, lane_stats, why_waiting, dead_letter_totals, full_id, search, grants,
         _lane_names, _lane_states, _held_up_by, _doctor, _queue_patterns, _spent, _may_see_redrive, _payload_fields, _visible_activity,
-        causes, failures, find_cause, _causes, _cause_names, _retry_fingerprint,
+        causes, failures, find_cause, _causes, _cause_names, _retry_fingerprint, _shown_filter, lane_tasks,
         sources, _sent_at, _sent_from, _sent_span, _word_characters}'),
-    ('inspector', '{inspector, viewer}', '{payload, payload_text}'),
+    ('inspector', '{inspector, viewer}',
+      '{payload, payload_text, payloads, in_common, dlq_in_common, _hidden_by_queue, _shown_payload, _as_jsonb, _as_text}'),
     ('operator', '{operator, inspector, viewer, upkeep}',
       '{redrive, redrive_where, pause_redrive, resume_redrive, cancel_redrive, cancel, cancel_where, purge, purge_where,
+        redrive_many, archive_many, restore_many, purge_many, cancel_many, revert_redrive,
         dlq_redrive, dlq_purge, dlq_purge_batch, alter_redrive, start_purge, cancel_purge,
         archive, restore, dlq_archive, dlq_restore, regroup, retry_now, retry_now_batch, correct_times,
         resume_redrive_as_seen, resume_queue_as_seen, resume_lane_as_seen, pause_lane_as_seen,
@@ -25075,6 +26289,11 @@ end
 $$;
 
 -- Finish: refuses a downgrade, and sets the privileges on what has been loaded.
+
+comment on schema rdq is 'Retries and dead letters. To see what is wrong, find out why, and run it again:
+table rdq.causes;
+select * from rdq.in_common(array(select task_id from rdq.failures where queue = ''...'' and cause = ''...''));
+select * from rdq.redrive_many(array(select task_id from rdq.failures where queue = ''...'' and cause = ''...''));';
 
 revoke all on all functions in schema rdq from public;
 revoke all on all tables in schema rdq from public;
