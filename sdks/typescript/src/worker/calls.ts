@@ -11,7 +11,7 @@ import { LONGEST_TIMER_MS, type Settings } from "./settings.js";
 
 const VERSION = "ts 0.3.0";
 /** The lowest `rdq.revision()` that has all that a worker calls. Every higher one serves it too. */
-const NEEDED_REVISION = 3;
+const NEEDED_REVISION = 4;
 
 // A report must not wait for a lock, because claims would have to wait with it.
 const CLAIMS = "rdq.unless_locked($1::uuid[], $2::uuid[]), $2::uuid[]";
