@@ -24,6 +24,7 @@ PAGES = [str(page.relative_to(ROOT)) for page in (ROOT / "docs").rglob("*.md")]
 STORIES = {
     "docs/guides/lanes.md",
     "docs/operate/dead-letters.md",
+    "docs/operate/psql.md",
     "docs/reference/sql.md",
     "docs/reference/workers.md",
     "docs/tutorial.md",
