@@ -39,22 +39,36 @@ class Request(request.Request):  # type: ignore[misc]
     The signal `task_failure` will not do: for those, it comes after the acknowledgement.
     """
 
+    _is_offered = False
+
     def on_failure(self, exc_info: Any, *arguments: Any, **options: Any) -> Any:
         error = exc_info.exception
         if isinstance(error, ExceptionWithTraceback):
             error = error.exc
         if self._is_last(error):
-            try:
-                self._hand_over(error, exc_info.traceback)
-                # rdq has it now, so a dead-letter exchange must not get it too.
-                self.acknowledge()
-            except Exception as refusal:
-                fields = {"celery_id": self.id, "error_type": type(refusal).__name__}
-                say(logging.ERROR, "failure not stored", **fields, reason=_reason(refusal))
-                if isinstance(refusal, psycopg.OperationalError) and not self.acknowledged:
-                    time.sleep(PAUSE_SECONDS)
-                    self.reject(requeue=True)
+            self._offer(error, exc_info.traceback)
         return super().on_failure(exc_info, *arguments, **options)
+
+    def on_timeout(self, soft: bool, timeout: float) -> Any:
+        # The gevent pool reports a time limit only here; the prefork pool also as a failure.
+        if not soft:
+            self._offer(exceptions.TimeLimitExceeded(timeout), "")
+        return super().on_timeout(soft, timeout)
+
+    def _offer(self, error: BaseException, stack: str) -> None:
+        if self._is_offered:
+            return
+        self._is_offered = True
+        try:
+            self._hand_over(error, stack)
+            # rdq has it now, so a dead-letter exchange must not get it too.
+            self.acknowledge()
+        except Exception as refusal:
+            fields = {"celery_id": self.id, "error_type": type(refusal).__name__}
+            say(logging.ERROR, "failure not stored", **fields, reason=_reason(refusal))
+            if isinstance(refusal, psycopg.OperationalError) and not self.acknowledged:
+                time.sleep(PAUSE_SECONDS)
+                self.reject(requeue=True)
 
     def _is_last(self, error: BaseException) -> bool:
         """Whether Celery will not run the task again, and nobody has ended it on purpose."""
@@ -99,6 +113,17 @@ class Task(celery.Task):  # type: ignore[misc]
 
     Request = Request
 
+    # Celery adds these two in a Django project, but only to its own base class.
+    def delay_on_commit(self, *arguments: Any, **options: Any) -> None:
+        """Call `delay` when Django's transaction commits."""
+        self.apply_async_on_commit(arguments, options)
+
+    def apply_async_on_commit(self, *arguments: Any, **options: Any) -> None:
+        """Call `apply_async` when Django's transaction commits."""
+        from django.db import transaction
+
+        transaction.on_commit(partial(self.apply_async, *arguments, **options))
+
 
 def handlers(app: celery.Celery) -> rdq_runner.Handlers:
     """Return a handler for each task of the app, which runs it in the runner as a worker would.
@@ -111,6 +136,8 @@ def handlers(app: celery.Celery) -> rdq_runner.Handlers:
         call = serialization.loads(letter.payload, letter.content_type, "binary", accept=accepted)
         task = app.tasks[call["task"]]
         trace = build_tracer(task.name, task, app=app)
+        # Celery called the error callbacks, and failed the chord, when it gave up.
+        call |= {"errbacks": None, "chord": None}
         # An eager task does not publish its retries, which are rdq's now.
         ending = trace(call["id"], call["args"], call["kwargs"], {**call, "is_eager": True}).info
         if ending and ending.state != states.IGNORED:

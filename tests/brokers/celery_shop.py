@@ -52,6 +52,11 @@ def flaky(task):
     raise ValueError("still not")
 
 
+@app.task(name="shop.refund")
+def refund(request, error, traceback):
+    note("refund")
+
+
 @app.task(name="shop.crash")
 def crash():
     os.kill(os.getpid(), signal.SIGKILL)

@@ -39,7 +39,16 @@ class Shop:
         self._variables |= {f"SHOP_{name}": value for name, value in given.items()}
         (folder / "journal").touch()
         quiet = ("--without-mingle", "--without-gossip", "--without-heartbeat")
-        self.start("celery", "--app", SHOP, "worker", "--concurrency=1", *quiet)
+        self.start(
+            "celery",
+            "--app",
+            SHOP,
+            "worker",
+            "--concurrency=1",
+            "--pool",
+            variables.get("POOL", "prefork"),
+            *quiet,
+        )
 
     @property
     def journal(self) -> list[str]:
@@ -153,7 +162,7 @@ def test_the_task_base_requeues_while_the_database_is_down_and_spares_the_exchan
 
 
 def test_the_guides_app_has_a_handler_for_its_task():
-    [snippet] = blocks("docs/guides/brokers.md", "python")
+    [snippet] = blocks("docs/guides/celery.md", "python")
     names = {"__name__": "shop"}
     exec(snippet, names)
     assert "shop.charge" in list(names["handlers"])
@@ -200,3 +209,35 @@ def test_celery_on_redis_has_tracebacks_and_a_redrive_goes_on_with_the_chain(
         letters.wait_for("DEAD", flaky, seconds=PATIENCE)
         assert (letters.history(flaky)[1].message, letters.count()) == ("once more", 4)
         result.forget()
+
+
+def test_a_time_limit_under_gevent_is_kept_and_a_redrive_repeats_no_error_callback(
+    letters, database, tmp_path
+):
+    letters.alter(max_attempts=2)
+    with (
+        Redis() as redis,
+        closing(Shop(tmp_path, database, redis.url, "orders", BASE=BASE, POOL="gevent")) as shop,
+    ):
+        shop.start("rdq_runner", "run", "--queue=q", f"--handlers={SHOP}:handlers")
+        shop.app.send_task("shop.hang")
+        shop.app.send_task("shop.flaky", link_error=shop.app.signature("shop.refund"))
+        dead = {letter.handler: letter.task_id for letter in letters.wait_for_dead(2)}
+        letters.send_back(dead["shop.flaky"])
+        letters.wait_for_dead(2)
+        assert (sorted(dead), shop.journal) == (["shop.flaky", "shop.hang"], ["refund"])
+
+
+def test_a_task_can_wait_for_the_commit_of_django():
+    program = f"""
+import celery, django.conf, django.db.transaction
+database = dict(ENGINE="django.db.backends.sqlite3", NAME=":memory:")
+django.conf.settings.configure(DATABASES=dict(default=database))
+app = celery.Celery(task_cls="{BASE}", broker="memory://", task_always_eager=True)
+@app.task
+def say(word): print(word)
+with django.db.transaction.atomic():
+    say.delay_on_commit("after")
+    print("before")
+"""
+    assert subprocess.check_output([sys.executable, "-c", program]) == b"before\nafter\n"
