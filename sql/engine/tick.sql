@@ -198,6 +198,21 @@ $$;
 comment on function rdq._redriving_until(text) is
 'Returns the time of death up to which an unfinished bulk redrive may still send dead letters of a queue.';
 
+create or replace function rdq._keep_succeeded(settings rdq.queue) returns interval
+language plpgsql stable
+as $$
+begin
+  if exists (select from rdq.source s where s.queue = settings.queue) then
+    return case settings.keep_succeeded when (rdq._default_settings() ->> 'keep_succeeded')::interval then '336 hours' else settings.keep_succeeded end;
+  end if;
+  return settings.keep_succeeded;
+end
+$$;
+
+comment on function rdq._keep_succeeded(rdq.queue) is
+'Returns how long a queue keeps its successes. In a broker''s source the default means two weeks, because a success is only
+presumed there, and rdq may have the last copy of the message.';
+
 create or replace function rdq._retain(max_tasks integer, queues text[]) returns bigint
 language plpgsql
 set enable_seqscan = off
@@ -215,13 +230,14 @@ begin
   for ended in
     select q.queue, e.task_ids, e.setting
     from rdq.queue q
+    cross join lateral (select rdq._keep_succeeded(q) offset 0) k (keep)
     cross join lateral (
       select 'keep_succeeded', array(
         select a.task_id
         from rdq.attempt a
-        where a.queue = q.queue and a.outcome = 'SUCCEEDED' and a.finished_at < moment - q.keep_succeeded
+        where a.queue = q.queue and a.outcome = 'SUCCEEDED' and a.finished_at < moment - k.keep
           -- Deletes in batches, because each batch is a row of the audit.
-          and moment - q.keep_succeeded - least(q.keep_succeeded / 24, interval '1 hour') > (
+          and moment - k.keep - least(k.keep / 24, interval '1 hour') > (
             select o.finished_at
             from rdq.attempt o
             where o.queue = q.queue and o.outcome = 'SUCCEEDED'

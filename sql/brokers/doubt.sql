@@ -1,0 +1,108 @@
+-- Doubt: a letter that may be a comeback, or may be another message.
+--
+-- To call it the same could lose a message, and to call it another could make a failure a success. So both are assumed: the
+-- attempt fails, and the letter is parked as a task of its own, with the header copy_of. Only the first task is retried, so
+-- the message has one budget.
+
+create or replace function rdq._match_doubts(queue text, letters rdq._arrival[], matched rdq._arrival[]) returns rdq._arrival[]
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  taken uuid[] := array(select m.trip_of from unnest(matched) m where m.outcome is null);
+  doubts rdq._arrival[] := '{}';
+  arrival rdq._arrival;
+begin
+  if (select true from rdq.lease l where l.queue = _match_doubts.queue collate "C" limit 1) is null
+    and not exists (select from unnest(letters) l where l.marker is not null)
+  then
+    return doubts;
+  end if;
+  for arrival in select l.* from unnest(letters) l where l.place not in (select m.place from unnest(matched) m) loop
+    -- Reads trip_pkey, then trip_by_content, and for the news of a message that is gone trip_by_sending.
+    select p.task_id, p.attempt_no, case when p.presumed then 'late' else 'new' end into arrival.trip_of, arrival.attempt_no, arrival.outcome
+    from (
+      select p.task_id, p.attempt_no, p.presumed
+      from rdq.trip p
+      where p.task_id = rdq._uuid_or_null(left(arrival.marker, 36))
+        and (p.task_id || '/' || p.attempt_no = arrival.marker and p.queue = _match_doubts.queue collate "C") is true
+      union all
+      select p.task_id, p.attempt_no, p.presumed
+      from rdq.trip p
+      where arrival.marker is null and p.digest = rdq._digest(_match_doubts.queue, arrival.likeness, arrival.payload)
+        and not p.presumed and p.claimed_at <= arrival.failed_at + rdq._skew() and p.letter_id is null
+      union all
+      select p.task_id, p.attempt_no, p.presumed
+      from rdq.trip p
+      where arrival.letter ? 'locator' and p.queue = _match_doubts.queue collate "C" and p.destination = arrival.letter ->> 'consumer'
+        and p.sent_at is not null and p.locator @> (arrival.letter -> 'locator')
+    ) p
+    where p.task_id <> all (taken) and (p.presumed or p.attempt_no = (select l.attempt_no from rdq.lease l where l.task_id = p.task_id))
+    limit 1;
+    if found then
+      doubts := array_append(doubts, arrival);
+      taken := array_append(taken, arrival.trip_of);
+    end if;
+  end loop;
+  return doubts;
+end
+$$;
+
+comment on function rdq._match_doubts(text, rdq._arrival[], rdq._arrival[]) is
+'Returns those of the unmatched letters that have the marker or locator of an open trip, or its key and payload, each with that trip.
+One with the marker of a presumed success is late.';
+
+create or replace function rdq._excerpt(payload bytea, bytes integer) returns text
+language sql immutable
+return translate(encode(substr(payload, 1, bytes), 'escape'), E'\\ ', '');
+
+comment on function rdq._excerpt(bytea, integer) is 'Returns the start of a payload without spaces and backslashes, which JSON adds when it quotes it.';
+
+create or replace function rdq._sent_excerpts(queue text) returns text[]
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  -- Reads lease_by_expiry backwards.
+  return array(
+    select (select nullif(rdq._excerpt(t.payload, 1000), '') from rdq.task t where t.id = l.task_id)
+    from rdq.lease l
+    where l.queue = _sent_excerpts.queue collate "C" and l.expires_at >= rdq._sent_from()
+    order by l.expires_at desc
+    limit 100
+  );
+end
+$$;
+
+comment on function rdq._sent_excerpts(text) is 'Returns the excerpts of the last hundred messages that are back at the broker.';
+
+create or replace function rdq._may_loop(source rdq.source, arrival rdq._arrival, excerpts text[]) returns boolean
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  excerpt constant text := rdq._excerpt(arrival.payload, 16000);
+begin
+  return exists (select from unnest(excerpts) g (sent) where strpos(excerpt, g.sent) > 0) or exists (
+    select
+    from rdq.trip p
+    where p.digest = rdq._digest(source.queue, arrival.likeness, arrival.payload) and p.presumed
+      and p.claimed_at > arrival.failed_at - source.retry_within and p.letter_id is null
+  );
+end
+$$;
+
+comment on function rdq._may_loop(rdq.source, rdq._arrival, text[]) is
+'Tells whether an unmatched letter quotes a message that is out, or repeats a recent presumed success. That is too weak to
+fail an attempt. But if it were retried unasked, one message could get a new budget at each round, for ever.';

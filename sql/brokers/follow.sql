@@ -1,0 +1,163 @@
+-- Follow: silence counts only from when the consumer has read the message.
+--
+-- The intake stores where the broker has put each message, and asks the broker about that place until one of these holds:
+--
+--   consumer has passed it   broker has kept it
+--   yes                      yes                  it was read, and its window begins
+--   no                       no                   it was dropped unread: the attempt fails
+--   yes                      no                   nobody knows which came first: the task dies as AMBIGUOUS
+
+create or replace function rdq.sent_to(task_ids uuid[], claim_tokens uuid[], destinations text[], locators jsonb[]) returns setof uuid
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  held constant uuid[] := array(select rdq.sent(task_ids, claim_tokens, destinations));
+begin
+  if cardinality(locators) is distinct from cardinality(task_ids) then
+    raise sqlstate 'RD002' using message = 'locators does not have an element for each task', hint = 'Give a JSON value, or null, for each.';
+  end if;
+  update rdq.trip p
+  set locator = g.locator
+  from unnest(task_ids, locators) g (task_id, locator)
+  where g.task_id = any (held) and p.task_id = g.task_id and p.attempt_no = (select l.attempt_no from rdq.lease l where l.task_id = g.task_id);
+  return query select unnest(held);
+end
+$$;
+
+comment on function rdq.sent_to(uuid[], uuid[], text[], jsonb[]) is
+'Does what `rdq.sent` does, and stores where the broker has put each message, as any JSON. Its key `awaits` tells people
+what has to happen there. `rdq.settle` leaves such a trip to `rdq.unread`, `rdq.sighted` and `rdq.settle_read`.
+
+Errors: RD002, 55P03.';
+
+create or replace function rdq.unread(queue text, destination text, max_tasks integer default 1000)
+returns table (task_id uuid, attempt_no integer, locator jsonb, age interval)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  perform rdq._require('worker', queue), rdq._queue(queue), rdq._check_count('max_tasks', max_tasks);
+  -- Reads trip_unread.
+  return query
+  select p.task_id, p.attempt_no, p.locator, statement_timestamp() - p.claimed_at
+  from rdq.trip p
+  where p.queue = unread.queue collate "C" and p.destination = unread.destination collate "C"
+    and p.sent_at is not null and p.locator is not null and p.read_at is null
+  order by p.sent_at
+  limit max_tasks;
+end
+$$;
+
+comment on function rdq.unread(text, text, integer) is
+'Returns the oldest messages at a destination that its consumer is not known to have read, each with the locator that
+`rdq.sent_to` got. Errors: RD001, RD002, RD007.';
+
+create or replace function rdq.sighted(queue text, task_ids uuid[], attempt_nos integer[], passed boolean[], kept boolean[]) returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  seen record;
+begin
+  perform rdq._require('worker', queue), rdq._queue(queue);
+  if (cardinality(task_ids) = all (array[cardinality(attempt_nos), cardinality(passed), cardinality(kept)])) is not true then
+    raise sqlstate 'RD002' using message = 'the arrays do not have the same length', hint = 'Give each an element for each message.';
+  end if;
+  -- It waits for no lock: what it skips is still unread at the next look.
+  select
+    array_agg(p.row) filter (where g.is_passed and g.is_kept) as read,
+    array_agg(g.task_id) filter (where not g.is_passed and not g.is_kept) as dropped,
+    array_agg(g.task_id) filter (where g.is_passed and not g.is_kept) as unknown
+  into seen
+  from unnest(task_ids, attempt_nos, passed, kept) g (task_id, attempt_no, is_passed, is_kept)
+  cross join lateral (
+    select l.task_id from rdq.lease l
+    where l.task_id = g.task_id and (l.attempt_no = g.attempt_no and l.queue = sighted.queue collate "C") is true
+    for update skip locked
+  ) l
+  cross join lateral (
+    select p.ctid as row from rdq.trip p where p.task_id = l.task_id and p.attempt_no = g.attempt_no and p.read_at is null for update skip locked
+  ) p;
+  update rdq.trip p set read_at = clock_timestamp() where p.ctid = any (seen.read);
+  perform rdq._fail_sent(rdq._take_sent(seen.dropped), 'Dropped', 'the broker removed the message before its consumer had acknowledged it');
+  perform rdq._fail_sent(
+    rdq._take_sent(seen.unknown), 'Unaccounted', 'the broker removed the message, and cannot say whether its consumer had read it', 'AMBIGUOUS'
+  );
+end
+$$;
+
+comment on function rdq.sighted(text, uuid[], integer[], boolean[], boolean[]) is
+'Says of messages from `rdq.unread` whether their consumer has `passed` them, and whether the broker has `kept` them for it.
+If both hold, the window begins. If neither does, the attempt fails as `Dropped`. A message that is passed but gone may not
+have been read, so its task dies as `AMBIGUOUS`, with the error `Unaccounted`.
+
+Errors: RD001, RD002, RD007.';
+
+create or replace function rdq.settle_read(queue text, destination text, read_before timestamptz, max_tasks integer default 1000)
+returns bigint
+language sql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+as $$
+  select rdq._settle(queue, destination, read_before, max_tasks, is_followed => true)
+$$;
+
+comment on function rdq.settle_read(text, text, timestamptz, integer) is
+'Does what `rdq.settle` does, for the messages that `rdq.sighted` found read before `read_before`. Errors: RD001, RD002, RD007.';
+
+create or replace function rdq._take_sent(task_ids uuid[]) returns rdq.lease[]
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  leases rdq.lease[];
+begin
+  -- In the order of their ids, as _take() does, which serves only workers.
+  with taken as (
+    delete from rdq.lease l
+    where l.task_id = any (array(
+      select k.task_id from rdq.lease k where k.task_id = any (task_ids) and rdq._sent_at(k.expires_at) is not null order by k.task_id for update
+    ))
+    returning l.*
+  )
+  select array_agg(t::rdq.lease) into leases from taken t;
+  perform rdq._give_turns_after(leases) where exists (select from unnest(leases) l where l.lane_id is not null);
+  return leases;
+end
+$$;
+
+comment on function rdq._take_sent(uuid[]) is 'Takes the leases of those of the tasks that are back at their broker.';
+
+create or replace function rdq._fail_sent(leases rdq.lease[], error_type text, message text, dead_reason text default null) returns void
+language plpgsql
+as $$
+begin
+  perform rdq._conclude(array_agg(rdq._failed_attempt(
+    l.task_id, l.attempt_no, l.queue, l.life, jsonb_build_object('type', error_type, 'message', message), clock_timestamp(), l.runner,
+    l.code_version, l.claimed_at
+  )), array_agg(l.give_up_at), '{}', dead_reason)
+  from unnest(leases) l;
+end
+$$;
+
+comment on function rdq._fail_sent(rdq.lease[], text, text, text) is
+'Fails trips for which no letter has come. With a dead_reason, their tasks are not retried. The caller has taken the leases.';
