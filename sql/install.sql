@@ -93,7 +93,7 @@ set local standard_conforming_strings = on;
 set local client_encoding = 'UTF8';
 
 -- One installation at a time, which yields to running work. The tables are those that the steps after 0015 change.
-set local rdq.upgrade_tables = '{attempt,dead,redriven}';
+set local rdq.upgrade_tables = '{attempt,dead,redriven,source,trip}';
 set local rdq.upgrade_functions = on;
 \ir upgrade/begin.sql
 
@@ -133,6 +133,9 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir ../migrations/0029.slow_start.sql
 \ir ../migrations/0030.announced.sql
 \ir ../migrations/0031.selections.sql
+\ir ../migrations/0032.trip_positions.sql
+\ir ../migrations/0033.source_findings.sql
+\ir ../migrations/0034.trip_indexes.sql
 
 -- What everything else uses: callers and their rights, the audit, limits of texts, decisions about failures.
 \ir upgrade/reshape.sql
@@ -236,7 +239,12 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir brokers/trip.sql
 \ir brokers/source.sql
 \ir brokers/comeback.sql
+\ir brokers/doubt.sql
 \ir brokers/take_in.sql
+\ir brokers/follow.sql
+\ir brokers/halt.sql
+\ir brokers/order.sql
+\ir brokers/letter.sql
 \ir brokers/redrive.sql
 
 -- What people and monitoring look at: runners, views, statistics, and the doctor.

@@ -9,7 +9,7 @@
 --
 -- A halt moves no task: whatever a stopped redrive has sent goes on with its retries. After a resume, only attempts that end
 -- from then on count. With fail_fast, the tasks of the canary that wait are due at once, and a new canary joins them. Tasks
--- that have died stay dead, except with slow start (slow_start.sql).
+-- that have died stay dead, except with slow start (slow_start.sql). The retries of a broker's letters do wait: brokers/halt.sql.
 
 create or replace function rdq._judge_redrive(run rdq.redrive_run) returns rdq.redrive_run
 language plpgsql
@@ -18,6 +18,7 @@ declare
   died constant bigint := run.died - run.died_before;
   succeeded constant bigint := run.succeeded - run.succeeded_before;
   size constant bigint := run.sent - run.died_before - run.succeeded_before;
+  doubt constant text := rdq._doubt_about(run);
   tried_at timestamptz;
   retrying uuid[];
   failed bigint;
@@ -25,6 +26,8 @@ declare
 begin
   if run.to_queue is not null and not exists (select from rdq.queue q where q.queue = run.to_queue) then
     return rdq._halted(run, format('its target queue "%s" no longer exists', run.to_queue));
+  elsif doubt is not null then
+    return rdq._halted(run, doubt);
   end if;
   if run.phase = 'CANARY' and run.canary > 0 then
     tried_at := (rdq._fail_fast(run.redrive_id)).tried_at;
@@ -165,6 +168,7 @@ create or replace function rdq._resumed(run rdq.redrive_run) returns rdq.redrive
 language plpgsql
 as $$
 begin
+  run := rdq._end_doubt(run);
   run.succeeded_before := run.succeeded;
   run.died_before := run.died;
   insert into rdq.redrive_round as r (redrive_id, began_at, sent_before, cancelled_before)

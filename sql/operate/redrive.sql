@@ -29,7 +29,8 @@ as $$
 $$;
 
 comment on function rdq.redrive(uuid, text, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer) is
-'Puts one dead letter, archived or not, back into its queue with a new budget. Its id and its history stay.
+'Puts one dead letter, archived or not, back into its queue with a new budget. Its id and its history stay. It also
+takes a broker''s letter whose success was only presumed.
 
 - `payload`, `content_type`, `headers`: replace those of the task. What you leave out stays the same, so give the
   content type too if the new payload has another one. The audit keeps the old and the new values.
@@ -160,7 +161,7 @@ begin
     raise sqlstate 'RD002' using message = 'both payload and patch are given', hint = 'Give one of them.';
   end if;
   perform rdq._check_target(to_queue, to_handler, to_handler_version);
-  perform rdq._restore_one(task.id);
+  perform rdq._restore_one(task.id), rdq._retract(task.id);
   -- _redrive() skips locked rows, but a task that was named is waited for.
   if not rdq._lock_ticket('rdq.dead', (
     select d.ctid

@@ -115,7 +115,7 @@ begin
     due_again := rdq._reroute(due_again, to_queue, to_handler, to_handler_version);
   end if;
   if due_again is not null then
-    perform rdq._schedule(due_again);
+    perform rdq._schedule(rdq._in_source_order(due_again));
   end if;
   if redrive_id is not null then
     insert into rdq.redriven (task_id, life, redrive_id)

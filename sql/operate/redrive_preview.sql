@@ -30,8 +30,9 @@ begin
         string_agg(distinct d.code_version, ', ') filter (where d.is_newest) as versions
       from (
         select d.error_class, d.code_version, d.code_version = newest ->> coalesce(run.to_queue, d.queue), d.size
-        from jsonb_to_recordset(counts) d (queue text, error_class text, code_version text collate "C", size bigint)
-        where d.error_class in ('PERMANENT', 'AMBIGUOUS')
+        from jsonb_to_recordset(counts) d (queue text, reason text, error_class text, code_version text collate "C", size bigint)
+        -- A consumer that dead-letters a message knows that it has failed.
+        where d.error_class = 'PERMANENT' or (d.error_class = 'AMBIGUOUS' and d.reason <> 'DEAD_LETTERED')
       ) d (error_class, code_version, is_newest, size)
     ) c
     cross join (

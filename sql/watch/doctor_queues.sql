@@ -248,7 +248,7 @@ as $$
   -- because dead_by_time would have the right order then too, and might be chosen.
   with queue as materialized (
     select
-      q.queue, q.keep_dead, q.keep_succeeded,
+      q.queue, q.keep_dead, rdq._keep_succeeded(q) as keep_succeeded,
       statement_timestamp() - d.dead_at as dead_for, statement_timestamp() - a.finished_at as succeeded_for
     from rdq.queue q
     left join lateral (

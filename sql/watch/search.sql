@@ -162,6 +162,7 @@ begin
       when strpos(e.message, term) > 0 then 'message'
       when exists (select from jsonb_each_text(t.headers) h where strpos(h.key || '=' || h.value, term) > 0) then 'header'
       when position(convert_to(term, 'UTF8') in p.payload) > 0 then 'payload'
+      when (select rdq._origin_has(o.task_id, term) from rdq.origin o where o.task_id = t.id) then 'header'
     end
   ) m (found_in)
   where t.id = task_id;
