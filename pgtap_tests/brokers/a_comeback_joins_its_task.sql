@@ -2,14 +2,10 @@ begin;
 \ir ../helpers/common.psql
 \ir ../helpers/time.psql
 \ir ../helpers/brokers.psql
-select plan(27);
+select plan(24);
 
 select pg_temp.out('a');
-select is(pg_temp.take('copy', pg_temp.marker('a', 2), 'other bytes'), 'new DEAD', 'a marker on other bytes is another message');
-select is(pg_temp.take('elsewhere', pg_temp.marker('a', 2) || '{"consumer": "audit", "error": {"type": "Timeout"}}'), 'new DEAD',
-  'so is one from another consumer, which no rule retries');
-select is(pg_temp.take('rekeyed', pg_temp.marker('a', 2) || '{"likeness": "other"}'), 'new DEAD', 'or with another key');
-select is(pg_temp.take('guess', pg_temp.marker('a', 3)), 'new DEAD', 'or of a trip that never was');
+select is(pg_temp.take('guess', pg_temp.marker('a', 3)), 'new DEAD', 'the marker of a trip that never was is another message');
 select is(pg_temp.take('a2', pg_temp.marker('a', 2) || '{"error": {"type": "ValueError"}}'), 'returned PENDING', 'the comeback fails the attempt');
 select is(pg_temp.take('a2', pg_temp.marker('a', 2)), 'known', 'once');
 select is((t.task_id, t.outcome)::text, (pg_temp.id('a'), 'known')::text, 'its id names the task')

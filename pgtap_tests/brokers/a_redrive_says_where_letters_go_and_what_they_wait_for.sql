@@ -19,10 +19,10 @@ select matches(pg_temp.warned(), '1 will be sent back to orders [(]kafka[)]. Suc
 select ok(strpos(pg_temp.warned(), 'sent back to %s{a|b} (kafka)') > 0, 'and a destination stays text');
 select pg_temp.seen('{"orders": false}');
 select matches(pg_temp.warned(), '^2 cannot be sent back.*No consumer listens there now', 'a destination that has left return_to is none');
-select matches(pg_temp.warned('plain'), '^3 failed as AMBIGUOUS[^|]*$', 'letters that are moved to an ordinary queue go to no broker');
+select matches(pg_temp.warned('plain'), '^$', 'letters that are moved to an ordinary queue go to no broker');
 select throws_like($$ select rdq.redrive(pg_temp.id('a'), headers => '{"destination": "x"}') $$, '%cannot be edited%', 'no edit pretends to change it');
 select pg_temp.seen('{}', false);
-select matches(pg_temp.warned(), '^3 will not go back to kafka: .* they need a runner with their handler [|]', 'nor do those that are only collected');
+select matches(pg_temp.warned(), '^3 will not go back to kafka: .* they need a runner with their handler$', 'nor do those that are only collected');
 select throws_ok($$ select pg_temp.seen('{"orders": "yes"}') $$, 'RD002', null, 'listening has booleans');
 select throws_ok($$ select pg_temp.seen('[true]') $$, 'RD002', null, 'in an object');
 select pg_temp.seen('{"orders": false}'), pg_temp.seen(null);

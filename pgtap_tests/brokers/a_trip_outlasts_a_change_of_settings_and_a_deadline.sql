@@ -2,13 +2,13 @@ begin;
 \ir ../helpers/common.psql
 \ir ../helpers/time.psql
 \ir ../helpers/brokers.psql
-select plan(6);
+select plan(5);
 
 select pg_temp.out('a', 'a', confirm => false);
 select rdq.origins(array[l.task_id], array[l.claim_token], array['{"consumer": "other", "likeness": "key"}'::jsonb]) from rdq.lease l;
 select rdq.origins(array[l.task_id], array[l.claim_token]) from rdq.lease l;
-select is(pg_temp.take('a1', pg_temp.marker('a', 2), 'a'), 'new DEAD', 'the intake can expect another consumer than the first');
-select is(pg_temp.take('a2', pg_temp.marker('a', 2) || '{"consumer": "other"}', 'a'), 'returned PENDING', 'whose letter joins the task');
+select is(pg_temp.take('a2', pg_temp.marker('a', 2) || '{"consumer": "other"}', 'a'), 'returned PENDING',
+  'the intake can expect another consumer than the first');
 select rdq.cancel(pg_temp.id('a'));
 
 select rdq.alter_queue('billing', '{"give_up_after": "1 hour"}');

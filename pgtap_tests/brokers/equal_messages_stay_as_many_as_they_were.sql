@@ -2,14 +2,12 @@ begin;
 \ir ../helpers/common.psql
 \ir ../helpers/time.psql
 \ir ../helpers/brokers.psql
-select plan(8);
+select plan(7);
 
 select pg_temp.take(array[pg_temp.letter('a'), pg_temp.letter('b')]);
 select rdq.redrive(t.id) from rdq.task t;
 select is(pg_temp.send(), 2, 'two equal messages are out');
 select is(pg_temp.take('backlog', pg_temp.ago('1 hour')), 'new DEAD', 'one that failed before they left is a third');
-select is(t.outcome, 'new', 'and so is one with other headers')
-from rdq.take_in('billing', jsonb_build_array(pg_temp.letter('headers')), '{body}', '{other}') t;
 create temporary table batch as
 select array[pg_temp.letter('x', pg_temp.ago('0')), pg_temp.letter('y', pg_temp.ago('1 second')), pg_temp.letter('a2', pg_temp.marker('a', 2))] as letters;
 select is(pg_temp.take(letters), 'returned PENDING, new DEAD, returned PENDING', 'each letter closes one trip or makes one task') from batch;

@@ -2,7 +2,8 @@
 --
 -- Frameworks copy incoming headers to other messages, so a marker alone proves nothing, and some brokers drop it. A letter
 -- belongs to a trip if it has the payload that was sent, and the same key and consumer. Without a marker it needs the same
--- origin too, or a message that differs only in its headers would be lost.
+-- origin too, or a message that differs only in its headers would be lost. With a marker, either the key or the way in
+-- which its JSON is written may differ.
 --
 --   the letter                                                      outcome
 --   has an id that is known                                         known
@@ -10,6 +11,7 @@
 --   belongs to a presumed success, marked or not                    late      noted there, and a new parked task
 --   has the marker of an attempt that expired or was cancelled      known     noted there; the task has not lost its ticket
 --   has the marker of a trip that came back with its marker         known
+--   has only the marker, or only key and payload, of an open trip   new       parked, and the attempt fails (doubt.sql)
 --   has any other marker                                            new       parked
 --   anything else                                                   new
 --
@@ -32,18 +34,24 @@ language plpgsql
 as $$
 declare
   matched constant rdq._arrival[] := rdq._match_trips(source.queue, letters);
+  doubts constant rdq._arrival[] := rdq._match_doubts(source.queue, letters, matched);
   closing rdq._arrival[];
 begin
-  if matched = '{}' then
+  if matched = '{}' and doubts = '{}' then
     return letters;
   end if;
   -- The leases first. Whoever has ended one meanwhile has committed its attempt by the time that _take() returns.
-  closing := rdq._fail_trips(array(select m from unnest(matched) m where m.outcome is null));
+  closing := array(
+    select c
+    from unnest(rdq._fail_trips(array(select m from unnest(matched) m where m.outcome is null) || doubts)) c
+    where c.place not in (select d.place from unnest(doubts) d)
+  );
   if cardinality(closing) < cardinality(matched) then
     closing := closing || rdq._note_comebacks(source, array(
       select m from unnest(matched) m where m.outcome is null and m.place not in (select c.place from unnest(closing) c)
     ));
   end if;
+  perform rdq._note_comebacks(source, array_agg(d::rdq._arrival)) from unnest(doubts) d where d.outcome = 'late' having count(*) > 0;
   update rdq.trip p
   set letter_id = c.id, marked = c.marker is not null, sent_at = null
   from (
@@ -52,7 +60,7 @@ begin
     cross join lateral (select p.ctid as row from rdq.trip p where p.task_id = c.trip_of and p.attempt_no = c.attempt_no limit 1) p
   ) c
   where p.ctid = c.row;
-  closing := closing || array(select m from unnest(matched) m where m.outcome = 'known');
+  closing := closing || doubts || array(select m from unnest(matched) m where m.outcome = 'known');
   return closing || array(select l from unnest(letters) l where l.place not in (select c.place from unnest(closing) c));
 end
 $$;
@@ -69,8 +77,7 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  -- A letter that failed before a trip began is not its comeback. This allows for the broker's clock.
-  skew constant interval := '1 minute';
+  skew constant interval := rdq._skew();
 begin
   return array(
     with letter as materialized (
@@ -82,7 +89,7 @@ begin
     ),
     marked as materialized (
       select
-        l.place, p.task_id, p.attempt_no,
+        l.place, p.task_id, p.attempt_no, p.digest = l.digest as is_exact,
         case when p.marked or l.place > min(l.place) over (partition by p.task_id, p.attempt_no) then 'known' end as outcome
       from letter l
       cross join lateral (
@@ -90,7 +97,10 @@ begin
         from rdq.trip p
         where p.task_id = rdq._uuid_or_null(left(l.marker, 36))
           and p.attempt_no = substring(substr(l.marker, 37, 11) from '^/([0-9]{1,9})$')::integer
-          and (p.digest = l.digest and p.marked is not false) is true
+          and (p.marked is not false and (
+            p.digest = l.digest or p.queue = _match_trips.queue collate "C"
+              and p.attempt_no = (select k.attempt_no from rdq.lease k where k.task_id = p.task_id) and rdq._adds_nothing(letters[l.place], p)
+          )) is true
         limit 1
       ) p
       where l.marker is not null
@@ -123,7 +133,8 @@ begin
     )
     select rdq._with_trip(letters[m.place], m.task_id, m.attempt_no, m.outcome)
     from (
-      select m.* from marked m
+      -- Only an exact copy may be dropped as known: a consumer may have split the message.
+      select m.place, m.task_id, m.attempt_no, m.outcome from marked m where m.is_exact or m.outcome is null
       union all
       select u.place, u.task_id, u.attempt_no, null from unmarked u where u.claimed_at <= u.failed_at + skew
     ) m
@@ -133,6 +144,33 @@ $$;
 
 comment on function rdq._match_trips(text, rdq._arrival[]) is
 'Returns the letters that belong to a trip, each with that trip. Of those with the same trip, all but the first are known.';
+
+create or replace function rdq._skew() returns interval
+language sql immutable
+return interval '1 minute';
+
+comment on function rdq._skew() is
+'Returns by how much a broker''s clock may be behind. A letter that failed longer before a trip began is not its comeback.';
+
+create or replace function rdq._adds_nothing(arrival rdq._arrival, trip rdq.trip) returns boolean
+language plpgsql stable
+as $$
+declare
+  task constant rdq.task := (select t from rdq.task t where t.id = trip.task_id);
+begin
+  if task.payload = arrival.payload then
+    return (task.headers -> 'consumer', task.headers -> 'group') is not distinct from (arrival.letter -> 'consumer', arrival.letter #> '{summary,group}');
+  end if;
+  -- A consumer that parses JSON into a class drops the fields that the class lacks, and writes null for those that the JSON lacks.
+  return trip.digest = rdq._digest(trip.queue, arrival.likeness, task.payload)
+    and convert_from(task.payload, 'UTF8')::jsonb @> jsonb_strip_nulls(convert_from(arrival.payload, 'UTF8')::jsonb);
+exception when data_exception or program_limit_exceeded then
+  return false;
+end
+$$;
+
+comment on function rdq._adds_nothing(rdq._arrival, rdq.trip) is
+'Tells whether a letter with the marker of a trip is that message under another key, or its JSON written anew.';
 
 create or replace function rdq._with_trip(letter rdq._arrival, task_id uuid, attempt_no integer, outcome text, status text default null)
 returns rdq._arrival

@@ -14,21 +14,25 @@ as $$
       s.*, rdq._queue_block(q.settings) is not null as is_held,
       s.seen_at > statement_timestamp() - interval '30 seconds' as alive,
       'no intake was seen for ' || rdq._in_words(statement_timestamp() - s.seen_at) as absence,
+      format('select * from rdq.sources where queue = %L;  -- then, in a shell: rdq-runner intake --config rdq.toml%s',
+        s.queue, case when s.seen_at > statement_timestamp() - interval '30 seconds' then ' --check' end) as advice,
       (select rdq._one_line(string_agg(d.key, ', ')) from jsonb_each(s.listening) d where d.value = 'false' having count(*) > 0) as unheard,
       statement_timestamp() - least(o.due_at, case when o.laned_at is not null then rdq._lanes_ready_since(q.settings) end) as due_for,
-      statement_timestamp() - rdq._sent_at((
-        select l.expires_at from rdq.lease l where l.queue = s.queue and l.expires_at >= rdq._sent_from() order by l.expires_at limit 1
-      )) as sent_for
+      statement_timestamp() - rdq._sent_at(l.expires_at) as sent_for, l.task_id,
+      case when l.task_id is not null then rdq.awaited(l.task_id) end as awaited
     from rdq.source s
     cross join lateral (select q from rdq.queue q where q.queue = s.queue limit 1) q (settings)
     cross join lateral (select o.due_at, o.laned_at from rdq._oldest(s.queue) o offset 0) o
+    left join lateral (
+      select l.task_id, l.expires_at from rdq.lease l where l.queue = s.queue and l.expires_at >= rdq._sent_from() order by l.expires_at limit 1
+    ) l on true
     where rdq._permitted(s.queue, patterns)
   )
   select
     'warning', s.queue,
     format('%s due to go back to the broker, the oldest for %s, %s', rdq._due_tasks(s.queue, true), rdq._in_words(s.due_for),
       case when s.alive then 'though an intake runs: the broker may be down' else 'and ' || s.absence end),
-    'rdq-runner intake --config rdq.toml' || case when s.alive then ' --check' else '' end || '  # the file with this source'
+    s.advice
   from source s
   where s.returns and not s.is_held and s.due_for > case when s.alive then interval '5 minutes' else interval '1 minute' end
   union all
@@ -36,11 +40,16 @@ as $$
     'warning', s.queue,
     format('a message was sent back %s ago, and the window is %s, but nobody settles it: %s',
       rdq._in_words(s.sent_for), rdq._in_words(s.return_window), case
+        when s.alive and s.awaited is not null then 'it waits for ' || s.awaited
         when s.alive and s.unheard is not null then 'no consumer listens on ' || s.unheard
         when s.alive then 'its consumer is not running, the intake lags, or return_to no longer has its destination'
         else s.absence
       end),
-    'rdq-runner intake --config rdq.toml' || case when s.alive then ' --check' else '' end || '  # the file with this source'
+    case
+      when s.alive and s.awaited is not null
+      then format('select * from rdq.tasks where task_id = %L;  -- if you know what became of it, call rdq.settle_task', s.task_id)
+      else s.advice
+    end
   from source s
   where s.sent_for > 2 * s.return_window + interval '5 minutes'
   union all

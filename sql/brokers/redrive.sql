@@ -37,7 +37,7 @@ begin
     from (select o.task_id from rdq.redriven o where o.redrive_id = run.redrive_id and o.outcome is null limit 1000) o
     cross join lateral (select p.* from rdq.trip p where p.task_id = o.task_id order by p.attempt_no desc limit 1) p
     join rdq.source s on s.queue = p.queue
-    where p.sent_at is not null and rdq._permitted(p.queue, patterns);
+    where p.sent_at is not null and (select true from rdq.lease l where l.task_id = p.task_id) and rdq._permitted(p.queue, patterns);
   end if;
   return next;
 end
@@ -72,8 +72,8 @@ begin
     return '{}';
   end if;
   return array(
-    with way as materialized (
-      select s.queue, t.destination, least(stride * count(*), run.matched) as size
+    with letter as materialized (
+      select s.queue, t.destination, t.guessed, t.is_copy
       from (
         select d.task_id, d.queue from rdq._dead_matching(selection, run.queues) d where stride = 1
         union all
@@ -83,13 +83,13 @@ begin
       ) d
       join rdq.source s on s.queue = coalesce(run.to_queue, d.queue)
       left join lateral (
-        select t.headers ->> 'destination' as destination
+        select t.headers ->> 'destination' as destination, t.headers ->> 'guessed' as guessed, t.headers ? 'copy_of' as is_copy
         from rdq.task t
         where t.id = d.task_id and s.returns and s.listening ? (t.headers ->> 'destination') is not false
         limit 1
       ) t on true
-      group by 1, 2
-    )
+    ),
+    way as (select l.queue, l.destination, least(stride * count(*), run.matched) as size from letter l group by 1, 2)
     select w.words
     from (
       select
@@ -102,6 +102,18 @@ begin
         end, w.size), s.broker, s.queue, rdq._one_line(w.destination), rdq._in_words(s.return_window)))
       from way w
       join rdq.source s on s.queue = w.queue
+      union all
+      select l.queue, 0, concat(case when stride > 1 then 'about ' end, stride * count(*), ' ', rdq._inflected(d.words, stride * count(*)))
+      from letter l
+      cross join lateral (
+        values
+          (case when l.guessed is not null then format('{does|do} not name {its|their} %s, so what rdq uses is a guess', rdq._one_line(l.guessed)) end),
+          (case when l.is_copy then 'may be {a copy of another task|copies of other tasks}, named in the header copy_of: the consumer would get both' end)
+      ) d (words)
+      where d.words is not null and l.destination is not null
+      group by l.queue, d.words
+      union all
+      select s.queue, 0, unnest(s.findings) from rdq.source s where s.returns and s.queue in (select w.queue from way w)
       union all
       select s.queue, 0, format('no intake of source %s is running: nothing is sent back until one starts', s.queue)
       from rdq.sources s

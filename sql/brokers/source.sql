@@ -58,6 +58,23 @@ A queue in which submitted tasks wait or run cannot begin to return, because the
 
 Errors: RD001, RD002, RD004, RD007, RD010, 55P03.';
 
+create or replace function rdq.source_findings(queue text, findings text[]) returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+as $$
+begin
+  perform rdq._require('worker', queue), rdq._queue(queue);
+  update rdq.source s
+  set findings = array(select left(f.words, 1000) from unnest(source_findings.findings) f (words) where f.words is not null limit 100)
+  where s.queue = source_findings.queue collate "C";
+end
+$$;
+
+comment on function rdq.source_findings(text, text[]) is
+'Replaces what an intake has found unsafe at its broker, such as other groups that read a destination. The dry run of a redrive
+shows up to 100 of these sentences. Errors: RD001, RD007, 55P03.';
+
 create or replace view rdq.sources with (security_barrier) as
 select
   s.queue, s.broker, s.returns, s.return_window, s.retry_within, s.seen_at,

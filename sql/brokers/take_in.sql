@@ -40,11 +40,13 @@ begin
       message = format('queue "%s" is not a source', queue),
       hint = 'Call rdq.source_seen first.';
   end if;
+  ids := rdq._unused_ids(ids, letters);
   arrivals := rdq._join_comebacks(source, rdq._arrivals(ids, letters, payloads, origins, source.seen_at));
   select coalesce(jsonb_object_agg(a.place, jsonb_build_array(a.trip_of, a.outcome, a.status)), '{}') into answers
   from unnest(arrivals) a
   where a.outcome is not null;
-  answers := answers || rdq._store_letters(source, array(select a from unnest(arrivals) a where coalesce(a.outcome = 'late', true)));
+  answers := answers || rdq._store_letters(source, array(select a from unnest(arrivals) a where coalesce(a.outcome in ('late', 'new'), true)));
+  perform rdq._count_strangers(source, arrivals);
   return query
   select
     coalesce(
@@ -63,21 +65,24 @@ comment on function rdq.take_in(text, jsonb, bytea[], bytea[]) is
 repeated. `letters` is an array of objects, and the other two arrays have an element for each. Only `id` is required:
 
 - `id`: a UUID of version 5 that is the same at each delivery. Any other version counts as random, and the doctor reports it.
+- `redelivered`: give it if two failures can have the same `id`. If it is false, the letter is never `known`, so make it true
+  when you repeat a batch. If it is true, the letter is `known` unless the task with its id has been tried since.
 - `consumer`: the queue or topic in which the message failed. The handler is named after it.
 - `likeness`: a text that stands for key and consumer, and is the same on each trip
 - `marker`: the header `rdq-attempt` of a returned message
+- `locator`: if the broker has lost the message, and so its marker, a part of what `rdq.sent_to` would have got for it
 - `failed_at`: in seconds since 1970; now if it is missing or in the future
 - `error`: `{"type", "message", "stack", "detail", "cause"}`. With `"class": "PERMANENT"`, it is never retried unasked.
 - `destination`: where it would be sent
 - `content_type`; `summary`: a few short texts, which become the task''s headers together with `consumer` and `destination`
 
 A null payload is stored as an empty one. An origin is whatever you need to send the message back, with the same bytes on
-each trip. Only workers and admins can read it.
+each trip. Workers can read it, and see `rdq.origin_of`.
 
 The answers are in the same order. `status` is the state that the call has given the task, and `outcome` one of:
 
 - `new`: a new task. It is a dead letter with the reason `DEAD_LETTERED`, unless `error_rules` call it `TRANSIENT` and it
-  is younger than `retry_within`.
+  is younger than `retry_within`. If it may be a message that rdq sent, that attempt fails, and the header `copy_of` names its task.
 - `returned`: a message that rdq sent has failed again, and so has the attempt of that task
 - `late`: the same, but the attempt was already presumed to have succeeded. It gets a late failure, and the letter becomes
   a new dead letter with the header `late_failure_of`.
@@ -108,6 +113,45 @@ end
 $$;
 
 comment on function rdq._letter_ids(jsonb, bytea[], bytea[]) is 'Returns the ids of a batch. Refuses (RD002) one that has the wrong form.';
+
+create or replace function rdq._unused_ids(ids uuid[], letters jsonb) returns uuid[]
+language plpgsql
+-- Runs with the settings of take_in().
+as $$
+declare
+  letter record;
+begin
+  for letter in
+    select g.id, g.place, g.redelivered
+    from (
+      select g.id, g.place::integer, g.content -> 'redelivered' = 'true' as redelivered, row_number() over (partition by g.id order by g.place) as nth
+      from rows from (unnest(ids), jsonb_array_elements(letters)) with ordinality g (id, content, place)
+      where g.content ->> 'redelivered' is not null and g.content ->> 'marker' is null
+    ) g
+    where g.nth > 1 or (select true from rdq.task t where t.id = g.id) or (select true from rdq.trip p where p.letter_id = g.id limit 1)
+    order by g.place
+  loop
+    -- Each id follows from the one before, so that a redelivery finds it again. The last is random, which bounds the search.
+    for step in 1 .. 20 loop
+      exit when letter.id <> all (ids[:letter.place - 1]) and not exists (
+        select
+        from (
+          select t.id, 1 from rdq.task t where t.id = letter.id
+          union all
+          select p.task_id, p.attempt_no from rdq.trip p where p.letter_id = letter.id
+        ) k (task_id, attempt_no)
+        where not letter.redelivered or (select true from rdq.lease l where l.task_id = k.task_id)
+          or (select true from rdq.attempt a where a.task_id = k.task_id and a.attempt_no = k.attempt_no + 1)
+      );
+      letter.id := case step when 20 then gen_random_uuid() else encode(substr(sha256(uuid_send(letter.id)), 1, 16), 'hex')::uuid end;
+    end loop;
+    ids[letter.place] := letter.id;
+  end loop;
+  return ids;
+end
+$$;
+
+comment on function rdq._unused_ids(uuid[], jsonb) is 'Gives another id to each letter that has a known one, but is a new failure.';
 
 create or replace function rdq._uuid_or_null(content text) returns uuid
 language sql immutable
@@ -163,9 +207,10 @@ declare
 begin
   with judged as materialized (
     select
-      l.*, n.handler, n.lane, f.failure, c.class,
+      l.*, n.handler, n.lane, f.failure, c.class, (l.place - 1) * interval '1 microsecond' as nudge,
       c.class = 'TRANSIENT' and l.marker is null and l.outcome is null and l.failed_at > moment - source.retry_within
-        and (not source.returns or l.letter ->> 'destination' is not null) as is_retried
+        and (not source.returns or l.letter ->> 'destination' is not null)
+        and not rdq._may_loop(source, l::rdq._arrival, (select rdq._sent_excerpts(source.queue))) as is_retried
     from unnest(letters) l
     cross join lateral (select rdq._handler_of(l.letter ->> 'consumer', source.queue) offset 0) h (handler)
     cross join lateral (select h.handler, rdq._lane_of(null, h.handler, settings.lane_by) as lane) n
@@ -180,7 +225,11 @@ begin
         then rdq._stored_type(j.letter ->> 'content_type')
         else 'application/octet-stream'
       end,
-      rdq._summary(j.letter, j.trip_of), deadline, moment, j.lane, rdq._last_seq(source.queue, j.lane, settings.lane_order, moment) + j.place
+      case j.outcome
+        when 'new' then coalesce(rdq._summary(j.letter, null), '{}') || jsonb_build_object('copy_of', j.trip_of)
+        else rdq._summary(j.letter, j.trip_of)
+      end,
+      deadline + j.nudge, moment + j.nudge, j.lane, rdq._last_seq(source.queue, j.lane, settings.lane_order, moment) + j.place
     from judged j
   ),
   kept as (
@@ -199,7 +248,8 @@ begin
   )
   select
     array_agg(rdq._failed_attempt(j.id, 1, source.queue, 0, j.failure, j.failed_at)) filter (where j.is_retried),
-    array_agg(rdq._parked(j.id, source.queue, greatest(j.failed_at, earliest))) filter (where not j.is_retried),
+    array_agg(rdq._parked(j.id, source.queue, rdq._after_equals(source.queue, greatest(j.failed_at, earliest)) + j.nudge))
+      filter (where not j.is_retried),
     jsonb_object_agg(j.place, jsonb_build_array(j.id, coalesce(j.outcome, 'new'), 'DEAD'))
   into retries, deaths, answers
   from judged j;

@@ -3,6 +3,7 @@
 --   rdq.claim     the intake takes the task, with an ordinary lease
 --   rdq.origins   notes what is about to be sent, so that a comeback is recognised even if the next call never comes
 --   rdq.sent      the broker has confirmed. That is no success: the consumer has not seen the message yet.
+--   rdq.sighted   the consumer has read it, or the broker has dropped it                                   follow.sql
 --   rdq.take_in   the message has failed again, and so has the attempt                                     comeback.sql
 --   rdq.settle    it has not come back within the window, so the attempt is presumed to have succeeded
 --
@@ -50,8 +51,10 @@ begin
     ) o on true
   ),
   opened as (
-    insert into rdq.trip as p (task_id, attempt_no, queue, claimed_at, digest, full_digest)
-    select h.task_id, h.attempt_no, h.queue, h.claimed_at, t.digest, sha256(t.digest || h.content)
+    insert into rdq.trip as p (task_id, attempt_no, queue, claimed_at, digest, full_digest, strangers)
+    select
+      h.task_id, h.attempt_no, h.queue, h.claimed_at, t.digest, sha256(t.digest || h.content),
+      (select s.strangers from rdq.source s where s.queue = h.queue)
     from held h
     cross join lateral (select rdq._digest(h.queue, h.likeness, t.payload) as digest from rdq.task t where t.id = h.task_id limit 1) t
     where h.likeness is not null
@@ -139,9 +142,26 @@ Errors: RD002, 55P03.';
 
 create or replace function rdq.settle(queue text, destination text, sent_before timestamptz, max_tasks integer default 1000)
 returns bigint
-language plpgsql security definer
+language sql security definer
 set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
+as $$
+  select rdq._settle(queue, destination, sent_before, max_tasks, is_followed => false)
+$$;
+
+comment on function rdq.settle(text, text, timestamptz, integer) is
+'Ends the attempts whose messages were sent to a destination before `sent_before`, and have not come back. They are
+`SUCCEEDED`, with `{"presumed": true}` as their detail. Returns how many it ended; call it again if that is `max_tasks`.
+
+Call it only if the destination''s consumer was running, and you have taken in all that has failed until a window after
+`sent_before`. It never ends an attempt that was sent less than the source''s `return_window` ago, and skips locked ones.
+It also skips those of a bulk redrive during whose canary the source has filled with unmatched letters.
+
+Errors: RD001, RD002, RD007.';
+
+create or replace function rdq._settle(queue text, destination text, sent_before timestamptz, max_tasks integer, is_followed boolean)
+returns bigint
+language plpgsql
 set enable_seqscan = off
 set enable_bitmapscan = off
 set enable_sort = off
@@ -152,17 +172,20 @@ declare
   moment constant timestamptz := clock_timestamp();
   until timestamptz;
   settled bigint := 0;
+  doubted uuid[];
   batch record;
 begin
   perform rdq._require('worker', queue), rdq._queue(queue), rdq._check_count('max_tasks', max_tasks);
   if destination is null or sent_before is null then
     raise sqlstate 'RD002' using
-      message = 'destination or sent_before is null',
+      message = 'the destination or the time is null',
       hint = 'Give a destination as rdq.sent got it, and a time by the database''s clock.';
   end if;
-  select least(sent_before, moment - s.return_window) into until from rdq.source s where s.queue = settle.queue collate "C";
+  select least(sent_before, moment - s.return_window) into until from rdq.source s where s.queue = _settle.queue collate "C";
+  doubted := array(select r.redrive_id from rdq.redrive_run r where r.settled_at is null and rdq._doubt_about(r) is not null);
+  perform rdq._bury_doubted(queue, doubted) where doubted <> '{}';
   loop
-    -- Reads trip_by_sending, and waits for no lock. A trip without its lease was cancelled.
+    -- Reads trip_by_sending, and waits for no lock. A trip without its lease has ended in another way.
     select
       coalesce(array_agg(p.row), '{}') as trips, array_agg(p.task_id) filter (where l.claim_token is not null) as task_ids,
       array_agg(l.claim_token) filter (where l.claim_token is not null) as claim_tokens
@@ -170,7 +193,13 @@ begin
     from (
       select p.ctid as row, p.task_id, p.attempt_no
       from rdq.trip p
-      where p.queue = settle.queue collate "C" and p.destination = settle.destination collate "C" and p.sent_at < until
+      where p.queue = _settle.queue collate "C" and p.destination = _settle.destination collate "C" and p.sent_at < until
+        and (
+          case when is_followed then p.read_at < until else p.locator is null end and (doubted = '{}' or (
+            select true from rdq.redriven o where o.task_id = p.task_id and (o.outcome is null and o.redrive_id = any (doubted)) is true limit 1
+          ) is null)
+          or (select l.attempt_no from rdq.lease l where l.task_id = p.task_id) is distinct from p.attempt_no
+        )
       order by p.sent_at
       limit max_tasks - settled
       for update skip locked
@@ -192,14 +221,8 @@ begin
 end
 $$;
 
-comment on function rdq.settle(text, text, timestamptz, integer) is
-'Ends the attempts whose messages were sent to a destination before `sent_before`, and have not come back. They are
-`SUCCEEDED`, with `{"presumed": true}` as their detail. Returns how many it ended; call it again if that is `max_tasks`.
-
-Call it only if the destination''s consumer was running, and you have taken in all that has failed until a window after
-`sent_before`. It never ends an attempt that was sent less than the source''s `return_window` ago, and skips locked ones.
-
-Errors: RD001, RD002, RD007.';
+comment on function rdq._settle(text, text, timestamptz, integer, boolean) is
+'Presumes the success of trips without a locator, by when they were sent, or of those with one, by when they were read.';
 
 create or replace function rdq._presume(leases rdq.lease[], moment timestamptz) returns void
 language plpgsql
