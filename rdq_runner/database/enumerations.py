@@ -69,6 +69,7 @@ AUDIT_ACTIONS: Final = (
     "revoke_token",
     "set_endpoint",
     "set_lane",
+    "settle_task",
     "skip",
     "skip_redrive",
     "start_purge",

@@ -22,7 +22,7 @@ from rdq_runner.cli.session import CommandSession, Row
 from rdq_runner.cli.sources import mention_way_back
 from rdq_runner.cli.typed import Word, duration
 from rdq_runner.operations.statements import Arguments, filtered
-from rdq_runner.operations.wording import stacks
+from rdq_runner.operations.wording import origins, stacks
 from rdq_runner.operations.wording.answers import answer
 from rdq_runner.text.terminal import visible
 
@@ -207,6 +207,8 @@ def _show(session: CommandSession, output: Output, task_id: UUID, payload: bool)
             click.echo("this is not the whole payload: the queue redacts it", err=True)
     elif output.is_table:
         envelope = without_history(session, task_id)
+        if pairs := origins.described(session.call("origin_of", task_id=task_id)):
+            envelope["at_broker"] = "\n".join(visible(f"{name}: {value}") for name, value in pairs)
         _describe(envelope, last_attempts(session, task_id), output, session.now)
         mention_way_back(session, task_id)
     else:

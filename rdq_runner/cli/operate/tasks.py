@@ -18,6 +18,8 @@ from rdq_runner.cli.options import (
     confirmation_options,
     limit_option,
     optional_task_id,
+    reason_option,
+    task_id_argument,
 )
 from rdq_runner.cli.output.results import Output, counted
 from rdq_runner.cli.output.tables import broken
@@ -167,9 +169,33 @@ def _why(session: CommandSession, output: Output, task_id: UUID) -> None:
         for source in session.rows(queries.sources(row["queue"])) if row["sent_at"] else ():
             words = brokers.sent(row, source, session.now)
             causes = [{"cause": "sent", "until": None, "detail": {"words": words}}]
+            if words := session.call("awaited", task_id=task_id):
+                causes.append({"cause": "awaited", "until": None, "detail": {"words": words}})
         click.echo(f"\n{_explanation(row, causes, session.now)}")
     else:
         output.table(causes, (), session.now)
+
+
+@command(task, "settle", changes=True)
+@task_id_argument
+@click.argument("outcome", type=Word(["SUCCEEDED", "FAILED"]), metavar="OUTCOME")
+@reason_option
+def _settle(
+    session: CommandSession, output: Output, task_id: UUID, outcome: str, reason: str | None
+) -> None:
+    """Say what became of a message at its broker.
+
+    OUTCOME is SUCCEEDED or FAILED. A failed one is a dead letter again, also if its success was
+    presumed.
+
+    \b
+    Example:
+      rdq-runner task settle 01980000-0000-7000-8000-000000000000 SUCCEEDED
+    """
+    status = session.call(
+        "settle_task", task_id=task_id, succeeded=outcome == "SUCCEEDED", reason=reason
+    )
+    output.answer(_find(session, task_id), session.now, f"task {task_id} is {status}")
 
 
 @command(task, "cancel", changes=True)

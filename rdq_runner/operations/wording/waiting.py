@@ -57,7 +57,14 @@ _EXPLANATIONS: Final = {
         "queue show {queue}",
     ),
     "sent": ("It was {words}.",),
-    "presumed": ("It does not wait: it did not come back, so its success is presumed.",),
+    "awaited": (
+        "It waits for {words}. If you know that it was handled, or else with FAILED:",
+        "task settle {task_id} SUCCEEDED",
+    ),
+    "presumed": (
+        "It does not wait: it did not come back, so its success is presumed. To send it again:",
+        "dlq redrive {task_id}",
+    ),
     "IN_FLIGHT": ("It does not wait: {runner} is running it.",),
     "SUCCEEDED": ("It does not wait: it has succeeded.",),
     "DEAD": (

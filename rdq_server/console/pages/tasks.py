@@ -9,6 +9,7 @@ from starlette.responses import Response
 from rdq_runner.operations import queries
 from rdq_runner.operations.parsing.payloads import text_or_bytes
 from rdq_runner.operations.statements import Arguments, Statement, call, query
+from rdq_runner.operations.wording import origins
 from rdq_runner.operations.wording.stacks import without_runner
 from rdq_runner.operations.wording.waiting import advice
 from rdq_server.console import payloads
@@ -36,13 +37,15 @@ async def show(page: Page) -> View:
     """Show a task in any state."""
     task = await find(page)
     task_id = task["task_id"]
-    [brief], [queue], attempts, audit, causes, sources = await page.read(
+    [brief], [queue], attempts, audit, causes, sources, [origin], [awaited] = await page.read(
         call("envelope", task_id=task_id, brief=True),
         queries.queue_settings(task["queue"]),
         query("history", task_id=task_id, max_rows=ATTEMPTS, before=page.parse("before", int)),
         queries.audit_without_payloads({"task_id": task_id}, AUDIT_ROWS, None),
         query("why_waiting", task_id=task_id),
         queries.sources(task["queue"]),
+        call("origin_of", task_id=task_id),
+        call("awaited", task_id=task_id),
     )
     return View(
         "task.html",
@@ -53,6 +56,8 @@ async def show(page: Page) -> View:
         envelope=decoded(brief["envelope"]),
         queue=queue,
         source=next(iter(sources), None),
+        origin=origins.described(origin["origin_of"]),
+        awaited=awaited["awaited"],
         attempts=attempts,
         audit=audit,
         causes=[_explained(page, task, cause) for cause in causes],
