@@ -10,7 +10,7 @@ then delivers again what was not acknowledged, and the database knows it.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, Protocol
+from typing import Any, ClassVar, NamedTuple, Protocol
 
 from rdq_brokers.letters import Letter, Outgoing
 
@@ -27,7 +27,7 @@ class Source:
     name: str  # also that of the queue in rdq
     broker: str
     url: str = field(repr=False)
-    from_: str
+    from_: str  # on Kafka also several topics, with commas between them, or a ^pattern
     # For each origin, where its letters are sent: usually to itself, or else to a retry topic.
     return_to: Mapping[str, str] = field(default_factory=dict)
     window: float = 300.0  # seconds
@@ -35,17 +35,19 @@ class Source:
     client: Mapping[str, Any] = field(default_factory=dict, repr=False)
     # A value for each of the adapter's OPTIONS.
     options: Mapping[str, Any] = field(default_factory=dict)
+    # Where hand-written letters have each part of a failure: see handwritten.py.
+    fields: Mapping[str, Any] = field(default_factory=dict)
 
     @property
     def destinations(self) -> list[str]:
-        return list(self.return_to.values())
+        return list(dict.fromkeys(self.return_to.values()))
 
 
 @dataclass(frozen=True)
 class Option:
     """A key of [sources.NAME] that only one broker has."""
 
-    # str, bool, int, list (of strings), or timedelta, which is written like `window`.
+    # str, bool, int, list (of strings), datetime, or timedelta, which is written like `window`.
     type: type
     default: Any = None
     is_required: bool = False
@@ -75,6 +77,23 @@ class Progress:
     acknowledged: Mapping[Any, int] = field(default_factory=dict)
     # The broker takes no messages for now, as under a memory alarm. The loop only reads.
     is_blocked: bool = False
+    # False if nobody is subscribed, though a worker may poll.
+    is_listening: bool = True
+
+
+class Unread(NamedTuple):
+    """A returned message that its consumer is not known to have read."""
+
+    locator: Mapping[str, Any]
+    age: float  # seconds
+
+
+class Sighting(NamedTuple):
+    """What the broker knows of a returned message. sql/brokers/follow.sql says what follows."""
+
+    is_passed: bool
+    # False if the broker has removed it, unless that was because its consumer had finished it.
+    is_kept: bool
 
 
 class Unsafe(Exception):
@@ -107,12 +126,21 @@ class Unconfirmed(NotSent):
 
 class Adapter(Protocol):
     OPTIONS: ClassVar[Mapping[str, Option]]
+    # Whether `locate` sees acknowledgements. A queue shows only that a message was handed out, and
+    # takes it back if the consumer dies, so there the consumer must last through the window.
+    IS_LOG: ClassVar[bool]
 
     def __init__(self, source: Source) -> None:
         """Connect, but take no message before `receive`: `--check` must disturb nothing."""
 
     def check(self) -> list[Finding]:
-        """Look at the source and the destinations. Called once, before anything else."""
+        """Look at the source and the destinations. Called first, and then now and again.
+
+        Advice for which the user lacks a right is left out, and does not raise.
+        """
+
+    def peek(self, count: int) -> list[Letter]:
+        """Return the next letters, and leave them in the source. Only `close` follows."""
 
     def receive(self, wait: float) -> list[Letter]:
         """Return a batch, as soon as there is a letter, or nothing after about `wait` seconds.
@@ -136,7 +164,7 @@ class Adapter(Protocol):
     def send(self, messages: Sequence[Outgoing]) -> list[NotSent | None]:
         """Publish in order, and return for each None if the broker has confirmed it, or why not.
 
-        If this raises, all of them are unconfirmed.
+        It sets the `locator` of the confirmed ones. If this raises, all of them are unconfirmed.
         """
 
     def backlog(self) -> Progress:
@@ -151,6 +179,9 @@ class Adapter(Protocol):
 
         Without offsets, a sign of life is enough, and `lag` is ignored.
         """
+
+    def locate(self, destination: str, messages: Sequence[Unread]) -> list[Sighting]:
+        """Ask what has become of each of these messages."""
 
     def close(self) -> None:
         """Disconnect, and acknowledge nothing. Also called after an exception."""

@@ -11,8 +11,8 @@ from typing import Final
 
 import click
 
-from rdq_brokers import sources
-from rdq_brokers.adapter import Source
+from rdq_brokers import credentials, sources
+from rdq_brokers.adapter import BATCH_LETTERS, Source
 from rdq_runner.cli.caller import Caller
 from rdq_runner.cli.configuration.config_file import ConfigurationError
 from rdq_runner.cli.configuration.options import CONFIGURATION, connection_options, option
@@ -39,6 +39,12 @@ _NAME_BYTES: Final = 200
 @click.option(
     "--check", is_flag=True, help="Say what is wrong or unsafe, take no letter, and exit."
 )
+@click.option(
+    "--peek",
+    type=click.IntRange(1, BATCH_LETTERS),
+    metavar="N",
+    help="Show how the next N letters would be read and where they would go, take none, and exit.",
+)
 @option(
     "--name",
     "RDQ_NAME",
@@ -57,6 +63,7 @@ _NAME_BYTES: Final = 200
 def intake(
     dsn: str,
     check: bool,
+    peek: int | None,
     label: str | None,
     port: int | None,
     metrics_address: str,
@@ -70,7 +77,9 @@ def intake(
     context = click.get_current_context()
     if CONFIGURATION not in context.meta:
         raise click.UsageError("give --config, with a table [sources.NAME] for each source")
-    with signals.taken(signals.to_stop(), lambda: sys.exit(Exit.INTERRUPTED if check else 0)):
+    with signals.taken(
+        signals.to_stop(), lambda: sys.exit(Exit.INTERRUPTED if check or peek else 0)
+    ):
         try:
             given = sources.read(context.meta[CONFIGURATION], os.environ)
         except ConfigurationError as error:
@@ -78,8 +87,11 @@ def intake(
         logs.configure(log_format, "info")
         # The brokers' clients log addresses, credentials and pieces of messages.
         logging.getLogger().handlers[0].addFilter(logging.Filter(logs.LOGGER.name))
-        if check:
-            context.exit(_check(dsn, given))
+        if check or peek:
+            status = _check(dsn, given) if check else Exit.DONE
+            if peek:
+                _peek(given, peek)
+            context.exit(status)
         name = storable.text(label or f"{socket.gethostname()}:{os.getpid()}", _NAME_BYTES)
         _run(dsn, given, name, metrics_address, port, context.ensure_object(Caller).owns_process)
 
@@ -95,6 +107,17 @@ def _check(dsn: str, given: Sequence[Source]) -> Exit:
             click.echo(visible(f"{source.name}: {line}"))
         status = Exit.FOUND if found else status
     return status
+
+
+def _peek(given: Sequence[Source], count: int) -> None:
+    from rdq_brokers import peek
+
+    for source in given:
+        try:
+            lines = list(peek.lines(source, count))
+        except Exception as error:
+            raise CommandError(f"{source.name}: {credentials.described(source, error)}") from None
+        click.echo("\n".join(map(visible, lines)))
 
 
 def _run(

@@ -5,11 +5,14 @@ Any publisher can write these headers, so nothing here raises: what is malformed
 
 import re
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import lru_cache, partial
 from typing import Any, Final
 from urllib.parse import unquote
+
+import orjson
 
 from rdq_brokers.letters import MARKER, Failure, Letter, Message
 
@@ -17,6 +20,9 @@ from rdq_brokers.letters import MARKER, Failure, Letter, Message
 Headers = Mapping[str, Any]
 
 _JAVA_CLASS: Final = re.compile(r"^(?:Caused by: )?((?:[\w$]+\.)+[\w$]+)(?::|\r?$)", re.MULTILINE)
+_WRAPPERS: Final = tuple(
+    f"org.springframework.{n}." for n in ("kafka.listener", "messaging", "integration")
+)
 # Longer lists of names are not remembered, so that hostile headers cannot fill the memory.
 _CACHED_CHARACTERS: Final = 4000
 
@@ -28,12 +34,16 @@ def text(value: object) -> str | None:
     return value or None if isinstance(value, str) else None
 
 
-def _decimal(value: object) -> int | None:
+def decimal(value: object) -> int | None:
+    """Return a number that is written in digits."""
     digits = text(value) or ""
     return int(digits) if len(digits) < 20 and digits.isascii() and digits.isdigit() else None
 
 
 def _big_endian(value: object, size: int) -> int | None:
+    """Read Spring's numbers. Consumers that imitate its headers write digits."""
+    if isinstance(value, bytes) and value.isdigit():
+        return decimal(value)
     is_number = isinstance(value, bytes) and len(value) == size and value[0] < 0x80
     return int.from_bytes(value) if is_number else None  # type: ignore[arg-type]
 
@@ -70,6 +80,14 @@ def _spring_kafka(prefix: str, headers: Headers) -> Failure:
     )
 
 
+def _cloud_stream(headers: Headers) -> Failure:
+    failure = _spring_kafka("x-", headers)
+    if (failure.type or "").startswith(_WRAPPERS):
+        classes = _JAVA_CLASS.findall(failure.stack or "")
+        failure.type = next((c for c in classes if not c.startswith(_WRAPPERS)), failure.type)
+    return failure
+
+
 def _kafka(
     prefix: str, kind: str, message: str, stack: str, group: str, headers: Headers
 ) -> Failure:
@@ -80,8 +98,8 @@ def _kafka(
         stack=text(get(prefix + stack)),
         origin=text(get(f"{prefix}topic")),
         group=text(get(prefix + group)),
-        partition=_decimal(get(f"{prefix}partition")),
-        offset=_decimal(get(f"{prefix}offset")),
+        partition=decimal(get(f"{prefix}partition")),
+        offset=decimal(get(f"{prefix}offset")),
     )
 
 
@@ -92,11 +110,11 @@ def _connect(headers: Headers) -> Failure:
     return failure
 
 
-def _smallrye(headers: Headers) -> Failure:
-    has_cause = "dead-letter-cause-class-name" in headers
+def _smallrye(prefix: str, headers: Headers) -> Failure:
+    has_cause = f"{prefix}cause-class-name" in headers
     names = ("cause-class-name", "cause") if has_cause else ("exception-class-name", "reason")
-    failure = _kafka("dead-letter-", *names, "", "", headers)
-    failure.message = failure.message or text(headers.get("dead-letter-reason"))
+    failure = _kafka(prefix, *names, "", "", headers)
+    failure.message = failure.message or text(headers.get(f"{prefix}reason"))
     return failure
 
 
@@ -126,7 +144,7 @@ def _spring_amqp(headers: Headers) -> Failure:
 def _masstransit(headers: Headers) -> Failure:
     address = text(headers.get("MT-Fault-InputAddress")) or ""
     return Failure(
-        type=text(headers.get("MT-Fault-ExceptionType")),
+        type=text(headers.get("MT-Fault-ExceptionType")) or text(headers.get("MT-Reason")),
         message=text(headers.get("MT-Fault-Message")),
         stack=text(headers.get("MT-Fault-StackTrace")),
         origin=unquote(address.partition("?")[0].rpartition("/")[2]) or None,
@@ -192,13 +210,16 @@ _SPRING: Final = (
     *("kafka_dlt-", "kafka_original-", "kafka_exception-", "kafka_key-exception-"),
     *("kafka_deliveryAttempt", "retry_topic-", "springDeserializerException"),
 )
+_NSERVICEBUS: Final = tuple(
+    f"NServiceBus.{n}" for n in ("ExceptionInfo.", "FailedQ", "TimeOfFailure", "Retries")
+)
 _SHARE_GROUP: Final = "__dlq.errors.topic"
 # The first one that has left its sign is believed. RabbitMQ is last, because frameworks delay
 # their retries in queues whose messages expire, and those deaths are not the failure.
 WRITERS: Final = (
     Writer("kafka_dlt-original-topic", _SPRING, partial(_spring_kafka, "kafka_dlt-")),
     Writer("kafka_original-topic", _SPRING, partial(_spring_kafka, "kafka_")),
-    Writer("x-original-topic", ("x-original-", "x-exception-"), partial(_spring_kafka, "x-")),
+    Writer("x-original-topic", ("x-original-", "x-exception-"), _cloud_stream),
     Writer("__connect.errors.topic", ("__connect.errors.",), _connect),
     Writer(
         "__streams.errors.topic",
@@ -210,7 +231,8 @@ WRITERS: Final = (
         ("__dlq.errors.",),
         partial(_kafka, "__dlq.errors.", "", "message", "", "group"),
     ),
-    Writer("dead-letter-reason", ("dead-letter-",), _smallrye),
+    Writer("dead-letter-reason", ("dead-letter-",), partial(_smallrye, "dead-letter-")),
+    Writer("delayed-retry-reason", ("delayed-retry-",), partial(_smallrye, "delayed-retry-")),
     Writer(
         "reason_poisoned",
         ("reason_poisoned", "topic_poisoned", "handler_poisoned", "subscriber_poisoned"),
@@ -220,13 +242,9 @@ WRITERS: Final = (
     # Spring AMQP 4.2 writes the stack only if it is told to.
     Writer("x-original-routingKey", ("x-original-", "x-exception-"), _spring_amqp, "rabbitmq"),
     Writer("MT-Fault-ExceptionType", ("MT-Fault-", "MT-Reason", "MT-Host-"), _masstransit),
-    Writer(
-        "NServiceBus.FailedQ",
-        tuple(
-            f"NServiceBus.{n}" for n in ("ExceptionInfo.", "FailedQ", "TimeOfFailure", "Retries")
-        ),
-        _nservicebus,
-    ),
+    # SQS takes ten attributes, so there MassTransit leaves out the type and the stack.
+    Writer("MT-Fault-InputAddress", ("MT-Fault-", "MT-Reason", "MT-Host-"), _masstransit),
+    Writer("NServiceBus.FailedQ", _NSERVICEBUS, _nservicebus),
     Writer(
         "ErrorCode ErrorMessage RequestID",
         ("ErrorCode", "ErrorMessage", "RequestID"),
@@ -263,11 +281,35 @@ def read(broker: str, letter: Letter, headers: Headers) -> tuple[Failure, Messag
     plan = _plan if len(names) + len("".join(names)) < _CACHED_CHARACTERS else _plan.__wrapped__
     writer, kept = plan(broker, names)
     failure = writer.read(headers) if writer else Failure()
+    body = message.body
+    if broker == "sqs" and not writer:
+        failure, body = _nservicebus_on_sqs(headers, body)
     if said := letter.failure:
         known = {n: v for n in Failure.__slots__ if (v := getattr(failure, n)) is not None}
         failure = replace(said, **known)
     before = [message.headers[place] for place in kept]
-    return failure, Message(message.body, message.key, before, message.properties)
+    return failure, Message(body, message.key, before, message.properties)
+
+
+def _nservicebus_on_sqs(headers: Headers, body: bytes | None) -> tuple[Failure, bytes | None]:
+    """There its headers are JSON: in one attribute, or in an envelope that its endpoints expect."""
+    with suppress(ValueError, LookupError, TypeError, AttributeError):
+        if packed := headers.get("NServiceBus.AmazonSQS.Headers"):
+            return _nservicebus(orjson.loads(packed)), body
+        if body and b'"NServiceBus.FailedQ"' in body:
+            envelope = orjson.loads(body)
+            inner = envelope["Headers"]
+            envelope["Headers"] = {n: v for n, v in inner.items() if not n.startswith(_NSERVICEBUS)}
+            return _nservicebus(inner), orjson.dumps(envelope)
+    return Failure(), body
+
+
+def may_be_handwritten(broker: str, failure: Failure) -> bool:
+    """Whether the consumer's own code may have written a letter: nobody else names an error.
+
+    On RabbitMQ it may have rejected the message a few times, before it parked it.
+    """
+    return failure.type is None or (broker, failure.type) == ("rabbitmq", "rejected")
 
 
 def is_gone(letter: Letter, headers: Headers) -> bool:

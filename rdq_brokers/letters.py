@@ -1,7 +1,7 @@
 """What passes between a broker's adapter and the loop. All of it is data from any publisher."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 # The header of a returned message whose value is "<task id>/<attempt number>".
@@ -61,6 +61,14 @@ class Letter:
     failure: Failure | None = None
     # The broker has only the news of the failure, and no longer the message. It is never sent.
     is_gone: bool = False
+    # If so, a part of the locator that the message had if rdq sent it. Its marker is gone with it.
+    locator: Mapping[str, Any] | None = None
+    # Only where two deaths can have one position: whether the broker has delivered it before.
+    is_redelivered: bool | None = None
+    # The topic that it was read from, where a source can have several.
+    topic: str | None = None
+    # What the adapter adds to the task's headers.
+    summary: Mapping[str, str] | None = None
 
 
 @dataclass(slots=True)
@@ -77,3 +85,9 @@ class Outgoing:
     partition: int | None = None
     # For the loop: the fields by which the database will know it if it comes back.
     likeness: Mapping[str, str] | None = None
+    # The consumer group that failed, if that is known and reads this destination.
+    group: str | None = None
+    # The headers of its task.
+    summary: Mapping[str, str] = field(default_factory=dict)
+    # Set by `send`: JSON with which `locate` finds it. "awaits" completes "It waits for".
+    locator: Mapping[str, Any] | None = None

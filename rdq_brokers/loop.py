@@ -42,6 +42,9 @@ TURN_SECONDS: Final = 1.0
 LOOK_SECONDS: Final = 1.0
 # How long its answer is good for a claim.
 FRESH_SECONDS: Final = 2.0
+# The check is repeated so often, unless that would take more than this share of the time.
+CHECK_SECONDS: Final = 15.0
+CHECK_SHARE: Final = 0.02
 FIRST_PAUSE_SECONDS: Final = 0.2
 LONGEST_PAUSE_SECONDS: Final = 5.0
 
@@ -104,7 +107,8 @@ class SourceLoop:
         source = self.source
         self._held, self._broken = [], None
         self._check()
-        self._result(self._store.seen())
+        # A broker may limit the deliveries of a letter, so take none until one can be stored.
+        self._result(self._store.take_in(parcels.packed(source, [])))
         readers = Readers()
         silences = {destination: Silence(source.window) for destination in source.destinations}
         look_at, has_sent = 0.0, False
@@ -113,17 +117,22 @@ class SourceLoop:
             if time.monotonic() >= look_at:
                 self._look(readers, silences)
                 look_at = time.monotonic() + min(LOOK_SECONDS, source.window / 4)
+            if time.monotonic() >= self._check_at:
+                self._check()
             may_send = bool(source.return_to) and not self._stopping.is_set()
             has_sent = (may_send and self._send_back()) or has_more
 
     def _check(self) -> None:
+        began = time.monotonic()
         findings = self._adapter.check()
+        self._check_at = began + max(CHECK_SECONDS, (time.monotonic() - began) / CHECK_SHARE)
         if fatal := [finding.text for finding in findings if finding.is_fatal]:
             raise Unusable("; ".join(fatal))
         texts = {credentials.without(self.source, finding.text) for finding in findings}
         for text in sorted(texts - self._warned):
             say(logging.WARNING, "source is unsafe", queue=self.source.name, reason=text)
         self._warned = texts
+        self._result(self._store.warns(sorted(texts)))
 
     def _take_in(self, seconds: float) -> bool:
         """Store letters for a turn; return whether there were any.
@@ -164,16 +173,32 @@ class SourceLoop:
         readers.see(time.monotonic(), self._backlog())
         self._result(self._store.seen())
         for destination, silence in silences.items():
+            self._follow(destination)
             asked_at, progress = time.monotonic(), self._adapter.consumer(destination)
             silence.see(asked_at, time.monotonic(), progress)
             self._metrics.listening.labels(name, destination).set(silence.is_listening)
-            if not self._store.is_recovering and (before := silence.settled(read_until)):
-                count = self._result(self._store.settle(destination, before))
-                self._metrics.presumed.labels(name).inc(count)
+            if not self._store.is_recovering:
+                self._settle(destination, silence, read_until)
         self._result(self._store.hears({to: each.is_listening for to, each in silences.items()}))
         if not self._is_connected:
             self._is_connected, self._pause = True, FIRST_PAUSE_SECONDS
             say(logging.INFO, "source is up", queue=name, broker=self.source.broker)
+
+    def _follow(self, destination: str) -> None:
+        if unread := self._result(self._store.unread(destination)):
+            found = zip(unread, self._adapter.locate(destination, [*unread.values()]), strict=True)
+            if news := {trip: seen for trip, seen in found if seen.is_passed or not seen.is_kept}:
+                self._result(self._store.sighted(news))
+
+    def _settle(self, destination: str, silence: Silence, read_until: float) -> None:
+        presumed = self._metrics.presumed.labels(self.source.name)
+        before = silence.settled(read_until)
+        if before and silence.is_listening:  # for what an earlier release sent, without a locator
+            presumed.inc(self._result(self._store.settle(destination, before, is_read=False)))
+        if self._adapter.IS_LOG and read_until > -math.inf:
+            before = read_until - self.source.window
+        if before:
+            presumed.inc(self._result(self._store.settle(destination, before, is_read=True)))
 
     def _backlog(self) -> Progress:
         progress = self._adapter.backlog()

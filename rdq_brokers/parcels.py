@@ -4,6 +4,7 @@ A task's origin is a JSON object with all of the message but its body. Bytes are
 It holds nothing that changes from trip to trip, so that equal messages have equal origins.
 """
 
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from hashlib import sha256
@@ -12,9 +13,9 @@ from uuid import UUID, uuid4, uuid5
 
 import orjson
 
-from rdq_brokers import formats
+from rdq_brokers import formats, handwritten
 from rdq_brokers.adapter import Source, Unroutable
-from rdq_brokers.letters import MARKER, Letter, Message, Outgoing
+from rdq_brokers.letters import MARKER, Failure, Letter, Message, Outgoing
 from rdq_runner.database.rows import Claim
 from rdq_runner.text import storable
 
@@ -24,6 +25,7 @@ VERSION: Final = 1
 _NAMESPACE: Final = UUID("7d0c3f52-6b1e-4c8a-9a44-2f5be1d0a929")
 _NAME_BYTES: Final = 255
 _CHECKED_BYTES: Final = 1_000_000
+_DELAY_QUEUE: Final = re.compile(r"wait|delay|retr[yi]|back.?off|ttl|sleep|\d(ms|s|m|h)$", re.I)
 _GONE: Final = "the broker no longer has the message, so it cannot be sent back"
 
 
@@ -34,25 +36,38 @@ class Parcel(NamedTuple):
     payloads: list[bytes]
     origins: list[bytes]
 
+    def repeated(self) -> "Parcel":
+        """Return it for a second call. The first may have committed, and only lost its answer."""
+        letters = self.letters.replace('"redelivered":false', '"redelivered":true')
+        return self._replace(letters=letters)
+
 
 def packed(source: Source, letters: Sequence[Letter]) -> Parcel:
     """Describe letters for the database. No content makes this fail."""
-    pairs = [_described(source, letter) for letter in letters]
+    parts = [_described(source, letter) for letter in letters]
     return Parcel(
-        orjson.dumps([description for description, _ in pairs]).decode(),
-        [letter.message.body or b"" for letter in letters],
-        [origin for _, origin in pairs],
+        orjson.dumps([description for description, _, _ in parts]).decode(),
+        [payload for _, payload, _ in parts],
+        [origin for _, _, origin in parts],
     )
 
 
-def _described(source: Source, letter: Letter) -> tuple[dict[str, Any], bytes]:
+def _described(source: Source, letter: Letter) -> tuple[dict[str, Any], bytes, bytes]:
     headers = dict(letter.message.headers) if letter.readable is None else letter.readable
     failure, message = formats.read(source.broker, letter, headers)
+    guessed = _pass_over_delay_queue(source, failure)
+    rest: dict[str, str] = {}
+    if source.fields or formats.may_be_handwritten(source.broker, failure):
+        rest = handwritten.read(source, headers, failure, message)
     is_gone = formats.is_gone(letter, headers)
-    marker = _name(formats.text(headers.get(MARKER)))
+    marker = _name(rest.pop(MARKER, None) or formats.text(headers.get(MARKER)))
     named, group = _name(failure.origin), _name(failure.group)
     destination = None if is_gone else source.return_to.get(_consumer(source, named) or "")
     key = _latin(message.key)
+    if named is None:
+        guessed.add("destination")
+    if source.broker == "rabbitmq" and not headers.keys() & {"x-death", "x-original-routingKey"}:
+        guessed.add("routing key")
 
     error: dict[str, str] = {"type": _name(failure.type) or "DeadLettered"}
     if is_gone:
@@ -63,15 +78,17 @@ def _described(source: Source, letter: Letter) -> tuple[dict[str, Any], bytes]:
         error["stack"] = storable.without_middle(storable.text(failure.stack, _CHECKED_BYTES))
     summary = {
         "broker": source.broker,
-        "source": source.from_,
+        "source": letter.topic or source.from_,
         "position": letter.position,
         "group": failure.group,
         "partition": failure.partition,
         "offset": failure.offset,
         "schema_id": formats.schema_id(message.body) if source.broker == "kafka" else None,
         "tombstone": "true" if message.body is None and not is_gone else None,
+        "guessed": " or ".join(sorted(guessed)) or None,
+        **(letter.summary or {}),
     }
-    description = {
+    description: dict[str, Any] = {
         "id": _identity(source, letter, marker),
         **_likeness(source, named, group, key),
         "marker": marker,
@@ -93,14 +110,41 @@ def _described(source: Source, letter: Letter) -> tuple[dict[str, Any], bytes]:
         "is_null": message.body is None,
         "is_gone": is_gone,
     }
-    return description, orjson.dumps(origin)
+    if letter.is_redelivered is not None:
+        description["redelivered"] = letter.is_redelivered
+    if is_gone and letter.locator:
+        description["locator"] = letter.locator
+    if rest:
+        origin["envelope"] = rest
+    return description, message.body or b"", orjson.dumps(origin)
+
+
+def _pass_over_delay_queue(source: Source, failure: Failure) -> set[str]:
+    """Forget an expiry in a queue that only delays retries; return what is then a guess.
+
+    Only its name tells such a queue from that of another consumer, whose messages must stay out.
+    """
+    queue = failure.origin or ""
+    is_known = failure.type != "expired" or _consumer(source, queue) in source.return_to
+    if is_known or not _DELAY_QUEUE.search(queue):
+        return set()
+    failure.type = failure.message = None
+    failure.origin = max((o for o in source.return_to if o in queue), key=len, default=None)
+    return {"destination", "routing key"}
 
 
 def _identity(source: Source, letter: Letter, marker: str | None) -> UUID:
     if letter.position is None:
         return uuid4()
     digest = sha256(letter.message.body or b"").hexdigest()
-    parts = (source.name, source.from_, letter.position, letter.time, marker, digest)
+    parts = (
+        source.name,
+        letter.topic or source.from_,
+        letter.position,
+        letter.time,
+        marker,
+        digest,
+    )
     return uuid5(_NAMESPACE, ascii(parts))
 
 
@@ -112,7 +156,7 @@ def _consumer(source: Source, named: str | None) -> str | None:
     """
     return_to = source.return_to
     if named is None:
-        return next(iter(return_to)) if len(return_to) == 1 else None
+        return next(iter(return_to)) if len(source.destinations) == 1 else None
     if named in return_to:
         return named
     return next((origin for origin, retries in return_to.items() if retries == named), named)
@@ -167,9 +211,12 @@ def outgoing(source: Source, claim: Claim, stored: bytes | None, is_edited: bool
             else "the letter names no origin, and return_to has more than one"
         )
     marker = f"{claim.task_id}/{claim.attempt_no}"
-    partition = partition if destination == named else None
-    likeness = _likeness(source, named, origin.get("group"), origin["key"])
-    return Outgoing(message, destination, marker, partition, likeness)
+    # It will fail as a message of the destination, which several origins may share.
+    likeness = _likeness(source, named and destination, origin.get("group"), origin["key"])
+    is_origin = destination == _consumer(source, named)
+    partition = partition if destination == named or (is_origin and not named) else None
+    group = origin.get("group") if is_origin else None
+    return Outgoing(message, destination, marker, partition, likeness, group, claim.headers or {})
 
 
 def _name(value: str | None) -> str | None:

@@ -3,6 +3,8 @@
 Three things have to happen, in this order: the consumer reaches the message, a whole window passes,
 and the intakes have read all that was in the source by then. Times are those of `time.monotonic`
 in this process, so no broker's clock matters. A new connection starts again, which only delays.
+
+A log shows when its consumer has acknowledged a message, so only its source needs this.
 """
 
 import math
@@ -54,7 +56,7 @@ class Silence:
 
     def see(self, asked_at: float, answered_at: float, progress: Progress | None) -> None:
         """Take in what the broker says of the consumer; None if that shows no life."""
-        self.is_listening = progress is not None
+        self.is_listening = progress is not None and progress.is_listening
         if progress is None:
             self._reached.clear()
             return

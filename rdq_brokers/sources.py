@@ -1,11 +1,13 @@
 """Reads the tables ``[sources.NAME]`` of the configuration file."""
 
 import importlib
+import re
 from collections.abc import Mapping
-from datetime import timedelta
+from contextlib import suppress
+from datetime import datetime, timedelta
 from typing import Any, Final
 
-from rdq_brokers import credentials
+from rdq_brokers import credentials, handwritten
 from rdq_brokers.adapter import Adapter, Option, Source
 from rdq_runner.cli.configuration.config_file import Configuration, ConfigurationError, unknown_key
 from rdq_runner.operations.parsing import times
@@ -20,6 +22,7 @@ _KEYS: Final = {
     "window": Option(timedelta, timedelta(minutes=5)),
     "retry_within": Option(timedelta, timedelta(hours=1)),
     "client": Option(dict, {}),
+    "fields": Option(dict, {}),
 }
 _EXPECTED: Final = {
     str: "a text in quotes",
@@ -77,10 +80,12 @@ def _source(
     problems += [_Problem(unknown_key(key, keys), key) for key in table if key not in keys]
     if broker == "kafka" and isinstance(table.get("client"), dict):
         table = {**table, "client": _dotted(table["client"])}
-    values = {}
+    values: dict[str, Any] = {}
     for key, option in keys.items():
         try:
-            if key in table:
+            if key == "from" and key in table and broker == "kafka":
+                values[key] = _topics(_resolved(table[key], environment, key))
+            elif key in table:
                 values[key] = _typed(key, option, _resolved(table[key], environment, key))
             elif option.is_required:
                 raise _Problem("this key is required", key)
@@ -89,7 +94,11 @@ def _source(
         except _Problem as problem:
             problems.append(problem)
     # In Redis, the consumer's own stream is the source.
-    if not problems and broker != "redis" and values["from"] in values["return_to"].values():
+    if (
+        not problems
+        and broker != "redis"
+        and {*values["from"].split(",")} & {*values["return_to"].values()}
+    ):
         advice = "name the queue or topic that the consumer reads"
         problems.append(_Problem(f"names the source itself; {advice}", "return_to"))
     if problems:
@@ -104,6 +113,7 @@ def _source(
         retry_within=values["retry_within"].total_seconds(),
         client=values["client"],
         options={key: values[key] for key in own},
+        fields=values["fields"],
     )
 
 
@@ -146,10 +156,49 @@ def _typed(key: str, option: Option, value: Any) -> Any:
         return _destinations(value)
     if option.type is timedelta:
         return _duration(key, value)
+    if option.type is datetime:
+        return _time(key, value)
     is_right = type(value) is option.type and (option.type is not str or _is_name(value))
     if not is_right or (option.type is list and not all(map(_is_name, value))):
         raise _Problem(f"expected {_EXPECTED[option.type]}", key)
-    return value
+    return _fields(value) if key == "fields" else value
+
+
+def _topics(value: Any) -> str:
+    if isinstance(value, str) and value.startswith("^"):
+        try:
+            return re.compile(value).pattern
+        except re.error as error:
+            raise _Problem(f"is not a regular expression: {error.msg}", "from") from None
+    names = value if isinstance(value, list) else [value]
+    if not (names and all(_is_name(name) and name[0] != "^" for name in names)):
+        raise _Problem(
+            "expected a topic, a list of topics, or one pattern that begins with ^", "from"
+        )
+    return ",".join(names)
+
+
+def _fields(table: dict[str, Any]) -> dict[str, Any]:
+    for part, name in table.items():
+        if part not in handwritten.FIELDS:
+            raise _Problem(unknown_key(part, handwritten.FIELDS), "fields", part)
+        if part == "ignore":
+            if not (isinstance(name, list) and all(map(_is_name, name))):
+                raise _Problem(f"expected {_EXPECTED[list]}", "fields", part)
+        elif not _is_name(name):
+            raise _Problem('expected a header, or a path such as "$.error.text"', "fields", part)
+        elif (part in handwritten.CONTENT or name[0] == "$") and not re.fullmatch(
+            r"\$(\.[^.]+)*", name
+        ):
+            raise _Problem('expected a path such as "$.record.value"', "fields", part)
+    return table
+
+
+def _time(key: str, value: Any) -> datetime:
+    with suppress(TypeError, ValueError):
+        if (time := datetime.fromisoformat(value)).tzinfo:
+            return time
+    raise _Problem('expected a time with its offset, such as "2026-01-31T12:00:00Z"', key)
 
 
 def _duration(key: str, value: object) -> timedelta:
@@ -173,8 +222,6 @@ def _destinations(value: object) -> dict[str, str]:
             " in which a name with a dot is in quotes",
             "return_to",
         )
-    if len({*value.values()}) < len(value):
-        raise _Problem("each origin needs a destination of its own", "return_to")
     return value
 
 

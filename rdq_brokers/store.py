@@ -18,7 +18,7 @@ from uuid import UUID
 import psycopg
 from psycopg.types.json import Jsonb
 
-from rdq_brokers.adapter import BATCH_BYTES, BATCH_LETTERS, NotSent, Source
+from rdq_brokers.adapter import BATCH_BYTES, BATCH_LETTERS, NotSent, Sighting, Source, Unread
 from rdq_brokers.letters import Outgoing
 from rdq_brokers.parcels import Parcel
 from rdq_runner.database.arrays import UuidArray
@@ -31,11 +31,13 @@ from rdq_runner.text.logs import Rarely, say
 from rdq_runner.text.storable import Json
 
 T = TypeVar("T")
+Trip = tuple[UUID, int]  # a task and the number of its attempt
 
 SEEN_SECONDS: Final = 5.0
 REFUSED_SECONDS: Final = 1.0
 RENEW_SECONDS: Final = 1.0
 SETTLE_TASKS: Final = 1000
+UNREAD_TASKS: Final = 5000
 _NO_QUEUE: Final = "RD001"
 
 
@@ -121,8 +123,14 @@ class Store:
 
         return self._start(call)
 
+    def warns(self, findings: list[str]) -> Future[object]:
+        """Say what is unsafe at the broker, so that a dry run shows it."""
+        query, arguments = "select rdq.source_findings(%s, %s)", [self._source.name, findings]
+        return self._start(lambda rdq: rdq.connection.execute(query, arguments))
+
     def take_in(self, parcel: Parcel) -> Future[Counter[str]]:
         """Commit a batch; count its outcomes."""
+        first = iter([parcel])
 
         def call(rdq: Functions) -> Counter[str]:
             rows = rdq.connection.execute(
@@ -131,7 +139,7 @@ class Store:
                 from rdq.take_in(%s, %b::text::jsonb, %b::bytea[], %b::bytea[])
                 group by outcome
                 """,
-                [self._source.name, *parcel],
+                [self._source.name, *(next(first, None) or parcel.repeated())],
             )
             return Counter(dict(rows.fetchall()))
 
@@ -147,13 +155,15 @@ class Store:
         def call(rdq: Functions) -> list[Claim]:
             if time.monotonic() > not_after:
                 return []
+            rdq.connection.execute("select rdq.hold_back(%s)", [self._source.name])
             ahead = clock_ahead(rdq)
             spare = self._database.recovery.spare(ahead)
             late = ahead + time.monotonic() + self._session.patience
             queues, runner = [self._source.name], self._runner
-            return rdq.claim(
+            claims = rdq.claim(
                 queues, runner, BATCH_LETTERS, None, None, late, spare, (), BATCH_BYTES
             )
+            return sorted(claims, key=lambda claim: (claim.created_at, -claim.waited_seconds))
 
         return self._start(call)
 
@@ -195,8 +205,9 @@ class Store:
 
     def sent(self, pairs: Sequence[tuple[Claim, Outgoing]]) -> Future[object]:
         """Record the broker's confirms."""
-        arguments = [*_keys([claim for claim, _ in pairs]), [o.destination for _, o in pairs]]
-        query = "select count(*) from rdq.sent(%b::uuid[], %b::uuid[], %b::text[])"
+        claims, locators = [claim for claim, _ in pairs], [Jsonb(o.locator) for _, o in pairs]
+        arguments = [*_keys(claims), [o.destination for _, o in pairs], locators]
+        query = "select count(*) from rdq.sent_to(%b::uuid[], %b::uuid[], %b::text[], %b::jsonb[])"
         return self._start(lambda rdq: rdq.connection.execute(query, arguments))
 
     def fail(self, failures: Sequence[tuple[Claim, NotSent, str]]) -> Future[object]:
@@ -208,13 +219,35 @@ class Store:
         ids, tokens = _lists([claim for claim, *_ in failures])
         return self._start(lambda rdq: rdq.report(ids, tokens, documents))
 
-    def settle(self, destination: str, sent_before: float) -> Future[int]:
-        """Presume the success of what was sent before a time of `time.monotonic`."""
+    def unread(self, destination: str) -> Future[dict[Trip, Unread]]:
+        """List the oldest messages that the consumer is not known to have read."""
+
+        def call(rdq: Functions) -> dict[Trip, Unread]:
+            arguments = [self._source.name, destination, UNREAD_TASKS]
+            rows = rdq.connection.execute(
+                "select task_id, attempt_no, locator, extract(epoch from age)::float8"
+                " from rdq.unread(%s, %s, %s)",
+                arguments,
+            )
+            return {(task_id, number): Unread(*rest) for task_id, number, *rest in rows}
+
+        return self._start(call)
+
+    def sighted(self, news: dict[Trip, Sighting]) -> Future[object]:
+        """Record what the broker knows of these messages."""
+        columns = zip(*(trip + sighting for trip, sighting in news.items()), strict=True)
+        arguments = [self._source.name, *map(list, columns)]
+        query = "select rdq.sighted(%s, %s::uuid[], %s::integer[], %s, %s)"
+        return self._start(lambda rdq: rdq.connection.execute(query, arguments))
+
+    def settle(self, destination: str, before: float, *, is_read: bool) -> Future[int]:
+        """Presume the success of what was read, or else sent, before a time of `time.monotonic`."""
+        function = "settle_read" if is_read else "settle"
 
         def call(rdq: Functions) -> int:
-            until, total = sent_before + clock_ahead(rdq), 0
+            until, total = before + clock_ahead(rdq), 0
             while True:
-                query = "select rdq.settle(%s, %s, to_timestamp(%s), %s)"
+                query = f"select rdq.{function}(%s, %s, to_timestamp(%s), %s)"
                 arguments = [self._source.name, destination, until, SETTLE_TASKS]
                 [(count,)] = rdq.connection.execute(query, arguments)
                 total += int(count)

@@ -8,6 +8,7 @@ An entry has fields and no body. One field's value becomes the body, and None ke
 
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from datetime import timedelta
 from typing import Any, ClassVar, Final
 
@@ -25,7 +26,9 @@ from rdq_brokers.adapter import (
     Option,
     Progress,
     Rejected,
+    Sighting,
     Source,
+    Unread,
     Unroutable,
 )
 from rdq_brokers.letters import MARKER, Failure, Header, Letter, Message, Outgoing
@@ -34,9 +37,12 @@ from rdq_brokers.letters import MARKER, Failure, Header, Letter, Message, Outgoi
 _FETCH: Final = 10
 # Redis cannot count idle entries, only list them.
 _MOST_LAG: Final = 10_000
+# The count of deliveries by which XNACK FATAL says that an entry will never succeed.
+_FATAL: Final = 2**63 - 1
 
 
 class Broker:
+    IS_LOG: ClassVar[bool] = True
     OPTIONS: ClassVar[Mapping[str, Option]] = {
         "group": Option(str, is_required=True),
         # No default is safe: it must exceed the longest time that a consumer works on an entry.
@@ -50,6 +56,7 @@ class Broker:
         self._stream, self._group = source.from_, source.options["group"]
         self._idle_ms = source.options["idle"] // timedelta(milliseconds=1)
         self._last_held: bytes | None = None
+        self._released: dict[tuple[bytes, int], float] = {}
         settings = {"socket_timeout": TIMEOUT, "socket_connect_timeout": TIMEOUT, **source.client}
         # A repeated pipeline would send its messages twice.
         settings |= {"retry": Retry(NoBackoff(), 0), "protocol": 2, "decode_responses": False}
@@ -69,9 +76,13 @@ class Broker:
         texts = [self._refusal(name) for name in self._source.destinations]
         if self._source.return_to and stream not in self._source.return_to:
             texts.append(f"return_to does not name {stream}, so no letter can be sent back")
-        if self._source.return_to and b"aof_enabled:0" in self._call("INFO", "persistence"):
-            texts.append("appendonly is off, so a crash of Redis can lose a returned message")
+        with suppress(ResponseError):  # INFO may be forbidden or renamed
+            if self._source.return_to and b"aof_enabled:0" in self._call("INFO", "persistence"):
+                texts.append("appendonly is off, so a crash of Redis can lose a returned message")
         return [Finding(text) for text in texts if text]
+
+    def peek(self, count: int) -> list[Letter]:
+        return self.receive(0)
 
     def receive(self, wait: float) -> list[Letter]:
         pending = self._idle(BATCH_LETTERS, after=self._last_held)
@@ -109,7 +120,9 @@ class Broker:
                 pipeline.execute_command("XADD", outgoing.destination, "NOMKSTREAM", "*", *fields)
         replies = iter(pipeline.execute(raise_on_error=False))
         return [
-            Unroutable(refusal) if (refusal := refusals[m.destination]) else _result(next(replies))
+            Unroutable(refusal)
+            if (refusal := refusals[m.destination])
+            else _result(m, next(replies))
             for m in messages
         ]
 
@@ -128,6 +141,32 @@ class Broker:
             done = min(done, _number(oldest) - 1)
         return Progress(int(done < end), {destination: end}, {destination: done})
 
+    def locate(self, destination: str, messages: Sequence[Unread]) -> list[Sighting]:
+        if self._group not in (groups := self._groups(destination) or {}):
+            return [Sighting(is_passed=False, is_kept=False)] * len(messages)
+        delivered = _number(groups[self._group][b"last-delivered-id"])
+        oldest = self._call("XRANGE", destination, "-", "+", "COUNT", 1)
+
+        def sighting(entry: bytes) -> Sighting:
+            if oldest and _number(entry) >= max(delivered + 1, _number(oldest[0][0])):
+                return Sighting(is_passed=False, is_kept=True)
+            # In this order, whatever the consumer does meanwhile makes no entry look dropped.
+            is_there = bool(self._call("XRANGE", destination, entry, entry))
+            group = {} if is_there else (self._groups(destination) or {})[self._group]
+            was_given = is_there or _number(entry) <= _number(group[b"last-delivered-id"])
+            is_passed = was_given and not self._call(
+                "XPENDING", destination, self._group, entry, entry, 1
+            )
+            return Sighting(is_passed, is_there or (was_given and self._is_deleted(entry)))
+
+        return [sighting(message.locator["entry"].encode()) for message in messages]
+
+    def _is_deleted(self, entry: bytes) -> bool:
+        """Tell XDEL, with which consumers tidy up, from trimming. Redis 7 notes only the first."""
+        reply = self._call("XINFO", "STREAM", self._stream)
+        stream = dict(zip(reply[::2], reply[1::2], strict=True))
+        return _number(entry) <= _number(stream.get(b"max-deleted-entry-id", b"0-0"))
+
     def close(self) -> None:
         self._redis.close()
 
@@ -135,9 +174,27 @@ class Broker:
         return self._redis.execute_command(*words)
 
     def _idle(self, count: int, after: bytes | None = None) -> list[Any]:
-        start = b"(" + after if after else "-"
-        arguments = (self._stream, self._group, "IDLE", self._idle_ms, start, "+", count)
-        return list(self._call("XPENDING", *arguments))
+        found: list[Any] = []
+        now, released, is_from_start = time.monotonic(), {}, after is None
+        while len(found) < count:
+            span = (b"(" + after if after else "-", "+", count)
+            page = self._call("XPENDING", self._stream, self._group, "IDLE", self._idle_ms, *span)
+            for entry, consumer, idle_ms, deliveries in page:
+                # What XNACK has handed back counts as idle for ever, so it is timed here.
+                if not consumer and deliveries != _FATAL:
+                    since = released[entry, deliveries] = self._released.get(
+                        (entry, deliveries), now
+                    )
+                    if (now - since) * 1000 < self._idle_ms:
+                        continue
+                found.append((entry, consumer, idle_ms if consumer else 0, deliveries))
+            if len(page) < count:
+                if is_from_start:
+                    self._released.clear()
+                break
+            after = page[-1][0]
+        self._released |= released
+        return found[:count]
 
     def _groups(self, stream: str) -> dict[str, dict[bytes, Any]] | None:
         if self._call("TYPE", stream) != b"stream":
@@ -149,6 +206,8 @@ class Broker:
     def _refusal(self, destination: str) -> str | None:
         if (groups := self._groups(destination)) is None:
             return f"there is no stream {destination}"
+        if destination != self._stream:
+            return f"rdq would see no failure in {destination}: return_to must be {self._stream}"
         others = sorted(groups.keys() - {self._group})
         if others and not self._source.options["allow_fan_out"]:
             return (
@@ -168,7 +227,14 @@ class Broker:
         )
         message = _message(fields or [], self._source.options["body_field"])
         position = f"{self._group} {entry_id.decode()}"
-        return Letter(message, position, receipt=entry_id, failure=failure, is_gone=fields is None)
+        return Letter(
+            message,
+            position,
+            receipt=entry_id,
+            failure=failure,
+            is_gone=fields is None,
+            locator={"entry": entry_id.decode()},
+        )
 
 
 def _message(fields: list[bytes], body_field: str | None) -> Message:
@@ -194,13 +260,17 @@ def _fields(message: Message) -> list[bytes]:
     ]
 
 
-def _result(reply: object) -> NotSent | None:
+def _result(outgoing: Outgoing, reply: object) -> NotSent | None:
     if isinstance(reply, OutOfMemoryError | ReadOnlyError):
         return Rejected(str(reply))
     if isinstance(reply, ResponseError):
         is_lasting = isinstance(reply, redis.exceptions.NoPermissionError)
         return (Unroutable if is_lasting else Rejected)(type(reply).__name__)
-    return None if reply else Unroutable("the stream has been deleted")
+    if not isinstance(reply, bytes):
+        return Unroutable("the stream has been deleted")
+    entry = reply.decode()
+    outgoing.locator = {"entry": entry, "awaits": f"its group to acknowledge the entry {entry}"}
+    return None
 
 
 def _number(entry_id: bytes) -> int:

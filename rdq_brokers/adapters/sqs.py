@@ -31,9 +31,12 @@ from rdq_brokers.adapter import (
     Option,
     Progress,
     Rejected,
+    Sighting,
     Source,
     Unconfirmed,
+    Unread,
     Unroutable,
+    Unsafe,
 )
 from rdq_brokers.letters import MARKER, Failure, Letter, Message, Outgoing
 
@@ -52,6 +55,7 @@ Json = dict[str, Any]
 
 
 class Broker:
+    IS_LOG: ClassVar[bool] = False
     OPTIONS: ClassVar[Mapping[str, Option]] = {}
 
     def __init__(self, source: Source) -> None:
@@ -97,6 +101,13 @@ class Broker:
         seconds += int(queue["DelaySeconds"])
         if seconds >= self._source.window:
             yield f"a message needs {seconds} seconds to fail in {name}: make `window` longer"
+
+    def peek(self, count: int) -> list[Letter]:
+        if self._attributes(name := self._source.from_).get("RedrivePolicy"):
+            raise Unsafe(f"{name} has a redrive policy, for which a look counts as a failure")
+        letters = self.receive(1)
+        self._for_each(self._sqs.change_message_visibility_batch, letters, VisibilityTimeout=0)
+        return letters
 
     def receive(self, wait: float) -> list[Letter]:
         letters: list[Letter] = []
@@ -166,6 +177,7 @@ class Broker:
             return
         entries = []
         for n, outgoing in enumerate(messages):
+            outgoing.locator = {"awaits": f"{name} to be empty once: SQS shows no single message"}
             try:
                 entries.append({"Id": str(n), **_entry(outgoing, limit)})
             except Unroutable as error:
@@ -203,6 +215,18 @@ class Broker:
         elif now - self._alive_at.get(destination, -math.inf) > self._source.window / 10 * 1e9:
             return None
         return Progress(waiting + held, {0: now}, {0: self._empty_at.get(destination, 0)})
+
+    def locate(self, destination: str, messages: Sequence[Unread]) -> list[Sighting]:
+        if (queue := self._find(destination)) is None:
+            return [Sighting(is_passed=True, is_kept=False)] * len(messages)
+        is_empty, retention = not _counts(queue)[0], int(queue["MessageRetentionPeriod"]) - TIMEOUT
+        # The counts of AWS may miss a message for a minute; those of its imitations are exact.
+        blind = 60 if "amazonaws." in self._sqs.meta.endpoint_url else 0
+        # Past the retention it is gone, and a busy queue does not say whether it was read.
+        return [
+            Sighting((is_empty and m.age >= blind) or m.age >= retention, m.age < retention)
+            for m in messages
+        ]
 
     def close(self) -> None:
         self._sqs.close()
@@ -318,7 +342,7 @@ def _size(body: str, attributes: Json) -> int:
 
 def _counts(queue: Json) -> tuple[int, int]:
     prefix = "ApproximateNumberOfMessages"
-    return int(queue[prefix]), int(queue[prefix + "NotVisible"])
+    return int(queue[prefix]) + int(queue[prefix + "Delayed"]), int(queue[prefix + "NotVisible"])
 
 
 def _kind(code: str, is_our_fault: bool, unknown: type[NotSent]) -> type[NotSent]:

@@ -1,9 +1,11 @@
 """What every broker must do. Its test file has a fixture `driver` and a subclass of `Contract`."""
 
+import json
 import time
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Protocol
+from uuid import uuid4
 
 import psycopg
 import pytest
@@ -48,6 +50,12 @@ class Driver(Protocol):
         The consumer shows no life before the first call, and does while the calls go on.
         """
 
+    def park(self, message: Message, **headers: str) -> None:
+        """Publish to the source with more headers, as a consumer's own code does, where it can."""
+
+    def drop(self) -> None:
+        """Let the broker remove what waits at the destination."""
+
     def stop(self) -> None:
         """Stop the broker, which keeps its data and address."""
 
@@ -72,6 +80,73 @@ def bodies(numbers: range) -> list[bytes]:
 
 def numbered(driver: Driver, numbers: range) -> list[Message]:
     return [driver.message(body) for body in bodies(numbers)]
+
+
+def _wrapped(message: Message, name: str) -> Message:
+    envelope = {"error": "KeyError: 'price'", name: message.body.decode()}
+    return replace(message, body=json.dumps(envelope).encode())
+
+
+# How a consumer's own code changes a message when it dead-letters it.
+STYLES = {
+    "copies the headers": lambda m: m,
+    "drops the headers": lambda m: replace(m, headers=[]),
+    "wraps the body": lambda m: _wrapped(m, "payload"),
+    "serializes it again": lambda m: replace(m, body=m.body.replace(b":", b": ")),
+    "changes the key": lambda m: replace(m, key=f"order.{uuid4().hex}".encode()),
+}
+# Those in which rdq cannot be sure, and so keeps both letters.
+UNKNOWN_STYLES = {
+    "wraps it in an unknown way": lambda m: _wrapped(m, "culprit"),
+    "leaves no trace": lambda m: replace(_wrapped(m, "culprit"), headers=[]),
+}
+
+
+def redrive_before_and_after_the_fix(driver, intake, letters, consume_and_fail) -> None:
+    """Twelve letters wait in the source. A slow start must halt at ten, and end after the fix."""
+    letters.alter(max_attempts=3, ladder=["1 hour"])
+    process, failed = intake(), []
+    ids = [letter.task_id for letter in letters.wait_for_dead(12)]
+    letters.redrive(slow_start=True)
+    wait_until(lambda: failed.extend(consume_and_fail()) or len(failed) >= 10, PATIENCE)
+    wait_until(lambda: process.metric("rdq_source_letters_total") >= 22, PATIENCE)
+    wait_until(lambda: letters.run().state == "HALTED", PATIENCE)
+    assert process.stop() == 0
+
+    # The window is short only now, so that a machine that stalls cannot outlast it.
+    process = intake(window="300ms")
+    wait_until(lambda: process.metric("rdq_source_up"), PATIENCE)
+    letters.db.execute("select rdq.retry_now(task_id) from rdq.due")
+    until = time.monotonic() + 3
+    wait_until(lambda: failed.extend(consume_and_fail()) or time.monotonic() > until, PATIENCE)
+    assert (len(failed), "SUCCEEDED" in map(letters.status, ids)) == (10, False)
+
+    letters.db.execute("select rdq.resume_redrive(redrive_id) from rdq.redrives")
+    assert len(consumed(driver, 12)) == 12
+    wait_until(lambda: driver.consume(fails=False) or letters.run().succeeded == 12, PATIENCE)
+    assert {*map(letters.status, ids)} == {"SUCCEEDED"}
+    assert_conserved(letters.db)
+
+
+@pytest.mark.timeout(600)
+class HandWritten:
+    """For the brokers at which a consumer can publish its own dead letters."""
+
+    @pytest.mark.parametrize("style", [*STYLES, *UNKNOWN_STYLES])
+    def test_no_style_of_dead_letter_makes_a_failure_a_success(
+        self, driver, intake, letters, style
+    ):
+        def park(messages):
+            for message in messages:
+                changed = (STYLES | UNKNOWN_STYLES)[style](message)
+                driver.park(changed, error="KeyError: 'price'", failed_at=str(time.time()))
+            return messages
+
+        park(numbered(driver, range(12)))
+        redrive_before_and_after_the_fix(
+            driver, intake, letters, lambda: park(driver.consume(fails=False))
+        )
+        assert letters.count() == (12 if style in STYLES else 22)
 
 
 @pytest.mark.timeout(3600 if FULL else 600)
@@ -131,6 +206,37 @@ class Contract:
         wait_until(has_succeeded, PATIENCE)
         assert letters.outcomes(letter.task_id) == ["FAILED", "SUCCEEDED"]
         assert (letters.history(letter.task_id)[1].finished_at - listens_since).total_seconds() >= 1
+
+    def test_a_halted_redrive_sends_no_more_and_ends_after_the_fix(self, driver, intake, letters):
+        driver.dead_letter(numbered(driver, range(12)))
+        redrive_before_and_after_the_fix(
+            driver, intake, letters, lambda: driver.consume(fails=True)
+        )
+        assert letters.count() == 12
+
+    def test_a_message_that_the_broker_drops_is_no_success(self, driver, intake, letters):
+        letters.alter(max_attempts=1)
+        driver.dead_letter(numbered(driver, range(1)))
+        process = intake(window="300ms")
+        [letter] = letters.wait_for_dead(1)
+        letters.send_back()
+        wait_until(lambda: process.metric("rdq_source_sends_total", result="confirmed"), PATIENCE)
+        assert letters.db.execute("select rdq.awaited(%s)", [letter.task_id]).fetchone()[0]
+        driver.drop()
+        assert letters.wait_for_dead(1)[0].error_type in ("Dropped", "Unaccounted")
+
+    def test_a_peek_takes_nothing_and_a_redrive_keeps_the_order(self, driver, intake, letters):
+        key = driver.message(b"").key
+        driver.dead_letter([replace(message, key=key) for message in numbered(driver, range(20))])
+        peek = intake("--peek", "2")
+        assert peek.ended(PATIENCE) == 0, peek.output
+        assert peek.output.count(f"goes back to   {driver.destination}") == 2
+        assert ('{"n": 0}' in peek.output, letters.count()) == (True, 0)
+        intake()
+        letters.wait_for_dead(20)
+        letters.redrive()
+        returned = [m.body or dict(m.headers)["body"] for m in consumed(driver, 20)]
+        assert returned == bodies(range(20))
 
     def test_mistakes_are_named_without_credentials(self, driver, intake, letters):
         mistakes = driver.mistakes()

@@ -110,6 +110,15 @@ class Letters(Queue):
         ids = [*task_ids] or [letter.task_id for letter in self.dead()]
         self.db.execute("select rdq.redrive(id) from unnest(%s::uuid[]) id", [ids])
 
+    def redrive(self, **options: object) -> None:
+        """Start a bulk redrive of all dead letters."""
+        self.db.execute("""select rdq.dlq_redrive('{"queue": "q"}', %s)""", [json.dumps(options)])
+
+    def run(self) -> Any:
+        """Return the only row of ``rdq.redrives``."""
+        [row] = self.db.cursor(row_factory=namedtuple_row).execute("select * from rdq.redrives")
+        return row
+
     def everything(self) -> str:
         """Return all rows of rdq as text."""
         tables = self.db.execute("select tablename from pg_tables where schemaname = 'rdq'")

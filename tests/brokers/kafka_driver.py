@@ -5,7 +5,7 @@ import struct
 import time
 from uuid import uuid4
 
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import OFFSET_END, Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
 from rdq_brokers.letters import MARKER, Message
@@ -142,6 +142,16 @@ class KafkaDriver:
         if fails:
             self.dead_letter(messages)
         return messages
+
+    def park(self, message, **headers):
+        self.publish(
+            self.source, [Message(message.body, message.key, [*message.headers, *headers.items()])]
+        )
+
+    def drop(self):
+        ends = [TopicPartition(self.destination, p, OFFSET_END) for p in range(PARTITIONS)]
+        for asked in self.admin.delete_records(ends).values():
+            asked.result()
 
     def stop(self):
         self.kafka.stop()

@@ -67,6 +67,7 @@ class Rabbit:
             "broker": "rabbitmq",
             "url": "env:AMQP",
             "from": self.dlq,
+            "no_delivery_limit": True,
             "return_to": [self.destination],
             "environment": {"AMQP": node.url},
         }
@@ -100,6 +101,12 @@ class Rabbit:
         assert self._connection.run(lambda: len(self._deliveries) >= count, PATIENCE)
         self.call("basic_cancel", tag)
         return self._settle(fails)
+
+    def poll(self) -> None:
+        """Take a message that waits, without being counted as a consumer."""
+        self._session.channel.basic_get(self.destination, self._on_delivery)
+        assert self._connection.run(lambda: self._deliveries, PATIENCE)
+        self._settle(fails=False)
 
     def message(self, body: bytes, headers=(), key=KEY, **fields) -> Message:
         rest = encoded(message_id=uuid4().hex, delivery_mode=2, **fields)
@@ -158,6 +165,15 @@ class Rabbit:
             rest, headers, _ = properties.split(raw)
             messages.append(Message(body, method.routing_key.encode(), headers, rest))
         return messages
+
+    def park(self, message: Message, **headers: str) -> None:
+        added = [*message.headers, *((name, string(v.encode())) for name, v in headers.items())]
+        self.publish(
+            properties.join(message.properties, added), message.body, self.dlx, message.key
+        )
+
+    def drop(self) -> None:
+        self.call("queue_delete", self.destination)
 
     def stop(self) -> None:
         self.close()

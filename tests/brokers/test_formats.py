@@ -61,6 +61,30 @@ CASES = {
         Failure(JAVA, "closed", "at Billing", group="billing", **ON_KAFKA),
     ),
     "Spring Cloud Stream": ("kafka", spring("x-"), FULL),
+    "Spring Cloud Stream with its wrapper": (
+        "kafka",
+        spring("x-", **{"exception-fqcn": WRAPPER, "exception-stacktrace": AMQP_STACK}),
+        Failure(JAVA, "closed", AMQP_STACK, **ON_KAFKA),
+    ),
+    "Spring's names with digits": (
+        "kafka",
+        spring("x-", **{"original-partition": "3", "original-offset": "1534"}),
+        FULL,
+    ),
+    "SmallRye's delayed retries": (
+        "kafka",
+        decimal("delayed-retry-", {"exception-class-name": JAVA, "reason": "closed", "count": "3"}),
+        Failure(JAVA, "closed", **ON_KAFKA),
+    ),
+    "MassTransit on SQS": (
+        "sqs",
+        {
+            "MT-Reason": "fault",
+            "MT-Fault-Message": "closed",
+            "MT-Fault-InputAddress": "amazonsqs://eu-west-1/billing",
+        },
+        Failure("fault", "closed", origin="billing"),
+    ),
     "Kafka Connect": (
         "kafka",
         decimal(
@@ -216,7 +240,9 @@ def described(letter, return_to):
 
 def returned(letter, return_to, broker="kafka", edit=None):
     parcel = parcels.packed(source(return_to, broker), [letter])
-    claim = SimpleNamespace(task_id=UUID(int=1), attempt_no=2, payload=edit or parcel.payloads[0])
+    claim = SimpleNamespace(
+        task_id=UUID(int=1), attempt_no=2, headers={}, payload=edit or parcel.payloads[0]
+    )
     return parcels.outgoing(source(return_to, broker), claim, parcel.origins[0], bool(edit))
 
 
@@ -251,7 +277,9 @@ def test_a_letter_from_a_retry_topic_is_like_the_one_that_was_sent_there():
 def test_a_comeback_is_expected_by_the_return_to_of_today():
     retries = {"orders": "orders.retry"}
     first = parcels.packed(source({}), [letter_of(spring("kafka_dlt-") | GROUP)])
-    claim = SimpleNamespace(task_id=UUID(int=1), attempt_no=2, payload=first.payloads[0])
+    claim = SimpleNamespace(
+        task_id=UUID(int=1), attempt_no=2, headers={}, payload=first.payloads[0]
+    )
     comebacks = [
         ({"orders": "orders"}, spring("kafka_dlt-") | GROUP),
         (retries, spring("kafka_dlt-", **{"original-topic": "orders.retry"})),
@@ -260,6 +288,30 @@ def test_a_comeback_is_expected_by_the_return_to_of_today():
         expected = parcels.outgoing(source(return_to), claim, first.origins[0], False).likeness
         comeback = described(letter_of(headers), return_to)
         assert expected == {name: comeback[name] for name in ("consumer", "likeness")}
+
+
+def test_two_origins_can_share_a_destination():
+    shared = {"mails": "retry", "orders": "retry"}
+    expected = returned(letter_of(spring("x-")), shared).likeness
+    comeback = described(letter_of(spring("x-", **{"original-topic": "retry"})), shared)
+    assert expected.items() <= comeback.items()
+
+
+def test_a_delay_queue_is_no_origin_but_another_consumer_s_queue_is():
+    def destination(queue):
+        letter = letter_of({"x-death": [death(queue, "expired")]})
+        return returned(letter, {"work": "work", "mails": "mails"}, "rabbitmq").destination
+
+    assert destination("work.wait.200") == destination("work") == "work"
+    with pytest.raises(Unroutable, match="work-audit is not in return_to"):
+        destination("work-audit")
+
+
+def test_nservicebus_on_sqs_has_its_failure_in_the_body():
+    _, headers, expected = CASES["NServiceBus"]
+    letter = letter_of({}, json.dumps({"Headers": {"Id": "7", **headers}, "Body": "e30="}).encode())
+    failure, message = formats.read("sqs", letter, letter.readable)
+    assert (failure, message.body) == (expected, b'{"Headers":{"Id":"7"},"Body":"e30="}')
 
 
 def test_a_tombstone_stays_one_until_it_is_edited():

@@ -69,6 +69,12 @@ def test_a_letter_is_followed_from_its_broker_and_back(console, driver, tmp_path
             assert silence in shown
             assert f"ent back to {to}" in shown
             assert "lease ends" not in shown
+        for shown in (me.shell(f"task why {canary}"), me.page(f"/tasks/{canary}")):
+            assert "It waits for its group to acknowledge the entry" in shown
+            assert "task settle" in shown
+        for shown in (me.shell(f"dlq show {canary}"), me.page(f"/tasks/{canary}")):
+            assert "a name longer than the body" in shown
+        assert "header" in me.shell("task search tenant=a")
         for shown in (me.shell("task list q IN_FLIGHT"), me.page("/queues/q?status=IN_FLIGHT")):
             assert to in shown
             assert "lease" not in shown.partition("Settings")[0].lower()
@@ -96,6 +102,9 @@ def test_a_letter_is_followed_from_its_broker_and_back(console, driver, tmp_path
     assert f'href="/tasks/{canary}"' in me.browser.get(f"/tasks/{late.task_id}").text
     assert f"a redrive sends it back to {to} (redis)" in me.shell(f"dlq show {late.task_id}")
     assert "sends dead letters back to redis" in me.page(f"/causes/{late.fingerprint}")
+    assert "Send again" in me.page(f"/tasks/{canary}")
+    me.shell(f"dlq purge {late.task_id} --reason copy --yes")
+    assert "is DEAD" in me.shell(f"task settle {canary} failed")
 
 
 @pytest.mark.parametrize(

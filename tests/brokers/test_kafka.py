@@ -1,16 +1,18 @@
 """Apache Kafka: the contract, its traps, and the dead letters of Spring and Kafka Connect."""
 
+import os
 import time
 from contextlib import ExitStack, closing
+from datetime import UTC, datetime
 from functools import partial
 
 import pytest
-from confluent_kafka import KafkaException, Producer
+from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
 
-from rdq_brokers.adapter import BATCH_LETTERS, Source, Unroutable
+from rdq_brokers.adapter import BATCH_LETTERS, Source, Unread, Unroutable
 from rdq_brokers.adapters.kafka import Broker
 from rdq_brokers.letters import MARKER, Message, Outgoing
-from tests.brokers.contract import Contract, numbered
+from tests.brokers.contract import Contract, HandWritten, numbered
 from tests.brokers.intakes import PATIENCE
 from tests.brokers.kafka_driver import PARTITIONS, KafkaDriver
 from tests.support.waiting import wait_until as wait_briefly
@@ -97,7 +99,7 @@ def outgoing(topic, body=b"body", key=b"key"):
     return Outgoing(Message(body, key), topic, "task/2")
 
 
-class TestContract(Contract):
+class TestContract(Contract, HandWritten):
     pass
 
 
@@ -293,7 +295,7 @@ class TestSending:
     def test_a_record_that_is_too_large_fails_alone(self, driver, adapter):
         topic = driver.create(f"{driver.destination}-small", max_message_bytes=50_000)
         sizes = [10_000] * 10 + [60_000] + [10_000] * 10
-        results = adapter(topic).send([outgoing(topic, bytes(size)) for size in sizes])
+        results = adapter(topic).send([outgoing(topic, os.urandom(size)) for size in sizes])
         assert [type(result) for result in results if result] == [Unroutable]
         assert "too large" in str(results[10])
 
@@ -314,7 +316,7 @@ def test_consumers_live_while_each_group_has_members_and_are_as_far_as_the_slowe
 
     def progress(of):
         found = of.consumer(topic)
-        return found and (found.acknowledged[0], found.ends[0])
+        return found and (found.acknowledged[topic, 0], found.ends[topic, 0])
 
     driver.publish(topic, [Message(b"first")], partition=0)
     assert (progress(broker), progress(of_one)) == (None, None)
@@ -363,6 +365,76 @@ def test_a_letter_of_spring_kafka_comes_back_through_it_and_succeeds_after_the_f
         letters.wait_for("SUCCEEDED", letter.task_id, seconds=PATIENCE)
     assert log.read_text().count("charged order 7") == 1
     assert {r.partition() for r in driver.wait_for_records(driver.destination, 3, "audit")} == {2}
+
+
+def test_a_letter_of_spring_kafka_that_is_edited_and_serialized_again_is_the_same_task(
+    driver, intake, letters, tmp_path
+):
+    told = {"brokers": driver.kafka.address, "topic": driver.destination, "group": driver.group}
+    options = [f"-D{name}={value}" for name, value in told.items()]
+    driver.publish(driver.destination, [Message(b'{"id": 7, "currency": "NOK"}', b"key")])
+    letters.alter(max_attempts=1)
+    with running([*java("frameworks"), *LOGGING, *options, "SpringJsonConsumer"], tmp_path / "log"):
+        intake()
+        [letter] = letters.wait_for_dead(1)
+        edit = '{ "currency": "SEK", "id": 7, "remark": "the class has no such field" }'
+        letters.db.execute("select rdq.redrive(%s, %s::text)", [letter.task_id, edit])
+        [again] = letters.wait_for_dead(1)
+    assert (again.task_id, letters.count()) == (letter.task_id, 1)
+    assert "no rate for SEK" in letters.history(letter.task_id)[1].stack
+
+
+def test_a_record_is_read_when_the_group_that_failed_has_committed_past_it(driver, adapter):
+    topic, broker = driver.destination, adapter()
+    driver.publish(topic, [Message(b"unread for good")], partition=1)
+    trips = [
+        Outgoing(Message(b"x"), topic, "task/2", 0, group=group)
+        for group in (driver.group, "forgotten", None)
+    ]
+    assert broker.send(trips) == [None] * 3
+    offsets = [ConsumerGroupTopicPartitions(driver.group, [TopicPartition(topic, 0, 3)])]
+    driver.admin.alter_consumer_group_offsets(offsets)[driver.group].result()
+
+    def passed(of):
+        return [s.is_passed for s in of.locate(topic, [Unread(t.locator, 0) for t in trips])]
+
+    assert passed(broker) == [True, False, True]
+    assert passed(adapter(consumer_groups=[driver.group, "forgotten"])) == [True, False, False]
+    assert passed(adapter(consumer_groups=[driver.group])) == [True, True, True]
+
+
+def test_a_record_that_fits_only_compressed_returns(driver, adapter):
+    topic = driver.create(f"{driver.destination}-small", max_message_bytes=50_000)
+    assert adapter(topic).send([outgoing(topic, bytes(500_000))]) == [None]
+
+
+def test_a_pattern_finds_new_topics_whose_names_tell_their_origins(driver, adapter):
+    broker, other = adapter(from_=f"^{driver.destination}"), f"{driver.destination}-eu"
+    for topic in (driver.destination, driver.source):
+        driver.publish(topic, [Message(b"x")])
+    broker.acknowledge(first := received(broker, 1))
+    wait_for_lag(broker, 0)
+    driver.publish(driver.create(f"{other}.DLQ"), [Message(b"x")])
+    broker.check()
+    assert [a.failure.origin for a in first + received(broker, 1)] == [driver.destination, other]
+
+
+def test_a_source_can_start_at_a_time_and_no_letter_is_older_than_the_one_before(driver, adapter):
+    now = int(time.time())
+    for partition, age in ((1, 900), (0, 900), (0, 60), (0, 800)):
+        driver.publish(
+            driver.source, [Message(b"%d" % age)], partition=partition, timestamp=(now - age) * 1000
+        )
+    start_at = datetime.fromtimestamp(now - 100, UTC)
+    assert bodies(adapter(start_at=start_at).peek(9)) == [b"60", b"800"]
+    broker = adapter(start_at=start_at)
+    broker.acknowledge(found := received(broker, 2))
+    assert (bodies(found), found[1].failure.time) == ([b"60", b"800"], now - 60)
+    wait_for_lag(broker, 0)
+
+    of_connect = Message(b"", headers=[("__connect.errors.topic", b"orders")])
+    driver.publish(driver.source, [of_connect], partition=2, timestamp=(now - 7200) * 1000)
+    assert received(broker, 1)[0].failure.time >= now
 
 
 def test_a_letter_of_kafka_connect_has_its_exception_and_origin(driver, intake, letters, tmp_path):

@@ -11,7 +11,7 @@ from uuid import uuid4
 import nats
 import pytest
 
-from rdq_brokers.adapter import BATCH_BYTES, Rejected, Source, Unroutable
+from rdq_brokers.adapter import BATCH_BYTES, Rejected, Source, Unread, Unroutable
 from rdq_brokers.adapters.nats import Broker
 from rdq_brokers.adapters.nats.messages import ADVISORIES
 from rdq_brokers.letters import MARKER, Message, Outgoing
@@ -173,6 +173,9 @@ class Driver:
 
     def advisories(self):
         return self.wire.api(f"STREAM.INFO.{self.source}")["state"]["messages"]
+
+    def drop(self):
+        self.wire.api(f"STREAM.PURGE.{self.destination}")
 
     def stop(self):
         self.wire.file.close()
@@ -476,3 +479,43 @@ def test_the_check_names_what_loses_letters(driver, adapter):
     assert "without max_deliver" in reader.text
     assert [f.is_fatal for f in (retention, unheard, reader)] == [False, False, True]
     assert adapter().consumer(driver.destination) is None
+
+
+@pytest.mark.parametrize("link", ["mirror", "sources"])
+def test_a_stream_that_copies_the_destination_is_fan_out(driver, adapter, link):
+    copy, original = f"copy_{driver.destination}", {"name": driver.destination}
+    driver.wire.api(
+        f"STREAM.CREATE.{copy}", name=copy, **{link: original if link == "mirror" else [original]}
+    )
+    outgoing = trips(driver, driver.message(b"order"))
+    assert copy in adapter().check()[0].text
+    assert f"(the stream {copy}): set allow_fan_out" in str(adapter().send(outgoing)[0])
+    assert adapter(allow_fan_out=True).send(outgoing) == [None]
+
+
+@pytest.mark.parametrize("retention", ["limits", "workqueue", "interest"])
+def test_an_acknowledged_message_is_told_from_a_removed_one(driver, adapter, retention):
+    driver.recreate_destination(retention=retention)
+    broker, (handled, removed) = adapter(), trips(driver, *numbered(driver, range(2)))
+
+    def sighting(trip):
+        return broker.locate(driver.destination, [Unread(trip.locator, 0)])[0]
+
+    broker.send([handled])
+    assert sighting(handled) == (False, True)
+    consumed(driver, 1)
+    wait_until(lambda: sighting(handled) == (True, True))
+    broker.send([removed])
+    driver.wire.api(f"STREAM.MSG.DELETE.{driver.destination}", seq=2)
+    wait_until(lambda: sighting(removed) == (False, False))
+
+
+def test_a_returned_message_that_is_deleted_as_it_fails_is_no_success(driver, intake, letters):
+    letters.alter(max_attempts=1)
+    driver.dead_letter(numbered(driver, range(1)))
+    intake()
+    [letter] = letters.wait_for_dead(1)
+    driver.recreate_destination(retention="workqueue")
+    letters.send_back()
+    consumed(driver, 1, fails=True)
+    letters.wait_for("DEAD", letter.task_id, seconds=PATIENCE)

@@ -6,6 +6,7 @@ from dataclasses import replace
 from uuid import uuid4
 
 import pika
+import psycopg
 import pytest
 from pika.exceptions import ChannelClosedByBroker
 
@@ -16,7 +17,7 @@ from rdq_brokers.adapters.rabbitmq.properties import join, string
 from rdq_brokers.letters import MARKER, Outgoing
 from rdq_brokers.silence import Silence
 from tests.brokers import rabbits
-from tests.brokers.contract import Contract, numbered
+from tests.brokers.contract import Contract, HandWritten, numbered
 from tests.brokers.intakes import PATIENCE
 from tests.brokers.rabbits import EVERY_TYPE, KEY, UNLIMITED, encoded
 from tests.support.waiting import wait_until
@@ -25,7 +26,7 @@ driver, rabbitmq = rabbits.driver, rabbits.rabbitmq
 QUORUM = {"x-queue-type": "quorum"}
 
 
-class TestContract(Contract):
+class TestContract(Contract, HandWritten):
     pass
 
 
@@ -185,7 +186,7 @@ def test_equal_messages_without_an_id_stay_two(driver, intake, letters):
     ("arguments", "words"),
     [
         ({}, None),
-        (UNLIMITED, None),
+        (UNLIMITED, "a policy with a delivery-limit would override"),
         (QUORUM, "x-delivery-limit = -1"),
         ({**QUORUM, "x-delivery-limit": 5}, "current is '5'"),
         ({**UNLIMITED, "x-max-length": 5}, "no_delivery_limit = true"),
@@ -196,7 +197,9 @@ def test_a_source_that_may_drop_what_a_reader_held_is_refused(driver, adapter, a
     source = driver.declare(f"{driver.dlq}.2", arguments, driver.dlx)
     driver.dead_letter(numbered(driver, range(1)))
     findings = adapter(source).findings
-    assert [(words in f.text, f.is_fatal) for f in findings] == ([(True, True)] if words else [])
+    assert [(words in f.text, f.is_fatal) for f in findings] == (
+        [(True, arguments != UNLIMITED)] if words else []
+    )
     if arguments.get("x-queue-type") != "stream":
         [(method, _, _)] = driver.take(queue=source)
         assert not method.redelivered
@@ -208,11 +211,11 @@ def test_a_climbing_delivery_count_stops_the_source_once_the_letter_is_safe(driv
     for source in (driver.dlq, limited) * MANY_DELIVERIES:
         with closing(adapter(source, no_delivery_limit=True)) as interrupted:
             received(interrupted)
-    unlimited, broker = adapter(), adapter(limited, no_delivery_limit=True)
-    unlimited.acknowledge(received(unlimited))
-    with pytest.raises(Unsafe, match="delivered 10 times"):
-        broker.acknowledge(received(broker))
-    broker.close()
+    # A policy may override the argument of the first.
+    for broker in (adapter(), adapter(limited, no_delivery_limit=True)):
+        with pytest.raises(Unsafe, match="delivered 10 times"):
+            broker.acknowledge(received(broker))
+        broker.close()
     driver.publish(encoded(), b"next", driver.dlx)
     assert [letter.message.body for letter in received(adapter(limited))] == [b"next"]
 
@@ -316,9 +319,12 @@ def test_lag_counts_what_is_held_and_a_consumer_is_the_sign_of_life(driver, adap
     wait_until(lambda: broker.backlog().lag == 3, PATIENCE)
     broker.acknowledge(held)
     wait_until(lambda: broker.backlog().lag == 1, PATIENCE)
-    assert (broker.consumer(driver.destination), broker.consumer("gone")) == (None, None)
+    assert (broker.consumer(driver.destination).is_listening, broker.consumer("gone")) == (
+        False,
+        None,
+    )
     driver.consume(fails=False)
-    assert broker.consumer(driver.destination)
+    assert broker.consumer(driver.destination).is_listening
 
 
 def test_the_window_begins_only_when_the_consumer_has_emptied_its_queue(driver, adapter):
@@ -363,3 +369,45 @@ def test_a_letter_that_was_collected_before_there_was_a_return_to_joins_its_task
     driver.take(fails=True)
     assert [dead.task_id for dead in letters.wait_for_dead(1)] == [letter.task_id]
     assert letters.outcomes(letter.task_id) == ["FAILED", "FAILED"]
+
+
+def test_each_failure_with_the_same_id_and_body_is_kept(driver, intake, letters):
+    message = driver.message(b"sync")
+    intake()
+    for count in (1, 2, 3):
+        driver.park(message)
+        letters.wait_for_dead(count)
+
+
+def test_a_queue_without_consumers_was_read_only_if_it_would_dead_letter_an_expiry(
+    driver, intake, letters
+):
+    driver.dead_letter([driver.message(b"rejected")])
+    driver.park(driver.message(b"republished"), error="KeyError")
+    process = intake(window="300ms")
+    ids = {letter.error_type: letter.task_id for letter in letters.wait_for_dead(2)}
+    letters.send_back()
+    wait_until(lambda: process.metric("rdq_source_sends_total") == 2, PATIENCE)
+    for _ in ids:
+        driver.poll()
+    letters.wait_for("SUCCEEDED", ids["rejected"], seconds=PATIENCE)
+    assert letters.status(ids["KeyError"]) == "IN_FLIGHT"
+
+
+def test_a_task_of_celery_returns_without_the_time_after_which_it_is_discarded(driver, adapter):
+    driver.publish(encoded(headers={"task": "pay", "id": "7", "expires": "2020-01-01T00:00:00Z"}))
+    driver.take(fails=True)
+    send_back(adapter(), driver)
+    assert {*decoded(driver.take()[0][1]).headers} == {"task", "id", "rdq-expires", MARKER}
+
+
+def test_no_delivery_is_spent_while_no_letter_can_be_stored(driver, intake, letters, database):
+    driver.dead_letter(numbered(driver, range(1)))
+    wait_until(lambda: driver.waiting(driver.dlq), PATIENCE)
+    blocked = "select from pg_locks where relation = 'rdq.origin'::regclass and not granted"
+    with psycopg.connect(database) as holder:
+        holder.execute("lock table rdq.origin")
+        intake()
+        wait_until(lambda: letters.db.execute(blocked).fetchall(), PATIENCE)
+        assert driver.waiting(driver.dlq) == 1
+    letters.wait_for_dead(1)

@@ -9,9 +9,9 @@ import pytest
 import redis
 from psycopg.conninfo import make_conninfo
 
-from rdq_brokers.adapter import BATCH_BYTES, Source
+from rdq_brokers.adapter import BATCH_BYTES, Source, Unread
 from rdq_brokers.adapters.redis import Broker
-from rdq_brokers.letters import Message
+from rdq_brokers.letters import Message, Outgoing
 from tests.brokers.contract import Contract, consumed, numbered
 from tests.brokers.intakes import PATIENCE, Intake, Letters
 from tests.support.waiting import wait_until
@@ -101,6 +101,9 @@ class Driver:
             Message(None, headers=[(n.decode(errors="surrogateescape"), v) for n, v in pairs])
             for pairs in (zip(fields[::2], fields[1::2], strict=True) for _, fields in entries)
         ]
+
+    def drop(self):
+        self.call("XTRIM", self.stream, "MAXLEN", 0)
 
     def pending(self):
         return self.call("XPENDING", self.stream, "billing", "-", "+", 1000)
@@ -203,6 +206,49 @@ def test_a_stream_that_another_group_reads_gets_nothing_unless_that_is_allowed(
     intake(allow_fan_out=True)
     letters.send_back()
     assert len(consumed(driver, 1)) == 1
+
+
+def test_an_entry_that_its_consumer_deletes_is_told_from_a_trimmed_one(driver, adapter):
+    def sent():
+        adapter.send([trip := Outgoing(driver.message(b"x"), driver.stream, "task/2")])
+        return Unread(trip.locator, 0)
+
+    tidied = sent()
+    consumed(driver, 1)
+    driver.call("XDEL", driver.stream, tidied.locator["entry"])
+    trimmed = sent()
+    driver.drop()
+    held = sent()
+    driver.read()
+    assert adapter.locate(driver.stream, [tidied, trimmed, held, sent()]) == [
+        (True, True),
+        (True, False),
+        (False, True),
+        (False, True),
+    ]
+
+
+def test_a_retry_stream_is_refused_since_its_failures_would_not_be_seen(driver, adapter):
+    driver.call("XGROUP", "CREATE", retry := f"{driver.stream}.retry", "billing", "0", "MKSTREAM")
+    [refusal] = adapter.send([Outgoing(driver.message(b"x"), retry, "task/2")])
+    assert f"would see no failure in {retry}" in str(refusal)
+
+
+def test_advice_that_lacks_a_right_is_left_out(driver, adapter):
+    driver.call("ACL", "SETUSER", "default", "-info")
+    try:
+        assert adapter.check() == []
+    finally:
+        driver.call("ACL", "SETUSER", "default", "+info")
+
+
+def test_entries_that_were_handed_back_stay_with_their_group_unless_they_are_fatal(driver, adapter):
+    *released, fatal = driver.dead_letter(numbered(driver, range(150)))
+    # This is how XPENDING shows the result of XNACK, which only Redis 8.8 has.
+    for ids, count in ((released, 0), ([fatal], 2**63 - 1)):
+        driver.call("XCLAIM", driver.stream, "billing", "", 0, *ids, "TIME", 1, "RETRYCOUNT", count)
+    assert [letter.receipt for letter in adapter.receive(0)] == [fatal]
+    assert adapter.backlog().lag == 1
 
 
 # The rest is about the loop, which is the same for every broker. Redis is the quickest to start.

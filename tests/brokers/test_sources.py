@@ -11,9 +11,10 @@ from tests.support.commands import rdq_runner
 from tests.support.documents import blocks
 
 KAFKA = '[sources.q]\nbroker = "kafka"\nurl = "kafka.example:9092"\nfrom = "dlt"\n'
-GUIDE = blocks("docs/guides/brokers.md", "toml")
+GUIDE = blocks("docs/guides/brokers.md", "toml") + blocks("docs/reference/brokers.md", "toml")
 VARIABLES = {
     "BILLING_AMQP": "amqp://a:b@c",
+    "KAFKA": "c",
     "KAFKA_PASSWORD": "s3cret\n",
     "MAILS_REDIS": "redis://c",
 }
@@ -30,13 +31,10 @@ def read(tmp_path):
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_the_sources_of_the_guide_are_read_however_the_file_is_saved(read, encoding):
-    billing, orders, mails = read("\n".join(GUIDE).replace("\n", "\r\n"), encoding)
+    orders, payments, billing, mails = read("\n".join(GUIDE).replace("\n", "\r\n"), encoding)
     assert (billing.url, billing.destinations) == ("amqp://a:b@c", ["billing"])
     assert (billing.window, billing.retry_within) == (300, 3600)
-    assert (orders.return_to, orders.client["sasl.password"]) == (
-        {"orders": "orders.retry"},
-        "s3cret",
-    )
+    assert (orders.fields["body"], payments.client["sasl.password"]) == ("$.culprit", "s3cret")
     assert mails.options["idle"].total_seconds() == 600
 
 
@@ -44,7 +42,12 @@ def test_apply_reads_a_file_with_sources_without_their_variables(database, db, t
     (tmp_path / "rdq.toml").write_text("\n".join(GUIDE))
     result = rdq_runner("apply", "--config", tmp_path / "rdq.toml", RDQ_DSN=database)
     assert result.returncode == 0, result.stderr
-    assert db.execute("select queue from rdq.queues").fetchall() == [("billing",)]
+    assert db.execute("select queue from rdq.queues").fetchall() == [("orders",)]
+
+
+def test_a_start_is_a_time_with_its_offset(read):
+    [source] = read(KAFKA + 'start_at = "1970-01-01T01:01:00+01:00"')
+    assert source.options["start_at"].timestamp() == 60
 
 
 def test_unquoted_names_of_kafka_s_settings_keep_their_dots(read):
@@ -63,7 +66,13 @@ def test_unquoted_names_of_kafka_s_settings_keep_their_dots(read):
         (KAFKA + 'return-to = ["a"]', "did you mean return_to?"),
         (KAFKA + 'return_to = "a"', 'return_to: expected a list such as ["orders"]'),
         (KAFKA + 'return_to = { orders.eu = "a" }', "a name with a dot is in quotes"),
-        (KAFKA + 'return_to = { a = "r", b = "r" }', "a destination of its own"),
+        (KAFKA + 'fields = { mesage = "why" }', "did you mean message?"),
+        (KAFKA + 'fields = { body = "data" }', "fields.body: expected a path"),
+        (KAFKA + 'fields = { ignore = "host" }', "fields.ignore: expected a list"),
+        (KAFKA + 'start_at = "2026-01-31T12:00:00"', "expected a time with its offset"),
+        (KAFKA.replace('"dlt"', '"^("'), "from: is not a regular expression"),
+        (KAFKA.replace('"dlt"', "[]"), "from: expected a topic, a list"),
+        (KAFKA.replace('"dlt"', '["a", "b"]') + 'return_to = ["b"]', "names the source itself"),
         (KAFKA + 'return_to = ["dlt"]', "return_to: names the source itself"),
         (KAFKA + "window = 5", "window: expected a duration with its unit"),
         (KAFKA + 'window = "0s"', "more than 0 seconds, and at most 30 days"),

@@ -10,10 +10,10 @@ import psycopg
 import pytest
 
 from rdq_brokers import formats
-from rdq_brokers.adapter import Rejected, Source, Unconfirmed, Unroutable
+from rdq_brokers.adapter import Rejected, Source, Unconfirmed, Unread, Unroutable
 from rdq_brokers.adapters.sqs import Broker
 from rdq_brokers.letters import MARKER, Message, Outgoing
-from tests.brokers.contract import Contract, consumed, numbered
+from tests.brokers.contract import Contract, HandWritten, consumed, numbered
 from tests.brokers.intakes import PATIENCE
 from tests.support.waiting import wait_until
 from tools.brokers.sqs import ARN, ENVIRONMENT, SQS, error
@@ -166,6 +166,13 @@ class Driver:
     def entries(self):
         return [entry for body in self.requests("SendMessageBatch") for entry in body["Entries"]]
 
+    def park(self, message, **headers):
+        added = [(name, b"String\0" + value.encode()) for name, value in headers.items()]
+        self.publish([replace(message, headers=[*message.headers, *added])], self.source_url)
+
+    def drop(self):
+        self.sqs.set_queue_attributes(QueueUrl=self.url, Attributes={"MessageRetentionPeriod": "1"})
+
     def stop(self):
         self.server.stop()
 
@@ -217,7 +224,7 @@ def has_passed(progress, ends):
     return all(progress.acknowledged[name] >= end for name, end in ends.items())
 
 
-class TestContract(Contract):
+class TestContract(Contract, HandWritten):
     pass
 
 
@@ -448,3 +455,11 @@ def test_the_check_names_what_makes_a_presumed_success_wrong(driver, adapter):
     assert "needs 300 seconds to fail" in window
     assert f"the redrive policy of {plain} does not name {driver.source}" in elsewhere
     assert "has a redrive policy itself" in onward
+
+
+def test_a_delayed_message_still_waits(driver, adapter):
+    for url in (driver.url, driver.source_url):
+        driver.sqs.send_message(QueueUrl=url, MessageBody="later", DelaySeconds=900)
+    broker = adapter()
+    assert broker.backlog().lag == 1
+    assert broker.locate(driver.destination, [Unread({}, 0)]) == [(False, True)]

@@ -38,10 +38,12 @@ def installation() -> tuple[Path, str] | None:
 class RabbitMQ:
     """A node with one user, whose data and address last across restarts. Use it in a `with`.
 
+    :param settings: more lines of rabbitmq.conf.
     :raises ServerError: this machine has no RabbitMQ 4, or it did not start.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, settings: str = "") -> None:
+        self._settings = settings
         if (found := installation()) is None:
             raise ServerError("there is no RabbitMQ 4 on PATH: `make rabbitmq` puts one in build/")
         self._scripts, self._path = found
@@ -108,7 +110,7 @@ class RabbitMQ:
             f"listeners.tcp.default = 127.0.0.1:{self.port}\n"
             "distribution.listener.interface = 127.0.0.1\n"
             f"default_user = {USER}\n"
-            f"default_pass = '{self.password}'\n"
+            f"default_pass = '{self.password}'\n{self._settings}"
         )
         # Nothing is inherited: the user's RABBITMQ_* and ERL_* are about another node.
         self._variables = {

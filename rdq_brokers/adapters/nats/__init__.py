@@ -15,7 +15,7 @@ from base64 import b64decode
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import ClassVar
+from typing import Any, ClassVar
 
 from nats.aio.msg import Msg
 from nats.errors import BadSubjectError, NoRespondersError
@@ -29,8 +29,10 @@ from rdq_brokers.adapter import (
     Option,
     Progress,
     Rejected,
+    Sighting,
     Source,
     Unconfirmed,
+    Unread,
     Unroutable,
 )
 from rdq_brokers.adapters.nats.connection import Connection
@@ -39,9 +41,11 @@ from rdq_brokers.adapters.nats.messages import (
     DIRECTIVE,
     Json,
     block_of,
+    copies,
     failure_of,
     headers_of,
     outgoing_headers,
+    reads,
     route,
     seconds,
     takes,
@@ -52,6 +56,7 @@ PULL_SECONDS = 1.0
 
 
 class Broker:
+    IS_LOG: ClassVar[bool] = True
     OPTIONS: ClassVar[Mapping[str, Option]] = {
         "allow_fan_out": Option(bool, False),
         "allow_compacted": Option(bool, False),
@@ -104,14 +109,30 @@ class Broker:
                 f"the stream {name} has {retention} retention, so a message that a consumer"
                 " terminates is deleted before rdq can fetch it"
             )
+        if (copied := self._copies(name)) is None:
+            yield f"the user may not list streams, so rdq cannot see whether others copy {name}"
+        elif copied and not self._source.options["allow_fan_out"]:
+            yield f"what {' or '.join(copied)} copies from {name} is not sent without allow_fan_out"
         for consumer in self._nats.consumers(name):
             if missing := self._unheard(consumer):
                 yield f"the stream {self._source.from_} does not keep {' or '.join(missing)}"
+
+    def _copies(self, name: str) -> dict[str, list[str]] | None:
+        with suppress(PermissionError):
+            return copies(name, self._nats.streams())
+        return None
 
     def _unheard(self, consumer: Json) -> list[str]:
         """List the subjects of a consumer's advisories that do not reach the source."""
         tail = f".{consumer['stream_name']}.{consumer['name']}"
         return [head + tail for head in ADVISORIES.values() if not takes(self._kept, head + tail)]
+
+    def peek(self, count: int) -> list[Letter]:
+        letters = self.receive(PULL_SECONDS)
+        self._nats.run(asyncio.sleep(PULL_SECONDS))  # or the open pull would get them again
+        letters += [self._letter(advisory) for advisory in self._advisories]
+        self._nats.run(self._answer([letter.receipt for letter in letters], Msg.Ack.Nak))
+        return letters
 
     def receive(self, wait: float) -> list[Letter]:
         self._reader = self._reader or self._open_reader()
@@ -162,7 +183,7 @@ class Broker:
         if (failure := failure_of(advisory)) is None:
             return letter
         if (stored := self._stored(failure)) is None:
-            letter.failure = failure
+            letter.failure, letter.locator = failure, {"sequence": failure.offset}
             return letter
         failure.message = failure.message or stored["subject"]
         headers = headers_of(b64decode(stored.get("hdrs", "")))
@@ -210,7 +231,10 @@ class Broker:
 
     def send(self, messages: Sequence[Outgoing]) -> list[NotSent | None]:
         names = {outgoing.destination for outgoing in messages}
-        streams = {name: (self._nats.stream(name), self._nats.consumers(name)) for name in names}
+        streams = {
+            name: (self._nats.stream(name), self._nats.consumers(name), self._copies(name) or {})
+            for name in names
+        }
 
         async def send_one(outgoing: Outgoing) -> NotSent | None:
             try:
@@ -225,26 +249,39 @@ class Broker:
         return self._nats.run(send_all())
 
     async def _publish(
-        self, outgoing: Outgoing, stream: Json | None, consumers: list[Json]
+        self,
+        outgoing: Outgoing,
+        stream: Json | None,
+        consumers: list[Json],
+        copied: dict[str, list[str]],
     ) -> None:
         if stream is None:
             raise Unroutable(f"there is no stream {outgoing.destination}")
         config, body = stream["config"], outgoing.message.body or b""
-        subject = route(outgoing.message, config, consumers, self._source.options)
+        subject = route(outgoing.message, config, consumers, copied, self._source.options)
         limits = self._nats.client.max_payload, config.get("max_msg_size", 0)
         headers = outgoing_headers(outgoing, min(limit for limit in limits if limit > 0))
         try:
             call = self._nats.client.request(subject, body, TIMEOUT, headers=headers or None)
-            refusal = json.loads((await self._nats.answer(call, subject)).data).get("error")
+            answer = json.loads((await self._nats.answer(call, subject)).data)
         except (BadSubjectError, PermissionError) as error:
             raise Unroutable(str(error)) from None
         except NoRespondersError:
             raise Rejected(f"the stream {outgoing.destination} is not available") from None
         except Exception as error:
             raise Unconfirmed(f"{outgoing.destination} did not confirm: {error!r}") from None
-        if refusal:
+        if refusal := answer.get("error"):
             kind = Unroutable if refusal["code"] == 400 else Rejected
             raise kind(f"the stream {outgoing.destination} refuses: {refusal['description']}")
+        counts = {c["name"]: c["delivered"]["consumer_seq"] for c in consumers if reads(c, subject)}
+        if (failed := outgoing.message.properties.decode(errors="replace")) in counts:
+            counts = {failed: counts[failed]}
+        outgoing.locator = {
+            "sequence": answer["seq"],
+            "deliveries": counts,
+            "has_ttl": "Nats-TTL" in headers,
+            "awaits": f"{', '.join(counts)} to acknowledge all up to the sequence {answer['seq']}",
+        }
 
     def backlog(self) -> Progress:
         self._reader = self._open_reader()
@@ -253,6 +290,33 @@ class Broker:
     def consumer(self, destination: str) -> Progress | None:
         heard = [c for c in self._nats.consumers(destination) if not self._unheard(c)]
         return self._progress(destination, heard) if heard else None
+
+    def locate(self, destination: str, messages: Sequence[Unread]) -> list[Sighting]:
+        if (stream := self._nats.stream(destination)) is None:
+            return [Sighting(is_passed=True, is_kept=False)] * len(messages)
+        config, state = stream["config"], stream["state"]
+        heard = [c for c in self._nats.consumers(destination) if not self._unheard(c)]
+        progress = self._progress(destination, heard)
+        deliveries = {c["name"]: c["delivered"]["consumer_seq"] for c in heard}
+
+        def sighting(locator: Mapping[str, Any], age: float) -> Sighting:
+            sequence = locator["sequence"]
+            # The floor also moves past what the stream removes, but then nothing is delivered.
+            is_passed = all(
+                progress.acknowledged.get(name, 0) >= sequence
+                and deliveries[name] not in (0, before)
+                for name, before in locator["deliveries"].items()
+            )
+            is_within = state["first_seq"] <= sequence <= state["last_seq"]
+            if config["retention"] != "limits":  # such a stream removes what is acknowledged
+                may_expire = locator["has_ttl"] or 0 < config["max_age"] / 1e9 <= age + PULL_SECONDS
+                return Sighting(is_passed, not may_expire if is_passed else is_within)
+            # Nats-TTL and the limit for a subject remove messages from the middle.
+            if is_within and state.get("num_deleted") and (is_passed or not progress.lag):
+                is_within = bool(self._nats.api(f"STREAM.MSG.GET.{destination}", seq=sequence))
+            return Sighting(is_passed, is_within)
+
+        return [sighting(*message) for message in messages]
 
     def _progress(self, name: str, consumers: list[Json]) -> Progress:
         """Compare the ack floors of consumers with the last messages that they have to read."""

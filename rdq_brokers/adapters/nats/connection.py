@@ -63,6 +63,12 @@ class Connection:
     def stream(self, name: str) -> Json | None:
         return self.api(f"STREAM.INFO.{name}") if NAME.fullmatch(name) else None
 
+    def streams(self) -> list[Json]:
+        found: list[Json] = []
+        while page := (self.api("STREAM.LIST", offset=len(found)) or {}).get("streams"):
+            found += page
+        return found
+
     def consumers(self, stream: str) -> list[Json]:
         found: list[Json] = []
         while NAME.fullmatch(stream):

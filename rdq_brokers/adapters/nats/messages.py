@@ -42,7 +42,23 @@ def failure_of(advisory: Msg) -> Failure | None:
     return None
 
 
-def route(message: Message, stream: Json, consumers: list[Json], options: Mapping[str, Any]) -> str:
+def copies(name: str, streams: list[Json]) -> dict[str, list[str]]:
+    """Return the streams that mirror or source this one, each with the subjects that it takes."""
+    found: dict[str, list[str]] = {}
+    for config in (stream["config"] for stream in streams):
+        for link in filter(None, [config.get("mirror"), *(config.get("sources") or [])]):
+            if link["name"] == name:
+                found.setdefault(f"the stream {config['name']}", []).extend(_filters(link))
+    return found
+
+
+def route(
+    message: Message,
+    stream: Json,
+    consumers: list[Json],
+    copied: Mapping[str, list[str]],
+    options: Mapping[str, Any],
+) -> str:
     """Return the subject, if publishing to it reaches the consumer that failed and harms nobody."""
     name, subject = stream["name"], (message.key or b"").decode(errors="replace")
     if not takes(stream.get("subjects") or [], subject):
@@ -52,16 +68,21 @@ def route(message: Message, stream: Json, consumers: list[Json], options: Mappin
             f"the stream {name} keeps one message for each subject, so this one could replace"
             " a newer one: set allow_compacted = true to send it anyway"
         )
-    readers = {c["name"] for c in consumers if takes(_filters(c["config"]), subject)}
+    readers = {c["name"] for c in consumers if reads(c, subject)}
     if not readers:
         raise Unroutable(f"no consumer of the stream {name} reads {subject}")
     others = readers - {message.properties.decode(errors="replace")}
+    others |= {copy for copy, subjects in copied.items() if takes(subjects, subject)}
     if others and not options["allow_fan_out"]:
         raise Unroutable(
             f"other consumers of {name} would get the message again ({', '.join(sorted(others))}):"
             " set allow_fan_out = true if they tolerate that"
         )
     return subject
+
+
+def reads(consumer: Json, subject: str) -> bool:
+    return takes(_filters(consumer["config"]), subject)
 
 
 def _filters(config: Json) -> list[str]:

@@ -14,7 +14,9 @@ from rdq_brokers.adapter import (
     NotSent,
     Option,
     Progress,
+    Sighting,
     Source,
+    Unread,
     Unsafe,
 )
 from rdq_brokers.adapters.rabbitmq import properties
@@ -29,6 +31,7 @@ _PER_DELIVERY = ("x-delivery-count", "x-acquired-count")
 
 
 class Broker:
+    IS_LOG: ClassVar[bool] = False
     OPTIONS: ClassVar[Mapping[str, Option]] = {
         # Letters in memory: two batches are unacknowledged while the third arrives.
         "prefetch": Option(int, 3 * BATCH_LETTERS),
@@ -48,7 +51,8 @@ class Broker:
         self._asking: Session | None = None
         self._deliveries: deque[tuple[Any, Any, bytes]] = deque()
         self._delivered = self._acknowledged = 0
-        self._is_cancelled = self._is_limit_unknown = False
+        self._is_cancelled = False
+        self._dangers: list[Finding] | None = None
         self._at_risk = 0  # the last delivery that has been delivered many times
 
     def check(self) -> list[Finding]:
@@ -62,16 +66,27 @@ class Broker:
                 is_source = queue == self._source.from_
                 key = "from" if is_source else "return_to"
                 findings.append(Finding(f"{key}: {error.reply_text}", is_fatal=is_source))
-        if not any(each.is_fatal for each in findings) and (danger := self._danger()):
-            findings.append(Finding(danger, is_fatal=True))
-        return findings
+        # Only once, since the broker logs an error for each of these questions.
+        if self._dangers is None and not any(each.is_fatal for each in findings):
+            self._dangers = [danger] if (danger := self._danger()) else []
+        return findings + (self._dangers or [])
+
+    def peek(self, count: int) -> list[Letter]:
+        if self._dangers:
+            raise Unsafe(f"a look counts as a delivery; {self._dangers[0].text}")
+        self._subscribe(count)
+        self._connection.run(lambda: len(self._deliveries) >= count, 1)
+        return self.receive(0)
+
+    def _subscribe(self, prefetch: int) -> None:
+        self._reading = self._connection.channel()
+        self._reading.channel.add_on_cancel_callback(self._on_cancel)
+        self._reading.call("basic_qos", prefetch_count=prefetch)
+        self._reading.call("basic_consume", self._source.from_, self._on_delivery)
 
     def receive(self, wait: float) -> list[Letter]:
         if self._reading is None:
-            self._reading = self._connection.channel()
-            self._reading.channel.add_on_cancel_callback(self._on_cancel)
-            self._reading.call("basic_qos", prefetch_count=self._source.options["prefetch"])
-            self._reading.call("basic_consume", self._source.from_, self._on_delivery)
+            self._subscribe(self._source.options["prefetch"])
         if len(self._deliveries) < BATCH_LETTERS:
             self._run(wait)
         letters: list[Letter] = []
@@ -100,6 +115,12 @@ class Broker:
 
     def send(self, messages: Sequence[Outgoing]) -> list[NotSent | None]:
         self._publisher = self._publisher or Publisher(self._parameters)
+        for each in messages:
+            # A queue without a dead-letter exchange also becomes empty when its messages expire.
+            needs_consumer = each.summary.get("dead_letter_exchange_of") != each.destination
+            state = "be empty once" + " while it has a consumer" * needs_consumer
+            awaits = f"{each.destination} to {state}: RabbitMQ shows no single message"
+            each.locator = {"needs_consumer": needs_consumer, "awaits": awaits}
         return self._publisher.send(messages)
 
     def backlog(self) -> Progress:
@@ -118,7 +139,21 @@ class Broker:
             return None
         # An end that is never acknowledged: only an empty queue proves that a message is delivered.
         ends = {destination: queue.message_count}
-        return Progress(queue.message_count, ends) if queue.consumer_count else None
+        if queue.message_count and not queue.consumer_count:
+            return None
+        return Progress(queue.message_count, ends, is_listening=bool(queue.consumer_count))
+
+    def locate(self, destination: str, messages: Sequence[Unread]) -> list[Sighting]:
+        try:
+            queue = self._ask("queue_declare", destination, passive=True)
+        except ChannelClosedByBroker as error:
+            is_deleted = error.reply_code == 404 and not is_unavailable(error)
+            return [Sighting(is_deleted, not is_deleted)] * len(messages)
+        is_empty, is_heard = not queue.message_count, bool(queue.consumer_count)
+        return [
+            Sighting(is_empty and (is_heard or not m.locator["needs_consumer"]), is_kept=True)
+            for m in messages
+        ]
 
     def close(self) -> None:
         self._connection.close()
@@ -131,7 +166,7 @@ class Broker:
             self._asking = self._connection.channel()
         return self._asking.call(method, *arguments, **options)
 
-    def _danger(self) -> str | None:
+    def _danger(self) -> Finding | None:
         """Say how the source could lose letters. AMQP describes a queue only when it refuses."""
         queue = self._source.from_
         # Without a prefetch count, every type of queue refuses this, and names its type.
@@ -140,18 +175,24 @@ class Broker:
         if refusal.endswith("rabbit_classic_queue"):
             return None
         if not refusal.endswith("rabbit_quorum_queue"):
-            return f"from: {queue} must be a classic or quorum queue that rdq may read: {refusal}"
+            words = f"from: {queue} must be a classic or quorum queue that rdq may read: {refusal}"
+            return Finding(words, is_fatal=True)
+        if self._source.options["no_delivery_limit"]:
+            return None
         # A declaration changes nothing, and succeeds only if the queue has just these arguments.
         unlimited = {"x-queue-type": "quorum", "x-delivery-limit": -1}
         refusal = self._refusal("queue_declare", queue, durable=True, arguments=unlimited) or ""
-        self._is_limit_unknown = bool(refusal)
-        if not refusal or self._source.options["no_delivery_limit"]:
-            return None
-        return (
+        if not refusal:
+            return Finding(
+                f"from: a policy with a delivery-limit would override the -1 of {queue}, and drop"
+                " letters. rdq cannot see policies: if there is none, set no_delivery_limit = true"
+            )
+        return Finding(
             f"from: the quorum queue {queue} may drop letters that an interrupted reader held."
             " Declare it with x-delivery-limit = -1, or give it a policy with delivery-limit -1."
             " If it has no limit already, say so with no_delivery_limit = true: rdq cannot see"
-            f" policies, or past other arguments ({refusal})"
+            f" policies, or past other arguments ({refusal})",
+            is_fatal=True,
         )
 
     def _refusal(self, method: str, *arguments: Any, **options: Any) -> str | None:
@@ -184,7 +225,7 @@ class Broker:
         readable = {name: properties.decoded(value) for name, value in headers}
         # On a first delivery, the count is whatever the publisher wrote.
         count = readable.get("x-delivery-count") if method.redelivered else None
-        if self._is_limit_unknown and isinstance(count, int) and count >= MANY_DELIVERIES:
+        if isinstance(count, int) and count >= MANY_DELIVERIES:
             self._at_risk = method.delivery_tag
         position = None
         # Celery has its id in a header.
@@ -197,12 +238,15 @@ class Broker:
         exchange = text(readable.get("x-original-exchange")) or ""
         is_ours = exchange.startswith(EXCHANGE_PREFIX)
         origin = exchange.removeprefix(EXCHANGE_PREFIX) if is_ours else None
+        died_in = text(death_of(readable).get("queue"))
         return Letter(
             Message(body, key, headers, rest),
             position,
             receipt=method.delivery_tag,
             readable=readable,
             failure=Failure(message=text(key), origin=origin),
+            is_redelivered=method.redelivered if position else None,
+            summary={"dead_letter_exchange_of": died_in} if died_in else None,
         )
 
 

@@ -67,7 +67,11 @@ class Publisher:
     def _publish(self, outgoing: Outgoing) -> Unroutable | None:
         message = outgoing.message
         marker = (MARKER, properties.string(outgoing.marker.encode()))
-        raw = properties.join(message.properties, [*message.headers, marker])
+        headers, named = message.headers, dict(message.headers)
+        # Celery acknowledges and discards a task that is past `expires`, which looks like success.
+        if named.keys() >= {"task", "id", "expires"} and named["expires"] != b"V":
+            headers = [("rdq-expires" if name == "expires" else name, v) for name, v in headers]
+        raw = properties.join(message.properties, [*headers, marker])
         if len(raw) > self.connection.largest_properties:
             # The broker would close the connection, and so fail the others of the batch.
             return Unroutable(f"the headers have {len(raw)} bytes, more than fit in a frame")

@@ -5,24 +5,19 @@ committed the letter. A log hands out no single messages, so whether the source 
 have been read is told from the offsets of their groups.
 """
 
+import re
 import time
 from collections import deque
 from collections.abc import Mapping, Sequence
-from concurrent import futures
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from datetime import datetime
 from functools import partial
 from operator import methodcaller
 from typing import Any, ClassVar
 
 import confluent_kafka as kafka
 from confluent_kafka import KafkaError, KafkaException, TopicPartition
-from confluent_kafka.admin import (  # type: ignore[attr-defined]
-    AdminClient,
-    ConfigResource,
-    OffsetSpec,
-    ResourceType,
-)
 
 from rdq_brokers.adapter import (
     BATCH_BYTES,
@@ -33,9 +28,19 @@ from rdq_brokers.adapter import (
     Option,
     Progress,
     Rejected,
+    Sighting,
     Source,
     Unconfirmed,
+    Unread,
     Unroutable,
+)
+from rdq_brokers.adapters.kafka.cluster import (
+    END,
+    NEVER_ACCEPTED,
+    START,
+    Cluster,
+    Partition,
+    readers,
 )
 from rdq_brokers.letters import MARKER, Failure, Letter, Message, Outgoing
 
@@ -60,6 +65,8 @@ CONSUMER = {
 CLASSIC_SESSION = {"session.timeout.ms": 10_000}
 PRODUCER = {
     "partitioner": "murmur2_random",  # as in Java
+    # A record may fit its topic only compressed. Every client reads gzip; KafkaJS nothing else.
+    "compression.type": "gzip",
     "enable.idempotence": True,
     "delivery.timeout.ms": int(TIMEOUT * 1000),
     # The topic's limit decides. It applies to a batch, which this library never splits.
@@ -69,17 +76,10 @@ PRODUCER = {
 # How long the groups of a destination are remembered, and how fast they are searched at most.
 GROUPS_SECONDS = 60.0
 GROUPS_PER_SECOND = 50
+# Kafka Connect and Streams give a letter the time of its record, and not that of the failure.
+KEEP_THE_TIME = {"__connect.errors.topic", "__streams.errors.topic"}
+DEAD_SUFFIX = re.compile(r"[._-](dlq|dlt|dead([._-]?letters?)?|errors?|failed)$", re.I)
 HEADERS_LOST = b"headers lost"
-NEVER_ACCEPTED = {
-    KafkaError.INVALID_RECORD,
-    KafkaError.MSG_SIZE_TOO_LARGE,
-    KafkaError.RECORD_LIST_TOO_LARGE,
-    KafkaError.TOPIC_AUTHORIZATION_FAILED,
-    KafkaError.TOPIC_EXCEPTION,
-    KafkaError.UNKNOWN_TOPIC_OR_PART,
-    KafkaError._UNKNOWN_TOPIC,
-}
-UNREACHABLE = {KafkaError._ALL_BROKERS_DOWN, KafkaError._AUTHENTICATION}
 # For a name that is not UTF-8, headers() sets an exception and yet returns a list with a hole. The
 # interpreter does not notice that in a hot call, and crashes. A call from C always raises.
 _headers = methodcaller("headers")
@@ -87,31 +87,38 @@ _headers = methodcaller("headers")
 
 @dataclass(slots=True)
 class Receipt:
-    partition: int
+    partition: Partition
     next_offset: int
 
 
 class Broker:
+    IS_LOG: ClassVar[bool] = True
     OPTIONS: ClassVar[Mapping[str, Option]] = {
         "allow_compacted": Option(bool, False),
         "consumer_groups": Option(list, ()),
+        "start_at": Option(datetime),
     }
 
     def __init__(self, source: Source) -> None:
         self._source = source
         self._group = source.client.get("group.id", f"rdq-{source.name}")
         self._cluster = Cluster(self._settings({}))
-        self._topic_id = self._cluster.topic(source.from_).topic_id
+        self._topic_ids: dict[str, str] = {}
+        self._topics = [self._same_topic(name).name for name in self._names()]
         self._producer = kafka.Producer(self._settings(PRODUCER))
         is_classic = source.client.get("group.protocol", "classic") == "classic"
         own = {"group.id": self._group, **CONSUMER, **(CLASSIC_SESSION if is_classic else {})}
         self._consumer = kafka.Consumer(self._settings(own))
-        self._is_subscribed = False
+        self._subscribed: list[str] = []
         self._paused: set[TopicPartition] = set()
         self._early: deque[Letter] = deque()
         # By partition: the newest letter that is unacknowledged, and how far all is in PostgreSQL.
-        self._newest: dict[int, Receipt] = {}
-        self._done: dict[int, int] = {}
+        self._newest: dict[Partition, Receipt] = {}
+        self._done: dict[Partition, int] = {}
+        # By partition: where `start_at` lets it begin, and the time of its latest letter.
+        self._firsts: dict[Partition, int] = {}
+        self._times: dict[Partition, float] = {}
+        self._empty_at = 0.0
         self._found: dict[str, tuple[float, list[str]]] = {}
 
     def check(self) -> list[Finding]:
@@ -120,25 +127,48 @@ class Broker:
             for name in FIXED
             if name in self._source.client
         ]
-        with suppress(Unroutable):  # reading needs no right to see the configuration
-            if self._cluster.is_compacted(topic := self._source.from_):
-                advice = "set its cleanup.policy to delete"
-                findings.append(Finding(f"{topic} is compacted, which drops letters: {advice}"))
-        for topic in dict.fromkeys(self._source.destinations):
+        self._topics = self._names()
+        if not self._topics:
+            findings.append(Finding(f"no topic matches {self._source.from_}", is_fatal=True))
+        for topic in self._topics:
+            with suppress(Unroutable):  # reading needs no right to see the configuration
+                if self._cluster.is_compacted(topic):
+                    advice = "set its cleanup.policy to delete"
+                    findings.append(Finding(f"{topic} is compacted, which drops letters: {advice}"))
+        commits = self._cluster.commits(self._cluster.groups()) if self._source.return_to else {}
+        findings += [
+            Finding(f"rdq sees no offsets of {group}: if it starts at the end, it skips returns")
+            for group in self._source.options["consumer_groups"]
+            if self._source.return_to and not commits.get(group)
+        ]
+        for topic in self._source.destinations:
             try:
                 self._partitions(topic)
             except Unroutable as refusal:
                 findings.append(Finding(str(refusal)))
                 continue
-            if len(groups := self._cluster.readers(topic, self._cluster.groups())) > 1:
+            if len(groups := readers(topic, commits)) > 1:
                 text = f"the groups {', '.join(groups)} all get what is returned to {topic}"
                 findings.append(Finding(f"{text}: return to a retry topic that only one reads"))
         return findings
 
+    def peek(self, count: int) -> list[Letter]:
+        firsts, progress = self._first_offsets(), self.backlog()
+        starts = {p: firsts.get(p, at) for p, at in progress.acknowledged.items()}
+        # Without joining the group, so that running intakes keep their partitions.
+        self._consumer.assign([TopicPartition(p[0], p[1], at) for p, at in starts.items()])
+        count = min(count, sum(progress.ends[p] - at for p, at in starts.items()))
+        letters: list[Letter] = []
+        deadline = time.monotonic() + TIMEOUT
+        while len(letters) < count and time.monotonic() < deadline:
+            letters += filter(None, [self._poll(0.1)])
+        return letters
+
     def receive(self, wait: float) -> list[Letter]:
-        if not self._is_subscribed:
-            self._consumer.subscribe([self._source.from_])
-            self._is_subscribed = True
+        if self._subscribed != self._topics:
+            self._firsts = self._first_offsets()
+            self._consumer.subscribe(self._topics)
+            self._subscribed = self._topics
         if self._paused:
             self._consumer.resume(list(self._paused))
             self._paused.clear()
@@ -182,8 +212,10 @@ class Broker:
                 partitions[topic] = Rejected(str(error))
         results: list[NotSent | None] = [Unconfirmed("Kafka has not answered")] * len(messages)
 
-        def report(index: int, error: KafkaError | None, _: object = None) -> None:
+        def report(index: int, error: KafkaError | None, record: Any = None) -> None:
             results[index] = None if error is None else _not_sent(error)
+            if error is None:
+                messages[index].locator = self._locator(messages[index], record)
 
         for index, outgoing in enumerate(messages):
             message, count = outgoing.message, partitions[outgoing.destination]
@@ -213,7 +245,10 @@ class Broker:
         return results
 
     def backlog(self) -> Progress:
-        progress = self._cluster.progress(self._same_topic(), [self._group])
+        asked_at = time.time()
+        progress = self._cluster.progress([*map(self._same_topic, self._topics)], [self._group])
+        if not progress.lag:
+            self._empty_at = asked_at
         # Commits fail during a rebalance, and no letter may follow whose commit makes up for it.
         if behind := {p: o for p, o in self._done.items() if o > progress.acknowledged.get(p, o)}:
             self._commit(behind)
@@ -226,8 +261,29 @@ class Broker:
             return None
         groups = self._groups(destination)
         if groups and self._cluster.are_alive(groups):
-            return self._cluster.progress(topic, groups)
+            return self._cluster.progress([topic], groups)
         return None
+
+    def locate(self, destination: str, messages: Sequence[Unread]) -> list[Sighting]:
+        try:
+            topic = self._cluster.topic(destination)
+        except Unroutable:
+            return [Sighting(is_passed=True, is_kept=False)] * len(messages)
+        groups = {g: self._awaited(destination, g) for g in {m.locator["group"] for m in messages}}
+        commits = self._cluster.commits({group for some in groups.values() for group in some})
+        starts = self._cluster.offsets([topic], START)
+        ends = self._cluster.offsets([topic], END)
+
+        def sighting(locator: Mapping[str, Any]) -> Sighting:
+            partition, offset = (destination, locator["partition"]), locator["offset"]
+            read = min((commits[g].get(partition, 0) for g in groups[locator["group"]]), default=0)
+            if offset is None:  # the confirm of a repeated request may have none
+                return Sighting(read >= ends[partition], is_kept=True)
+            return Sighting(
+                offset < read, starts.get(partition, 0) <= offset < ends.get(partition, 0)
+            )
+
+        return [sighting(message.locator) for message in messages]
 
     def close(self) -> None:
         self._producer.purge()
@@ -237,16 +293,39 @@ class Broker:
         address = {"bootstrap.servers": self._source.url}
         return {**COMMON, **defaults, **self._source.client, **FIXED, **address}
 
+    def _names(self) -> list[str]:
+        """Name the source's topics. A pattern leaves out destinations, and Kafka's own topics."""
+        if not (pattern := self._source.from_).startswith("^"):
+            return sorted({*pattern.split(",")})
+        names = self._cluster.names() - {*self._source.destinations, *self._source.return_to}
+        return sorted(n for n in names if re.match(pattern, n) and not n.startswith("__"))
+
+    def _first_offsets(self) -> dict[Partition, int]:
+        """Find `start_at` in the partitions that the group has not begun to read."""
+        if (start := self._source.options["start_at"]) is None:
+            return {}
+        topics, at = [*map(self._same_topic, self._topics)], int(start.timestamp() * 1000)
+        ends = self._cluster.offsets(topics, END)
+        found = self._cluster.offsets(topics, max(at, 0))
+        begun = self._cluster.commits([self._group])[self._group]
+        return {p: ends[p] if at < 0 else at for p, at in found.items() if p not in begun}
+
     def _poll(self, wait: float) -> Letter | None:
         while (record := self._consumer.poll(wait)) is not None:
-            partition, offset, error = record.partition(), record.offset(), record.error()
+            topic, number = record.topic(), record.partition()
+            offset, error = record.offset(), record.error()
             if error is not None and error.code() != KafkaError._PARTITION_EOF:
                 raise KafkaException(error)
-            assert partition is not None
+            assert topic is not None
+            assert number is not None
             assert offset is not None
+            partition = (topic, number)
+            if error is None and offset < self._firsts.get(partition, 0):
+                self._consumer.seek(TopicPartition(topic, number, self._firsts[partition]))
+                continue
             if error is None:
                 receipt = self._newest[partition] = Receipt(partition, offset + 1)
-                return _letter(record, receipt)
+                return self._completed(_letter(record, receipt))
             # A log may end in aborted records and the markers of transactions, which are never
             # delivered. Unless the group passes them, the source looks unread for good.
             if partition in self._newest:
@@ -256,18 +335,32 @@ class Broker:
             wait = 0
         return None
 
-    def _commit(self, offsets: Mapping[int, int]) -> None:
-        topic = self._same_topic().name
-        mine = {assigned.partition for assigned in self._consumer.assignment()}
-        if owned := [
-            TopicPartition(topic, p, offset) for p, offset in offsets.items() if p in mine
-        ]:
+    def _completed(self, letter: Letter) -> Letter:
+        """Add what its place in the source tells: a letter came after the one before it."""
+        at, partition = letter.time or 0, letter.receipt.partition
+        earliest = self._times.get(partition, 0)
+        if at < self._empty_at and not KEEP_THE_TIME.isdisjoint(dict(letter.message.headers)):
+            earliest = max(earliest, self._empty_at)
+        if 0 < at < earliest:
+            letter.failure = replace(letter.failure or Failure(), time=earliest)
+        if at <= time.time():
+            self._times[partition] = max(at, earliest)
+        if letter.topic != self._source.from_:  # one of several, which belong to several origins
+            origin = DEAD_SUFFIX.sub("", partition[0])
+            letter.failure = replace(letter.failure or Failure(), origin=origin)
+        return letter
+
+    def _commit(self, offsets: Mapping[Partition, int]) -> None:
+        for name in {name for name, _ in offsets}:
+            self._same_topic(name)
+        mine = {(assigned.topic, assigned.partition) for assigned in self._consumer.assignment()}
+        if owned := [TopicPartition(*p, offset) for p, offset in offsets.items() if p in mine]:
             self._consumer.commit(offsets=owned, asynchronous=True)
 
-    def _same_topic(self) -> Any:
-        """Describe the source. If it was created again, our offsets would skip its letters."""
-        topic = self._cluster.topic(self._source.from_)
-        if str(topic.topic_id) != str(self._topic_id):
+    def _same_topic(self, name: str) -> Any:
+        """Describe a source. If it was created again, our offsets would skip its letters."""
+        topic = self._cluster.topic(name)
+        if self._topic_ids.setdefault(name, str(topic.topic_id)) != str(topic.topic_id):
             raise ConnectionError(f"the topic {topic.name} was deleted and created again")
         return topic
 
@@ -281,101 +374,52 @@ class Broker:
             )
         return count
 
+    def _locator(self, outgoing: Outgoing, record: Any) -> dict[str, Any]:
+        partition, offset = record.partition(), record.offset()
+        # Watermill names its handler where others name their group.
+        is_watermill = "_watermill_message_uuid" in dict(outgoing.message.headers)
+        group = None if is_watermill else outgoing.group
+        who = (
+            group
+            or ", ".join(self._source.options["consumer_groups"])
+            or "every group of the topic"
+        )
+        awaits = f"{who} to commit past offset {offset} of partition {partition}"
+        return {"partition": partition, "offset": offset, "group": group, "awaits": awaits}
+
+    def _awaited(self, destination: str, failed: str | None) -> Sequence[str]:
+        """Name who must read a record: the group that failed, even if it has no offsets yet."""
+        groups, named = self._groups(destination), self._source.options["consumer_groups"]
+        if failed is None or (named and failed not in named):
+            return groups
+        # Spring's retry topics have groups of their own, which are named after the main one.
+        main = failed.partition("-retry")[0]
+        return [main if main in groups and failed not in groups else failed]
+
     def _groups(self, destination: str) -> Sequence[str]:
         """Name the groups that have to be silent. The search takes a request for each group."""
         until, groups = self._found.get(destination, (0.0, []))
         if until <= time.monotonic():
-            among = self._source.options["consumer_groups"] or self._cluster.groups()
-            groups = self._cluster.readers(destination, among)
+            named = self._source.options["consumer_groups"]
+            among = self._cluster.commits(named or self._cluster.groups())
+            # A named group counts without offsets too, unless it reads another destination.
+            placed = {group for to in self._source.destinations for group in readers(to, among)}
+            groups = readers(destination, among) + sorted({*named} - placed)
             pause = max(GROUPS_SECONDS if groups else 0, len(among) / GROUPS_PER_SECOND)
             self._found[destination] = (time.monotonic() + pause, groups)
         return groups
-
-
-class Cluster:
-    """Questions about topics and groups. Each raises Unroutable if a topic is missing or barred."""
-
-    def __init__(self, settings: Mapping[str, Any]) -> None:
-        self._errors: deque[KafkaError] = deque(maxlen=10)
-        reporting: dict[str, Any] = {**settings, "error_cb": self._errors.append}
-        self._admin = AdminClient(reporting)
-
-    def topic(self, name: str) -> Any:
-        asked = self._admin.describe_topics(kafka.TopicCollection([name]))
-        return self._answer(asked[name], f"the topic {name}")
-
-    def is_compacted(self, topic: str) -> bool:
-        [asked] = self._admin.describe_configs([ConfigResource(ResourceType.TOPIC, topic)]).values()
-        settings = self._answer(asked, f"the cleanup.policy of {topic}")
-        return "compact" in settings["cleanup.policy"].value
-
-    def groups(self) -> list[str]:
-        listed = self._answer(self._admin.list_consumer_groups())
-        if listed.errors:
-            raise KafkaException(listed.errors[0])
-        return [group.group_id for group in listed.valid]
-
-    def readers(self, topic: str, among: Sequence[str]) -> list[str]:
-        """Name those of the groups that have offsets in a topic."""
-        return sorted(group for group, at in self._committed(topic, among).items() if at)
-
-    def are_alive(self, groups: Sequence[str]) -> bool:
-        """Say whether all have members. One that assigns partitions by itself never has any."""
-        described = map(self._answer, self._admin.describe_consumer_groups(list(groups)).values())
-        return all(group.members or group.is_simple_consumer_group for group in described)
-
-    def progress(self, topic: Any, groups: Sequence[str]) -> Progress:
-        """Say how far the slowest of the groups is. What retention has deleted counts as read."""
-        committed = self._committed(topic.name, groups).values()
-        # The ends include open transactions, in or behind which a comeback may wait.
-        starts, ends = (self._offsets(topic, at) for at in (OffsetSpec.earliest, OffsetSpec.latest))
-        read = {p: max(at, min(group.get(p, 0) for group in committed)) for p, at in starts.items()}
-        return Progress(sum(max(ends[p] - read[p], 0) for p in ends), ends, read)
-
-    def _committed(self, topic: str, groups: Sequence[str]) -> dict[str, dict[int, int]]:
-        asked = {}
-        for group in groups:  # a request takes only one
-            request = [kafka.ConsumerGroupTopicPartitions(group)]
-            asked.update(self._admin.list_consumer_group_offsets(request))
-        answers = {group: self._answer(future).topic_partitions for group, future in asked.items()}
-        return {
-            group: {at.partition: at.offset for at in found if at.topic == topic and at.offset >= 0}
-            for group, found in answers.items()
-        }
-
-    def _offsets(self, topic: Any, spec: Any) -> dict[int, int]:
-        request = {TopicPartition(topic.name, p.id): spec() for p in topic.partitions}
-        level = kafka.IsolationLevel.READ_UNCOMMITTED
-        asked = self._admin.list_offsets(request, isolation_level=level)
-        return {at.partition: self._answer(future).offset for at, future in asked.items()}
-
-    def _answer(self, future: "futures.Future[Any]", subject: str = "") -> Any:
-        """Wait for an answer. The library would only time out, and tell a callback the reason."""
-        self._admin.poll(0)
-        deadline = time.monotonic() + TIMEOUT
-        while not futures.wait([future], 0.1).done:
-            self._admin.poll(0)
-            if time.monotonic() > deadline or any(e.code() in UNREACHABLE for e in self._errors):
-                causes = [e for e in self._errors if e.code() != KafkaError._ALL_BROKERS_DOWN]
-                raise ConnectionError(causes[-1].str() if causes else "no broker answers")
-        self._errors.clear()
-        try:
-            return future.result()
-        except KafkaException as error:
-            if subject and error.args[0].code() in NEVER_ACCEPTED:
-                raise Unroutable(f"cannot find {subject}: {error.args[0].str()}") from None
-            raise
 
 
 def _letter(record: Any, receipt: Receipt) -> Letter:
     kind, milliseconds = record.timestamp()
     letter = Letter(
         Message(record.value(), record.key()),
-        position=f"{record.topic()}/{receipt.partition}/{record.offset()}",
+        position=f"{record.topic()}/{record.partition()}/{record.offset()}",
         time=None
         if kind == kafka.TIMESTAMP_NOT_AVAILABLE or milliseconds < 0
         else milliseconds / 1000,
         receipt=receipt,
+        topic=record.topic(),
     )
     try:
         letter.message.headers = _headers(record) or ()

@@ -1,0 +1,207 @@
+"""The guide, as a new user follows it: its own consumers, settings and commands."""
+
+import json
+import subprocess
+import sys
+import tomllib
+from contextlib import closing
+
+import pytest
+import trustme
+from confluent_kafka import admin
+
+from rdq_brokers.letters import Message
+from tests.brokers.contract import consumed, numbered
+from tests.brokers.intakes import PATIENCE, Intake
+from tests.brokers.kafka_driver import KafkaDriver
+from tests.brokers.rabbits import Rabbit
+from tests.support.commands import rdq_runner
+from tests.support.documents import blocks
+from tests.support.waiting import wait_until
+from tools.brokers.java import running
+from tools.brokers.kafka import Kafka
+from tools.brokers.rabbitmq import RabbitMQ
+from tools.postgres import free_ports
+
+pytestmark = pytest.mark.timeout(900)
+GUIDE = "docs/guides/brokers.md"
+CONSUMERS = {
+    "python": """
+import json, os, sys, confluent_kafka as kafka
+address, topic, fix = sys.argv[1:]
+client = {"bootstrap.servers": address}
+producer = kafka.Producer(client)
+consumer = kafka.Consumer(client | {"group.id": topic, "auto.offset.reset": "earliest"})
+consumer.subscribe([topic])
+while (record := consumer.poll()) is not None:
+    n = json.loads(record.value())["n"]
+    if os.path.exists(fix):
+        print("handled", record.key().decode(), record.partition(), n, flush=True)
+    else:
+        dead_letter(producer, record, [KeyError, TypeError, ValueError][n % 3]("price"))
+        producer.flush()
+""",
+    "js": """
+const [address, topic, fix] = process.argv.slice(2);
+const kafka = new (require("kafkajs").Kafka)({ brokers: [address] });
+const producer = kafka.producer(), consumer = kafka.consumer({ groupId: topic });
+const eachMessage = async (record) => {
+  const { key, value } = record.message, { n } = JSON.parse(value);
+  if (require("fs").existsSync(fix)) console.log(`handled ${key} ${record.partition} ${n}`);
+  else await deadLetter(producer, record, new [RangeError, TypeError, SyntaxError][n % 3]("price"));
+};
+producer.connect()
+  .then(() => consumer.subscribe({ topic, fromBeginning: true }))
+  .then(() => consumer.run({ eachMessage }));
+""",
+}
+
+
+@pytest.fixture(scope="module")
+def certificates(tmp_path_factory):
+    folder, authority = tmp_path_factory.mktemp("certificates"), trustme.CA()
+    authority.cert_pem.write_to_path(folder / "ca.pem")
+    trustme.CA().cert_pem.write_to_path(folder / "other.pem")
+    server = authority.issue_cert("127.0.0.1")
+    # Java reads only PKCS #8.
+    key = subprocess.check_output(["openssl", "pkey"], input=server.private_key_pem.bytes())
+    (folder / "server.pem").write_bytes(key + server.cert_chain_pems[0].bytes())
+    return folder
+
+
+@pytest.fixture(scope="module")
+def kafka(certificates):
+    module = "org.apache.kafka.common.security.scram.ScramLoginModule"
+    settings = {
+        "listener.security.protocol.map": "OPEN:PLAINTEXT,SASL:SASL_SSL,CONTROLLER:PLAINTEXT",
+        "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+        "listener.name.sasl.scram-sha-512.sasl.jaas.config": f"{module} required;",
+        "ssl.keystore.type": "PEM",
+        "ssl.keystore.location": certificates / "server.pem",
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": "User:ANONYMOUS",
+    }
+    with Kafka(settings) as broker, closing(KafkaDriver(broker)) as driver:
+        yield driver
+
+
+@pytest.mark.parametrize("language", CONSUMERS)
+def test_hand_written_letters_are_three_causes_and_return_in_order(
+    kafka, database, db, tmp_path, language
+):
+    topic, address = kafka.create(f"orders-{language}"), kafka.kafka.address
+    kafka.create(f"{topic}.dlq")
+    for n in range(36):
+        kafka.publish(topic, [Message(b'{"n": %d}' % n, b"customer-%d" % (n % 4))], partition=n % 2)
+    program, fix, log, config = (tmp_path / n for n in ("consumer", "fix", "log", "rdq.toml"))
+    program.write_text(blocks(GUIDE, language)[0] + CONSUMERS[language])
+    if language == "js":
+        subprocess.run(
+            ["npm", "install", "--no-audit", "--prefix", tmp_path, "kafkajs@2.2.4"], check=True
+        )
+    text = blocks(GUIDE, "toml")[0].replace('"orders', f'"{topic}').replace("env:KAFKA", address)
+    config.write_text(text.replace("5 minutes", "1 second"))
+    check, peek, _, causes, search, dry_run, redrive = "\n".join(
+        b.strip() for b in blocks(GUIDE, "sh")
+    ).splitlines()
+
+    def shell(line, exits=0):
+        result = rdq_runner(*line.replace("rdq.toml", str(config)).split()[1:], RDQ_DSN=database)
+        print(line, result.stdout, result.stderr, sep="\n")
+        assert result.returncode == exits
+        return result.stdout
+
+    with running(
+        ["node" if language == "js" else sys.executable, program, address, topic, fix], log
+    ):
+        kafka.wait_for_records(f"{topic}.dlq", 36, f"watcher-{language}")
+        shell(check)
+        assert shell(peek).count('payload        {"n": ') == 3
+        with Intake(database, tmp_path, tomllib.loads(config.read_text())["sources"]) as intake:
+            wait_until(lambda: intake.metric("rdq_source_letters_total") == 36, PATIENCE)
+            assert "TypeError" in shell(causes)
+            assert len(json.loads(shell(f"{causes} --json"))) == 3
+            hits = json.loads(shell(f"{search} --json"))["hits"]
+            assert len(hits) == 9
+            assert "key: customer-1" in shell(f"rdq-runner dlq show {hits[0]['id']}")
+            fix.touch()
+            shell(dry_run, exits=3)
+            shell(redrive)
+            assert intake.stop() == 0
+    handled = [
+        line.split()[1:] for line in log.read_text().splitlines() if line.startswith("handled")
+    ]
+    expected = [[f"customer-{k}", str(k % 2), str(n)] for k in range(4) for n in range(k, 36, 4)]
+    assert sorted(handled, key=lambda words: words[0]) == expected
+    assert db.execute(blocks(GUIDE, "sql")[0]).fetchall() == [("DEAD",)] * 36
+
+
+@pytest.fixture
+def round_trip(certificates, database, letters, tmp_path):
+    """Sends a letter there and back, and sees that another authority or host name is refused."""
+
+    def run(driver, name, **variables):
+        def start(*options, authority="ca.pem", host="127.0.0.1"):
+            text = blocks(GUIDE, "toml")[-1].replace(
+                "/etc/rdq/ca.pem", str(certificates / authority)
+            )
+            environment = {n: value.replace("127.0.0.1", host) for n, value in variables.items()}
+            source = tomllib.loads(text)["sources"][name] | {
+                "window": "1s",
+                "environment": environment,
+            }
+            return Intake(database, tmp_path, {"q": source}, *options)
+
+        for mistake in ({"authority": "other.pem"}, {"host": "localhost"}):
+            with start("--check", **mistake) as check:
+                assert (check.ended(PATIENCE), "verify failed" in check.output) == (8, True), (
+                    mistake
+                )
+        driver.dead_letter(numbered(driver, range(1)))
+        with start() as intake:
+            intake.wait_for("source is up")
+            [letter] = letters.wait_for_dead(1)
+            letters.send_back()
+            consumed(driver, 1)
+            letters.wait_for("SUCCEEDED", letter.task_id, seconds=PATIENCE)
+
+    return run
+
+
+def test_kafka_with_tls_and_scram_beside_a_group_that_the_user_may_only_list(kafka, round_trip):
+    names = ("payments", "payments.dlq", "refunds", "refunds.dlq")
+    kafka.destination, kafka.source, *_ = map(kafka.create, names)
+    kafka.publish("refunds", [Message(b"x")])
+    kafka.wait_for_records("refunds", 1, "private")
+    scram = admin.ScramCredentialInfo(admin.ScramMechanism.SCRAM_SHA_512, 4096)
+    user = admin.UserScramCredentialUpsertion("rdq", scram, b"scram-s3cret")
+    kafka.admin.alter_user_scram_credentials([user])["rdq"].result()
+    rights = [
+        ("BROKER", "kafka-cluster", "DESCRIBE"),
+        ("GROUP", "rdq-q", "READ"),
+        ("GROUP", kafka.group, "DESCRIBE"),
+        *(("TOPIC", name, "READ") for name in names[1::2]),
+        *(("TOPIC", name, right) for name in names[::2] for right in ("WRITE", "DESCRIBE_CONFIGS")),
+    ]
+    bindings = [
+        admin.AclBinding(kind, name, "LITERAL", "User:rdq", "*", right, "ALLOW")
+        for kind, name, right in rights
+    ]
+    for asked in kafka.admin.create_acls(bindings).values():
+        asked.result()
+    round_trip(kafka, "payments", KAFKA=kafka.kafka.sasl_address, KAFKA_PASSWORD="scram-s3cret")
+
+
+def test_rabbitmq_with_a_private_authority(certificates, closed_port, round_trip):
+    [port], server = free_ports(1), certificates / "server.pem"
+    settings = (
+        f"listeners.ssl.default = 127.0.0.1:{port}\nssl_options.verify = verify_none\n"
+        f"ssl_options.certfile = {server}\nssl_options.keyfile = {server}\n"
+    )
+    with RabbitMQ(settings) as node, closing(Rabbit(node, closed_port)) as driver:
+        driver.declare("billing.dlq", exchange=driver.dlx)
+        driver.destination = driver.declare(
+            "billing", {"x-dead-letter-exchange": driver.dlx}, driver.exchange
+        )
+        url = node.url.replace("amqp:", "amqps:").replace(f":{node.port}/", f":{port}/")
+        round_trip(driver, "billing", BILLING_AMQP=url)
