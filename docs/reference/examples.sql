@@ -586,11 +586,38 @@ from rdq.origins(array[:'task_id']::uuid[], array[:'claim_token']::uuid[]);
 -- rdq.sent
 select rdq.sent(array[:'task_id']::uuid[], array[:'claim_token']::uuid[], '{orders}');
 
+-- rdq.sent_to
+select rdq.sent_to(array[:'task_id']::uuid[], array[:'claim_token']::uuid[], '{orders}', array['{"offset": 7, "awaits": "a commit past offset 7"}'::jsonb]);
+
+-- rdq.unread
+select task_id, attempt_no, locator from rdq.unread('billing', 'orders');
+
+-- rdq.awaited
+select rdq.awaited(:'task_id');
+
+-- rdq.sighted
+select rdq.sighted('billing', array[:'task_id']::uuid[], '{2}', passed => '{true}', kept => '{true}');
+
+-- rdq.settle_read
+select rdq.settle_read('billing', 'orders', read_before => now() - interval '5 minutes');
+
+-- rdq.hold_back
+select rdq.hold_back('billing');
+
+-- rdq.source_findings
+select rdq.source_findings('billing', array['the groups billing, mailer all get what is returned to orders']);
+
+-- rdq.origin_of
+select convert_from(rdq.origin_of(:'task_id'), 'UTF8');
+
 -- view rdq.sources
 select queue, broker, returns, return_window, alive, sent from rdq.sources;
 
 -- rdq.settle
 select rdq.settle('billing', 'orders', sent_before => now() - interval '5 minutes');
+
+-- rdq.settle_task
+select rdq.settle_task(:'task_id', succeeded => true, reason => 'order 7 is in the ledger');
 
 -- rdq.purge_audit
 select rdq.purge_audit('1 year', 'our policy');

@@ -16,7 +16,9 @@ from tests.surface.commands import run
 CHANNELS = ("rdq_due", "rdq_dead", "rdq_redrive", "rdq_lane")
 IDS = {
     name: f"01980000-0000-7000-8000-{number:012}"
-    for number, name in enumerate(("dead", "edited", "purged", "head", "behind", "waiting"), 1)
+    for number, name in enumerate(
+        ("dead", "edited", "purged", "head", "behind", "waiting", "presumed"), 1
+    )
 }
 FILL = """
     select rdq.create_queue('pay', '{"redact": ["$.card"], "ladder": [60],
@@ -45,6 +47,9 @@ FILL = """
     select rdq.submit('odd', 'h', '{"a": 1}'::json, lane => 'a', error => '{"class": "PERMANENT"}')
     from generate_series(1, 20);
     select rdq.create_queue('forgotten');
+    select rdq.submit('forgotten', 'h', 'x', task_id => '<presumed>');
+    select rdq.complete(task_id, claim_token) from rdq.claim(array['forgotten'], 'intake');
+    update rdq.attempt set detail = '{"presumed": true}' where task_id = '<presumed>';
     select rdq.submit('forgotten', 'print', '{}'::json);
     update rdq.due set due_at = due_at - interval '2 days' where queue = 'forgotten';
     select rdq.runner_seen('worker', 'host', '1', code_version => 'v1', queues => '{pay}');
@@ -123,6 +128,7 @@ COMMANDS = """
     purge cancel <purge_id>
     task cancel --queue pay --dry-run
     task cancel --queue pay --yes
+    task settle <presumed> FAILED --reason why
     submit forgotten charge {}
     token create <role> --for shop --expires-at 90d --note text
     token list

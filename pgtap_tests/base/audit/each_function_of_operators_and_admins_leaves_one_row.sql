@@ -6,6 +6,9 @@ begin isolation level read committed;  -- as rdq.drop_queue asks for
 create role rdq_test_ada;
 select rdq.create_queue('q', '{"lease": 10, "lane_order": "strict"}');
 select rdq.submit('q', 'stays', 'x', run_at => '2999-01-01');
+select rdq.submit('q', 'h', 'x', task_id => md5('presumed')::uuid);
+select rdq.complete(task_id, claim_token) from rdq.claim(array['q'], 'intake');
+update rdq.attempt set detail = '{"presumed": true}' where task_id = md5('presumed')::uuid;
 
 create function pg_temp.dead(lane text default null) returns uuid
 language sql
@@ -49,6 +52,7 @@ insert into sample (name, prepare, act, idle) values
       "rdq.redrive((select d.task_id from rdq.dead d limit 1), headers => ''[]'')"}'),
   ('cancel', null, 'rdq.cancel((select d.task_id from rdq.due d limit 1), reason => ''why'')',
     '{"rdq.cancel((select d.task_id from rdq.dead d limit 1))", rdq.cancel(gen_random_uuid())}'),
+  ('settle_task', null, $$rdq.settle_task(md5('presumed')::uuid, false, 'why')$$, array[$$rdq.settle_task(md5('presumed')::uuid, false)$$]),
   ('cancel_where', 'rdq.submit(''q'', ''c'', ''x'')', 'rdq.cancel_where(handler => ''c'', reason => ''why'')',
     '{rdq.cancel_where(handler => ''c''), rdq.cancel_where(), rdq.cancel_where(queue => ''none'')}'),
   ('retry_now', null, $$rdq.retry_now(rdq.submit('q', 'now', 'x', error => '{"type": "E"}'), 'why')$$,

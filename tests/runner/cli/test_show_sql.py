@@ -75,6 +75,7 @@ CALLS: dict[str, tuple[list[str], int]] = {
     "task search": (["o'hara"], 0),
     "task show": (["{live}"], 0),
     "task why": (["{live}"], 0),
+    "task settle": (["{presumed}", "FAILED"], 0),
     "task cancel": (["{live}", "--reason", "why"], 0),
     "token create": (["pg_monitor", "--for", "shop", "--expires-at", "2h"], 0),
     "token list": ([], 0),
@@ -115,6 +116,10 @@ def scene(dead: Dead, db: Connection, monkeypatch: pytest.MonkeyPatch, tmp_path:
         "select rdq.fail(task_id, claim_token, 'E', error_class => 'PERMANENT')"
         " from rdq.claim('{orders}', 'worker')"
     )
+    db.execute("select rdq.create_queue('billing')")
+    [(presumed,)] = db.execute("select rdq.submit('billing', 'orders', 'x')")
+    db.execute("select rdq.complete(task_id, claim_token) from rdq.claim('{billing}', 'intake')")
+    db.execute("""update rdq.attempt set detail = '{"presumed": true}' where queue = 'billing'""")
     [(token,)] = db.execute("select rdq.create_token('pg_monitor')")
     [(purge,)] = db.execute(
         "insert into rdq.purge_run (purge_id, state, filter, matched, actor, began_at)"
@@ -138,6 +143,7 @@ def scene(dead: Dead, db: Connection, monkeypatch: pytest.MonkeyPatch, tmp_path:
         "redrive": paused,
         "running": running,
         "live": live,
+        "presumed": presumed,
     }
 
 

@@ -38,6 +38,9 @@ select rdq.create_queue(%(q)s, %(settings)s::jsonb);
 select rdq.create_queue('empty-' || %(q)s);
 select rdq.create_queue('paused-' || %(q)s);
 select rdq.pause_queue('paused-' || %(q)s);
+select rdq.submit(%(q)s, 'h', 'x', task_id => md5(%(q)s)::uuid);
+select rdq.complete(task_id, claim_token) from rdq.claim(array[%(q)s], 'intake');
+update rdq.attempt set detail = '{"presumed": true}' where task_id = md5(%(q)s)::uuid;
 select rdq.set_endpoint(%(q)s, 'h', 'https://example.org/');
 select rdq.submit(%(q)s, 'h', 'x', error => '{"type": "E", "class": "PERMANENT"}')
 from generate_series(1, 4);
@@ -108,7 +111,13 @@ CALLS = {
         "take_in": "(%(q)s, jsonb_build_array(jsonb_build_object('id', %(new)s)), '{x}', '{x}')",
         "origins": "(array[%(held)s::uuid], array[%(token)s::uuid])",
         "sent": "(array[%(held)s::uuid], array[%(token)s::uuid], '{orders}')",
+        "sent_to": "(array[%(held)s::uuid], array[%(token)s::uuid], '{orders}', '{1}')",
         "settle": "(%(q)s, 'orders', now())",
+        "settle_read": "(%(q)s, 'orders', now())",
+        "unread": "(%(q)s, 'orders')",
+        "sighted": "(%(q)s, array[%(held)s::uuid], '{1}', '{t}', '{t}')",
+        "hold_back": "(%(q)s)",
+        "source_findings": "(%(q)s, '{}')",
         "complete": "(%(held)s, %(token)s)",
         "fail": "(%(held)s, %(token)s, 'E')",
         "report": "(array[%(held)s::uuid], array[%(token)s::uuid], array[null::jsonb])",
@@ -136,6 +145,8 @@ CALLS = {
         "dead_letter_trends": "(%(q)s)",
         "code_versions": "(%(q)s)",
         "cause_notes": "(%(q)s)",
+        "awaited": "(%(held)s)",
+        "origin_of": "(%(dead)s)",
         "history": "(%(dead)s)",
         "dead_letter_totals": "('handler', %(q)s)",
         "dlq_list": "(jsonb_build_object('queue', %(q)s::text))",
@@ -197,6 +208,7 @@ CALLS = {
         "pause_redrive": "(%(running)s)",
         "resume_redrive": "(%(paused)s)",
         "cancel_redrive": "(%(running)s)",
+        "settle_task": "(md5(%(q)s)::uuid, false)",
         "cancel": "(%(due)s)",
         "retry_now": "(%(retrying)s)",
         "retry_now_batch": "(jsonb_build_object('queue', %(q)s::text))",

@@ -64,6 +64,9 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
 """What shows many: not a word of the other team is in it."""
 
 ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
+    "awaited": (("RD003", "select rdq.awaited(%(held)s)"),),
+    "origin_of": (("RD003", "select rdq.origin_of(%(dead)s)"),),
+    "settle_task": (("RD003", "select rdq.settle_task(%(done)s, false)"),),
     "history": (("RD003", "select * from rdq.history(%(dead)s)"),),
     "envelope": (("RD003", "select rdq.envelope(%(dead)s)"),),
     "payload": (("RD003", "select rdq.payload(%(dead)s)"),),
@@ -525,6 +528,11 @@ def furnish(owner: psycopg.Connection[Any], queue: str) -> Holdings:
         queue,
         f"https://{queue}.example.org/",
         Jsonb({"X-Team": queue}),
+    )
+    value(
+        "update rdq.attempt set detail = %s where task_id = %s returning 1",
+        Jsonb({"presumed": True}),
+        done,
     )
     value("select rdq.source_seen(%s, 'kafka', false, '0', '0')", queue)
     value("select rdq.runner_seen(%s, %s, '1', queues => array[%s])", queue, queue, queue)
