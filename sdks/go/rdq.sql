@@ -23,9 +23,9 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.3', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.4', 'dev', '-1.') || '.0', '.')::integer[]
   then
-    set local rdq.upgrade_tables = '{redriven,dead,dead,attempt}';
+    set local rdq.upgrade_tables = '{redriven,dead,dead,attempt,trip,source,trip}';
     set local rdq.upgrade_functions = on;
     execute $rdq_files$-- Begin: what every way of installing does first. It waits for its turn, and takes all locks.
 --
@@ -1122,6 +1122,23 @@ create table if not exists rdq.selected (
   primary key (selection_id, dead_at, task_id)
 );
 
+-- locator is where the broker has put the message, in the intake's own terms, and read_at when its consumer was seen to have
+-- passed it: see sql/brokers/follow.sql. strangers is that of rdq.source when the trip began.
+alter table rdq.trip
+  add column if not exists locator jsonb,
+  add column if not exists read_at timestamptz,
+  add column if not exists strangers bigint;
+
+-- strangers counts the letters that matched no trip while one was open: see sql/brokers/halt.sql. findings are the intake's
+-- warnings about the broker, for dry runs.
+alter table rdq.source
+  add column if not exists strangers bigint not null default 0,
+  add column if not exists findings text[] collate "C";
+
+-- The trips that a letter with other headers may belong to, and those whose consumer has yet to read them.
+create index if not exists trip_by_content on rdq.trip (digest, presumed, claimed_at) where letter_id is null;
+create index if not exists trip_unread on rdq.trip (queue, destination, sent_at) where sent_at is not null and locator is not null and read_at is null;
+
 -- Reshape: drops the functions of early schemas whose result is another today, since these cannot be replaced. The
 -- results of all later functions are on record in tests/surface and cannot change, so this list is final.
 --
@@ -1476,7 +1493,7 @@ comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq c
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.3';
+return '0.2.4';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is not the version of the package: the runners of 0.2.0 accept no
@@ -8714,6 +8731,21 @@ $$;
 comment on function rdq._redriving_until(text) is
 'Returns the time of death up to which an unfinished bulk redrive may still send dead letters of a queue.';
 
+create or replace function rdq._keep_succeeded(settings rdq.queue) returns interval
+language plpgsql stable
+as $$
+begin
+  if exists (select from rdq.source s where s.queue = settings.queue) then
+    return case settings.keep_succeeded when (rdq._default_settings() ->> 'keep_succeeded')::interval then '336 hours' else settings.keep_succeeded end;
+  end if;
+  return settings.keep_succeeded;
+end
+$$;
+
+comment on function rdq._keep_succeeded(rdq.queue) is
+'Returns how long a queue keeps its successes. In a broker''s source the default means two weeks, because a success is only
+presumed there, and rdq may have the last copy of the message.';
+
 create or replace function rdq._retain(max_tasks integer, queues text[]) returns bigint
 language plpgsql
 set enable_seqscan = off
@@ -8731,13 +8763,14 @@ begin
   for ended in
     select q.queue, e.task_ids, e.setting
     from rdq.queue q
+    cross join lateral (select rdq._keep_succeeded(q) offset 0) k (keep)
     cross join lateral (
       select 'keep_succeeded', array(
         select a.task_id
         from rdq.attempt a
-        where a.queue = q.queue and a.outcome = 'SUCCEEDED' and a.finished_at < moment - q.keep_succeeded
+        where a.queue = q.queue and a.outcome = 'SUCCEEDED' and a.finished_at < moment - k.keep
           -- Deletes in batches, because each batch is a row of the audit.
-          and moment - q.keep_succeeded - least(q.keep_succeeded / 24, interval '1 hour') > (
+          and moment - k.keep - least(k.keep / 24, interval '1 hour') > (
             select o.finished_at
             from rdq.attempt o
             where o.queue = q.queue and o.outcome = 'SUCCEEDED'
@@ -11905,9 +11938,12 @@ language sql stable
 as $$
   select d.*
   from rdq.dead d
-  -- The planner makes this an inner join for a stored selection, and otherwise removes it.
-  left join rdq.selected s
-    on (s.selection_id, s.dead_at, s.task_id) = (coalesce(filter ->> 'selection', repeat('0', 32))::uuid, d.dead_at, d.task_id)
+  -- The planner makes this an inner join for a stored selection, and otherwise removes it. It must then name no column of d,
+  -- or a count could not come from an index alone.
+  left join rdq.selected s on case
+    when filter ? 'selection' then (s.selection_id, s.dead_at, s.task_id) = ((filter ->> 'selection')::uuid, d.dead_at, d.task_id)
+    else (s.selection_id, s.dead_at, s.task_id) = (repeat('0', 32)::uuid, 'epoch', repeat('0', 32)::uuid)
+  end
   where case
       when filter ? 'selection' then s.task_id is not null
       -- "is true" leaves only dead_by_redrive: a canary of twenty may share its cause with a million others.
@@ -14617,7 +14653,8 @@ as $$
 $$;
 
 comment on function rdq.redrive(uuid, text, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer) is
-'Puts one dead letter, archived or not, back into its queue with a new budget. Its id and its history stay.
+'Puts one dead letter, archived or not, back into its queue with a new budget. Its id and its history stay. It also
+takes a broker''s letter whose success was only presumed.
 
 - `payload`, `content_type`, `headers`: replace those of the task. What you leave out stays the same, so give the
   content type too if the new payload has another one. The audit keeps the old and the new values.
@@ -14748,7 +14785,7 @@ begin
     raise sqlstate 'RD002' using message = 'both payload and patch are given', hint = 'Give one of them.';
   end if;
   perform rdq._check_target(to_queue, to_handler, to_handler_version);
-  perform rdq._restore_one(task.id);
+  perform rdq._restore_one(task.id), rdq._retract(task.id);
   -- _redrive() skips locked rows, but a task that was named is waited for.
   if not rdq._lock_ticket('rdq.dead', (
     select d.ctid
@@ -15076,7 +15113,7 @@ begin
     due_again := rdq._reroute(due_again, to_queue, to_handler, to_handler_version);
   end if;
   if due_again is not null then
-    perform rdq._schedule(due_again);
+    perform rdq._schedule(rdq._in_source_order(due_again));
   end if;
   if redrive_id is not null then
     insert into rdq.redriven (task_id, life, redrive_id)
@@ -15903,8 +15940,9 @@ begin
         string_agg(distinct d.code_version, ', ') filter (where d.is_newest) as versions
       from (
         select d.error_class, d.code_version, d.code_version = newest ->> coalesce(run.to_queue, d.queue), d.size
-        from jsonb_to_recordset(counts) d (queue text, error_class text, code_version text collate "C", size bigint)
-        where d.error_class in ('PERMANENT', 'AMBIGUOUS')
+        from jsonb_to_recordset(counts) d (queue text, reason text, error_class text, code_version text collate "C", size bigint)
+        -- A consumer that dead-letters a message knows that it has failed.
+        where d.error_class = 'PERMANENT' or (d.error_class = 'AMBIGUOUS' and d.reason <> 'DEAD_LETTERED')
       ) d (error_class, code_version, is_newest, size)
     ) c
     cross join (
@@ -16266,7 +16304,7 @@ comment on function rdq._send(rdq.redrive_run, uuid[]) is
 --
 -- A halt moves no task: whatever a stopped redrive has sent goes on with its retries. After a resume, only attempts that end
 -- from then on count. With fail_fast, the tasks of the canary that wait are due at once, and a new canary joins them. Tasks
--- that have died stay dead, except with slow start (slow_start.sql).
+-- that have died stay dead, except with slow start (slow_start.sql). The retries of a broker's letters do wait: brokers/halt.sql.
 
 create or replace function rdq._judge_redrive(run rdq.redrive_run) returns rdq.redrive_run
 language plpgsql
@@ -16275,6 +16313,7 @@ declare
   died constant bigint := run.died - run.died_before;
   succeeded constant bigint := run.succeeded - run.succeeded_before;
   size constant bigint := run.sent - run.died_before - run.succeeded_before;
+  doubt constant text := rdq._doubt_about(run);
   tried_at timestamptz;
   retrying uuid[];
   failed bigint;
@@ -16282,6 +16321,8 @@ declare
 begin
   if run.to_queue is not null and not exists (select from rdq.queue q where q.queue = run.to_queue) then
     return rdq._halted(run, format('its target queue "%s" no longer exists', run.to_queue));
+  elsif doubt is not null then
+    return rdq._halted(run, doubt);
   end if;
   if run.phase = 'CANARY' and run.canary > 0 then
     tried_at := (rdq._fail_fast(run.redrive_id)).tried_at;
@@ -16422,6 +16463,7 @@ create or replace function rdq._resumed(run rdq.redrive_run) returns rdq.redrive
 language plpgsql
 as $$
 begin
+  run := rdq._end_doubt(run);
   run.succeeded_before := run.succeeded;
   run.died_before := run.died;
   insert into rdq.redrive_round as r (redrive_id, began_at, sent_before, cancelled_before)
@@ -21505,6 +21547,7 @@ comment on function rdq._totals(text[], bigint[]) is 'Adds up the answer of a ve
 --   rdq.claim     the intake takes the task, with an ordinary lease
 --   rdq.origins   notes what is about to be sent, so that a comeback is recognised even if the next call never comes
 --   rdq.sent      the broker has confirmed. That is no success: the consumer has not seen the message yet.
+--   rdq.sighted   the consumer has read it, or the broker has dropped it                                   follow.sql
 --   rdq.take_in   the message has failed again, and so has the attempt                                     comeback.sql
 --   rdq.settle    it has not come back within the window, so the attempt is presumed to have succeeded
 --
@@ -21552,8 +21595,10 @@ begin
     ) o on true
   ),
   opened as (
-    insert into rdq.trip as p (task_id, attempt_no, queue, claimed_at, digest, full_digest)
-    select h.task_id, h.attempt_no, h.queue, h.claimed_at, t.digest, sha256(t.digest || h.content)
+    insert into rdq.trip as p (task_id, attempt_no, queue, claimed_at, digest, full_digest, strangers)
+    select
+      h.task_id, h.attempt_no, h.queue, h.claimed_at, t.digest, sha256(t.digest || h.content),
+      (select s.strangers from rdq.source s where s.queue = h.queue)
     from held h
     cross join lateral (select rdq._digest(h.queue, h.likeness, t.payload) as digest from rdq.task t where t.id = h.task_id limit 1) t
     where h.likeness is not null
@@ -21641,9 +21686,26 @@ Errors: RD002, 55P03.';
 
 create or replace function rdq.settle(queue text, destination text, sent_before timestamptz, max_tasks integer default 1000)
 returns bigint
-language plpgsql security definer
+language sql security definer
 set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
+as $$
+  select rdq._settle(queue, destination, sent_before, max_tasks, is_followed => false)
+$$;
+
+comment on function rdq.settle(text, text, timestamptz, integer) is
+'Ends the attempts whose messages were sent to a destination before `sent_before`, and have not come back. They are
+`SUCCEEDED`, with `{"presumed": true}` as their detail. Returns how many it ended; call it again if that is `max_tasks`.
+
+Call it only if the destination''s consumer was running, and you have taken in all that has failed until a window after
+`sent_before`. It never ends an attempt that was sent less than the source''s `return_window` ago, and skips locked ones.
+It also skips those of a bulk redrive during whose canary the source has filled with unmatched letters.
+
+Errors: RD001, RD002, RD007.';
+
+create or replace function rdq._settle(queue text, destination text, sent_before timestamptz, max_tasks integer, is_followed boolean)
+returns bigint
+language plpgsql
 set enable_seqscan = off
 set enable_bitmapscan = off
 set enable_sort = off
@@ -21654,17 +21716,20 @@ declare
   moment constant timestamptz := clock_timestamp();
   until timestamptz;
   settled bigint := 0;
+  doubted uuid[];
   batch record;
 begin
   perform rdq._require('worker', queue), rdq._queue(queue), rdq._check_count('max_tasks', max_tasks);
   if destination is null or sent_before is null then
     raise sqlstate 'RD002' using
-      message = 'destination or sent_before is null',
+      message = 'the destination or the time is null',
       hint = 'Give a destination as rdq.sent got it, and a time by the database''s clock.';
   end if;
-  select least(sent_before, moment - s.return_window) into until from rdq.source s where s.queue = settle.queue collate "C";
+  select least(sent_before, moment - s.return_window) into until from rdq.source s where s.queue = _settle.queue collate "C";
+  doubted := array(select r.redrive_id from rdq.redrive_run r where r.settled_at is null and rdq._doubt_about(r) is not null);
+  perform rdq._bury_doubted(queue, doubted) where doubted <> '{}';
   loop
-    -- Reads trip_by_sending, and waits for no lock. A trip without its lease was cancelled.
+    -- Reads trip_by_sending, and waits for no lock. A trip without its lease has ended in another way.
     select
       coalesce(array_agg(p.row), '{}') as trips, array_agg(p.task_id) filter (where l.claim_token is not null) as task_ids,
       array_agg(l.claim_token) filter (where l.claim_token is not null) as claim_tokens
@@ -21672,7 +21737,13 @@ begin
     from (
       select p.ctid as row, p.task_id, p.attempt_no
       from rdq.trip p
-      where p.queue = settle.queue collate "C" and p.destination = settle.destination collate "C" and p.sent_at < until
+      where p.queue = _settle.queue collate "C" and p.destination = _settle.destination collate "C" and p.sent_at < until
+        and (
+          case when is_followed then p.read_at < until else p.locator is null end and (doubted = '{}' or (
+            select true from rdq.redriven o where o.task_id = p.task_id and (o.outcome is null and o.redrive_id = any (doubted)) is true limit 1
+          ) is null)
+          or (select l.attempt_no from rdq.lease l where l.task_id = p.task_id) is distinct from p.attempt_no
+        )
       order by p.sent_at
       limit max_tasks - settled
       for update skip locked
@@ -21694,14 +21765,8 @@ begin
 end
 $$;
 
-comment on function rdq.settle(text, text, timestamptz, integer) is
-'Ends the attempts whose messages were sent to a destination before `sent_before`, and have not come back. They are
-`SUCCEEDED`, with `{"presumed": true}` as their detail. Returns how many it ended; call it again if that is `max_tasks`.
-
-Call it only if the destination''s consumer was running, and you have taken in all that has failed until a window after
-`sent_before`. It never ends an attempt that was sent less than the source''s `return_window` ago, and skips locked ones.
-
-Errors: RD001, RD002, RD007.';
+comment on function rdq._settle(text, text, timestamptz, integer, boolean) is
+'Presumes the success of trips without a locator, by when they were sent, or of those with one, by when they were read.';
 
 create or replace function rdq._presume(leases rdq.lease[], moment timestamptz) returns void
 language plpgsql
@@ -21840,6 +21905,23 @@ A queue in which submitted tasks wait or run cannot begin to return, because the
 
 Errors: RD001, RD002, RD004, RD007, RD010, 55P03.';
 
+create or replace function rdq.source_findings(queue text, findings text[]) returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+as $$
+begin
+  perform rdq._require('worker', queue), rdq._queue(queue);
+  update rdq.source s
+  set findings = array(select left(f.words, 1000) from unnest(source_findings.findings) f (words) where f.words is not null limit 100)
+  where s.queue = source_findings.queue collate "C";
+end
+$$;
+
+comment on function rdq.source_findings(text, text[]) is
+'Replaces what an intake has found unsafe at its broker, such as other groups that read a destination. The dry run of a redrive
+shows up to 100 of these sentences. Errors: RD001, RD007, 55P03.';
+
 create or replace view rdq.sources with (security_barrier) as
 select
   s.queue, s.broker, s.returns, s.return_window, s.retry_within, s.seen_at,
@@ -21918,7 +22000,8 @@ comment on function rdq._check_only_letters(text) is
 --
 -- Frameworks copy incoming headers to other messages, so a marker alone proves nothing, and some brokers drop it. A letter
 -- belongs to a trip if it has the payload that was sent, and the same key and consumer. Without a marker it needs the same
--- origin too, or a message that differs only in its headers would be lost.
+-- origin too, or a message that differs only in its headers would be lost. With a marker, either the key or the way in
+-- which its JSON is written may differ.
 --
 --   the letter                                                      outcome
 --   has an id that is known                                         known
@@ -21926,6 +22009,7 @@ comment on function rdq._check_only_letters(text) is
 --   belongs to a presumed success, marked or not                    late      noted there, and a new parked task
 --   has the marker of an attempt that expired or was cancelled      known     noted there; the task has not lost its ticket
 --   has the marker of a trip that came back with its marker         known
+--   has only the marker, or only key and payload, of an open trip   new       parked, and the attempt fails (doubt.sql)
 --   has any other marker                                            new       parked
 --   anything else                                                   new
 --
@@ -21948,18 +22032,24 @@ language plpgsql
 as $$
 declare
   matched constant rdq._arrival[] := rdq._match_trips(source.queue, letters);
+  doubts constant rdq._arrival[] := rdq._match_doubts(source.queue, letters, matched);
   closing rdq._arrival[];
 begin
-  if matched = '{}' then
+  if matched = '{}' and doubts = '{}' then
     return letters;
   end if;
   -- The leases first. Whoever has ended one meanwhile has committed its attempt by the time that _take() returns.
-  closing := rdq._fail_trips(array(select m from unnest(matched) m where m.outcome is null));
+  closing := array(
+    select c
+    from unnest(rdq._fail_trips(array(select m from unnest(matched) m where m.outcome is null) || doubts)) c
+    where c.place not in (select d.place from unnest(doubts) d)
+  );
   if cardinality(closing) < cardinality(matched) then
     closing := closing || rdq._note_comebacks(source, array(
       select m from unnest(matched) m where m.outcome is null and m.place not in (select c.place from unnest(closing) c)
     ));
   end if;
+  perform rdq._note_comebacks(source, array_agg(d::rdq._arrival)) from unnest(doubts) d where d.outcome = 'late' having count(*) > 0;
   update rdq.trip p
   set letter_id = c.id, marked = c.marker is not null, sent_at = null
   from (
@@ -21968,7 +22058,7 @@ begin
     cross join lateral (select p.ctid as row from rdq.trip p where p.task_id = c.trip_of and p.attempt_no = c.attempt_no limit 1) p
   ) c
   where p.ctid = c.row;
-  closing := closing || array(select m from unnest(matched) m where m.outcome = 'known');
+  closing := closing || doubts || array(select m from unnest(matched) m where m.outcome = 'known');
   return closing || array(select l from unnest(letters) l where l.place not in (select c.place from unnest(closing) c));
 end
 $$;
@@ -21985,8 +22075,7 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  -- A letter that failed before a trip began is not its comeback. This allows for the broker's clock.
-  skew constant interval := '1 minute';
+  skew constant interval := rdq._skew();
 begin
   return array(
     with letter as materialized (
@@ -21998,7 +22087,7 @@ begin
     ),
     marked as materialized (
       select
-        l.place, p.task_id, p.attempt_no,
+        l.place, p.task_id, p.attempt_no, p.digest = l.digest as is_exact,
         case when p.marked or l.place > min(l.place) over (partition by p.task_id, p.attempt_no) then 'known' end as outcome
       from letter l
       cross join lateral (
@@ -22006,7 +22095,10 @@ begin
         from rdq.trip p
         where p.task_id = rdq._uuid_or_null(left(l.marker, 36))
           and p.attempt_no = substring(substr(l.marker, 37, 11) from '^/([0-9]{1,9})$')::integer
-          and (p.digest = l.digest and p.marked is not false) is true
+          and (p.marked is not false and (
+            p.digest = l.digest or p.queue = _match_trips.queue collate "C"
+              and p.attempt_no = (select k.attempt_no from rdq.lease k where k.task_id = p.task_id) and rdq._adds_nothing(letters[l.place], p)
+          )) is true
         limit 1
       ) p
       where l.marker is not null
@@ -22039,7 +22131,8 @@ begin
     )
     select rdq._with_trip(letters[m.place], m.task_id, m.attempt_no, m.outcome)
     from (
-      select m.* from marked m
+      -- Only an exact copy may be dropped as known: a consumer may have split the message.
+      select m.place, m.task_id, m.attempt_no, m.outcome from marked m where m.is_exact or m.outcome is null
       union all
       select u.place, u.task_id, u.attempt_no, null from unmarked u where u.claimed_at <= u.failed_at + skew
     ) m
@@ -22049,6 +22142,33 @@ $$;
 
 comment on function rdq._match_trips(text, rdq._arrival[]) is
 'Returns the letters that belong to a trip, each with that trip. Of those with the same trip, all but the first are known.';
+
+create or replace function rdq._skew() returns interval
+language sql immutable
+return interval '1 minute';
+
+comment on function rdq._skew() is
+'Returns by how much a broker''s clock may be behind. A letter that failed longer before a trip began is not its comeback.';
+
+create or replace function rdq._adds_nothing(arrival rdq._arrival, trip rdq.trip) returns boolean
+language plpgsql stable
+as $$
+declare
+  task constant rdq.task := (select t from rdq.task t where t.id = trip.task_id);
+begin
+  if task.payload = arrival.payload then
+    return (task.headers -> 'consumer', task.headers -> 'group') is not distinct from (arrival.letter -> 'consumer', arrival.letter #> '{summary,group}');
+  end if;
+  -- A consumer that parses JSON into a class drops the fields that the class lacks, and writes null for those that the JSON lacks.
+  return trip.digest = rdq._digest(trip.queue, arrival.likeness, task.payload)
+    and convert_from(task.payload, 'UTF8')::jsonb @> jsonb_strip_nulls(convert_from(arrival.payload, 'UTF8')::jsonb);
+exception when data_exception or program_limit_exceeded then
+  return false;
+end
+$$;
+
+comment on function rdq._adds_nothing(rdq._arrival, rdq.trip) is
+'Tells whether a letter with the marker of a trip is that message under another key, or its JSON written anew.';
 
 create or replace function rdq._with_trip(letter rdq._arrival, task_id uuid, attempt_no integer, outcome text, status text default null)
 returns rdq._arrival
@@ -22147,6 +22267,115 @@ $$;
 comment on function rdq._note_comebacks(rdq.source, rdq._arrival[]) is
 'Notes a late failure on the attempts of these letters, which have ended, and returns the letters that it has noted.';
 
+-- Doubt: a letter that may be a comeback, or may be another message.
+--
+-- To call it the same could lose a message, and to call it another could make a failure a success. So both are assumed: the
+-- attempt fails, and the letter is parked as a task of its own, with the header copy_of. Only the first task is retried, so
+-- the message has one budget.
+
+create or replace function rdq._match_doubts(queue text, letters rdq._arrival[], matched rdq._arrival[]) returns rdq._arrival[]
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  taken uuid[] := array(select m.trip_of from unnest(matched) m where m.outcome is null);
+  doubts rdq._arrival[] := '{}';
+  arrival rdq._arrival;
+begin
+  if (select true from rdq.lease l where l.queue = _match_doubts.queue collate "C" limit 1) is null
+    and not exists (select from unnest(letters) l where l.marker is not null)
+  then
+    return doubts;
+  end if;
+  for arrival in select l.* from unnest(letters) l where l.place not in (select m.place from unnest(matched) m) loop
+    -- Reads trip_pkey, then trip_by_content, and for the news of a message that is gone trip_by_sending.
+    select p.task_id, p.attempt_no, case when p.presumed then 'late' else 'new' end into arrival.trip_of, arrival.attempt_no, arrival.outcome
+    from (
+      select p.task_id, p.attempt_no, p.presumed
+      from rdq.trip p
+      where p.task_id = rdq._uuid_or_null(left(arrival.marker, 36))
+        and (p.task_id || '/' || p.attempt_no = arrival.marker and p.queue = _match_doubts.queue collate "C") is true
+      union all
+      select p.task_id, p.attempt_no, p.presumed
+      from rdq.trip p
+      where arrival.marker is null and p.digest = rdq._digest(_match_doubts.queue, arrival.likeness, arrival.payload)
+        and not p.presumed and p.claimed_at <= arrival.failed_at + rdq._skew() and p.letter_id is null
+      union all
+      select p.task_id, p.attempt_no, p.presumed
+      from rdq.trip p
+      where arrival.letter ? 'locator' and p.queue = _match_doubts.queue collate "C" and p.destination = arrival.letter ->> 'consumer'
+        and p.sent_at is not null and p.locator @> (arrival.letter -> 'locator')
+    ) p
+    where p.task_id <> all (taken) and (p.presumed or p.attempt_no = (select l.attempt_no from rdq.lease l where l.task_id = p.task_id))
+    limit 1;
+    if found then
+      doubts := array_append(doubts, arrival);
+      taken := array_append(taken, arrival.trip_of);
+    end if;
+  end loop;
+  return doubts;
+end
+$$;
+
+comment on function rdq._match_doubts(text, rdq._arrival[], rdq._arrival[]) is
+'Returns those of the unmatched letters that have the marker or locator of an open trip, or its key and payload, each with that trip.
+One with the marker of a presumed success is late.';
+
+create or replace function rdq._excerpt(payload bytea, bytes integer) returns text
+language sql immutable
+return translate(encode(substr(payload, 1, bytes), 'escape'), E'\\ ', '');
+
+comment on function rdq._excerpt(bytea, integer) is 'Returns the start of a payload without spaces and backslashes, which JSON adds when it quotes it.';
+
+create or replace function rdq._sent_excerpts(queue text) returns text[]
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  -- Reads lease_by_expiry backwards.
+  return array(
+    select (select nullif(rdq._excerpt(t.payload, 1000), '') from rdq.task t where t.id = l.task_id)
+    from rdq.lease l
+    where l.queue = _sent_excerpts.queue collate "C" and l.expires_at >= rdq._sent_from()
+    order by l.expires_at desc
+    limit 100
+  );
+end
+$$;
+
+comment on function rdq._sent_excerpts(text) is 'Returns the excerpts of the last hundred messages that are back at the broker.';
+
+create or replace function rdq._may_loop(source rdq.source, arrival rdq._arrival, excerpts text[]) returns boolean
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  excerpt constant text := rdq._excerpt(arrival.payload, 16000);
+begin
+  return exists (select from unnest(excerpts) g (sent) where strpos(excerpt, g.sent) > 0) or exists (
+    select
+    from rdq.trip p
+    where p.digest = rdq._digest(source.queue, arrival.likeness, arrival.payload) and p.presumed
+      and p.claimed_at > arrival.failed_at - source.retry_within and p.letter_id is null
+  );
+end
+$$;
+
+comment on function rdq._may_loop(rdq.source, rdq._arrival, text[]) is
+'Tells whether an unmatched letter quotes a message that is out, or repeats a recent presumed success. That is too weak to
+fail an attempt. But if it were retried unasked, one message could get a new budget at each round, for ever.';
+
 -- Take in: the dead letters of a broker become tasks, or end the attempts that sent them back.
 --
 -- The broker has accepted these messages, and would deliver a refused batch for ever. So no content is refused: what does
@@ -22189,11 +22418,13 @@ begin
       message = format('queue "%s" is not a source', queue),
       hint = 'Call rdq.source_seen first.';
   end if;
+  ids := rdq._unused_ids(ids, letters);
   arrivals := rdq._join_comebacks(source, rdq._arrivals(ids, letters, payloads, origins, source.seen_at));
   select coalesce(jsonb_object_agg(a.place, jsonb_build_array(a.trip_of, a.outcome, a.status)), '{}') into answers
   from unnest(arrivals) a
   where a.outcome is not null;
-  answers := answers || rdq._store_letters(source, array(select a from unnest(arrivals) a where coalesce(a.outcome = 'late', true)));
+  answers := answers || rdq._store_letters(source, array(select a from unnest(arrivals) a where coalesce(a.outcome in ('late', 'new'), true)));
+  perform rdq._count_strangers(source, arrivals);
   return query
   select
     coalesce(
@@ -22212,21 +22443,24 @@ comment on function rdq.take_in(text, jsonb, bytea[], bytea[]) is
 repeated. `letters` is an array of objects, and the other two arrays have an element for each. Only `id` is required:
 
 - `id`: a UUID of version 5 that is the same at each delivery. Any other version counts as random, and the doctor reports it.
+- `redelivered`: give it if two failures can have the same `id`. If it is false, the letter is never `known`, so make it true
+  when you repeat a batch. If it is true, the letter is `known` unless the task with its id has been tried since.
 - `consumer`: the queue or topic in which the message failed. The handler is named after it.
 - `likeness`: a text that stands for key and consumer, and is the same on each trip
 - `marker`: the header `rdq-attempt` of a returned message
+- `locator`: if the broker has lost the message, and so its marker, a part of what `rdq.sent_to` would have got for it
 - `failed_at`: in seconds since 1970; now if it is missing or in the future
 - `error`: `{"type", "message", "stack", "detail", "cause"}`. With `"class": "PERMANENT"`, it is never retried unasked.
 - `destination`: where it would be sent
 - `content_type`; `summary`: a few short texts, which become the task''s headers together with `consumer` and `destination`
 
 A null payload is stored as an empty one. An origin is whatever you need to send the message back, with the same bytes on
-each trip. Only workers and admins can read it.
+each trip. Workers can read it, and see `rdq.origin_of`.
 
 The answers are in the same order. `status` is the state that the call has given the task, and `outcome` one of:
 
 - `new`: a new task. It is a dead letter with the reason `DEAD_LETTERED`, unless `error_rules` call it `TRANSIENT` and it
-  is younger than `retry_within`.
+  is younger than `retry_within`. If it may be a message that rdq sent, that attempt fails, and the header `copy_of` names its task.
 - `returned`: a message that rdq sent has failed again, and so has the attempt of that task
 - `late`: the same, but the attempt was already presumed to have succeeded. It gets a late failure, and the letter becomes
   a new dead letter with the header `late_failure_of`.
@@ -22257,6 +22491,45 @@ end
 $$;
 
 comment on function rdq._letter_ids(jsonb, bytea[], bytea[]) is 'Returns the ids of a batch. Refuses (RD002) one that has the wrong form.';
+
+create or replace function rdq._unused_ids(ids uuid[], letters jsonb) returns uuid[]
+language plpgsql
+-- Runs with the settings of take_in().
+as $$
+declare
+  letter record;
+begin
+  for letter in
+    select g.id, g.place, g.redelivered
+    from (
+      select g.id, g.place::integer, g.content -> 'redelivered' = 'true' as redelivered, row_number() over (partition by g.id order by g.place) as nth
+      from rows from (unnest(ids), jsonb_array_elements(letters)) with ordinality g (id, content, place)
+      where g.content ->> 'redelivered' is not null and g.content ->> 'marker' is null
+    ) g
+    where g.nth > 1 or (select true from rdq.task t where t.id = g.id) or (select true from rdq.trip p where p.letter_id = g.id limit 1)
+    order by g.place
+  loop
+    -- Each id follows from the one before, so that a redelivery finds it again. The last is random, which bounds the search.
+    for step in 1 .. 20 loop
+      exit when letter.id <> all (ids[:letter.place - 1]) and not exists (
+        select
+        from (
+          select t.id, 1 from rdq.task t where t.id = letter.id
+          union all
+          select p.task_id, p.attempt_no from rdq.trip p where p.letter_id = letter.id
+        ) k (task_id, attempt_no)
+        where not letter.redelivered or (select true from rdq.lease l where l.task_id = k.task_id)
+          or (select true from rdq.attempt a where a.task_id = k.task_id and a.attempt_no = k.attempt_no + 1)
+      );
+      letter.id := case step when 20 then gen_random_uuid() else encode(substr(sha256(uuid_send(letter.id)), 1, 16), 'hex')::uuid end;
+    end loop;
+    ids[letter.place] := letter.id;
+  end loop;
+  return ids;
+end
+$$;
+
+comment on function rdq._unused_ids(uuid[], jsonb) is 'Gives another id to each letter that has a known one, but is a new failure.';
 
 create or replace function rdq._uuid_or_null(content text) returns uuid
 language sql immutable
@@ -22312,9 +22585,10 @@ declare
 begin
   with judged as materialized (
     select
-      l.*, n.handler, n.lane, f.failure, c.class,
+      l.*, n.handler, n.lane, f.failure, c.class, (l.place - 1) * interval '1 microsecond' as nudge,
       c.class = 'TRANSIENT' and l.marker is null and l.outcome is null and l.failed_at > moment - source.retry_within
-        and (not source.returns or l.letter ->> 'destination' is not null) as is_retried
+        and (not source.returns or l.letter ->> 'destination' is not null)
+        and not rdq._may_loop(source, l::rdq._arrival, (select rdq._sent_excerpts(source.queue))) as is_retried
     from unnest(letters) l
     cross join lateral (select rdq._handler_of(l.letter ->> 'consumer', source.queue) offset 0) h (handler)
     cross join lateral (select h.handler, rdq._lane_of(null, h.handler, settings.lane_by) as lane) n
@@ -22329,7 +22603,11 @@ begin
         then rdq._stored_type(j.letter ->> 'content_type')
         else 'application/octet-stream'
       end,
-      rdq._summary(j.letter, j.trip_of), deadline, moment, j.lane, rdq._last_seq(source.queue, j.lane, settings.lane_order, moment) + j.place
+      case j.outcome
+        when 'new' then coalesce(rdq._summary(j.letter, null), '{}') || jsonb_build_object('copy_of', j.trip_of)
+        else rdq._summary(j.letter, j.trip_of)
+      end,
+      deadline + j.nudge, moment + j.nudge, j.lane, rdq._last_seq(source.queue, j.lane, settings.lane_order, moment) + j.place
     from judged j
   ),
   kept as (
@@ -22348,7 +22626,8 @@ begin
   )
   select
     array_agg(rdq._failed_attempt(j.id, 1, source.queue, 0, j.failure, j.failed_at)) filter (where j.is_retried),
-    array_agg(rdq._parked(j.id, source.queue, greatest(j.failed_at, earliest))) filter (where not j.is_retried),
+    array_agg(rdq._parked(j.id, source.queue, rdq._after_equals(source.queue, greatest(j.failed_at, earliest)) + j.nudge))
+      filter (where not j.is_retried),
     jsonb_object_agg(j.place, jsonb_build_array(j.id, coalesce(j.outcome, 'new'), 'DEAD'))
   into retries, deaths, answers
   from judged j;
@@ -22443,6 +22722,501 @@ $$;
 
 comment on function rdq._summary(jsonb, uuid) is 'Returns the headers of a letter''s task: where it came from, and where it will go.';
 
+-- Follow: silence counts only from when the consumer has read the message.
+--
+-- The intake stores where the broker has put each message, and asks the broker about that place until one of these holds:
+--
+--   consumer has passed it   broker has kept it
+--   yes                      yes                  it was read, and its window begins
+--   no                       no                   it was dropped unread: the attempt fails
+--   yes                      no                   nobody knows which came first: the task dies as AMBIGUOUS
+
+create or replace function rdq.sent_to(task_ids uuid[], claim_tokens uuid[], destinations text[], locators jsonb[]) returns setof uuid
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  held constant uuid[] := array(select rdq.sent(task_ids, claim_tokens, destinations));
+begin
+  if cardinality(locators) is distinct from cardinality(task_ids) then
+    raise sqlstate 'RD002' using message = 'locators does not have an element for each task', hint = 'Give a JSON value, or null, for each.';
+  end if;
+  update rdq.trip p
+  set locator = g.locator
+  from unnest(task_ids, locators) g (task_id, locator)
+  where g.task_id = any (held) and p.task_id = g.task_id and p.attempt_no = (select l.attempt_no from rdq.lease l where l.task_id = g.task_id);
+  return query select unnest(held);
+end
+$$;
+
+comment on function rdq.sent_to(uuid[], uuid[], text[], jsonb[]) is
+'Does what `rdq.sent` does, and stores where the broker has put each message, as any JSON. Its key `awaits` tells people
+what has to happen there. `rdq.settle` leaves such a trip to `rdq.unread`, `rdq.sighted` and `rdq.settle_read`.
+
+Errors: RD002, 55P03.';
+
+create or replace function rdq.unread(queue text, destination text, max_tasks integer default 1000)
+returns table (task_id uuid, attempt_no integer, locator jsonb, age interval)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  perform rdq._require('worker', queue), rdq._queue(queue), rdq._check_count('max_tasks', max_tasks);
+  -- Reads trip_unread.
+  return query
+  select p.task_id, p.attempt_no, p.locator, statement_timestamp() - p.claimed_at
+  from rdq.trip p
+  where p.queue = unread.queue collate "C" and p.destination = unread.destination collate "C"
+    and p.sent_at is not null and p.locator is not null and p.read_at is null
+  order by p.sent_at
+  limit max_tasks;
+end
+$$;
+
+comment on function rdq.unread(text, text, integer) is
+'Returns the oldest messages at a destination that its consumer is not known to have read, each with the locator that
+`rdq.sent_to` got. Errors: RD001, RD002, RD007.';
+
+create or replace function rdq.sighted(queue text, task_ids uuid[], attempt_nos integer[], passed boolean[], kept boolean[]) returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  seen record;
+begin
+  perform rdq._require('worker', queue), rdq._queue(queue);
+  if (cardinality(task_ids) = all (array[cardinality(attempt_nos), cardinality(passed), cardinality(kept)])) is not true then
+    raise sqlstate 'RD002' using message = 'the arrays do not have the same length', hint = 'Give each an element for each message.';
+  end if;
+  -- It waits for no lock: what it skips is still unread at the next look.
+  select
+    array_agg(p.row) filter (where g.is_passed and g.is_kept) as read,
+    array_agg(g.task_id) filter (where not g.is_passed and not g.is_kept) as dropped,
+    array_agg(g.task_id) filter (where g.is_passed and not g.is_kept) as unknown
+  into seen
+  from unnest(task_ids, attempt_nos, passed, kept) g (task_id, attempt_no, is_passed, is_kept)
+  cross join lateral (
+    select l.task_id from rdq.lease l
+    where l.task_id = g.task_id and (l.attempt_no = g.attempt_no and l.queue = sighted.queue collate "C") is true
+    for update skip locked
+  ) l
+  cross join lateral (
+    select p.ctid as row from rdq.trip p where p.task_id = l.task_id and p.attempt_no = g.attempt_no and p.read_at is null for update skip locked
+  ) p;
+  update rdq.trip p set read_at = clock_timestamp() where p.ctid = any (seen.read);
+  perform rdq._fail_sent(rdq._take_sent(seen.dropped), 'Dropped', 'the broker removed the message before its consumer had acknowledged it');
+  perform rdq._fail_sent(
+    rdq._take_sent(seen.unknown), 'Unaccounted', 'the broker removed the message, and cannot say whether its consumer had read it', 'AMBIGUOUS'
+  );
+end
+$$;
+
+comment on function rdq.sighted(text, uuid[], integer[], boolean[], boolean[]) is
+'Says of messages from `rdq.unread` whether their consumer has `passed` them, and whether the broker has `kept` them for it.
+If both hold, the window begins. If neither does, the attempt fails as `Dropped`. A message that is passed but gone may not
+have been read, so its task dies as `AMBIGUOUS`, with the error `Unaccounted`.
+
+Errors: RD001, RD002, RD007.';
+
+create or replace function rdq.settle_read(queue text, destination text, read_before timestamptz, max_tasks integer default 1000)
+returns bigint
+language sql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+as $$
+  select rdq._settle(queue, destination, read_before, max_tasks, is_followed => true)
+$$;
+
+comment on function rdq.settle_read(text, text, timestamptz, integer) is
+'Does what `rdq.settle` does, for the messages that `rdq.sighted` found read before `read_before`. Errors: RD001, RD002, RD007.';
+
+create or replace function rdq._take_sent(task_ids uuid[]) returns rdq.lease[]
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  leases rdq.lease[];
+begin
+  -- In the order of their ids, as _take() does, which serves only workers.
+  with taken as (
+    delete from rdq.lease l
+    where l.task_id = any (array(
+      select k.task_id from rdq.lease k where k.task_id = any (task_ids) and rdq._sent_at(k.expires_at) is not null order by k.task_id for update
+    ))
+    returning l.*
+  )
+  select array_agg(t::rdq.lease) into leases from taken t;
+  perform rdq._give_turns_after(leases) where exists (select from unnest(leases) l where l.lane_id is not null);
+  return leases;
+end
+$$;
+
+comment on function rdq._take_sent(uuid[]) is 'Takes the leases of those of the tasks that are back at their broker.';
+
+create or replace function rdq._fail_sent(leases rdq.lease[], error_type text, message text, dead_reason text default null) returns void
+language plpgsql
+as $$
+begin
+  perform rdq._conclude(array_agg(rdq._failed_attempt(
+    l.task_id, l.attempt_no, l.queue, l.life, jsonb_build_object('type', error_type, 'message', message), clock_timestamp(), l.runner,
+    l.code_version, l.claimed_at
+  )), array_agg(l.give_up_at), '{}', dead_reason)
+  from unnest(leases) l;
+end
+$$;
+
+comment on function rdq._fail_sent(rdq.lease[], text, text, text) is
+'Fails trips for which no letter has come. With a dead_reason, their tasks are not retried. The caller has taken the leases.';
+
+-- Halts: what stops a bulk redrive of letters, beyond the rules of operate/canary.sql.
+--
+-- A consumer may rewrite a message so that nothing ties its letter to the trip. Then only numbers show it: a stranger, which
+-- is a letter that matches no trip, arrives for each message that was sent. So until a redrive has its first success, half as
+-- many strangers as it has tasks out put it in doubt. It halts, and none of its successes is presumed. An operator either
+-- settles a task that the consumer did handle, which ends the doubt, or resumes, which fails those trips.
+
+create or replace function rdq.hold_back(queue text) returns bigint
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  tickets rdq.due[];
+begin
+  perform rdq._require('worker', queue), rdq._queue(queue);
+  -- Reads redriven_undecided. It looks ahead, so that no task becomes due between this call and the claim.
+  with held as (
+    delete from rdq.due d
+    where d.ctid = any (array(
+      select d.ticket
+      from rdq.redrive_run r
+      cross join lateral (select o.task_id from rdq.redriven o where o.redrive_id = r.redrive_id and o.outcome is null offset 0) o
+      cross join lateral (
+        select d.ctid as ticket
+        from rdq.due d
+        where d.task_id = o.task_id and (d.queue = hold_back.queue collate "C" and d.due_at < moment + interval '5 seconds') is true
+        for update skip locked
+      ) d
+      where r.settled_at is null and r.state = 'HALTED' and coalesce(r.to_queue, r.filter ->> 'queue', hold_back.queue) = hold_back.queue collate "C"
+    ))
+    returning d.*
+  )
+  select array(
+    select rdq._ticket(h.task_id, h.queue, moment + interval '1 minute' + (h.due_at - min(h.due_at) over ()), h.life, h.give_up_at, h.lane_id, h.seq)
+    from held h
+  ) into tickets;
+  perform rdq._schedule(tickets, ahead => '0') where tickets <> '{}';
+  return cardinality(tickets);
+end
+$$;
+
+comment on function rdq.hold_back(text) is
+'Puts off by a minute the due tasks of a queue whose bulk redrive is halted, and returns how many. An intake calls it before
+each claim, so that a consumer that is not fixed gets no more of them. It spends no attempt.
+
+Errors: RD001, RD007.';
+
+create or replace function rdq._count_strangers(source rdq.source, letters rdq._arrival[]) returns void
+language plpgsql
+-- Runs with the settings of take_in().
+as $$
+begin
+  if (select true from rdq.lease l where l.queue = source.queue limit 1) then
+    update rdq.source s
+    set strangers = s.strangers + (
+      select count(*)
+      from unnest(letters) a
+      where a.outcome is null and coalesce(
+        (
+          select true
+          from rdq.trip p
+          where p.queue = source.queue and p.destination = a.letter ->> 'destination' and p.sent_at <= a.failed_at + rdq._skew()
+          limit 1
+        ),
+        case when a.letter ->> 'destination' is null then (
+          select true from rdq.lease l
+          where l.queue = source.queue and l.expires_at between rdq._sent_from() and a.failed_at + rdq._skew() + rdq._sent_span()
+          limit 1
+        ) end,
+        -- A comeback can overtake the confirm of its send, before which a trip has no destination.
+        a.failed_at + rdq._skew() >= (select min(l.claimed_at) from rdq.lease l where l.queue = source.queue and l.expires_at < rdq._sent_from())
+      )
+    )
+    where s.queue = source.queue;
+  end if;
+end
+$$;
+
+comment on function rdq._count_strangers(rdq.source, rdq._arrival[]) is
+'Counts the letters that match no trip, but failed at a destination while a message was back there.
+One without a destination may have failed at any.';
+
+create or replace function rdq._doubt_about(run rdq.redrive_run) returns text
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  undecided constant bigint := run.sent - run.died - run.cancelled;
+begin
+  -- A few tasks that were sent without a canary cannot be told from the everyday failures of a source.
+  if run.succeeded > 0 or (run.canary = 0 and run.sent < 10 and not rdq._starts_slowly(run))
+    or not exists (select from rdq.source s where s.strangers > 0)
+  then
+    return null;
+  end if;
+  -- Reads redriven_undecided.
+  return (
+    select format('the source got %s while %s out: the consumer may dead-letter them in a form that rdq does not recognise. '
+      'If it did handle them, settle one (rdq.settle_task) before you resume',
+      rdq._counted(max(p.strangers), 'unmatched letter', 'unmatched letters'), rdq._counted(undecided, 'message was', 'messages were'))
+    from (select o.task_id from rdq.redriven o where o.redrive_id = run.redrive_id and o.outcome is null limit 1000) o
+    cross join lateral (
+      select (select s.strangers from rdq.source s where s.queue = p.queue) - p.strangers as strangers
+      from rdq.trip p
+      where p.task_id = o.task_id and p.attempt_no = (select l.attempt_no from rdq.lease l where l.task_id = o.task_id)
+      limit 1
+    ) p
+    having 2 * max(p.strangers) >= case when undecided > 1000 then undecided else count(*) end
+  );
+end
+$$;
+
+comment on function rdq._doubt_about(rdq.redrive_run) is 'Says why the silence about the messages of a redrive proves nothing, or returns null.';
+
+create or replace function rdq._end_doubt(run rdq.redrive_run) returns rdq.redrive_run
+language plpgsql
+as $$
+declare
+  doubt constant text := rdq._doubt_about(run);
+begin
+  if doubt is null then
+    return run;
+  end if;
+  perform rdq._fail_sent(
+    rdq._take_sent(array(select o.task_id from rdq.redriven o where o.redrive_id = run.redrive_id and o.outcome is null)), 'Unaccounted', doubt
+  );
+  return rdq._count_redriven(run);
+end
+$$;
+
+comment on function rdq._end_doubt(rdq.redrive_run) is 'Fails the open trips of a redrive that is resumed while in doubt, so that they are sent again.';
+
+create or replace function rdq._bury_doubted(queue text, redrive_ids uuid[]) returns void
+language plpgsql
+-- Runs with the settings of _settle().
+as $$
+begin
+  perform rdq._fail_sent(rdq._take_sent(array(
+    select o.task_id
+    from rdq.redrive_run r
+    join rdq.redriven o on o.redrive_id = r.redrive_id and o.outcome is null
+    where r.redrive_id = any (redrive_ids) and r.state in ('DONE', 'CANCELLED')
+      and (select l.queue from rdq.lease l where l.task_id = o.task_id) = _bury_doubted.queue collate "C"
+  )), 'Unaccounted', 'the source filled with unmatched letters while the message was out', 'AMBIGUOUS');
+end
+$$;
+
+comment on function rdq._bury_doubted(text, uuid[]) is 'Ends the open trips of those redrives in doubt that nobody can resume.';
+
+-- Order: a bulk redrive returns letters in the order of their source.
+--
+-- A redrive chooses by the time of death, and a claim by the due time. Among equal times the id decides, which for a letter
+-- is a hash. So letters get times that differ by a microsecond: created_at and dead_at in take_in(), and due_at here.
+
+create or replace function rdq._after_equals(queue text, dead_at timestamptz) returns timestamptz
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  -- Reads dead_by_queue backwards. RabbitMQ tells the time in whole seconds.
+  return coalesce((
+    select d.dead_at + interval '1 microsecond'
+    from rdq.dead d
+    where d.queue = _after_equals.queue collate "C"
+      and d.dead_at >= _after_equals.dead_at and d.dead_at < _after_equals.dead_at + interval '1 second'
+    order by d.dead_at desc
+    limit 1
+  ), dead_at);
+end
+$$;
+
+comment on function rdq._after_equals(text, timestamptz) is
+'Moves a time of death behind those of the letters that came earlier and died within the same second.';
+
+create or replace function rdq._in_source_order(tickets rdq.due[]) returns rdq.due[]
+language plpgsql stable
+-- Runs with the settings of _redrive().
+as $$
+begin
+  if not exists (select from rdq.source) or not exists (select from rdq.source s where s.queue = any (array(select t.queue from unnest(tickets) t))) then
+    return tickets;
+  end if;
+  return array(
+    select rdq._ticket(t.task_id, t.queue, t.due_at + (row_number() over (order by
+      t.due_at, (select k.created_at from rdq.task k where k.id = t.task_id),
+      -- Letters that an earlier release took in together have one created_at.
+      (select a.finished_at from rdq.attempt a where a.task_id = t.task_id and a.attempt_no = 1)
+    ) - 1) * interval '1 microsecond', t.life, t.give_up_at, t.lane_id, t.seq)
+    from unnest(tickets) t
+  );
+end
+$$;
+
+comment on function rdq._in_source_order(rdq.due[]) is 'Makes redriven letters that are due together due in the order in which they came.';
+
+-- One letter, for an operator: what it carries beside its payload, what its trip waits for, and the last word on that trip.
+
+create or replace function rdq.origin_of(task_id uuid) returns bytea
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  queue constant text := (select t.queue from rdq.task t where t.id = origin_of.task_id);
+begin
+  perform rdq._require_for_task('viewer', queue, task_id);
+  return (
+    select o.content
+    from rdq.origin o
+    where o.task_id = origin_of.task_id and rdq._permitted(queue, rdq._queue_patterns('inspector')) and rdq._hidden_paths(queue) = '{}'
+  );
+end
+$$;
+
+comment on function rdq.origin_of(uuid) is
+'Returns the key and headers of a broker''s letter, as the intake gave them to `rdq.take_in`. It is null for another task, and
+unless you may see whole payloads in its queue: `redact` cannot hide a header. Errors: RD003.';
+
+create or replace function rdq._origin_has(task_id uuid, term text) returns boolean
+language plpgsql stable
+as $$
+declare
+  -- The intake writes JSON in which each byte is a character of Latin-1, and a header is ["name","value"].
+  quoted constant text := to_json(convert_from(convert_to(term, 'UTF8'), 'LATIN1'));
+  written constant text := substr(quoted, 2, length(quoted) - 2);
+  content constant bytea := substr(rdq.origin_of(task_id), 1, 65536);
+begin
+  return position(convert_to(written, 'UTF8') in content) > 0 or position(convert_to(replace(written, '=', '","'), 'UTF8') in content) > 0;
+end
+$$;
+
+comment on function rdq._origin_has(uuid, text) is 'Tells whether the key or a header of a letter contains a term, if the caller may see them.';
+
+create or replace function rdq.awaited(task_id uuid) returns text
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  perform rdq._require_for_task('viewer', (select t.queue from rdq.task t where t.id = awaited.task_id), task_id);
+  return (
+    select coalesce(
+      (
+        select 'an operator, because ' || rdq._doubt_about(r)
+        from rdq.redriven o
+        join rdq.redrive_run r on r.redrive_id = o.redrive_id
+        where o.task_id = l.task_id and o.outcome is null
+        limit 1
+      ),
+      case when p.read_at is null then left(p.locator ->> 'awaits', 500) end
+    )
+    from rdq.lease l
+    join rdq.trip p on p.task_id = l.task_id and p.attempt_no = l.attempt_no
+    where l.task_id = awaited.task_id
+  );
+end
+$$;
+
+comment on function rdq.awaited(uuid) is
+'Says what a message that is back at its broker waits for, apart from its window, or returns null. Errors: RD003.';
+
+create or replace function rdq.settle_task(task_id uuid, succeeded boolean, reason text default null) returns text
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+as $$
+declare
+  task constant rdq.task := rdq._task(task_id, 'operator');
+  leases rdq.lease[];
+begin
+  if succeeded is null then
+    raise sqlstate 'RD002' using message = 'succeeded is null', hint = 'Say whether the consumer has handled the message.';
+  end if;
+  leases := rdq._take_sent(array[task.id]);
+  if cardinality(leases) > 0 and succeeded then
+    perform rdq._presume(leases, clock_timestamp());
+    update rdq.trip p set sent_at = null, presumed = true where p.task_id = task.id and p.attempt_no = (leases[1]).attempt_no;
+  elsif cardinality(leases) > 0 then
+    perform rdq._fail_sent(leases, 'NotHandled', 'an operator said that the message was not handled', 'DEAD_LETTERED');
+  elsif succeeded or not rdq._retract(task.id) then
+    perform rdq._refuse_state(task.id, 'Only a message that is back at its broker can be settled, and a presumed success only as failed.');
+  end if;
+  perform rdq._audit('settle_task', queue => task.queue, task_id => task.id, reason => reason, after => jsonb_build_object('succeeded', succeeded));
+  return rdq._status(task.id);
+end
+$$;
+
+comment on function rdq.settle_task(uuid, boolean, text) is
+'Ends the trip of a message that is back at its broker, when you know more than the broker can tell. Returns the new status.
+If it has `succeeded`, it is kept like any presumed success. If not, it is a dead letter again; you can also say that of
+a presumed success.
+
+Errors: RD002, RD003, RD004, RD007, 55P03.';
+
+create or replace function rdq._retract(task_id uuid) returns boolean
+language plpgsql
+as $$
+declare
+  was rdq.attempt;
+begin
+  -- Retention and purges lock this row too. It is rewritten, because a task that has a success has ended.
+  update rdq.attempt a
+  set (outcome, error_class, error_type, message, detail) = (
+    'FAILED', 'AMBIGUOUS', 'NotHandled', 'its success was presumed, and an operator took that back', nullif(a.detail - 'presumed', '{}')
+  )
+  where a.task_id = _retract.task_id and (a.outcome = 'SUCCEEDED' and a.detail ? 'presumed') is true
+  returning a.* into was;
+  if not found then
+    return false;
+  elsif exists (select from rdq.task t where t.id = rdq._uuid_or_null(was.detail ->> 'came_back_as')) then
+    raise sqlstate 'RD004' using
+      message = format('task %s came back as task %s; nothing was changed', task_id, was.detail ->> 'came_back_as'),
+      hint = 'Redrive that one, or the consumer would get the message twice.';
+  end if;
+  update rdq.trip p set presumed = false where p.task_id = was.task_id and p.attempt_no = was.attempt_no;
+  perform rdq._bury(array[rdq._death(was.task_id, was.queue, was.life, 'DEAD_LETTERED')]);
+  return true;
+end
+$$;
+
+comment on function rdq._retract(uuid) is 'Makes a presumed success a dead letter again. Returns false for any other task.';
+
 -- Redrives of a broker's letters: where they will go, and what they wait for once they are there.
 
 create or replace function rdq.redrive_outlook(redrive_id uuid)
@@ -22482,7 +23256,7 @@ begin
     from (select o.task_id from rdq.redriven o where o.redrive_id = run.redrive_id and o.outcome is null limit 1000) o
     cross join lateral (select p.* from rdq.trip p where p.task_id = o.task_id order by p.attempt_no desc limit 1) p
     join rdq.source s on s.queue = p.queue
-    where p.sent_at is not null and rdq._permitted(p.queue, patterns);
+    where p.sent_at is not null and (select true from rdq.lease l where l.task_id = p.task_id) and rdq._permitted(p.queue, patterns);
   end if;
   return next;
 end
@@ -22517,8 +23291,8 @@ begin
     return '{}';
   end if;
   return array(
-    with way as materialized (
-      select s.queue, t.destination, least(stride * count(*), run.matched) as size
+    with letter as materialized (
+      select s.queue, t.destination, t.guessed, t.is_copy
       from (
         select d.task_id, d.queue from rdq._dead_matching(selection, run.queues) d where stride = 1
         union all
@@ -22528,13 +23302,13 @@ begin
       ) d
       join rdq.source s on s.queue = coalesce(run.to_queue, d.queue)
       left join lateral (
-        select t.headers ->> 'destination' as destination
+        select t.headers ->> 'destination' as destination, t.headers ->> 'guessed' as guessed, t.headers ? 'copy_of' as is_copy
         from rdq.task t
         where t.id = d.task_id and s.returns and s.listening ? (t.headers ->> 'destination') is not false
         limit 1
       ) t on true
-      group by 1, 2
-    )
+    ),
+    way as (select l.queue, l.destination, least(stride * count(*), run.matched) as size from letter l group by 1, 2)
     select w.words
     from (
       select
@@ -22547,6 +23321,18 @@ begin
         end, w.size), s.broker, s.queue, rdq._one_line(w.destination), rdq._in_words(s.return_window)))
       from way w
       join rdq.source s on s.queue = w.queue
+      union all
+      select l.queue, 0, concat(case when stride > 1 then 'about ' end, stride * count(*), ' ', rdq._inflected(d.words, stride * count(*)))
+      from letter l
+      cross join lateral (
+        values
+          (case when l.guessed is not null then format('{does|do} not name {its|their} %s, so what rdq uses is a guess', rdq._one_line(l.guessed)) end),
+          (case when l.is_copy then 'may be {a copy of another task|copies of other tasks}, named in the header copy_of: the consumer would get both' end)
+      ) d (words)
+      where d.words is not null and l.destination is not null
+      group by l.queue, d.words
+      union all
+      select s.queue, 0, unnest(s.findings) from rdq.source s where s.returns and s.queue in (select w.queue from way w)
       union all
       select s.queue, 0, format('no intake of source %s is running: nothing is sent back until one starts', s.queue)
       from rdq.sources s
@@ -23444,6 +24230,7 @@ begin
       when strpos(e.message, term) > 0 then 'message'
       when exists (select from jsonb_each_text(t.headers) h where strpos(h.key || '=' || h.value, term) > 0) then 'header'
       when position(convert_to(term, 'UTF8') in p.payload) > 0 then 'payload'
+      when (select rdq._origin_has(o.task_id, term) from rdq.origin o where o.task_id = t.id) then 'header'
     end
   ) m (found_in)
   where t.id = task_id;
@@ -24426,7 +25213,7 @@ as $$
   -- because dead_by_time would have the right order then too, and might be chosen.
   with queue as materialized (
     select
-      q.queue, q.keep_dead, q.keep_succeeded,
+      q.queue, q.keep_dead, rdq._keep_succeeded(q) as keep_succeeded,
       statement_timestamp() - d.dead_at as dead_for, statement_timestamp() - a.finished_at as succeeded_for
     from rdq.queue q
     left join lateral (
@@ -25444,21 +26231,25 @@ as $$
       s.*, rdq._queue_block(q.settings) is not null as is_held,
       s.seen_at > statement_timestamp() - interval '30 seconds' as alive,
       'no intake was seen for ' || rdq._in_words(statement_timestamp() - s.seen_at) as absence,
+      format('select * from rdq.sources where queue = %L;  -- then, in a shell: rdq-runner intake --config rdq.toml%s',
+        s.queue, case when s.seen_at > statement_timestamp() - interval '30 seconds' then ' --check' end) as advice,
       (select rdq._one_line(string_agg(d.key, ', ')) from jsonb_each(s.listening) d where d.value = 'false' having count(*) > 0) as unheard,
       statement_timestamp() - least(o.due_at, case when o.laned_at is not null then rdq._lanes_ready_since(q.settings) end) as due_for,
-      statement_timestamp() - rdq._sent_at((
-        select l.expires_at from rdq.lease l where l.queue = s.queue and l.expires_at >= rdq._sent_from() order by l.expires_at limit 1
-      )) as sent_for
+      statement_timestamp() - rdq._sent_at(l.expires_at) as sent_for, l.task_id,
+      case when l.task_id is not null then rdq.awaited(l.task_id) end as awaited
     from rdq.source s
     cross join lateral (select q from rdq.queue q where q.queue = s.queue limit 1) q (settings)
     cross join lateral (select o.due_at, o.laned_at from rdq._oldest(s.queue) o offset 0) o
+    left join lateral (
+      select l.task_id, l.expires_at from rdq.lease l where l.queue = s.queue and l.expires_at >= rdq._sent_from() order by l.expires_at limit 1
+    ) l on true
     where rdq._permitted(s.queue, patterns)
   )
   select
     'warning', s.queue,
     format('%s due to go back to the broker, the oldest for %s, %s', rdq._due_tasks(s.queue, true), rdq._in_words(s.due_for),
       case when s.alive then 'though an intake runs: the broker may be down' else 'and ' || s.absence end),
-    'rdq-runner intake --config rdq.toml' || case when s.alive then ' --check' else '' end || '  # the file with this source'
+    s.advice
   from source s
   where s.returns and not s.is_held and s.due_for > case when s.alive then interval '5 minutes' else interval '1 minute' end
   union all
@@ -25466,11 +26257,16 @@ as $$
     'warning', s.queue,
     format('a message was sent back %s ago, and the window is %s, but nobody settles it: %s',
       rdq._in_words(s.sent_for), rdq._in_words(s.return_window), case
+        when s.alive and s.awaited is not null then 'it waits for ' || s.awaited
         when s.alive and s.unheard is not null then 'no consumer listens on ' || s.unheard
         when s.alive then 'its consumer is not running, the intake lags, or return_to no longer has its destination'
         else s.absence
       end),
-    'rdq-runner intake --config rdq.toml' || case when s.alive then ' --check' else '' end || '  # the file with this source'
+    case
+      when s.alive and s.awaited is not null
+      then format('select * from rdq.tasks where task_id = %L;  -- if you know what became of it, call rdq.settle_task', s.task_id)
+      else s.advice
+    end
   from source s
   where s.sent_for > 2 * s.return_window + interval '5 minutes'
   union all
@@ -26054,7 +26850,8 @@ as $$
     ('worker', '{worker, upkeep}',
       '{version, revision, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         unless_locked, refused_queues,
-        policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle}'),
+        policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
+        sent_to, source_findings, hold_back, unread, sighted, settle_read}'),
     ('viewer', '{viewer}',
       '{version, revision, my_access, tasks, queues, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes, redrive_progress, redrive_outlook, redrive_slow_start, cause_name, fix_evidence,
@@ -26064,7 +26861,7 @@ as $$
         lanes, lane_status, lane_health, lane_stats, why_waiting, dead_letter_totals, full_id, search, grants,
         _lane_names, _lane_states, _held_up_by, _doctor, _queue_patterns, _spent, _may_see_redrive, _payload_fields, _visible_activity,
         causes, failures, find_cause, _causes, _cause_names, _retry_fingerprint, _shown_filter, lane_tasks,
-        sources, _sent_at, _sent_from, _sent_span, _word_characters}'),
+        sources, awaited, origin_of, _sent_at, _sent_from, _sent_span, _word_characters}'),
     ('inspector', '{inspector, viewer}',
       '{payload, payload_text, payloads, in_common, dlq_in_common, _hidden_by_queue, _shown_payload, _as_jsonb, _as_text}'),
     ('operator', '{operator, inspector, viewer, upkeep}',
@@ -26073,7 +26870,7 @@ as $$
         dlq_redrive, dlq_purge, dlq_purge_batch, alter_redrive, start_purge, cancel_purge,
         archive, restore, dlq_archive, dlq_restore, regroup, retry_now, retry_now_batch, correct_times,
         resume_redrive_as_seen, resume_queue_as_seen, resume_lane_as_seen, pause_lane_as_seen,
-        pause_queue, resume_queue, pause_lane, resume_lane, skip, redrive_lane, note_cause, reclaim, tick}'),
+        pause_queue, resume_queue, pause_lane, resume_lane, skip, redrive_lane, note_cause, settle_task, reclaim, tick}'),
     ('admin', '{admin, operator, inspector, viewer, worker, producer, upkeep}',
       '{create_queue, alter_queue, drop_queue, set_lane, set_endpoint, drop_endpoint, grant_access, revoke_access,
         import_tasks, purge_audit, create_token, revoke_token, tokens}'),

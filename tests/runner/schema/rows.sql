@@ -109,3 +109,13 @@ select rdq.sent(:'ids', :'tokens', '{orders}');
 \if :has_stacks
 insert into rdq.loose_stack select gen_random_uuid(), key from rdq.stack;
 \endif
+
+select to_regclass('rdq.selection') is not null as has_selections \gset
+
+\if :has_selections
+select rdq.create_queue('slow');
+select rdq.submit('slow', 'h', '{}'::json, error => '{"type": "E", "class": "PERMANENT"}') from generate_series(1, 20);
+select redrive_id from rdq.redrive_many(array(select task_id from rdq.failures where queue = 'slow'), patch => '{"a": 1}') \gset
+select rdq.fail(task_id, claim_token, 'E') from rdq.claim('{slow}', 'w');
+select rdq.pause_redrive(:'redrive_id'), rdq.resume_redrive(:'redrive_id');
+\endif
