@@ -44,7 +44,7 @@ def filled(server, server_dsn, release_of, worker):
         execute(dsn, f"drop schema public; create role {name}")
         printed = release_of(commit).run(acting_as_owner(dsn), "migrate")
         schema = printed.rpartition("nothing -> ")[2].strip()
-            assert schema.replace("revision ", "0.2.") == VERSIONS[commit]
+        assert schema.replace("revision ", "0.2.") == VERSIONS[commit]
         pairs = ("ON_ERROR_STOP=1", f"worker={worker}", f"gone={name}")
         rows = Path(__file__).with_name("rows.sql")
         command = [_binary("psql"), "-Xq", *(f"--set={pair}" for pair in pairs), f"--file={rows}"]
