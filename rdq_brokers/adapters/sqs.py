@@ -220,7 +220,7 @@ class Broker:
         if (queue := self._find(destination)) is None:
             return [Sighting(is_passed=True, is_kept=False)] * len(messages)
         is_empty, retention = not _counts(queue)[0], int(queue["MessageRetentionPeriod"]) - TIMEOUT
-        # The counts of AWS may miss a message for a minute; those of its imitations are exact.
+        # The counts of AWS may miss a message for a minute or more; its imitations are exact.
         blind = 60 if "amazonaws." in self._sqs.meta.endpoint_url else 0
         # Past the retention it is gone, and a busy queue does not say whether it was read.
         return [

@@ -510,6 +510,20 @@ def test_an_acknowledged_message_is_told_from_a_removed_one(driver, adapter, ret
     wait_until(lambda: sighting(removed) == (False, False))
 
 
+def test_a_purge_between_two_questions_is_not_taken_for_a_read(driver, adapter, monkeypatch):
+    broker, [trip] = adapter(), trips(driver, *numbered(driver, range(1)))
+    broker.send([trip])
+    consumers = broker._nats.consumers
+
+    def after_a_purge(stream):
+        driver.wire.api(f"STREAM.PURGE.{stream}")
+        return consumers(stream)
+
+    monkeypatch.setattr(broker._nats, "consumers", after_a_purge)
+    [sighting] = broker.locate(driver.destination, [Unread(trip.locator, 0)])
+    assert not sighting.is_kept
+
+
 def test_a_returned_message_that_is_deleted_as_it_fails_is_no_success(driver, intake, letters):
     letters.alter(max_attempts=1)
     driver.dead_letter(numbered(driver, range(1)))

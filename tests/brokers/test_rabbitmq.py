@@ -11,7 +11,7 @@ import pytest
 from pika.exceptions import ChannelClosedByBroker
 
 from rdq_brokers import formats
-from rdq_brokers.adapter import Rejected, Source, Unconfirmed, Unroutable, Unsafe
+from rdq_brokers.adapter import Rejected, Source, Unconfirmed, Unread, Unroutable, Unsafe
 from rdq_brokers.adapters.rabbitmq import MANY_DELIVERIES, Broker, connection, publisher
 from rdq_brokers.adapters.rabbitmq.properties import join, string
 from rdq_brokers.letters import MARKER, Outgoing
@@ -392,6 +392,18 @@ def test_a_queue_without_consumers_was_read_only_if_it_would_dead_letter_an_expi
         driver.poll()
     letters.wait_for("SUCCEEDED", ids["rejected"], seconds=PATIENCE)
     assert letters.status(ids["KeyError"]) == "IN_FLIGHT"
+
+
+@pytest.mark.parametrize(("arguments", "is_read"), [(None, True), (QUORUM, False)])
+def test_no_message_and_no_consumer_is_believed_only_of_a_classic_queue(
+    driver, adapter, arguments, is_read
+):
+    queue, broker = driver.declare(f"{driver.destination}.other", arguments), adapter()
+    sent = [Unread({"needs_consumer": False}, 1)]
+    assert broker.locate(queue, sent) == [(is_read, True)]
+    assert (broker.consumer(queue) is not None) == is_read
+    driver.call("basic_consume", queue, lambda *_: None)
+    wait_until(lambda: broker.locate(queue, sent) == [(True, True)], PATIENCE)
 
 
 def test_a_task_of_celery_returns_without_the_time_after_which_it_is_discarded(driver, adapter):

@@ -298,6 +298,11 @@ class Broker:
         heard = [c for c in self._nats.consumers(destination) if not self._unheard(c)]
         progress = self._progress(destination, heard)
         deliveries = {c["name"]: c["delivered"]["consumer_seq"] for c in heard}
+        if config["retention"] == "limits":
+            # A removal since the first look has moved the floors too, and would pass for a read.
+            if (stream := self._nats.stream(destination)) is None:
+                return [Sighting(is_passed=True, is_kept=False)] * len(messages)
+            state = stream["state"]
 
         def sighting(locator: Mapping[str, Any], age: float) -> Sighting:
             sequence = locator["sequence"]

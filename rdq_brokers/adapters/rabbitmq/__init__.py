@@ -53,6 +53,7 @@ class Broker:
         self._delivered = self._acknowledged = 0
         self._is_cancelled = False
         self._dangers: list[Finding] | None = None
+        self._is_classic: dict[str, bool] = {}
         self._at_risk = 0  # the last delivery that has been delivered many times
 
     def check(self) -> list[Finding]:
@@ -118,13 +119,17 @@ class Broker:
         for each in messages:
             # A queue without a dead-letter exchange also becomes empty when its messages expire.
             needs_consumer = each.summary.get("dead_letter_exchange_of") != each.destination
-            state = "be empty once" + " while it has a consumer" * needs_consumer
+            state = "be empty once while it has a consumer"
+            state += "" if needs_consumer else " (a classic queue needs none)"
             awaits = f"{each.destination} to {state}: RabbitMQ shows no single message"
             each.locator = {"needs_consumer": needs_consumer, "awaits": awaits}
         return self._publisher.send(messages)
 
     def backlog(self) -> Progress:
-        waiting = self._ask("queue_declare", self._source.from_, passive=True).message_count
+        queue = self._ask("queue_declare", self._source.from_, passive=True)
+        waiting = queue.message_count
+        if self._reading and not queue.consumer_count:
+            waiting = max(waiting, 1)  # a count that misses this reader proves nothing
         if not waiting and self._reading:
             # The answer may overtake deliveries that it no longer counts.
             self._reading.call("queue_declare", self._source.from_, passive=True)
@@ -135,21 +140,21 @@ class Broker:
     def consumer(self, destination: str) -> Progress | None:
         try:
             queue = self._ask("queue_declare", destination, passive=True)
+            if not queue.consumer_count and not self._is_empty(destination, queue):
+                return None
         except ChannelClosedByBroker:
             return None
         # An end that is never acknowledged: only an empty queue proves that a message is delivered.
         ends = {destination: queue.message_count}
-        if queue.message_count and not queue.consumer_count:
-            return None
         return Progress(queue.message_count, ends, is_listening=bool(queue.consumer_count))
 
     def locate(self, destination: str, messages: Sequence[Unread]) -> list[Sighting]:
         try:
             queue = self._ask("queue_declare", destination, passive=True)
+            is_empty, is_heard = self._is_empty(destination, queue), bool(queue.consumer_count)
         except ChannelClosedByBroker as error:
             is_deleted = error.reply_code == 404 and not is_unavailable(error)
             return [Sighting(is_deleted, not is_deleted)] * len(messages)
-        is_empty, is_heard = not queue.message_count, bool(queue.consumer_count)
         return [
             Sighting(is_empty and (is_heard or not m.locator["needs_consumer"]), is_kept=True)
             for m in messages
@@ -166,12 +171,23 @@ class Broker:
             self._asking = self._connection.channel()
         return self._asking.call(method, *arguments, **options)
 
+    def _is_empty(self, queue: str, counts: Any) -> bool:
+        """A quorum queue also counts no message and no consumer when its leader is slow or gone."""
+        if counts.message_count or counts.consumer_count:
+            return not counts.message_count
+        if queue not in self._is_classic:
+            self._is_classic[queue] = self._type_refusal(queue).endswith("rabbit_classic_queue")
+        return self._is_classic[queue]
+
+    def _type_refusal(self, queue: str) -> str:
+        """Without a prefetch count, every type of queue refuses this, and names its type."""
+        offset = {"x-stream-offset": "next"}
+        return self._refusal("basic_consume", queue, lambda *_: None, arguments=offset) or ""
+
     def _danger(self) -> Finding | None:
         """Say how the source could lose letters. AMQP describes a queue only when it refuses."""
         queue = self._source.from_
-        # Without a prefetch count, every type of queue refuses this, and names its type.
-        offset = {"x-stream-offset": "next"}
-        refusal = self._refusal("basic_consume", queue, lambda *_: None, arguments=offset) or ""
+        refusal = self._type_refusal(queue)
         if refusal.endswith("rabbit_classic_queue"):
             return None
         if not refusal.endswith("rabbit_quorum_queue"):
