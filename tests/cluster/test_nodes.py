@@ -259,8 +259,9 @@ def test_a_drain_refuses_a_node_to_which_a_producer_could_not_submit(pair):
 def test_the_doctor_does_not_advise_to_resume_what_a_drain_has_paused(db):
     db.execute("select rdq.create_queue('q'), rdq._pause_for_drain('old:5432', 'q', null)")
     db.execute("update rdq.queue set paused_at = paused_at - interval '2 days'")
-    found = db.execute("select advice from rdq.doctor() where subject = 'q'").fetchall()
-    assert [advice.split("  #")[0] for (advice,) in found] == ["rdq-runner doctor --all-nodes"]
+    [(advice,)] = db.execute("select advice from rdq.doctor() where subject = 'q'").fetchall()
+    assert "in a shell: rdq-runner doctor --all-nodes" in advice
+    assert "resume_queue" not in advice
 
 
 def test_a_drain_that_is_killed_at_every_step_loses_doubles_and_reorders_nothing(pair):

@@ -41,7 +41,7 @@ ACTIONS = {
 ACTIONS_OF_COMMANDS = ACTIONS - {"purge"} | {"create_queue", "alter_queue", "cancel_where"}
 ACTIONS_OF_COMMANDS |= {"set_lane", "pause_lane", "resume_lane", "redrive_lane", "skip"}
 ACTIONS_OF_COMMANDS |= {"note_cause", "alter_redrive", "start_purge", "purge_batch", "cancel_purge"}
-ACTIONS_OF_COMMANDS |= {"create_token", "revoke_token", "revert"}
+ACTIONS_OF_COMMANDS |= {"create_token", "revoke_token", "revert", "settle_task"}
 ACTIONS_OF_COMMANDS |= {"retry_now", "retry_now_batch", "regroup", "archive", "restore"}
 ID = f"'{night_page.ID}'"
 CAUSE = f"""'{{"queue": "payments", "fingerprint": "{night_page.FINGERPRINT}"}}'"""
@@ -121,6 +121,8 @@ class Scene:
             self._leave_one_in_a_lane()
         if re.search(r"redrive pause|pause_redrive", text):
             self._begin_a_slow_one()
+        if "task settle" in text:
+            return text.replace(night_page.ID, self._send_one_to_its_broker())
         if "token revoke" in text:
             return text.replace("0123456789abcdef", self._one("id", "rdq.tokens"))
         text = text.replace("token create checkout", f"token create {self._db.info.user}")
@@ -164,6 +166,23 @@ class Scene:
         query = "select rdq.submit('shipping', 'ship', 'x', lane => 'acme', error => %s)"
         [(task_id,)] = self._db.execute(query, ['{"type": "TimeoutError"}']).fetchall()
         return str(task_id), self._one("fingerprint", "rdq.retry_groups()")
+
+    def _send_one_to_its_broker(self) -> str:
+        task_id = str(uuid4())
+        self._db.execute(
+            f"""
+            select rdq.create_queue('orders');
+            select rdq.source_seen('orders', 'kafka', true, '1 hour', '1 hour');
+            select rdq.take_in('orders', '[{{"id": "{task_id}"}}]', '{{x}}', '{{x}}');
+            select rdq.redrive('{task_id}');
+            """
+        )
+        [claim] = self._db.execute(
+            "select array[task_id], array[claim_token] from rdq.claim('{orders}', 'intake', 1)"
+        )
+        self._db.execute("select rdq.origins(%s, %s)", claim)
+        self._db.execute("select rdq.sent(%s, %s, '{orders}')", claim)
+        return task_id
 
     def _kill_a_canary(self) -> object:
         self._dead.letters(2, queue="mails")

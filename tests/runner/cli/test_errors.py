@@ -68,7 +68,7 @@ def test_a_role_sees_only_its_queues_and_other_commands_are_refused(
 @pytest.mark.parametrize("path", ASKING, ids=" ".join)
 def test_json_and_jsonl_cannot_be_combined(path: tuple[str, ...]) -> None:
     context = ASKING[path].make_context(path[-1], [], resilient_parsing=True)
-    special = {"status": "DEAD", "token_id": "0123456789abcdef"}
+    special = {"status": "DEAD", "outcome": "FAILED", "token_id": "0123456789abcdef"}
     needed = [
         special.get(str(parameter.name), str(uuid4()))
         for parameter in context.command.params
