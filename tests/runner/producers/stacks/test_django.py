@@ -104,7 +104,7 @@ def test_the_doctor_advises_commands_that_reach_the_same_database(
     configure(project)
     queue.db.execute("""select rdq.submit('q', 'h', '', error => '{"class": "PERMANENT"}')""")
     said = project.type("django-admin rdq --database default doctor || true")
-    assert "python manage.py rdq --database default dlq groups --queue q" in said
+    assert "python manage.py rdq --database default causes --queue q" in said
     assert "rdq-runner" not in said
 
 
