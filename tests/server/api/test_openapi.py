@@ -35,7 +35,7 @@ SOURCES: dict[type[msgspec.Struct], str] = {
     queues.QueueStats: "queue_overview()",
     queues.Queue: "queues, rdq.queue_overview(), (select null as source) s",
     queues.Source: "sources",
-    queues.Lane: "lanes",
+    queues.Lane: "lanes, rdq.lane_health(null, null)",
     watch.Runner: "runners",
     watch.AuditEntry: "audit_log",
     watch.Finding: "doctor()",
