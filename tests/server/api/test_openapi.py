@@ -64,6 +64,7 @@ def test_the_shapes_have_the_columns_and_parameters_of_the_catalogue(site: Site)
         assert set(shape.__struct_fields__) == names, source
     for shape, function in FUNCTIONS.items():
         only_in_json = {"seen_at", "seen_count", "lane", "message", "fail_fast", "slow_start"}
+        only_in_json |= {"cause", "fingerprints"}
         parameters = set(site.value(PARAMETERS, function))
         assert set(shape.__struct_fields__) - only_in_json == parameters - only_in_json
 
