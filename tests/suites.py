@@ -152,8 +152,8 @@ THOROUGH = (
     "runner/schema/test_under_load.py::*[[]da8fc4f-*]",
     "runner/schema/test_under_load.py::*[[]*[!0]]",
     "runner/schema/test_wheel.py::*from_a_git_url*",
-    "sdks/*[[]pooled]",
-    "sdks/*[[]session]",
+    "sdks/*::*[[]pooled]",
+    "sdks/*::*[[]session]",
     "sql/test_pgtap.py::test_hostile",
     # They test what tests rdq.
     "docs/test_site.py::test_a_site_with_a_mistake_*",

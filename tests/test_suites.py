@@ -15,6 +15,7 @@ def matches_something(pattern):
     found = list(TESTS.glob(path))
     if not name:
         return bool(found)
+    found += {file.with_name("contract.py") for file in found}  # tests that they inherit
     sources = "".join(file.read_text(encoding="utf-8") for file in found if file.is_file())
     return bool(matching(re.findall(r"def (test_\w+)", sources), name.partition("[[]")[0]))
 
