@@ -139,6 +139,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 
 -- What everything else uses: callers and their rights, the audit, limits of texts, decisions about failures.
 \ir upgrade/reshape.sql
+\ir base/rows.sql
 \ir base/mutex.sql
 \ir base/storable.sql
 \ir cluster/commit.sql
@@ -170,6 +171,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir engine/submit_json.sql
 \ir engine/low_water.sql
 \ir engine/claim.sql
+\ir engine/take.sql
 \ir engine/claim_request.sql
 \ir engine/report.sql
 \ir engine/heartbeat.sql
@@ -183,12 +185,11 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir lanes/lane.sql
 \ir lanes/turn.sql
 \ir lanes/stopping.sql
+\ir lanes/rate.sql
 \ir lanes/gate.sql
 \ir lanes/breaker.sql
 \ir lanes/order.sql
-\ir lanes/heads.sql
 \ir lanes/serve.sql
-\ir lanes/handoff.sql
 
 -- What operators do: look at dead letters, redrive, cancel and purge.
 \ir operate/payload.sql

@@ -3,7 +3,7 @@
 -- No two workers get the same task, because a claim deletes the ticket that it found. A claim also reclaims the expired
 -- leases of its queues. So crashed work is recovered even if the only worker is somebody with psql.
 --
--- rdq.exchange in exchange.sql claims; rdq.claim calls it without reports.
+-- More than half of the time of a small claim is spent on starting plans and expressions, so there are few of them.
 
 create or replace function rdq.claim(
   queues text[],
@@ -36,13 +36,149 @@ create or replace function rdq.claim(
 )
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
 as $$
+declare
+  patterns text[];
+  chosen text[] collate "C";
+  known bigint;
+  open_queues text[] collate "C";
+  due_froms timestamptz[];
+  lease_spans interval[];
+  budgets integer[];
+  free_releases integer[];
+  overdue boolean;
+  is_controlled boolean;
+  tickets rdq.due[];
+  moment timestamptz;
+  leased bigint;
+  looked_at bigint := 0;
 begin
-  return query
+  -- 1. A repeated request gets its first answer again.
+  if request_id is not null then
+    perform rdq._check_claim(queues, runner, max_tasks, lease, code_version, not_after, max_bytes);
+    return query select r.* from rdq._replay_claim(rdq._request_key(runner, request_id)) r;
+    if found then
+      return;
+    end if;
+  end if;
+
+  -- 2. Check the arguments, and look at the queues: their settings, whether a lane waits, whether a lease has expired.
+  moment := clock_timestamp();
+  if not rdq._is_owner() then
+    patterns := rdq._queue_patterns('worker');
+  end if;
+  if (rdq._is_worker(runner, code_version) and rdq._is_count(max_tasks) and rdq._is_lease(lease)
+    and cardinality(queues) between 1 and 10000) is not true or moment > not_after or max_bytes < 1
+  then
+    chosen := rdq._check_claim(queues, runner, max_tasks, lease, code_version, not_after, max_bytes);
+  else
+    chosen := queues;
+  end if;
   select
-    e.task_id, e.claim_token, e.queue, e.handler, e.handler_version, e.payload, e.content_type, e.headers, e.attempt_no,
-    e.attempt_count, e.redrive_count, e.claimed_at, e.lease_expires_at, e.give_up_at, e.created_at, e.due_at, e.lane
-  from rdq.exchange('{}', '{}', null, queues, runner, max_tasks, lease, code_version, not_after, spare, request_id, max_bytes) e;
+    count(*),
+    array_agg(w.queue) filter (where w.paused_at is null), array_agg(w.due_from) filter (where w.paused_at is null),
+    array_agg((w.settings).lease) filter (where w.paused_at is null),
+    array_agg((w.settings).max_attempts) filter (where w.paused_at is null),
+    array_agg((w.settings).max_releases) filter (where w.paused_at is null),
+    bool_or((w.settings).max_running is not null or (
+      select t.at from rdq.turn t where t.queue = w.queue and t.at between w.turns_from and moment order by t.at limit 1
+    ) is not null),
+    bool_or((
+      select l.task_id
+      from rdq.lease l
+      where l.queue = w.queue and l.expires_at between w.expires_from and moment
+      order by l.expires_at
+      limit 1
+    ) is not null)
+  into known, open_queues, due_froms, lease_spans, budgets, free_releases, is_controlled, overdue
+  from rdq._low_water_marks(chosen) w
+  where rdq._permitted(w.queue, patterns);
+  if known < cardinality(chosen) then
+    -- Refuses the call, unless a name was given twice.
+    perform rdq._chosen_queues(queues);
+  end if;
+
+  -- 3. Take back the tasks of workers that have vanished.
+  if overdue then
+    perform rdq._reclaim(least(max_tasks, 100), chosen, spare);
+  end if;
+
+  while open_queues is not null loop
+    -- 4. Delete due tickets. From here on, no other claim can get these tasks.
+    if max_bytes is not null and max_tasks > 1 then
+      tickets := rdq._take_within(open_queues, max_tasks, max_bytes);
+    -- A reclaim may just have given a lane a turn.
+    elsif is_controlled or overdue then
+      tickets := rdq._take_fairly(open_queues, max_tasks);
+    else
+      tickets := rdq._take_due(open_queues, due_froms, max_tasks);
+    end if;
+    exit when tickets = '{}';
+
+    -- 5. Write a lease for each task that may still run. Each has its own token, so that a mix-up is noticed.
+    moment := clock_timestamp();
+    return query
+    with judged as materialized (
+      select
+        d.task_id, gen_random_uuid() as claim_token, d.queue, t.handler, t.handler_version, t.payload,
+        rdq._content_type(t.content_type) as content_type, coalesce(t.headers, '{}') as headers, s.next_no, s.spent,
+        d.life, moment + coalesce(claim.lease, lease_spans[q.place]) as expires_at, d.give_up_at, t.created_at, d.due_at,
+        t.dedupe_key is not null as has_key, t.lane, d.lane_id, d.seq
+      from unnest(tickets) with ordinality d
+      cross join lateral (
+        -- Not "t.*": each column is prepared again in each transaction.
+        select
+          t.handler, t.handler_version, t.payload, t.content_type, t.headers, t.max_attempts, t.created_at, t.dedupe_key,
+          t.lane
+        from rdq.task t
+        where t.id = d.task_id
+        limit 1
+      ) t
+      cross join lateral (
+        -- One call for the whole batch, and none if all are first attempts: the plan of _tally() is slow to start.
+        select array_position(open_queues, d.queue) as place, case when d.has_history then (select rdq._tallies(tickets)) end as tallies
+        offset 0
+      ) q
+      cross join lateral (
+        select
+          coalesce(q.tallies[d.ordinality][1], 1)::integer as next_no,
+          coalesce(rdq._spent(q.tallies[d.ordinality][2], q.tallies[d.ordinality][3], free_releases[q.place]), 0) as spent
+      ) s
+      where s.spent < coalesce(t.max_attempts, budgets[q.place])
+        and (d.give_up_at is null or d.give_up_at > moment)
+    ),
+    written as (
+      insert into rdq.lease (
+        task_id, claim_token, queue, life, give_up_at, runner, code_version, claimed_at, expires_at, attempt_no, has_key,
+        lane_id, seq
+      )
+      select
+        j.task_id, j.claim_token, j.queue, j.life, j.give_up_at, claim.runner, claim.code_version, moment,
+        j.expires_at, j.next_no, j.has_key, j.lane_id, j.seq
+      from judged j
+    )
+    select
+      j.task_id, j.claim_token, j.queue, j.handler, j.handler_version, j.payload, j.content_type, j.headers, j.next_no,
+      j.spent::integer + 1, j.life, moment, j.expires_at, j.give_up_at, j.created_at, j.due_at, j.lane
+    from judged j;
+    get diagnostics leased = row_count;
+
+    -- 6. Bury the others. If that was all of them, go on, because an empty answer would mean that nothing is due.
+    if leased < cardinality(tickets) then
+      perform rdq._bury_unfit(tickets, moment);
+    end if;
+    if request_id is not null and leased > 0 then
+      perform rdq._remember_claim(rdq._request_key(runner, request_id), tickets);
+    end if;
+    looked_at := looked_at + cardinality(tickets);
+    exit when leased > 0 or looked_at >= 1000;
+  end loop;
 end
 $$;
 
@@ -154,92 +290,6 @@ comment on function rdq._chosen_queues(text[], text) is
 'Returns the queues that the caller named, or all in which it has the capability. Refuses unknown queues (RD001)
 and those in which the caller may not act (RD007).';
 
-create or replace function rdq._take_due(queues text[], due_froms timestamptz[], max_tasks integer) returns rdq.due[]
-language plpgsql
--- Runs with the settings of exchange().
-as $$
-declare
-  moment constant timestamptz := clock_timestamp();
-  count constant integer := cardinality(queues);
-  share integer := (max_tasks + count - 1) / count;
-  wanted integer := max_tasks;
-  taken rdq.due[] := '{}';
-  batch rdq.due[];
-begin
-  -- Takes an even share from each queue, then fills up from any queue that has more. The order is random, so that
-  -- claims of a single task serve all queues too.
-  loop
-    -- Reads due_by_time from the low water on, for one queue at a time, and only tickets that it takes. The array is
-    -- evaluated exactly once. With "in (select ... limit n)", the planner may run the subquery again for each row, and
-    -- take far too many tickets.
-    with picked as (
-      delete from rdq.due d
-      where d.ctid = any (array(
-        select p.ticket
-        from (select w.* from unnest(queues, due_froms) w (queue, due_from) order by random()) w
-        cross join lateral (
-          select due.ctid as ticket
-          from rdq.due
-          where due.queue = w.queue and due.lane_id is null and due.due_at between w.due_from and moment
-          order by due.due_at
-          limit share
-          for update skip locked
-        ) p
-        limit wanted
-      ))
-      returning d.*
-    )
-    select array_agg(p::rdq.due) into batch from picked p;
-    exit when batch is null;
-    taken := taken || batch;
-    wanted := wanted - cardinality(batch);
-    exit when wanted = 0 or share = max_tasks;
-    share := max_tasks;
-  end loop;
-  return taken;
-end
-$$;
-
-comment on function rdq._take_due(text[], timestamptz[], integer) is
-'Deletes and returns at most max_tasks due tickets that have no lane. Starts the search in each queue at its due_from.';
-
-create or replace function rdq._take_within(queues text[], max_tasks integer, max_bytes integer) returns rdq.due[]
-language plpgsql
--- Runs with the settings of exchange().
-as $$
-declare
-  wanted integer := max_tasks;
-  tickets rdq.due[];
-  fitting integer;
-begin
-  -- Tickets do not know the sizes of their payloads. So this takes them, and if they are too large, rolls back and takes
-  -- fewer. That also restores the turns, credits and rates of lanes. octet_length() does not read a payload.
-  loop
-    begin
-      tickets := rdq._take_fairly(queues, wanted, '{}');
-      exit when cardinality(tickets) <= 1;
-      select count(*) into fitting
-      from (
-        select sum((select octet_length(t.payload) from rdq.task t where t.id = d.task_id)) over (
-          order by d.due_at rows unbounded preceding
-        ) as bytes
-        from unnest(tickets) d
-      ) s
-      where s.bytes <= max_bytes;
-      exit when fitting = cardinality(tickets);
-      raise too_many_rows;
-    exception when too_many_rows then
-      -- With several queues or lanes, a smaller claim may take other tasks. Halving keeps the rounds few.
-      wanted := greatest(1, case when wanted = max_tasks then fitting else least(fitting, wanted / 2) end);
-    end;
-  end loop;
-  return tickets;
-end
-$$;
-
-comment on function rdq._take_within(text[], integer, integer) is
-'Does what _take_fairly() does, but takes several tickets only if their payloads together have at most max_bytes.';
-
 create or replace function rdq._bury_unfit(tickets rdq.due[], moment timestamptz) returns void
 language plpgsql
 set enable_seqscan = off
@@ -260,6 +310,37 @@ $$;
 
 comment on function rdq._bury_unfit(rdq.due[], timestamptz) is
 'Buries the tasks of a claim that got no lease, because their deadline has passed or their budget is used up.';
+
+create or replace function rdq._check_claim(
+  queues text[],
+  runner text,
+  max_tasks integer,
+  lease interval,
+  code_version text,
+  not_after timestamptz,
+  max_bytes integer
+) returns text[]
+language plpgsql
+as $$
+begin
+  if clock_timestamp() > not_after then
+    raise sqlstate 'RD009' using
+      message = format('the claim arrived at %s, after its not_after (%s)', clock_timestamp(), not_after),
+      hint = 'Nothing was claimed. The request was delayed, or the clock that not_after comes from differs from the database''s.';
+  end if;
+  perform rdq._check_worker(runner, code_version);
+  perform rdq._check_count('max_tasks', max_tasks);
+  perform rdq._check_lease(lease);
+  if max_bytes < 1 then
+    raise sqlstate 'RD002' using message = format('max_bytes is %s', max_bytes), hint = 'Give at least 1, or null for no limit.';
+  end if;
+  return rdq._chosen_queues(queues);
+end
+$$;
+
+comment on function rdq._check_claim(text[], text, integer, interval, text, timestamptz, integer) is
+'Returns the queues to claim from. Refuses (RD001, RD002, RD007, RD009) invalid arguments, unknown or forbidden queues,
+and a claim that arrives too late.';
 
 create or replace function rdq._check_worker(runner text, code_version text) returns void
 language plpgsql immutable

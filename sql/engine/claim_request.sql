@@ -95,7 +95,7 @@ returns table (
   lease_expires_at timestamptz, give_up_at timestamptz, created_at timestamptz, due_at timestamptz, lane text
 )
 language plpgsql
--- Runs with the settings of exchange().
+-- Runs with the settings of claim().
 as $$
 declare
   request rdq.claim_request;
@@ -128,7 +128,7 @@ longer be abandoned.';
 
 create or replace function rdq._remember_claim(key bytea, tickets rdq.due[]) returns void
 language plpgsql
--- Runs with the settings of exchange().
+-- Runs with the settings of claim().
 as $$
 begin
   delete from rdq.claim_request r

@@ -194,7 +194,7 @@ this life. If has_history is false, it does not read the history.';
 
 create or replace function rdq._tallies(tickets rdq.due[]) returns bigint[]
 language plpgsql stable
--- Runs with the settings of exchange().
+-- Runs with the settings of claim().
 as $$
 begin
   return array(

@@ -14,15 +14,10 @@ language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
 as $$
-declare
-  leases constant rdq.lease[] := rdq._take(array[task_id], array[claim_token]);
 begin
-  if leases <> '{}' then
-    perform rdq._record_successes(leases, clock_timestamp());
+  if rdq._report(array[task_id], array[claim_token], null) is null then
     return rdq._commit_together();
   end if;
-  perform rdq._check_claims(array[task_id], array[claim_token]);
-  perform rdq._note_late(array[task_id], array[claim_token], array['SUCCEEDED']), rdq._free_places(array[claim_token]);
   return false;
 end
 $$;
@@ -89,24 +84,15 @@ returns table (
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
-set enable_seqscan = off
-set plan_cache_mode = force_generic_plan
 as $$
 declare
-  moment constant timestamptz := clock_timestamp();
-  leases rdq.lease[];
+  answers rdq._answer[];
 begin
   perform rdq._check_claims(task_ids, claim_tokens);
-  failures := rdq._checked_failures(coalesce(failures, '{}'), cardinality(task_ids));
-  leases := rdq._take(task_ids, claim_tokens);
-  if failures is not null or cardinality(leases) < cardinality(task_ids) then
-    return query select r.* from rdq._report_each(task_ids, claim_tokens, failures, leases, moment) r;
-    return;
-  end if;
-  -- The usual batch: all attempts succeeded, and no claim was lost.
-  perform rdq._record_successes(leases, moment);
+  answers := rdq._report(task_ids, claim_tokens, coalesce(failures, '{}'));
   return query
-  select g.task_id, 'SUCCEEDED', null::timestamptz, null::text, false, null::text from unnest(task_ids) g (task_id);
+  select a.id, case when answers is null then 'SUCCEEDED' else a.status end, a.next_attempt_at, a.dead_reason, a.stale is true, a.error_class
+  from unnest(task_ids, answers) a (id);
 end
 $$;
 
@@ -209,28 +195,17 @@ transaction, and so hold up the claims of your connection.
 
 Errors: 55P03.';
 
-create or replace function rdq._report_each(
-  task_ids uuid[],
-  claim_tokens uuid[],
-  failures jsonb[],
-  leases rdq.lease[],
-  moment timestamptz
-) returns table (
-  task_id uuid,
-  status text,
-  next_attempt_at timestamptz,
-  dead_reason text,
-  stale boolean,
-  error_class text
-)
+create or replace function rdq._report(task_ids uuid[], claim_tokens uuid[], failures jsonb[]) returns rdq._answer[]
 language plpgsql
 set enable_nestloop = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
+  moment constant timestamptz := clock_timestamp();
+  leases rdq.lease[];
   -- For each report, where its failure is in failures. The statements pass these on, and not the stacks.
-  numbers constant integer[] := rdq._failure_numbers(failures, are_submitted => false);
+  numbers integer[];
   held uuid[] := task_ids;
   succeeded rdq.lease[];
   endings rdq.attempt[];
@@ -240,7 +215,14 @@ declare
   holding rdq.lease[];
   their_failures jsonb[];
 begin
-  if cardinality(leases) < cardinality(task_ids) then
+  if failures is not null then
+    failures := rdq._checked_failures(failures, cardinality(task_ids));
+  end if;
+
+  -- 1. Delete the leases. Where every pair of id and token has found its lease, the pairs need no check.
+  leases := rdq._take(task_ids, claim_tokens);
+  if (cardinality(leases) = cardinality(task_ids) and cardinality(leases) = cardinality(claim_tokens)) is not true then
+    perform rdq._check_claims(task_ids, claim_tokens);
     -- Null for a claim that was lost. If a pair was given twice, the first one counts.
     held := array(
       select case when row_number() over (partition by g.task_id, g.claim_token order by g.place) = 1 then l.task_id end
@@ -248,7 +230,13 @@ begin
       left join unnest(leases) l on l.task_id = g.task_id and l.claim_token = g.claim_token
       order by g.place
     );
+  elsif failures is null then
+    perform rdq._record_successes(leases, moment);
+    return null;
   end if;
+
+  -- 2. Tell successes from failures.
+  numbers := rdq._failure_numbers(failures, are_submitted => false);
   select
     array_agg(l::rdq.lease) filter (where g.number is null),
     array_agg(rdq._failed_attempt(
@@ -264,6 +252,7 @@ begin
   from unnest(held, numbers) as g (task_id, number)
   join unnest(leases) l on l.task_id = g.task_id;
 
+  -- 3. Record the successes, the stale reports, and what the failures mean for their lanes.
   if succeeded is not null then
     perform rdq._record_successes(succeeded, moment);
   end if;
@@ -283,23 +272,23 @@ begin
     perform rdq._hold_lanes(holding, their_failures);
   end if;
 
-  return query
-  select
-    g.task_id, coalesce(g.status, rdq._status_for_worker(g.task_id)), g.next_attempt_at, g.dead_reason, g.status is null, g.error_class
-  from (
-    select
-      g.task_id, case when g.held_id is not null and g.number is null then 'SUCCEEDED' else c.status end as status,
-      c.next_attempt_at, c.dead_reason, c.error_class, g.place
+  -- 4. Retry or bury what has failed.
+  return array(
+    select row(
+      g.task_id,
+      coalesce(c.status, case when g.held_id is not null and g.number is null then 'SUCCEEDED' else rdq._status_for_worker(g.task_id) end),
+      c.next_attempt_at, c.dead_reason, g.held_id is null or g.number is not null and c.status is null, c.error_class
+    )::rdq._answer
     from unnest(task_ids, numbers, held) with ordinality as g (task_id, number, held_id, place)
     left join rdq._conclude(endings, give_up_ats, not_befores) c on c.task_id = g.held_id
-  ) g
-  order by g.place;
+    order by g.place
+  );
 end
 $$;
 
-comment on function rdq._report_each(uuid[], uuid[], jsonb[], rdq.lease[], timestamptz) is
-'Does the work of report() for a batch in which an attempt failed or a claim was lost. The caller has taken the
-leases.';
+comment on function rdq._report(uuid[], uuid[], jsonb[]) is
+'Records how attempts ended, for complete(), report() and exchange(). Returns an answer for each, in their order; or null if
+there are no failures, and no report was stale.';
 
 create or replace function rdq._checked_failures(failures jsonb[], tasks integer) returns jsonb[]
 language plpgsql

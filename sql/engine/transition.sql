@@ -3,7 +3,7 @@
 -- Each one takes the ticket of a task by deleting it, and writes at most one other in the same transaction. If two
 -- sessions want to move the same task, the one that deletes the ticket wins, and the other finds nothing.
 --
---   _take              deletes leases, through _delete_leases
+--   _take              deletes leases
 --   _schedule          writes tickets to rdq.due
 --   _record_successes  records attempts; no ticket is left              conclude.sql
 --   _conclude          records attempts, and calls _schedule or _bury   conclude.sql
@@ -58,22 +58,8 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  taken constant record := rdq._delete_leases(task_ids, claim_tokens);
-begin
-  if taken.in_lanes then
-    perform rdq._give_turns_after(taken.leases);
-  end if;
-  return taken.leases;
-end
-$$;
-
-comment on function rdq._take(uuid[], uuid[]) is
-'Deletes and returns the leases whose claim tokens are right, and gives their lanes a turn.';
-
-create or replace function rdq._delete_leases(task_ids uuid[], claim_tokens uuid[], out leases rdq.lease[], out in_lanes boolean)
-language plpgsql
--- Runs with the settings of _take() and exchange().
-as $$
+  leases rdq.lease[];
+  in_lanes boolean;
 begin
   -- Reads lease_pkey once, in the order of the ids, whatever their order in the array. So two reports of the same
   -- leases wait for each other and do not deadlock. A lease that a heartbeat has renewed while we waited is still
@@ -88,12 +74,15 @@ begin
     returning l as lease, l.lane_id
   )
   select coalesce(array_agg(t.lease), '{}'), count(t.lane_id) > 0 into leases, in_lanes from taken t;
+  if in_lanes then
+    perform rdq._give_turns_after(leases);
+  end if;
+  return leases;
 end
 $$;
 
-comment on function rdq._delete_leases(uuid[], uuid[]) is
-'Deletes and returns the leases whose claim tokens are right. Every claim that its worker ends goes through this
-function. If they are in_lanes, the caller owes these a turn.';
+comment on function rdq._take(uuid[], uuid[]) is
+'Deletes and returns the leases whose claim tokens are right, and gives their lanes a turn.';
 
 create or replace function rdq._ticket(
   task_id uuid,

@@ -35,7 +35,7 @@ begin
     gate.open_until := case when not rdq._is_tripped(gate) then rdq._later(gate.open_until, moment) end;
     gate.cooldown := null;
   elsif gate.open_until is null or gate.open_until <= moment then
-    health := rdq._health(settings, gate, moment);
+    select h.* into health from rdq._breaker_sample(settings, gate, moment) h;
     if health.failed >= (breaker ->> 'share')::numeric * health.attempts
       and health.attempts >= (case when gate.cooldown is null then sample else 1 end)
     then
@@ -61,31 +61,28 @@ return gate.open_until is not null and (gate.cooldown > interval '0') is true;
 comment on function rdq._is_tripped(rdq.gate) is
 'Tells whether failures have opened a breaker, and no probe has succeeded since. A hold for Retry-After does not count.';
 
-create or replace function rdq._health(settings rdq.queue, gate rdq.gate, moment timestamptz, out attempts bigint, out failed bigint)
-language plpgsql stable
+create or replace function rdq._breaker_sample(settings rdq.queue, gate rdq.gate, moment timestamptz)
+returns table (attempts bigint, failed bigint)
+language sql stable
+-- Inlined into its callers. Reads attempt_by_lane backwards.
 as $$
-declare
-  -- Before keep_succeeded, retention has deleted the successes and left the failures.
-  since constant timestamptz := greatest(gate.judged_from, moment - least(settings.keep_succeeded, rdq._breaker_memory()));
-  -- After the clock was set back, the attempts of the future would otherwise stay the last ones for as long.
-  until constant timestamptz := greatest(moment, clock_timestamp());
-begin
-  -- Reads attempt_by_lane backwards. A batch of reports has one time, and counts as a whole: its failures are written
-  -- last, and would otherwise fill the sample.
   select count(*), count(*) filter (where a.outcome = 'LEASE_EXPIRED' or a.error_class <> 'PERMANENT')
-  into attempts, failed
   from (
     select a.outcome, a.error_class
     from rdq.attempt a
-    where a.lane_id = gate.lane_id and a.finished_at between since and until and a.started_at >= coalesce(gate.judged_from, '-infinity')
+    where a.lane_id = gate.lane_id and a.started_at >= (select coalesce(gate.judged_from, '-infinity'))
+      -- Before keep_succeeded, retention has deleted the successes and left the failures.
+      and a.finished_at >= greatest(gate.judged_from, moment - least(settings.keep_succeeded, rdq._breaker_memory()))
+      -- After the clock was set back, the attempts of the future would otherwise stay the last ones for as long.
+      and a.finished_at <= (select greatest(moment, clock_timestamp()))
     order by a.finished_at desc
-    fetch first (coalesce((settings.breaker ->> 'sample')::integer, 0)) rows with ties
-  ) a;
-end
+    -- A batch of reports has one time, and counts as a whole: its failures are written last, and would fill the sample.
+    fetch first ((select coalesce((settings.breaker ->> 'sample')::integer, 0))) rows with ties
+  ) a
 $$;
 
-comment on function rdq._health(rdq.queue, rdq.gate, timestamptz) is
-'Counts the attempts in the sample of a lane''s breaker, and those that speak against the dependency.';
+comment on function rdq._breaker_sample(rdq.queue, rdq.gate, timestamptz) is
+'Returns one row that counts the attempts by which a breaker judges, and those that speak against the dependency.';
 
 create or replace function rdq._breaker_memory() returns interval
 language sql immutable
@@ -100,7 +97,7 @@ begin
   return (
     select (settings.breaker ->> 'probes')::integer + h.attempts - h.failed
       - (select count(*) from rdq._running(gate.queue, gate.lane_id, moment) r where r.claimed_at >= gate.judged_from)
-    from rdq._health(settings, gate, moment) h
+    from rdq._breaker_sample(settings, gate, moment) h
   );
 end
 $$;
@@ -108,60 +105,59 @@ $$;
 comment on function rdq._ramp_slots(rdq.queue, rdq.gate, timestamptz) is
 'Returns how many more tasks a lane may start while it is probing or ramping up.';
 
-create or replace function rdq._take_probes(lane_id uuid, laned_from timestamptz, moment timestamptz, most integer)
-returns rdq.due[]
-language plpgsql
--- Runs with the settings of exchange().
+create or replace function rdq._probes(lane_id uuid, laned_from timestamptz, moment timestamptz, most integer) returns tid[]
+language plpgsql stable
+-- Runs with the settings of claim().
 as $$
-declare
-  tickets rdq.due[];
 begin
   -- No index knows which tasks have failed. So this chooses among those that are next (due_by_lane) and those that were
   -- submitted last (due_by_seq), which finds a fresh task behind any number of retries.
-  with picked as (
-    delete from rdq.due d
-    where d.ctid = any (array(
-      select p.ticket
-      from (
-        select c.task_id
-        from (
-          (
-            select o.task_id, o.life, o.has_history, o.due_at
-            from rdq.due o
-            where o.lane_id = _take_probes.lane_id and o.due_at between laned_from and moment
-            order by o.due_at
-            limit most + 100
-          )
-          union (
-            select n.task_id, n.life, n.has_history, n.due_at
-            from rdq.due n
-            where n.lane_id = _take_probes.lane_id
-            order by n.seq desc
-            limit most + 100
-          )
-        ) c
-        cross join lateral rdq._tally(c.task_id, c.life, c.has_history) h
-        where c.due_at <= moment
-        order by h.rungs, c.due_at
-      ) c
-      cross join lateral (
-        select due.ctid as ticket
-        from rdq.due
-        where due.task_id = c.task_id and (due.lane_id = _take_probes.lane_id and due.due_at <= moment) is true
-        for update skip locked
-      ) p
-      limit most
-    ))
-    returning d as ticket
-  )
-  select array_agg(p.ticket) into tickets from picked p;
-  return coalesce(tickets, '{}');
+  return array(
+    select c.ctid
+    from (
+      (
+        select o.ctid, o.*
+        from rdq.due o
+        where o.lane_id = _probes.lane_id and o.due_at between laned_from and moment
+        order by o.due_at
+        limit most + 100
+      )
+      union (select n.ctid, n.* from rdq.due n where n.lane_id = _probes.lane_id order by n.seq desc limit most + 100)
+    ) c
+    cross join lateral rdq._tally(c.task_id, c.life, c.has_history) h
+    where c.due_at <= moment
+    order by h.rungs, c.due_at
+  );
 end
 $$;
 
-comment on function rdq._take_probes(uuid, timestamptz, timestamptz, integer) is
-'Deletes and returns due tickets of a lane that is probing or ramping up: those that have failed least, oldest first.
-Skips locked tickets.';
+comment on function rdq._probes(uuid, timestamptz, timestamptz, integer) is
+'Returns due tickets for a lane that is probing or ramping up: first those that have failed least, and of these the oldest.';
+
+create or replace function rdq._switch_breakers(settings rdq.queue, lanes rdq._locked_lane[]) returns rdq._locked_lane[]
+language plpgsql
+-- Runs with the settings of claim().
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  enough_to_open constant integer := ceil((settings.breaker ->> 'share')::numeric * (settings.breaker ->> 'sample')::integer);
+  place integer;
+begin
+  -- Nearly all breakers are closed and stay so. One statement finds the others.
+  for place in
+    select l.ordinality
+    from unnest(lanes) with ordinality l
+    where num_nonnulls(l.hold_until, (l.gate).open_until, (l.gate).cooldown) > 0 or (l.gate).judged_from > moment
+      or (select s.failed from rdq._breaker_sample(settings, l.gate, moment) s) >= enough_to_open
+  loop
+    lanes[place].gate := rdq._switch_breaker(settings, lanes[place].gate, moment, lanes[place].hold_until);
+  end loop;
+  return lanes;
+end
+$$;
+
+comment on function rdq._switch_breakers(rdq.queue, rdq._locked_lane[]) is
+'Opens or closes the breakers of the lanes that a claim has locked, and returns the lanes with their gates as they are then.';
 
 create or replace function rdq._switch_breaker(settings rdq.queue, gate rdq.gate, moment timestamptz, hold_until timestamptz)
 returns rdq.gate
@@ -181,7 +177,7 @@ begin
         else format('%s of the last %s attempts failed', h.failed, h.attempts)
       end
     )
-    from rdq._health(settings, gate, moment) h;
+    from rdq._breaker_sample(settings, gate, moment) h;
   end if;
   return after;
 end

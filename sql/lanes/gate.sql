@@ -5,109 +5,66 @@
 -- it. A lane has one while it has work and something restricts it; a queue with max_running has one too.
 --
 -- Each claim that starts tasks writes the gate, even if nothing in it changes. So a claim at REPEATABLE READ whose
--- snapshot misses a lease fails with 40001 when it locks the gate. Only a handoff, which replaces a lease, needs no gate.
---
--- A tat of -infinity limits no rate. It is the mark of handoff.sql, and a claim that locks the gate must remove it.
+-- snapshot misses a lease fails with 40001 when it locks the gate.
 
 create or replace function rdq._room(
   settings rdq.queue,
-  rules rdq.lane,
+  lane_id uuid,
+  max_running integer,
+  per_second double precision,
+  burst integer,
+  paused_until timestamptz,
   gate rdq.gate,
   moment timestamptz,
-  starting integer,
-  out slots integer,
-  out tokens integer,
-  out head_id uuid,
-  out blocked_by text,
-  out until timestamptz
-)
-language plpgsql stable
--- Stable, so that all its statements have one snapshot, and a task that moves meanwhile is seen exactly once. Runs with
--- the settings of its callers.
+  starting integer
+) returns table (blocked_by text, until timestamptz, slots integer, tokens integer, head_id uuid, head_ticket tid)
+language sql stable
+-- Inlined into its callers. So it has one snapshot, and sees a task that moves meanwhile exactly once.
 as $$
-declare
-  head record;
-begin
-  if rules.paused_until > moment then
-    blocked_by := 'paused';
-    until := nullif(rules.paused_until, 'infinity');
-  elsif gate.open_until > moment then
-    blocked_by := 'breaker';
-    until := gate.open_until;
-  elsif settings.lane_order = 'strict' then
-    select h.task_id, h.status, h.due_at into head from rdq._head_of(settings, rules.lane_id, null) h;
-    head_id := head.task_id;
-    slots := 1;
-    if head.status = 'DEAD' then
-      blocked_by := 'dead_head';
-    elsif head.status = 'IN_FLIGHT' or starting > 0 then
-      blocked_by := 'order';
-      until := case when head.status = 'IN_FLIGHT' then head.due_at end;
-    elsif head.due_at > moment then
-      blocked_by := 'order';
-      until := head.due_at;
-    end if;
-  elsif rules.max_running is not null then
-    select rules.max_running - starting - count(*), min(r.kept_until) into slots, until
-    from rdq._running(settings.queue, rules.lane_id, moment) r;
-    blocked_by := case when slots <= 0 then 'max_running' end;
-  end if;
-  if blocked_by is null and gate.cooldown is not null then
-    slots := least(slots, rdq._ramp_slots(settings, gate, moment) - starting);
-    until := (select min(r.kept_until) from rdq._running(settings.queue, rules.lane_id, moment) r);
-    blocked_by := case when slots <= 0 then 'breaker' end;
-  end if;
-  if blocked_by is null and rules.per_second is not null then
-    tokens := rdq._tokens(gate.tat, rules.per_second, rules.burst, moment);
-    if tokens = 0 then
-      blocked_by := 'rate';
-      until := rdq._next_token_at(rdq._tat(gate.tat, rules.per_second, rules.burst, moment), rules.per_second, rules.burst);
-    end if;
-  end if;
-end
+  select
+    b.blocked_by,
+    case
+      when b.blocked_by = 'paused' then nullif(paused_until, 'infinity')
+      when gate.open_until > moment then gate.open_until
+      when b.blocked_by in ('dead_head', 'order') then case when starting = 0 or f.head_status = 'IN_FLIGHT' then f.head_at end
+      when b.blocked_by = 'rate' then rdq._next_token_at(rdq._tat_after(gate.tat, per_second, burst, moment, 0), per_second, burst)
+      when max_running is not null or gate.cooldown is not null then (
+        select min(s.expires_at) from rdq.stopping s where s.queue = settings.queue and s.lane_id = _room.lane_id and s.expires_at > moment
+      )
+    end,
+    least(f.slots, f.ramp_slots), f.tokens, f.head_id, f.head_ticket
+  from (
+    select
+      h.task_id as head_id, h.status as head_status, h.due_at as head_at, h.ticket as head_ticket,
+      case
+        when settings.lane_order = 'strict' then 1
+        when max_running is not null then max_running - starting - (select count(*) from rdq._running(settings.queue, _room.lane_id, moment))
+      end::integer as slots,
+      case when gate.cooldown is not null then rdq._ramp_slots(settings, gate, moment) - starting end as ramp_slots,
+      case when per_second is not null then rdq._tokens(gate.tat, per_second, burst, moment) end as tokens
+    from (select) one
+    left join (select h.* from rdq._head_of(settings, _room.lane_id) h where settings.lane_order = 'strict' offset 0) h on true
+    offset 0
+  ) f
+  cross join lateral (
+    select case
+      when paused_until > moment then 'paused'
+      when gate.open_until > moment then 'breaker'
+      when f.head_status = 'DEAD' then 'dead_head'
+      when f.head_status = 'IN_FLIGHT' or f.head_at > moment or starting > 0 and settings.lane_order = 'strict' then 'order'
+      when f.slots <= 0 then 'max_running'
+      when f.ramp_slots <= 0 then 'breaker'
+      when f.tokens = 0 then 'rate'
+    end as blocked_by
+    offset 0
+  ) b
 $$;
 
-comment on function rdq._room(rdq.queue, rdq.lane, rdq.gate, timestamptz, integer) is
+comment on function rdq._room(rdq.queue, uuid, integer, double precision, integer, timestamptz, rdq.gate, timestamptz, integer) is
 'Decides what a lane may start, for claims and for the views. Either blocked_by says why it may start nothing, and
 until says when that ends by itself. Or it may start as many tasks as it has slots, which come back when attempts
 end or at until, and tokens, which come back with time; null means no limit. starting counts the tasks that the caller
-has taken and not leased yet. head_id is the first task of a strict lane.';
-
--- The rate follows the generic cell rate algorithm (ITU-T I.371, annex A). Each start moves the theoretical arrival time
--- (tat) on by one period, and a task may start if that leaves it at most burst periods ahead.
-
-create or replace function rdq._periods(count integer, per_second double precision) returns interval
-language sql immutable parallel safe
--- A period is rounded up to whole microseconds, so that rounding never exceeds the rate.
-return make_interval(secs => count * ceil(1e6 / per_second) / 1e6);
-
-comment on function rdq._periods(integer, double precision) is 'Returns how long this many starts take at a rate.';
-
-create or replace function rdq._tat(stored timestamptz, per_second double precision, burst integer, moment timestamptz)
-returns timestamptz
-language sql stable parallel safe
--- It is further ahead than a burst only if the rate was raised, or the clock was set back.
-return least(greatest(stored, moment), moment + rdq._periods(burst, per_second));
-
-comment on function rdq._tat(timestamptz, double precision, integer, timestamptz) is
-'Returns the theoretical arrival time that applies at a moment.';
-
-create or replace function rdq._tokens(tat timestamptz, per_second double precision, burst integer, moment timestamptz)
-returns integer
-language sql stable parallel safe
-return greatest(0, burst - ceil(
-  extract(epoch from greatest(tat, moment) - moment) / extract(epoch from rdq._periods(1, per_second))
-));
-
-comment on function rdq._tokens(timestamptz, double precision, integer, timestamptz) is
-'Returns how many tasks a rate lets start at a moment.';
-
-create or replace function rdq._next_token_at(tat timestamptz, per_second double precision, burst integer) returns timestamptz
-language sql stable parallel safe
-return tat - rdq._periods(burst - 1, per_second);
-
-comment on function rdq._next_token_at(timestamptz, double precision, integer) is
-'Returns from when a rate lets the next task start; null without a rate.';
+has taken and not leased yet. The head is the first task of a strict lane.';
 
 create or replace function rdq._queue_slots(queue text, max_running integer) returns integer
 language plpgsql stable strict
@@ -121,6 +78,64 @@ $$;
 
 comment on function rdq._queue_slots(text, integer) is
 'Returns how many more leases the max_running of a queue allows; null if it has none.';
+
+create or replace function rdq._lock_lanes(
+  settings rdq.queue,
+  visits rdq._visit[],
+  out lanes rdq._locked_lane[],
+  out busy rdq._visit[],
+  out round_size integer,
+  out has_breakers boolean
+)
+language plpgsql
+-- Runs with the settings of claim().
+as $$
+declare
+  all_need_gates constant boolean := settings.lane_order = 'strict' or settings.breaker is not null;
+  missing uuid[];
+  refused uuid[];
+begin
+  loop
+    -- Reads lane_pkey and gate_pkey for each lane.
+    select
+      array_agg(row(
+        l.lane_id, l.at, l.credit, l.hold_until, l.share, l.max_running, l.per_second, l.burst, l.paused_until,
+        case l.gate_state when 'new' then rdq._new_gate(l.lane_id, settings.queue) else l.gate end, l.gate_state
+      )::rdq._locked_lane) filter (where l.gate_state <> 'busy'),
+      -- Another claim is serving the lane, and may not see what our turn stood for.
+      array_agg(row(l.lane_id, clock_timestamp() + rdq._locked_delay(), null, l.hold_until)::rdq._visit) filter (where l.gate_state = 'busy'),
+      array_agg(l.lane_id) filter (where l.gate_state = 'new'), least(sum(l.share), 1000000),
+      settings.breaker is not null or count(coalesce(l.hold_until, (l.gate).judged_from)) > 0
+    into lanes, busy, missing, round_size, has_breakers
+    from (
+      select v.*, r.quantum * r.weight as share, r.max_running, r.per_second, r.burst, r.paused_until, g.gate, case
+        when (g.gate).lane_id is not null then 'locked'
+        when g.is_stored or v.lane_id = any (refused) then 'busy'
+        when all_need_gates or num_nonnulls(r.max_running, r.per_second, v.hold_until) > 0 then 'new'
+        else 'needless'
+      end as gate_state
+      from unnest(visits) v
+      cross join lateral rdq._lane_settings(settings, v.lane_id) r
+      left join lateral (
+        select true as is_stored, (select o from rdq.gate o where o.lane_id = g.lane_id for update skip locked) as gate
+        from rdq.gate g
+        where g.lane_id = v.lane_id
+        limit 1
+      ) g on true
+      offset 0
+    ) l;
+    exit when missing is null;
+    exit when cardinality(rdq._create_gates(settings.queue, missing)) = cardinality(missing);
+    -- Another claim is creating one of them. The next look finds those that we did create; the others count as busy.
+    refused := refused || missing;
+  end loop;
+end
+$$;
+
+comment on function rdq._lock_lanes(rdq.queue, rdq._visit[]) is
+'Locks or creates the gates of those lanes that need one, and returns the lanes with their settings, in their order. For a
+lane whose gate another transaction has, it returns a later turn in busy. round_size is the sum of their shares.
+has_breakers says that a breaker or a Retry-After may apply.';
 
 create or replace function rdq._create_gates(queue text, lane_ids uuid[]) returns uuid[]
 language plpgsql
@@ -166,12 +181,6 @@ $$;
 
 comment on function rdq._new_gate(uuid, text) is 'Returns a gate as _create_gates() has written it.';
 
-create or replace function rdq._is_blank(gate rdq.gate) returns boolean
-language sql immutable
-return num_nonnulls(nullif(gate.tat, '-infinity'), gate.open_until, gate.cooldown, gate.judged_from) = 0;
-
-comment on function rdq._is_blank(rdq.gate) is 'Tells whether a gate is only a lock, and holds no state of a rate or a breaker.';
-
 create or replace function rdq._lock_gate(lane_id uuid, create_in text default null) returns rdq.gate
 language plpgsql
 as $$
@@ -198,7 +207,7 @@ as $$
 begin
   -- Unlike a lock, the write also fails a claim whose snapshot is older than this transaction's commit.
   insert into rdq.gate as g (lane_id, queue) values (rdq._lane_id(queue, lane), queue)
-  on conflict on constraint gate_pkey do update set tat = nullif(g.tat, '-infinity');
+  on conflict on constraint gate_pkey do update set tat = g.tat;
   -- Only a claim deletes a gate that is no longer needed.
   perform rdq._give_turns(array[queue], array[rdq._lane_id(queue, lane)]);
 exception when lock_not_available then
@@ -221,33 +230,36 @@ $$;
 
 comment on function rdq._write_gate(rdq.gate) is 'Stores a gate that the caller has locked.';
 
-create or replace function rdq._retire_gate(gate rdq.gate, moment timestamptz) returns timestamptz
+create or replace function rdq._retire_gates(lane_ids uuid[]) returns rdq._visit[]
 language plpgsql
+-- Runs with the settings of claim().
 as $$
 declare
-  needed_until timestamptz;
-  is_leased boolean;
+  moment constant timestamptz := clock_timestamp();
+  later rdq._visit[];
+  were_open rdq.gate[];
 begin
-  -- A lane may have any number of sent leases, so this stops at the first lease.
+  with idle as materialized (
+    select g.ctid as row, g.lane_id, greatest(moment, g.tat, g.judged_from + rdq._breaker_memory(), (
+      select max(s.expires_at) from rdq.stopping s where s.queue = g.queue and s.lane_id = g.lane_id
+    )) as needed_until
+    from rdq.gate g
+    where g.lane_id = any (lane_ids) and (select l.seq from rdq.lease l where l.lane_id = g.lane_id order by l.seq limit 1) is null
+  ),
+  retired as (
+    delete from rdq.gate g where g.ctid = any (array(select i.row from idle i where i.needed_until = moment)) returning g as gate
+  )
   select
-    exists (select from rdq._running(gate.queue, gate.lane_id, moment) r where r.kept_until is null),
-    greatest(gate.tat, gate.judged_from + rdq._breaker_memory(), (
-      select max(r.kept_until) from rdq._running(gate.queue, gate.lane_id, moment) r where r.kept_until is not null
-    ))
-  into is_leased, needed_until;
-  if is_leased then
-    return null;
-  elsif needed_until > moment then
-    return needed_until;
+    (select array_agg(row(i.lane_id, i.needed_until, null, null)::rdq._visit) from idle i where i.needed_until > moment),
+    (select array_agg(r.gate) from retired r where (r.gate).open_until is not null)
+  into later, were_open;
+  if were_open is not null then
+    perform rdq._announce_gate(g, null, moment, not rdq._is_tripped(g), 'the lane has no tasks any more') from unnest(were_open) g;
   end if;
-  delete from rdq.gate g where g.lane_id = gate.lane_id;
-  if gate.open_until is not null then
-    perform rdq._announce_gate(gate, null, moment, not rdq._is_tripped(gate), 'the lane has no tasks any more');
-  end if;
-  return null;
+  return later;
 end
 $$;
 
-comment on function rdq._retire_gate(rdq.gate, timestamptz) is
-'Deletes the gate of a lane in which no task waits, unless one runs. If the rate, the breaker or a kept place
-still needs the gate, returns when to try again.';
+comment on function rdq._retire_gates(uuid[]) is
+'Deletes the locked gates of lanes in which no task waits, unless one runs. Returns a later turn for each lane whose rate,
+breaker or kept slot still needs the gate.';

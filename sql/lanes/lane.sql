@@ -182,13 +182,16 @@ return left(encode(sha256(convert_to(queue, 'UTF8')), 'hex'), 8);
 comment on function rdq._lane_prefix(text) is
 'Returns how the ids of a queue''s lanes begin, so that they are neighbours in an index. Two queues may share it.';
 
-create or replace function rdq._lane_rules(settings rdq.queue, lane_id uuid) returns setof rdq.lane
+create or replace function rdq._lane_settings(settings rdq.queue, lane_id uuid)
+returns table (
+  max_running integer, per_second double precision, burst integer, quantum integer, weight integer, paused_until timestamptz,
+  pause_reason text
+)
 language sql stable
--- The row is built by position, because only that is inlined into a claim. By default the burst is a tenth of a second's
--- worth, so that a worker that comes a little late does not lower the rate.
+-- Inlined into its callers. By default the burst is a tenth of a second's worth, so that a worker that comes a little late
+-- does not lower the rate.
 as $$
   select
-    _lane_rules.lane_id, settings.queue, l.lane,
     coalesce(l.max_running, settings.lane_max_running),
     coalesce(l.per_second, settings.lane_per_second),
     coalesce(l.burst, settings.lane_burst, ceil(coalesce(l.per_second, settings.lane_per_second) / 10)::integer),
@@ -196,10 +199,10 @@ as $$
     coalesce(l.weight, settings.lane_weight),
     l.paused_until, l.pause_reason
   from (select) one
-  left join (select l.* from rdq.lane l where l.lane_id = _lane_rules.lane_id limit 1) l on true
+  left join (select l.* from rdq.lane l where l.lane_id = _lane_settings.lane_id limit 1) l on true
 $$;
 
-comment on function rdq._lane_rules(rdq.queue, uuid) is
+comment on function rdq._lane_settings(rdq.queue, uuid) is
 'Returns one row with the settings that apply to a lane: its own, otherwise those of its queue.';
 
 create or replace function rdq._lane_name(lane_id uuid) returns text

@@ -142,7 +142,7 @@ comment on function rdq._pass_dead(text) is
 'Skips all dead letters of a queue whose lanes no longer wait for them, so that they do not block again if the setting
 is changed back.';
 
-create or replace function rdq._head_of(settings rdq.queue, lane_id uuid, seq_from bigint)
+create or replace function rdq._head_of(settings rdq.queue, lane_id uuid)
 returns table (task_id uuid, status text, due_at timestamptz, ticket tid)
 language sql stable
 -- Inlined into its callers. Reads one entry each of lease_by_lane, due_by_seq, dead_blocking and stopping_by_lane.
@@ -161,7 +161,7 @@ as $$
   left join lateral (
     select d.ctid, d.task_id, d.due_at, d.seq
     from rdq.due d
-    where l.task_id is null and d.lane_id = _head_of.lane_id and d.seq >= coalesce(seq_from, -9223372036854775808)
+    where l.task_id is null and d.lane_id = _head_of.lane_id
     order by d.seq
     limit 1
   ) d on true
@@ -182,41 +182,50 @@ as $$
   ) s on true
 $$;
 
-comment on function rdq._head_of(rdq.queue, uuid, bigint) is
+comment on function rdq._head_of(rdq.queue, uuid) is
 'Returns one row with the task that the others of a strict lane wait for: the one that runs, otherwise the one with the
 lowest seq; nulls if there is none. If that could start, but an attempt is still stopping, the latter counts as
-IN_FLIGHT until due_at. ticket is the row of a PENDING head in rdq.due. If seq_from is not null, no ticket is below it.';
+IN_FLIGHT until due_at. ticket is the row of a PENDING head in rdq.due.';
 
-create or replace function rdq._park(head_id uuid) returns integer
+create or replace function rdq._park(queue text, lane_ids uuid[], enough integer) returns integer
 language plpgsql
--- Runs with the settings of exchange().
+-- Runs with the settings of claim().
 as $$
 declare
+  lane uuid;
   head rdq.dead;
-  deaths rdq.dead[];
+  deaths rdq.dead[] := '{}';
 begin
-  -- Parks nothing if somebody may be about to send the head back. Tasks that are not parked wait, as with "block".
-  select x.* into head
-  from rdq.dead x
-  where x.task_id = head_id and x.blocks and (x.dead_at > rdq._redriving_until(x.queue)) is true
-  for update skip locked;
-  with parked as (
-    delete from rdq.due d
-    where d.ctid = any (array(
-      select f.ctid from rdq.due f where f.lane_id = head.lane_id and f.seq >= head.seq order by f.seq limit 100 for update skip locked
-    ))
-    returning d.*
-  )
-  select array_agg(rdq._death(p.task_id, p.queue, p.life, 'BEHIND')) into deaths from parked p;
-  if deaths is not null then
+  foreach lane in array lane_ids loop
+    if cardinality(deaths) >= enough then
+      perform rdq._give_turns(array[queue], array[lane]);
+      continue;
+    end if;
+    -- Parks nothing if somebody may be about to send the head back. Tasks that are not parked wait, as with "block".
+    select x.* into head
+    from rdq.dead x
+    where x.task_id = (select h.task_id from rdq._head_of(rdq._queue(_park.queue), lane) h)
+      and (x.blocks and x.dead_at > rdq._redriving_until(x.queue)) is true
+    for update skip locked;
+    with parked as (
+      delete from rdq.due d
+      where d.ctid = any (array(
+        select f.ctid from rdq.due f where f.lane_id = head.lane_id and f.seq >= head.seq order by f.seq limit 100 for update skip locked
+      ))
+      returning d.*
+    )
+    select deaths || array_agg(rdq._death(p.task_id, p.queue, p.life, 'BEHIND')) into deaths from parked p;
+  end loop;
+  if deaths <> '{}' then
     perform rdq._bury(deaths);
   end if;
-  return coalesce(cardinality(deaths), 0);
+  return cardinality(deaths);
 end
 $$;
 
-comment on function rdq._park(uuid) is
-'Makes dead letters of up to a hundred tasks that wait behind a dead head, and returns how many.';
+comment on function rdq._park(text, uuid[], integer) is
+'Makes dead letters of up to a hundred tasks behind the dead head of each lane, and returns how many. Once they are enough
+for one claim, the other lanes get a turn instead.';
 
 create or replace function rdq._is_behind(letter rdq.dead) returns boolean
 language plpgsql stable

@@ -8,8 +8,7 @@
 --   1. Whoever may have made work possible leaves a turn, in the same transaction.
 --   2. A claim deletes turns first, and reads the lane and its settings afterwards, in other statements.
 --
--- So either the claim sees a change, or the turn of that change is still there. A turn too many costs one look. An
--- exchange may look at once instead of leaving a turn: see handoff.sql.
+-- So either the claim sees a change, or the turn of that change is still there. A turn too many costs one look.
 
 create or replace function rdq._give_turns(queues text[], lane_ids uuid[], ats timestamptz[] default null) returns boolean
 language plpgsql
@@ -25,13 +24,14 @@ declare
   may_borrow constant boolean := current_setting('transaction_isolation') = 'read committed';
   us constant xid8 := pg_current_xact_id();
 begin
-  -- While nobody claims, each submit would add a turn. So if a lane has several, this borrows a spare one by locking it.
-  -- Claims skip it until this transaction has ended, just as they would not see a new one. It is spare if there are
-  -- earlier turns that no claim has begun to take (xmax): whoever takes these will see all that it stood for. If the
-  -- earlier ones are our own, no claim sees them yet, so only another of our own is spare.
+  -- While nobody claims, each submit would add a turn. So if a lane has more than three, we borrow a later one by locking
+  -- it. Claims skip a locked turn until we have committed, just as they would not see a new one.
   --
-  -- At a higher level, our own claim must not use up the turn (missed_in). Since our snapshot, another claim may have
-  -- taken the turn of a new task, found the lane full, and left that task to the turn that we give here.
+  -- The work for which that turn was left must not wait for our commit. So three earlier turns must stay free for claims
+  -- (xmax is 0). If this transaction has left those itself, claims cannot see them yet, and we borrow only a turn of our own.
+  --
+  -- Above READ COMMITTED, missed_in keeps a claim in this same transaction from using up the turn. Its snapshot may miss a
+  -- new task, whose own turn another claim has deleted because the lane was full.
   --
   -- Turns of one time are served as they are stored. The sort makes the lanes of a claim neighbours in indexes by lane.
   insert into rdq.turn (lane_id, at, queue, given_in, missed_in)
@@ -44,7 +44,7 @@ begin
     order by 1, 2
   ) g
   where not may_borrow or (
-    select spare.id
+    select borrowed.id
     from rdq._low_water_marks(array[g.queue]) w
     cross join lateral (
       select t.at, t.id, t.given_in
@@ -61,7 +61,7 @@ begin
       order by t.at, t.id
       limit 1
       for update skip locked
-    ) spare
+    ) borrowed
   ) is null;
   return found;
 end
@@ -69,11 +69,11 @@ $$;
 
 comment on function rdq._give_turns(text[], uuid[], timestamptz[]) is
 'Leaves a turn for each lane, at the earliest of its times or now. Ignores null lanes. Returns false if all of them
-had turns to spare: workers have been told of these lanes, and have not come yet.';
+had a turn to borrow: workers have been told of these lanes, and have not come yet.';
 
 create or replace function rdq._give_turns_after(leases rdq.lease[]) returns void
 language plpgsql
--- Runs with the settings of _take() or exchange().
+-- Runs with the settings of its callers.
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
@@ -105,31 +105,33 @@ $$;
 
 comment on function rdq._wake_lanes(text[], uuid[]) is 'Gives lanes a turn now, and wakes the workers of their queues.';
 
-create or replace function rdq._take_turns(
+create or replace function rdq._pop_turns(
   queue text,
   turns_from timestamptz,
   most integer,
-  out turns rdq.turn[],
+  out visits rdq._visit[],
+  out sweep_after uuid,
   out deleted integer,
-  out is_whole_line boolean
+  out is_whole boolean
 )
 language plpgsql
--- Runs with the settings of exchange().
+-- Runs with the settings of claim().
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
+  has_old_snapshot constant boolean := current_setting('transaction_isolation') <> 'read committed';
   doubtful uuid[];
 begin
   -- Reads turn_by_time from the low water on, and then turn_pkey for each lane.
   with front as materialized (
     select t.lane_id
     from rdq.turn t
-    where t.queue = _take_turns.queue and t.at between turns_from and moment
+    where t.queue = _pop_turns.queue and t.at between turns_from and moment
     order by t.at
     limit most
     for update skip locked
   ),
-  taken as (
+  popped as (
     delete from rdq.turn t
     where t.ctid = any (array(
       select o.row
@@ -146,48 +148,46 @@ begin
     returning t.*
   )
   select
-    array_agg(m.turn order by m.at), sum(m.size), (select count(*) from front) < most,
-    array_agg((m.turn).lane_id) filter (where m.is_doubtful)
-  into turns, deleted, is_whole_line, doubtful
+    array_agg(row(l.lane_id, l.at, l.credit, l.hold_until)::rdq._visit) filter (where l.sweep_after is null), min(l.sweep_after),
+    sum(l.turns), (select count(*) from front) < most, array_agg(l.lane_id) filter (where l.is_doubtful)
+  into visits, sweep_after, deleted, is_whole, doubtful
   from (
     select
-      min(t.at) as at, count(*) as size,
-      rdq._turn(t.lane_id, t.queue, min(t.at), max(t.credit), max(t.hold_until), min(t.sweep_after::text collate "C")::uuid) as turn,
-      bool_or(t.given_in is not null or t.missed_in = pg_current_xact_id()) as is_doubtful
-    from taken t
-    group by t.lane_id, t.queue
-  ) m;
-  if current_setting('transaction_isolation') <> 'read committed' then
-    -- Since our snapshot, somebody may have borrowed one of these turns or relied on it. A later transaction looks again.
+      t.lane_id, min(t.at) as at, max(t.credit) as credit, max(t.hold_until) as hold_until, count(*)::integer as turns,
+      min(t.sweep_after::text collate "C") as sweep_after,
+      bool_or(has_old_snapshot and (t.given_in is not null or t.missed_in = pg_current_xact_id())) as is_doubtful
+    from popped t
+    group by t.lane_id
+    order by 2, 1
+  ) l;
+  -- A few lanes with several turns each can fill the front, and still be all that wait.
+  if not is_whole and cardinality(visits) <= most / 2 then
+    perform from rdq.turn t where t.queue = _pop_turns.queue and t.at between turns_from and moment order by t.at limit 1;
+    is_whole := not found;
+  end if;
+  if doubtful is not null then
+    -- These turns may stand for a change that our snapshot is too old to see, so a later transaction looks again.
     insert into rdq.turn (lane_id, at, queue, missed_in)
-    select unnest(doubtful), clock_timestamp() + rdq._locked_delay(), _take_turns.queue, pg_current_xact_id();
+    select unnest(doubtful), clock_timestamp() + rdq._locked_delay(), _pop_turns.queue, pg_current_xact_id();
   end if;
 end
 $$;
 
-comment on function rdq._take_turns(text, timestamptz, integer) is
-'Deletes the turns of the lanes that are first in line, and returns one for each lane; null if none is due.
-is_whole_line says that no other lane is waiting.';
+comment on function rdq._pop_turns(text, timestamptz, integer) is
+'Deletes the turns of the lanes that are first in line, and returns a visit for each lane. deleted counts the turns, and is
+null if none was due. is_whole says that no other lane waits. sweep_after is not null if a sweep was among them.';
 
-create or replace function rdq._turn(lane_id uuid, queue text, at timestamptz, credit integer, hold_until timestamptz, sweep_after uuid)
-returns rdq.turn
-language plpgsql immutable
+create or replace function rdq._push_turns(queue text, visits rdq._visit[]) returns void
+language plpgsql
 as $$
-declare
-  turn rdq.turn;
 begin
-  turn.lane_id := lane_id;
-  turn.queue := queue;
-  turn.at := at;
-  turn.credit := credit;
-  turn.hold_until := hold_until;
-  turn.sweep_after := sweep_after;
-  return turn;
+  -- A turn may keep its old time. The low water cannot have passed that, because the old turn is visible until this one is.
+  insert into rdq.turn (lane_id, at, id, queue, credit, hold_until)
+  select v.lane_id, min(v.at), (select gen_random_uuid()), queue, max(v.credit), max(v.hold_until) from unnest(visits) v group by v.lane_id;
 end
 $$;
 
-comment on function rdq._turn(uuid, text, timestamptz, integer, timestamptz, uuid) is
-'Returns the turn that stands for all that a claim has taken of one lane.';
+comment on function rdq._push_turns(text, rdq._visit[]) is 'Writes the next turns of lanes whose turns the caller has deleted.';
 
 create or replace function rdq._plan_sweep(queue text, after uuid default '00000000-0000-0000-0000-000000000000')
 returns void
@@ -200,45 +200,35 @@ $$;
 comment on function rdq._plan_sweep(text, uuid) is
 'Asks the next claims to give every lane of a queue a turn, because the settings of the queue have changed.';
 
-create or replace function rdq._sweep(turn rdq.turn) returns integer
+create or replace function rdq._sweep(queue text, after uuid) returns integer
 language plpgsql
+-- Runs with the settings of claim().
 as $$
 declare
   step constant integer := 500;
-  lane_ids constant uuid[] := rdq._lanes_to_sweep(turn, step);
+  first_id constant uuid := greatest(after, rpad(rdq._lane_prefix(queue), 32, '0')::uuid);
+  last_id constant uuid := rpad(rdq._lane_prefix(queue), 32, 'f');
+  -- Gates count too: an exchange that has not committed may have written a ticket, and used up its turn.
+  lane_ids constant uuid[] := array(
+    select unnest(rdq._waiting_lanes(queue, first_id, step))
+    union (
+      select g.lane_id
+      from rdq.gate g
+      where g.lane_id > first_id and g.lane_id <= last_id and g.queue = _sweep.queue and g.lane_id <> rdq._lane_id(_sweep.queue, '')
+      order by g.lane_id
+      limit step
+    )
+    order by 1
+    limit step
+  );
 begin
-  perform rdq._give_turns(array_fill(turn.queue, array[cardinality(lane_ids)]), lane_ids);
+  perform rdq._give_turns(array_fill(queue, array[cardinality(lane_ids)]), lane_ids);
   if cardinality(lane_ids) = step then
-    perform rdq._plan_sweep(turn.queue, lane_ids[step]);
+    perform rdq._plan_sweep(queue, lane_ids[step]);
   end if;
   return cardinality(lane_ids);
 end
 $$;
 
-comment on function rdq._sweep(rdq.turn) is 'Gives the next 500 lanes of a sweep a turn, and returns how many there were.';
-
-create or replace function rdq._lanes_to_sweep(turn rdq.turn, most integer) returns uuid[]
-language plpgsql stable
--- Runs with the settings of exchange().
-as $$
-declare
-  first_id constant uuid := greatest(turn.sweep_after, rpad(rdq._lane_prefix(turn.queue), 32, '0')::uuid);
-  last_id constant uuid := rpad(rdq._lane_prefix(turn.queue), 32, 'f');
-begin
-  -- Gates count too: an exchange that has not committed may have written a ticket, and used up its turn.
-  return array(
-    select unnest(rdq._waiting_lanes(turn.queue, first_id, most))
-    union (
-      select g.lane_id
-      from rdq.gate g
-      where g.lane_id > first_id and g.lane_id <= last_id and g.queue = turn.queue and g.lane_id <> turn.lane_id
-      order by g.lane_id
-      limit most
-    )
-    order by 1
-    limit most
-  );
-end
-$$;
-
-comment on function rdq._lanes_to_sweep(rdq.turn, integer) is 'Returns the next lanes of a sweep that have a ticket or a gate.';
+comment on function rdq._sweep(text, uuid) is
+'Gives a turn to the next 500 lanes of a sweep that have a ticket or a gate, and returns how many there were.';

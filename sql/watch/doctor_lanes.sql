@@ -46,7 +46,7 @@ as $$
         '  -- fix the cause first; or go on without it: select rdq.skip(%1$L);'
     end, h.task_id)
   from unnest(rdq._lanes_with_dead(settings.queue, 100)) l (id)
-  cross join lateral rdq._head_of(settings, l.id, null) h
+  cross join lateral rdq._head_of(settings, l.id) h
   where rdq._waits_for_dead(settings) and h.status = 'DEAD'
   order by h.task_id
   limit 1
@@ -98,7 +98,7 @@ as $$
     where d.lane_id is not null
     group by d.lane_id
   ) l
-  cross join lateral rdq._lane_rules(settings, l.lane_id) r
+  cross join lateral rdq._lane_settings(settings, l.lane_id) r
   cross join lateral rdq._last_attempts(settings, l.lane_id) a
   -- A source refuses a breaker. Otherwise this asks whether one with the default settings would open.
   where case when l.is_throttled

@@ -43,7 +43,7 @@ begin
   select
     (select count(*) from rdq._running(settings.queue, its_id, moment)),
     (select count(*) from (select from rdq.due d where d.lane_id = its_id order by d.seq limit 1000) d),
-    case settings.lane_order when 'strict' then (select h.task_id from rdq._head_of(settings, its_id, null) h) else oldest.task_id end,
+    case settings.lane_order when 'strict' then (select h.task_id from rdq._head_of(settings, its_id) h) else oldest.task_id end,
     (select t.at from rdq.turn t where t.lane_id = its_id order by t.at limit 1),
     coalesce(b.blocked_by, rdq._queue_block(settings)), g.open_until, b.until,
     case
@@ -55,7 +55,7 @@ begin
     (select count(*) from (select from rdq.dead x where x.lane_id = its_id limit 1000) x),
     r.max_running, r.per_second, r.burst, r.quantum, r.weight, case when b.blocked_by = 'paused' then r.pause_reason end,
     coalesce((select rdq._own_settings(o) - '{paused_until,pause_reason}'::text[] from rdq.lane o where o.lane_id = its_id), '{}')
-  from rdq._lane_rules(settings, its_id) r
+  from rdq._lane_settings(settings, its_id) r
   cross join rdq._lane_block(settings, its_id) b
   left join rdq.gate g on g.lane_id = its_id
   left join (select d.task_id, d.due_at from rdq.due d where d.lane_id = its_id order by d.due_at limit 1) oldest on true;
@@ -125,7 +125,7 @@ Errors: RD001, RD002, RD007.';
 create or replace function rdq._last_attempts(settings rdq.queue, lane_id uuid)
 returns table (attempts bigint, failed bigint, error_type text, succeeded_at timestamptz, unanswered bigint)
 language sql stable
--- Inlined into its callers. Reads attempt_by_lane backwards, and takes whole batches within keep_succeeded, as _health() does.
+-- Inlined into its callers. Reads attempt_by_lane backwards, and takes whole batches within keep_succeeded, as _breaker_sample() does.
 as $$
   select
     count(*), count(*) filter (where a.outcome <> 'SUCCEEDED'),
@@ -344,10 +344,13 @@ set enable_sort = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  gate constant rdq.gate := (select g from rdq.gate g where g.lane_id = _lane_block.lane_id);
 begin
   select o.blocked_by, case when o.blocked_by is not null then o.until end, o.head_id into blocked_by, until, head_id
-  from rdq._lane_rules(settings, _lane_block.lane_id) r
-  cross join lateral rdq._room(settings, r, (select g from rdq.gate g where g.lane_id = r.lane_id), clock_timestamp(), 0) o;
+  from rdq._lane_settings(settings, _lane_block.lane_id) r
+  cross join lateral rdq._room(settings, _lane_block.lane_id, r.max_running, r.per_second, r.burst, r.paused_until, gate, moment, 0) o;
 end
 $$;
 

@@ -1,6 +1,6 @@
-begin isolation level read committed;  -- at a higher level, every lane gets a turn
+begin isolation level read committed;
 \ir ../../helpers/lanes.psql
-select plan(18);
+select plan(15);
 
 -- Reports these tasks as successes, and returns what the same call has claimed.
 create function pg_temp.exchange(names text, max_tasks integer default 100, queues text[] default '{q}') returns text
@@ -22,7 +22,8 @@ select is(pg_temp.exchange('a1 b1'), 'a2 b2', 'each lane goes on with its next t
 select pg_temp.put('c');
 select is(pg_temp.exchange('a2', 1), 'c1', 'a lane that waits in line comes first');
 select is(pg_temp.exchange('c1', 1), 'a3', 'and then the lane that had to wait');
-select is_empty($$ select from rdq.gate where lane_id = rdq._lane_id('q', 'c') $$, 'an empty lane loses its gate at once');
+select pg_temp.start();
+select is_empty($$ select from rdq.gate where lane_id = rdq._lane_id('q', 'c') $$, 'an empty lane loses its gate in its last turn');
 select is_empty('select from rdq.turn', 'and gets no turn');
 
 select is(pg_temp.exchange('a3', queues => '{q,unknown}'), 'RD001', 'a claim is refused');
@@ -46,18 +47,10 @@ select is(pg_temp.exchange('a8'), '', 'and the limit of the queue holds');
 select rdq.alter_queue('r', '{"lane_order": "strict", "lane_on_dead": "skip"}'), pg_temp.start(queue => 'r');
 select pg_temp.put('d e f', 5, 'r'), pg_temp.start(queue => 'r'), pg_temp.fail('d1 e1 f1', 'PERMANENT');
 select pg_temp.start(queue => 'r'), pg_temp.exchange('d2 e2 f2', queues => '{r}');
-create temporary table gates as select ctid as place from rdq.gate;
-select is(pg_temp.exchange('d3 e3 f3', queues => '{r}'), 'd4 e4 f4', 'a run of handoffs goes on');
-select set_eq('select ctid as place from rdq.gate', 'table gates', 'and only the first writes a gate');
-
-select rdq.pause_lane('r', 'e'), rdq.redrive_lane('r', 'd', out_of_order => true), rdq.redrive_lane('r', 'e', out_of_order => true);
-select pg_temp.start(queue => 'r'), rdq.resume_lane('r', 'e');
-delete from rdq.turn where queue = 'r';  -- as if the handoff had seen the lane before the pause
-select is(pg_temp.exchange('d4', queues => '{r}'), 'd1', 'a handoff finds an earlier task whose turn a claim has taken');
-select is(pg_temp.exchange('e4', queues => '{r}'), 'e1', 'also if the lane was paused then');
-select rdq.redrive_lane('r', 'f', out_of_order => true);
-update rdq.turn set at = at + interval '1 hour' where queue = 'r';
-select is(pg_temp.exchange('f4', queues => '{r}'), 'f1', 'or if the turn is not due yet');
+update rdq.gate set tat = '-infinity' where queue = 'r';  -- as 0.2.1 left the gates of busy strict lanes
+select rdq.redrive_lane('r', 'd', out_of_order => true), rdq.pause_lane('r', 'e');
+select is(pg_temp.exchange('d3 e3 f3', queues => '{r}'), 'd1 f4', 'lanes with such gates start their earliest task');
+select is_empty($$ select from rdq.gate where tat is not null $$, 'and the value is gone, also where nothing has started');
 
 select * from finish();
 rollback;

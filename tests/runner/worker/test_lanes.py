@@ -92,7 +92,7 @@ def test_one_call_reports_a_task_of_a_strict_lane_and_claims_the_next(
     start(handlers=registered(lambda task: order.append(task.id)), concurrency=2, **NEVER_LOOKS)
     queue.wait_for("SUCCEEDED", *tasks)
     assert order == tasks
-    # Only a handoff leaves no turn, and deletes the gate in the transaction of the last report.
+    # The claim in the transaction of the last report has found the lane empty.
     left = "select (select count(*) from rdq.turn) + (select count(*) from rdq.gate)"
     assert queue.db.execute(left).fetchall() == [(0,)]
 

@@ -81,8 +81,11 @@ def test_the_low_water_hides_the_turns_that_an_old_snapshot_keeps(
     wait_until(is_cheap, 120)
 
 
-def test_a_claim_serves_all_its_strict_lanes_with_the_same_few_calls(db: Connection) -> None:
-    _create(db, {"lane_order": "strict"})
+@pytest.mark.parametrize(
+    "settings", [{}, {"lane_order": "strict"}, {"lane_max_running": 4, "breaker": {}}], ids=str
+)
+def test_a_claim_serves_all_its_lanes_with_the_same_few_calls(db, settings):
+    _create(db, settings)
     _submit(db, 2_000, lanes=200)
     db.execute("set track_functions = 'pl'")
     # Only functions that are not immutable have statements.
@@ -99,23 +102,6 @@ def test_a_claim_serves_all_its_strict_lanes_with_the_same_few_calls(db: Connect
             [(after,)] = db.execute(calls).fetchall()
         counts.append(after - before)
     assert counts[0] == counts[1] > 0
-
-
-def test_a_second_handoff_does_not_pass_the_finished_tasks_of_its_lane(db: Connection) -> None:
-    _create(db, {"lane_order": "strict"})
-    _submit(db, 10_000, lanes=1)
-    pages = "select pg_stat_get_xact_blocks_fetched('rdq.due_by_seq'::regclass)"
-    exchange = """
-        select task_id, claim_token from rdq.exchange(array[%s], array[%s], null, '{q}', 'w')
-        """
-    with db.transaction():
-        db.execute("delete from rdq.due where seq < (select max(seq) - 2 from rdq.due)")
-        [held] = db.execute("select task_id, claim_token from rdq.claim('{q}', 'w')").fetchall()
-        [held] = db.execute(exchange, held).fetchall()
-        [(before,)] = db.execute(pages).fetchall()
-        assert db.execute(exchange, held).rowcount == 1
-        [(after,)] = db.execute(pages).fetchall()
-    assert 0 < after - before <= 5
 
 
 def test_an_empty_claim_without_lanes_reads_eight_pages_at_most(db: Connection) -> None:

@@ -356,10 +356,7 @@ def test_a_redrive_of_a_lane_includes_what_a_claim_is_parking(
     assert ids(claim_all(first)) == tasks[:1]
 
 
-@pytest.mark.parametrize("claims_at", ["before its commit", "after its commit"])
-def test_a_task_that_a_handoff_has_missed_waits_and_comes_next(
-    first: Session, second: Session, claims_at: str
-) -> None:
+def test_a_task_that_an_exchange_has_missed_waits_and_comes_next(first, second):
     first.alter(lane_order="strict")
     claim_all(first)
     submit(first, 2)
@@ -369,8 +366,6 @@ def test_a_task_that_a_handoff_has_missed_waits_and_comes_next(
     later = submit(first, 2)
     assert claim_all(first) == []
     with first.transaction():
-        if claims_at == "before its commit":
-            assert second.claim() == []
         with at_once():
             held = first.exchange(held)
         assert ids(held) == later[:1]
@@ -381,7 +376,7 @@ def test_a_task_that_a_handoff_has_missed_waits_and_comes_next(
 
 
 @pytest.mark.parametrize("reports", ["together", "first one first", "last one first"])
-def test_a_claim_from_before_the_strict_order_lets_no_handoff_skip_a_task(
+def test_a_claim_from_before_the_strict_order_lets_no_exchange_skip_a_task(
     first: Session, second: Session, reports: str
 ) -> None:
     tasks = submit(first, 3)
