@@ -6,11 +6,12 @@
 --   rdq.due     PENDING: it waits for its time, or for a worker      rdq.dead   DEAD: it is a dead letter
 --   rdq.lease   IN_FLIGHT: a worker holds it until the lease ends    no ticket  SUCCEEDED
 --
--- Each attempt is a row of rdq.attempt. Attempt numbers and budgets are counted from these rows, and from nothing else.
+-- Each attempt is a row of rdq.attempt. Attempt numbers and budgets are counted from these rows; rdq.tally only caches
+-- the counts of long histories. tables.sql shows every table, and docs/about/internals.md defines the terms.
 --
 -- A call that moves a task deletes its ticket and writes the next one in the same transaction. PostgreSQL lets only one
--- transaction delete a row, so only one worker, report, reclaim or redrive can win. There is no other coordination, no
--- leader and no background process: whoever calls rdq.claim or rdq.tick also does the upkeep.
+-- transaction delete a row, so only one worker, report, reclaim or redrive can win. The limits of a lane need one more
+-- lock, its gate. There is no leader and no background process: whoever calls rdq.claim or rdq.tick also does the upkeep.
 --
 -- The life of a task, with the functions that move its ticket:
 --
@@ -18,8 +19,8 @@
 --   rdq.claim             moves due tickets to rdq.lease, each with a claim token     engine/claim.sql
 --   rdq.report, release   take the lease, if the token is right, and record how       engine/report.sql
 --                         the attempt ended; complete and fail do it for one task
---   rdq.exchange          reports and claims in one call, which is a worker's turn    engine/exchange.sql
---   rdq.reclaim           does the same for a lease that has expired                  engine/reclaim.sql
+--   rdq.exchange          reports and claims in one call                              engine/exchange.sql
+--   rdq.reclaim           ends the attempt of a lease that expired                    engine/reclaim.sql
 --   _conclude, _bury      write the next ticket: due again, or dead                   engine/conclude.sql, bury.sql
 --   rdq.cancel            buries a task that waits or runs                            operate/cancel.sql
 --   rdq.redrive           moves a dead letter back to rdq.due, with a new budget      operate/redrive.sql
@@ -58,7 +59,7 @@
 -- Lock order. Whoever moves a task locks its ticket first and its dedupe key afterwards. Leases and dead letters are
 -- locked in the order of their task ids, and keys in the order of their hashes, so that two bulk calls do not deadlock.
 -- Periodic and bulk work skips tickets that another transaction has locked. Turns and gates of lanes are skipped too, so
--- they have no place in the order. An intake locks its source before any lease, and a trip after its lease. An import
+-- they need no order. An intake locks its source before any lease, and a trip after its lease. An import
 -- does wait for the gates of its strict lanes, last of all and for at most five seconds each; no claim waits for it.
 --
 -- Planner profiles. Tickets come and go so fast that the statistics of their tables are often wrong. A plan that reads a
@@ -162,6 +163,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir engine/history.sql
 \ir engine/event.sql
 \ir engine/transition.sql
+\ir engine/failure.sql
 \ir engine/conclude.sql
 \ir engine/bury.sql
 \ir engine/dedupe.sql
@@ -179,7 +181,6 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir engine/reclaim.sql
 \ir engine/endpoint.sql
 \ir engine/redelivery.sql
-\ir engine/tick.sql
 
 -- Flow control: which lane may start how many tasks, and when.
 \ir lanes/lane.sql
@@ -191,7 +192,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir lanes/order.sql
 \ir lanes/serve.sql
 
--- What operators do: look at dead letters, redrive, cancel and purge.
+-- What operators do: look at dead letters, redrive, cancel and purge; and the periodic work that continues it.
 \ir operate/payload.sql
 \ir operate/fields.sql
 \ir operate/stored_selection.sql
@@ -235,6 +236,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir operate/incident.sql
 \ir operate/bulk_edit.sql
 \ir operate/many.sql
+\ir operate/tick.sql
 
 -- Dead letters of brokers: taken in, and sent back.
 \ir brokers/trip.sql

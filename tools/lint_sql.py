@@ -3,7 +3,7 @@
 - every file parses
 - keywords and names are in lower case, in the bodies of functions too
 - every function is in a schema, and one that is `security definer` pins its search_path
-- rows are built by name, unless a comment just above `row(` says why it is "by position"
+- `row(` builds a private type, unless a comment just above says why it is "by position"
 - no tabs, no blanks at the end of a line
 - a backslash is only in E'…': in other strings a setting of the session decides what it means
 - outside of comments all is ASCII: what is raised reaches clients of every encoding
@@ -38,7 +38,11 @@ def _lint(file: Path) -> Iterator[str]:
     lines = text.splitlines()
     for number, line in enumerate(lines, 1):
         above = "".join(lines[max(number - 4, 0) : number]).lower()
-        if re.search(r"\brow\(", line.partition("--")[0]) and "by position" not in above:
+        if (
+            re.search(r"\brow\(", line.partition("--")[0])
+            and "by position" not in above
+            and not "".join(lines[number - 1 :]).partition(")::rdq.")[2].startswith("_")
+        ):
             yield f"{number}: a row is built by position, which breaks with each new column"
         if "\t" in line or line != line.rstrip():
             yield f"{number}: tab, or blank at the end"

@@ -17,7 +17,7 @@ cross join jsonb_array_elements(jsonb_build_array(
   (select jsonb_object_agg(n || repeat(chr(1), 200), repeat(chr(1), 2000)) from generate_series(1, 20) n)
 )) with ordinality v;
 select is(pg_temp.take(array_agg(letter), decode('00ff00', 'hex')), string_agg('new DEAD', ', '), 'whatever a field holds') from odd;
-select lives_ok($$ select rdq._check_task(rdq._task(t.id), null, null, 10) from rdq.task t $$, 'the task could have been submitted');
+select lives_ok($$ select rdq._check_task(jsonb_populate_record(null::rdq._submission, to_jsonb(rdq._task(t.id))), null, null, 10) from rdq.task t $$, 'the task could have been submitted');
 select is_empty($$ select from rdq.task where headers ? 'late_failure_of' $$, 'a summary cannot claim a late failure');
 select is(t.handler, 'a-queue-x', 'a consumer gets a valid name') from rdq.task t where t.id = pg_temp.id('consumer9');
 select is(t.handler, 'billing', 'or that of the source') from rdq.task t where t.id = pg_temp.id('consumer10');

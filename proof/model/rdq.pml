@@ -48,12 +48,12 @@
 #define TAKE_COMMITS_ALONE      4
 #define COUNTER_RESET           5
 #define NO_GATE                 6
-#define CANCEL_KEEPS_NO_PLACE   7
+#define CANCEL_KEEPS_NO_SLOT    7
 #define DEAD_HEAD_IGNORED       8
 #define BUSY_GATE_DROPS_TURN    9
 #define KEY_NEVER_LENT          10
 #define LENDER_FORGOTTEN        11
-#define RETIRED_UNREAD          12
+#define REPORT_LEAVES_NO_TURN   12
 #ifndef MUTANT
 #define MUTANT 0
 #endif
@@ -65,20 +65,20 @@ mtype:table = { DUE, LEASE, DEAD, SUCCESS };
 mtype:hash = { HELD, LENT };
 mtype:belief = { BUSY, HOLDS, CANCELLED, LATE };
 mtype:statement = {
-  LOCK_GATE, ROOM, TAKE_TICKET, NEXT_TURN, MARK, HAND_OFF, TAKE_NEXT, RETIRE, READ_AGAIN, RUN, FREE_PLACE, LOCK_EXPIRED,
+  LOCK_GATE, ROOM, TAKE_TICKET, NEXT_TURN, EXCHANGE, RUN, FREE_SLOT, LOCK_EXPIRED,
   CONCLUDE, HOLD_KEY, RETURN_KEY, MAY_BORROW, LEND_KEY, FOLLOW_KEY, FREE_KEY, REPAY_KEY, COMMIT
 };
 
 /* What is committed. */
 
 bit submitted[2], life[2];
-byte due[2], lease[2], dead[2], succeeded[2];   /* how many rows a task has in each place */
+byte due[2], lease[2], dead[2], succeeded[2];   /* how many rows a task has in each table */
 byte attempts[2];                               /* its rows in rdq.attempt */
 byte token[2];        /* of its lease: the session that knows it, which claims again only when it has forgotten it */
 byte lease_number[2];
 bit expired[2], sent[2];
 bit turn;             /* the lane has turns that nobody has locked. Their times are left out: each may come at any moment. */
-bit place[4];         /* a row of rdq.stopping that has not expired, by token */
+bit slot[4];          /* a row of rdq.stopping that has not expired, by token */
 mtype:hash key[3];    /* the row of a task in rdq.dedupe, if it has one */
 byte counter[2];      /* only for COUNTER_RESET */
 
@@ -117,7 +117,7 @@ inline check_invariants() {
   /* The limit is about handlers, so those that were cancelled count, and so do messages at a broker. */
   require(lane_limit, !LANE || runs(1) + runs(2) + runs(3) + sent[0] + sent[1] <= 1);
   require(lane_order, LANE != STRICT || !ordered || succeeded[0] || !lease[1]);
-  /* A kept place is no reason, because nobody gives a turn when it expires. */
+  /* A kept slot is no reason, because nobody gives a turn when it expires. */
   require(turn_or_reason, !LANE || !due[0] && !due[1] || has_turn || lease[0] || lease[1] || has_dead_head);
   /* Two tasks with one key are live only if the later one has lent it. */
   require(one_task_for_a_key, !KEYS || !is_live(0) || !is_live(1) || key[0] == HELD && key[1] == LENT)
@@ -132,7 +132,7 @@ inline check_invariants() {
 #define key_in_doubt(k) (!may_lock(key_lock[k]) && (key[k] == HELD || new_key[k] == HELD))
 #define is_owed         (seen_key(1) == LENT && !seen_key(0) && MUTANT != LENDER_FORGOTTEN)
 #define has_my_lease    (lease[t] && token[t] == me)
-#define places          (place[1] + place[2] + place[3])
+#define slots           (slot[1] + slot[2] + slot[3])
 /* Idle sessions are all alike, so only the first of them begins a call. */
 #define is_idle         (!worker[me] && (me < 2 || worker[1]) && (me < 3 || worker[2]))
 
@@ -141,8 +141,8 @@ inline choose_task() { if :: t = 0 :: t = 1 fi }
 inline lock_ticket(table) { ticket_lock[t] = me; from = table }
 inline write_key(k, value) { key_lock[k] = me; new_key[k] = value }
 
-/* rdq._take, rdq._give_turns */
-inline take_lease() { lock_ticket(LEASE); gives_turn = (LANE > 0) }
+/* rdq._take_leases, rdq._give_turns */
+inline take_lease() { lock_ticket(LEASE); gives_turn = (LANE && MUTANT != REPORT_LEAVES_NO_TURN) }
 
 /* rdq._record_successes: the number is the one that the claim has stored in the lease. */
 inline succeed() { take_lease(); number = lease_number[t]; to = SUCCESS; step = (KEYS -> FREE_KEY : COMMIT) }
@@ -164,13 +164,13 @@ inline end_transaction() {
   unlock_rows(0); unlock_rows(1); unlock_rows(TWIN);
   gate_lock = (gate_lock == me -> NOBODY : gate_lock);
   turn = turn || took_turns[me];
-  took_turns[me] = 0; from = 0; to = 0; number = 0; gives_turn = 0; cancels = 0; confirms = 0; hands_off = 0
+  took_turns[me] = 0; from = 0; to = 0; number = 0; gives_turn = 0; cancels = 0; confirms = 0; reported = 0
 }
 
-/* The worker's lease or kept place runs out. */
+/* The worker's lease or kept slot runs out. */
 inline expire() {
   if :: t != TWIN && has_my_lease -> expired[t] = 1 :: else fi;
-  place[me] = 0
+  slot[me] = 0
 }
 
 /* The session forgets its task and its token. */
@@ -185,7 +185,7 @@ active [3] proctype session() {
   mtype:table from, to;     /* where it deletes the ticket of task t, and where it writes the next */
   byte number;              /* of the attempt that it records or begins */
   bit gives_turn, cancels, confirms;
-  bit hands_off;            /* it also leases the other task */
+  bit reported;             /* an exchange has ended the lease of the other task, and goes on to claim */
 
   do
   /* ---- Submit ---- */
@@ -213,36 +213,36 @@ active [3] proctype session() {
        :: else -> t = 0
        fi }
 
-  /* rdq._take_turns: skip locked. It may miss some of several turns, which another claim can then take. */
+  /* rdq._pop_turns: skip locked. It may miss some of several turns, which another claim can then take. */
   :: atomic { is_idle && turn -> took_turns[me] = 1; if :: turn = 0 :: skip fi; begin(LOCK_GATE) }
 
-  /* rdq._lock_gate, rdq._create_gates: skip locked. A claim that does not get the gate leaves a turn. */
+  /* rdq._lock_lanes, rdq._create_gates: skip locked. A claim that does not get the gate leaves a turn. */
   :: atomic { step == LOCK_GATE ->
        if
        :: !gate_lock -> gate_lock = (MUTANT == NO_GATE -> NOBODY : me); step = ROOM
        :: else -> gives_turn = (MUTANT != BUSY_GATE_DROPS_TURN); step = COMMIT
        fi }
 
-  /* rdq._room, rdq._head_of: one snapshot, no locks. A lane that waits for a kept place gets a turn for its expiry. */
+  /* rdq._room, rdq._head_of: one snapshot, no locks. A lane that waits for a kept slot gets a turn for its expiry. */
   :: atomic { step == ROOM ->
        if
-       :: lease[0] || lease[1] || has_dead_head && MUTANT != DEAD_HEAD_IGNORED -> step = COMMIT
+       :: lease[0] + lease[1] > reported || has_dead_head && MUTANT != DEAD_HEAD_IGNORED -> step = COMMIT
        :: else ->
           if
-          :: places > 0 -> gives_turn = (LANE == LIMITED || due[0] || due[1]); step = COMMIT
-          :: !places && LANE == STRICT -> t = (!due[0] && due[1]); step = (due[t] -> TAKE_TICKET : NEXT_TURN)
-          :: !places && LANE == LIMITED -> choose_task(); step = TAKE_TICKET
+          :: slots > 0 -> gives_turn = (LANE == LIMITED || due[0] || due[1]); step = COMMIT
+          :: !slots && LANE == STRICT -> t = (reported -> t : !due[0] && due[1]); step = (due[t] -> TAKE_TICKET : NEXT_TURN)
+          :: !slots && LANE == LIMITED -> if :: reported :: else -> choose_task() fi; step = TAKE_TICKET
           fi
        fi }
 
-  /* rdq._take_of_lane, rdq._start_heads: skip locked. The lane is then full, and needs no turn. rdq.exchange writes the lease. */
+  /* rdq._take_from_lanes: skip locked, after that snapshot. The lane is then full, and needs no turn. rdq.claim writes the lease. */
   :: atomic { step == TAKE_TICKET ->
        if
        :: due[t] && !ticket_lock[t] -> lock_ticket(DUE); to = LEASE; number = next_number; step = COMMIT
-       :: else -> t = 0; step = NEXT_TURN
+       :: else -> t = t * reported; step = NEXT_TURN
        fi }
 
-  /* rdq._next_turn_at: sees locked tickets too. */
+  /* rdq._next_turns: sees locked tickets too. */
   :: atomic { step == NEXT_TURN -> gives_turn = (due[0] || due[1]); step = COMMIT }
 
   /* ---- While the handler runs ---- */
@@ -260,33 +260,19 @@ active [3] proctype session() {
        :: has_my_lease || MUTANT == REPORT_WITHOUT_TOKEN && lease[t] && !ticket_lock[t] ->
           if
           :: !BROKER -> succeed()
-          :: LANE == STRICT && !KEYS -> succeed(); step = MARK
+          :: LANE && !KEYS && !BROKER -> succeed(); step = EXCHANGE
           :: take_lease(); step = (MUTANT == TAKE_COMMITS_ALONE -> COMMIT : CONCLUDE)
           fi
-       :: else -> step = FREE_PLACE
+       :: else -> step = FREE_SLOT
        fi }
 
-  /* rdq._take_after: may lock the gate to mark it; skip locked. The mark itself would matter only with a third task. */
-  :: atomic { step == MARK -> if :: !gate_lock -> gate_lock = me :: skip fi; step = HAND_OFF }
+  /* rdq.exchange: claims in the transaction of its report. It deletes the turn that this has left, and perhaps others. */
+  :: atomic { step == EXCHANGE ->
+       reported = 1; t = 1 - t; from = 0; to = 0; gives_turn = 0; worker[me] = BUSY;
+       if :: turn -> took_turns[me] = 1; turn = 0 :: skip fi; step = LOCK_GATE }
 
-  /* rdq._take_after, rdq._take_heads: an exchange reads the lane even without the gate, and does not see its own lease. */
-  :: atomic { step == HAND_OFF -> if :: due[1 - t] && !places -> step = TAKE_NEXT :: step = RETIRE fi }
-
-  /* rdq._take_heads: skip locked. The lane is then full again, and needs no turn. */
-  :: atomic { step == TAKE_NEXT ->
-       if
-       :: due[1 - t] && !ticket_lock[1 - t] -> ticket_lock[1 - t] = me; hands_off = 1; gives_turn = 0; step = COMMIT
-       :: else -> step = RETIRE
-       fi }
-
-  /* rdq._retire_empty: skip locked. That the lane seemed empty may be stale by now, so it is left out. */
-  :: atomic { step == RETIRE -> if :: may_lock(gate_lock) -> gate_lock = me; step = READ_AGAIN :: step = COMMIT fi }
-
-  /* rdq._retire_empty: a later snapshot. */
-  :: atomic { step == READ_AGAIN -> gives_turn = (due[1 - t] && MUTANT != RETIRED_UNREAD); step = COMMIT }
-
-  /* rdq._free_places: the report was stale. */
-  :: atomic { step == FREE_PLACE -> gives_turn = place[me]; step = COMMIT }
+  /* rdq._free_slots: the report was stale. */
+  :: atomic { step == FREE_SLOT -> gives_turn = slot[me]; step = COMMIT }
 
   /* rdq._conclude, rdq._schedule: records the attempt, and retries or buries. */
   :: atomic { step == CONCLUDE ->
@@ -311,7 +297,7 @@ active [3] proctype session() {
 
   /* ---- Operators ---- */
 
-  /* rdq.cancel, rdq._cancel_many, rdq._keep_places; and rdq.redrive, rdq._redrive. Each locks the ticket first. */
+  /* rdq.cancel, rdq._cancel_many, rdq._keep_slots; and rdq.redrive, rdq._redrive. Each locks the ticket first. */
   :: atomic { is_idle ->
        choose_task();
        if
@@ -389,13 +375,14 @@ active [3] proctype session() {
 
   /* Commit: all its writes become visible at once. */
   :: d_step { step == COMMIT ->
+       if :: reported -> lease[1 - t]--; succeeded[1 - t]++; token[1 - t] = NOBODY; expired[1 - t] = 0 :: else fi;
        if
        :: from == DUE -> due[t]--
        :: from == DEAD -> dead[t]--; life[t] = HISTORY; counter[t] = 0
        :: from == LEASE ->
           if
           :: cancels && worker[token[t]] == HOLDS ->
-             worker[token[t]] = CANCELLED; place[token[t]] = (LANE && MUTANT != CANCEL_KEEPS_NO_PLACE)
+             worker[token[t]] = CANCELLED; slot[token[t]] = (LANE && MUTANT != CANCEL_KEEPS_NO_SLOT)
           :: else
           fi;
           lease[t]--; token[t] = NOBODY; expired[t] = 0; sent[t] = 0; lease_number[t] = 0
@@ -419,15 +406,14 @@ active [3] proctype session() {
        /* Nothing reads the history of a task that has ended for good. Forgetting it saves states. */
        if :: to == SUCCESS -> attempts[t] = 0; life[t] = 0 :: to == DEAD && life[t] -> attempts[t] = 0 :: else fi;
        key[0] = seen_key(0); key[1] = seen_key(1);
-       took_turns[me] = 0; turn = turn || gives_turn; place[me] = 0;
+       took_turns[me] = 0; turn = turn || gives_turn; slot[me] = 0;
        if
        :: to == LEASE -> worker[me] = HOLDS; step = RUN
-       :: hands_off -> t = 1 - t; due[t]--; lease[t]++; token[t] = me; worker[me] = HOLDS; step = RUN
        :: else -> become_idle()
        fi;
        end_transaction(); check_invariants() }
 
   /* Crash: PostgreSQL rolls back. A lease stays until it expires, even one that the worker never heard of. */
-  :: d_step { worker[me] -> end_transaction(); expire(); become_idle(); check_invariants() }
+  :: d_step { worker[me] -> t = (reported -> 1 - t : t); end_transaction(); expire(); become_idle(); check_invariants() }
   od
 }

@@ -27,7 +27,7 @@ begin
       hint = 'Give globs such as {payments.*}; {*} is every queue.';
   end if;
   -- Two sessions would change the same rows of the catalogue. PostgreSQL raises an error then, instead of waiting.
-  perform rdq._take_mutex('rdq.access', 'who may do what');
+  perform rdq._await_mutex('rdq.access', 'who may do what');
   perform rdq._forget_lost_roles();
   select to_jsonb(a) into before
   from rdq.access a
@@ -76,7 +76,7 @@ declare
   propagation constant text := rdq._propagate_ddl('off');
 begin
   perform rdq._require_all_queues('admin');
-  perform rdq._take_mutex('rdq.access', 'who may do what');
+  perform rdq._await_mutex('rdq.access', 'who may do what');
   perform rdq._forget_lost_roles();
   delete from rdq.access a
   where a.role = rdq._role(revoke_access.role) and a.capability = revoke_access.capability collate "C"

@@ -19,7 +19,7 @@ comment on function rdq._try_mutex(regclass) is
 'Takes the mutex that a table stands for, until the transaction ends. Returns false if another session, or a vacuum
 of the table, has it.';
 
-create or replace function rdq._take_mutex(place regclass, what text) returns void
+create or replace function rdq._await_mutex(place regclass, what text) returns void
 language plpgsql
 set lock_timeout = '5s'
 as $$
@@ -30,6 +30,6 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._take_mutex(regclass, text) is
+comment on function rdq._await_mutex(regclass, text) is
 'Takes the mutex that a table stands for, until the transaction ends. Waits up to five seconds for another session,
 then refuses (RD010).';

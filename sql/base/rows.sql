@@ -9,6 +9,29 @@ begin
     return;
   end if;
 
+  -- A task as it was submitted, before it is stored. The columns are those of rdq.task.
+  create type rdq._submission as (
+    id uuid, queue text collate "C", handler text collate "C", handler_version text, payload bytea, content_type text, headers jsonb,
+    max_attempts integer, give_up_at timestamptz, dedupe_key text collate "C", created_at timestamptz, run_at timestamptz,
+    lane text collate "C", seq bigint
+  );
+
+  -- A ticket on its way into rdq.due.
+  create type rdq._ticket as (
+    task_id uuid, queue text collate "C", due_at timestamptz, life integer, give_up_at timestamptz, lane_id uuid, seq bigint
+  );
+
+  -- An attempt that did not succeed, before it is recorded. failure_no is the place of its failure in an array that goes
+  -- with it, because many attempts share one. not_before is the earliest time of the next attempt, if there is one.
+  -- claim_token is set if the attempt was ended without its worker, so that a late report can find it.
+  create type rdq._ending as (
+    task_id uuid, attempt_no integer, queue text collate "C", life integer, runner text, code_version text, started_at timestamptz,
+    give_up_at timestamptz, outcome text collate "C", finished_at timestamptz, failure_no integer, not_before timestamptz, claim_token uuid
+  );
+
+  -- A failure as rdq.attempt stores it. failed_at is set if a producer has submitted it.
+  create type rdq._failure as (error_class text collate "C", error_type text, message text, stack text, detail jsonb, failed_at timestamptz);
+
   -- The answer to a report, as rdq.report returns it.
   create type rdq._answer as (task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, stale boolean, error_class text);
 

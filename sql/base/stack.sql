@@ -3,16 +3,22 @@
 -- The column stack of rdq.attempt holds a short stack itself, and of any other the key: 23 characters of a hash of queue
 -- and text. Earlier versions stored every stack itself. So always write it with _store_stack(), and read it with _stack().
 --
--- Nobody waits for a stack, and no row counts or locks its users. Instead the keys share 32 advisory locks, which are
--- only ever tried:
+-- Whoever deletes attempts also collects the garbage: the stacks that no attempt has any more. That must not hit a stack
+-- which a failure is about to use, and neither side may wait. So the keys share 32 advisory locks, which are only tried:
 --
---   a failure   relies on a stored row only with the shared lock. Without it, it stores a copy, which no sweep can see
---               before it sees the attempt too.
---   a sweep     looks for attempts only with the exclusive lock, so it sees all that rely on a row. Without it, it leaves
---               the key in rdq.loose_stack for a tick. Of two purges of the last two attempts, one so leaves the key or
---               sees what the other has deleted. Of a stack that is still in use, it keeps one copy.
+--   a failure      reuses a stored stack only if it gets the shared lock. Otherwise it stores a copy of its own, which
+--                  becomes visible together with its attempt.
+--   a collection   deletes only if it gets the exclusive lock, when every attempt that uses the stack is visible.
+--                  Otherwise it leaves the key in rdq.loose_stack, and a tick tries again.
 --
--- Any role can take advisory locks, but with these it can only cause copies and delay sweeps.
+-- Any role can take advisory locks, but with these it can only cause copies and delay collections.
+
+create or replace function rdq._is_stack_key(stack text) returns boolean
+language sql immutable parallel safe
+-- Inlined, and the same as the condition of the index attempt_by_stack.
+return octet_length(stack) = 23;
+
+comment on function rdq._is_stack_key(text) is 'Tells whether the column stack of an attempt has the form of a key.';
 
 create or replace function rdq._stack(attempt rdq.attempt) returns text
 language plpgsql stable parallel safe
@@ -20,7 +26,7 @@ set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
-  if octet_length(attempt.stack) = 23 then
+  if rdq._is_stack_key(attempt.stack) then
     return coalesce(
       (select s.content from rdq.stack s where s.key = attempt.stack collate "C" and s.queue = attempt.queue limit 1), attempt.stack
     );
@@ -33,35 +39,29 @@ comment on function rdq._stack(rdq.attempt) is 'Returns the stack of a stored at
 
 create or replace function rdq._stack_key(queue text, content text) returns text
 language sql stable
--- A key and its index entry take as much room as a short stack.
-return case when octet_length(content) > 100 or octet_length(content) = 23 then
+-- A key and its index entry take as much room as a short stack. One that looks like a key gets a key too.
+return case when octet_length(content) > 100 or rdq._is_stack_key(content) then
   '#' || left(encode(sha256(convert_to(queue || E'\n' || content, 'UTF8')), 'base64'), 22)
 end;
 
 comment on function rdq._stack_key(text, text) is 'Returns the key of a stack, or null if an attempt holds the stack itself.';
 
-create or replace function rdq._copy_stacks(attempts rdq.attempt[]) returns text[]
-language plpgsql
+create or replace function rdq._copy_stack(queue text, content text) returns text
+language plpgsql strict
 as $$
 declare
-  stacks text[];
+  its_key constant text := rdq._stack_key(queue, content);
 begin
-  with keyed as materialized (
-    select a.ordinality, a.queue, a.stack, rdq._stack_key(a.queue, a.stack) collate "C" as key from unnest(attempts) with ordinality a
-  ),
-  copied as (
-    insert into rdq.stack (key, queue, content) select distinct on (k.key) k.key, k.queue, k.stack from keyed k where k.key is not null
-  ),
-  loose as (
-    insert into rdq.loose_stack (id, key) select rdq.uuid_v7(), k.key from keyed k where k.key is not null group by k.key
-  )
-  select array_agg(coalesce(k.key, k.stack) order by k.ordinality) into stacks from keyed k;
-  return stacks;
+  if its_key is not null then
+    insert into rdq.stack (key, queue, content) values (its_key, queue, content);
+    insert into rdq.loose_stack (id, key) values (rdq.uuid_v7(), its_key);
+  end if;
+  return coalesce(its_key, content);
 end
 $$;
 
-comment on function rdq._copy_stacks(rdq.attempt[]) is
-'Does what _store_stacks() does without reading, for a serializable submit. A tick deletes the copies that are not needed.';
+comment on function rdq._copy_stack(text, text) is
+'Does what _store_stack() does without reading, for a serializable submit. A tick deletes the copy if it is not needed.';
 
 create or replace function rdq._store_stack(queue text, content text) returns text
 language plpgsql strict
@@ -88,33 +88,6 @@ $$;
 comment on function rdq._store_stack(text, text) is
 'Returns what an attempt holds for a stack. The caller inserts that attempt in the same transaction.';
 
-create or replace function rdq._store_stacks(attempts rdq.attempt[]) returns text[]
-language plpgsql
--- Runs with the settings of _conclude() or _admit().
-as $$
-declare
-  stacks text[] := array_fill(null::text, array[coalesce(cardinality(attempts), 0)]);
-  stored text;
-  places integer[];
-  place integer;
-begin
-  for stored, places in
-    select rdq._store_stack(a.queue, a.stack collate "C"), array_agg(a.ordinality::integer)
-    from unnest(attempts) with ordinality a
-    where a.stack is not null
-    group by a.queue, a.stack collate "C"
-  loop
-    foreach place in array places loop
-      stacks[place] := stored;
-    end loop;
-  end loop;
-  return stacks;
-end
-$$;
-
-comment on function rdq._store_stacks(rdq.attempt[]) is
-'Returns _store_stack() of each attempt, and calls it once for each distinct stack.';
-
 create or replace function rdq._stack_lock(key text) returns bigint
 language sql immutable
 -- The first bytes spell "rdqstak". So few locks fit into the lock table, however many stacks a transaction has.
@@ -122,7 +95,7 @@ return x'7264717374616b00'::bigint + (hashtext(key collate "C") & 31);
 
 comment on function rdq._stack_lock(text) is 'Returns the advisory lock that guards the stack with this key.';
 
-create or replace function rdq._sweep_stacks(keys text[]) returns void
+create or replace function rdq._collect_stacks(keys text[]) returns void
 language plpgsql
 set enable_seqscan = off
 set enable_bitmapscan = off
@@ -137,7 +110,7 @@ declare
 begin
   with tried as materialized (
     select k.key, case when sees_all then pg_try_advisory_xact_lock(rdq._stack_lock(k.key)) else false end as is_locked
-    from (select distinct k.key collate "C" from unnest(keys) k (key) where octet_length(k.key) = 23) k (key)
+    from (select distinct k.key collate "C" from unnest(keys) k (key) where rdq._is_stack_key(k.key)) k (key)
   ),
   postponed as (
     insert into rdq.loose_stack (id, key) select rdq.uuid_v7(), t.key from tried t where not t.is_locked
@@ -156,7 +129,7 @@ begin
       offset coalesce((
         select 1
         from rdq.attempt a
-        where octet_length(a.stack) = 23 and a.stack collate "C" between k.key and k.key
+        where rdq._is_stack_key(a.stack) and a.stack collate "C" between k.key and k.key
         order by a.stack collate "C" desc
         limit 1
       ), 0)
@@ -165,11 +138,11 @@ begin
 end
 $$;
 
-comment on function rdq._sweep_stacks(text[]) is
-'Deletes those of the stacks that no attempt has, and the spare copies of the others, or leaves them to a tick. Whoever
+comment on function rdq._collect_stacks(text[]) is
+'Deletes those of the stacks that no attempt has, and the surplus copies of the others, or leaves them to a tick. Whoever
 deletes attempts calls it.';
 
-create or replace function rdq._sweep_loose_stacks(max_stacks integer) returns void
+create or replace function rdq._collect_loose_stacks(max_stacks integer) returns void
 language plpgsql
 set enable_seqscan = off
 set enable_bitmapscan = off
@@ -187,9 +160,9 @@ begin
   )
   select array_agg(t.key) into keys from taken t;
   if keys is not null then
-    perform rdq._sweep_stacks(keys);
+    perform rdq._collect_stacks(keys);
   end if;
 end
 $$;
 
-comment on function rdq._sweep_loose_stacks(integer) is 'Sweeps the stacks that have been left to a tick, oldest first.';
+comment on function rdq._collect_loose_stacks(integer) is 'Collects the stacks that have been left to a tick, oldest first.';

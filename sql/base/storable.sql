@@ -1,26 +1,26 @@
 -- Storable: limits the size of the texts that a handler or a server returns, so that every failure can be recorded.
 --
--- A text that is too long is cut between two characters, and marked. The limits are in the section "Limits" of
+-- A text that is too long is cut between two characters, and says so. The limits are in the section "Limits" of
 -- docs/concepts.md.
 
 create or replace function rdq._cut(content text, max_bytes integer) returns text
 language plpgsql immutable
 as $$
 declare
-  mark constant text := E'\n[cut by rdq]';
+  notice constant text := E'\n[cut by rdq]';
   bytes bytea;
-  size integer := max_bytes - octet_length(mark);
+  size integer := max_bytes - octet_length(notice);
 begin
   -- left() comes first, so that a message of hundreds of megabytes is not converted as a whole.
   bytes := convert_to(left(content, max_bytes), 'UTF8');
   while get_byte(bytes, size) & 192 = 128 loop
     size := size - 1;
   end loop;
-  return convert_from(substring(bytes from 1 for size), 'UTF8') || mark;
+  return convert_from(substring(bytes from 1 for size), 'UTF8') || notice;
 end
 $$;
 
-comment on function rdq._cut(text, integer) is 'Shortens a text to max_bytes bytes, which include a mark at the end.';
+comment on function rdq._cut(text, integer) is 'Shortens a text to max_bytes bytes, which include a notice at the end.';
 
 create or replace function rdq._clip(content text, max_bytes integer) returns text
 language sql immutable
@@ -28,7 +28,7 @@ language sql immutable
 return case when octet_length(content) > max_bytes then rdq._cut(content, max_bytes) else content end;
 
 comment on function rdq._clip(text, integer) is
-'Returns a text of at most max_bytes bytes. A longer one is cut between two characters, and marked.';
+'Returns a text of at most max_bytes bytes. A longer one is cut between two characters, and says so.';
 
 create or replace function rdq._clip_type(error_type text) returns text
 language sql immutable

@@ -40,7 +40,7 @@ begin
   if matched = '{}' and doubts = '{}' then
     return letters;
   end if;
-  -- The leases first. Whoever has ended one meanwhile has committed its attempt by the time that _take() returns.
+  -- The leases first. Whoever has ended one meanwhile has committed its attempt by the time that _take_leases() returns.
   closing := array(
     select c
     from unnest(rdq._fail_trips(array(select m from unnest(matched) m where m.outcome is null) || doubts)) c
@@ -195,27 +195,22 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   task_ids constant uuid[] := array(select m.trip_of from unnest(letters) m);
-  leases constant rdq.lease[] := rdq._take(task_ids, array(
+  leases constant rdq.lease[] := rdq._take_leases(task_ids, array(
     select (select l.claim_token from rdq.lease l where l.task_id = m.trip_of and l.attempt_no = m.attempt_no) from unnest(letters) m
   ));
   returned rdq._arrival[];
-  endings rdq.attempt[];
-  give_up_ats timestamptz[];
+  endings rdq._ending[];
 begin
-  select
-    array_agg(m::rdq._arrival), array_agg(l.give_up_at), array_agg(rdq._failed_attempt(
-      l.task_id, l.attempt_no, l.queue, l.life, rdq._failure_of(m.letter), greatest(m.failed_at, l.claimed_at), l.runner,
-      l.code_version, l.claimed_at
-    ))
-  into returned, give_up_ats, endings
+  select array_agg(letters[m.ordinality]), array_agg(rdq._end_of(l, 'FAILED', greatest(m.failed_at, l.claimed_at), m.ordinality))
+  into returned, endings
   from unnest(leases) l
-  join unnest(letters) m on m.trip_of = l.task_id and m.attempt_no = l.attempt_no;
+  join unnest(letters) with ordinality m on m.trip_of = l.task_id and m.attempt_no = l.attempt_no;
   if returned is null then
     return '{}';
   end if;
   return array(
     select rdq._with_trip(m, m.trip_of, m.attempt_no, 'returned', c.status)
-    from rdq._conclude(endings, give_up_ats, '{}') c
+    from rdq._conclude(endings, array(select rdq._failure_of(l.letter) from unnest(letters) l)) c
     join unnest(returned) m on m.trip_of = c.task_id
   );
 end

@@ -131,7 +131,7 @@ as $$
 declare
   leases rdq.lease[];
 begin
-  -- In the order of their ids, as _take() does, which serves only workers.
+  -- In the order of their ids, as _take_leases() does, which serves only workers.
   with taken as (
     delete from rdq.lease l
     where l.task_id = any (array(
@@ -151,10 +151,9 @@ create or replace function rdq._fail_sent(leases rdq.lease[], error_type text, m
 language plpgsql
 as $$
 begin
-  perform rdq._conclude(array_agg(rdq._failed_attempt(
-    l.task_id, l.attempt_no, l.queue, l.life, jsonb_build_object('type', error_type, 'message', message), clock_timestamp(), l.runner,
-    l.code_version, l.claimed_at
-  )), array_agg(l.give_up_at), '{}', dead_reason)
+  perform rdq._conclude(
+    array_agg(rdq._end_of(l, 'FAILED', clock_timestamp())), array[jsonb_build_object('type', error_type, 'message', message)], dead_reason
+  )
   from unnest(leases) l;
 end
 $$;

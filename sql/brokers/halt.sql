@@ -16,7 +16,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  tickets rdq.due[];
+  tickets rdq._ticket[];
 begin
   perform rdq._require('worker', queue), rdq._queue(queue);
   -- Reads redriven_undecided. It looks ahead, so that no task becomes due between this call and the claim.
@@ -37,7 +37,7 @@ begin
     returning d.*
   )
   select array(
-    select rdq._ticket(h.task_id, h.queue, moment + interval '1 minute' + (h.due_at - min(h.due_at) over ()), h.life, h.give_up_at, h.lane_id, h.seq)
+    select rdq._new_ticket(h.task_id, h.queue, moment + interval '1 minute' + (h.due_at - min(h.due_at) over ()), h.life, h.give_up_at, h.lane_id, h.seq)
     from held h
   ) into tickets;
   perform rdq._schedule(tickets, ahead => '0') where tickets <> '{}';

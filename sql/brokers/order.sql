@@ -24,7 +24,7 @@ $$;
 comment on function rdq._after_equals(text, timestamptz) is
 'Moves a time of death behind those of the letters that came earlier and died within the same second.';
 
-create or replace function rdq._in_source_order(tickets rdq.due[]) returns rdq.due[]
+create or replace function rdq._in_source_order(tickets rdq._ticket[]) returns rdq._ticket[]
 language plpgsql stable
 -- Runs with the settings of _redrive().
 as $$
@@ -33,7 +33,7 @@ begin
     return tickets;
   end if;
   return array(
-    select rdq._ticket(t.task_id, t.queue, t.due_at + (row_number() over (order by
+    select rdq._new_ticket(t.task_id, t.queue, t.due_at + (row_number() over (order by
       t.due_at, (select k.created_at from rdq.task k where k.id = t.task_id),
       -- Letters that an earlier release took in together have one created_at.
       (select a.finished_at from rdq.attempt a where a.task_id = t.task_id and a.attempt_no = 1)
@@ -43,4 +43,4 @@ begin
 end
 $$;
 
-comment on function rdq._in_source_order(rdq.due[]) is 'Makes redriven letters that are due together due in the order in which they came.';
+comment on function rdq._in_source_order(rdq._ticket[]) is 'Makes redriven letters that are due together due in the order in which they came.';

@@ -201,7 +201,7 @@ declare
   settings constant rdq.queue := rdq._queue(source.queue);
   deadline constant timestamptz := rdq._default_deadline(moment, settings.give_up_after);
   earliest constant timestamptz := least(rdq._earliest_death(settings, moment), moment);
-  retries rdq.attempt[];
+  retries rdq._ending[];
   deaths rdq.dead[];
   answers jsonb;
 begin
@@ -210,8 +210,8 @@ begin
       l.*, n.handler, n.lane, f.failure, c.class, (l.place - 1) * interval '1 microsecond' as nudge,
       c.class = 'TRANSIENT' and l.marker is null and l.outcome is null and l.failed_at > moment - source.retry_within
         and (not source.returns or l.letter ->> 'destination' is not null)
-        and not rdq._may_loop(source, l::rdq._arrival, (select rdq._sent_excerpts(source.queue))) as is_retried
-    from unnest(letters) l
+        and not rdq._may_loop(source, letters[l.ordinality], (select rdq._sent_excerpts(source.queue))) as is_retried
+    from unnest(letters) with ordinality l
     cross join lateral (select rdq._handler_of(l.letter ->> 'consumer', source.queue) offset 0) h (handler)
     cross join lateral (select h.handler, rdq._lane_of(null, h.handler, settings.lane_by) as lane) n
     cross join lateral (select rdq._failure_of(l.letter) offset 0) f (failure)
@@ -240,14 +240,15 @@ begin
   ),
   recorded as (
     insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at)
-    select a.task_id, 1, 0, a.queue, a.outcome, j.class, a.error_type, a.message, rdq._store_stack(a.queue, a.stack), a.detail, a.finished_at
+    select j.id, 1, 0, source.queue, 'FAILED', j.class, a.error_type, a.message, rdq._store_stack(source.queue, a.stack), a.detail, j.failed_at
     from judged j
-    cross join lateral rdq._failed_attempt(j.id, 1, source.queue, 0, j.failure, j.failed_at) a
+    cross join lateral rdq._read_failure(j.failure, source.queue) a
     where not j.is_retried
     on conflict do nothing
   )
   select
-    array_agg(rdq._failed_attempt(j.id, 1, source.queue, 0, j.failure, j.failed_at)) filter (where j.is_retried),
+    array_agg(row(j.id, 1, source.queue, 0, null, null, null, deadline, 'FAILED', j.failed_at, j.ordinality, null, null)::rdq._ending)
+      filter (where j.is_retried),
     array_agg(rdq._parked(j.id, source.queue, rdq._after_equals(source.queue, greatest(j.failed_at, earliest)) + j.nudge))
       filter (where not j.is_retried),
     jsonb_object_agg(j.place, jsonb_build_array(j.id, coalesce(j.outcome, 'new'), 'DEAD'))
@@ -258,7 +259,7 @@ begin
   end if;
   if retries is not null then
     select answers || jsonb_object_agg(l.place, jsonb_build_array(l.id, 'new', c.status)) into answers
-    from rdq._conclude(retries, array_fill(deadline, array[cardinality(retries)]), '{}') c
+    from rdq._conclude(retries, array(select rdq._failure_of(f.letter) from unnest(letters) f)) c
     join unnest(letters) l on l.id = c.task_id;
     -- _conclude() expects that its caller will run them, but a source that only collects has workers of its own.
     perform rdq._wake_workers(array[source.queue]);

@@ -103,7 +103,7 @@ begin
       message = 'destinations does not have a name for each task',
       hint = 'Give the queue or topic that each message was sent to, in at most 2000 bytes.';
   end if;
-  -- Locks the leases in the order of their ids, as _take() does, and their trips only afterwards.
+  -- Locks the leases in the order of their ids, as _take_leases() does, and their trips only afterwards.
   select array_agg(g.task_id), array_agg(l.attempt_no), array_agg(g.destination) into held, numbers, places
   from (select g.* from unnest(task_ids, claim_tokens, destinations) as g (task_id, claim_token, destination) order by g.task_id) g
   cross join lateral (
@@ -212,7 +212,7 @@ begin
     set sent_at = null, presumed = (select l.attempt_no from rdq.lease l where l.task_id = p.task_id) is not distinct from p.attempt_no
     where p.ctid = any (batch.trips);
     if batch.task_ids is not null then
-      perform rdq._presume(rdq._take(batch.task_ids, batch.claim_tokens), moment);
+      perform rdq._presume(rdq._take_leases(batch.task_ids, batch.claim_tokens), moment);
       settled := settled + cardinality(batch.task_ids);
     end if;
     exit when cardinality(batch.trips) = coalesce(cardinality(batch.task_ids), 0) or settled = max_tasks;

@@ -7,7 +7,7 @@
 -- not know whether its commit succeeded can repeat the submit. The same id with another handler or payload is refused,
 -- because that work would be lost.
 
-create or replace function rdq._insert_new(tasks rdq.task[], notify boolean) returns uuid[]
+create or replace function rdq._insert_new(tasks rdq._submission[], notify boolean) returns uuid[]
 language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
@@ -52,11 +52,11 @@ begin
 end
 $$;
 
-comment on function rdq._insert_new(rdq.task[], boolean) is
+comment on function rdq._insert_new(rdq._submission[], boolean) is
 'Stores tasks of one queue whose ids are new, and that have neither a dedupe key nor a failure. Returns their ids in order.';
 
 create or replace function rdq._admit(
-  tasks rdq.task[],
+  tasks rdq._submission[],
   run_ats timestamptz[],
   errors jsonb[],
   is_batch boolean,
@@ -82,8 +82,8 @@ declare
   again bigint[];
   own_ids uuid[];
   has_keys boolean;
-  tickets rdq.due[];
-  failed rdq.due[];
+  tickets rdq._ticket[];
+  failed rdq._ticket[];
   their_handlers text[];
   their_numbers integer[];
 begin
@@ -119,7 +119,7 @@ begin
       array_agg(g.handler) filter (where g.number is not null), array_agg(g.number) filter (where g.number is not null)
     into fresh, tickets, failed, their_handlers, their_numbers
     from (
-      select g.ordinality, g.handler, numbers[g.ordinality] as number, rdq._ticket(
+      select g.ordinality, g.handler, numbers[g.ordinality] as number, rdq._new_ticket(
         g.id, g.queue, greatest(run_ats[g.ordinality], moment), 0, g.give_up_at, rdq._lane_id(g.queue, g.lane), g.seq
       ) as ticket
       from given g
@@ -133,6 +133,13 @@ begin
       perform rdq._fail_submitted(failed, their_handlers, their_numbers, errors, taken_keys);
     end if;
 
+    if answers is null and cardinality(fresh) = cardinality(tasks) then
+      answers := ids;
+      outcomes := array_fill('new'::text, array[cardinality(ids)]);
+      return;
+    end if;
+
+    -- Some of the tasks exist already.
     for i in 1 .. cardinality(places) loop
       answers[places[i]] := ids[i];
       outcomes[places[i]] := case when ids[i] = own_ids[i] then 'known' else 'joined' end;
@@ -153,11 +160,11 @@ begin
 end
 $$;
 
-comment on function rdq._admit(rdq.task[], timestamptz[], jsonb[], boolean) is
+comment on function rdq._admit(rdq._submission[], timestamptz[], jsonb[], boolean) is
 'Stores new tasks, each with its first ticket, or with the submitted failure as attempt 1. Returns for each the id
 of the task that represents it, which is its own or that of an existing task, and the outcome as hand_over() does.';
 
-create or replace function rdq._fail_submitted(tickets rdq.due[], handlers text[], numbers integer[], errors jsonb[], taken_keys uuid[])
+create or replace function rdq._fail_submitted(tickets rdq._ticket[], handlers text[], numbers integer[], errors jsonb[], taken_keys uuid[])
 returns void
 language plpgsql
 -- Runs with the settings of _admit().
@@ -165,81 +172,66 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   settings constant rdq.queue := rdq._queue(tickets[1].queue);
-  sent integer[];
-  failures rdq.attempt[];
-  stacks text[];
-  retries rdq.due[];
+  delay constant interval := rdq._delay(1, settings.backoff_base, settings.backoff_factor, settings.backoff_cap, settings.ladder);
+  stored constant rdq._failure[] := rdq._store_failures(
+    errors, numbers, array_fill(settings.queue, array[cardinality(numbers)]), are_submitted => true
+  );
+  retries rdq._ticket[];
+  verdicts text[];
   deaths rdq.dead[];
 begin
-  -- What a failure alone decides is worked out once, however many tasks have it.
+  insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at)
+  select t.task_id, 1, 0, t.queue, 'FAILED', t.error_class, t.error_type, t.message, t.stack, t.detail, least(t.failed_at, moment)
+  from unnest(tickets, stored) t;
+
   select
-    array_agg(n.number),
-    array_agg(rdq._failed_attempt(null, 1, settings.queue, 0, errors[n.number], rdq._failed_at(errors[n.number], moment)))
-  into sent, failures
-  from (select distinct unnest(numbers)) n (number);
-  stacks := case when rdq._is_serializable() then rdq._copy_stacks(failures) else rdq._store_stacks(failures) end;
-  with failure as materialized (
-    select
-      f.number, rdq._classify(f.error_class, f.error_type, settings.error_rules) as error_class, f.error_type, f.message,
-      f.stored_stack, f.detail, f.finished_at, errors[f.number] ? 'retry_after' as asks_to_wait
-    from unnest(sent, stacks, failures) f (number, stored_stack)
-  ),
-  judged as materialized (
-    select t.ordinality as place, t.task_id, t.handler, t.give_up_at, t.lane_id, t.seq, f.*, greatest(
-      t.due_at, case when f.asks_to_wait then rdq._not_before(t.queue, errors[f.number], t.give_up_at, moment) end,
-      moment + rdq._jittered(
-        (select rdq._delay(1, settings.backoff_base, settings.backoff_factor, settings.backoff_cap, settings.ladder)), settings.jitter
-      )
+    array_agg(rdq._new_ticket(t.task_id, t.queue, t.next_at, 0, t.give_up_at, t.lane_id, t.seq)) filter (where v.verdict is null),
+    array_agg(v.verdict)
+  into retries, verdicts
+  from (
+    select t.*, greatest(
+      t.due_at, moment + rdq._jittered(delay, settings.jitter),
+      case when errors[t.number] ? 'retry_after' then rdq._not_before(t.queue, errors[t.number], t.give_up_at, moment) end
     ) as next_at
-    from unnest(numbers, handlers, tickets) with ordinality t (number, handler)
-    join failure f on f.number = t.number
-    order by t.ordinality
-  ),
-  recorded as (
-    insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at)
-    select j.task_id, 1, 0, settings.queue, 'FAILED', j.error_class, j.error_type, j.message, j.stored_stack, j.detail, j.finished_at
-    from judged j
-  ),
+    from unnest(numbers, tickets, stored) t (number)
+  ) t
   -- The attempt ran outside rdq, so it uses up no budget.
-  decided as materialized (
-    select j.*, rdq._verdict('FAILED', j.error_class, 0, null, 0, null, 0, null, j.next_at, j.give_up_at) as verdict from judged j
-  ),
-  cause as materialized (
-    select c.number, c.handler, c.verdict, rdq._fingerprint(
-      c.handler, coalesce(f.error_type, c.verdict), f.message, f.stack, nullif(f.detail ->> 'rdq_cause', '')
-    ) as fingerprint
-    from (select distinct d.number, d.handler, d.verdict from decided d where d.verdict is not null) c
-    join unnest(sent, failures) f (number) on f.number = c.number
-  )
-  select
-    array(select rdq._ticket(d.task_id, settings.queue, d.next_at, 0, d.give_up_at, d.lane_id, d.seq) from decided d where d.verdict is null),
-    -- Described here, because _bury() would read back what this transaction has just written: see _is_serializable().
-    array(
-      select jsonb_populate_record(rdq._death(d.task_id, settings.queue, 0, d.verdict), jsonb_build_object(
-        'handler', d.handler, 'lane_id', d.lane_id, 'seq', d.seq, 'error_class', d.error_class, 'error_type', d.error_type,
-        'message', d.message, 'fingerprint', c.fingerprint
-      ))
-      from decided d
-      join cause c on (c.number, c.handler, c.verdict) = (d.number, d.handler, d.verdict)
-      order by d.place
-    )
-  into retries, deaths;
-  if retries <> '{}' then
+  cross join lateral (select rdq._verdict('FAILED', t.error_class, 0, null, 0, null, 0, null, t.next_at, t.give_up_at) as verdict) v;
+  if retries is not null then
     perform rdq._schedule(retries, ahead => '0');
   end if;
-  if deaths <> '{}' then
+
+  if cardinality(retries) is distinct from cardinality(tickets) then
+    -- Described here, because _bury() would read back what this transaction has just written.
+    with dying as (
+      select t.* from unnest(verdicts, numbers, handlers, tickets, stored) with ordinality t (verdict, number, handler) where t.verdict is not null
+    ),
+    cause as materialized (
+      select c.*, rdq._fingerprint(
+        c.handler, coalesce(f.error_type, c.verdict), f.message, f.stack, nullif(f.detail ->> 'rdq_cause', '')
+      ) as fingerprint
+      from (select distinct d.number, d.handler, d.verdict from dying d) c
+      cross join lateral rdq._read_failure(errors[c.number], settings.queue) f
+    )
+    select array_agg(jsonb_populate_record(rdq._death(d.task_id, d.queue, 0, d.verdict), jsonb_build_object(
+      'handler', d.handler, 'lane_id', d.lane_id, 'seq', d.seq, 'error_class', d.error_class, 'error_type', d.error_type,
+      'message', d.message, 'fingerprint', c.fingerprint
+    )) order by d.ordinality)
+    into deaths
+    from dying d
+    join cause c on (c.number, c.handler, c.verdict) = (d.number, d.handler, d.verdict);
     perform rdq._free_keys(array_agg(d.task_id)) from unnest(deaths) d where d.task_id in (select unnest(taken_keys)) having count(*) > 0;
     perform rdq._bury(deaths);
   end if;
 end
 $$;
 
-comment on function rdq._fail_submitted(rdq.due[], text[], integer[], jsonb[], uuid[]) is
-'Does what _conclude() does, for new tasks of one queue, which have no history to count: records errors[number] as
-attempt 1 of each, and writes its ticket, due no earlier than the given one, or buries it. taken_keys are the tasks that
-have just taken a dedupe key.';
+comment on function rdq._fail_submitted(rdq._ticket[], text[], integer[], jsonb[], uuid[]) is
+'Records errors[number] as attempt 1 of new tasks of one queue, and schedules or buries them. taken_keys are the tasks that
+have just taken a dedupe key. _conclude() cannot do this: it reads each task and its history, which would make serializable
+submits abort each other.';
 
-create or replace function rdq._known_no_more(tasks rdq.task[], ids uuid[], taken_keys uuid[], fresh bigint[], places bigint[])
+create or replace function rdq._known_no_more(tasks rdq._submission[], ids uuid[], taken_keys uuid[], fresh bigint[], places bigint[])
 returns bigint[]
 language plpgsql
 as $$
@@ -288,7 +280,7 @@ begin
 end
 $$;
 
-comment on function rdq._known_no_more(rdq.task[], uuid[], uuid[], bigint[], bigint[]) is
+comment on function rdq._known_no_more(rdq._submission[], uuid[], uuid[], bigint[], bigint[]) is
 'After a submit that found existing tasks: returns the places of those whose existing task has gone since, so that
 they are submitted again. Refuses (RD005, RD011) an id that belongs to other work. places are those of the tasks in
 their batch, if they came in one.';

@@ -1,4 +1,6 @@
--- Bury: makes dead letters. Each is written, counted and announced here, whatever the reason of its death.
+-- Bury: makes dead letters. Every death is written, counted and announced here, whatever its reason.
+--
+-- A restore and an import write rdq.dead too, but their tasks have died before.
 
 create or replace function rdq._death(task_id uuid, queue text, life integer, reason text) returns rdq.dead
 language plpgsql immutable
@@ -132,4 +134,4 @@ comment on function rdq._bury(rdq.dead[]) is
 'Makes tasks dead letters, as of now unless they have a dead_at. The caller has taken their tickets. A death that has
 a fingerprint also has its handler, lane and error, and no dedupe key; for the others, these are looked up. Releases their
 keys, submits their events, and announces the deaths if the queue''s notify is on (NOTIFY rdq_dead, with queue, handler,
-reason, count and one task_id as JSON). Every dead letter is written and counted here.';
+reason, count and one task_id as JSON).';

@@ -184,7 +184,7 @@ $$;
 
 comment on function rdq.claim(text[], text, integer, interval, text, timestamptz, interval, text, integer) is
 'Claims due tasks for a worker: returns at most `max_tasks` of them, and no other worker gets them while their
-leases last. It serves the queues in turn, so that none starves, and skips paused ones. A task whose deadline has
+leases last. It serves the queues evenly, so that none starves, and skips paused ones. A task whose deadline has
 passed, or whose budget is used up, becomes a dead letter instead.
 
 - `queues`: null means every queue in which the caller may work, except those whose tasks go back to a broker
@@ -204,9 +204,9 @@ passed, or whose budget is used up, becomes a dead letter instead.
 In the result, `attempt_no` is the number of the attempt in the history, and `attempt_count` says how much of the
 budget is used up since the last redrive, including this attempt. The task could have been claimed since `due_at`.
 
-Lanes are served in turn, within their limits. A claim skips a lane that another claim is serving, so it may return
+Lanes are served round robin, within their limits. A claim skips a lane that another claim is serving, so it may return
 nothing although tasks are due; `rdq.next_due_at` says when to try again. Claim again after you have reported a task
-of a lane, because no notification says that its place is free.
+of a lane, because no notification says that its slot is free.
 
 Errors: RD001, RD002, RD007, RD009, 55P03; 40001 if a slow concurrent claim has the same `request_id`.';
 

@@ -4,8 +4,8 @@
 -- never touch this row; rdq.tick deletes it after they have ended.
 --
 -- A gateway that could not deliver an answer wants to release its tasks at once. But the worker may have repeated the
--- request through another gateway, and be running them. So a replay marks the row, and rdq.abandon_claim releases only
--- if it can delete the row unmarked. Of the two, exactly one gets the leases.
+-- request through another gateway, and be running them. So a replay sets is_replayed, and rdq.abandon_claim releases only
+-- if it can delete the row before that. Of the two, exactly one gets the leases.
 
 create or replace function rdq.abandon_claim(runner text, request_id text, claim_tokens uuid[]) returns setof uuid
 language plpgsql security definer
@@ -28,7 +28,7 @@ end
 $$;
 
 comment on function rdq.abandon_claim(text, text, uuid[]) is
-'Hands back the tasks of a claim whose answer could not be delivered to the worker, as `rdq.release` does, and returns
+'Releases the tasks of a claim whose answer could not be delivered to the worker, as `rdq.release` does, and returns
 their ids. Call it with the role, the `runner` and the `request_id` of the claim, and with all tokens of the answer.
 
 If the claim has been replayed, it does nothing, because the worker may have received the other answer.

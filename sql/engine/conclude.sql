@@ -50,12 +50,8 @@ $$;
 comment on function rdq._record_successes(rdq.lease[], timestamptz) is
 'Ends tasks that succeeded: records the attempts. The caller has taken the leases.';
 
-create or replace function rdq._conclude(
-  endings rdq.attempt[],
-  give_up_ats timestamptz[],
-  not_befores timestamptz[],
-  forced_reason text default null
-) returns table (task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, error_class text)
+create or replace function rdq._conclude(endings rdq._ending[], failures jsonb[], forced_reason text default null)
+returns table (task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, error_class text)
 language plpgsql
 set enable_seqscan = off
 set enable_nestloop = on
@@ -64,8 +60,8 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  stacks text[];
-  retries rdq.due[];
+  stored rdq._failure[];
+  retries rdq._ticket[];
   retry_classes text[];
   deaths rdq.dead[];
   death_classes text[];
@@ -76,10 +72,13 @@ begin
   if endings is null then
     return;
   end if;
-  stacks := rdq._store_stacks(endings);
+  select rdq._store_failures(failures, array_agg(e.failure_no), array_agg(e.queue), are_submitted => false) into stored
+  from unnest(endings) e;
+
+  -- Count the history of each task, decide by the policy of its queue, and record the attempt.
   with judged as materialized (
     select
-      e.task_id, h.next_no, e.life, e.queue, e.outcome, c.error_class, e.error_type, e.message, e.stored_stack as stack,
+      e.task_id, h.next_no, e.life, e.queue, e.outcome, c.error_class, e.error_type, e.message, e.stack,
       e.detail, e.runner, e.code_version, e.started_at, e.finished_at, e.claim_token, e.give_up_at, n.next_at,
       rdq._lane_id(e.queue, t.lane) as lane_id, t.seq, q.breaker is not null as has_breaker,
       coalesce(forced_reason, rdq._verdict(
@@ -94,20 +93,15 @@ begin
         h.vanished + 1, q.vanish_limit,
         n.next_at, e.give_up_at
       )) as verdict
-    from unnest(give_up_ats, not_befores, stacks, endings) as e (give_up_at, not_before, stored_stack)
+    from unnest(endings, stored) e
     cross join lateral (select q.* from rdq.queue q where q.queue = e.queue limit 1) q
     cross join lateral (select t.max_attempts, t.lane, t.seq from rdq.task t where t.id = e.task_id limit 1) t
     -- The offset makes plain columns of the counts. With expressions as arguments, _verdict() and _delay() are not inlined.
-    cross join lateral (select h.* from rdq._tally(e.task_id, e.life, e.attempt_no is distinct from 1) h offset 0) h
-    cross join lateral (
-      select case when e.outcome = 'FAILED'
-        then rdq._classify(e.error_class, e.error_type, q.error_rules)
-      end as error_class
-      offset 0
-    ) c
+    cross join lateral (select h.* from rdq._tally(e.task_id, e.life, (e.outcome = 'FAILED' and e.attempt_no = 1) is not true) h offset 0) h
+    cross join lateral (select case when e.outcome = 'FAILED' then e.error_class end as error_class offset 0) c
     -- Each failure since the last redrive is a step on the ladder. An expired lease was a wait already and says little
     -- about the task, so only the expiries in a row count. A released task waits only as long as it was asked to, except
-    -- for releases beyond max_releases: these count by themselves. Otherwise a runner that hands back everything, because
+    -- for releases beyond max_releases: these count by themselves. Otherwise a runner that releases everything, because
     -- it lacks something, would use up the budgets of a whole queue within minutes.
     cross join lateral (
       select greatest(e.not_before, moment + case
@@ -138,7 +132,7 @@ begin
     from judged j
   )
   select
-    array_agg(rdq._ticket(j.task_id, j.queue, j.next_at, j.life, j.give_up_at, j.lane_id, j.seq))
+    array_agg(rdq._new_ticket(j.task_id, j.queue, j.next_at, j.life, j.give_up_at, j.lane_id, j.seq))
       filter (where j.verdict is null),
     array_agg(j.error_class) filter (where j.verdict is null),
     array_agg(rdq._death(j.task_id, j.queue, j.life, j.verdict)) filter (where j.verdict is not null),
@@ -154,11 +148,13 @@ begin
       array(select e.task_id from unnest(endings) e),
       coalesce(cardinality(retries), 0) + coalesce(cardinality(deaths), 0)
     );
-    perform rdq._sweep_stacks(stacks);
+    perform rdq._collect_stacks(array(select f.stack from unnest(stored) f));
   end if;
   if to_tally is not null then
     perform rdq._save_tallies(to_tally, their_lives);
   end if;
+
+  -- Write the next tickets.
   if retries is not null then
     -- Not announced: the runner that reported them knows when they are due.
     perform rdq._schedule(retries, ahead => '0');
@@ -176,96 +172,26 @@ begin
 end
 $$;
 
-comment on function rdq._conclude(rdq.attempt[], timestamptz[], timestamptz[], text) is
+comment on function rdq._conclude(rdq._ending[], jsonb[], text) is
 'Ends attempts that did not succeed: records each, decides what happens to its task, and writes the next ticket.
-The caller has taken the tickets. give_up_ats are their deadlines, and not_befores the earliest times of the next
-attempts, if not null.';
+The caller has taken the tickets. failures are as a worker reports them; one with only a message explains a release.';
 
-create or replace function rdq._attempt(lease rdq.lease, outcome text, finished_at timestamptz, message text default null)
-returns rdq.attempt
-language plpgsql immutable
-as $$
-declare
-  attempt rdq.attempt;
-begin
-  attempt.task_id := lease.task_id;
-  attempt.life := lease.life;
-  attempt.queue := lease.queue;
-  attempt.runner := lease.runner;
-  attempt.code_version := lease.code_version;
-  attempt.started_at := lease.claimed_at;
-  attempt.finished_at := finished_at;
-  attempt.outcome := outcome;
-  attempt.message := message;
-  return attempt;
-end
-$$;
-
-comment on function rdq._attempt(rdq.lease, text, timestamptz, text) is
-'Returns an attempt that did not fail. _conclude() gives it its number and stores it.';
-
-create or replace function rdq._error_rules(queue text) returns jsonb
-language plpgsql stable
-as $$
-begin
-  return coalesce((select q.error_rules from rdq.queue q where q.queue = _error_rules.queue collate "C"), '[]');
-end
-$$;
-
-comment on function rdq._error_rules(text) is 'Returns the error_rules of a queue. As a subquery, it would keep its caller from being inlined.';
-
-create or replace function rdq._reported_class(failure jsonb, queue text) returns text
-language sql stable
-return coalesce(failure ->> 'class', case when failure ? 'chains' then rdq._classify_chains(failure -> 'chains', rdq._error_rules(queue)) end);
-
-comment on function rdq._reported_class(jsonb, text) is
-'Returns the class that a failure states, or that follows from its chains. Null leaves it to _classify(), by the type.';
-
-create or replace function rdq._failed_attempt(
-  task_id uuid,
-  attempt_no integer,
-  queue text,
-  life integer,
-  failure jsonb,
+create or replace function rdq._end_of(
+  lease rdq.lease,
+  outcome text,
   finished_at timestamptz,
-  runner text default null,
-  code_version text default null,
-  started_at timestamptz default null
-) returns rdq.attempt
-language sql stable
--- By position, because only that is inlined. Built by name, this row and the ticket cost a retry storm 4 % more server time.
+  failure_no bigint default 1,
+  not_before timestamptz default null,
+  claim_token uuid default null
+) returns rdq._ending
+language sql immutable
 return row(
-  task_id, attempt_no, life, queue, 'FAILED', rdq._reported_class(failure, queue), rdq._clip_type(failure ->> 'type'),
-  rdq._clip_message(failure ->> 'message'), rdq._clip_stack(failure ->> 'stack'),
-  case
-    -- These are how some languages write "none". As a name, they would join unrelated failures.
-    when failure -> 'cause' not in ('false', '{}', '[]') then rdq._with_cause(nullif(failure -> 'detail', 'null'), failure ->> 'cause')
-    else rdq._clip_detail(nullif(failure -> 'detail', 'null'))
-  end,
-  runner, code_version, started_at, finished_at, null, null, null, null
-)::rdq.attempt;
+  lease.task_id, lease.attempt_no, lease.queue, lease.life, lease.runner, lease.code_version, lease.claimed_at, lease.give_up_at,
+  outcome, finished_at, failure_no, not_before, claim_token
+)::rdq._ending;
 
-comment on function rdq._failed_attempt(uuid, integer, text, integer, jsonb, timestamptz, text, text, timestamptz) is
-'Returns an attempt for a failure that a worker reported or a producer submitted, with its texts cut to their
-limits. _conclude() counts the history for its number, unless attempt_no is 1.';
-
-create or replace function rdq._not_before(queue text, failure jsonb, give_up_at timestamptz, moment timestamptz)
-returns timestamptz
-language plpgsql
-set enable_seqscan = off
-set plan_cache_mode = force_generic_plan
-as $$
-begin
-  return (
-    select moment + rdq._asked_to_wait(failure, q.backoff_cap, q.jitter, give_up_at - moment)
-    from rdq.queue q
-    where q.queue = _not_before.queue collate "C"
-  );
-end
-$$;
-
-comment on function rdq._not_before(text, jsonb, timestamptz, timestamptz) is
-'Returns the earliest time of the next attempt that a failure asks for by its retry_after, or null.';
+comment on function rdq._end_of(rdq.lease, text, timestamptz, bigint, timestamptz, uuid) is
+'Returns how the attempt of a lease has ended, for _conclude().';
 
 create or replace function rdq._end_redriven(task_ids uuid[], lives integer[], outcomes text[]) returns void
 language plpgsql

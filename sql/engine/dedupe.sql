@@ -4,7 +4,7 @@
 -- in rdq.dedupe, and all of them return an id. A holder that can never run again is buried, so that no work joins it.
 
 create or replace function rdq._join_by_key(
-  tasks rdq.task[],
+  tasks rdq._submission[],
   errors jsonb[],
   out ids uuid[],
   out taken_keys uuid[]
@@ -22,9 +22,7 @@ begin
   for keyed in
     select
       t.id, t.queue, h.key_hash, t.ordinality,
-      t.error is not null and rdq._classify(
-        rdq._reported_class(t.error, t.queue), t.error ->> 'type', rdq._error_rules(t.queue)
-      ) = 'PERMANENT' as dies_at_once
+      t.error is not null and (select f.error_class from rdq._read_failure(t.error, t.queue) f) = 'PERMANENT' as dies_at_once
     from unnest(errors, tasks) with ordinality as t (error)
     cross join lateral (select sha256(convert_to(t.dedupe_key, 'UTF8')) as key_hash) h
     where t.dedupe_key is not null
@@ -49,13 +47,13 @@ begin
 end
 $$;
 
-comment on function rdq._join_by_key(rdq.task[], jsonb[]) is
+comment on function rdq._join_by_key(rdq._submission[], jsonb[]) is
 'Returns for each task the id of the live task that has its dedupe key, otherwise its own id. Takes the keys that
 are free, and returns the ids for which it did.';
 
 -- A probe finds a row without a read that _is_serializable() warns of: it inserts with "on conflict", and takes that back.
 
-create or replace function rdq._probe_ids(tasks rdq.task[]) returns uuid[]
+create or replace function rdq._probe_ids(tasks rdq._submission[]) returns uuid[]
 language plpgsql
 as $$
 declare
@@ -77,7 +75,7 @@ exception when no_data_found then
 end
 $$;
 
-comment on function rdq._probe_ids(rdq.task[]) is 'Returns the ids of those tasks with a dedupe key that are stored already.';
+comment on function rdq._probe_ids(rdq._submission[]) is 'Returns the ids of those tasks with a dedupe key that are stored already.';
 
 create or replace function rdq._probe_key(queue text, key_hash bytea) returns boolean
 language plpgsql
@@ -229,10 +227,7 @@ begin
   if not found then
     return false;
   end if;
-  perform rdq._conclude(
-    array(select rdq._vanished_attempt(l, moment) from unnest(rdq._take(array[held.task_id], array[held.claim_token])) l),
-    array[held.give_up_at], array[null::timestamptz]
-  );
+  perform rdq._expire(rdq._take_leases(array[held.task_id], array[held.claim_token]), moment);
   return true;
 end
 $$;

@@ -213,7 +213,7 @@ language plpgsql stable strict
 as $$
 declare
   -- Only a database in UTF-8 has these: single angle quotes, a full-width ampersand, and a zero-width space.
-  marks constant text := case getdatabaseencoding()
+  signs constant text := case getdatabaseencoding()
     when 'UTF8' then convert_from(decode('e280b9e280baefbc86e2808b', 'hex'), 'UTF8')
     else '()+ '
   end;
@@ -224,9 +224,9 @@ begin
   return '`' || regexp_replace(
     translate(
       regexp_replace(rdq._without_paths(content) collate "C", E'[\\x01-\\x20\\x7f-\\x9f\\u2028-\\u202e\\u2066-\\u2069]+', ' ', 'g'),
-      '`<>&', '''' || left(marks, 3)
+      '`<>&', '''' || left(signs, 3)
     ),
-    E'(@|:(?=//)|[.](?=[^ -@]{2})(?![A-Za-z0-9]*(?:Error|Exception)))', E'\\1' || right(marks, 1), 'g'
+    E'(@|:(?=//)|[.](?=[^ -@]{2})(?![A-Za-z0-9]*(?:Error|Exception)))', E'\\1' || right(signs, 1), 'g'
   ) || '`';
 end
 $$;
@@ -282,7 +282,7 @@ declare
   settings rdq.queue;
   lane text;
   last_seq bigint;
-  tasks rdq.task[];
+  tasks rdq._submission[];
 begin
   -- As _hold_queue(), which would wait for a drop.
   if not pg_try_advisory_xact_lock_shared(rdq._queue_lock_class(), rdq._queue_lock(name))
@@ -294,7 +294,7 @@ begin
   lane := rdq._lane_of(null, target ->> 'handler', settings.lane_by);
   last_seq := rdq._last_seq(name, lane, settings.lane_order, moment);
   tasks := array(
-    select rdq._new_task(
+    select rdq._new_submission(
       id => rdq.uuid_v7(), queue => name, handler => target ->> 'handler',
       payload => convert_to((e.event || jsonb_build_object(
         'url', l.url, 'text', concat_ws(E'\n', e.event ->> 'text', l.url)

@@ -18,7 +18,7 @@ begin
   perform rdq._check_claims(task_ids, claim_tokens);
   perform rdq._check_lease(lease);
   -- Skips locked leases, because somebody is ending them, and waiting would hold up the others. Reads lease_pkey in the
-  -- order of the ids, as _take() does.
+  -- order of the ids, as _take_leases() does.
   update rdq.lease l
   set expires_at = greatest(l.expires_at, moment + coalesce(
     heartbeat.lease, (select q.lease from rdq.queue q where q.queue = l.queue)
@@ -36,7 +36,7 @@ begin
   ));
   get diagnostics renewed = row_count;
   if renewed < cardinality(task_ids) then
-    perform rdq._renew_places(claim_tokens, lease, patterns);
+    perform rdq._renew_slots(claim_tokens, lease, patterns);
   end if;
   return query
   select distinct g.task_id
@@ -54,7 +54,7 @@ comment on function rdq.heartbeat(uuid[], uuid[], interval) is
 that has expired can be renewed until another worker reclaims the task. Never waits for a lock.
 
 Returns the ids of the tasks that the caller still holds. A worker should stop working on the others, and report
-them when their handlers have ended. Until then, a heartbeat keeps the place of a cancelled task in its lane.
+them when their handlers have ended. Until then, a heartbeat keeps the slot of a cancelled task in its lane.
 
 Errors: RD002.';
 

@@ -129,6 +129,8 @@ comment on function rdq._status(uuid) is
 
 create or replace function rdq._status_for_worker(task_id uuid) returns text
 language sql volatile
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
 return (
   select rdq._status(t.id)
   from rdq.task t

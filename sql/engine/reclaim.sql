@@ -53,8 +53,6 @@ declare
   expired uuid[];
   task_ids uuid[];
   claim_tokens uuid[];
-  endings rdq.attempt[];
-  give_up_ats timestamptz[];
 begin
   -- Nearly every claim finds no expired lease. This check takes a quarter of the time of the full search.
   if not exists (
@@ -111,12 +109,7 @@ begin
   if task_ids is null then
     return;
   end if;
-  select array_agg(rdq._vanished_attempt(l, moment)), array_agg(l.give_up_at)
-  into endings, give_up_ats
-  from unnest(rdq._take(task_ids, claim_tokens)) l;
-  return query
-    select c.task_id, c.status
-    from rdq._conclude(endings, give_up_ats, array_fill(null::timestamptz, array[cardinality(endings)])) c;
+  return query select e.task_id, e.status from rdq._expire(rdq._take_leases(task_ids, claim_tokens), moment) e;
 end
 $$;
 
@@ -197,18 +190,22 @@ comment on function rdq._claimed_from(timestamptz) is
 'Returns the time before which a lease must not have been claimed if it is to be reclaimed now. That is the start
 of the server if it was recent, since nobody could report during the outage.';
 
-create or replace function rdq._vanished_attempt(lease rdq.lease, moment timestamptz) returns rdq.attempt
-language plpgsql immutable
+create or replace function rdq._expire(leases rdq.lease[], moment timestamptz) returns table (task_id uuid, status text)
+language plpgsql
 as $$
 declare
-  attempt rdq.attempt := rdq._attempt(lease, 'LEASE_EXPIRED', moment,
-    'The worker reported nothing before its lease ended. It may have crashed, hung, or lost the connection to the database.');
+  message constant text := 'The worker reported nothing before its lease ended. It may have crashed, hung, or lost the connection to the database.';
+  endings rdq._ending[];
+  failures jsonb[];
 begin
-  attempt.detail := jsonb_build_object('lease_expired_at', lease.expires_at);
-  attempt.claim_token := lease.claim_token;
-  return attempt;
+  select
+    array_agg(rdq._end_of(leases[n], 'LEASE_EXPIRED', moment, n, claim_token => leases[n].claim_token)),
+    array_agg(jsonb_build_object('message', message, 'detail', jsonb_build_object('lease_expired_at', leases[n].expires_at)))
+  into endings, failures
+  from generate_subscripts(leases, 1) n;
+  return query select c.task_id, c.status from rdq._conclude(endings, failures) c;
 end
 $$;
 
-comment on function rdq._vanished_attempt(rdq.lease, timestamptz) is
-'Returns the attempt that records an expired lease. It keeps the claim token, so that a late report can find it.';
+comment on function rdq._expire(rdq.lease[], timestamptz) is
+'Records that these leases have expired, and retries or buries their tasks. The caller has taken the leases.';

@@ -2,7 +2,7 @@
 --
 -- The claim token decides, not the clock: a report counts until somebody else takes the lease. A report that comes
 -- later is stale. It does not change the task and raises no error, and is noted on the attempt that was recorded instead.
--- If a place was kept for its handler, it frees that.
+-- If a slot was kept for its handler, it frees that.
 --
 -- If another transaction is ending the lease, the report waits, because only then is it known whether it is stale.
 -- After five seconds it fails with 55P03 (lock_not_available) and records nothing, so that it can be repeated.
@@ -133,17 +133,16 @@ declare
   leases rdq.lease[];
 begin
   perform rdq._check_claims(task_ids, claim_tokens);
-  leases := rdq._take(task_ids, claim_tokens);
+  leases := rdq._take_leases(task_ids, claim_tokens);
   perform rdq._conclude(
-    array_agg(rdq._attempt(l, 'RELEASED', moment, rdq._clip_message(reason))),
-    array_agg(l.give_up_at),
-    array_agg(moment + rdq._capped_retry_after(coalesce(delay, '0'), '0'))
+    array_agg(rdq._end_of(l, 'RELEASED', moment, not_before => moment + rdq._capped_retry_after(coalesce(delay, '0'), '0'))),
+    array[jsonb_build_object('message', rdq._clip_message(reason))]
   )
   from unnest(leases) l
   having count(*) > 0;
   if cardinality(leases) < cardinality(task_ids) then
     perform rdq._note_late(array_agg(g.task_id), array_agg(g.claim_token), array_agg('RELEASED'::text)),
-      rdq._free_places(array_agg(g.claim_token))
+      rdq._free_slots(array_agg(g.claim_token))
     from unnest(task_ids, claim_tokens) as g (task_id, claim_token)
     left join unnest(leases) l on l.task_id = g.task_id and l.claim_token = g.claim_token
     where l.task_id is null;
@@ -153,7 +152,7 @@ end
 $$;
 
 comment on function rdq.release(uuid[], uuid[], text, interval) is
-'Hands claimed tasks back without a result, for example because the worker stops or has no such handler. Returns
+'Releases claimed tasks without a result, for example because the worker stops or has no such handler. Returns
 the ids of the tasks that the caller still held.
 
 The history shows the attempt as `RELEASED`. It does not use up the budget, unless the task was released more than
@@ -208,9 +207,7 @@ declare
   numbers integer[];
   held uuid[] := task_ids;
   succeeded rdq.lease[];
-  endings rdq.attempt[];
-  give_up_ats timestamptz[];
-  not_befores timestamptz[];
+  endings rdq._ending[];
   still_running rdq.lease[];
   holding rdq.lease[];
   their_failures jsonb[];
@@ -220,7 +217,7 @@ begin
   end if;
 
   -- 1. Delete the leases. Where every pair of id and token has found its lease, the pairs need no check.
-  leases := rdq._take(task_ids, claim_tokens);
+  leases := rdq._take_leases(task_ids, claim_tokens);
   if (cardinality(leases) = cardinality(task_ids) and cardinality(leases) = cardinality(claim_tokens)) is not true then
     perform rdq._check_claims(task_ids, claim_tokens);
     -- Null for a claim that was lost. If a pair was given twice, the first one counts.
@@ -239,16 +236,13 @@ begin
   numbers := rdq._failure_numbers(failures, are_submitted => false);
   select
     array_agg(l::rdq.lease) filter (where g.number is null),
-    array_agg(rdq._failed_attempt(
-      l.task_id, l.attempt_no, l.queue, l.life, failures[g.number], moment, l.runner, l.code_version, l.claimed_at
-    )) filter (where g.number is not null),
-    array_agg(l.give_up_at) filter (where g.number is not null),
-    array_agg(case when failures[g.number] ? 'retry_after' then rdq._not_before(l.queue, failures[g.number], l.give_up_at, moment) end)
-      filter (where g.number is not null),
+    array_agg(rdq._end_of(l, 'FAILED', moment, g.number, not_before => case
+      when failures[g.number] ? 'retry_after' then rdq._not_before(l.queue, failures[g.number], l.give_up_at, moment)
+    end)) filter (where g.number is not null),
     array_agg(l::rdq.lease) filter (where rdq._is_still_running(failures[g.number])),
     array_agg(l::rdq.lease) filter (where l.lane_id is not null and failures[g.number] ? 'retry_after'),
     array_agg(failures[g.number]) filter (where l.lane_id is not null and failures[g.number] ? 'retry_after')
-  into succeeded, endings, give_up_ats, not_befores, still_running, holding, their_failures
+  into succeeded, endings, still_running, holding, their_failures
   from unnest(held, numbers) as g (task_id, number)
   join unnest(leases) l on l.task_id = g.task_id;
 
@@ -261,12 +255,12 @@ begin
       rdq._note_late(array_agg(g.task_id), array_agg(g.claim_token), array_agg(
         case when g.number is null then 'SUCCEEDED' else 'FAILED' end
       )),
-      rdq._free_places(array_agg(g.claim_token) filter (where not rdq._is_still_running(failures[g.number])))
+      rdq._free_slots(array_agg(g.claim_token) filter (where not rdq._is_still_running(failures[g.number])))
     from unnest(task_ids, claim_tokens, numbers, held) as g (task_id, claim_token, number, held_id)
     where g.held_id is null;
   end if;
   if still_running is not null then
-    perform rdq._keep_places(still_running);
+    perform rdq._keep_slots(still_running);
   end if;
   if holding is not null then
     perform rdq._hold_lanes(holding, their_failures);
@@ -280,7 +274,7 @@ begin
       c.next_attempt_at, c.dead_reason, g.held_id is null or g.number is not null and c.status is null, c.error_class
     )::rdq._answer
     from unnest(task_ids, numbers, held) with ordinality as g (task_id, number, held_id, place)
-    left join rdq._conclude(endings, give_up_ats, not_befores) c on c.task_id = g.held_id
+    left join rdq._conclude(endings, failures) c on c.task_id = g.held_id
     order by g.place
   );
 end

@@ -4,7 +4,7 @@
 -- nothing changes.
 --
 -- There are two paths. The fast one is the last statement of rdq.hand_over: it stores one task that cannot exist yet. All
--- else is built by _new_task() and stored by admit.sql. Every rdq.submit is rdq.hand_over, inlined into the calling
+-- else is built by _new_submission() and stored by admit.sql. Every rdq.submit is rdq.hand_over, inlined into the calling
 -- statement; every rdq.submit_many is rdq.hand_over_many or _submit_many().
 
 create or replace function rdq.hand_over(
@@ -36,7 +36,7 @@ declare
   announced boolean;
   its_lane text;
   place bigint;
-  given rdq.task;
+  given rdq._submission;
   admitted record;
 begin
   -- Half of the time of this call is spent on preparing plans and expressions, again in each transaction. So there are
@@ -59,7 +59,7 @@ begin
   if rdq._is_plain(handler, payload, content_type, max_bytes, num_nonnulls(
     run_at, give_up_at, max_attempts, dedupe_key, handler_version, error, task_id, lane
   )) is not true then
-    given := rdq._new_task(
+    given := rdq._new_submission(
       id => coalesce(task_id, rdq.uuid_v7()), queue => queue, handler => handler, handler_version => handler_version,
       payload => payload, content_type => coalesce(content_type, 'application/octet-stream'), headers => headers,
       max_attempts => max_attempts, give_up_at => deadline, dedupe_key => dedupe_key, created_at => moment, run_at => run_at,

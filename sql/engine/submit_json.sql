@@ -79,7 +79,7 @@ language plpgsql
 as $$
 declare
   settings rdq.queue;
-  tasks rdq.task[];
+  tasks rdq._submission[];
   run_ats timestamptz[];
   errors jsonb[];
   are_new boolean;
@@ -87,7 +87,7 @@ begin
   perform rdq._require('producer', queue), rdq._commit_together() and rdq._hold_queue(queue);
   settings := rdq._queue(queue);
   begin
-    select p.* into tasks, run_ats, errors, are_new from rdq._parse_tasks(items, handlers, payloads, content_types, settings) p;
+    select p.* into tasks, run_ats, errors, are_new from rdq._read_tasks(items, handlers, payloads, content_types, settings) p;
   exception when others then
     perform rdq._refuse_item(items, handlers, payloads, content_types, settings);
     raise;
@@ -104,13 +104,13 @@ comment on function rdq._submit_many(text, jsonb[], text[], bytea[], text[]) is
 'Does the work of submit_many(). Handlers, payloads and content types are in the items, or in their own arrays. Of a JSON
 payload that is in both, the array has the bytes as they were written.';
 
-create or replace function rdq._parse_tasks(
+create or replace function rdq._read_tasks(
   items jsonb[],
   handlers text[],
   payloads bytea[],
   content_types text[],
   settings rdq.queue,
-  out tasks rdq.task[],
+  out tasks rdq._submission[],
   out run_ats timestamptz[],
   out errors jsonb[],
   out are_new boolean
@@ -126,7 +126,7 @@ begin
     count(n.error) + count(n.task_id) + count((n.task).dedupe_key) = 0
   into tasks, run_ats, errors, are_new
   from (
-    select i.run_at, i.error, i.task_id, i.lane, rdq._new_task(
+    select i.run_at, i.error, i.task_id, i.lane, rdq._new_submission(
       id => coalesce(i.task_id, rdq.uuid_v7()),
       queue => settings.queue,
       handler => i.handler,
@@ -156,10 +156,11 @@ begin
         g.item, g.bytes, g.place, coalesce(g.handler, g.item ->> 'handler') as handler, g.item -> 'payload' as payload,
         g.item ->> 'payload_base64' as payload_base64, coalesce(g.content_type, g.item ->> 'content_type') as content_type,
         rdq._zoned_time('run_at', g.item ->> 'run_at') as run_at, rdq._zoned_time('give_up_at', g.item ->> 'give_up_at') as give_up_at,
-        rdq._clip_failure(nullif(g.item -> 'error', 'null')) as error, (g.item ->> 'task_id')::uuid as task_id, g.item ->> 'lane' as lane
+        case jsonb_typeof(g.item -> 'error') when 'object' then rdq._clip_failure(g.item -> 'error') else nullif(g.item -> 'error', 'null') end as error,
+        (g.item ->> 'task_id')::uuid as task_id, g.item ->> 'lane' as lane
       from unnest(items, handlers, payloads, content_types) with ordinality as g (item, handler, bytes, content_type, place)
       where case
-        -- Spares the usual task a call. A number or an id that is wrong fails its cast, and _refuse_item() names it.
+        -- Saves the usual task a call. A number or an id that is wrong fails its cast, and _refuse_item() names it.
         when jsonb_typeof(g.item) = 'object' and g.item - fields = '{}' and not g.item ?& '{payload,payload_base64}' and not array[
           jsonb_typeof(g.item -> 'handler'), jsonb_typeof(g.item -> 'payload_base64'), jsonb_typeof(g.item -> 'content_type'),
           jsonb_typeof(g.item -> 'dedupe_key'), jsonb_typeof(g.item -> 'handler_version'), jsonb_typeof(g.item -> 'lane')
@@ -190,7 +191,7 @@ begin
 end
 $$;
 
-comment on function rdq._parse_tasks(jsonb[], text[], bytea[], text[], rdq.queue) is
+comment on function rdq._read_tasks(jsonb[], text[], bytea[], text[], rdq.queue) is
 'Reads and checks the tasks of _submit_many(). are_new says that none has an id, a dedupe key or a failure. Its errors do
 not name the item; _refuse_item() does that.';
 
@@ -213,7 +214,7 @@ $$;
 
 comment on function rdq._check_item(jsonb) is
 'Returns true, or refuses (RD002) an item that is no object, or has an unknown key, a value of the wrong kind or two
-payloads. _parse_tasks() checks the values that may be "any" here.';
+payloads. _read_tasks() checks the values that may be "any" here.';
 
 create or replace function rdq._refuse_item(items jsonb[], handlers text[], payloads bytea[], content_types text[], settings rdq.queue)
 returns void
@@ -229,7 +230,7 @@ begin
   loop
     begin
       perform rdq._check_item(given.item) where given.item <> 'null';
-      perform rdq._parse_tasks(
+      perform rdq._read_tasks(
         array[given.item], case when handlers is not null then array[given.handler] end, array[given.bytes],
         array[given.content_type], settings
       );

@@ -91,7 +91,7 @@ begin
   deadline := rdq._default_deadline(moment, settings.give_up_after);
   return query
   select unnest(rdq._insert_new(array(
-    select rdq._new_task(
+    select rdq._new_submission(
       id => rdq.uuid_v7(), queue => settings.queue, handler => t.handler, give_up_at => deadline, created_at => moment,
       content_type => coalesce(t.content_type, 'application/octet-stream'),
       -- Checked here, because another look at the arrays would take a tenth of the time of the call.
@@ -127,7 +127,7 @@ declare
   advice text;
 begin
   perform rdq._check_task(
-    rdq._new_task(id => null, queue => settings.queue, handler => handler, payload => payload, content_type => content_type),
+    rdq._new_submission(id => null, queue => settings.queue, handler => handler, payload => payload, content_type => content_type),
     null, null, settings.max_payload_bytes
   );
   return payload;

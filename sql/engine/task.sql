@@ -1,6 +1,6 @@
 -- Task: what a new task may be, and the form in which rdq.task stores it.
 --
--- Every way to submit, and a redrive that edits a task, is checked by _check_task(). _is_plain() only spares that call.
+-- Every way to submit, and a redrive that edits a task, is checked by _check_task(). _is_plain() only saves that call.
 
 create or replace function rdq._is_usable_time(at timestamptz) returns boolean
 language sql immutable strict parallel safe
@@ -23,15 +23,6 @@ return least(start_at, '10000-01-01 00:00:00+00') + give_up_after;
 comment on function rdq._default_deadline(timestamptz, interval) is
 'Returns the deadline of a task that was submitted without one.';
 
-create or replace function rdq._failed_at(error jsonb, moment timestamptz) returns timestamptz
-language sql stable
--- The producer's clock may be ahead of the database's.
-return least(rdq._zoned_time('error.at', error ->> 'at'), moment);
-
-comment on function rdq._failed_at(jsonb, timestamptz) is
-'Returns when a submitted failure happened: its "at", otherwise the moment. Refuses (RD002) an "at" that is not a
-time.';
-
 create or replace function rdq._stored_type(content_type text) returns text
 language sql immutable parallel safe
 return case content_type collate "C"
@@ -49,7 +40,7 @@ return case when stored is null then 'text/plain; charset=utf-8' when stored col
 
 comment on function rdq._content_type(text) is 'Returns the content type that _stored_type() has shortened.';
 
-create or replace function rdq._new_task(
+create or replace function rdq._new_submission(
   id uuid,
   queue text,
   handler text,
@@ -64,15 +55,14 @@ create or replace function rdq._new_task(
   run_at timestamptz default null,
   lane text default null,
   seq bigint default null
-) returns rdq.task
+) returns rdq._submission
 language sql immutable
--- By position, because only that is inlined: by name, a bulk submit is an eighth slower. A test checks each column.
 return row(
   id, queue, handler, handler_version, payload, content_type, coalesce(headers, '{}'), max_attempts, give_up_at, dedupe_key,
-  created_at, rdq._later(run_at, created_at), lane, seq, null, null
-)::rdq.task;
+  created_at, rdq._later(run_at, created_at), lane, seq
+)::rdq._submission;
 
-comment on function rdq._new_task(
+comment on function rdq._new_submission(
   uuid, text, text, text, bytea, text, jsonb, integer, timestamptz, text, timestamptz, timestamptz, text, bigint
 ) is 'Returns a task as it was submitted, which is not stored yet.';
 
@@ -95,7 +85,7 @@ comment on function rdq._is_plain(text, bytea, text, integer, integer) is
 'Tells whether a task is of the most common kind, for which _check_task() would find nothing wrong. others is the
 number of further arguments that the caller gave. This saves a fifth of the time of a bulk submit.';
 
-create or replace function rdq._check_task(task rdq.task, run_at timestamptz, error jsonb, max_payload_bytes integer)
+create or replace function rdq._check_task(task rdq._submission, run_at timestamptz, error jsonb, max_payload_bytes integer)
 returns void
 language plpgsql
 as $$
@@ -139,7 +129,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_task(rdq.task, timestamptz, jsonb, integer) is
+comment on function rdq._check_task(rdq._submission, timestamptz, jsonb, integer) is
 'Refuses (RD002, RD006) a task that cannot be stored or could never run.';
 
 create or replace function rdq._check_headers(headers jsonb) returns void

@@ -3,14 +3,14 @@
 -- Each one takes the ticket of a task by deleting it, and writes at most one other in the same transaction. If two
 -- sessions want to move the same task, the one that deletes the ticket wins, and the other finds nothing.
 --
---   _take              deletes leases
+--   _take_leases       deletes leases
 --   _schedule          writes tickets to rdq.due
 --   _record_successes  records attempts; no ticket is left              conclude.sql
 --   _conclude          records attempts, and calls _schedule or _bury   conclude.sql
 --   _fail_submitted    does that for a submitted failure                admit.sql
 --   _bury              writes dead letters                              bury.sql
 --
--- _take, _schedule and _bury give the lanes of their tasks a turn, because each may let a lane go on.
+-- _take_leases, _schedule and _bury give the lanes of their tasks a turn, because each may let a lane go on.
 --
 -- A submit of new tasks writes their first tickets itself, which is faster; a claim moves tickets from rdq.due to
 -- rdq.lease.
@@ -49,7 +49,7 @@ comment on function rdq._lock_ticket(regclass, tid, uuid) is
 'Locks the row that represents a task, and returns false if the row is gone. Waits up to five seconds for another
 transaction, then refuses (RD010).';
 
-create or replace function rdq._take(task_ids uuid[], claim_tokens uuid[]) returns rdq.lease[]
+create or replace function rdq._take_leases(task_ids uuid[], claim_tokens uuid[]) returns rdq.lease[]
 language plpgsql
 set enable_seqscan = off
 set enable_bitmapscan = off
@@ -63,7 +63,7 @@ declare
 begin
   -- Reads lease_pkey once, in the order of the ids, whatever their order in the array. So two reports of the same
   -- leases wait for each other and do not deadlock. A lease that a heartbeat has renewed while we waited is still
-  -- found, because we look for its key, not its place. "is true" makes the planner check the pairs in a hash table;
+  -- found, because we look for its key, not its ctid. "is true" makes the planner check the pairs in a hash table;
   -- with a join, it might start by reading all leases.
   with taken as (
     delete from rdq.lease l
@@ -81,10 +81,10 @@ begin
 end
 $$;
 
-comment on function rdq._take(uuid[], uuid[]) is
+comment on function rdq._take_leases(uuid[], uuid[]) is
 'Deletes and returns the leases whose claim tokens are right, and gives their lanes a turn.';
 
-create or replace function rdq._ticket(
+create or replace function rdq._new_ticket(
   task_id uuid,
   queue text,
   due_at timestamptz,
@@ -92,15 +92,14 @@ create or replace function rdq._ticket(
   give_up_at timestamptz,
   lane_id uuid,
   seq bigint
-) returns rdq.due
+) returns rdq._ticket
 language sql immutable
--- By position, as _failed_attempt() is, and for its reason.
-return row(task_id, queue, due_at, life, give_up_at, true, lane_id, seq)::rdq.due;
+return row(task_id, queue, due_at, life, give_up_at, lane_id, seq)::rdq._ticket;
 
-comment on function rdq._ticket(uuid, text, timestamptz, integer, timestamptz, uuid, bigint) is
+comment on function rdq._new_ticket(uuid, text, timestamptz, integer, timestamptz, uuid, bigint) is
 'Returns the ticket of a task that waits, for _schedule().';
 
-create or replace function rdq._schedule(tickets rdq.due[], ahead interval default '1 minute') returns void
+create or replace function rdq._schedule(tickets rdq._ticket[], ahead interval default '1 minute') returns void
 language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
@@ -129,7 +128,7 @@ begin
 end
 $$;
 
-comment on function rdq._schedule(rdq.due[], interval) is
+comment on function rdq._schedule(rdq._ticket[], interval) is
 'Writes tickets into rdq.due. Wakes the runners of their queues (NOTIFY rdq_due, with the name of the queue),
 unless they are busy anyway.';
 

@@ -57,7 +57,7 @@ begin
   perform rdq._change_lane('resume_lane', queue, lane, '{"paused_until": null, "pause_reason": null}', reason);
   perform rdq._close_breaker(queue, lane, reason);
   if was in ('max_running', 'order') then
-    perform rdq._abandon_places(queue, lane, reason);
+    perform rdq._abandon_slots(queue, lane, reason);
   end if;
 end
 $$;

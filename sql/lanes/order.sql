@@ -227,6 +227,22 @@ comment on function rdq._park(text, uuid[], integer) is
 'Makes dead letters of up to a hundred tasks behind the dead head of each lane, and returns how many. Once they are enough
 for one claim, the other lanes get a turn instead.';
 
+create or replace function rdq._redriving_until(queue text) returns timestamptz
+language plpgsql stable
+as $$
+begin
+  return (
+    select coalesce(max(r.began_at), '-infinity')
+    from rdq.redrive_run r
+    where r.settled_at is null and r.state in ('RUNNING', 'PAUSED', 'HALTED')
+      and coalesce(r.filter ->> 'queue' = queue, rdq._permitted(queue, r.queues))
+  );
+end
+$$;
+
+comment on function rdq._redriving_until(text) is
+'Returns the time of death up to which an unfinished bulk redrive may still send dead letters of a queue.';
+
 create or replace function rdq._is_behind(letter rdq.dead) returns boolean
 language plpgsql stable
 set enable_seqscan = off

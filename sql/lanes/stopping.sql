@@ -1,7 +1,7 @@
 -- Stopping: an attempt has ended, but its handler may still run.
 --
 -- A cancel ends an attempt without its worker, and a worker may report a timeout while the handler runs on. Limits and
--- strict order are about handlers, so such an attempt keeps its place, as a row of rdq.stopping, until
+-- strict order are about handlers, so such an attempt keeps its slot, as a row of rdq.stopping, until
 --
 --   its worker sends another report with the claim token, which says that the handler has ended,
 --   the lease would have ended, which heartbeats still postpone, or
@@ -11,26 +11,26 @@
 -- ticket: the task may be retried, redriven or purged meanwhile. A row that has expired counts for nothing, so no lane
 -- waits for the tick that deletes it.
 
-create or replace function rdq._keep_places(leases rdq.lease[]) returns void
+create or replace function rdq._keep_slots(leases rdq.lease[]) returns void
 language sql
 as $$
   insert into rdq.stopping (claim_token, task_id, queue, lane_id, claimed_at, expires_at)
   select l.claim_token, l.task_id, l.queue, l.lane_id, l.claimed_at, l.expires_at
   from unnest(leases) l
-  -- No worker would ever free the place of a message that is at its broker.
+  -- No worker would ever free the slot of a message that is at its broker.
   where l.expires_at < rdq._sent_from()
 $$;
 
-comment on function rdq._keep_places(rdq.lease[]) is 'Keeps the places of leases that the caller has taken, because their handlers may still run.';
+comment on function rdq._keep_slots(rdq.lease[]) is 'Keeps the slots of leases that the caller has taken, because their handlers may still run.';
 
-create or replace function rdq._renew_places(claim_tokens uuid[], lease interval, patterns text[]) returns void
+create or replace function rdq._renew_slots(claim_tokens uuid[], lease interval, patterns text[]) returns void
 language plpgsql
 -- Runs with the settings of heartbeat().
 as $$
 begin
   update rdq.stopping s
   set expires_at = greatest(s.expires_at, clock_timestamp() + coalesce(
-    _renew_places.lease, (select q.lease from rdq.queue q where q.queue = s.queue)
+    _renew_slots.lease, (select q.lease from rdq.queue q where q.queue = s.queue)
   ))
   where s.ctid = any (array(
     select o.ctid
@@ -41,9 +41,9 @@ begin
 end
 $$;
 
-comment on function rdq._renew_places(uuid[], interval, text[]) is 'Renews the places that are kept for these claims, as a heartbeat renews leases.';
+comment on function rdq._renew_slots(uuid[], interval, text[]) is 'Renews the slots that are kept for these claims, as a heartbeat renews leases.';
 
-create or replace function rdq._free_places(claim_tokens uuid[]) returns void
+create or replace function rdq._free_slots(claim_tokens uuid[]) returns void
 language plpgsql
 set enable_seqscan = off
 set enable_bitmapscan = off
@@ -70,9 +70,9 @@ begin
 end
 $$;
 
-comment on function rdq._free_places(uuid[]) is 'Frees the places that are kept for these claims, because their handlers have ended.';
+comment on function rdq._free_slots(uuid[]) is 'Frees the slots that are kept for these claims, because their handlers have ended.';
 
-create or replace function rdq._abandon_places(queue text, lane text, reason text) returns void
+create or replace function rdq._abandon_slots(queue text, lane text, reason text) returns void
 language plpgsql
 as $$
 declare
@@ -82,7 +82,7 @@ begin
   where s.ctid = any (array(
     select o.ctid
     from rdq.stopping o
-    where o.queue = _abandon_places.queue collate "C" and o.lane_id = rdq._lane_id(_abandon_places.queue, lane)
+    where o.queue = _abandon_slots.queue collate "C" and o.lane_id = rdq._lane_id(_abandon_slots.queue, lane)
       and o.expires_at > clock_timestamp()
     for update skip locked
   ));
@@ -93,10 +93,10 @@ begin
 end
 $$;
 
-comment on function rdq._abandon_places(text, text, text) is
-'Frees the kept places of a lane for an operator, who has given the lane a turn. Skips those that are locked.';
+comment on function rdq._abandon_slots(text, text, text) is
+'Frees the kept slots of a lane for an operator, who has given the lane a turn. Skips those that are locked.';
 
-create or replace function rdq._forget_places(max_rows integer, queues text[]) returns void
+create or replace function rdq._forget_slots(max_rows integer, queues text[]) returns void
 language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
@@ -113,7 +113,7 @@ begin
 end
 $$;
 
-comment on function rdq._forget_places(integer, text[]) is 'Deletes places that have expired.';
+comment on function rdq._forget_slots(integer, text[]) is 'Deletes slots that have expired.';
 
 create or replace function rdq._running(queue text, lane_id uuid, moment timestamptz)
 returns table (claimed_at timestamptz, kept_until timestamptz)
@@ -134,7 +134,7 @@ is taken.';
 create or replace function rdq._is_still_running(failure jsonb) returns boolean
 language sql immutable
 -- Python runners and Go workers before 0.3.0 say by the type alone that a handler runs on after its timeout. Newer workers
--- send the key, so a handler's own error of that type keeps no place.
+-- send the key, so a handler's own error of that type keeps no slot.
 return coalesce(rdq._is_set(failure ->> 'still_running'), failure ->> 'type' = 'rdq_runner.TimedOut', false);
 
 comment on function rdq._is_still_running(jsonb) is 'Tells whether a failure was reported while its handler may still run.';

@@ -184,7 +184,7 @@ begin
   set tried_at = clock_timestamp(), sent_before = run.sent
   where f.redrive_id = run.redrive_id and run.phase = 'CANARY';
   if found then
-    perform rdq._retry_now(array(select f.task_id from rdq._retrying_again(run.redrive_id, null) f), run.per_second);
+    perform rdq._bring_forward(array(select f.task_id from rdq._retrying_again(run.redrive_id, null) f), run.per_second);
   else
     run.phase := 'REST';
   end if;

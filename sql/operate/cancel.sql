@@ -52,7 +52,7 @@ declare
   leases rdq.lease[] := '{}';
   tickets rdq.due[];
 begin
-  -- Locks the leases in the order of their ids, as _take() does. Skips what is locked.
+  -- Locks the leases in the order of their ids, as _take_leases() does. Skips what is locked.
   select array_agg(l.task_id), array_agg(l.claim_token) into held, tokens
   from (
     select l.task_id, l.claim_token
@@ -62,8 +62,8 @@ begin
     for update skip locked
   ) l;
   if held is not null then
-    leases := rdq._take(held, tokens);
-    perform rdq._keep_places(leases);
+    leases := rdq._take_leases(held, tokens);
+    perform rdq._keep_slots(leases);
   end if;
   with taken as (
     delete from rdq.due d
@@ -74,8 +74,8 @@ begin
   )
   select array_agg(t.ticket) into tickets from taken t;
   perform rdq._conclude(
-    array_agg(rdq._cancelled_attempt(l, moment, reason)), array_agg(l.give_up_at),
-    array_fill(null::timestamptz, array[count(*)::integer]), 'CANCELLED'
+    array_agg(rdq._end_of(l, 'RELEASED', moment, claim_token => l.claim_token)),
+    array[jsonb_build_object('message', rdq._clip_message(concat_ws(': ', 'cancelled by ' || rdq._actor(), reason)))], 'CANCELLED'
   )
   from unnest(leases) l
   having count(*) > 0;
@@ -92,18 +92,3 @@ $$;
 comment on function rdq._cancel_many(uuid[], uuid[], integer, text) is
 'Cancels at most max_tasks of these tasks, if they are still waiting or held. Skips those that another transaction
 has locked.';
-
-create or replace function rdq._cancelled_attempt(lease rdq.lease, moment timestamptz, reason text) returns rdq.attempt
-language plpgsql stable
-as $$
-declare
-  attempt rdq.attempt := rdq._attempt(lease, 'RELEASED', moment,
-    rdq._clip_message(concat_ws(': ', 'cancelled by ' || rdq._actor(), reason)));
-begin
-  attempt.claim_token := lease.claim_token;
-  return attempt;
-end
-$$;
-
-comment on function rdq._cancelled_attempt(rdq.lease, timestamptz, text) is
-'Returns the attempt that records a cancelled claim. It keeps the claim token, so that a late report can find it.';

@@ -38,7 +38,7 @@ begin
       when 'purge' then
         perform rdq.cancel_purge(p.id, why) from unnest(ahead.ids) p (id);
       when 'waiting task' then
-        perform from unnest(rdq._reschedule(ahead.ids));
+        perform from unnest(rdq._correct_due_times(ahead.ids));
       when 'lease' then
         update rdq.lease l
         set claimed_at = moment, expires_at = moment + (l.expires_at - l.claimed_at)
@@ -260,7 +260,7 @@ $$;
 
 comment on function rdq._last_sent_by(rdq.redrive_run) is 'Returns a time that the clock had reached when a bulk redrive last sent a task.';
 
-create or replace function rdq._reschedule(task_ids uuid[]) returns rdq.due[]
+create or replace function rdq._correct_due_times(task_ids uuid[]) returns rdq._ticket[]
 language plpgsql
 set enable_seqscan = off
 set enable_nestloop = on
@@ -270,9 +270,9 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   locked tid[];
-  tickets rdq.due[];
+  tickets rdq._ticket[];
 begin
-  select array_agg(d.place), array_agg(rdq._ticket(
+  select array_agg(d.place), array_agg(rdq._new_ticket(
     d.task_id, d.queue, greatest(moment, (select t.run_at from rdq.task t where t.id = d.task_id and d.life = 0)), d.life,
     d.give_up_at, d.lane_id, d.seq
   ))
@@ -292,7 +292,7 @@ begin
 end
 $$;
 
-comment on function rdq._reschedule(uuid[]) is
+comment on function rdq._correct_due_times(uuid[]) is
 'Makes tasks that were scheduled in the future due now, or at their run_at, and returns their tickets. Skips locked ones.';
 
 create or replace function rdq._doctor_clock(patterns text[], deep boolean)

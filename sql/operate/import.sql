@@ -229,9 +229,10 @@ create or replace function rdq._enveloped_task(envelope jsonb) returns rdq.task
 language plpgsql
 as $$
 declare
+  given rdq._submission;
   task rdq.task;
 begin
-  task := rdq._new_task(
+  given := rdq._new_submission(
     (envelope ->> 'id')::uuid, envelope ->> 'queue', envelope ->> 'handler', envelope ->> 'handler_version',
     rdq._enveloped_bytes(envelope, '{payload}'), envelope ->> 'content_type',
     -- rdq's own headers, which no producer may give, are checked like the others.
@@ -240,7 +241,10 @@ begin
     (envelope ->> 'created_at')::timestamptz, (envelope ->> 'run_at')::timestamptz, envelope ->> 'lane', (envelope ->> 'seq')::bigint
   );
   -- The task was accepted once, so the queue's max_payload_bytes does not apply.
-  perform rdq._check_task(task, null, null, null);
+  perform rdq._check_task(given, null, null, null);
+  select given.* into
+    task.id, task.queue, task.handler, task.handler_version, task.payload, task.content_type, task.headers, task.max_attempts,
+    task.give_up_at, task.dedupe_key, task.created_at, task.run_at, task.lane, task.seq;
   task.headers := envelope -> 'headers';
   task.first_handler := envelope #>> '{edited,first_handler}';
   task.first_payload_hash := decode(envelope #>> '{edited,first_payload_sha256}', 'hex');
@@ -330,7 +334,7 @@ begin
     values (id, rdq._enveloped_bytes(envelope, '{origin,likeness}'), rdq._enveloped_bytes(envelope, '{origin,content}'));
   end if;
   if status = 'PENDING' then
-    perform rdq._schedule(array[rdq._ticket(
+    perform rdq._schedule(array[rdq._new_ticket(
       id, settings.queue, (envelope ->> 'next_attempt_at')::timestamptz, (envelope ->> 'redrive_count')::integer,
       (envelope ->> 'deadline_at')::timestamptz, lane_id, (envelope ->> 'seq')::bigint
     )]);

@@ -300,7 +300,7 @@ begin
       ids := array(select c.task_id from rdq._cancel_many(ids, ids, cardinality(ids), reason) c);
     when 'retry_many' then
       ids := array(select d.task_id from rdq.due d where d.task_id = any (ids) for update skip locked);
-      perform rdq._retry_now(ids, per_second, greatest(start_at, clock_timestamp()));
+      perform rdq._bring_forward(ids, per_second, greatest(start_at, clock_timestamp()));
   end case;
   return ids;
 end

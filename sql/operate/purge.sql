@@ -131,7 +131,7 @@ begin
       select a.queue from rdq.attempt a where a.task_id = s.id and a.outcome = 'SUCCEEDED' limit 1
     ) a;
     with gone as (delete from rdq.attempt a where a.task_id = any (dead || succeeded) returning a.stack)
-    select stacks || array_agg(g.stack) into stacks from gone g where octet_length(g.stack) = 23;
+    select stacks || array_agg(g.stack) into stacks from gone g where rdq._is_stack_key(g.stack);
     delete from rdq.tally s where s.task_id = any (dead || succeeded);
     -- One look spares an installation without brokers two for each task.
     if exists (select from rdq.origin) then
@@ -142,7 +142,7 @@ begin
     delete from rdq.task t where t.id = any (dead || succeeded);
   end loop;
   if stacks is not null then
-    perform rdq._sweep_stacks(stacks);
+    perform rdq._collect_stacks(stacks);
   end if;
 end
 $$;

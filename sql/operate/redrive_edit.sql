@@ -23,12 +23,11 @@ begin
       hint = 'Give a patch that has only the values that you want to change.';
   end if;
   -- What a queue has accepted is not checked again, even if its limits have changed.
-  task.payload := coalesce(payload, case when to_queue collate "C" <> task.queue then task.payload end, '');
-  task.queue := coalesce(to_queue, task.queue);
-  task.content_type := coalesce(content_type, task.content_type);
-  task.headers := coalesce(headers, '{}');
-  task.give_up_at := give_up_at;
-  perform rdq._check_task(task, run_at, null, (rdq._queue(task.queue)).max_payload_bytes);
+  perform rdq._check_task(rdq._new_submission(
+    task.id, coalesce(to_queue, task.queue), task.handler, task.handler_version,
+    coalesce(payload, case when to_queue collate "C" <> task.queue then task.payload end, ''), coalesce(content_type, task.content_type),
+    headers, give_up_at => give_up_at
+  ), run_at, null, (rdq._queue(coalesce(to_queue, task.queue))).max_payload_bytes);
 end
 $$;
 

@@ -50,7 +50,7 @@ declare
   blocked uuid[] := '{}';
   late uuid[] := '{}';
   staying uuid[];
-  due_again rdq.due[];
+  due_again rdq._ticket[];
   any_strict boolean;
   any_by_handler boolean;
 begin
@@ -68,7 +68,7 @@ begin
   with taken (tickets, locked, due_again, keyed, spent, targets) as (
     select
       array_agg(d.ticket), array_agg(d.task_id),
-      array_agg(rdq._ticket(
+      array_agg(rdq._new_ticket(
         d.task_id, d.queue, d.start_at, d.life + 1,
         coalesce(_redrive.give_up_at, case when t.span > interval '0' then d.start_at + t.span end), d.lane_id, d.seq
       )),
@@ -146,8 +146,8 @@ function. The result says why a dead letter was skipped: key_held, a live task h
 submitted after its own deadline and no other is given; out_of_order, its strict lane has not waited for it;
 locked, by another transaction. Tasks that are not dead are not returned.';
 
-create or replace function rdq._reroute(tickets rdq.due[], to_queue text, to_handler text, to_handler_version text)
-returns rdq.due[]
+create or replace function rdq._reroute(tickets rdq._ticket[], to_queue text, to_handler text, to_handler_version text)
+returns rdq._ticket[]
 language plpgsql
 -- Runs with the settings of _redrive().
 as $$
@@ -169,14 +169,14 @@ begin
     select d.task_id from unnest(tickets) d where d.lane_id is null or num_nonnulls(to_queue, to_handler, to_handler_version) > 0
   ));
   return (
-    select array_agg(rdq._ticket(d.task_id, t.queue, d.due_at, d.life, d.give_up_at, rdq._lane_id(t.queue, t.lane), t.seq))
+    select array_agg(rdq._new_ticket(d.task_id, t.queue, d.due_at, d.life, d.give_up_at, rdq._lane_id(t.queue, t.lane), t.seq))
     from unnest(tickets) d
     cross join lateral (select t.queue, t.lane, t.seq from rdq.task t where t.id = d.task_id limit 1) t
   );
 end
 $$;
 
-comment on function rdq._reroute(rdq.due[], text, text, text) is
+comment on function rdq._reroute(rdq._ticket[], text, text, text) is
 'Gives tasks that are being redriven their new queue, handler and lane, and returns their tickets for that place.';
 
 create or replace function rdq._span(give_up_at timestamptz, run_at timestamptz, created_at timestamptz) returns interval

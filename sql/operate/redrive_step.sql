@@ -109,7 +109,7 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   start_at constant timestamptz := greatest(run.next_due_at, moment);
-  batch constant integer := least(max_tasks, rdq._room(run), case when run.per_second is not null then
+  batch constant integer := least(max_tasks, rdq._slow_start_allows(run), case when run.per_second is not null then
     greatest(0, floor(extract(epoch from moment + interval '10 seconds' - start_at) * run.per_second) + 1)
   end);
   overdue constant text := 'it waits for tasks that are overdue';

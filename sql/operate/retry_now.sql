@@ -22,9 +22,9 @@ begin
   end loop;
   select d.* into ticket from rdq.due d where d.task_id = task.id and status = 'PENDING';
   if exists (select from rdq._last_failure(ticket.task_id, ticket.life)) then
-    next_attempt_at := coalesce((rdq._retry_now(array[task.id]))[1].due_at, ticket.due_at);
+    next_attempt_at := coalesce((rdq._bring_forward(array[task.id]))[1].due_at, ticket.due_at);
   elsif rdq._scheduled_ahead(ticket, clock_timestamp()) is not null then
-    next_attempt_at := coalesce((rdq._reschedule(array[task.id]))[1].due_at, ticket.due_at);
+    next_attempt_at := coalesce((rdq._correct_due_times(array[task.id]))[1].due_at, ticket.due_at);
   else
     perform rdq._task(task.id);
     raise sqlstate 'RD004' using
@@ -73,7 +73,7 @@ declare
   last_id uuid;
   chosen rdq.due[];
   locked uuid[];
-  moved rdq.due[];
+  moved rdq._ticket[];
   start_at timestamptz;
 begin
   -- Reads due_pkey from the cursor on. The order of due times would change with the work itself, and a task that failed
@@ -121,7 +121,7 @@ begin
     where c.due_at > statement_timestamp()
   );
   start_at := greatest(given.next_at, clock_timestamp());
-  moved := rdq._retry_now(locked, given.per_second, start_at);
+  moved := rdq._bring_forward(locked, given.per_second, start_at);
   perform rdq._audit('retry_now_batch', queue => m.queue, filter => selection, affected => count(*), reason => given.reason,
     after => jsonb_strip_nulls(jsonb_build_object('per_second', given.per_second, 'last_due_at', max(m.due_at))))
   from unnest(moved) m
@@ -198,8 +198,8 @@ $$;
 comment on function rdq._retry_options(jsonb) is
 'Reads the options of retry_now_batch(). A page has the next time of the pace, and the last id that was read.';
 
-create or replace function rdq._retry_now(task_ids uuid[], per_second double precision default null, start_at timestamptz default null)
-returns rdq.due[]
+create or replace function rdq._bring_forward(task_ids uuid[], per_second double precision default null, start_at timestamptz default null)
+returns rdq._ticket[]
 language plpgsql
 set enable_seqscan = off
 set enable_nestloop = on
@@ -209,9 +209,9 @@ as $$
 declare
   first_at constant timestamptz := coalesce(start_at, clock_timestamp());
   places tid[];
-  tickets rdq.due[];
+  tickets rdq._ticket[];
 begin
-  select array_agg(d.place), array_agg(rdq._ticket(d.task_id, d.queue, p.at, d.life, d.give_up_at, d.lane_id, d.seq))
+  select array_agg(d.place), array_agg(rdq._new_ticket(d.task_id, d.queue, p.at, d.life, d.give_up_at, d.lane_id, d.seq))
   into places, tickets
   from unnest(task_ids) with ordinality g (task_id, number)
   cross join lateral (select first_at + coalesce(rdq._periods(g.number::integer - 1, per_second), '0') as at) p
@@ -227,6 +227,6 @@ begin
 end
 $$;
 
-comment on function rdq._retry_now(uuid[], double precision, timestamptz) is
+comment on function rdq._bring_forward(uuid[], double precision, timestamptz) is
 'Makes waiting tasks due from start_at or now on, in the given order and at a rate, and returns their new tickets. Skips
 those that are due sooner anyway, are locked, or do not wait. No id may be given twice.';

@@ -43,7 +43,7 @@ return rdq._max_out(run) is not null;
 
 comment on function rdq._starts_slowly(rdq.redrive_run) is 'Tells whether a redrive was started with slow_start.';
 
-create or replace function rdq._room(run rdq.redrive_run) returns bigint
+create or replace function rdq._slow_start_allows(run rdq.redrive_run) returns bigint
 language sql stable
 as $$
   select greatest(rdq._max_out(run) - (
@@ -53,7 +53,7 @@ as $$
   where r.redrive_id = run.redrive_id and r.growth is not null
 $$;
 
-comment on function rdq._room(rdq.redrive_run) is 'Returns how many more tasks a redrive may start now, or null without slow start.';
+comment on function rdq._slow_start_allows(rdq.redrive_run) is 'Returns how many more tasks a redrive may start now, or null without slow start.';
 
 create or replace function rdq._may_halt(run rdq.redrive_run) returns boolean
 language sql stable
@@ -76,7 +76,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 begin
   if not rdq._starts_slowly(run) or run.sent = run.succeeded + run.died + run.cancelled
-    or rdq._room(run) > 0 and (
+    or rdq._slow_start_allows(run) > 0 and (
       run.sent + run.key_held + run.no_span + run.no_longer_dead < run.matched
       or exists (select from rdq.redrive_repeat p where p.redrive_id = run.redrive_id)
     )
@@ -261,7 +261,7 @@ begin
     dead_ids, array(select start_at + step * n from generate_series(0, cardinality(dead_ids) - 1) n),
     died_until => moment, redrive_id => run.redrive_id, out_of_order => run.out_of_order
   ) r;
-  hurried := cardinality(rdq._retry_now(waiting_ids, run.per_second, start_at + step * revived));
+  hurried := cardinality(rdq._bring_forward(waiting_ids, run.per_second, start_at + step * revived));
   delete from rdq.redrive_repeat p
   using unnest(chosen) c
   where (p.redrive_id, p.failed_at, p.task_id) = (c.redrive_id, c.failed_at, c.task_id) and c.task_id <> all (locked);

@@ -1,4 +1,4 @@
--- Begin: what every way of installing does first. It waits for its turn, and takes all locks.
+-- Begin: what every way of installing does first. It waits for other installations, and takes all locks.
 --
 -- An upgrade runs beside workers and producers of older versions, and none of them may get an error. So:
 --
@@ -18,11 +18,11 @@
 
 do $$
 declare
-  patience constant text := current_setting('lock_timeout');
+  given constant text := current_setting('lock_timeout');
 begin
   perform set_config('lock_timeout', '1min', true);
   perform pg_advisory_xact_lock(hashtextextended('rdq_migrations', 0));
-  perform set_config('lock_timeout', case patience when '0' then '5s' else patience end, true);
+  perform set_config('lock_timeout', case given when '0' then '5s' else given end, true);
 
   if to_regclass('rdq.spread') is not null then
     raise sqlstate 'RD004' using
@@ -74,7 +74,7 @@ declare
   timeout constant interval := current_setting('lock_timeout');
   last_deadline constant timestamptz := clock_timestamp() + 12 * timeout;
   deadline timestamptz := clock_timestamp() + timeout;
-  patience interval := '50 milliseconds';
+  longest_wait interval := '50 milliseconds';
   began_at timestamptz;
   against_vacuum text;
   commands text[];
@@ -114,7 +114,7 @@ begin
         execute against_vacuum;
       end if;
       began_at := clock_timestamp();
-      perform set_config('lock_timeout', greatest(1, ceil(1000 * extract(epoch from least(patience, deadline - began_at))))::text, true);
+      perform set_config('lock_timeout', greatest(1, ceil(1000 * extract(epoch from least(longest_wait, deadline - began_at))))::text, true);
       foreach command in array commands loop
         execute command || case when command <> commands[1] and command like 'lock %' then ' nowait' else '' end;
         perform set_config('lock_timeout', '1ms', true);  -- zero would mean no limit
@@ -133,7 +133,7 @@ begin
           table = substring(command from 'rdq[.]([a-z_]+)');
       elsif command = commands[1] then
         -- Calls queue up behind us, and reports give up after five seconds.
-        patience := least(2 * patience, '2 seconds');
+        longest_wait := least(2 * longest_wait, '2 seconds');
       end if;
       commands := command || array_remove(commands, command);
     end;

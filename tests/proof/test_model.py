@@ -20,7 +20,7 @@ CONFIGURATIONS = {
     "keys": ["-DKEYS=1"],
     "limit": ["-DLANE=LIMITED"],
     "strict": ["-DLANE=STRICT", "-DKEYS=1"],
-    "handoff": ["-DLANE=STRICT"],
+    "order": ["-DLANE=STRICT"],
     "broker": ["-DLANE=LIMITED", "-DBROKER=1"],
 }
 MUTANTS = {
@@ -30,10 +30,10 @@ MUTANTS = {
     "TAKE_COMMITS_ALONE": ("history", "no_ticket_lost"),
     "COUNTER_RESET": ("history", "attempts_without_holes"),
     "NO_GATE": ("limit", "lane_limit"),
-    "CANCEL_KEEPS_NO_PLACE": ("limit", "lane_limit"),
+    "CANCEL_KEEPS_NO_SLOT": ("limit", "lane_limit"),
     "DEAD_HEAD_IGNORED": ("strict", "lane_order"),
     "BUSY_GATE_DROPS_TURN": ("limit", "turn_or_reason"),
-    "RETIRED_UNREAD": ("handoff", "turn_or_reason"),
+    "REPORT_LEAVES_NO_TURN": ("order", "turn_or_reason"),
     "KEY_NEVER_LENT": ("strict", "dead_head_can_be_redriven"),
     "LENDER_FORGOTTEN": ("strict", "one_task_for_a_key"),
 }

@@ -139,7 +139,7 @@ def test_an_installation_changes_nothing_before_a_change_of_access_has_ended(
     role = new_role()
     execute(installed, f"select rdq.grant_access('{role}', 'worker')")
     with ThreadPoolExecutor() as pool, psycopg.connect(as_superuser(installed)) as admin:
-        admin.execute("select rdq._take_mutex('rdq.access', 'grants')")
+        admin.execute("select rdq._await_mutex('rdq.access', 'grants')")
         installation = pool.submit(install, installed)
         waiting = "select from pg_locks where not granted and relation = 'rdq.access'::regclass"
         wait_until(lambda: admin.execute(waiting).rowcount)

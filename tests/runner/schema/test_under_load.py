@@ -42,6 +42,7 @@ def work(task):
 SETUP = """
 select rdq.create_queue(name, '{"max_attempts": 2, "backoff_base": "10 ms", "lane_max_running": 2}')
 from unnest('{runner,sql,http}'::text[]) name;
+select rdq.create_queue('strict', '{"lane_order": "strict", "lease": "1 hour"}');
 create schema app;
 create table app.orders (task_id uuid primary key);
 create view app.backlog as select queue, count(*) from rdq.tasks group by queue;
@@ -95,6 +96,21 @@ def exchange(db, turn):
             [[task[0] for task in tasks], [task[1] for task in tasks], failures, len(tasks) - 1],
         ).fetchall()
         assert not any(task[-1] for task in tasks), "the claim was refused"
+
+
+def work_in_order(db, turn, stop_after=None):
+    """In 0.2.1, such a run of exchanges leaves a tat of -infinity in the gate of its lane."""
+    submit = "select rdq.submit('strict', 'h', '', lane => %s) from generate_series(1, 6)"
+    waiting = [task for (task,) in db.execute(submit, [f"lane {turn}"])]
+    return exchange_in_order(db, [], [*waiting, None][:stop_after]), waiting[stop_after:]
+
+
+def exchange_in_order(db, held, expected):
+    call = "select task_id, claim_token from rdq.exchange(%s, %s, null, '{strict}', 'strict')"
+    for task in expected:
+        held = db.execute(call, [[one[0] for one in held], [one[1] for one in held]]).fetchall()
+        assert [one[0] for one in held] == ([task] if task else [])
+    return held
 
 
 def operate(problems, db, turn):
@@ -186,6 +202,9 @@ def test_no_client_of_the_release_notices_an_upgrade(
     (tmp_path / "shop.py").write_text(HANDLERS)
     granted, problems = execute(site.dsn, DIRECT_GRANTS), []
 
+    held, behind = work_in_order(site.db, "that waits for the upgrade", stop_after=3)
+    assert site.value("select tat = '-infinity' from rdq.gate") or commit == SECOND
+
     def dsn_of(*capabilities):
         return make_conninfo(site.dsn, user=site.role(*capabilities), password=PASSWORD)
 
@@ -221,6 +240,7 @@ def test_no_client_of_the_release_notices_an_upgrade(
             (produce, dsn_of("producer")),
             (claim_and_report, owner),
             (exchange, dsn_of("worker")),
+            (work_in_order, owner),
             (partial(operate, problems), owner),
         ]:
             db = stack.enter_context(psycopg.connect(dsn, autocommit=True, prepare_threshold=0))
@@ -252,4 +272,5 @@ def test_no_client_of_the_release_notices_an_upgrade(
     assert site.value("select rdq.version()") == NEEDED_SCHEMA
     assert sorted(execute(site.dsn, DIRECT_GRANTS)) == sorted(granted) != []
     assert execute(site.dsn, "select task_id from app.orders except select id from rdq.task") == []
+    exchange_in_order(site.db, held, [*behind, None])
     assert_conserved(site.db)

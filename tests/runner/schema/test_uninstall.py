@@ -127,7 +127,7 @@ def test_functions_are_loaded_again_when_that_is_asked_for(installed: str) -> No
 def test_an_upgrade_waits_for_who_grants_and_the_other_way_round(installed: str) -> None:
     # https://github.com/timescale/timescaledb/issues/2165
     with psycopg.connect(installed) as granting:
-        granting.execute("select rdq._take_mutex('rdq.access', 'who may do what')")
+        granting.execute("select rdq._await_mutex('rdq.access', 'who may do what')")
         with pytest.raises(Exception, match="kept a lock on the schema"):
             migrate(installed, lock_timeout_seconds=0.1, reload=True)
     migrate(installed, reload=True)

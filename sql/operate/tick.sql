@@ -29,7 +29,7 @@ begin
         when 'redrives' then redriven := rdq._advance_redrives(max_tasks, rdq._queue_patterns('upkeep'));
         when 'leases' then
           reclaimed := (select count(*) from rdq._reclaim(max_tasks, chosen, spare));
-          perform rdq._forget_places(max_tasks, chosen), rdq._forget_spared(chosen);
+          perform rdq._forget_slots(max_tasks, chosen), rdq._forget_spared(chosen);
         when 'deadlines' then given_up := rdq._give_up(max_tasks, chosen);
         when 'retention' then purged := rdq._retain(max_tasks, chosen);
         -- These rows are cheap to delete, and may come as fast as claims do.
@@ -40,7 +40,7 @@ begin
         when 'events' then perform rdq._send_outboxes(max_tasks, chosen);
         when 'purges' then purged := purged + rdq._advance_purges(max_tasks, rdq._queue_patterns('upkeep'));
         when 'selections' then perform rdq._forget_selections(10 * max_tasks);
-        when 'stacks' then perform rdq._sweep_loose_stacks(10 * max_tasks);
+        when 'stacks' then perform rdq._collect_loose_stacks(10 * max_tasks);
         when 'low water' then perform rdq._raise_low_water(chosen);
       end case;
     exception when others then
@@ -181,22 +181,6 @@ end;
 comment on function rdq._serves_redrive(text[], jsonb, text[]) is
 'Tells whether a bulk redrive takes from a queue that matches patterns. queues are the patterns of the operator who
 started it.';
-
-create or replace function rdq._redriving_until(queue text) returns timestamptz
-language plpgsql stable
-as $$
-begin
-  return (
-    select coalesce(max(r.began_at), '-infinity')
-    from rdq.redrive_run r
-    where r.settled_at is null and r.state in ('RUNNING', 'PAUSED', 'HALTED')
-      and coalesce(r.filter ->> 'queue' = queue, rdq._permitted(queue, r.queues))
-  );
-end
-$$;
-
-comment on function rdq._redriving_until(text) is
-'Returns the time of death up to which an unfinished bulk redrive may still send dead letters of a queue.';
 
 create or replace function rdq._keep_succeeded(settings rdq.queue) returns interval
 language plpgsql stable

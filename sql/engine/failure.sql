@@ -1,0 +1,98 @@
+-- Failure: turns what a worker has reported, or a producer submitted, into the columns of an attempt.
+--
+-- In an outage, hundreds of tasks fail alike. So each failure of a batch is read once, and each stack is stored once.
+
+create or replace function rdq._store_failures(failures jsonb[], numbers integer[], queues text[], are_submitted boolean)
+returns rdq._failure[]
+language plpgsql
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  stored rdq._failure[] := array_fill(null::rdq._failure, array[cardinality(numbers)]);
+  given record;
+  failure rdq._failure;
+  stack text;
+  place integer;
+begin
+  for given in
+    select g.queue, g.number, g.places, f.*, row_number() over (partition by g.queue, f.stack collate "C") = 1 as has_new_stack
+    from (
+      select g.queue collate "C", g.number, failures[g.number] as failure, array_agg(g.place) as places
+      from unnest(queues, numbers) with ordinality g (queue, number, place)
+      group by 1, 2
+    ) g
+    cross join lateral rdq._read_failure(g.failure, g.queue) f
+  loop
+    if given.has_new_stack then
+      stack := case
+        when are_submitted and rdq._is_serializable() then rdq._copy_stack(given.queue, given.stack)
+        else rdq._store_stack(given.queue, given.stack)
+      end;
+    end if;
+    failure := row(
+      given.error_class, given.error_type, given.message, stack, given.detail,
+      case when are_submitted then rdq._failed_at(failures[given.number], moment) end
+    )::rdq._failure;
+    foreach place in array given.places loop
+      stored[place] := failure;
+    end loop;
+  end loop;
+  return stored;
+end
+$$;
+
+comment on function rdq._store_failures(jsonb[], integer[], text[], boolean) is
+'Returns failures[number] for each number, as an attempt in the queue beside that number stores it. Stores the stacks, so the
+caller must insert these attempts in the same transaction.';
+
+create or replace function rdq._read_failure(failure jsonb, queue text)
+returns table (error_class text, error_type text, message text, stack text, detail jsonb)
+language sql stable
+-- Inlined into its callers.
+as $$
+  select
+    coalesce(failure ->> 'class', (
+      select rdq._classify(
+        case when failure ? 'chains' then rdq._classify_chains(failure -> 'chains', q.error_rules) end,
+        rdq._clip_type(failure ->> 'type'), q.error_rules
+      )
+      from rdq.queue q
+      where q.queue = _read_failure.queue collate "C"
+    )),
+    rdq._clip_type(failure ->> 'type'), rdq._clip_message(failure ->> 'message'), rdq._clip_stack(failure ->> 'stack'),
+    case
+      -- These are how some languages write "none". As a name, they would join unrelated failures.
+      when failure -> 'cause' not in ('false', '{}', '[]') then rdq._with_cause(nullif(failure -> 'detail', 'null'), failure ->> 'cause')
+      else rdq._clip_detail(nullif(failure -> 'detail', 'null'))
+    end
+$$;
+
+comment on function rdq._read_failure(jsonb, text) is
+'Returns one row with the class of a failure, and its texts cut to their limits.';
+
+create or replace function rdq._not_before(queue text, failure jsonb, give_up_at timestamptz, moment timestamptz)
+returns timestamptz
+language plpgsql
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return (
+    select moment + rdq._asked_to_wait(failure, q.backoff_cap, q.jitter, give_up_at - moment)
+    from rdq.queue q
+    where q.queue = _not_before.queue collate "C"
+  );
+end
+$$;
+
+comment on function rdq._not_before(text, jsonb, timestamptz, timestamptz) is
+'Returns the earliest time of the next attempt that a failure asks for by its retry_after, or null.';
+
+create or replace function rdq._failed_at(error jsonb, moment timestamptz) returns timestamptz
+language sql stable
+-- The producer's clock may be ahead of the database's.
+return least(rdq._zoned_time('error.at', error ->> 'at'), moment);
+
+comment on function rdq._failed_at(jsonb, timestamptz) is
+'Returns when a submitted failure happened: its "at", otherwise the moment. Refuses (RD002) an "at" that is not a
+time.';
