@@ -4,6 +4,7 @@ import argparse
 import os
 import sys
 import tempfile
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
@@ -13,10 +14,12 @@ from bench import document, figures, plot, tables
 from bench.case import Case, Cases, Miscounted, Options
 from bench.contender import Contender
 from bench.contenders.bare_sql import BareSql
+from bench.contenders.earlier import Earlier
 from bench.contenders.pgmq import Pgmq
 from bench.contenders.rdq import Rdq
 from bench.contenders.same_writes import SameWrites
 from bench.figures import Sample
+from bench.peer import Peer
 from bench.peers import PEERS
 from bench.processes import WorkerFailed
 from bench.stage import Theatre, TooSlow, server
@@ -40,7 +43,7 @@ from bench.workloads import (
     wakeup,
 )
 
-CONTENDERS: Sequence[Contender] = (BareSql(), SameWrites(), Rdq(), Pgmq(), *PEERS)
+CONTENDERS: Sequence[Contender] = (BareSql(), SameWrites(), Earlier(), Rdq(), Pgmq(), *PEERS)
 WORKLOADS: Mapping[str, Cases] = {
     "drain-sql": drain_sql.cases,
     "drain-runner": drain_runner.cases,
@@ -76,9 +79,16 @@ USUAL: Mapping[str, tuple[str, ...]] = {
     "wakeup": ("idle worker",),
     "redrive": ("",),
     "dry-run": ("",),
-    "lanes": ("one at a time", "no lanes", "no limit"),
+    "lanes": ("one at a time", "no lanes", "no limit", "50 lanes, limit 4"),
 }
 """What runs unless workloads are named: of each, the variants that contain one of the words."""
+UNUSUAL: Mapping[str, tuple[str, ...]] = {
+    BareSql.name: ("drain, SQL", "8 threads", "redrive"),
+    SameWrites.name: ("drain, worker", "submit", "retry storm", "wake-up"),
+}
+"""The workloads and variants that a contender sits out then, since no page shows it there."""
+SLOW_ROUNDS = 3
+"""The most for the peers that also get fewer tasks."""
 
 
 def main() -> int:
@@ -171,12 +181,21 @@ def _samples(options: argparse.Namespace) -> Iterator[Sample | None]:
             for pair in range(1 if case.once else options.repeats):
                 # Each goes first in every other round.
                 for contender in contenders if pair % 2 == 0 else contenders[::-1]:
-                    # Names only narrow the usual run, which leaves out what takes too long.
-                    is_chosen = options.only or case.takes(contender, ())
-                    if is_chosen and case.takes(contender, options.contender):
+                    if _runs(case, contender, pair, options):
                         sample = _sample(theatre, case, contender, pair)
                         figures.write(options.results, None, [sample] if sample else [])
                         yield sample
+
+
+def _runs(case: Case, contender: Contender, pair: int, options: argparse.Namespace) -> bool:
+    """Tell whether a contender runs in this round of a case."""
+    if isinstance(contender, Peer) and contender.share < 1 and pair >= SLOW_ROUNDS:
+        return False
+    # Names only narrow the usual run, which leaves out what takes too long.
+    is_usual = case.takes(contender, ()) and not any(
+        word in f"{case.workload}, {case.variant}" for word in UNUSUAL.get(contender.name, ())
+    )
+    return (is_usual or bool(options.only)) and case.takes(contender, options.contender)
 
 
 def _prepared(theatre: Theatre, cases: Sequence[Case], names: Sequence[str]) -> Iterator[Contender]:
@@ -198,7 +217,7 @@ def _prepared(theatre: Theatre, cases: Sequence[Case], names: Sequence[str]) -> 
 
 
 def _sample(theatre: Theatre, case: Case, contender: Contender, pair: int) -> Sample | None:
-    load = os.getloadavg()[0]
+    load, began = os.getloadavg()[0], time.monotonic()
     run = f"{case.workload}, {case.variant}: {contender.name} {pair + 1}"
     try:
         with theatre.stage(contender.name) as stage:
@@ -207,7 +226,8 @@ def _sample(theatre: Theatre, case: Case, contender: Contender, pair: int) -> Sa
         notes = getattr(error, "__notes__", [])
         print(f"{run}: FAILED: {error}", *notes, sep="\n", file=sys.stderr)
         return None
-    print(f"{run}: {measured.rate:,.0f}/s (load {load:.1f})", file=sys.stderr)
+    spent = f"{measured.seconds:.1f} of {time.monotonic() - began:.1f} s measured"
+    print(f"{run}: {measured.rate:,.0f}/s ({spent}, load {load:.1f})", file=sys.stderr)
     return Sample(
         workload=case.workload,
         variant=case.variant,

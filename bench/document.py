@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Final
 
 from bench import tables
+from bench.contenders.earlier import Earlier
 from bench.contenders.pgmq import Pgmq
 from bench.figures import Sample, Spread
 from bench.peers import PEERS
@@ -46,7 +47,8 @@ CONTENDERS: Final = """\
 
 Retries come at once. Where a library has a delay that cannot be set, a function or a trigger in its
 schema is put in its place, and its module says so. Where one does few tasks a second it gets fewer
-than the others: procrastinate a twentieth, oban a tenth, chancy and awa a fifth, 500 at least.
+than the others: procrastinate a twentieth, oban a tenth, chancy and awa a fifth, pgqueuer a
+quarter, 500 at least; of submits, each gets a quarter. These five run three rounds at most.
 """
 
 
@@ -90,6 +92,7 @@ def _contenders(samples: Sequence[Sample]) -> Iterable[str]:
     known[FLOOR] = ("bare_sql.py", "the stacks of failures")
     known[OWN_FLOOR] = ("same_writes.py", "what rdq keeps of a task that succeeds")
     known[tables.OURS] = ("rdq.py", "every attempt, with the message and the stack of each failure")
+    known[Earlier.name] = ("earlier.py", "what rdq keeps")
     known[Pgmq.name] = ("pgmq.py", "how often a message was read; one that is done is deleted")
     for name, version in versions.items():
         source, keeps = known[name]

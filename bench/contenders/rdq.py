@@ -50,8 +50,11 @@ class Rdq:
     def missing(self) -> str | None:
         return None
 
-    def prepare(self, dsn: str) -> None:
+    def install(self, dsn: str) -> None:
         migrate(dsn)
+
+    def prepare(self, dsn: str) -> None:
+        self.install(dsn)
         with Connection.connect(dsn) as connection:
             connection.execute("select rdq.create_queue(%s, %s)", [QUEUE, Jsonb(SETTINGS)])
 

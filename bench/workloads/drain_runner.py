@@ -5,6 +5,7 @@ from typing import Any
 
 from bench.case import Case, Options, run_workers
 from bench.contender import Work, Works
+from bench.contenders.rdq import Rdq
 from bench.figures import Figures
 from bench.peer import Peer
 from bench.stage import Stage
@@ -22,17 +23,27 @@ def cases(options: Options) -> Sequence[Case]:
         concurrency: int,
         workers: int = 1,
         requires: tuple[type[Any], ...] = (Works,),
+        peers: tuple[str, ...] | None = None,
     ) -> Case:
         tasks = options.tasks or (TASKS if workers == 1 else PAIR_TASKS)
 
         def run(contender: Works | Peer, stage: Stage) -> Figures:
             return run_workers(contender, stage, work, concurrency, tasks, workers)
 
-        return Case("drain, worker", variant, requires, run)
+        return Case("drain, worker", variant, requires, run, peers)
 
     return [
         case("8 threads", "no-op", 8),
         case("100 threads", "no-op", 100),
         case("100 coroutines", "no-op async", 100),
         case("2 processes, 100 coroutines each", "no-op async", 100, 2, (Works, Peer)),
+        # Graphile Worker holds 500 jobs at once, whatever its concurrency.
+        case(
+            "2 processes, 500 coroutines each",
+            "no-op async",
+            500,
+            2,
+            (Rdq, Peer),
+            ("graphile-worker",),
+        ),
     ]

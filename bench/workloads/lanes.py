@@ -8,6 +8,7 @@ from typing import Final
 
 from bench.case import LOAD_BATCH, READY_SECONDS, Case, Options, check_executions, run_peer
 from bench.contender import Groups
+from bench.contenders.earlier import Earlier
 from bench.contenders.rdq import Rdq
 from bench.figures import Figures
 from bench.meter import resident_bytes
@@ -22,11 +23,13 @@ SERIAL_TASKS: Final = 500
 STOPPED_TASKS: Final = 50_000
 BATCH: Final = 100
 SESSIONS: Final = 2
+OPEN_BREAKER: Final = "beside an open breaker"
 POLICIES: Final[Mapping[str, Mapping[str, object]]] = {
     "no limit": {},
     "limit 10": {"lane_max_running": 10},
+    "limit 4 and a breaker": {"lane_max_running": 4, "breaker": {"cooldown": "1 hour"}},
     "a rate that is not reached": {"lane_per_second": 100_000},
-    "beside an open breaker": {"breaker": {"cooldown": "1 hour"}},
+    OPEN_BREAKER: {"breaker": {"cooldown": "1 hour"}},
 }
 
 
@@ -65,11 +68,11 @@ def _with_policy(variant: str, settings: Mapping[str, object], lanes: int, tasks
     def run(rdq: Rdq, stage: Stage) -> Figures:
         with stage.session() as connection:
             rdq.set_policy(connection, **settings)
-            if "breaker" in settings:
+            if variant.endswith(OPEN_BREAKER):
                 rdq.open_breaker(connection, STOPPED_TASKS)
         return _drain(rdq, stage, lanes, tasks)
 
-    return Case("lanes, SQL", variant, (Rdq,), run)
+    return Case("lanes, SQL", variant, (Rdq,), run, (Earlier.name,))
 
 
 def _one_at_a_time(variant: str, lanes: int, tasks: int) -> list[Case]:
@@ -84,7 +87,7 @@ def _one_at_a_time(variant: str, lanes: int, tasks: int) -> list[Case]:
         return _run_in_order(contender, stage, lanes, tasks)[0]
 
     return [
-        Case("lanes, SQL", variant, (Groups,), by_sql),
+        Case("lanes, SQL", variant, (Groups,), by_sql, (Earlier.name,)),
         # Graphile Worker takes minutes for one lane, so it runs only if it and lanes are named.
         Case("lanes, worker", variant, (Rdq, Peer), by_worker, ("pg-boss",)),
     ]

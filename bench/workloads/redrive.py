@@ -1,9 +1,5 @@
 """Dead letters of one cause go back to work, or a dry run looks at them."""
 
-import os
-import subprocess
-import sys
-import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -15,9 +11,9 @@ from psycopg.conninfo import make_conninfo
 
 from bench.case import Case, Miscounted, Options
 from bench.contender import Connection, Redrives
+from bench.contenders.earlier import install_commit
 from bench.contenders.rdq import QUEUE, Rdq
 from bench.figures import Figures
-from bench.processes import ROOT, WorkerFailed
 from bench.stage import Stage
 from bench.tenfold import tenfold
 from rdq_runner.worker.claims import TICK_TASKS
@@ -116,20 +112,12 @@ def _time_dry_run(connection: Connection, count: int) -> float:
 def _released(stage: Stage) -> Iterator[Connection]:
     """Open a session in a database of the release, which comes from the repository's history."""
     dsn = make_conninfo(stage.dsn, dbname="release")
-    with stage.session() as owner, tempfile.TemporaryDirectory() as folder:
+    with stage.session() as owner:
         owner.execute("create database release")
         try:
-            archive = subprocess.check_output(["git", "archive", RELEASE], cwd=ROOT)
-            subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
-            subprocess.check_output(
-                [sys.executable, "-m", "rdq_runner", "migrate"],
-                env={**os.environ, "PYTHONPATH": folder, "RDQ_DSN": dsn},
-                cwd=folder,
-            )
+            install_commit(RELEASE, dsn)
             with Connection.connect(dsn, autocommit=True) as connection:
                 connection.execute("select rdq.create_queue(%s)", [QUEUE])
                 yield connection
-        except subprocess.CalledProcessError as error:
-            raise WorkerFailed(f"0.2.0 needs a clone with its history: {error}") from error
         finally:
             owner.execute("drop database release with (force)")

@@ -63,6 +63,7 @@ def _single(contender: Submits, stage: Stage, tasks: int) -> Figures:
 
 
 def _by_library(peer: Peer, stage: Stage, do: str, tasks: int, **arguments: int) -> Figures:
+    tasks = max(peer.count(tasks), tasks // 4)  # they lag less here than in a drain
     with peer.process(stage, arguments.get("sessions", 1)) as process:
         stage.meter.begin(stage.name)
         process.ask(do, work=kind("no-op async"), count=tasks, **arguments)
