@@ -10,7 +10,7 @@ from msgspec import Meta, Raw, Struct, field
 from psycopg.types.json import Jsonb
 
 from rdq_runner.operations import statements
-from rdq_server.core import errors
+from rdq_server.core import errors, repeats
 from rdq_server.core.client import Client
 from rdq_server.core.database import Row
 from rdq_server.core.shapes import Input, Name, Seconds, Time, interval, shaped
@@ -143,7 +143,8 @@ async def note_runner(
 
 def columns(reports: Sequence[Report]) -> dict[str, object]:
     """Return reports as the arguments of ``rdq.report``."""
-    return {**_pairs(reports), "failures": [Jsonb(each.failure) for each in reports]}
+    failures = repeats.once([each.failure for each in reports])
+    return {**_pairs(reports), "failures": [*map(Jsonb, failures)]}
 
 
 def ended(client: Client, claims: Iterable[Held], rows: Sequence[Row]) -> list[Reported]:

@@ -11,7 +11,7 @@ from msgspec import Meta, Raw, Struct, field
 from psycopg.types.json import Jsonb
 
 from rdq_runner.operations import statements
-from rdq_server.core import errors
+from rdq_server.core import errors, repeats
 from rdq_server.core.client import Client
 from rdq_server.core.shapes import Input, MediaType, Name, NonEmpty, Time
 
@@ -180,6 +180,9 @@ async def _store(client: Client, queue: str, tasks: Iterable[Task]) -> list[Subm
         f"{name}s": [task.pop(name, None) for task in options]
         for name in ("handler", "payload", "content_type")
     }
+    for task, error in zip(options, repeats.once([t.get("error") for t in options]), strict=True):
+        if error is not None:
+            task["error"] = error
     if any(options):  # without them, the database takes its fast path
         arrays["options"] = [*map(Jsonb, options)]
     rows = await client.rows(statements.query("hand_over_many", queue=queue, **arrays))

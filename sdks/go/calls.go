@@ -32,12 +32,14 @@ const exchangeSQL = `
 func (c *calls) exchange(ctx context.Context, reports []*claim, room int, spare *float64, request string) ([]*claim, error) {
 	// With null for "all have succeeded", the database takes a faster path.
 	var failures []*string
+	sent := repeats{}
 	for i, reported := range reports {
 		if failure := reported.reports[0].failure; failure != nil {
 			if failures == nil {
 				failures = make([]*string, len(reports))
 			}
-			failures[i] = failure
+			text := sent.once(*failure, i)
+			failures[i] = &text
 		}
 	}
 	var (

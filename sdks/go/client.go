@@ -176,8 +176,9 @@ func (c *Client[Tx]) submitMany(ctx context.Context, db query, tasks []Submissio
 	var queue string
 	handlers, contentTypes := make([]string, len(tasks)), make([]string, len(tasks))
 	payloads, options := make([][]byte, len(tasks)), make([]*string, len(tasks))
+	sent := repeats{}
 	for i, given := range tasks {
-		task, err := c.config.encode(ctx, given.Payload, given.Opts)
+		task, err := c.config.encodeAt(ctx, given.Payload, given.Opts, sent, i)
 		if err != nil {
 			return nil, fmt.Errorf("tasks[%d]: %w", i, err)
 		}

@@ -15,6 +15,7 @@ import (
 	"regexp"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -134,6 +135,18 @@ func (d described) encode() string {
 	// Texts and finite numbers cannot fail.
 	text, _ := json.Marshal(d)
 	return string(text)
+}
+
+// repeats has the position of each distinct failure of one batch, so that it is sent only once.
+type repeats map[string]int
+
+// once returns the JSON of the failure at an index, or the position of the first equal one, from 1.
+func (r repeats) once(failure string, index int) string {
+	if first, ok := r[failure]; ok {
+		return strconv.Itoa(first)
+	}
+	r[failure] = index + 1
+	return failure
 }
 
 // wrapped returns the errors that err wraps directly.

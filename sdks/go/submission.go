@@ -82,7 +82,12 @@ type encoded struct {
 	options                     *string // JSON; without it, the database takes a faster path
 }
 
-func (c *Config) encode(ctx context.Context, payload Payload, given *SubmitOpts) (task encoded, err error) {
+func (c *Config) encode(ctx context.Context, payload Payload, given *SubmitOpts) (encoded, error) {
+	return c.encodeAt(ctx, payload, given, repeats{}, 0)
+}
+
+// encodeAt encodes the task at an index of a batch.
+func (c *Config) encodeAt(ctx context.Context, payload Payload, given *SubmitOpts, sent repeats, index int) (task encoded, err error) {
 	var opts SubmitOpts
 	if given != nil {
 		opts = *given
@@ -113,11 +118,11 @@ func (c *Config) encode(ctx context.Context, payload Payload, given *SubmitOpts)
 		maps.Copy(headers, opts.Headers)
 		opts.Headers = headers
 	}
-	task.options, err = opts.encode()
+	task.options, err = opts.encode(sent, index)
 	return task, err
 }
 
-func (o SubmitOpts) encode() (*string, error) {
+func (o SubmitOpts) encode(sent repeats, index int) (*string, error) {
 	// encoding/json would replace invalid bytes, and so could make one key of two.
 	texts := []string{o.Lane, o.DedupeKey, o.HandlerVersion}
 	for key, value := range o.Headers {
@@ -132,7 +137,7 @@ func (o SubmitOpts) encode() (*string, error) {
 		Error   json.RawMessage `json:"error,omitzero"`
 	}{SubmitOpts: o, Seconds: o.Delay.Seconds()}
 	if o.Err != nil {
-		wire.Error = json.RawMessage(describe(o.Err).encode())
+		wire.Error = json.RawMessage(sent.once(describe(o.Err).encode(), index))
 	}
 	data, err := json.Marshal(wire)
 	if err != nil {

@@ -1,6 +1,6 @@
 import { call, codeOf, isPool, type Queryable, survivePoolErrors } from "./database.js";
 import { type Envelope, parseEnvelope } from "./envelope.js";
-import { describeFailure } from "./failure.js";
+import { describeFailure, once } from "./failure.js";
 import { script } from "./script.js";
 import type { TaskType } from "./task.js";
 
@@ -124,6 +124,8 @@ export class Rdq {
   /** Submits tasks in one round trip, all or none, and answers in their order. */
   async submitMany<T>(type: TaskType<T>, tasks: Iterable<NewTask<NoInfer<T>>>): Promise<Submitted[]> {
     const all = Array.from(tasks, (task) => this.#encode(type, task.payload, task));
+    const errors = once(all.map(({ options }) => options.error));
+    for (const [index, { options }] of all.entries()) options.error = errors[index];
     return all.length ? call(this.#db, SUBMIT_MANY, type.handler, JSON.stringify(all), type.queue) : [];
   }
 
@@ -215,5 +217,5 @@ export class Rdq {
 interface Encoded {
   payload: string;
   contentType: string;
-  options: object;
+  options: { error: unknown; [name: string]: unknown };
 }

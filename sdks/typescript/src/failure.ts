@@ -148,3 +148,15 @@ function storable(text: string): string {
   const short = text.length > MOST_CHARACTERS ? `${text.slice(0, half)}\n...\n${text.slice(-half)}` : text;
   return short.toWellFormed().replaceAll("\0", "\uFFFD");
 }
+
+/** Replaces each failure that repeats within a batch by the position of the first, from 1, so that it is sent once. */
+export function once<T>(failures: readonly T[]): (T | number)[] {
+  const firsts = new Map<string, number>();
+  return failures.map((failure, index) => {
+    if (!failure) return failure;
+    const text = typeof failure === "string" ? failure : JSON.stringify(failure);
+    const first = firsts.get(text);
+    if (first === undefined) firsts.set(text, index + 1);
+    return first ?? failure;
+  });
+}

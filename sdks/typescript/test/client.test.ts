@@ -231,3 +231,26 @@ test("every fixture is read, and unknown keys change nothing", () => {
   assert.throws(() => parseEnvelope({ ...json("dead.json"), created_at: null }), /it lacks created_at/);
   assert.throws(() => parseEnvelope(null), /it is no object/);
 });
+
+for (const way of ["submitted", "reported"]) {
+  test(`a failure that is ${way} many times in a batch is sent once`, async (t) => {
+    const type = await newType<number>();
+    const query = t.mock.method(pg.Client.prototype, "query");
+    const errors = [undefined, new Error("declined"), new Error("expired")];
+    const tasks = Array.from({ length: 30 }, (_, n) => ({
+      payload: n,
+      error: way === "submitted" ? errors[n % 3] : undefined,
+    }));
+    const submitted = await rdq.submitMany(type, tasks);
+    const worker = newWorker({ concurrency: tasks.length }).handle(type, ({ payload }) => {
+      const error = errors[payload % 3];
+      if (error) throw error;
+    });
+    await worker.runUntilIdle();
+    const copies = query.mock.calls.map((call) => JSON.stringify(call.arguments).split("Error: declined").length - 1);
+    assert.equal(Math.max(...copies), 1);
+    for (const [n, { id }] of submitted.entries()) {
+      assert.equal((await rdq.envelope(id)).attempts[0]?.message ?? undefined, errors[n % 3]?.message);
+    }
+  });
+}

@@ -2,6 +2,7 @@
 
 import { hostname } from "node:os";
 import { codeOf } from "../database.js";
+import { once } from "../failure.js";
 import type { Task } from "../task.js";
 import { now } from "./alarm.js";
 import { Attempt } from "./attempt.js";
@@ -86,7 +87,7 @@ export class Calls {
     // With null for "all have succeeded", the database takes a faster path.
     const values = [
       ...claimsOf(reports),
-      failures.some(Boolean) ? failures : null,
+      failures.some(Boolean) ? once(failures) : null,
       [...this.queues],
       name,
       room,

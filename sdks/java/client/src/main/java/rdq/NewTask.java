@@ -9,6 +9,7 @@ import java.util.UUID;
 import java.util.function.Consumer;
 import rdq.internal.Failure;
 import rdq.internal.Json;
+import rdq.internal.Repeats;
 import rdq.internal.Sql;
 
 /** A task that is not submitted yet, from {@link TaskType#with}. It is immutable: each option returns a copy. */
@@ -88,7 +89,7 @@ public final class NewTask {
     return new NewTask(type, payload, headers, copy);
   }
 
-  Encoded encode(JsonCodec codec, Consumer<Map<String, String>> tracing) {
+  Encoded encode(JsonCodec codec, Consumer<Map<String, String>> tracing, Repeats batch) {
     var allHeaders = new HashMap<String, String>();
     tracing.accept(allHeaders);
     allHeaders.putAll(headers);
@@ -96,6 +97,7 @@ public final class NewTask {
     if (!allHeaders.isEmpty()) {
       all.put("headers", allHeaders);
     }
+    all.compute("error", (key, failure) -> batch.next(failure));
     boolean raw = type.payloadType() == byte[].class;
     String contentType = Objects.toString(all.remove("content_type"), raw ? null : "application/json");
     return new Encoded(type, raw ? ((byte[]) payload).clone() : codec.encode(payload), contentType,

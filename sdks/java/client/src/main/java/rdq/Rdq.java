@@ -22,6 +22,7 @@ import org.slf4j.LoggerFactory;
 import rdq.NewTask.Encoded;
 import rdq.internal.Failure;
 import rdq.internal.Json;
+import rdq.internal.Repeats;
 import rdq.internal.Sql;
 
 /**
@@ -185,7 +186,7 @@ public final class Rdq {
   }
 
   private Encoded encode(NewTask task) {
-    return task.encode(codec, tracing);
+    return task.encode(codec, tracing, new Repeats());
   }
 
   private static Optional<Exception> failureOf(Work work) throws InterruptedException {
@@ -215,7 +216,8 @@ public final class Rdq {
   }
 
   private Sql.Call<Connection, List<Submitted>> submitting(List<NewTask> tasks) {
-    List<Encoded> all = tasks.stream().map(this::encode).toList();
+    var batch = new Repeats();
+    List<Encoded> all = tasks.stream().map(task -> task.encode(codec, tracing, batch)).toList();
     List<String> queues = all.stream().map(task -> task.type().queue()).distinct().toList();
     if (queues.size() > 1) {
       throw new IllegalArgumentException("the tasks are for the queues " + queues + "; make a call for each");

@@ -19,6 +19,7 @@ import java.util.stream.Collectors;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import rdq.internal.Json;
+import rdq.internal.Repeats;
 import rdq.internal.Sql;
 import rdq.worker.Observer.Verdict;
 
@@ -68,8 +69,10 @@ final class Calls {
 
   /** Reports the successes and failures of these attempts, and returns the attempts that it has claimed. */
   List<Attempt> exchange(List<Attempt> reports, int room, Double spare, UUID request) throws SQLException {
+    var batch = new Repeats();
     String[] failures = reports.stream()
-        .map(attempt -> attempt.outcome() instanceof Outcome.Failed failed ? Json.write(failed.failure()) : null)
+        .map(attempt -> batch.next(attempt.outcome() instanceof Outcome.Failed failed ? failed.failure() : null))
+        .map(failure -> failure == null ? null : Json.write(failure))
         .toArray(String[]::new);
     Object tokens = Attempt.tokens(reports);
     var verdicts = new HashMap<UUID, Verdict>();
