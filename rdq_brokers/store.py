@@ -21,7 +21,6 @@ from psycopg.types.json import Jsonb
 from rdq_brokers.adapter import BATCH_BYTES, BATCH_LETTERS, NotSent, Sighting, Source, Unread
 from rdq_brokers.letters import Outgoing
 from rdq_brokers.parcels import Parcel
-from rdq_runner.database.arrays import UuidArray
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.mistakes import needs
 from rdq_runner.database.rows import Claim
@@ -190,7 +189,7 @@ class Store:
 
         def call(rdq: Functions) -> None:
             while not ended.wait(min(claims[0].lease_seconds / 3, RENEW_SECONDS)):
-                rdq.heartbeat(*_lists(claims), None)
+                rdq.heartbeat(*_keys(claims), None)
 
         self._start(call)
         try:
@@ -201,7 +200,7 @@ class Store:
     def release(self, claims: Sequence[Claim]) -> Future[object]:
         """Hand back tasks that were not sent."""
         why = "the broker is down"
-        return self._start(lambda rdq: rdq.release(*_lists(claims), why, timedelta()))
+        return self._start(lambda rdq: rdq.release(*_keys(claims), why, timedelta()))
 
     def sent(self, pairs: Sequence[tuple[Claim, Outgoing]]) -> Future[object]:
         """Record the broker's confirms."""
@@ -216,7 +215,7 @@ class Store:
             {"type": type(error).__name__, "message": message, "class": error.error_class}
             for _, error, message in failures
         ]
-        ids, tokens = _lists([claim for claim, *_ in failures])
+        ids, tokens = _keys([claim for claim, *_ in failures])
         return self._start(lambda rdq: rdq.report(ids, tokens, documents))
 
     def unread(self, destination: str) -> Future[dict[Trip, Unread]]:
@@ -303,9 +302,5 @@ def clock_ahead(rdq: Functions) -> float:
     return rdq.clock() - time.monotonic()
 
 
-def _lists(claims: Sequence[Claim]) -> tuple[list[UUID], list[UUID]]:
+def _keys(claims: Sequence[Claim]) -> tuple[list[UUID], list[UUID]]:
     return [claim.task_id for claim in claims], [claim.claim_token for claim in claims]
-
-
-def _keys(claims: Sequence[Claim]) -> list[UuidArray]:
-    return [UuidArray(values) for values in _lists(claims)]

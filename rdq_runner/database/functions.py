@@ -7,10 +7,11 @@ from datetime import timedelta
 from typing import Any, Final, LiteralString
 from uuid import UUID
 
+import orjson
 import psycopg
 from psycopg.rows import BaseRowFactory, class_row, scalar_row, tuple_row
+from psycopg.types.json import Jsonb
 
-from rdq_runner.database.arrays import JsonbArray, JsonbArrayDumper, UuidArray, UuidArrayDumper
 from rdq_runner.database.queue_policies import Policy
 from rdq_runner.database.recovery import SILENT_SECONDS, Spare
 from rdq_runner.database.rows import (
@@ -119,8 +120,6 @@ class Functions:
     def __init__(self, connection: psycopg.Connection) -> None:
         self._connection = connection
         self._cursors: dict[str, psycopg.Cursor[Any]] = {}
-        connection.adapters.register_dumper(UuidArray, UuidArrayDumper)
-        connection.adapters.register_dumper(JsonbArray, JsonbArrayDumper)
 
     @property
     def connection(self) -> psycopg.Connection:
@@ -179,7 +178,7 @@ class Functions:
             stale, or the claim is refused, there is also a row whose claim token is None. If
             one is locked, the call fails without waiting.
         """
-        ids, tokens = map(UuidArray, succeeded)
+        ids, tokens = map(list, succeeded)
         reported = "rdq.unless_locked(%b::uuid[], %b::uuid[])" if succeeded[0] else "%b::uuid[]"
         # This is what rdq.claim calls, so it saves a function call. Python has no dates after the
         # year 9999. A deadline beyond it is as good as none.
@@ -249,7 +248,7 @@ class Functions:
     def check_unlocked(self, task_ids: list[UUID], claim_tokens: list[UUID]) -> None:
         """Raise `LockNotAvailable` at once if another transaction is ending one of the claims."""
         query = "select from rdq.unless_locked(task_ids => %b::uuid[], claim_tokens => %b::uuid[])"
-        self._rows(query, [UuidArray(task_ids), UuidArray(claim_tokens)])
+        self._rows(query, [task_ids, claim_tokens])
 
     def heartbeat(
         self, task_ids: list[UUID], claim_tokens: list[UUID], lease: timedelta | None
@@ -261,7 +260,7 @@ class Functions:
               task_ids => %b::uuid[], claim_tokens => %b::uuid[], lease => %s::interval
             )
             """,
-            [UuidArray(task_ids), UuidArray(claim_tokens), lease],
+            [task_ids, claim_tokens, lease],
         )
         return {task_id for (task_id,) in rows}
 
@@ -286,15 +285,12 @@ class Functions:
                 then date_part('epoch', next_attempt_at - clock_timestamp()) end
                 as retry_in
             from rdq.exchange(
-              task_ids => %b::uuid[], claim_tokens => %b::uuid[], failures => %b::jsonb[],
+              task_ids => %b::uuid[], claim_tokens => %b::uuid[],
+              failures => nullif(array(select jsonb_array_elements(%b::jsonb)), '{}'),
               queues => null, runner => null, max_tasks => 0
             )
             """,
-            [
-                UuidArray(task_ids),
-                UuidArray(claim_tokens),
-                JsonbArray(failures) if any(failures) else None,
-            ],
+            [task_ids, claim_tokens, Jsonb([*failures], orjson.dumps) if any(failures) else None],
             tuple_of(ReportResult),
         )
 
@@ -309,7 +305,7 @@ class Functions:
               delay => %s::interval
             )
             """,
-            [UuidArray(task_ids), UuidArray(claim_tokens), reason, delay],
+            [task_ids, claim_tokens, reason, delay],
         )
         return {task_id for (task_id,) in rows}
 

@@ -11,12 +11,11 @@ from dataclasses import dataclass
 from functools import cache, partial
 from typing import Final, get_args
 
-from prometheus_client import CollectorRegistry, Counter
+from prometheus_client import CollectorRegistry, Counter, Histogram
 from prometheus_client.registry import Collector
 
 from rdq_runner.database.enumerations import DEAD_REASONS
 from rdq_runner.database.rows import Tick
-from rdq_runner.monitoring.histograms import BatchHistogram, Observe
 from rdq_runner.tasks.leases import Lease, by_handler
 from rdq_runner.tasks.outcomes import ErrorClass
 
@@ -90,8 +89,8 @@ class Metrics:
         self.show(counter := Counter(name, text, labels, registry=None))
         return counter
 
-    def _histogram(self, name: str, text: str) -> BatchHistogram:
-        self.show(histogram := BatchHistogram(name, text, _PAIR, _SECONDS))
+    def _histogram(self, name: str, text: str) -> Histogram:
+        self.show(histogram := Histogram(name, text, _PAIR, buckets=_SECONDS, registry=None))
         return histogram
 
     def show(self, collector: Collector) -> None:
@@ -114,13 +113,16 @@ class Metrics:
     def claimed(self, leases: Iterable[Lease]) -> None:
         """Count claimed tasks."""
         for names, group in by_handler(leases):
-            self._pair(*names).claim_latency([lease.claim.waited_seconds for lease in group])
+            pair = self._pair(*names)
+            for lease in group:
+                pair.claim_latency.observe(lease.claim.waited_seconds)
 
     def succeeded(self, leases: Iterable[Lease]) -> None:
         """Count attempts that succeeded, after the database has answered their report."""
         for names, group in by_handler(leases):
             pair = self._pair(*names)
-            pair.duration([lease.seconds for lease in group])
+            for lease in group:
+                pair.duration.observe(lease.seconds)
             pair.attempts("SUCCEEDED", "").inc(len(group))
             if rescued := [lease for lease in group if lease.claim.attempt_no > 1]:
                 pair.rescued.inc(len(rescued))
@@ -141,7 +143,8 @@ class Metrics:
         for names, group in by_handler(leases):
             pair = self._pair(*names)
             if outcome != "RELEASED":
-                pair.duration([lease.seconds for lease in group])
+                for lease in group:
+                    pair.duration.observe(lease.seconds)
             if stale:
                 pair.attempts("STALE", "").inc(len(group))
                 continue
@@ -223,8 +226,8 @@ class _Pair:
     :param dead: by reason.
     """
 
-    claim_latency: Observe
-    duration: Observe
+    claim_latency: Histogram
+    duration: Histogram
     attempts: Callable[[str, str], Counter]
     dead: Callable[[str], Counter]
     retries: Counter
