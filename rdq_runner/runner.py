@@ -26,7 +26,7 @@ wakes rdq-reports:
 =============  =================================================================================
 rdq-slot-N     a plain function each; started when all others are busy, and kept for later
 rdq-async      all async functions, on one event loop
-rdq-callbacks  all HTTP callbacks, on one event loop; it starts unnamed threads to look up hosts
+rdq-callbacks  all callbacks, once there is an endpoint; starts unnamed threads to look up hosts
 rdq-timeouts   ends the attempts that exceed their timeout; checks that the event loop responds
 =============  =================================================================================
 
@@ -69,7 +69,7 @@ from prometheus_client import CollectorRegistry
 
 from rdq_runner.callbacks import signatures
 from rdq_runner.callbacks.destinations import Destinations
-from rdq_runner.callbacks.executor import Callbacks
+from rdq_runner.callbacks.on_demand import CallbacksOnDemand
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.queue_policies import Policies
 from rdq_runner.database.session_loop import Loop, Wakeup
@@ -230,7 +230,7 @@ class Runner:
             finish=self._finish,
             give_up=self._give_up,
         )
-        self._callbacks = Callbacks(
+        self._callbacks = CallbacksOnDemand(
             self._finish,
             Destinations.parse(allow_destinations),
             signatures.within(os.environ, secret_prefixes),

@@ -88,7 +88,13 @@ class Callbacks:
 
     def start(self) -> None:
         """Start the thread, and wait until it accepts attempts."""
-        self._thread.start()
+        # Made here, so that the caller learns of a lack of files and does not wait for ever.
+        self._loop = asyncio.new_event_loop()
+        try:
+            self._thread.start()
+        except RuntimeError:
+            self._loop.close()
+            raise
         self._ready.wait()
 
     def run(self, leases: Sequence[Lease]) -> None:
@@ -109,14 +115,16 @@ class Callbacks:
         self._thread.join(STOP_SECONDS)
 
     def _run(self) -> None:
-        with suppress(asyncio.CancelledError):
-            asyncio.run(self._serve())
+        with (
+            suppress(asyncio.CancelledError),
+            asyncio.Runner(loop_factory=lambda: self._loop) as runner,
+        ):
+            runner.run(self._serve())
 
     async def _serve(self) -> None:
         serving = asyncio.current_task()
         assert serving, "a coroutine runs in a task"
         self._serving = serving
-        self._loop = asyncio.get_running_loop()
         # When `stop` cancels this task, the attempts are cancelled before the client is closed.
         async with self._client, aclosing(self._grpc), asyncio.TaskGroup() as self._group:
             self._ready.set()

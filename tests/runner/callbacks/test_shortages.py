@@ -260,6 +260,31 @@ def test_a_handler_that_cannot_start_for_lack_of_resources_is_released(
     assert runner.error is None
 
 
+def test_a_first_endpoint_without_a_free_thread_is_served_later(
+    queue: Callbacks, start: Start, receive: Receive, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    queue.alter(max_attempts=1)
+    begin, has_threads, started = threading.Thread.start, threading.Event(), threading.Event()
+
+    def lacking(self: threading.Thread) -> None:
+        if self.name == "rdq-callbacks":
+            if not has_threads.is_set():
+                raise RuntimeError("can't start new thread")
+            started.set()
+        begin(self)
+
+    monkeypatch.setattr(threading.Thread, "start", lacking)
+    queue.set_endpoint(receive(answer(200)).url)
+    start()
+    task = queue.send()
+    queue.wait_for_outcomes("RELEASED", task)
+    assert "threads" in queue.last(task).message
+    has_threads.set()
+    wait_until(started.is_set)
+    queue.make_due(task)
+    queue.wait_for("SUCCEEDED", task)
+
+
 def test_tasks_released_together_are_due_at_different_times() -> None:
     delays = {handed_back("short").delay for _ in range(100)}
     assert len(delays) > 90

@@ -22,3 +22,14 @@ def test_a_command_starts_without_the_libraries_and_commands_that_it_does_not_ne
     command = [sys.executable, "-c", CODE]
     done = subprocess.run(command, env={}, capture_output=True, text=True, check=True)
     assert (HEAVY | OTHERS).isdisjoint(done.stdout.split())
+
+
+def test_a_runner_without_an_endpoint_does_not_import_aiohttp(database: str) -> None:
+    code = (
+        "import sys; from rdq_runner import Handlers, Runner;"
+        "Runner(dsn=sys.argv[1], queues=None, handlers=Handlers()).run(until_idle=True);"
+        "print(*sys.modules)"
+    )
+    imported = subprocess.check_output([sys.executable, "-c", code, database], text=True).split()
+    assert "rdq_runner.runner" in imported
+    assert "aiohttp" not in imported
