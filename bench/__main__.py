@@ -87,8 +87,9 @@ UNUSUAL: Mapping[str, tuple[str, ...]] = {
     SameWrites.name: ("drain, worker", "submit", "retry storm", "wake-up"),
 }
 """The workloads and variants that a contender sits out then, since no page shows it there."""
-SLOW_ROUNDS = 3
-"""The most for the peers that also get fewer tasks."""
+PEER_ROUNDS = 3
+"""The most for another project's library in the usual run, except for the closest rival."""
+RIVAL = "graphile-worker"
 
 
 def main() -> int:
@@ -189,12 +190,12 @@ def _samples(options: argparse.Namespace) -> Iterator[Sample | None]:
 
 def _runs(case: Case, contender: Contender, pair: int, options: argparse.Namespace) -> bool:
     """Tell whether a contender runs in this round of a case."""
-    if isinstance(contender, Peer) and contender.share < 1 and pair >= SLOW_ROUNDS:
-        return False
     # Names only narrow the usual run, which leaves out what takes too long.
     is_usual = case.takes(contender, ()) and not any(
         word in f"{case.workload}, {case.variant}" for word in UNUSUAL.get(contender.name, ())
     )
+    if isinstance(contender, Peer) and contender.name != RIVAL and pair >= PEER_ROUNDS:
+        is_usual = False
     return (is_usual or bool(options.only)) and case.takes(contender, options.contender)
 
 

@@ -48,7 +48,8 @@ CONTENDERS: Final = """\
 Retries come at once. Where a library has a delay that cannot be set, a function or a trigger in its
 schema is put in its place, and its module says so. Where one does few tasks a second it gets fewer
 than the others: procrastinate a twentieth, oban a tenth, chancy and awa a fifth, 500 at least.
-Of submits, these four get a quarter, and they run three rounds at most.
+Of submits, these four get a quarter. Unless workloads are named, all libraries but graphile-worker
+run three rounds at most.
 """
 
 

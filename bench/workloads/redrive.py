@@ -18,7 +18,7 @@ from bench.stage import Stage
 from bench.tenfold import tenfold
 from rdq_runner.worker.claims import TICK_TASKS
 
-TASKS: Final = 100_000
+TASKS: Final = 50_000
 LARGE_BATCH: Final = 10_000
 """As many as ``rdq.redrive_where`` itself sends."""
 DRY_RUNS: Final = 5
@@ -67,7 +67,7 @@ def dry_run(options: Options) -> Sequence[Case]:
 
 def growth(options: Options) -> Sequence[Case]:
     """A dry run and a redrive, then both with ten times the dead letters."""
-    tasks = options.tasks or TASKS // 2
+    tasks = options.tasks or TASKS
 
     def measure(rdq: Rdq, stage: Stage, times: int) -> Figures:
         with stage.session() as connection:

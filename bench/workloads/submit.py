@@ -10,7 +10,7 @@ from bench.peer import Peer
 from bench.stage import Stage, wait_for
 
 SESSIONS = 4
-SINGLE = 8_000
+SINGLE = 4_000
 BULK = 50_000
 
 
