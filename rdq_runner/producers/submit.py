@@ -220,15 +220,26 @@ def _ids(rows: Rows) -> list[UUID]:
 
 
 def _items(tasks: Iterable[NewTask]) -> list[dict[str, Any]]:
-    """Return the `_fields` of each task."""
+    """Return the `_fields` of each task. A repeated error is the position of the first, from 1."""
     items = []
+    by_object: dict[int, int] = {}
+    by_content: dict[str, int] = {}
     for index, task in enumerate(tasks):
         try:
             check_names(task, NewTask)
-            items.append(_fields(**task))
+            first = by_object.get(id(task.get("error")))
+            item = _fields(**({**task, "error": None} if first else task))
         except (TypeError, ValueError) as error:
             kind = TypeError if isinstance(error, TypeError) else ValueError
             raise kind(f"tasks[{index}]: {error}") from error
+        if item["error"]:
+            first = by_content.setdefault(repr(item["error"]), index + 1)
+            # A generator could change the error, or reuse its id, before the next task.
+            if type(tasks) in (list, tuple) and type(task) is dict:
+                by_object[id(task["error"])] = first
+        if first and first <= index:
+            item["error"] = first
+        items.append(item)
     return items
 
 
@@ -239,12 +250,8 @@ def _many(queue: str, items: list[dict[str, Any]]) -> Statement:
         names = {"handlers": "handler", "payloads": "payload", "content_types": "content_type"}
         arrays = {array: [item[name] for item in items] for array, name in names.items()}
         return Statement(SUBMIT_PLAIN, {"queue": queue, **arrays})
-    firsts: dict[str, int] = {}
-    for place, item in enumerate(items, 1):
+    for item in items:
         item["payload_base64"] = b64encode(item.pop("payload")).decode()
-        # A failure that repeats is sent as the position of the first.
-        if item["error"] and (first := firsts.setdefault(repr(item["error"]), place)) < place:
-            item["error"] = first
     written = [{name: value for name, value in i.items() if value is not None} for i in items]
     return Statement(SUBMIT_MANY, {"queue": queue, "tasks": json.dumps(written)})
 

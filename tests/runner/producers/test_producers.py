@@ -254,6 +254,18 @@ def test_submit_many_sends_a_repeated_failure_once_and_each_task_has_its_own(
     assert stored == [[], [("Busy", "1")], [("Busy", "true")], [(None, None)]] * 3
 
 
+def test_submit_many_reads_an_error_again_that_a_generator_changes(
+    db: psycopg.Connection, tasks: Tasks
+) -> None:
+    error: dict[str, str] = {}
+    task: NewTask = {"handler": "h", "payload": "", "error": error}
+
+    ids = submit_many(db, "payments", (error.update(type=kind) or task for kind in "ABAB"))
+
+    history = "select error_type from rdq.history(%s)"
+    assert [db.execute(history, [task_id]).fetchone() for task_id in ids] == [("A",), ("B",)] * 2
+
+
 @pytest.mark.parametrize(
     ("attempt", "error", "message"),
     [
