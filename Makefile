@@ -14,6 +14,7 @@
 #   make release         raises the schema's revision if need be, and records what is public; the last step of a change
 #   make rabbitmq        RabbitMQ 4 in build/, unless it is on PATH; what needs it does this by itself
 #   make grpcurl         the same for grpcurl
+#   make tables          sql/tables.sql, after a new migration
 #   make proto           compiles proto/ for the server, after a change
 #   make lint            what can be seen without running it
 #   make lock            requirements.lock, after a change of dependencies; ARGS=--upgrade for the newest
@@ -30,7 +31,7 @@ MINIMUM := build/minimum
 NEWEST := build/newest
 NEWEST_VERSION := 3.14
 
-.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-all test-thorough test-minimum release lint lint-go lint-java lint-typescript lock bench chaos etcd docs reference rabbitmq grpcurl proto clean
+.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-all test-thorough test-minimum release lint lint-go lint-java lint-typescript lock bench chaos etcd docs reference tables rabbitmq grpcurl proto clean
 
 demo: .venv/demo
 	$(BIN)/python -m tools.demo $(ARGS)
@@ -112,6 +113,9 @@ docs: .venv/docs
 reference: .venv/contributing
 	$(BIN)/python -m tools.reference
 	RDQ_TEST_PICTURES=docs/assets/console $(BIN)/pytest -q tests/server/console/test_pictures.py
+
+tables: .venv/test
+	$(BIN)/python -m tools.tables
 
 # Debian 12 has RabbitMQ 3.10, whose quorum queues and x-death differ.
 rabbitmq: .venv/demo

@@ -152,7 +152,8 @@ def _short(declared: str) -> str:
 
 
 @contextmanager
-def _new_database(server_dsn: str) -> Iterator[str]:
+def new_database(server_dsn: str) -> Iterator[str]:
+    """Provide a database with rdq, until the block ends."""
     name = f"rdq_reference_{os.getpid()}"
     with psycopg.connect(server_dsn, autocommit=True) as server:
         clone(server, name)
@@ -167,9 +168,9 @@ def main() -> None:
     server_reference.write()
     with obtain() as server_dsn:
         ensure_template(server_dsn)
-        with _new_database(server_dsn) as dsn:
+        with new_database(server_dsn) as dsn:
             PATH.write_text(reference(dsn), encoding="utf-8")
-        with _new_database(server_dsn) as dsn:
+        with new_database(server_dsn) as dsn:
             for path, picture in screenshots.take(dsn).items():
                 path.write_text(picture, encoding="utf-8")
 

@@ -1,0 +1,921 @@
+-- The tables and indexes of rdq, as migrations/ leaves them. This file is for reading; install.sql does not run it.
+--
+-- "make tables" writes the statements, and keeps the comments and the order of the tables, which you edit here.
+--
+-- Only rdq's functions write these tables. There are no foreign keys, whose checks would lock a task's row at each step.
+-- Names have collate "C", so that they sort alike in every database. A tick is a call of rdq.tick, the periodic upkeep.
+-- These columns mean the same everywhere:
+--
+--   life          how often the task had been redriven; each life has a new budget of attempts
+--   give_up_at    the task's deadline, if it has one
+--   lane_id       a hash of the names of queue and lane; null for a task without a lane
+--   seq           the position of a task in its lane
+--   fingerprint   a hash that failures with the same cause share
+--   code_version  the version of the worker's code
+
+
+-- Queues and their tasks
+-- ======================
+
+-- A queue and its settings, which docs/reference/configuration.md describes.
+create table rdq.queue (
+  queue text collate "C" not null,
+  max_attempts integer not null,
+  ambiguous_attempts integer not null,
+  vanish_limit integer not null,
+  max_releases integer not null,
+  backoff_base interval not null,
+  backoff_factor double precision not null,
+  backoff_cap interval not null,
+  -- The delay before each retry. If it is set, it replaces the three backoff settings.
+  ladder interval[],
+  jitter double precision not null,
+  lease interval not null,
+  handler_timeout interval,
+  give_up_after interval,
+  error_rules jsonb not null,
+  keep_succeeded interval,
+  keep_dead interval,
+  max_payload_bytes integer not null,
+  notify boolean not null,
+  -- Null unless the queue is paused.
+  paused_at timestamptz,
+  pause_reason text,
+  created_at timestamptz not null,
+  on_version_mismatch text collate "C" not null,
+  max_running integer,
+  lane_by text collate "C" not null default 'key',
+  lane_max_running integer,
+  lane_per_second double precision,
+  lane_burst integer,
+  lane_quantum integer not null default 1,
+  lane_weight integer not null default 1,
+  lane_order text collate "C" not null default 'free',
+  lane_on_dead text collate "C" not null default 'block',
+  breaker jsonb,
+  redact text[] collate "C" not null default '{}',
+  primary key (queue),
+  check (queue ~ '^[a-z0-9][a-z0-9._-]*$' and length(queue) <= 240),
+  check (max_attempts >= 1),
+  check (ambiguous_attempts >= 1),
+  check (vanish_limit >= 1),
+  check (max_releases >= 0),
+  check (backoff_base >= '0'),
+  check (backoff_factor >= 1),
+  check (backoff_cap >= '0'),
+  check (cardinality(ladder) > 0),
+  check (jitter >= 0 and jitter <= 1),
+  check (lease > '0'),
+  check (handler_timeout > '0'),
+  check (give_up_after > '0'),
+  check (jsonb_typeof(error_rules) = 'array'),
+  check (keep_succeeded >= '0'),
+  check (keep_dead >= '0'),
+  check (max_payload_bytes >= 0),
+  check (on_version_mismatch in ('run', 'dead')),
+  check (max_running >= 1),
+  check (lane_by in ('key', 'handler')),
+  check (lane_max_running >= 1),
+  check (lane_per_second > 0),
+  check (lane_burst >= 1),
+  check (lane_quantum >= 1),
+  check (lane_weight >= 1),
+  check (lane_order in ('free', 'strict')),
+  check (lane_on_dead in ('block', 'skip', 'park'))
+);
+
+-- What was submitted. The row changes only if a redrive edits it. Its state is the table that has its ticket: due, lease,
+-- dead or archived. A task without a ticket has succeeded.
+create table rdq.task (
+  id uuid not null,
+  queue text collate "C" not null,
+  handler text collate "C" not null,
+  handler_version text collate "C",
+  payload bytea not null,
+  -- Null stands for UTF-8 text and '' for JSON, so that the usual types take no room.
+  content_type text collate "C",
+  headers jsonb,
+  -- Null if that of the queue applies.
+  max_attempts integer,
+  give_up_at timestamptz,
+  dedupe_key text collate "C",
+  created_at timestamptz not null,
+  -- The requested start, if it was later than the submit.
+  run_at timestamptz,
+  lane text collate "C",
+  seq bigint,
+  -- The handler and the SHA-256 of the payload as submitted, once a redrive has replaced them. They let rdq recognise a
+  -- producer that repeats its submit.
+  first_handler text collate "C",
+  first_payload_hash bytea,
+  primary key (id)
+);
+
+-- The ticket of a PENDING task, which waits for its time or for a worker.
+create table rdq.due (
+  task_id uuid not null,
+  queue text collate "C" not null,
+  due_at timestamptz not null,
+  life integer not null,
+  give_up_at timestamptz,
+  -- False only if the task cannot have an attempt yet, so that a claim need not look for any.
+  has_history boolean not null default true,
+  lane_id uuid,
+  seq bigint,
+  primary key (task_id)
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+-- Waiting tasks whose deadline has passed, for a tick to bury.
+create index due_by_deadline on rdq.due (queue, give_up_at) where give_up_at is not null;
+-- The next tasks of one lane.
+create index due_by_lane on rdq.due (lane_id, due_at) where lane_id is not null;
+-- The first task of a lane in strict order.
+create index due_by_seq on rdq.due (lane_id, seq) where lane_id is not null;
+-- The next tasks without a lane, for a claim.
+create index due_by_time on rdq.due (queue, due_at) where lane_id is null;
+-- The waiting tasks of all lanes of a queue, for statistics and rdq.low_water.
+create index due_in_lanes on rdq.due (queue, due_at) where lane_id is not null;
+
+-- The ticket of an IN_FLIGHT task, which a worker holds.
+create table rdq.lease (
+  task_id uuid not null,
+  -- Only a call that has this token can renew the lease or report its attempt.
+  claim_token uuid not null,
+  queue text collate "C" not null,
+  life integer not null,
+  give_up_at timestamptz,
+  runner text collate "C" not null,
+  code_version text collate "C",
+  claimed_at timestamptz not null,
+  -- When others may take the task back. It is a thousand years away for a message that was sent back to its broker.
+  expires_at timestamptz not null,
+  -- The number that the attempt will get, and whether the task may hold a dedupe key. Both are null in a lease of 0.1.0.
+  attempt_no integer,
+  has_key boolean,
+  lane_id uuid,
+  seq bigint,
+  primary key (task_id)
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+-- Expired leases, for a reclaim; and what runs in a queue.
+create index lease_by_expiry on rdq.lease (queue, expires_at);
+-- What runs in a lane, for its limit and its order.
+create index lease_by_lane on rdq.lease (lane_id, seq) where lane_id is not null;
+
+-- The ticket of a DEAD task: a dead letter. It repeats the handler and the last error, so that filters need no join.
+create table rdq.dead (
+  task_id uuid not null,
+  queue text collate "C" not null,
+  handler text collate "C" not null,
+  life integer not null,
+  dead_at timestamptz not null,
+  reason text collate "C" not null,
+  error_class text collate "C",
+  error_type text collate "C",
+  message text,
+  fingerprint text collate "C" not null,
+  code_version text collate "C",
+  -- The bulk redrive that sent the task before it died again.
+  redrive_id uuid,
+  lane_id uuid,
+  seq bigint,
+  -- True if the later tasks of its strict lane have to wait for it.
+  blocks boolean,
+  primary key (task_id),
+  check (reason in ('EXHAUSTED', 'PERMANENT', 'AMBIGUOUS', 'DEADLINE', 'VANISHED', 'UNROUTABLE', 'CANCELLED', 'BEHIND',
+    'DEAD_LETTERED')) not valid
+) with (autovacuum_vacuum_insert_scale_factor = 0.02, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+-- The dead letter that holds up a strict lane.
+create index dead_blocking on rdq.dead (lane_id, seq) where blocks;
+-- Counts dead letters by cause without reading the table.
+create index dead_by_cause on rdq.dead (queue, fingerprint, reason, error_class, code_version, handler, error_type);
+-- Pages through the dead letters of one cause.
+create index dead_by_fingerprint on rdq.dead (fingerprint, dead_at, task_id);
+-- The dead letters of one lane.
+create index dead_by_lane on rdq.dead (lane_id) where lane_id is not null;
+-- Counts dead letters by lane and cause without reading the table.
+create index dead_by_lane_cause on rdq.dead (lane_id, queue, fingerprint, code_version, handler, error_type, reason,
+    error_class) where lane_id is not null;
+-- Pages through the dead letters of one queue, and finds those that are old enough to purge.
+create index dead_by_queue on rdq.dead (queue, dead_at, task_id);
+-- The tasks that died again after one bulk redrive.
+create index dead_by_redrive on rdq.dead (redrive_id, dead_at, task_id) where redrive_id is not null;
+-- Pages through the dead letters of all queues.
+create index dead_by_time on rdq.dead (dead_at, task_id);
+
+-- The ticket of a dead letter that an operator has put aside. It has the columns of rdq.dead, whose readers so need not
+-- skip it.
+create table rdq.archived (
+  task_id uuid not null,
+  queue text collate "C" not null,
+  handler text collate "C" not null,
+  life integer not null,
+  dead_at timestamptz not null,
+  reason text collate "C" not null,
+  error_class text collate "C",
+  error_type text collate "C",
+  message text,
+  fingerprint text collate "C" not null,
+  code_version text collate "C",
+  redrive_id uuid,
+  lane_id uuid,
+  seq bigint,
+  blocks boolean,
+  archived_at timestamptz not null,
+  primary key (task_id)
+);
+-- Counts the archive by cause.
+create index archived_by_cause on rdq.archived (queue, fingerprint);
+-- Pages through the archive of one cause.
+create index archived_by_fingerprint on rdq.archived (fingerprint, dead_at, task_id);
+-- Pages through the archive of one queue.
+create index archived_by_queue on rdq.archived (queue, dead_at, task_id);
+-- Pages through the archive of all queues.
+create index archived_by_time on rdq.archived (dead_at, task_id);
+
+-- The dedupe key of a task, for as long as the task is PENDING or IN_FLIGHT.
+create table rdq.dedupe (
+  queue text collate "C" not null,
+  -- The SHA-256 of the key, which may itself be too long for an index.
+  key_hash bytea not null,
+  task_id uuid not null,
+  primary key (queue, key_hash),
+  unique (task_id)
+);
+
+-- The new idempotency key of a task whose payload a redrive has edited. Every other task has its id as that key.
+create table rdq.edited (
+  task_id uuid not null,
+  idempotency_key uuid not null,
+  primary key (task_id)
+);
+
+
+-- History
+-- =======
+
+-- Each attempt that has ended, kept as long as its task. Budgets are counted from these rows.
+create table rdq.attempt (
+  task_id uuid not null,
+  attempt_no integer not null,
+  life integer not null,
+  queue text collate "C" not null,
+  outcome text collate "C" not null,
+  error_class text collate "C",
+  error_type text collate "C",
+  message text,
+  -- The stack itself, or a key of rdq.stack, which has 23 bytes. Read it with rdq._stack().
+  stack text,
+  detail jsonb,
+  runner text collate "C",
+  code_version text collate "C",
+  -- Null for a failure that the producer submitted with the task. That one uses up no budget.
+  started_at timestamptz,
+  finished_at timestamptz not null,
+  -- Kept if somebody other than the worker ended the attempt. If the worker still reports, the next two columns say what
+  -- and when.
+  claim_token uuid,
+  late_outcome text collate "C",
+  late_at timestamptz,
+  -- Set only if the attempt counts for the lane's circuit breaker.
+  lane_id uuid,
+  primary key (task_id, attempt_no),
+  check (outcome in ('SUCCEEDED', 'FAILED', 'LEASE_EXPIRED', 'RELEASED')),
+  check ((outcome = 'FAILED') = (error_class is not null)),
+  check (error_class in ('TRANSIENT', 'PERMANENT', 'AMBIGUOUS')),
+  check (started_at is not null or attempt_no = 1 and outcome = 'FAILED'),
+  check (late_outcome in ('SUCCEEDED', 'FAILED', 'RELEASED'))
+);
+-- The latest attempts of a lane, by which its circuit breaker decides.
+create index attempt_by_lane on rdq.attempt (lane_id, finished_at) where lane_id is not null;
+-- Whether any attempt still refers to a row of rdq.stack.
+create index attempt_by_stack on rdq.attempt (stack collate "C") where octet_length(stack) = 23;
+-- The tasks that succeeded long enough ago to be purged.
+create index attempt_by_success on rdq.attempt (queue, finished_at) where outcome = 'SUCCEEDED';
+
+-- A cache of the counts of a long history, up to attempt_no, so that only later attempts have to be read. The counts are
+-- those of one life.
+create table rdq.tally (
+  task_id uuid not null,
+  attempt_no integer not null,
+  life integer not null,
+  -- The number of the first attempt of this life.
+  first_no integer not null,
+  -- Attempts that a worker ran and did not release.
+  runs integer not null,
+  -- The same plus a submitted failure: how many steps the backoff has grown.
+  rungs integer not null,
+  releases integer not null,
+  ambiguous integer not null,
+  -- How many of the last attempts in a row ended with an expired lease.
+  vanished integer not null,
+  primary key (task_id)
+);
+
+-- The text of a stack, which all attempts of a queue that have it share.
+create table rdq.stack (
+  -- A hash of queue and text.
+  key text collate "C" not null,
+  -- Lets two transactions store the same stack without waiting for each other.
+  copy uuid not null default gen_random_uuid(),
+  queue text collate "C" not null,
+  content text not null,
+  primary key (key, copy)
+);
+
+-- Keys of stacks whose last attempt may have been purged. A tick deletes such a stack unless it is still in use.
+create table rdq.loose_stack (
+  id uuid not null,
+  key text collate "C" not null,
+  primary key (id)
+);
+
+
+-- Workers and their claims
+-- ========================
+
+-- The answer to a claim with a request_id, for a worker that missed it and asks again. The arrays have an element for each
+-- task.
+create table rdq.claim_request (
+  -- A hash that identifies the worker and its request_id.
+  key bytea not null,
+  -- The queue of one of the tasks. A tick there deletes the row after the leases have ended.
+  queue text collate "C" not null,
+  task_ids uuid[] not null,
+  claim_tokens uuid[] not null,
+  due_ats timestamptz[] not null,
+  -- The answer was given again, so rdq.abandon_claim must not release the tasks.
+  is_replayed boolean not null default false,
+  -- When one of the leases was last known to exist.
+  checked_at timestamptz not null,
+  primary key (key)
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+-- The rows that a tick checks next.
+create index claim_request_by_time on rdq.claim_request (queue, checked_at);
+
+-- Where searches in a queue begin, to skip index entries of deleted rows that an old snapshot keeps. No live row is
+-- earlier.
+create table rdq.low_water (
+  queue text collate "C" not null,
+  -- The start in due_by_time.
+  due_from timestamptz not null,
+  -- The start in lease_by_expiry.
+  expires_from timestamptz not null,
+  -- When a tick last looked for these times.
+  looked_at timestamptz not null,
+  -- When it last did so from the very beginning of the indexes.
+  bottom_at timestamptz not null,
+  -- The transactions that were running at looked_at. They may yet commit earlier rows.
+  running xid8[] not null,
+  -- The start in due_in_lanes.
+  laned_from timestamptz not null default '-infinity',
+  -- The start in turn_by_time.
+  turns_from timestamptz not null default '-infinity',
+  primary key (queue)
+);
+
+-- When a reclaim left the expired leases of a queue alone after an outage. The time that their workers have to come back
+-- counts from then.
+create table rdq.spared (
+  queue text collate "C" not null,
+  at timestamptz not null,
+  primary key (queue, at)
+);
+
+-- Each worker that has announced itself, for people and metrics. No task depends on it.
+create table rdq.runner (
+  runner text collate "C" not null,
+  host text collate "C" not null,
+  version text collate "C" not null,
+  code_version text collate "C",
+  -- Null if it serves all queues that it may.
+  queues text[] collate "C",
+  concurrency integer not null,
+  in_flight integer not null,
+  -- Attempts that have ended, and whose outcome it has yet to report.
+  unreported integer not null,
+  started_at timestamptz not null,
+  seen_at timestamptz not null,
+  -- The role that wrote the row. No other can change it while the worker is alive.
+  role text collate "C",
+  primary key (runner)
+);
+
+-- A handler that is a URL, which runners call by HTTP or gRPC.
+create table rdq.endpoint (
+  queue text collate "C" not null,
+  handler text collate "C" not null,
+  url text collate "C" not null,
+  timeout interval not null,
+  headers jsonb not null,
+  -- Names the runner's environment variable that has the signing key. It is never the key itself.
+  secret text collate "C",
+  response_rules jsonb not null,
+  created_at timestamptz not null,
+  primary key (queue, handler),
+  check (timeout > '0'),
+  check (secret ~ '^env:[A-Za-z_][A-Za-z0-9_]*$')
+);
+
+-- A cache of the numbers of tasks in each queue, for metrics. It has one row, or none while counting is quick.
+create table rdq.queue_count (
+  counted_at timestamptz not null,
+  took interval not null,
+  counts jsonb not null,
+  primary key (counted_at)
+);
+
+
+-- Lanes
+-- =====
+
+-- What an operator has set for one lane. A null setting is that of the queue, and a lane needs no row here.
+create table rdq.lane (
+  lane_id uuid not null,
+  queue text collate "C" not null,
+  lane text collate "C" not null,
+  max_running integer,
+  per_second double precision,
+  burst integer,
+  quantum integer,
+  weight integer,
+  -- Infinity if the lane is paused until somebody resumes it.
+  paused_until timestamptz,
+  pause_reason text,
+  primary key (lane_id),
+  check (max_running >= 1),
+  check (per_second > 0),
+  check (burst >= 1),
+  check (quantum >= 1),
+  check (weight >= 1)
+);
+-- The lanes of a queue that have settings, or are paused.
+create index lane_by_queue on rdq.lane (queue, paused_until);
+
+-- A note to claims: this lane may have a task to start at that time. Claims read these instead of all lanes. Rows are never
+-- updated.
+create table rdq.turn (
+  lane_id uuid not null,
+  at timestamptz not null,
+  id uuid not null default gen_random_uuid(),
+  queue text collate "C" not null,
+  -- How many tasks the lane may still start before other lanes go first, if a claim had no room for its whole share.
+  credit integer,
+  -- A Retry-After that a report could not write to rdq.gate, because a claim had locked that row.
+  hold_until timestamptz,
+  -- Set if the row stands for the whole queue: its settings have changed, and each lane with a greater id needs a turn.
+  sweep_after uuid,
+  -- The transaction that wrote the row, if another may rely on it instead of writing its own.
+  given_in xid8,
+  -- A transaction whose snapshot may be too old to see the work that the row stands for.
+  missed_in xid8,
+  primary key (lane_id, at, id)
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+-- The lanes of a queue in the order in which claims serve them.
+create index turn_by_time on rdq.turn (queue, at);
+
+-- The row that a claim locks to start tasks of a restricted lane, which makes limits exact. It has the state of the lane's
+-- rate and circuit breaker. A queue with max_running has one too.
+create table rdq.gate (
+  lane_id uuid not null,
+  queue text collate "C" not null,
+  -- The "theoretical arrival time": when the next task would start if all had kept to the rate. Null and -infinity delay
+  -- nothing.
+  tat timestamptz,
+  -- Nothing starts before this time, because of the breaker or a Retry-After.
+  open_until timestamptz,
+  -- For how long the breaker last opened. Null once it is fully closed.
+  cooldown interval,
+  -- The breaker counts only attempts that began later.
+  judged_from timestamptz,
+  -- The name, from the breaker's first opening on, since an open breaker may outlive the tasks that have it.
+  lane text collate "C",
+  primary key (lane_id)
+) with (fillfactor = 50, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+-- The lanes of a queue that a breaker or a Retry-After holds.
+create index gate_open on rdq.gate (queue) where open_until is not null;
+
+-- An attempt that has ended, as by a timeout, while its handler may still run. It counts for limits and strict order until
+-- the worker reports again, or until expires_at.
+create table rdq.stopping (
+  claim_token uuid not null,
+  task_id uuid not null,
+  queue text collate "C" not null,
+  lane_id uuid,
+  claimed_at timestamptz not null,
+  expires_at timestamptz not null,
+  primary key (claim_token)
+);
+-- Counts them for a queue or a lane.
+create index stopping_by_lane on rdq.stopping (queue, lane_id, expires_at);
+
+
+-- Bulk redrives and purges
+-- ========================
+
+-- A bulk redrive: what it selects, how far it has come, and what became of the tasks that it sent.
+create table rdq.redrive_run (
+  redrive_id uuid not null,
+  state text collate "C" not null,
+  state_reason text,
+  -- CANARY while it waits for the outcome of its first few tasks.
+  phase text collate "C" not null,
+  filter jsonb not null,
+  -- Patterns of the queues that the operator who started it may touch.
+  queues text[] collate "C",
+  per_second double precision,
+  canary integer not null,
+  -- It halts when this share of the ended tasks has died again, once halt_min have ended.
+  halt_at double precision,
+  halt_min integer not null,
+  reason text,
+  actor text not null,
+  began_at timestamptz not null,
+  finished_at timestamptz,
+  -- When nothing was left to send or to count.
+  settled_at timestamptz,
+  matched bigint not null,
+  sent bigint not null,
+  succeeded bigint not null,
+  died bigint not null,
+  -- Skipped, because a live task had the dedupe key.
+  key_held bigint not null,
+  no_longer_dead bigint not null,
+  -- The two counts at the last resume. Only later outcomes can halt it again.
+  succeeded_before bigint not null,
+  died_before bigint not null,
+  -- When the next task may be due, to keep to per_second.
+  next_due_at timestamptz not null,
+  -- The time and id of the last dead letter that it has looked at.
+  cursor_at timestamptz not null,
+  cursor_id uuid not null,
+  -- Where the tasks go, if not back to where they were.
+  to_queue text collate "C",
+  to_handler text collate "C",
+  to_handler_version text collate "C",
+  cancelled bigint not null default 0,
+  -- Skipped, because they were submitted after their own deadline, so that no new one can be derived.
+  no_span bigint not null default 0,
+  out_of_order boolean not null default false,
+  -- A hash of the caller's role and request_id.
+  request_hash bytea,
+  primary key (redrive_id),
+  check (state in ('RUNNING', 'PAUSED', 'HALTED', 'DONE', 'CANCELLED')),
+  check (phase in ('CANARY', 'REST')),
+  check (per_second > 0),
+  check (canary >= 0),
+  check (halt_at > 0 and halt_at <= 1),
+  check (halt_min >= 1)
+);
+-- Finds the redrive of a request that is repeated.
+create unique index redrive_run_by_request on rdq.redrive_run (request_hash) where request_hash is not null;
+-- Pages through all redrives.
+create index redrive_run_by_time on rdq.redrive_run (began_at, redrive_id);
+-- The redrives that a tick has to look at.
+create index redrive_run_open on rdq.redrive_run (began_at) where settled_at is null;
+
+-- A task that a bulk redrive has sent, until its outcome is added to the counts of rdq.redrive_run.
+create table rdq.redriven (
+  task_id uuid not null,
+  life integer not null,
+  redrive_id uuid not null,
+  outcome text collate "C",
+  primary key (task_id, life, redrive_id),
+  check (outcome in ('SUCCEEDED', 'DEAD', 'CANCELLED'))
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+-- The outcomes that a tick has yet to count.
+create index redriven_uncounted on rdq.redriven (redrive_id) where outcome is not null;
+-- The tasks of a redrive that have not ended.
+create index redriven_undecided on rdq.redriven (redrive_id) where outcome is null;
+
+-- Dead letters that were locked when a bulk redrive reached them. It returns to them later.
+create table rdq.redrive_passed (
+  redrive_id uuid not null,
+  task_id uuid not null,
+  primary key (redrive_id, task_id)
+);
+
+-- The bulk redrives that halt at the first failed attempt of their first few tasks.
+create table rdq.fail_fast (
+  redrive_id uuid not null,
+  -- When it began or was last resumed after such a halt, and how many tasks it had sent by then.
+  tried_at timestamptz not null,
+  sent_before bigint not null default 0,
+  primary key (redrive_id)
+);
+
+-- The part of a bulk redrive since its start or last resume. It has a row if it starts slowly, or was resumed after a halt.
+create table rdq.redrive_round (
+  redrive_id uuid not null,
+  -- How many more tasks may be under way for each that succeeds. Null without slow start.
+  growth integer,
+  -- Whether its first tasks are the oldest, instead of a sample of all.
+  in_order boolean not null default false,
+  -- Only attempts that fail from then on count. The next two columns are the redrive's counts at that time.
+  began_at timestamptz not null default '-infinity',
+  sent_before bigint not null default 0,
+  cancelled_before bigint not null default 0,
+  -- How many tasks of earlier rounds it has started again.
+  repeated bigint not null default 0,
+  primary key (redrive_id)
+);
+
+-- The tasks that were failing or dead when a slow start was resumed, and that it has yet to start again.
+create table rdq.redrive_repeat (
+  redrive_id uuid not null,
+  failed_at timestamptz not null,
+  task_id uuid not null,
+  primary key (redrive_id, failed_at, task_id)
+);
+
+-- A purge of many dead letters, which ticks carry on.
+create table rdq.purge_run (
+  purge_id uuid not null,
+  state text collate "C" not null,
+  filter jsonb not null,
+  -- Patterns of the queues that the operator who started it may touch.
+  queues text[] collate "C",
+  matched bigint not null,
+  purged bigint not null default 0,
+  reason text,
+  actor text not null,
+  began_at timestamptz not null,
+  finished_at timestamptz,
+  -- No matching task that died earlier is left.
+  cursor_at timestamptz not null default '-infinity',
+  primary key (purge_id),
+  check (state in ('RUNNING', 'DONE', 'CANCELLED'))
+);
+-- The purges that a tick has to carry on.
+create index purge_run_open on rdq.purge_run (began_at) where state = 'RUNNING';
+
+-- A fixed set of dead letters. Its id is that of the redrive or purge that works through it.
+create table rdq.selection (
+  selection_id uuid not null,
+  -- The JSON merge patch that the redrive applies to each payload.
+  patch jsonb,
+  primary key (selection_id)
+);
+
+-- A member of such a set.
+create table rdq.selected (
+  selection_id uuid not null,
+  -- Names one death, so a task that is redriven and dies again is no longer a member.
+  dead_at timestamptz not null,
+  task_id uuid not null,
+  -- The new payload of this task, or its own patch.
+  payload bytea,
+  primary key (selection_id, dead_at, task_id)
+);
+
+
+-- Causes and events
+-- =================
+
+-- How many tasks died of a cause within one hour, whatever has become of them since. Each burial adds a row, and ticks
+-- replace rows by their sum.
+create table rdq.death_count (
+  first_at timestamptz not null,
+  last_at timestamptz not null,
+  deaths bigint not null,
+  id uuid not null default gen_random_uuid(),
+  -- True for such a sum.
+  folded boolean not null,
+  queue text collate "C" not null,
+  fingerprint text collate "C" not null,
+  handler text collate "C" not null,
+  reason text collate "C" not null,
+  error_class text collate "C",
+  error_type text collate "C",
+  code_version text collate "C",
+  primary key (queue, folded, fingerprint, last_at, id)
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+-- The sums of a queue within a span of time.
+create index death_count_by_time on rdq.death_count (queue, last_at) where folded;
+
+-- What operators have noted about a cause, and whether it is resolved.
+create table rdq.cause_note (
+  queue text collate "C" not null,
+  fingerprint text collate "C" not null,
+  state text collate "C" not null default 'OPEN',
+  ticket_url text collate "C",
+  note text collate "C",
+  -- The code version that has the fix.
+  resolved_in text collate "C",
+  resolved_at timestamptz,
+  -- Deaths under these code versions do not reopen the cause.
+  old_versions text[] collate "C",
+  noted_by text collate "C",
+  noted_at timestamptz,
+  primary key (queue, fingerprint),
+  check (state in ('OPEN', 'ACKNOWLEDGED', 'RESOLVED'))
+);
+
+-- The settings on_dead and on_event of a queue, which say where its events are submitted as tasks.
+create table rdq.event_target (
+  queue text collate "C" not null,
+  setting text collate "C" not null,
+  -- Null after the setting was removed.
+  target jsonb,
+  -- Why the target last refused an event.
+  problem text collate "C",
+  primary key (queue, setting),
+  check (setting in ('on_dead', 'on_event'))
+);
+
+-- Events that a tick has yet to submit, or to decide about.
+create table rdq.outbox (
+  at timestamptz not null default clock_timestamp(),
+  id uuid not null default gen_random_uuid(),
+  sent boolean not null default false,
+  queue text collate "C" not null,
+  -- That of rdq.event_target, or "candidate" for a death that may be the first of its cause.
+  setting text collate "C" not null,
+  -- Set for an event that must be sent only once. Its row stays after it was sent.
+  key text collate "C",
+  event jsonb,
+  primary key (queue, setting, sent, at, id)
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+-- Whether such an event was sent already.
+create index outbox_by_key on rdq.outbox (key, sent) where key is not null;
+
+-- A cause that has been announced and is not over, so that it is not announced again.
+create table rdq.incident (
+  seen_at timestamptz not null,
+  -- A task that had the cause at seen_at.
+  task_id uuid not null,
+  -- Whether it is one of many fingerprints that differ only by a name, and are shown as one cause.
+  is_folded boolean not null,
+  queue text collate "C" not null,
+  -- The event: cause_failing or new_cause.
+  kind text collate "C" not null,
+  fingerprint text collate "C" not null,
+  -- Empty in the row that stands for the cause in any lane or none.
+  lane text collate "C" not null,
+  primary key (queue, kind, fingerprint, lane)
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+
+-- What a queue has announced or held back in the last hour, which limits its next announcements. operate/incident.sql lists
+-- the actions.
+create table rdq.incident_log (
+  at timestamptz not null default clock_timestamp(),
+  id uuid not null default gen_random_uuid(),
+  -- How many pieces of news the row stands for, such as a new cause or another lane that it has reached.
+  strikes integer,
+  queue text collate "C" not null,
+  action text collate "C" not null,
+  kind text collate "C" not null,
+  fingerprint text collate "C",
+  -- The wording of an announcement that was held back.
+  text text collate "C",
+  primary key (queue, action, at, id)
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+-- How often one cause has come up.
+create index incident_log_by_cause on rdq.incident_log (fingerprint, queue, kind) where fingerprint is not null;
+
+
+-- Dead letters of brokers
+-- =======================
+
+-- A queue that an intake fills from a broker, as the intake last described it.
+create table rdq.source (
+  queue text collate "C" not null,
+  broker text collate "C" not null,
+  -- Whether its tasks are sent back to the broker.
+  returns boolean not null,
+  -- A message that has not come back within this time is presumed to have succeeded.
+  return_window interval not null,
+  -- An older failure is retried only by a redrive.
+  retry_within interval not null,
+  seen_at timestamptz not null,
+  -- For each destination, whether its consumer shows life.
+  listening jsonb,
+  -- For the doctor: when a letter last came whose id was not derived from the message.
+  random_id_at timestamptz,
+  -- For the doctor: when a message last came back after its window, and how long such messages took at most.
+  late_at timestamptz,
+  late_after interval,
+  -- How many letters matched no row of rdq.trip while a message was under way.
+  strangers bigint not null default 0,
+  -- The intake's warnings about the broker, for dry runs.
+  findings text[] collate "C",
+  primary key (queue)
+) with (fillfactor = 50);
+
+-- What the intake needs to send a task back to its broker.
+create table rdq.origin (
+  task_id uuid not null,
+  -- A hash of the message's key and consumer.
+  likeness bytea not null,
+  -- In the intake's own format, which SQL does not read.
+  content bytea not null,
+  primary key (task_id)
+);
+
+-- An attempt that sends a message back to its broker. If the message fails again, this row ties the new letter to its task.
+create table rdq.trip (
+  task_id uuid not null,
+  attempt_no integer not null,
+  queue text collate "C" not null,
+  claimed_at timestamptz not null,
+  -- A hash of what was sent. full_digest covers its origin too.
+  digest bytea not null,
+  full_digest bytea not null,
+  destination text collate "C",
+  -- When the broker confirmed it. Set only while the attempt waits for its outcome.
+  sent_at timestamptz,
+  -- It was counted as a success, because it did not come back in time.
+  presumed boolean not null default false,
+  -- The letter with which it came back, and whether that still had rdq's header.
+  letter_id uuid,
+  marked boolean,
+  -- Where the broker has put the message, and when its consumer was seen to have read past it.
+  locator jsonb,
+  read_at timestamptz,
+  -- That count of rdq.source when the attempt began.
+  strangers bigint,
+  primary key (task_id, attempt_no)
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+-- The attempts that a letter with changed headers may belong to.
+create index trip_by_content on rdq.trip (digest, presumed, claimed_at) where letter_id is null;
+-- The attempts that an unchanged letter may belong to.
+create index trip_by_digest on rdq.trip (full_digest, presumed, claimed_at) where letter_id is null;
+-- Recognises a returned letter that the broker delivers twice.
+create index trip_by_letter on rdq.trip (letter_id) where letter_id is not null;
+-- The attempts that wait for their outcome, oldest first.
+create index trip_by_sending on rdq.trip (queue, destination, sent_at) where sent_at is not null;
+-- Those of them that the consumer has yet to read.
+create index trip_unread on rdq.trip (queue, destination, sent_at) where sent_at is not null and locator is not null and
+    read_at is null;
+
+
+-- Access and the audit
+-- ====================
+
+-- What a role may do. The functions check it, since they run with the rights of the schema's owner.
+create table rdq.access (
+  role regrole not null,
+  capability text collate "C" not null,
+  -- Patterns of names, such as billing.*.
+  queues text[] collate "C" not null,
+  primary key (role, capability),
+  check (capability in ('producer', 'worker', 'viewer', 'inspector', 'operator', 'admin', 'server'))
+);
+
+-- A bearer token of rdq-server, which acts as a role.
+create table rdq.token (
+  id text collate "C" not null,
+  secret_hash bytea not null,
+  role regrole not null,
+  -- The role must still have this name: after a restore, its number may be that of another.
+  role_name text collate "C" not null,
+  -- Whether the role had the rights of the schema's owner when the token was created.
+  as_owner boolean not null,
+  actor text collate "C" not null,
+  note text collate "C",
+  created_at timestamptz not null,
+  expires_at timestamptz,
+  primary key (id)
+);
+
+-- When a token was last used. It is apart from rdq.token, so that a request's lock cannot delay a revocation.
+create table rdq.token_use (
+  id text collate "C" not null,
+  last_used_at timestamptz,
+  primary key (id)
+);
+
+-- Sessions of the console that were signed out, until their cookies expire.
+create table rdq.ended_session (
+  expires_at timestamptz not null,
+  id bytea not null,
+  primary key (expires_at, id)
+);
+
+-- Who changed what and why: redrives, purges, settings, access and more.
+create table rdq.audit (
+  -- The time and eleven random bits. It is no sequence, which logical replication would not copy.
+  id bigint not null default (extract(epoch from clock_timestamp()) * 1000000)::bigint * 2048 + floor(random() *
+    2048)::bigint,
+  at timestamptz not null,
+  -- For whom the session said that it acts.
+  actor text not null,
+  action text collate "C" not null,
+  queue text collate "C",
+  task_id uuid,
+  redrive_id uuid,
+  filter jsonb,
+  affected bigint not null,
+  reason text,
+  before jsonb,
+  after jsonb,
+  -- The database user of the session.
+  login text collate "C",
+  primary key (id)
+);
+-- Pages through the entries of one queue.
+create index audit_by_queue on rdq.audit (queue, at, id);
+-- Pages through the entries of one bulk redrive.
+create index audit_by_redrive on rdq.audit (redrive_id, at, id) where redrive_id is not null;
+-- Pages through the entries of one task.
+create index audit_by_task on rdq.audit (task_id, at, id) where task_id is not null;
+-- Pages through all entries.
+create index audit_by_time on rdq.audit (at);
