@@ -180,8 +180,7 @@ class Functions:
         """
         ids, tokens = map(list, succeeded)
         reported = "rdq.unless_locked(%b::uuid[], %b::uuid[])" if succeeded[0] else "%b::uuid[]"
-        # This is what rdq.claim calls, so it saves a function call. Python has no dates after the
-        # year 9999. A deadline beyond it is as good as none.
+        # Python has no dates after the year 9999. A deadline beyond it is as good as none.
         return self._rows(
             f"""
             select task_id, claim_token, queue, handler, handler_version, payload, content_type,

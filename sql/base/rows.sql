@@ -11,9 +11,9 @@ begin
 
   -- A task as it was submitted, before it is stored. The columns are those of rdq.task.
   create type rdq._submission as (
-    id uuid, queue text collate "C", handler text collate "C", handler_version text, payload bytea, content_type text, headers jsonb,
-    max_attempts integer, give_up_at timestamptz, dedupe_key text collate "C", created_at timestamptz, run_at timestamptz,
-    lane text collate "C", seq bigint
+    id uuid, queue text collate "C", handler text collate "C", handler_version text collate "C", payload bytea,
+    content_type text collate "C", headers jsonb, max_attempts integer, give_up_at timestamptz, dedupe_key text collate "C",
+    created_at timestamptz, run_at timestamptz, lane text collate "C", seq bigint
   );
 
   -- A ticket on its way into rdq.due.
@@ -25,18 +25,25 @@ begin
   -- with it, because many attempts share one. not_before is the earliest time of the next attempt, if there is one.
   -- claim_token is set if the attempt was ended without its worker, so that a late report can find it.
   create type rdq._ending as (
-    task_id uuid, attempt_no integer, queue text collate "C", life integer, runner text, code_version text, started_at timestamptz,
-    give_up_at timestamptz, outcome text collate "C", finished_at timestamptz, failure_no integer, not_before timestamptz, claim_token uuid
+    task_id uuid, attempt_no integer, queue text collate "C", life integer, runner text collate "C",
+    code_version text collate "C", started_at timestamptz, give_up_at timestamptz, outcome text collate "C",
+    finished_at timestamptz, failure_no integer, not_before timestamptz, claim_token uuid
   );
 
   -- A failure as rdq.attempt stores it. failed_at is set if a producer has submitted it.
-  create type rdq._failure as (error_class text collate "C", error_type text, message text, stack text, detail jsonb, failed_at timestamptz);
+  create type rdq._failure as (
+    error_class text collate "C", error_type text collate "C", message text, stack text, detail jsonb, failed_at timestamptz
+  );
 
   -- The answer to a report, as rdq.report returns it.
-  create type rdq._answer as (task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, stale boolean, error_class text);
+  create type rdq._answer as (
+    task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, stale boolean, error_class text
+  );
 
   -- All turns of one lane as one, while a claim has them. The columns are those of rdq.turn.
-  create type rdq._visit as (lane_id uuid, at timestamptz, credit integer, hold_until timestamptz);
+  create type rdq._visit as (
+    lane_id uuid, at timestamptz, credit integer, hold_until timestamptz
+  );
 
   -- A visit, with what limits the lane. share is its quantum times its weight. gate_state is "locked", "new" if this
   -- claim has created the gate, or "needless" if nothing restricts the lane.

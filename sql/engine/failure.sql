@@ -14,6 +14,7 @@ declare
   stack text;
   place integer;
 begin
+  -- The window sorts equal stacks together, so a failure whose stack is not new has that of the failure before it.
   for given in
     select g.queue, g.number, g.places, f.*, row_number() over (partition by g.queue, f.stack collate "C") = 1 as has_new_stack
     from (
