@@ -275,7 +275,7 @@ create table rdq.attempt (
   claim_token uuid,
   late_outcome text collate "C",
   late_at timestamptz,
-  -- Set only if the attempt counts for the lane's circuit breaker.
+  -- Null for a release or a submitted failure, which circuit breakers ignore.
   lane_id uuid,
   primary key (task_id, attempt_no),
   check (outcome in ('SUCCEEDED', 'FAILED', 'LEASE_EXPIRED', 'RELEASED')),

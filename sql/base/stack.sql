@@ -1,4 +1,4 @@
--- Stacks: each distinct stack of a queue is stored once, for as long as an attempt has it.
+-- Stacks: the attempts of a queue share each long stack, which is kept for as long as one of them has it.
 --
 -- The column stack of rdq.attempt holds a short stack itself, and of any other the key: 23 characters of a hash of queue
 -- and text. Earlier versions stored every stack itself. So always write it with _store_stack(), and read it with _stack().

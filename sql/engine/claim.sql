@@ -53,7 +53,7 @@ declare
   budgets integer[];
   free_releases integer[];
   overdue boolean;
-  is_controlled boolean;
+  has_turns_or_limit boolean;
   tickets rdq.due[];
   moment timestamptz;
   leased bigint;
@@ -96,7 +96,7 @@ begin
       order by l.expires_at
       limit 1
     ) is not null)
-  into known, open_queues, due_froms, lease_spans, budgets, free_releases, is_controlled, overdue
+  into known, open_queues, due_froms, lease_spans, budgets, free_releases, has_turns_or_limit, overdue
   from rdq._low_water_marks(chosen) w
   where rdq._permitted(w.queue, patterns);
   if known < cardinality(chosen) then
@@ -114,7 +114,7 @@ begin
     if max_bytes is not null and max_tasks > 1 then
       tickets := rdq._take_within(open_queues, max_tasks, max_bytes);
     -- A reclaim may just have given a lane a turn.
-    elsif is_controlled or overdue then
+    elsif has_turns_or_limit or overdue then
       tickets := rdq._take_fairly(open_queues, max_tasks);
     else
       tickets := rdq._take_due(open_queues, due_froms, max_tasks);
@@ -146,6 +146,7 @@ begin
         offset 0
       ) q
       cross join lateral (
+        -- A tally has the next attempt number, the runs and the releases.
         select
           coalesce(q.tallies[d.ordinality][1], 1)::integer as next_no,
           coalesce(rdq._spent(q.tallies[d.ordinality][2], q.tallies[d.ordinality][3], free_releases[q.place]), 0) as spent
@@ -242,8 +243,10 @@ comment on function rdq.next_due_at(text[]) is
 'Returns when the next task of the queues is due, which may be in the past, or null if no task is waiting. Paused
 queues are ignored. Null `queues` means every queue in which the caller may work.
 
-For a lane, it is the time at which a claim should look at it; that claim may find nothing to start. A lane that is
-full or stopped has no such time. If a claim has found nothing and the time is in the past, wait a little before the
+For a lane, it is the time at which a claim should look at it; that claim may find nothing to start. A lane that a
+claim has found full or blocked has no such time, unless its wait ends by itself.
+
+If a claim has found nothing and the time is in the past, wait a little before the
 next one: another session has locked the task, or the queue has reached its `max_running`.
 
 Errors: RD001, RD002, RD007.';

@@ -1,4 +1,4 @@
--- Conclude: records how attempts ended. Only a task that arrives with its failures gets them elsewhere.
+-- Conclude: records how attempts ended. Failures that arrive with a task are recorded by its submit, import or intake.
 --
 -- The caller has taken the tickets. A task that succeeded gets no other; any other gets exactly one, due or dead.
 
@@ -90,7 +90,7 @@ begin
         ),
         coalesce(t.max_attempts, q.max_attempts),
         h.ambiguous + (c.error_class = 'AMBIGUOUS' and e.started_at is not null)::integer, q.ambiguous_attempts,
-        h.vanished + 1, q.vanish_limit,
+        h.vanished + 1, q.vanish_limit,  -- these count only if the lease has expired
         n.next_at, e.give_up_at
       )) as verdict
     from unnest(endings, stored) e

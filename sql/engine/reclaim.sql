@@ -49,7 +49,7 @@ declare
   ended_by constant timestamptz := moment - least(greatest(spare, '0'), '1 day');
   claimed_from constant timestamptz := rdq._claimed_from(moment);
   reach integer := max_tasks;
-  share integer := ceil(max_tasks::numeric / greatest(cardinality(queues), 1));
+  portion integer := ceil(max_tasks::numeric / greatest(cardinality(queues), 1));
   expired uuid[];
   task_ids uuid[];
   claim_tokens uuid[];
@@ -66,7 +66,7 @@ begin
     perform rdq._note_spared(queues, ended_by, claimed_from, moment);
   end if;
   loop
-    -- Reads lease_by_expiry from the low water on, an even share for each queue. Locks nothing yet.
+    -- Reads lease_by_expiry from the low water on, an even portion for each queue. Locks nothing yet.
     expired := array(
       select e.task_id
       from (
@@ -82,13 +82,13 @@ begin
         where l.queue = w.queue and l.expires_at between w.expires_from and greatest(ended_by, w.overdue_by)
           and (l.claimed_at >= claimed_from or l.expires_at <= w.overdue_by)
         order by l.expires_at
-        limit share
+        limit portion
       ) e
       limit reach
     );
-    if share < reach and cardinality(expired) < reach then
+    if portion < reach and cardinality(expired) < reach then
       -- Fills up from any queue that has more.
-      share := reach;
+      portion := reach;
       continue;
     end if;
     -- Locks the leases in the order of their ids, by lease_pkey. "is true" keeps the planner from using another index.
@@ -104,7 +104,7 @@ begin
     -- Other sessions have locked all of these. Look further; the order of the ids does not matter yet, because nothing
     -- is locked.
     reach := 4 * reach;
-    share := reach;
+    portion := reach;
   end loop;
   if task_ids is null then
     return;

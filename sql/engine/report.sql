@@ -205,11 +205,11 @@ declare
   leases rdq.lease[];
   -- For each report, where its failure is in failures. The statements pass these on, and not the stacks.
   numbers integer[];
-  held uuid[] := task_ids;
+  valid_ids uuid[] := task_ids;
   succeeded rdq.lease[];
   endings rdq._ending[];
   still_running rdq.lease[];
-  holding rdq.lease[];
+  with_retry_after rdq.lease[];
   their_failures jsonb[];
 begin
   if failures is not null then
@@ -221,7 +221,7 @@ begin
   if (cardinality(leases) = cardinality(task_ids) and cardinality(leases) = cardinality(claim_tokens)) is not true then
     perform rdq._check_claims(task_ids, claim_tokens);
     -- Null for a claim that was lost. If a pair was given twice, the first one counts.
-    held := array(
+    valid_ids := array(
       select case when row_number() over (partition by g.task_id, g.claim_token order by g.place) = 1 then l.task_id end
       from unnest(task_ids, claim_tokens) with ordinality as g (task_id, claim_token, place)
       left join unnest(leases) l on l.task_id = g.task_id and l.claim_token = g.claim_token
@@ -242,8 +242,8 @@ begin
     array_agg(l::rdq.lease) filter (where rdq._is_still_running(failures[g.number])),
     array_agg(l::rdq.lease) filter (where l.lane_id is not null and failures[g.number] ? 'retry_after'),
     array_agg(failures[g.number]) filter (where l.lane_id is not null and failures[g.number] ? 'retry_after')
-  into succeeded, endings, still_running, holding, their_failures
-  from unnest(held, numbers) as g (task_id, number)
+  into succeeded, endings, still_running, with_retry_after, their_failures
+  from unnest(valid_ids, numbers) as g (task_id, number)
   join unnest(leases) l on l.task_id = g.task_id;
 
   -- 3. Record the successes, the stale reports, and what the failures mean for their lanes.
@@ -256,25 +256,25 @@ begin
         case when g.number is null then 'SUCCEEDED' else 'FAILED' end
       )),
       rdq._free_slots(array_agg(g.claim_token) filter (where not rdq._is_still_running(failures[g.number])))
-    from unnest(task_ids, claim_tokens, numbers, held) as g (task_id, claim_token, number, held_id)
-    where g.held_id is null;
+    from unnest(task_ids, claim_tokens, numbers, valid_ids) as g (task_id, claim_token, number, valid_id)
+    where g.valid_id is null;
   end if;
   if still_running is not null then
     perform rdq._keep_slots(still_running);
   end if;
-  if holding is not null then
-    perform rdq._hold_lanes(holding, their_failures);
+  if with_retry_after is not null then
+    perform rdq._hold_lanes(with_retry_after, their_failures);
   end if;
 
-  -- 4. Retry or bury what has failed.
+  -- 4. Retry or bury what has failed. A report is stale if its lease was lost, or if somebody has deleted the task by hand.
   return array(
     select row(
       g.task_id,
-      coalesce(c.status, case when g.held_id is not null and g.number is null then 'SUCCEEDED' else rdq._status_for_worker(g.task_id) end),
-      c.next_attempt_at, c.dead_reason, g.held_id is null or g.number is not null and c.status is null, c.error_class
+      coalesce(c.status, case when g.valid_id is not null and g.number is null then 'SUCCEEDED' else rdq._status_for_worker(g.task_id) end),
+      c.next_attempt_at, c.dead_reason, g.valid_id is null or g.number is not null and c.status is null, c.error_class
     )::rdq._answer
-    from unnest(task_ids, numbers, held) with ordinality as g (task_id, number, held_id, place)
-    left join rdq._conclude(endings, failures) c on c.task_id = g.held_id
+    from unnest(task_ids, numbers, valid_ids) with ordinality as g (task_id, number, valid_id, place)
+    left join rdq._conclude(endings, failures) c on c.task_id = g.valid_id
     order by g.place
   );
 end

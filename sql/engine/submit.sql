@@ -3,9 +3,8 @@
 -- A task that was accepted is kept until it has succeeded or become a dead letter. A task that is wrong is refused, and
 -- nothing changes.
 --
--- There are two paths. The fast one is the last statement of rdq.hand_over: it stores one task that cannot exist yet. All
--- else is built by _new_submission() and stored by admit.sql. Every rdq.submit is rdq.hand_over, inlined into the calling
--- statement; every rdq.submit_many is rdq.hand_over_many or _submit_many().
+-- There are two paths. rdq.hand_over itself inserts one task that has no id of the caller, no dedupe key and no failure. All
+-- else is stored by admit.sql. Every rdq.submit is rdq.hand_over, inlined into the calling statement.
 
 create or replace function rdq.hand_over(
   queue text,
@@ -35,7 +34,7 @@ declare
   deadline timestamptz;
   announced boolean;
   its_lane text;
-  place bigint;
+  its_seq bigint;
   given rdq._submission;
   admitted record;
 begin
@@ -46,7 +45,7 @@ begin
       coalesce(hand_over.give_up_at, rdq._default_deadline(greatest(run_at, moment), q.give_up_after)), q.max_payload_bytes,
       q.notify and coalesce(run_at <= moment + interval '1 minute', true) and (rdq._is_serializable() or not b.busy),
       l.lane, rdq._last_seq(q.queue, l.lane, q.lane_order, moment) + 1
-    into deadline, max_bytes, announced, its_lane, place
+    into deadline, max_bytes, announced, its_lane, its_seq
     from rdq.queue q
     cross join lateral rdq._is_busy(q.queue, moment, transaction_timestamp()) b (busy)
     cross join lateral (select rdq._lane_of(hand_over.lane, handler, q.lane_by) as lane) l
@@ -63,7 +62,7 @@ begin
       id => coalesce(task_id, rdq.uuid_v7()), queue => queue, handler => handler, handler_version => handler_version,
       payload => payload, content_type => coalesce(content_type, 'application/octet-stream'), headers => headers,
       max_attempts => max_attempts, give_up_at => deadline, dedupe_key => dedupe_key, created_at => moment, run_at => run_at,
-      lane => its_lane, seq => place
+      lane => its_lane, seq => its_seq
     );
     error := rdq._clip_failure(error);
     perform rdq._check_task(given, run_at, error, max_bytes);
@@ -85,12 +84,12 @@ begin
     values (
       rdq.uuid_v7(), queue, handler, handler_version, payload,
       rdq._stored_type(coalesce(content_type, 'application/octet-stream')), nullif(headers, '{}'), max_attempts, deadline,
-      dedupe_key, moment, rdq._later(run_at, moment), its_lane, place
+      dedupe_key, moment, rdq._later(run_at, moment), its_lane, its_seq
     )
     returning task.id
   )
   insert into rdq.due (task_id, queue, due_at, life, give_up_at, has_history, lane_id, seq)
-  select k.id, hand_over.queue, rdq._not_past(greatest(run_at, moment)), 0, deadline, false, rdq._lane_id(queue, its_lane), place
+  select k.id, hand_over.queue, rdq._not_past(greatest(run_at, moment)), 0, deadline, false, rdq._lane_id(queue, its_lane), its_seq
   from known k
   returning due.task_id into task_id;
   if its_lane is not null then

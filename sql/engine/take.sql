@@ -9,12 +9,12 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   count constant integer := cardinality(queues);
-  share integer := (max_tasks + count - 1) / count;
+  portion integer := (max_tasks + count - 1) / count;
   wanted integer := max_tasks;
   taken rdq.due[] := '{}';
   batch rdq.due[];
 begin
-  -- Takes an even share from each queue, then fills up from any queue that has more. The order is random, so that
+  -- Takes an even portion from each queue, then fills up from any queue that has more. The order is random, so that
   -- claims of a single task serve all queues too.
   loop
     -- Reads due_by_time from the low water on, for one queue at a time, and only tickets that it takes. The array is
@@ -30,7 +30,7 @@ begin
           from rdq.due
           where due.queue = w.queue and due.lane_id is null and due.due_at between w.due_from and moment
           order by due.due_at
-          limit share
+          limit portion
           for update skip locked
         ) p
         limit wanted
@@ -41,8 +41,8 @@ begin
     exit when batch is null;
     taken := taken || batch;
     wanted := wanted - cardinality(batch);
-    exit when wanted = 0 or share = max_tasks;
-    share := max_tasks;
+    exit when wanted = 0 or portion = max_tasks;
+    portion := max_tasks;
   end loop;
   return taken;
 end
@@ -57,15 +57,15 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   taken rdq.due[] := '{}';
-  source record;
+  pool record;
   gate rdq.gate;
   wanted integer;
   batch rdq.due[];
 begin
-  -- As in _take_due(): first an even share from each source, then the rest from any, in random order.
-  for source in
+  -- A queue has two pools: its lanes, and its other tasks. First take an even portion from each, then the rest from any, in random order.
+  for pool in
     with ready as materialized (
-      select w.queue, (w.settings).max_running, w.due_from, w.laned_from, w.turns_from, k.is_lanes, count(*) over () as sources
+      select w.queue, (w.settings).max_running, w.due_from, w.laned_from, w.turns_from, k.is_lanes, count(*) over () as pools
       from rdq._low_water_marks(queues) w
       cross join lateral (
         (select true from rdq.turn t where t.queue = w.queue and t.at between w.turns_from and moment order by t.at limit 1)
@@ -78,26 +78,27 @@ begin
         )
       ) k (is_lanes)
     )
-    select r.*, case p.pass when 1 then (max_tasks + r.sources - 1) / r.sources else max_tasks end as share
+    select r.*, case p.pass when 1 then (max_tasks + r.pools - 1) / r.pools else max_tasks end as portion
     from ready r
-    join (values (1), (2)) p (pass) on p.pass <= r.sources
+    join (values (1), (2)) p (pass) on p.pass <= r.pools
     order by p.pass, random()
   loop
-    wanted := least(source.share, max_tasks - cardinality(taken));
+    wanted := least(pool.portion, max_tasks - cardinality(taken));
     exit when wanted = 0;
-    if source.max_running is not null then
-      gate := rdq._lock_gate(rdq._lane_id(source.queue, ''), create_in => source.queue);
+    if pool.max_running is not null then
+      -- The empty lane name stands for the whole queue.
+      gate := rdq._lock_gate(rdq._lane_id(pool.queue, ''), create_in => pool.queue);
       continue when gate.lane_id is null;
-      select least(wanted, rdq._queue_slots(source.queue, source.max_running) - count(*)) into wanted
+      select least(wanted, rdq._queue_slots(pool.queue, pool.max_running) - count(*)) into wanted
       from unnest(taken) t
-      where t.queue = source.queue;
+      where t.queue = pool.queue;
       continue when wanted <= 0;
       perform rdq._write_gate(gate);
     end if;
-    if source.is_lanes then
-      batch := rdq._serve_lanes(source.queue, source.turns_from, source.laned_from, wanted, taken);
+    if pool.is_lanes then
+      batch := rdq._serve_lanes(pool.queue, pool.turns_from, pool.laned_from, wanted, taken);
     else
-      batch := rdq._take_due(array[source.queue], array[source.due_from], wanted);
+      batch := rdq._take_due(array[pool.queue], array[pool.due_from], wanted);
     end if;
     taken := taken || batch;
   end loop;

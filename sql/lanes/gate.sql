@@ -2,7 +2,8 @@
 --
 -- A limit is exact because only the claim that has locked the gate of a lane starts tasks there, and it counts what
 -- runs after it has the lock. No count is stored, so none can drift. A gate is a row, so only rdq's functions can lock
--- it. A lane has one while it has work and something restricts it; a queue with max_running has one too.
+-- it. A restricted lane has one from its first claim until a claim finds it empty. A queue with max_running has one too,
+-- under the id of the empty lane name.
 --
 -- Each claim that starts tasks writes the gate, even if nothing in it changes. So a claim at REPEATABLE READ whose
 -- snapshot misses a lease fails with 40001 when it locks the gate.
@@ -23,6 +24,7 @@ language sql stable
 as $$
   select
     b.blocked_by,
+    -- When to look again: the block ends by itself, the head becomes due, or a kept slot expires.
     case
       when b.blocked_by = 'paused' then nullif(paused_until, 'infinity')
       when gate.open_until > moment then gate.open_until
@@ -40,6 +42,7 @@ as $$
         when settings.lane_order = 'strict' then 1
         when max_running is not null then max_running - starting - (select count(*) from rdq._running(settings.queue, _room.lane_id, moment))
       end::integer as slots,
+      -- A gate has a cooldown until its lane has recovered from an open breaker.
       case when gate.cooldown is not null then rdq._ramp_slots(settings, gate, moment) - starting end as ramp_slots,
       case when per_second is not null then rdq._tokens(gate.tat, per_second, burst, moment) end as tokens
     from (select) one

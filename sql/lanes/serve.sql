@@ -4,7 +4,8 @@
 -- ticket is only taken if its task may start, so waiting costs a task neither an attempt nor a release.
 --
 -- All these functions run with the settings of claim(), which writes the leases afterwards. Until then, the tickets
--- in "taken" count as running.
+-- in "taken" count as running. turns_from and laned_from are the low-water marks of the queue's turns and of its tickets in
+-- lanes.
 
 create or replace function rdq._serve_lanes(
   queue text,
@@ -122,19 +123,19 @@ begin
   picked as (
     delete from rdq.due d
     where d.ctid = any (array(
-      select p.ticket
+      select p.ctid
       from room r
       cross join lateral (
         -- A strict lane starts its head, and a recovering one its probes.
-        select t.ticket
-        from (select unnest(case when is_strict then array[r.head_ticket] else rdq._probes(r.lane_id, laned_from, moment, r.most) end)) c (ticket)
-        cross join lateral (select due.ctid as ticket from rdq.due where due.ctid = c.ticket for update skip locked) t
+        select t.ctid
+        from (select unnest(case when is_strict then array[r.head_ticket] else rdq._probes(r.lane_id, laned_from, moment, r.most) end)) c (ctid)
+        cross join lateral (select due.ctid from rdq.due where due.ctid = c.ctid for update skip locked) t
         where is_strict or r.is_recovering
         union all
         -- Any other starts its oldest tasks. Reads due_by_lane from the low water on.
-        select t.ticket
+        select t.ctid
         from (
-          select due.ctid as ticket
+          select due.ctid
           from rdq.due
           where due.lane_id = r.lane_id and due.due_at between laned_from and moment
           order by due.due_at
@@ -160,16 +161,23 @@ begin
   )
   select
     array(select p.ticket from picked p),
-    -- A lane that we have filled is done with: it gets a turn when one of its attempts ends.
     array_agg(row(
-      s.lane_id, s.place, s.at, s.started, s.credit - s.started, coalesce(s.blocked_by, case when s.started = s.slots then 'max_running' end),
-      s.until, rdq._next_token_at(s.new_tat, s.per_second, s.burst), s.gate_state <> 'needless' and s.started + s.starting = 0
-    )::rdq._served_lane) filter (where (s.started > 0 and s.started = s.slots and s.until is null) is not true),
-    array_agg(s.lane_id) filter (where g.is_written), array_agg(s.new_tat) filter (where g.is_written)
+      s.lane_id, s.place, s.at, s.started, n.credit_left, n.blocked_by, s.until, n.next_token_at, n.is_gate_unused
+    )::rdq._served_lane) filter (where not n.is_filled),
+    array_agg(s.lane_id) filter (where n.writes_gate), array_agg(s.new_tat) filter (where n.writes_gate)
   into tickets, unfinished, gate_ids, tats
   from served s
-  -- Every start writes the gate, so that a claim with an older snapshot fails. A new gate has been written already.
-  cross join lateral (select s.started > 0 and s.gate_state = 'locked' or s.new_tat is distinct from s.tat as is_written) g;
+  cross join lateral (
+    select
+      s.credit - s.started as credit_left,
+      coalesce(s.blocked_by, case when s.started = s.slots then 'max_running' end) as blocked_by,
+      rdq._next_token_at(s.new_tat, s.per_second, s.burst) as next_token_at,
+      s.gate_state <> 'needless' and s.started + s.starting = 0 as is_gate_unused,
+      -- A lane that we have filled needs nothing more: it gets a turn when one of its attempts ends.
+      (s.started > 0 and s.started = s.slots and s.until is null) is true as is_filled,
+      -- Every start writes the gate, so that a claim with an older snapshot fails. A new gate has been written already.
+      s.started > 0 and s.gate_state = 'locked' or s.new_tat is distinct from s.tat as writes_gate
+  ) n;
   if gate_ids is not null then
     update rdq.gate g
     set tat = n.tat

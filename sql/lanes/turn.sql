@@ -1,7 +1,7 @@
 -- Turns: how a claim finds the lanes that can run, without reading those that cannot.
 --
 -- A turn says "look at this lane at that time". Claims read turns in the order of their times, which makes the line in
--- which lanes wait. A lane that is full or blocked has no turn, and one that waits for a time has it then.
+-- which lanes wait. A claim that finds a lane full or blocked writes no next turn, unless the wait ends at a known time.
 --
 -- Two rules make sure that no lane is forgotten, and neither makes anybody wait:
 --
@@ -25,7 +25,8 @@ declare
   us constant xid8 := pg_current_xact_id();
 begin
   -- While nobody claims, each submit would add a turn. So if a lane has more than three, we borrow a later one by locking
-  -- it. Claims skip a locked turn until we have committed, just as they would not see a new one.
+  -- it. Claims skip a locked turn until we have committed, just as they would not see a new one. Only a turn with a
+  -- given_in may be borrowed.
   --
   -- The work for which that turn was left must not wait for our commit. So three earlier turns must stay free for claims
   -- (xmax is 0). If this transaction has left those itself, claims cannot see them yet, and we borrow only a turn of our own.

@@ -1,4 +1,4 @@
--- The move of a redrive: from rdq.dead to rdq.due, with a new deadline, a dedupe key and perhaps a new place.
+-- The move of a redrive: from rdq.dead to rdq.due, with a new deadline, a dedupe key and perhaps a new queue.
 --
 -- It deletes the ticket in rdq.dead. If somebody else redrives the same task, only one of the two finds that ticket.
 
@@ -43,12 +43,12 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  tickets tid[];
+  ctids tid[];
   locked uuid[];
   keyed uuid[];
-  spent uuid[];
-  blocked uuid[] := '{}';
-  late uuid[] := '{}';
+  without_span uuid[];
+  key_held uuid[] := '{}';
+  misordered uuid[] := '{}';
   staying uuid[];
   due_again rdq._ticket[];
   any_strict boolean;
@@ -65,9 +65,9 @@ begin
   -- Reads dead_pkey once, and so locks the dead letters in the order of their ids; skips those that another transaction has
   -- locked. While a ticket is locked, nobody changes it or its task, so the next ticket is made at once. Dedupe keys are
   -- taken before any ticket is deleted.
-  with taken (tickets, locked, due_again, keyed, spent, targets) as (
+  with candidates (ctids, locked, due_again, keyed, without_span, targets) as (
     select
-      array_agg(d.ticket), array_agg(d.task_id),
+      array_agg(d.ctid), array_agg(d.task_id),
       array_agg(rdq._new_ticket(
         d.task_id, d.queue, d.start_at, d.life + 1,
         coalesce(_redrive.give_up_at, case when t.span > interval '0' then d.start_at + t.span end), d.lane_id, d.seq
@@ -76,7 +76,7 @@ begin
       array_agg(distinct coalesce(to_queue collate "C", d.queue))
     from (
       select
-        d.ctid as ticket, d.task_id, d.queue, d.life, d.lane_id, d.seq,
+        d.ctid, d.task_id, d.queue, d.life, d.lane_id, d.seq,
         greatest(run_ats[width_bucket(d.task_id, task_ids)], moment) as start_at
       from rdq.dead d
       -- Somebody else may have redriven it since it was chosen, and it may have died again.
@@ -91,26 +91,26 @@ begin
       limit 1
     ) t
   )
-  select t.tickets, t.locked, t.due_again, t.keyed, t.spent, q.*
-  into tickets, locked, due_again, keyed, spent, any_strict, any_by_handler
-  from taken t
+  select t.ctids, t.locked, t.due_again, t.keyed, t.without_span, q.*
+  into ctids, locked, due_again, keyed, without_span, any_strict, any_by_handler
+  from candidates t
   cross join lateral (
     select bool_or(q.lane_order = 'strict'), bool_or(q.lane_by = 'handler') from rdq.queue q where q.queue = any (t.targets)
   ) q;
-  if spent is null or give_up_at is not null then
-    spent := '{}';
+  if without_span is null or give_up_at is not null then
+    without_span := '{}';
   end if;
   if any_strict and out_of_order is not true then
-    late := array(select l.id from unnest(locked) l (id) where l.id <> all (spent) and rdq._is_out_of_order(l.id, to_queue, to_handler));
+    misordered := array(select l.id from unnest(locked) l (id) where l.id <> all (without_span) and rdq._is_out_of_order(l.id, to_queue, to_handler));
   end if;
   if keyed is not null then
-    blocked := rdq._blocked_by_key(array(select unnest(keyed) except select unnest(spent || late)), to_queue);
+    key_held := rdq._blocked_by_key(array(select unnest(keyed) except select unnest(without_span || misordered)), to_queue);
   end if;
-  staying := blocked || spent || late;
+  staying := key_held || without_span || misordered;
   if staying <> '{}' then
     due_again := (select array_agg(d) from unnest(due_again) d where d.task_id <> all (staying));
   end if;
-  delete from rdq.dead d where d.ctid = any (tickets) and d.task_id <> all (staying);
+  delete from rdq.dead d where d.ctid = any (ctids) and d.task_id <> all (staying);
   if num_nonnulls(to_queue, to_handler, to_handler_version) > 0 or any_by_handler then
     due_again := rdq._reroute(due_again, to_queue, to_handler, to_handler_version);
   end if;
@@ -124,11 +124,11 @@ begin
   return query
     select d.task_id, d.due_at, d.life, null::text from unnest(due_again) d
     union all
-    select b.task_id, null, null, 'key_held' from unnest(blocked) b (task_id)
+    select b.task_id, null, null, 'key_held' from unnest(key_held) b (task_id)
     union all
-    select s.task_id, null, null, 'no_span' from unnest(spent) s (task_id)
+    select s.task_id, null, null, 'no_span' from unnest(without_span) s (task_id)
     union all
-    select l.task_id, null, null, 'out_of_order' from unnest(late) l (task_id)
+    select l.task_id, null, null, 'out_of_order' from unnest(misordered) l (task_id)
     union all
     select o.task_id, null, null, 'locked'
     from (
@@ -177,7 +177,7 @@ end
 $$;
 
 comment on function rdq._reroute(rdq._ticket[], text, text, text) is
-'Gives tasks that are being redriven their new queue, handler and lane, and returns their tickets for that place.';
+'Gives tasks that are being redriven their new queue, handler and lane, and returns their tickets with these.';
 
 create or replace function rdq._span(give_up_at timestamptz, run_at timestamptz, created_at timestamptz) returns interval
 language sql immutable parallel safe

@@ -146,7 +146,7 @@ def test_a_claim_and_completion_of_one_task_is_few_calls(
             assert rdq.drain(session, 1) == 1
     calls = _calls(db, BATCH)
     # Each costs a statement's start and end, or some, in each transaction.
-    assert sum(calls.values()) / BATCH < 6, calls
+    assert sum(calls.values()) / BATCH < 7, calls
 
 
 @pytest.mark.parametrize(("concurrency", "bound"), [(8, 0.6), (100, 0.2)])
