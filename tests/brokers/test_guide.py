@@ -25,6 +25,7 @@ from tools.postgres import free_ports
 
 pytestmark = pytest.mark.timeout(900)
 GUIDE = "docs/guides/brokers.md"
+RECIPE = "docs/recipes/kafka.md"
 CONSUMERS = {
     "python": """
 import json, os, sys, confluent_kafka as kafka
@@ -94,15 +95,15 @@ def test_hand_written_letters_are_three_causes_and_return_in_order(
     for n in range(36):
         kafka.publish(topic, [Message(b'{"n": %d}' % n, b"customer-%d" % (n % 4))], partition=n % 2)
     program, fix, log, config = (tmp_path / n for n in ("consumer", "fix", "log", "rdq.toml"))
-    program.write_text(blocks(GUIDE, language)[0] + CONSUMERS[language])
+    program.write_text(blocks(GUIDE if language == "js" else RECIPE, language)[0] + CONSUMERS[language])
     if language == "js":
         subprocess.run(
             ["npm", "install", "--no-audit", "--prefix", tmp_path, "kafkajs@2.2.4"], check=True
         )
-    text = blocks(GUIDE, "toml")[0].replace('"orders', f'"{topic}').replace("env:KAFKA", address)
+    text = blocks(RECIPE, "toml")[0].replace('"orders', f'"{topic}').replace("env:KAFKA", address)
     config.write_text(text.replace("5 minutes", "1 second"))
     check, peek, _, causes, search, dry_run, redrive = "\n".join(
-        b.strip() for b in blocks(GUIDE, "sh")
+        b.strip() for b in blocks(RECIPE, "sh")
     ).splitlines()
 
     def shell(line, exits=0):

@@ -10,7 +10,7 @@ PAGE = "docs/concepts.md"
 
 
 def test_the_queue_with_error_rules_can_be_created(database: str, db: Connection) -> None:
-    paste(database, statements(PAGE))
+    paste(database, statements("docs/reference/tasks.md"))
     classes = "select rdq._classify(null, e, error_rules) from rdq.queue, unnest(%s::text[]) e"
     errors = ["bank.CardExpired", "ConnectionRefusedError", "ValueError"]
     assert db.execute(classes, [errors]).fetchall() == [

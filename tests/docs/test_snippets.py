@@ -25,6 +25,7 @@ STORIES = {
     "docs/guides/lanes.md",
     "docs/operate/dead-letters.md",
     "docs/operate/psql.md",
+    "docs/recipes/payments.md",
     "docs/reference/sql.md",
     "docs/reference/workers.md",
     "docs/tutorial.md",

@@ -34,10 +34,10 @@ VARYING: Final = {
 class Reader:
     """Somebody who types what the page says, with `dev` and a runner in terminals of their own."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, dsn: str = "") -> None:
         self._folder = folder
         self._running: dict[str, subprocess.Popen[bytes]] = {}
-        self._dsn = ""
+        self._dsn = dsn
         self._look: Callable[[], str] = str
         self._ids: dict[str, str] = {}
 
@@ -49,8 +49,9 @@ class Reader:
                     self._type(line)
             case "sql":
                 self._shell(f'psql "$RDQ_DSN" -c {shlex.quote(text)}')
-            case "python":
-                (self._folder / "shop.py").write_text(text)
+            case "python" | "toml":
+                named = re.match(r"# (\S+)\n", text)
+                (self._folder / (named[1] if named else "shop.py")).write_text(text)
             case "text":
                 self._expect(text.splitlines())
 
@@ -61,7 +62,7 @@ class Reader:
         return httpx.get(url, trust_env=False, timeout=LONGEST_SECONDS).raise_for_status().text
 
     def stop(self, command: str) -> None:
-        """End `run` or `dev`, if it is running, as Ctrl-C does."""
+        """End `run`, `dev` or a script, if it is running, as Ctrl-C does."""
         if process := self._running.pop(command, None):
             process.send_signal(signal.SIGINT)
             assert process.wait(LONGEST_SECONDS) == 0
@@ -72,7 +73,14 @@ class Reader:
         words = shlex.split(line)
         match words:
             case ["rdq-runner", "run" | "dev", *_]:
-                self._start(words[1:])
+                self._start(words[1], "-m", "rdq_runner", *words[1:])
+            case ["python", script, "&"]:
+                self._start(script, script)
+                self._expect(["Running on"])
+            case ["python", *arguments]:
+                self._shell(shlex.join([sys.executable, *arguments]))
+            case ["echo" | "rm", *_] | ["rdq-runner", "apply", *_]:
+                self._shell(line.replace("rdq-runner", f"{sys.executable} -m rdq_runner"))
             case [".", ".rdq/env"]:
                 self._dsn = self._shell('printf %s "$RDQ_DSN"')
             case ["rdq-runner", "submit", *_]:
@@ -92,19 +100,18 @@ class Reader:
 
     def _command(self, arguments: list[str]) -> str:
         with Terminal(self._dsn, *arguments) as terminal:
-            if arguments[:2] == ["dlq", "redrive"]:
+            if arguments[:2] == ["dlq", "redrive"] or arguments[0] == "retry-now":
                 terminal.expect("[y/N]")
                 terminal.type("y")
             terminal.ended()
         return re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", terminal.output)
 
-    def _start(self, arguments: list[str]) -> None:
-        command = arguments[0]
+    def _start(self, command: str, *arguments: str) -> None:
         self.stop(command)
         log = self._folder / f"{command}.log"
         with log.open("w") as file:
             self._running[command] = subprocess.Popen(
-                [sys.executable, "-u", "-m", "rdq_runner", *arguments],
+                [sys.executable, "-u", *arguments],
                 cwd=self._folder,
                 env=environment(RDQ_DSN=self._dsn),
                 stdout=file,
@@ -113,8 +120,9 @@ class Reader:
         self._look = log.read_text
 
     def _shell(self, line: str) -> str:
-        command = ["sh", "-ec", f". .rdq/env; {line}"]
-        return subprocess.check_output(command, cwd=self._folder, env=environment(), text=True)
+        command = ["sh", "-ec", f"if [ -d .rdq ]; then . .rdq/env; fi; {line}"]
+        variables = environment(RDQ_DSN=self._dsn)
+        return subprocess.check_output(command, cwd=self._folder, env=variables, text=True)
 
     def _expect(self, lines: list[str]) -> None:
         """Wait until all lines are shown, in this order; others may be between."""
@@ -134,7 +142,7 @@ class Reader:
 
     def _missing(self, lines: list[str], output: str) -> list[str]:
         """Return the lines from the first that is not there; learn the ids of the others."""
-        missing = [line for line in lines if re.search(r"\w", line)]
+        missing = [line.strip("…") for line in lines if re.search(r"\w", line)]
         for real in output.splitlines():
             if missing and constant(missing[0]) in constant(real):
                 self._ids |= zip(
