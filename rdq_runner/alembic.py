@@ -15,6 +15,9 @@ def install_schema() -> None:
 
     It changes nothing if the schema has the revision of this package, or a higher one.
 
+    It also works offline and behind a pooler. rdq's tables stay locked until Alembic commits, so
+    set ``transaction_per_migration=True`` if slow revisions follow.
+
     :raises sqlalchemy.exc.DBAPIError: if another session keeps a lock on the schema for five
         seconds, or the role may not change it.
     """

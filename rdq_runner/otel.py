@@ -36,6 +36,26 @@ def instrument(handlers: Handlers | None = None) -> None:
 
     A second call with the same argument changes nothing.
 
+    A submit, even of many tasks, is one producer span, and an attempt is a consumer span that links
+    to it. The context travels in the task's headers ``traceparent`` and ``tracestate``, without
+    baggage, so a producer in any language can set it, and a submit keeps a valid one that you pass.
+    Callbacks forward these headers, and add no span.
+
+    A submit's span ends before your commit, so a rollback leaves a span without a task. A thread
+    that returns after its timeout leaves a span without an error, although the attempt has failed.
+    A child process needs its own provider, created on import. Use a ``SimpleSpanProcessor`` there,
+    because a killed process loses its buffered spans.
+
+    The spans have these attributes:
+
+    - ``messaging.system``: ``rdq``
+    - ``messaging.operation.name``, ``messaging.operation.type``: ``send`` or ``process``
+    - ``messaging.destination.name``: the queue
+    - ``messaging.message.id``, ``rdq.handler``: those of a single task
+    - ``messaging.batch.message_count``: otherwise, the number of tasks
+    - ``rdq.attempt_no``, ``rdq.redrive_count``, ``rdq.cancelled``: as in `Task`
+    - ``error.type``: the type of the exception; the span's status is then ``ERROR``
+
     :param handlers: also trace the attempts of these handlers. This registers a hook, so call it
         before you register the hooks that should run inside the span.
     """

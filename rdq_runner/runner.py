@@ -121,6 +121,21 @@ class Runner:
     A runner keeps all state in the database. If it dies, other runners take over its tasks when
     their leases expire.
 
+    It renews a lease for as long as the handler runs, unless C code holds the GIL. Only `run`
+    installs signal handlers. Under asyncio, call `start` and `stop` through ``asyncio.to_thread``.
+    A runner that cannot work logs ``runner cannot go on`` and sets `error`, which leaving the
+    ``with`` block raises.
+
+    Plain handlers also run under gevent, if it patches the process before the runner is imported.
+    So if your modules call ``patch_all()``, start the runner as ``python -m gevent.monkey --module
+    rdq_runner run …``; ``rdq-runner dev`` does that by itself. A runner refuses to start after a
+    later patch, with async handlers under gevent, and with eventlet's threads.
+
+    The command ``rdq-runner run`` also raises the garbage collector's threshold to 5,000, and
+    freezes what was loaded at startup. If your handlers create large reference cycles, call
+    ``gc.set_threshold()`` on import. At its end, the command terminates ``multiprocessing``
+    children, runs ``atexit`` functions, and exits even if threads remain.
+
     :param dsn: a libpq connection string or URI. libpq's environment variables, such as ``PGHOST``,
         supply what it does not contain. It may be a function that returns one: the runner calls it
         before each connect, from any of its threads, so that a password can expire.
@@ -373,6 +388,11 @@ class Runner:
         It stops when another thread calls `stop`. If `run` is called in the main thread, it also
         stops after SIGTERM or SIGINT, and after SIGHUP unless that is ignored. A second signal ends
         the grace period.
+
+        With `until_idle`, it waits for tasks that its handlers submit, for a place under
+        ``max_running``, and through a database outage. It does not wait for rates of one a second
+        or less, for other runners' tasks, or for tasks whose handler it lacks. Of several bulk
+        redrives, it may leave one unfinished.
 
         :param until_idle: also stop when the runner has reported all its tasks, and no other task
             of its queues can start within a second. It does not wait for later retries, for paused

@@ -27,6 +27,15 @@ def app(dsn: str | Callable[[], str] = "", **settings: Any) -> "Application":
     It connects at its first request, unless a lifespan starts it earlier. A mounted application
     gets no lifespan: give its ``lifespan`` to the outer one, or await its ``aclose()`` at the end.
 
+    If you have a lifespan of your own, put ``async with rdq.lifespan():`` into it. That starts the
+    upkeep, and ends long polls and event streams at SIGTERM or SIGINT. If your ASGI server restarts
+    processes without a signal, bound its wait for them (uvicorn: ``--timeout-graceful-shutdown``).
+
+    A mounted server has no gRPC. It shares your event loop, so a blocking coroutine delays workers'
+    heartbeats. Each process has its own connections and metrics, and ``/metrics`` is as public as
+    your application. Limits on headers, connections and slow readers are your ASGI server's job.
+    rdq still limits bodies, unless a middleware reads them first.
+
     :param dsn: the connection string of a login that has the capability ``server``. It may be a
         function that returns one, which is called in a thread before each connect.
     :param settings: the fields of `rdq_server.settings.Settings`.

@@ -1,6 +1,6 @@
 """The SQL reference, docs/reference/sql.md, from the comments in the catalogue and the examples.
 
-    python -m tools.reference     writes the page, the server's reference, and the pictures
+    python -m tools.reference     writes the page, the other references, and the pictures
 
 A test compares them with what this module would write.
 """
@@ -18,7 +18,7 @@ from typing import Any
 import psycopg
 from psycopg.conninfo import make_conninfo
 
-from tools import screenshots, server_reference
+from tools import python_reference, screenshots, server_reference
 from tools.examples import run_examples
 from tools.template import clone, drop, ensure_template
 from tools.testbed import obtain
@@ -164,6 +164,7 @@ def _new_database(server_dsn: str) -> Iterator[str]:
 
 def main() -> None:
     """Write the pages and the pictures."""
+    python_reference.write()
     server_reference.write()
     with obtain() as server_dsn:
         ensure_template(server_dsn)

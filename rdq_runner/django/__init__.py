@@ -1,4 +1,26 @@
-"""The app for Django: migrations, the command ``manage.py rdq``, and care for connections."""
+"""The app for Django: migrations, the command ``manage.py rdq``, and care for connections.
+
+- **Database.** ``manage.py rdq`` takes every command of ``rdq-runner``. It connects to the
+  ``--database`` that you name before the command, else to ``RDQ_DSN``, else to ``default``, and
+  ignores a configuration file's ``dsn``. It asks Django's backend before each connect, so passwords
+  may expire. ``assume_role`` does not work behind a pooler.
+- **Connections.** Each handler thread has its own, so allow for ``--concurrency`` more. Without
+  ``CONN_MAX_AGE`` or Django's pool, every attempt reconnects. Async handlers reuse connections only
+  through the pool.
+- **Transactions.** Models do not use the connection of ``transactional=True``, so their changes do
+  not commit with the task. Use ``atomic``, and stay idempotent.
+- **Imports.** With ``isolation="process"`` or ``rdq-runner dev``, call ``django.setup()`` before
+  you import models.
+- **Logs.** Unless you set Django's option ``server_side_binding``, payloads appear wherever queries
+  are logged.
+- **Tests.** A ``TestCase`` rolls its tasks back; read them in ``rdq.tasks``. A
+  ``TransactionTestCase`` leaves them behind, and can run them with a ``Sandbox(dsn())`` or
+  ``call_command("rdq", "run", …, "--until-idle")``, which raises ``SystemExit`` if the runner
+  fails.
+- **Upgrades** come as migrations, so ``migrate --check`` finds them. They work behind a pooler,
+  wait at most 5 seconds for a lock, and skip other backends and databases where your router refuses
+  the label ``rdq``. Migrating backwards removes nothing.
+"""
 
 from rdq_runner.django.databases import ConnectionCleanup, dsn
 

@@ -24,6 +24,11 @@ class TooManyOverdue(Exception):
     """Handlers hang so that the process has to be restarted.
 
     Too many run on after their timeout, or one keeps blocking the event loop of all async handlers.
+
+    Too many means 64, or four times the runner's concurrency if that is more. A blocked loop is
+    first logged as ``an async handler blocks the event loop``. If other handlers are waiting, and
+    it stays blocked for 30 seconds and beyond the handler's timeout, the runner releases their
+    tasks and exits.
     """
 
 

@@ -68,6 +68,9 @@ def guard(
 
     The block runs only once. Use `guarded` to try a few times before the task is submitted.
 
+    After ``with guard(…) as state``, ``state.handed`` is None or a `Handed`. ``KeyboardInterrupt``,
+    ``SystemExit`` and ``CancelledError`` pass through, and submit nothing.
+
     :param connection: as for `submit`. With a connection or session, the task becomes part of its
         open transaction. With a pool, it is committed at once.
     :param payload: the payload of the task; it is encoded before the block can change it.
@@ -130,8 +133,11 @@ def guarded(
     The decorated function returns the result of the function, or `Handed` if a task was submitted.
     The function must be idempotent, like a handler. A task is submitted without further calls after
     a `Permanent` failure, and after one whose ``retry_after`` is longer than
-    `LONGEST_PAUSE_SECONDS`. The task records the last failure, as AMBIGUOUS if an earlier call may
+    two seconds. The task records the last failure, as AMBIGUOUS if an earlier call may
     have had its effect.
+
+    It also calls again after an AMBIGUOUS failure, whatever the queue's ``ambiguous_attempts``. Use
+    ``attempts=1`` or `guard` for work that must not be repeated.
 
     :param connection: as for `submit`. With a connection or session, the task becomes part of its
         open transaction. With a pool, it is committed at once.
@@ -139,7 +145,7 @@ def guarded(
         ``payload`` and any of `TaskOptions`. It runs before the function can change its arguments.
     :param attempts: how often to call the function, at most.
     :param delay: seconds before the second call. The pause doubles before each further call, up to
-        `LONGEST_PAUSE_SECONDS`, and is shortened at random by up to a half.
+        two seconds, and is shortened at random by up to a half.
     :param reraise: raise the last exception after the task was submitted, instead of returning
         `Handed`.
     :raises ValueError: if `attempts` or `delay` is out of range.

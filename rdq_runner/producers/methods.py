@@ -17,7 +17,19 @@ T_contra = TypeVar("T_contra", contravariant=True)
 
 
 class QueuedHandler(Protocol[P, R_co, T_contra]):
-    """A function that was registered with a `queue`. It can still be called as before."""
+    """A function that was registered with a `queue`. It can still be called as before.
+
+    A typed payload is plain JSON, so any language can submit it. Write decimals as strings there,
+    because a JSON number keeps only about 15 digits. A ``datetime`` keeps its offset, but not its
+    time zone.
+
+    `submit` reads the JSON back, and refuses it if the handler would get other objects than you
+    gave. JSON does not name classes, so declare a subclass in a union, and give members with the
+    same fields a ``Literal`` field that tells them apart. It also refuses a ``SecretStr``, an
+    excluded or private attribute that you have set, and a tuple that would arrive as a list. A
+    value may change its type if it stays equal, as ``1`` does in a ``float`` field. Defaults are
+    written out, so the handler cannot tell which fields you left unset.
+    """
 
     __name__: str
     __qualname__: str

@@ -106,6 +106,20 @@ def submit(
 ) -> UUID:
     """Submit a task in the connection's transaction, and return its id.
 
+    The payload's type sets its content type: bytes are ``application/octet-stream``, a string is
+    ``text/plain`` in UTF-8, and anything else is ``application/json``, in which an enum becomes its
+    value. None is refused as a likely mistake; pass ``b""`` for no payload. With a ``PERMANENT``
+    `error`, the task is a dead letter at once.
+
+    Custom row factories, codecs and encodings are fine. Behind a transaction pooler, where prepared
+    statements can fail, give psycopg ``prepare_threshold=None``. If a session has several
+    databases, pass ``session.connection(bind_arguments={"mapper": Order})``. If you pass a
+    function, rdq commits and closes what it returns, so never return a connection that is in use.
+
+    The SQLSTATE of a refusal is ``error.sqlstate`` in psycopg and asyncpg, and ``error.pgcode`` in
+    psycopg2. SQLAlchemy has the driver's error in ``error.orig``, and Django in
+    ``error.__cause__``.
+
     :param connection: a connection of psycopg, psycopg2 or Django, or a ``Session``,
         ``scoped_session`` or ``Connection`` of SQLAlchemy. It may also be a pool of psycopg, an
         ``Engine``, or a function that opens a connection or session. Then the task has a
@@ -141,6 +155,8 @@ def submit_many(connection: object, queue: str, tasks: Iterable[NewTask]) -> lis
     """Submit several tasks to one queue in one round trip, and return their ids in order.
 
     Either all tasks are submitted or none.
+
+    An `error` that several tasks share is sent only once.
 
     :param tasks: dictionaries with the keys `handler` and `payload`, and those of `TaskOptions`.
     :raises TypeError, ValueError: as `submit`; the message names the task, such as ``tasks[3]``.

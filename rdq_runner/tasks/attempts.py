@@ -23,6 +23,12 @@ class TimedOut(Exception):
     """The error type of an attempt whose handler exceeded its timeout.
 
     It is never raised. A `TimeoutError` that the handler itself raises is an ordinary failure.
+
+    The timeout counts from the handler's start, and runners pick up a new ``handler_timeout``
+    within seconds. The attempt is ``AMBIGUOUS``, and any later result is ignored. A coroutine is
+    cancelled at its next ``await``. A child process is killed a second later, so with a shorter
+    backoff the retry overlaps it. A thread runs on, and a new one takes its place; see
+    `TooManyOverdue`.
     """
 
 
@@ -30,6 +36,9 @@ class ChildDied(Exception):
     """The error type of an attempt whose child process ended while the handler ran.
 
     It is never raised.
+
+    The attempt is recorded at once as ``AMBIGUOUS``, and its ``detail`` has the ``exit_code`` or
+    ``signal``.
     """
 
 
@@ -37,6 +46,8 @@ class VersionMismatch(Exception):
     """The error type of an attempt at a task that was submitted for another handler version.
 
     It is never raised.
+
+    The attempt is ``PERMANENT``.
     """
 
 

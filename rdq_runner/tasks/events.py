@@ -48,7 +48,7 @@ class DeadEvent(Event):
     """A task has died. The kind is ``dead``, ``new_cause`` or ``cause_returned``.
 
     The fields are those of its dead letter. `message` has at most 200 characters, and its URLs end
-    after their hosts.
+    after their hosts, because the rest may be secret.
     """
 
     task_id: UUID
@@ -62,7 +62,7 @@ class DeadEvent(Event):
     code_version: str | None = None
     redrive_count: int = 0
     lanes: tuple[str, ...] = ()
-    """For ``new_cause``: the lanes that the cause has just reached."""
+    """For ``new_cause``: up to 100 lanes that the cause has just reached."""
     again: bool = False
     """For ``new_cause``: the cause has spread, or has come back."""
 
@@ -84,6 +84,7 @@ class FailingEvent(Event):
     code_version: str | None = None
     lanes: tuple[str, ...] = ()
     again: bool = False
+    """The cause has spread to further lanes."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -98,6 +98,9 @@ class Handlers(Mapping[str, Handler]):
     An attempt succeeds when the handler returns, and fails when it raises. If it returns a future,
     or an async handler returns an awaitable, the result of that counts. If it returns a generator,
     or a plain handler returns a coroutine, the attempt fails with a `TypeError`.
+
+    Any other return value is ignored. Each attempt has its own context variables. If a handler
+    calls ``fork``, only the original process decides the outcome.
     """
 
     def __init__(self) -> None:
@@ -159,6 +162,46 @@ class Handlers(Mapping[str, Handler]):
         memory_limit: int | None = None,
     ) -> Callable[[Any], Any]:
         """Register a function, plain or async, that takes a `Task`.
+
+        **In a child process:**
+
+        - The child is a new interpreter. Define the handler and its hooks at the top level of a
+          module other than ``__main__``, and configure logging there. If the import fails, as
+          during a deploy, the task is released.
+        - Async and transactional handlers cannot be isolated. Beyond `memory_limit`, allocations
+          raise ``MemoryError``.
+        - Children are reused for 1,000 attempts. They end if the runner is killed; outside Linux,
+          not while C code holds the GIL.
+        - A child ignores SIGTERM and SIGINT, and the runner kills its whole process group. A
+          program that you start with ``start_new_session=True`` escapes that, so end it yourself.
+
+        **In a transaction:**
+
+        - An async handler gets an ``AsyncConnection``. Do not commit, and keep the transaction
+          short. Nested ``connection.transaction()`` blocks are savepoints.
+        - An exception, a timeout, a lost lease or a failed commit rolls everything back, except
+          sequences and work on other connections.
+        - The isolation level is read committed, unless you begin with ``set transaction isolation
+          level``. Session settings are reset after each attempt.
+        - A broken connection is ``TRANSIENT``, because nothing of the work remains. If another
+          session has locked the task, the work is rolled back and the task released.
+        - Set a `timeout`: statements may take any time while the lease is held, and a silently
+          dropped connection looks like a slow statement.
+
+        **With a session,** which needs SQLAlchemy 2.0.16 or newer:
+
+        - Pending objects are flushed when the handler returns. If it raises, even work before a
+          ``commit()`` is rolled back.
+        - ``commit()`` releases a savepoint. ``after_commit`` listeners run, although nobody else
+          sees the work yet.
+        - ``rollback()`` discards the work since the last ``commit()``, and the task can still
+          succeed. ``close()``, ``reset()`` and leaving ``with session:`` do nothing, not even a
+          rollback.
+        - The attempt fails if the handler ends ``session.connection()`` or its transaction, or
+          binds another engine. Never send ``commit`` or ``rollback`` as SQL text, which the runner
+          cannot prevent.
+        - A ``sessionmaker`` keeps its options and listeners. Your engine's role, options and
+          listeners do not apply, and the isolation level cannot change.
 
         :param name: the name under which tasks are submitted.
         :param queue: gives the function the methods of `QueuedHandler`, which submit to this queue.
@@ -282,6 +325,16 @@ class Handlers(Mapping[str, Handler]):
 
         An exception that a hook raises fails the attempt, unless a transactional handler has
         already committed. A hook cannot suppress an exception.
+
+        **In detail:**
+
+        - Hooks do not run for callbacks.
+        - A plain hook must not block the loop of async handlers. For a mix of plain and async
+          handlers, it can return an object that supports both ``with`` and ``async with``.
+        - Hooks are outside a handler's transaction, so they see a failed commit, but not the
+          rollback after a lost lease.
+        - A timeout includes the time in hooks. The hooks of a coroutine see a ``CancelledError``. A
+          thread leaves its hooks only when the handler ends, and a killed child never does.
 
         :param hook: for an async handler, it may also return an async context manager.
         :raises TypeError: `hook` is not such a function, or it is async and a handler is not.

@@ -39,6 +39,36 @@ _LONGEST_WAIT_SECONDS: Final = 1e9
 class HandlerError(Exception):
     """The base class of `Transient`, `Permanent` and `Ambiguous`.
 
+    The first of these rules that applies decides the class of any exception:
+
+    1. It is one of these three.
+    2. It is an HTTP error, and the handler has ``http_errors``.
+    3. The handler lists it, or a base class, in ``errors``.
+    4. A connection that was never made is ``TRANSIENT``: it was refused, found no host or route, or
+       timed out while connecting. A connection that broke is ``AMBIGUOUS``.
+    5. The queue's ``error_rules`` decide, and default to ``AMBIGUOUS``. That includes
+       ``TimeoutError``, ``SystemExit`` and ``MemoryError``.
+
+    Failed connects and HTTP statuses are also recognized inside a library's exceptions and behind
+    ``raise … from``. A failed connect after a redirect, or in a client's own retry, is left to the
+    queue's rules, because a request was sent. The runner cannot know whether an earlier call of
+    your handler had an effect, so raise `Ambiguous` if that matters.
+
+    In an exception group, the strictest member decides, in the order ``PERMANENT``, ``AMBIGUOUS``,
+    unclassified, ``TRANSIENT``. The longest `retry_after` counts.
+
+    If the OS denies the runner file descriptors, memory, ports or threads, or the runner cannot
+    connect for a transactional handler, the task is not at fault. The runner logs ``runner cannot
+    work``, and releases the task for about ten seconds. It then runs again from the start; raise
+    `Ambiguous` if that would be unsafe. A shortage beside a timeout or a broken connection is an
+    ordinary failure, and so is a connect to an IPv6 address from a machine without one.
+
+    In `detail`, what is nested more than 32 deep becomes text. With ``http_errors``, it has the
+    answer, as for a callback. The answer does not count for the cause, and is in no log or event.
+    The runner does not fetch a body, so if you stream with httpx or requests, or raise in a hook,
+    read the body before ``raise_for_status()``. With aiohttp, the runner keeps what has arrived.
+    With urllib, it waits a quarter of a second, and keeps nothing compressed, read or closed.
+
     :param message: for people; recorded with the attempt, up to 4 KiB.
     :param retry_after: the shortest time until the next attempt, in seconds or as a timedelta. The
         database limits it to one day and adds the queue's jitter.

@@ -52,6 +52,11 @@ class Sandbox:
     It has its own connection, so it sees only what the application has committed. Every method
     raises `psycopg.Error` if the database refuses, for example because a queue does not exist.
 
+    The fixture starts an embedded server with the first test that needs it, once for each
+    pytest-xdist worker, unless ``RDQ_TEST_DSN`` names a server. To use a database that you have,
+    override the fixture ``rdq_dsn`` to return its DSN; then commit what you submit, and clean up
+    yourself. Without pytest, use ``with temporary_database() as dsn, Sandbox(dsn) as rdq``.
+
     :param dsn: a connection string or URI, for the role that has installed rdq.
     :raises ValueError: the name of the database lacks the word "test", as in ``test_shop`` or
         ``shop_test``. This keeps a mistaken DSN from running real tasks or changing their times.

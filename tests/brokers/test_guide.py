@@ -95,7 +95,9 @@ def test_hand_written_letters_are_three_causes_and_return_in_order(
     for n in range(36):
         kafka.publish(topic, [Message(b'{"n": %d}' % n, b"customer-%d" % (n % 4))], partition=n % 2)
     program, fix, log, config = (tmp_path / n for n in ("consumer", "fix", "log", "rdq.toml"))
-    program.write_text(blocks(GUIDE if language == "js" else RECIPE, language)[0] + CONSUMERS[language])
+    program.write_text(
+        blocks(GUIDE if language == "js" else RECIPE, language)[0] + CONSUMERS[language]
+    )
     if language == "js":
         subprocess.run(
             ["npm", "install", "--no-audit", "--prefix", tmp_path, "kafkajs@2.2.4"], check=True

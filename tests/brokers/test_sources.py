@@ -11,7 +11,8 @@ from tests.support.commands import rdq_runner
 from tests.support.documents import blocks
 
 KAFKA = '[sources.q]\nbroker = "kafka"\nurl = "kafka.example:9092"\nfrom = "dlt"\n'
-GUIDE = blocks("docs/guides/brokers.md", "toml") + blocks("docs/reference/brokers.md", "toml")
+PAGES = ("docs/recipes/kafka.md", "docs/guides/brokers.md", "docs/reference/brokers.md")
+GUIDE = [block for page in PAGES for block in blocks(page, "toml")]
 VARIABLES = {
     "BILLING_AMQP": "amqp://a:b@c",
     "KAFKA": "c",

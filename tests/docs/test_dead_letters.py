@@ -276,7 +276,10 @@ def scene(db: Connection, database: str) -> Iterator[Scene]:
 
 @pytest.mark.parametrize(
     ("page", "actions"),
-    [(night_page.PAGE, ACTIONS), (night_page.COMMANDS, ACTIONS_OF_COMMANDS)],
+    [
+        (night_page.PAGE, ACTIONS | {"pause_lane", "resume_lane", "note_cause"}),
+        (night_page.COMMANDS, ACTIONS_OF_COMMANDS),
+    ],
 )
 def test_each_line_for_the_shell_does_what_it_says(
     page: str,
@@ -380,7 +383,7 @@ def test_the_page_explains_every_warning_of_a_dry_run(db: Connection) -> None:
     )
     explained = [
         re.sub("…", ".*", re.escape(plural(row[0].removeprefix("…"))))
-        for row in night_page.rows_of("warning")
+        for row in night_page.rows_of("docs/reference/tasks.md", "warning")
     ]
     assert len(warnings) == len(explained)
     for pattern in explained:

@@ -16,7 +16,7 @@ def follow(section: str, database: str) -> list[str]:
 
 
 def test_the_three_stories_have_all_the_sql_of_the_page() -> None:
-    stories = ("When a dependency is down", "When one tenant floods", "Strict order")
+    stories = ("When one tenant floods", "When a dependency is down", "Strict order")
     assert [sql for story in stories for sql in blocks(PAGE, "sql", story)] == blocks(PAGE, "sql")
 
 
@@ -24,7 +24,7 @@ def test_a_handler_gets_its_lane_and_a_breaker_with_the_stated_defaults(
     database: str, db: Connection
 ) -> None:
     assert "charge|ready|1|" in follow("When a dependency is down", database)
-    text = (ROOT / PAGE).read_text(encoding="utf-8")
+    text = (ROOT / "docs/reference/lanes.md").read_text(encoding="utf-8")
     stated = re.findall(r"`(share|sample|cooldown|cap|probes)` \((.*?)\)", text)
     assert len(stated) == 5
     for key, default in stated:

@@ -1,11 +1,18 @@
-"""The SQL reference and the pictures show what rdq says and does now."""
+"""The generated references and the pictures show what rdq says and does now."""
 
-from tools import screenshots, server_reference
+import rdq_runner
+from tools import python_reference, screenshots, server_reference
 from tools.reference import PATH, reference
 
 
 def test_the_sql_reference_is_what_the_catalogue_says(database: str) -> None:
     assert PATH.read_text(encoding="utf-8") == reference(database), "stale: run make reference"
+
+
+def test_the_python_reference_is_what_the_docstrings_say_of_every_public_name() -> None:
+    page = python_reference.PATH.read_text(encoding="utf-8")
+    assert page == python_reference.reference(), "stale: run python -m tools.python_reference"
+    assert [name for name in rdq_runner.__all__ if f"### `{name}`" not in page] == []
 
 
 def test_the_pictures_of_the_command_line_show_what_it_prints(database: str) -> None:

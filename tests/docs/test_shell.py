@@ -30,6 +30,7 @@ RUNNING: Final = (
     "docs/guides/handlers.md",
     "docs/operate/monitoring.md",
     "docs/operate/runbook.md",
+    "docs/reference/callbacks.md",
 )
 HANDLERS: Final = "from rdq_runner import Handlers\n\nhandlers = Handlers()\n"
 

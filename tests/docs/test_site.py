@@ -7,8 +7,6 @@ from pathlib import Path
 
 import pytest
 
-import rdq_runner
-
 DOCS = Path(__file__).parents[2] / "docs"
 
 
@@ -34,11 +32,6 @@ def test_a_browser_loads_nothing_from_elsewhere(site: Path) -> None:
     pattern = r"""(?:\bsrc=|<link [^>]*href=|url\(|@import )['"]?((?:https?:)?//[^'" )]+)"""
     for file in (file for file in site.rglob("*") if file.suffix in {".html", ".css", ".svg"}):
         assert not re.findall(pattern, file.read_text(encoding="utf-8")), file.name
-
-
-def test_each_public_name_of_the_python_package_is_explained(site: Path) -> None:
-    page = (site / "reference/python.html").read_text(encoding="utf-8")
-    assert {*rdq_runner.__all__} <= {*re.findall(r'id="rdq_runner\.(\w+)"', page)}
 
 
 @pytest.mark.parametrize(

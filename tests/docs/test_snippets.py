@@ -61,19 +61,21 @@ def test_the_command_lines_of_a_page_are_valid(
 
 def test_the_guide_to_handlers_runs(database: str, db: Connection) -> None:
     # The session and the hook are run in tests/runner/execution.
-    module, typed, transactional, _, _, embedded = blocks("docs/guides/handlers.md", "python")
+    module, typed, transactional, _, poll, _, embedded = blocks("docs/guides/handlers.md", "python")
     db.execute("select rdq.create_queue('payments'), rdq.create_queue('mails')")
     db.execute("create table ledger (id integer)")
-    for handler in ("charge", "book"):
+    for handler in ("charge", "book", "poll"):
         submit(db, "payments", handler, {"order": 42})
 
     def serve() -> None:
         done = "select from rdq.attempt where outcome = 'SUCCEEDED'"
-        wait_until(lambda: db.execute(done).rowcount == 2)
+        wait_until(lambda: db.execute(done).rowcount == 3)
 
-    names = {"connection": db, "dsn": database, "serve": serve}
-    exec(module + typed + transactional + embedded, names | {"bank_is_closed": bool})
+    names = {"connection": db, "dsn": database, "serve": serve, "report_is_ready": bool}
+    exec(module + typed + transactional + poll + embedded, names | {"bank_is_closed": bool})
     assert db.execute("select id from ledger").fetchall() == [(42,)]
+    polls = "select status, attempt_count from rdq.tasks where handler = 'poll' order by status"
+    assert db.execute(polls).fetchall() == [("PENDING", 0), ("SUCCEEDED", 1)]
     refunds = "select payload from rdq.task where handler = 'refund'"
     assert db.execute(refunds).fetchall() == [(b'{"order":42,"amount":"19.90"}',)]
 

@@ -23,9 +23,10 @@ def shell_lines(page: str = PAGE) -> list[str]:
     return [line.strip() for block in blocks(page, "sh") for line in block.splitlines()]
 
 
-def rows_of(heading: str) -> list[list[str]]:
+def rows_of(page: str, heading: str) -> list[list[str]]:
     """Return the cells of the table whose first column has this heading."""
-    [table] = re.findall(rf"^\| {heading} \|.*\n\|[ |-]+\n((?:\|.*\n)+)", TEXT, re.MULTILINE)
+    text = (ROOT / page).read_text(encoding="utf-8")
+    [table] = re.findall(rf"^\| {heading} \|.*\n\|[ |-]+\n((?:\|.*\n)+)", text, re.MULTILINE)
     return [[cell.strip() for cell in line.strip("|").split("|")] for line in table.splitlines()]
 
 

@@ -1,4 +1,4 @@
-"""The guide to callbacks is correct and complete."""
+"""The reference of callbacks is correct and complete."""
 
 import errno
 import re
@@ -13,7 +13,7 @@ from rdq_runner.callbacks.requests import trouble
 from rdq_runner.callbacks.verdicts import Exchange
 from tests.support.commands import ROOT
 
-PAGE = "docs/guides/callbacks.md"
+PAGE = "docs/reference/callbacks.md"
 
 _KEY = ConnectionKey("shop.example", 443, True, True, None, None, None)
 _URL = URL("https://shop.example/")

@@ -123,7 +123,7 @@ def test_legends_and_texts_use_labels_of_the_result() -> None:
 
 
 def test_the_page_explains_every_metric_with_its_labels(scrape: Scrape) -> None:
-    page = (DOCS / "operate/monitoring.md").read_text()
+    page = (DOCS / "reference/metrics.md").read_text()
     documented = dict(re.findall(r"^\| `(rdq_\w+)` \| ([\w, ]*) ?\|", page, re.MULTILINE))
     real: dict[str, set[str]] = {}
     for name, labels in scrape.names.items():
