@@ -119,6 +119,8 @@ def _class(node: ast.ClassDef) -> Iterator[str]:
 
 def _field(node: ast.AnnAssign, following: ast.stmt) -> str:
     item = f"- `{ast.unparse(node.target)}: {ast.unparse(node.annotation)}`"
+    if isinstance(node.value, ast.Constant):
+        item = f"{item[:-1]} = {ast.unparse(node.value)}`"
     match following:
         case ast.Expr(ast.Constant(str(text))):
             return f"{item}. {_markdown(' '.join(text.split()))}"

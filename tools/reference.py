@@ -18,7 +18,7 @@ from typing import Any
 import psycopg
 from psycopg.conninfo import make_conninfo
 
-from tools import python_reference, screenshots, server_reference
+from tools import command_reference, python_reference, screenshots, server_reference
 from tools.examples import run_examples
 from tools.template import clone, drop, ensure_template
 from tools.testbed import obtain
@@ -164,6 +164,7 @@ def _new_database(server_dsn: str) -> Iterator[str]:
 
 def main() -> None:
     """Write the pages and the pictures."""
+    command_reference.write()
     python_reference.write()
     server_reference.write()
     with obtain() as server_dsn:

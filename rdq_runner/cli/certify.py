@@ -59,6 +59,11 @@ def certify_postgres(dsn: str, in_place: bool, timeout: float, as_json: bool) ->
     The exit status is 0 if nothing has failed, even if something is degraded; 8 if a check has
     failed; and 1 if the checks could not begin, or their database could not be removed.
 
+    Durability and failover are judged from settings alone, and the settings of your own database do
+    not count. Without CREATEDB, or behind a pooler that knows only certain databases, name an empty
+    database and add --in-place. Ctrl-C cleans up; if that hangs, press it again, and the next run
+    names what was left.
+
     \b
     Example:
       rdq-runner certify --dsn postgresql://owner@db.example/shop

@@ -41,6 +41,20 @@ def drain(
     NODE is host:port. On Citus, its routing keys go to the other workers, and its tasks follow.
     Its queues are paused meanwhile, and take submits. If the command is interrupted, they stay
     paused until you run it again. It needs the role that owns rdq.
+
+    Succeeded tasks move too, and submits wait while a shard moves. Until the drain has finished, a
+    resume is refused (RD004), and a pause of your own outlasts it.
+
+    Histories, order, dedupe keys, pauses, settings of lanes, open breakers and notes move; the
+    audit and trends stay. A dedupe key that is submitted again before its task has arrived runs
+    twice. A drain refuses to start if the nodes' settings or producers' grants differ, if a redrive
+    or purge is unfinished, or if a broker's letters that have not succeeded would have to move.
+    Stop their intake, export and purge them, and drain; then import them on the queue's new node,
+    and connect the intake there.
+
+    Connect without a pooler. Only a superuser can tell Citus that a node is to have no shards, so a
+    drain without --keep-shards first shows any other owner the statement for that, and changes
+    nothing until it has been run.
     """
     if bool(nodes) != bool(to) or (nodes and keep_shards):
         raise click.UsageError("plain servers need --node and --to; --keep-shards is for Citus")

@@ -27,6 +27,9 @@ def install(dsn: str, lock_timeout: float) -> None:
     Run it again to upgrade, and after adding a worker. Work goes on meanwhile. Queues and grants
     are stored on the workers: create them with 'rdq-runner apply --all-nodes'. A new worker gets
     those of the others, with their pauses, lanes and endpoints.
+
+    A worker counts as new if it has no queue, or no shard yet. What is paused on any node is paused
+    on the new one, and a grant is copied only if all have it. Tokens are not copied.
     """
     try:
         cluster.install(dsn, lock_timeout, click.echo)
@@ -43,6 +46,9 @@ def spread(dsn: str, queue: str, off: bool, lock_timeout: float) -> None:
     """Spread the new tasks of a hot queue over all nodes, by their lane.
 
     A lane stays on one node. The limits and dedupe keys of the queue then count for each node.
+
+    A task without a lane goes by its handler. With strict lanes, the queue must be empty when you
+    switch. Its pauses, endpoints and settings of lanes are copied to the nodes that get its tasks.
     """
     try:
         changed = cluster.spread(dsn, queue, by_lane=not off, lock_timeout_seconds=lock_timeout)

@@ -29,6 +29,9 @@ def exporter(dsn: str, port: int, metrics_address: str, log_format: logs.LogForm
 
     Use it if your runners scale to zero, or if your workers are written in another language. It
     shows Prometheus the queues in which its role has the capability viewer.
+
+    A viewer of only some queues may miss bulk redrives that name no queue. You can scrape the
+    exporter together with runners.
     """
     with signals.taken(signals.to_stop(), lambda: sys.exit(0)):
         from rdq_runner.monitoring.exporter import Exporter

@@ -1,6 +1,6 @@
 """What the page for the night tells people to type does what it says, from top to bottom.
 
-So does the page on the command line.
+So does commands.sh, which has the other commands for operators.
 """
 
 import re

@@ -1,7 +1,7 @@
 """The generated references and the pictures show what rdq says and does now."""
 
 import rdq_runner
-from tools import python_reference, screenshots, server_reference
+from tools import command_reference, python_reference, screenshots, server_reference
 from tools.reference import PATH, reference
 
 
@@ -13,6 +13,11 @@ def test_the_python_reference_is_what_the_docstrings_say_of_every_public_name() 
     page = python_reference.PATH.read_text(encoding="utf-8")
     assert page == python_reference.reference(), "stale: run python -m tools.python_reference"
     assert [name for name in rdq_runner.__all__ if f"### `{name}`" not in page] == []
+
+
+def test_the_reference_of_commands_is_what_their_help_says() -> None:
+    page = command_reference.PATH.read_text(encoding="utf-8")
+    assert page == command_reference.reference(), "stale: run python -m tools.command_reference"
 
 
 def test_the_pictures_of_the_command_line_show_what_it_prints(database: str) -> None:

@@ -55,7 +55,7 @@ def test_the_command_lines_of_a_page_are_valid(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     (tmp_path / "rdq.toml").write_text(blocks("docs/reference/configuration.md", "toml")[0])
-    for words in examples("\n".join(blocks(page, "sh"))):
+    for words in examples("\n".join(blocks(page, "sh")).replace("\\\n", "")):
         parse(words)
 
 

@@ -9,8 +9,7 @@ from tests.support.commands import ROOT
 from tests.support.documents import blocks
 
 PAGE: Final = "docs/operate/dead-letters.md"
-COMMANDS: Final = "docs/reference/command-line.md"
-"""The page that shows every command."""
+COMMANDS: Final = "tests/docs/commands.sh"
 TEXT: Final = (ROOT / PAGE).read_text(encoding="utf-8")
 
 ID: Final = "01980000-0000-7000-8000-000000000000"
@@ -19,7 +18,9 @@ FINGERPRINT: Final = "0123456789abcdef"
 
 
 def shell_lines(page: str = PAGE) -> list[str]:
-    """Return what a page wants typed into a shell, in its order."""
+    """Return what a page or script wants typed into a shell, in its order."""
+    if page == COMMANDS:
+        return re.findall(r"^[^#].*", (ROOT / page).read_text(encoding="utf-8"), re.MULTILINE)
     return [line.strip() for block in blocks(page, "sh") for line in block.splitlines()]
 
 
@@ -37,7 +38,7 @@ def path(words: list[str]) -> tuple[str, ...]:
 
 def shows_command(words: list[str]) -> bool:
     """Whether the page shows this command, and it or that of the command line its options."""
-    others = (ROOT / COMMANDS).read_text(encoding="utf-8")
+    others = (ROOT / "docs/reference/commands.md").read_text(encoding="utf-8")
     flags = {*re.findall(r"--[a-z-]+", TEXT + others)}
     commands = {path(shown) for shown in examples("\n".join(shell_lines()))}
     return path(words) in commands and flags >= {word for word in words if word[:2] == "--"}

@@ -96,6 +96,8 @@ def trends(
 
     These counts have no lanes and messages; 'dlq timeline' can select by them.
 
+    They are kept for 90 days.
+
     \b
     Example:
       rdq-runner dlq trends --queue payments --by code-version

@@ -64,6 +64,10 @@ def edit_dead_letter(
     for confirmation. If somebody has redriven the task in the meantime, or anything else goes
     wrong, nothing is changed and your text is kept in a file. 'dlq revert' undoes an edit.
 
+    The payload keeps its encoding, its line endings and its lack of a final newline, and a
+    difference only in those is no edit. To change them, or a payload that is not text, give a file
+    to 'dlq redrive'.
+
     \b
     Example:
       rdq-runner dlq edit 01980000-0000-7000-8000-000000000000 --reason 'a typo'
@@ -108,6 +112,10 @@ def revert_dead_letter(
     It restores the payload, content type and headers that the edit has replaced. It undoes the last
     edit, or the one whose row in the audit has the id AUDIT_ID. It shows the changes and asks for
     confirmation. A revert is an edit itself, so a second revert undoes the first.
+
+    The task must be dead again, which 'task cancel' achieves at once. Its queue and handler are not
+    restored. In SQL, pass the 'before' values of the edit's audit row to rdq.redrive; the payload
+    there is base64.
 
     \b
     Example:

@@ -49,6 +49,10 @@ def export(
     Each line is the envelope of one task, with its payload, and 'dlq import' reads them back.
     Archived dead letters need an export of their own.
 
+    The export holds no long transaction, so it leaves out what dies or is redriven meanwhile. The
+    file of --output is readable only by you. Without --output, an interrupted export ends within a
+    line, which an import refuses.
+
     \b
     Example:
       rdq-runner dlq export --queue payments --output payments.jsonl

@@ -43,6 +43,14 @@ def import_(
     FILE is what 'dlq export' has written, perhaps gzipped; - is stdin. Nothing runs because of an
     import. Tasks whose ids exist stay as they are, so you can repeat it.
 
+    It needs the capability admin, and the queues must exist. It keeps ids, times, causes, lanes,
+    redrive counts, the archived state and origins. The audit is not part of an envelope, so 'dlq
+    revert' cannot undo an earlier edit.
+
+    At a bad line it stops, names the line, and has imported all lines before it. A line may have
+    250 million characters. The exponents of its numbers may add up to a million, because PostgreSQL
+    writes 1e100000 with all its digits.
+
     \b
     Example:
       rdq-runner dlq import payments.jsonl --reason 'to reproduce it'

@@ -52,6 +52,10 @@ def rehearse(task_id: UUID, handlers: str, debug: bool, dsn: str) -> None:
     Everything else that the handler and its hooks do is real: requests, mails, files, and work on
     other connections. The handler runs in this process, without a timeout.
 
+    No memory limit applies. A transactional handler connects with your DSN, and its deferred
+    constraints are checked before the rollback. You need the capability inspector and an unredacted
+    payload.
+
     \b
     Example:
       rdq-runner dlq run 01980000-0000-7000-8000-000000000000 \\

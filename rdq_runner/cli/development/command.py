@@ -59,6 +59,18 @@ def dev(dsn: str, handlers: str | None, names: tuple[str, ...], console: bool) -
 
     Without handlers, tasks wait for a worker of your own, except in the queues that you name with
     --queue: there it calls the HTTP endpoints.
+
+    Unlike in production, callbacks may reach your own machine, and the output may quote payloads.
+    The console's address contains a secret, new at each start, that grants your rights.
+
+    At a reload, running handlers get two seconds before their tasks are released. After an import
+    error, dev waits for the next change. On shared folders of containers and VMs, set
+    WATCHFILES_FORCE_POLLING=1.
+
+    The data persists in .rdq, which git ignores, until you delete it or the embedded PostgreSQL
+    gets a new major version. The server listens only on a private Unix socket. To use your own
+    database, give --dsn or RDQ_DSN; libpq's variables are not enough. There dev installs a missing
+    schema, but never upgrades one.
     """
     if not importlib.util.find_spec("watchfiles"):
         raise click.ClickException(

@@ -27,6 +27,8 @@ def console(dsn: str, port: int, read_only: bool, actor: str | None) -> None:
 
     It listens on this machine only, and acts with the rights of your DSN. You do not sign in: the
     address that it prints contains a secret, so do not pass it on. Ctrl-C stops it.
+
+    It needs the extra server.
     """
     try:
         # By name, because this package does not depend on the server.

@@ -66,6 +66,30 @@ def doctor(
 
     It checks the database and the connection to it. The exit status is 0 if there are no warnings
     or errors, 8 if there are any, and 1 if the database cannot be reached.
+
+    It needs the capability viewer, and reports on the server and the queues that you may see.
+    Without pg_monitor, it knows only the age of other users' snapshots. This is what it finds:
+
+    Work: ten or more tasks of a handler that retry after the same type of error; tasks that are
+    overdue or released repeatedly; expired leases; dead letters; forgotten pauses.
+
+    Lanes: dead heads, open breakers and paused lanes, and those in which a breaker or a rate would
+    help, in a sample.
+
+    Configuration: lane settings without lanes, JSON sent as text/plain, broken event targets,
+    several versions of your code.
+
+    Upkeep: late deadlines and retention; halted, paused or stalled redrives.
+
+    Brokers: letters that nobody sends or settles; a window that is too short.
+
+    Access: privileges that are missing, granted to PUBLIC, or that expose the tables.
+
+    Database: harmful settings, whatever holds back vacuum, bloat, invalid indexes, a filling
+    notification queue, an unprepared Citus.
+
+    Client: a missing or older schema, clock skew, a pooler without notifications, a remote server
+    without TLS.
     """
     if show_sql:
         click.echo(f"select * from rdq.doctor(deep => {str(deep).lower()});", err=True)

@@ -49,6 +49,8 @@ def _list(
     Lanes that are stopped or failing come first, then those in which most tasks wait. Waiting tasks
     and dead letters are counted up to 1000.
 
+    This reads every lane, so prefer 'lane show' if there are very many.
+
     \b
     Example:
       rdq-runner lane list --queue payments --blocked

@@ -125,6 +125,9 @@ def retry_now(
     With a filter, it shows what matches and asks for confirmation. Tasks that fail after the
     preview are left alone.
 
+    It examines every waiting task, and warns of those with only one attempt left. It overrides no
+    pause, breaker or strict order. A pace spreads the due times, so it outlasts the command.
+
     \b
     Example:
       rdq-runner retry-now 01980000-0000-7000-8000-000000000000

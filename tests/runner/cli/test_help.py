@@ -10,6 +10,7 @@ from click.testing import CliRunner
 from rdq_runner.cli.exits import MEANINGS, Exit
 from rdq_runner.cli.program import main
 from tests.support.command_tree import ASKING, EVERYTHING, OURS, examples, parse
+from tests.support.night_page import COMMANDS, shell_lines
 
 PAGE = (Path(__file__).parents[3] / "docs/reference/command-line.md").read_text(encoding="utf-8")
 GROUPS = {path[:length] for path in EVERYTHING for length in range(len(path))}
@@ -61,9 +62,8 @@ def test_every_help_page_fits_a_terminal_of_80_columns(path: tuple[str, ...]) ->
     assert [line for line in lines if re.search(r"\.\.\.$|--[\w-]+-$", line)] == []
 
 
-def test_the_reference_page_shows_every_command_in_valid_examples() -> None:
-    blocks = "\n".join(re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL))
-    lines = examples(blocks)
+def test_the_script_that_tries_the_commands_has_every_command_in_valid_examples() -> None:
+    lines = examples("\n".join(shell_lines(COMMANDS)))
     for words in lines:
         parse(words)
     shown = {tuple(words[: len(path)]) for words in lines for path in OURS}
