@@ -107,7 +107,10 @@ def submit(db: Connection, orders: list[shop.Order], random: Random) -> None:
 def _operate(db: Connection, hour: int) -> None:
     """Do what the two people on call did in this hour."""
     if hour == RELEASE + 1:
-        redrive = "rdq.redrive_where('shipping', until => now(), canary => 5, reason => %s)"
+        redrive = (
+            "rdq.dlq_redrive(jsonb_build_object('queue', 'shipping', 'until', now()),"
+            " jsonb_build_object('slow_start', true, 'reason', %s::text))"
+        )
         _as(db, GRACE, redrive, "v42 may have fixed the labels too")
     elif hour == RELEASE + 2:
         _as(

@@ -13,7 +13,7 @@ from tests.support.servers import Api
 from tests.support.shop import main_pages
 from tools.demo import history
 
-HEIGHTS = {"overview": 922, "causes": 600, "cause": 794, "letter": 1130, "halted": 806}
+HEIGHTS = {"overview": 930, "causes": 600, "cause": 826, "letter": 1130}
 
 
 def shrink(path: Path) -> None:
