@@ -79,7 +79,8 @@ def test_a_client_submits_claims_fails_lists_and_redrives(
 
 
 def test_the_page_names_all_that_needs_no_token() -> None:
-    named = re.findall(r"^\| `(/.*?)`", (ROOT / SECURITY).read_text(encoding="utf-8"), re.MULTILINE)
+    page = (ROOT / "docs/reference/security.md").read_text(encoding="utf-8")
+    named = re.findall(r"^\| `(/.*?)`", page, re.MULTILINE)
     assert {*named} == {operation.path for operation in OPERATIONS if operation.public}
 
 
