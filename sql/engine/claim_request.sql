@@ -4,8 +4,8 @@
 -- never touch this row; rdq.tick deletes it after they have ended.
 --
 -- A gateway that could not deliver an answer wants to release its tasks at once. But the worker may have repeated the
--- request through another gateway, and be running them. So a replay marks the row, and rdq.abandon_claim releases only
--- if it can delete the row unmarked. Of the two, exactly one gets the leases.
+-- request through another gateway, and be running them. So a replay sets is_replayed, and rdq.abandon_claim releases only
+-- if it can delete the row before that. Of the two, exactly one gets the leases.
 
 create or replace function rdq.abandon_claim(runner text, request_id text, claim_tokens uuid[]) returns setof uuid
 language plpgsql security definer
@@ -28,7 +28,7 @@ end
 $$;
 
 comment on function rdq.abandon_claim(text, text, uuid[]) is
-'Hands back the tasks of a claim whose answer could not be delivered to the worker, as `rdq.release` does, and returns
+'Releases the tasks of a claim whose answer could not be delivered to the worker, as `rdq.release` does, and returns
 their ids. Call it with the role, the `runner` and the `request_id` of the claim, and with all tokens of the answer.
 
 If the claim has been replayed, it does nothing, because the worker may have received the other answer.
@@ -95,7 +95,7 @@ returns table (
   lease_expires_at timestamptz, give_up_at timestamptz, created_at timestamptz, due_at timestamptz, lane text
 )
 language plpgsql
--- Runs with the settings of exchange().
+-- Runs with the settings of claim().
 as $$
 declare
   request rdq.claim_request;
@@ -128,7 +128,7 @@ longer be abandoned.';
 
 create or replace function rdq._remember_claim(key bytea, tickets rdq.due[]) returns void
 language plpgsql
--- Runs with the settings of exchange().
+-- Runs with the settings of claim().
 as $$
 begin
   delete from rdq.claim_request r
