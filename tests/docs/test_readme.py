@@ -16,7 +16,7 @@ def test_its_targets_of_make_exist():
         subprocess.run([make, "--dry-run", target], cwd=ROOT, check=True, capture_output=True)
 
 
-def test_its_runner_does_the_tasks_from_python_and_from_sql(bare, tmp_path):
+def test_its_runner_does_the_tasks_from_python_and_from_sql(bare, tmp_path, monkeypatch):
     handlers, producer = blocks("README.md", "python")
     install, *prepare, run = blocks("README.md", "sh")[1].splitlines()
     assert install == "pip install ."  # the environment of the tests has it
@@ -25,6 +25,7 @@ def test_its_runner_does_the_tasks_from_python_and_from_sql(bare, tmp_path):
     shell.type("\n".join(prepare))
 
     paste(bare, "create schema shop; create table shop.orders (id integer)")
-    exec(producer, {"dsn": make_conninfo(bare, options="-c search_path=shop")})
+    monkeypatch.setenv("RDQ_DSN", make_conninfo(bare, options="-c search_path=shop"))
+    exec(producer, {})
     paste(bare, statements("README.md"))
     assert shell.type(f"{run} --until-idle").count("charging order 42") == 2
