@@ -14,7 +14,7 @@ declare
   stack text;
   place integer;
 begin
-  -- The window sorts equal stacks together, so a failure whose stack is not new has that of the failure before it.
+  -- Equal stacks come together, so a failure whose stack is not new has that of the failure before it.
   for given in
     select g.queue, g.number, g.places, f.*, row_number() over (partition by g.queue, f.stack collate "C") = 1 as has_new_stack
     from (
@@ -23,6 +23,7 @@ begin
       group by 1, 2
     ) g
     cross join lateral rdq._read_failure(g.failure, g.queue) f
+    order by g.queue, f.stack collate "C", has_new_stack desc
   loop
     if given.has_new_stack then
       stack := case

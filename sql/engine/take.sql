@@ -62,10 +62,13 @@ declare
   wanted integer;
   batch rdq.due[];
 begin
-  -- A queue has two pools: its lanes, and its other tasks. First take an even portion from each, then the rest from any, in random order.
+  -- A queue has two pools: its lanes, and its other tasks. First take an even portion from each, then the rest from any, in
+  -- random order.
   for pool in
     with ready as materialized (
-      select w.queue, (w.settings).max_running, w.due_from, w.laned_from, w.turns_from, k.is_lanes, count(*) over () as pools
+      select
+        w.queue, (w.settings).max_running, (w.settings).lane_quantum * (w.settings).lane_weight as share,
+        w.due_from, w.laned_from, w.turns_from, k.is_lanes, count(*) over () as pools
       from rdq._low_water_marks(queues) w
       cross join lateral (
         (select true from rdq.turn t where t.queue = w.queue and t.at between w.turns_from and moment order by t.at limit 1)
@@ -96,7 +99,7 @@ begin
       perform rdq._write_gate(gate);
     end if;
     if pool.is_lanes then
-      batch := rdq._serve_lanes(pool.queue, pool.turns_from, pool.laned_from, wanted, taken);
+      batch := rdq._serve_lanes(pool.queue, pool.turns_from, pool.laned_from, pool.share, wanted, taken);
     else
       batch := rdq._take_due(array[pool.queue], array[pool.due_from], wanted);
     end if;

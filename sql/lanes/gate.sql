@@ -210,7 +210,7 @@ as $$
 begin
   -- Unlike a lock, the write also fails a claim whose snapshot is older than this transaction's commit.
   insert into rdq.gate as g (lane_id, queue) values (rdq._lane_id(queue, lane), queue)
-  on conflict on constraint gate_pkey do update set tat = g.tat;
+  on conflict on constraint gate_pkey do update set tat = nullif(g.tat, '-infinity');
   -- Only a claim deletes a gate that is no longer needed.
   perform rdq._give_turns(array[queue], array[rdq._lane_id(queue, lane)]);
 exception when lock_not_available then

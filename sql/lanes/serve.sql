@@ -11,6 +11,7 @@ create or replace function rdq._serve_lanes(
   queue text,
   turns_from timestamptz,
   laned_from timestamptz,
+  usual_share integer,
   wanted integer,
   taken rdq.due[]
 ) returns rdq.due[]
@@ -32,7 +33,7 @@ declare
 begin
   while has_more and wanted > 0 and effort_left > 0 loop
     -- 1. Delete the turns of the lanes that are first in line. Whatever changes after this leaves a new turn.
-    line := rdq._pop_turns(queue, turns_from, wanted);
+    line := rdq._pop_turns(queue, turns_from, most => (wanted + usual_share - 1) / usual_share);
     exit when line.deleted is null;
     has_more := not line.is_whole or line.sweep_after is not null;
     settings := rdq._queue(queue);
@@ -56,7 +57,6 @@ begin
     served := rdq._take_from_lanes(settings, locked.lanes, laned_from, wanted, taken || tickets, rounds, moment);
     tickets := tickets || served.tickets;
     wanted := wanted - cardinality(served.tickets);
-    effort_left := effort_left - greatest(line.deleted - cardinality(served.tickets), 0);
 
     -- 4. Put those that have more work back in line. Tidy up those that are empty, or have stopped at a dead letter.
     if served.unfinished is not null then
@@ -66,7 +66,7 @@ begin
         postponed := postponed || rdq._retire_gates(turns.idle);
       end if;
       if turns.dead_heads is not null and settings.lane_on_dead = 'park' then
-        effort_left := effort_left - rdq._park(queue, turns.dead_heads, effort_left);
+        effort_left := effort_left - rdq._park(queue, turns.dead_heads, greatest(effort_left, 1));
         has_more := true;
       end if;
       if turns.ready is not null then
@@ -74,6 +74,9 @@ begin
         has_more := true;
       end if;
     end if;
+    effort_left := effort_left - greatest(line.deleted - cardinality(served.tickets), 0);
+    -- If the claim is not full yet, lanes start less than their share, so take more of them at once.
+    usual_share := greatest(usual_share / 10, 1);
   end loop;
   -- Only now, or a long claim would come back to these lanes: it would wait for a gate, or take a burst, again and again.
   if postponed is not null then
@@ -83,8 +86,9 @@ begin
 end
 $$;
 
-comment on function rdq._serve_lanes(text, timestamptz, timestamptz, integer, rdq.due[]) is
-'Deletes and returns up to the wanted number of tickets from the lanes of one queue.';
+comment on function rdq._serve_lanes(text, timestamptz, timestamptz, integer, integer, rdq.due[]) is
+'Deletes and returns up to the wanted number of tickets from the lanes of one queue. usual_share is the quantum times the
+weight of the queue, and only says how many lanes to try first.';
 
 create or replace function rdq._take_from_lanes(
   settings rdq.queue,
@@ -176,7 +180,10 @@ begin
       -- A lane that we have filled needs nothing more: it gets a turn when one of its attempts ends.
       (s.started > 0 and s.started = s.slots and s.until is null) is true as is_filled,
       -- Every start writes the gate, so that a claim with an older snapshot fails. A new gate has been written already.
-      s.started > 0 and s.gate_state = 'locked' or s.new_tat is distinct from s.tat as writes_gate
+      case
+        when s.started > 0 then s.gate_state = 'locked' or s.new_tat is not null
+        else s.tat is not null and (s.new_tat >= s.tat) is not true  -- the rate was raised or removed
+      end as writes_gate
   ) n;
   if gate_ids is not null then
     update rdq.gate g

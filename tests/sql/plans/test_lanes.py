@@ -104,6 +104,25 @@ def test_a_claim_serves_all_its_lanes_with_the_same_few_calls(db, settings):
     assert counts[0] == counts[1] > 0
 
 
+def test_a_claim_that_one_lane_fills_creates_no_gate_for_the_others(db):
+    _create(db, {"lane_quantum": 100, "lane_per_second": 1000, "lane_burst": 1000})
+    _submit(db, 2_000, lanes=10)
+    assert db.execute("select from rdq.claim('{q}', 'w', 100)").rowcount == 100
+    assert db.execute("select from rdq.gate").rowcount == 1
+
+
+def test_a_claim_parks_tasks_however_many_lanes_have_stopped(db):
+    _create(db, {"lane_order": "strict", "lane_on_dead": "park"})
+    _submit(db, 4_000, lanes=2_000)
+    db.execute(
+        "select rdq.report(array_agg(task_id), array_agg(claim_token), array_agg(%s))"
+        " from rdq.claim('{q}', 'w', 4000)",
+        [Jsonb({"class": "PERMANENT"})],
+    )
+    assert db.execute("select from rdq.claim('{q}', 'w', 4000)").rowcount == 0
+    assert db.execute("select from rdq.dead where reason = 'BEHIND'").rowcount == 2_000
+
+
 def test_an_empty_claim_without_lanes_reads_eight_pages_at_most(db: Connection) -> None:
     _create(db, {})
     costs = [explain(db, "select * from rdq.claim('{q}', 'w')") for _ in range(9)]
