@@ -282,9 +282,8 @@ class Contract:
                 assert letters.outcomes(task_id) == ["FAILED"]
             finally:
                 driver.start()
-            # The return shows that the source is back. RabbitMQ dead-letters at most once.
-            consumed(driver, 1)
             driver.dead_letter(messages[-share:])
+            consumed(driver, 1)
             wait_until(lambda: letters.count() >= LETTERS, PATIENCE)
             wait_until(lambda: process.metric("rdq_source_lag") == 0, PATIENCE)
             assert process.stop() == 0

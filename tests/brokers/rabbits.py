@@ -183,8 +183,10 @@ class Rabbit:
         self.node.start()
 
         def has_a_leader():
-            with suppress(ChannelClosedByBroker), closing(self._connect()):
-                return self.waiting(self.dlq) >= 0
+            """Until then a quorum queue drops what is dead-lettered to it, and counts nobody."""
+            with suppress(ChannelClosedByBroker, ConnectionError), closing(self._connect()):
+                self.call("basic_consume", self.dlq, self._on_delivery)
+                return self.call("queue_declare", self.dlq, passive=True).consumer_count
 
         wait_until(has_a_leader, PATIENCE)
         self._connect()
