@@ -2,9 +2,11 @@
 
 import os
 import signal
+import threading
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
 import psycopg
@@ -104,6 +106,25 @@ def test_a_lease_is_renewed_by_a_second_try(
     assert queue.outcomes(task) == ["SUCCEEDED"]
 
 
+def stop_if_idle(db: psycopg.Connection[Any], pid: int) -> bool:
+    """Stop a server process between transactions. Elsewhere its locks could block all others."""
+    resumed = threading.Event()
+
+    def resume() -> None:
+        resumed.set()
+        os.kill(pid, signal.SIGCONT)
+
+    os.kill(pid, signal.SIGSTOP)
+    watchdog = threading.Timer(0.5, resume)  # even this question can wait for it
+    watchdog.start()
+    state = db.execute("select state, wait_event from pg_stat_activity where pid = %s", [pid])
+    watchdog.cancel()
+    watchdog.join()
+    if state.fetchone() != ("idle", "ClientRead"):
+        resume()
+    return not resumed.is_set()
+
+
 def test_a_runner_replaces_sessions_whose_server_process_is_stopped(
     own_server: Server, hold: Hold
 ) -> None:
@@ -127,7 +148,7 @@ def test_a_runner_replaces_sessions_whose_server_process_is_stopped(
                 wait_until(lambda: db.execute(theirs).rowcount >= 4)
                 stopped += [pid for (pid,) in db.execute(theirs)]
                 for pid in stopped:
-                    os.kill(pid, signal.SIGSTOP)
+                    wait_until(partial(stop_if_idle, db, pid))
                 end = time.monotonic() + 11
                 while time.monotonic() < end:
                     assert not db.execute("select rdq.reclaim(10)").fetchall()
