@@ -66,7 +66,8 @@ repeated. `letters` is an array of objects, and the other two arrays have an ele
 
 - `id`: a UUID of version 5 that is the same at each delivery. Any other version counts as random, and the doctor reports it.
 - `redelivered`: give it if two failures can have the same `id`. If it is false, the letter is never `known`, so make it true
-  when you repeat a batch. If it is true, the letter is `known` unless the task with its id has been tried since.
+  when you repeat a batch. If it is true, the letter is `known` unless the task with its id has been tried since, and
+  `failed_at` is missing or later than the stored failure.
 - `consumer`: the queue or topic in which the message failed. The handler is named after it.
 - `likeness`: a text that stands for key and consumer, and is the same on each trip
 - `marker`: the header `rdq-attempt` of a returned message
@@ -122,9 +123,11 @@ declare
   letter record;
 begin
   for letter in
-    select g.id, g.place, g.redelivered
+    select g.id, g.place, g.redelivered, g.failed_at
     from (
-      select g.id, g.place::integer, g.content -> 'redelivered' = 'true' as redelivered, row_number() over (partition by g.id order by g.place) as nth
+      select
+        g.id, g.place::integer, g.content -> 'redelivered' = 'true' as redelivered, rdq._time_of_letter(g.content, clock_timestamp()) as failed_at,
+        row_number() over (partition by g.id order by g.place) as nth
       from rows from (unnest(ids), jsonb_array_elements(letters)) with ordinality g (id, content, place)
       where g.content ->> 'redelivered' is not null and g.content ->> 'marker' is null
     ) g
@@ -140,8 +143,11 @@ begin
           union all
           select p.task_id, p.attempt_no from rdq.trip p where p.letter_id = letter.id
         ) k (task_id, attempt_no)
-        where not letter.redelivered or (select true from rdq.lease l where l.task_id = k.task_id)
+        -- Once the task was tried, only its time tells a redelivery from a new failure. Without one the letter is kept.
+        where not letter.redelivered or (
+          (select true from rdq.lease l where l.task_id = k.task_id)
           or (select true from rdq.attempt a where a.task_id = k.task_id and a.attempt_no = k.attempt_no + 1)
+        ) and (select letter.failed_at <= a.finished_at from rdq.attempt a where a.task_id = k.task_id and a.attempt_no = k.attempt_no) is not true
       );
       letter.id := case step when 20 then gen_random_uuid() else encode(substr(sha256(uuid_send(letter.id)), 1, 16), 'hex')::uuid end;
     end loop;
@@ -152,6 +158,15 @@ end
 $$;
 
 comment on function rdq._unused_ids(uuid[], jsonb) is 'Gives another id to each letter that has a known one, but is a new failure.';
+
+create or replace function rdq._time_of_letter(letter jsonb, moment timestamptz) returns timestamptz
+language sql stable
+-- Brokers write 0 or -1 for a time that they do not know.
+return case when jsonb_typeof(letter -> 'failed_at') = 'number' and letter -> 'failed_at' > '0' then
+  to_timestamp(round(least((letter -> 'failed_at')::numeric, extract(epoch from moment)), 6))
+end;
+
+comment on function rdq._time_of_letter(jsonb, timestamptz) is 'Returns when a letter says that it failed, at most the given moment, or null.';
 
 create or replace function rdq._uuid_or_null(content text) returns uuid
 language sql immutable
@@ -171,11 +186,7 @@ begin
     -- By position, because a payload must not pass through JSON.
     select row(
       g.place, g.id, g.letter, coalesce(g.payload, ''), coalesce(g.origin, ''),
-      rdq._likeness(g.letter), g.letter ->> 'marker',
-      -- Brokers write 0 or -1 for a time that they do not know.
-      coalesce(case when jsonb_typeof(g.letter -> 'failed_at') = 'number' and g.letter -> 'failed_at' > '0' then
-        to_timestamp(round(least((g.letter -> 'failed_at')::numeric, extract(epoch from moment)), 6))
-      end, moment),
+      rdq._likeness(g.letter), g.letter ->> 'marker', coalesce(rdq._time_of_letter(g.letter, moment), moment),
       null, null, null, null
     )::rdq._arrival
     from rows from (unnest(ids), jsonb_array_elements(letters), unnest(payloads), unnest(origins))
