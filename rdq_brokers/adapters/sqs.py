@@ -219,12 +219,16 @@ class Broker:
     def locate(self, destination: str, messages: Sequence[Unread]) -> list[Sighting]:
         if (queue := self._find(destination)) is None:
             return [Sighting(is_passed=True, is_kept=False)] * len(messages)
-        is_empty, retention = not _counts(queue)[0], int(queue["MessageRetentionPeriod"]) - TIMEOUT
+        (waiting, held), retention = _counts(queue), int(queue["MessageRetentionPeriod"]) - TIMEOUT
+        # A message that is held may expire before it has failed often enough to come back.
+        oldest = retention - self._source.window if held else retention
         # The counts of AWS may miss a message for a minute or more; its imitations are exact.
         blind = 60 if "amazonaws." in self._sqs.meta.endpoint_url else 0
         # Past the retention it is gone, and a busy queue does not say whether it was read.
         return [
-            Sighting((is_empty and m.age >= blind) or m.age >= retention, m.age < retention)
+            Sighting(
+                (not waiting and blind <= m.age < oldest) or m.age >= retention, m.age < retention
+            )
             for m in messages
         ]
 

@@ -463,3 +463,15 @@ def test_a_delayed_message_still_waits(driver, adapter):
     broker = adapter()
     assert broker.backlog().lag == 1
     assert broker.locate(driver.destination, [Unread({}, 0)]) == [(False, True)]
+
+
+def test_a_message_that_may_expire_while_it_is_held_is_not_read(driver, adapter):
+    driver.sqs.set_queue_attributes(
+        QueueUrl=driver.url, Attributes={"MessageRetentionPeriod": "600"}
+    )
+    driver.sqs.send_message(QueueUrl=driver.url, MessageBody="held")
+    [held] = driver.sqs.receive_message(QueueUrl=driver.url, VisibilityTimeout=900)["Messages"]
+    broker, unread = adapter(window=300), [Unread({}, age) for age in (0, 400, 600)]
+    assert broker.locate(driver.destination, unread) == [(True, True), (False, True), (True, False)]
+    driver.sqs.delete_message(QueueUrl=driver.url, ReceiptHandle=held["ReceiptHandle"])
+    assert broker.locate(driver.destination, unread)[1] == (True, True)
