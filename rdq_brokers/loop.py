@@ -28,7 +28,7 @@ from rdq_brokers.adapter import (
 from rdq_brokers.letters import Letter, Outgoing
 from rdq_brokers.metrics import SourceMetrics
 from rdq_brokers.silence import Readers, Silence
-from rdq_brokers.store import Abandoned, Store
+from rdq_brokers.store import UNREAD_TASKS, Abandoned, Store
 from rdq_runner.database.rows import Claim
 from rdq_runner.text.logs import Rarely, say
 
@@ -72,6 +72,7 @@ class SourceLoop:
         self._is_connected = False
         self._pause = FIRST_PAUSE_SECONDS
         self._held: list[Letter] = []
+        self._skipped: dict[str, int] = {}
         self._broken: Exception | None = None
         metrics.up.labels(source.name).set_function(lambda: self.is_up)
         metrics.lag.labels(source.name).set(math.nan)
@@ -185,7 +186,15 @@ class SourceLoop:
             say(logging.INFO, "source is up", queue=name, broker=self.source.broker)
 
     def _follow(self, destination: str) -> None:
-        if unread := self._result(self._store.unread(destination)):
+        """Ask about the oldest messages, and at each look about another page of the rest."""
+        unread = self._result(self._store.unread(destination))
+        skip = self._skipped.pop(destination, 0) + UNREAD_TASKS
+        if len(unread) == UNREAD_TASKS:
+            page = self._result(self._store.unread(destination, skip))
+            if len(page) == UNREAD_TASKS:
+                self._skipped[destination] = skip
+            unread |= page
+        if unread:
             found = zip(unread, self._adapter.locate(destination, [*unread.values()]), strict=True)
             if news := {trip: seen for trip, seen in found if seen.is_passed or not seen.is_kept}:
                 self._result(self._store.sighted(news))

@@ -219,14 +219,16 @@ class Store:
         ids, tokens = _lists([claim for claim, *_ in failures])
         return self._start(lambda rdq: rdq.report(ids, tokens, documents))
 
-    def unread(self, destination: str) -> Future[dict[Trip, Unread]]:
-        """List the oldest messages that the consumer is not known to have read."""
+    def unread(self, destination: str, skip: int = 0) -> Future[dict[Trip, Unread]]:
+        """List the oldest messages that the consumer is not known to have read, after `skip`."""
 
         def call(rdq: Functions) -> dict[Trip, Unread]:
+            # A role with direct grants may have only the first of these.
+            page = "unread(%s, %s, %s)" if not skip else f"unread_behind(%s, %s, {skip:d}, %s)"
             arguments = [self._source.name, destination, UNREAD_TASKS]
             rows = rdq.connection.execute(
                 "select task_id, attempt_no, locator, extract(epoch from age)::float8"
-                " from rdq.unread(%s, %s, %s)",
+                f" from rdq.{page}",
                 arguments,
             )
             return {(task_id, number): Unread(*rest) for task_id, number, *rest in rows}

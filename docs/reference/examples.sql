@@ -592,6 +592,9 @@ select rdq.sent_to(array[:'task_id']::uuid[], array[:'claim_token']::uuid[], '{o
 -- rdq.unread
 select task_id, attempt_no, locator from rdq.unread('billing', 'orders');
 
+-- rdq.unread_behind
+select task_id, attempt_no, locator from rdq.unread_behind('billing', 'orders', skip => 1000);
+
 -- rdq.awaited
 select rdq.awaited(:'task_id');
 

@@ -147,7 +147,7 @@ as $$
       '{version, revision, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         unless_locked, refused_queues,
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
-        sent_to, source_findings, hold_back, unread, sighted, settle_read}'),
+        sent_to, source_findings, hold_back, unread, unread_behind, sighted, settle_read}'),
     ('viewer', '{viewer}',
       '{version, revision, my_access, tasks, queues, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes, redrive_progress, redrive_outlook, redrive_slow_start, cause_name, fix_evidence,

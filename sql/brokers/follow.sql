@@ -40,6 +40,20 @@ create or replace function rdq.unread(queue text, destination text, max_tasks in
 returns table (task_id uuid, attempt_no integer, locator jsonb, age interval)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
+as $$
+begin
+  return query select u.* from rdq.unread_behind(queue, destination, 0, max_tasks) u;
+end
+$$;
+
+comment on function rdq.unread(text, text, integer) is
+'Returns the oldest messages at a destination that its consumer is not known to have read, each with the locator that
+`rdq.sent_to` got. Errors: RD001, RD002, RD007.';
+
+create or replace function rdq.unread_behind(queue text, destination text, skip integer, max_tasks integer default 1000)
+returns table (task_id uuid, attempt_no integer, locator jsonb, age interval)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
 set enable_bitmapscan = off
 set enable_sort = off
@@ -52,16 +66,15 @@ begin
   return query
   select p.task_id, p.attempt_no, p.locator, statement_timestamp() - p.claimed_at
   from rdq.trip p
-  where p.queue = unread.queue collate "C" and p.destination = unread.destination collate "C"
+  where p.queue = unread_behind.queue collate "C" and p.destination = unread_behind.destination collate "C"
     and p.sent_at is not null and p.locator is not null and p.read_at is null
   order by p.sent_at
-  limit max_tasks;
+  limit max_tasks offset greatest(skip, 0);
 end
 $$;
 
-comment on function rdq.unread(text, text, integer) is
-'Returns the oldest messages at a destination that its consumer is not known to have read, each with the locator that
-`rdq.sent_to` got. Errors: RD001, RD002, RD007.';
+comment on function rdq.unread_behind(text, text, integer, integer) is
+'Does what `rdq.unread` does, but leaves out the `skip` oldest messages, which may stay unread for good. Errors: RD001, RD002, RD007.';
 
 create or replace function rdq.sighted(queue text, task_ids uuid[], attempt_nos integer[], passed boolean[], kept boolean[]) returns void
 language plpgsql security definer
@@ -97,15 +110,15 @@ begin
   update rdq.trip p set read_at = clock_timestamp() where p.ctid = any (seen.read);
   perform rdq._fail_sent(rdq._take_sent(seen.dropped), 'Dropped', 'the broker removed the message before its consumer had acknowledged it');
   perform rdq._fail_sent(
-    rdq._take_sent(seen.unknown), 'Unaccounted', 'the broker removed the message, and cannot say whether its consumer had read it', 'AMBIGUOUS'
+    rdq._take_sent(seen.unknown), 'Unaccounted', 'the message may have been removed or skipped before its consumer had read it', 'AMBIGUOUS'
   );
 end
 $$;
 
 comment on function rdq.sighted(text, uuid[], integer[], boolean[], boolean[]) is
 'Says of messages from `rdq.unread` whether their consumer has `passed` them, and whether the broker has `kept` them for it.
-If both hold, the window begins. If neither does, the attempt fails as `Dropped`. A message that is passed but gone may not
-have been read, so its task dies as `AMBIGUOUS`, with the error `Unaccounted`.
+If both hold, the window begins. If neither does, the attempt fails as `Dropped`. A message that is passed but gone, or that its
+consumer may have skipped, is not `kept`. It may not have been read, so its task dies as `AMBIGUOUS`, with the error `Unaccounted`.
 
 Errors: RD001, RD002, RD007.';
 

@@ -115,6 +115,7 @@ CALLS = {
         "settle": "(%(q)s, 'orders', now())",
         "settle_read": "(%(q)s, 'orders', now())",
         "unread": "(%(q)s, 'orders')",
+        "unread_behind": "(%(q)s, 'orders', 1)",
         "sighted": "(%(q)s, array[%(held)s::uuid], '{1}', '{t}', '{t}')",
         "hold_back": "(%(q)s)",
         "source_findings": "(%(q)s, '{}')",
