@@ -93,6 +93,7 @@ class Sighting(NamedTuple):
 
     is_passed: bool
     # False if the broker has removed it, unless that was because its consumer had finished it.
+    # Also false if the consumer may have passed it without getting it.
     is_kept: bool
 
 

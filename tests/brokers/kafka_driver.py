@@ -5,7 +5,14 @@ import struct
 import time
 from uuid import uuid4
 
-from confluent_kafka import OFFSET_END, Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import (
+    OFFSET_END,
+    Consumer,
+    ConsumerGroupTopicPartitions,
+    KafkaException,
+    Producer,
+    TopicPartition,
+)
 from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
 from rdq_brokers.letters import MARKER, Message
@@ -88,6 +95,13 @@ class KafkaDriver:
             raise KafkaException(errors[0])
         return records
 
+    def join(self, topic, group):
+        """Let a group get the partitions of an empty topic."""
+        wait_until(
+            lambda: self.records(topic, group) or self.consumers[topic, group].assignment(),
+            PATIENCE,
+        )
+
     def wait_for_records(self, topic, count, group=None):
         found = []
         wait_until(
@@ -134,7 +148,24 @@ class KafkaDriver:
         if partition is not None:
             failure.append(("kafka_dlt-original-partition", struct.pack(">i", partition)))
         letters = [Message(m.body, m.key, [*m.headers, *failure]) for m in messages]
+        self._begin()
         self.publish(self.source, letters, **options)
+
+    def commit(self, group, offsets):
+        """Set offsets of a group without members in the destination, by partition."""
+        places = [TopicPartition(self.destination, *each) for each in offsets.items()]
+        request = [ConsumerGroupTopicPartitions(group, places)]
+
+        def is_accepted():  # not while the coordinator loads
+            answer = self.admin.alter_consumer_group_offsets(request)[group].result()
+            return not any(each.error for each in answer.topic_partitions)
+
+        wait_until(is_accepted, PATIENCE)
+
+    def _begin(self):
+        """A consumer that has given up on a record has offsets."""
+        if (self.destination, self.group) not in self.consumers:
+            self.commit(self.group, dict.fromkeys(range(PARTITIONS), 0))
 
     def consume(self, *, fails):
         records = self.records(self.destination)
@@ -144,6 +175,7 @@ class KafkaDriver:
         return messages
 
     def park(self, message, **headers):
+        self._begin()
         self.publish(
             self.source, [Message(message.body, message.key, [*message.headers, *headers.items()])]
         )

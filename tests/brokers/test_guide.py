@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+import time
 import tomllib
 from contextlib import closing
 
@@ -168,14 +169,57 @@ def round_trip(certificates, database, letters, tmp_path):
     return run
 
 
+def allow(kafka, login, rights):
+    scram = admin.ScramCredentialInfo(admin.ScramMechanism.SCRAM_SHA_512, 4096)
+    user = admin.UserScramCredentialUpsertion(login, scram, b"scram-s3cret")
+    kafka.admin.alter_user_scram_credentials([user])[login].result()
+    bindings = [
+        admin.AclBinding(kind, name, "LITERAL", f"User:{login}", "*", right, "ALLOW")
+        for kind, name, right in rights
+    ]
+    for asked in kafka.admin.create_acls(bindings).values():
+        asked.result()
+
+
+@pytest.mark.parametrize("groups", ["listed", "unlisted"])
+def test_a_group_that_kafka_shows_does_not_speak_for_one_that_it_hides(
+    kafka, certificates, database, letters, tmp_path, groups
+):
+    topic, source, shown = kafka.create(groups), kafka.create(f"{groups}.dlq"), f"audit-{groups}"
+    kafka.destination = topic
+    for group in (shown, f"hidden-{groups}"):
+        kafka.commit(group, dict.fromkeys(range(3), 0))
+    rights = [("TOPIC", "*", "ALL"), ("GROUP", source, "READ"), ("GROUP", shown, "DESCRIBE")]
+    allow(kafka, groups, rights + [("BROKER", "kafka-cluster", "DESCRIBE")] * (groups == "listed"))
+    settings = tomllib.loads(blocks(GUIDE, "toml")[-1])["sources"]["payments"] | {
+        "from": source,
+        "return_to": [topic],
+        "window": "300ms",
+        "environment": {"KAFKA": kafka.kafka.sasl_address, "KAFKA_PASSWORD": "scram-s3cret"},
+    }
+    settings["client"] |= {
+        "sasl.username": groups,
+        "group.id": source,
+        "ssl.ca.location": str(certificates / "ca.pem"),
+    }
+    kafka.publish(source, [Message(b"names no group")])
+    with Intake(database, tmp_path, {"q": settings}) as intake:
+        [letter] = letters.wait_for_dead(1)
+        letters.send_back()
+        kafka.wait_for_records(topic, 1, shown)
+        time.sleep(3)  # ten windows
+        assert (letters.status(letter.task_id), intake.stop()) == ("IN_FLIGHT", 0)
+    [(awaited,)] = letters.db.execute("select rdq.awaited(%s)", [letter.task_id])
+    assert "consumer_groups" in awaited
+    with Intake(database, tmp_path, {"q": settings | {"consumer_groups": [shown]}}):
+        letters.wait_for("SUCCEEDED", letter.task_id, seconds=PATIENCE)
+
+
 def test_kafka_with_tls_and_scram_beside_a_group_that_the_user_may_only_list(kafka, round_trip):
     names = ("payments", "payments.dlq", "refunds", "refunds.dlq")
     kafka.destination, kafka.source, *_ = map(kafka.create, names)
     kafka.publish("refunds", [Message(b"x")])
     kafka.wait_for_records("refunds", 1, "private")
-    scram = admin.ScramCredentialInfo(admin.ScramMechanism.SCRAM_SHA_512, 4096)
-    user = admin.UserScramCredentialUpsertion("rdq", scram, b"scram-s3cret")
-    kafka.admin.alter_user_scram_credentials([user])["rdq"].result()
     rights = [
         ("BROKER", "kafka-cluster", "DESCRIBE"),
         ("GROUP", "rdq-q", "READ"),
@@ -183,12 +227,7 @@ def test_kafka_with_tls_and_scram_beside_a_group_that_the_user_may_only_list(kaf
         *(("TOPIC", name, "READ") for name in names[1::2]),
         *(("TOPIC", name, right) for name in names[::2] for right in ("WRITE", "DESCRIBE_CONFIGS")),
     ]
-    bindings = [
-        admin.AclBinding(kind, name, "LITERAL", "User:rdq", "*", right, "ALLOW")
-        for kind, name, right in rights
-    ]
-    for asked in kafka.admin.create_acls(bindings).values():
-        asked.result()
+    allow(kafka, "rdq", rights)
     round_trip(kafka, "payments", KAFKA=kafka.kafka.sasl_address, KAFKA_PASSWORD="scram-s3cret")
 
 

@@ -7,11 +7,12 @@ from datetime import UTC, datetime
 from functools import partial
 
 import pytest
-from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer
 
 from rdq_brokers.adapter import BATCH_LETTERS, Source, Unread, Unroutable
 from rdq_brokers.adapters.kafka import Broker
 from rdq_brokers.letters import MARKER, Message, Outgoing
+from rdq_brokers.store import UNREAD_TASKS
 from tests.brokers.contract import Contract, HandWritten, numbered
 from tests.brokers.intakes import PATIENCE
 from tests.brokers.kafka_driver import PARTITIONS, KafkaDriver
@@ -267,6 +268,7 @@ class TestSending:
         assert f"{driver.group}, shipping all get what is returned" in finding.text
 
         retry = driver.create(f"{driver.destination}-retry")
+        driver.join(retry, f"{driver.group}-retry")
         own = [("retry_topic-attempts", b"\0\0\0\3"), ("trace", b"abc")]
         driver.dead_letter([Message(b"body", b"key", own)], partition=1)
         intake(return_to={driver.destination: retry}, window="1 second")
@@ -392,8 +394,7 @@ def test_a_record_is_read_when_the_group_that_failed_has_committed_past_it(drive
         for group in (driver.group, "forgotten", None)
     ]
     assert broker.send(trips) == [None] * 3
-    offsets = [ConsumerGroupTopicPartitions(driver.group, [TopicPartition(topic, 0, 3)])]
-    driver.admin.alter_consumer_group_offsets(offsets)[driver.group].result()
+    driver.commit(driver.group, {0: 3})
 
     def passed(of):
         return [s.is_passed for s in of.locate(topic, [Unread(t.locator, 0) for t in trips])]
@@ -401,6 +402,54 @@ def test_a_record_is_read_when_the_group_that_failed_has_committed_past_it(drive
     assert passed(broker) == [True, False, True]
     assert passed(adapter(consumer_groups=[driver.group, "forgotten"])) == [True, False, False]
     assert passed(adapter(consumer_groups=[driver.group])) == [True, True, True]
+
+
+def test_a_record_that_a_group_skips_by_starting_at_the_end_is_no_success(driver, intake, letters):
+    driver.publish(driver.source, [Message(b"skipped", b"key", [("error", b"KeyError")])])
+    process = intake(window="300ms")
+    [letter] = letters.wait_for_dead(1)
+    letters.send_back()
+    wait_until(lambda: process.metric("rdq_source_sends_total", result="confirmed"))
+    own = {"group.id": driver.group, "auto.offset.reset": "latest", "auto.commit.interval.ms": 100}
+    with closing(Consumer(driver.client | own)) as consumer:
+        consumer.subscribe([driver.destination])
+
+        def has_ended():
+            driver.publish(driver.destination, [Message(b"later", b"key")])
+            assert b"skipped" not in [record.value() for record in consumer.consume(100, 0.1)]
+            return letters.status(letter.task_id) != "IN_FLIGHT"
+
+        wait_until(has_ended)
+    assert [(d.error_type, d.dead_reason) for d in letters.dead()] == [("Unaccounted", "AMBIGUOUS")]
+
+
+def test_only_a_member_or_an_offset_within_the_partition_is_sure_to_meet_a_record(driver, adapter):
+    topic = driver.destination
+    member, within, behind, elsewhere = groups = [f"{topic}-{n}" for n in range(4)]
+    driver.join(topic, member)
+    driver.publish(topic, [Message(b"deleted")], partition=0)
+    driver.drop()
+    for group, offsets in {within: {0: 1}, behind: {0: 0}, elsewhere: {1: 0}}.items():
+        driver.commit(group, offsets)
+    trips = [Outgoing(Message(b"x"), topic, "task/2", 0, group=group) for group in groups]
+    assert adapter().send(trips) == [None] * 4
+    assert [trip.locator["may_be_skipped"] for trip in trips] == [False, False, True, True]
+
+
+def test_a_record_is_followed_behind_thousands_that_nobody_reads(driver, intake, letters):
+    driver.dead_letter(numbered(driver, range(UNREAD_TASKS)), partition=0)
+    process = intake(window="1 second")
+    wait_until(lambda: letters.count() == UNREAD_TASKS)
+    letters.send_back()
+    sent = partial(process.metric, "rdq_source_sends_total", result="confirmed")
+    wait_until(lambda: sent() == UNREAD_TASKS)
+    driver.dead_letter([Message(b"last")], partition=1)
+    [letter] = letters.wait_for_dead(1)
+    letters.send_back()
+    wait_until(lambda: sent() > UNREAD_TASKS)
+    driver.commit(driver.group, {1: 1})
+    letters.wait_for("SUCCEEDED", letter.task_id, seconds=PATIENCE)
+    assert letters.db.execute("select count(*) from rdq.lease").fetchone() == (UNREAD_TASKS,)
 
 
 def test_a_record_that_fits_only_compressed_returns(driver, adapter):

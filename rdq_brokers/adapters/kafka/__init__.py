@@ -120,6 +120,8 @@ class Broker:
         self._times: dict[Partition, float] = {}
         self._empty_at = 0.0
         self._found: dict[str, tuple[float, list[str]]] = {}
+        # Whether the group that failed may be hidden, so that the groups found prove nothing.
+        self._may_miss_groups = False
 
     def check(self) -> list[Finding]:
         findings = [
@@ -203,9 +205,12 @@ class Broker:
 
     def send(self, messages: Sequence[Outgoing]) -> list[NotSent | None]:
         partitions: dict[str, int | NotSent] = {}
+        begun: dict[tuple[str, str | None], set[Partition]] = {}
         for topic in {outgoing.destination for outgoing in messages}:
             try:
                 partitions[topic] = self._partitions(topic)
+                for group in {_group(each) for each in messages if each.destination == topic}:
+                    begun[topic, group] = self._begun(topic, group)
             except Unroutable as refusal:
                 partitions[topic] = refusal
             except (KafkaException, OSError) as error:
@@ -215,7 +220,8 @@ class Broker:
         def report(index: int, error: KafkaError | None, record: Any = None) -> None:
             results[index] = None if error is None else _not_sent(error)
             if error is None:
-                messages[index].locator = self._locator(messages[index], record)
+                group = _group(messages[index])
+                messages[index].locator = self._locator(record, group, begun[record.topic(), group])
 
         for index, outgoing in enumerate(messages):
             message, count = outgoing.message, partitions[outgoing.destination]
@@ -278,9 +284,14 @@ class Broker:
             partition, offset = (destination, locator["partition"]), locator["offset"]
             read = min((commits[g].get(partition, 0) for g in groups[locator["group"]]), default=0)
             if offset is None:  # the confirm of a repeated request may have none
-                return Sighting(read >= ends[partition], is_kept=True)
+                is_passed, is_kept = read >= ends[partition], True
+            else:
+                is_passed = offset < read
+                is_kept = starts.get(partition, 0) <= offset < ends.get(partition, 0)
+            if locator["group"] is None and self._may_miss_groups:
+                return Sighting(is_passed and not is_kept, is_kept)
             return Sighting(
-                offset < read, starts.get(partition, 0) <= offset < ends.get(partition, 0)
+                is_passed, is_kept and not (is_passed and locator.get("may_be_skipped"))
             )
 
         return [sighting(message.locator) for message in messages]
@@ -374,18 +385,30 @@ class Broker:
             )
         return count
 
-    def _locator(self, outgoing: Outgoing, record: Any) -> dict[str, Any]:
+    def _locator(self, record: Any, group: str | None, begun: set[Partition]) -> dict[str, Any]:
         partition, offset = record.partition(), record.offset()
-        # Watermill names its handler where others name their group.
-        is_watermill = "_watermill_message_uuid" in dict(outgoing.message.headers)
-        group = None if is_watermill else outgoing.group
         who = (
             group
             or ", ".join(self._source.options["consumer_groups"])
             or "every group of the topic"
         )
         awaits = f"{who} to commit past offset {offset} of partition {partition}"
-        return {"partition": partition, "offset": offset, "group": group, "awaits": awaits}
+        if group is None and self._may_miss_groups:
+            awaits = "consumer_groups to name who must read it, as Kafka may hide groups from rdq"
+        return {
+            "partition": partition,
+            "offset": offset,
+            "group": group,
+            "awaits": awaits,
+            "may_be_skipped": (record.topic(), partition) not in begun,
+        }
+
+    def _begun(self, destination: str, failed: str | None) -> set[Partition]:
+        """Return the partitions where those who must read a new record will not start past it."""
+        if awaited := self._awaited(destination, failed):
+            return set.intersection(*self._cluster.begun(destination, awaited).values())
+        # Nobody has committed yet, as in a new retry topic.
+        return set().union(*self._cluster.begun(destination, self._cluster.groups()).values())
 
     def _awaited(self, destination: str, failed: str | None) -> Sequence[str]:
         """Name who must read a record: the group that failed, even if it has no offsets yet."""
@@ -402,12 +425,18 @@ class Broker:
         if until <= time.monotonic():
             named = self._source.options["consumer_groups"]
             among = self._cluster.commits(named or self._cluster.groups())
+            self._may_miss_groups = not (named or self._cluster.shows_all_groups())
             # A named group counts without offsets too, unless it reads another destination.
             placed = {group for to in self._source.destinations for group in readers(to, among)}
             groups = readers(destination, among) + sorted({*named} - placed)
             pause = max(GROUPS_SECONDS if groups else 0, len(among) / GROUPS_PER_SECOND)
             self._found[destination] = (time.monotonic() + pause, groups)
         return groups
+
+
+def _group(outgoing: Outgoing) -> str | None:
+    """Name the group that failed. Watermill names its handler where others name their group."""
+    return None if "_watermill_message_uuid" in dict(outgoing.message.headers) else outgoing.group
 
 
 def _letter(record: Any, receipt: Receipt) -> Letter:

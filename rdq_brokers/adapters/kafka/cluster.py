@@ -9,6 +9,7 @@ from typing import Any
 import confluent_kafka as kafka
 from confluent_kafka import KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import (  # type: ignore[attr-defined]
+    AclOperation,
     AdminClient,
     ConfigResource,
     OffsetSpec,
@@ -65,11 +66,26 @@ class Cluster:
 
     def are_alive(self, groups: Sequence[str]) -> bool:
         """Say whether all have members. One that assigns partitions by itself never has any."""
-        described = map(self._answer, self._admin.describe_consumer_groups(list(groups)).values())
         return all(
             g and (g.members or (g.is_simple_consumer_group and g.state.name != "DEAD"))
-            for g in described
+            for g in self._described(groups).values()
         )
+
+    def shows_all_groups(self) -> bool:
+        """Without Describe on the cluster, Kafka lists only groups that the user may describe."""
+        cluster = self._answer(self._admin.describe_cluster(include_authorized_operations=True))
+        if AclOperation.DESCRIBE not in (cluster.authorized_operations or ()):
+            return False
+        return not any(map(self._is_barred, self._ask_commits(self.groups()).values()))
+
+    def begun(self, topic: str, groups: Sequence[str]) -> dict[str, set[Partition]]:
+        """Say where each group has a member or a usable offset. Elsewhere it may start anywhere."""
+        commits, starts = self.commits(groups), self.offsets([self.topic(topic)], START)
+        begun = {g: {p for p, at in starts.items() if commits[g].get(p, -1) >= at} for g in groups}
+        for name, group in self._described([g for g in groups if begun[g] != {*starts}]).items():
+            for member in group.members if group else ():
+                begun[name] |= {(p.topic, p.partition) for p in member.assignment.topic_partitions}
+        return begun
 
     def progress(self, topics: Sequence[Any], groups: Sequence[str]) -> Progress:
         """Say how far the slowest of the groups is. What retention has deleted counts as read."""
@@ -81,10 +97,7 @@ class Cluster:
 
     def commits(self, groups: Iterable[str]) -> dict[str, dict[Partition, int]]:
         """Return the offsets of each group; none for a group that the user may not see."""
-        asked = {}
-        for group in groups:  # a request takes only one
-            request = [kafka.ConsumerGroupTopicPartitions(group)]
-            asked.update(self._admin.list_consumer_group_offsets(request))
+        asked = self._ask_commits(groups)
         answers = {
             group: getattr(self._answer(f), "topic_partitions", ()) for group, f in asked.items()
         }
@@ -100,6 +113,22 @@ class Cluster:
         level = kafka.IsolationLevel.READ_UNCOMMITTED
         asked = self._admin.list_offsets(request, isolation_level=level)
         return {(at.topic, at.partition): self._answer(f).offset for at, f in asked.items()}
+
+    def _ask_commits(self, groups: Iterable[str]) -> dict[str, Any]:
+        asked = {}
+        for group in groups:  # a request takes only one
+            request = [kafka.ConsumerGroupTopicPartitions(group)]
+            asked.update(self._admin.list_consumer_group_offsets(request))
+        return asked
+
+    def _is_barred(self, asked: Any) -> bool:
+        barred = KafkaError.GROUP_AUTHORIZATION_FAILED
+        return self._answer(asked) is None and asked.exception().args[0].code() == barred
+
+    def _described(self, groups: Sequence[str]) -> dict[str, Any]:
+        """Describe each group; None for one that the user may not see."""
+        asked = self._admin.describe_consumer_groups(list(groups)) if groups else {}
+        return {name: self._answer(future) for name, future in asked.items()}
 
     def _answer(self, future: "futures.Future[Any]", subject: str = "") -> Any:
         """Wait for an answer. The library would only time out, and tell a callback the reason."""
