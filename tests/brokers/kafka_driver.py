@@ -40,6 +40,7 @@ class KafkaDriver:
         self.source = self.create(f"{self.destination}-dlt")
         self.group = f"billing-of-{self.destination}"
         self.consumers = {}
+        self._has_begun = False
         self.settings = {
             "broker": "kafka",
             "url": kafka.sasl_address,
@@ -164,7 +165,8 @@ class KafkaDriver:
 
     def _begin(self):
         """A consumer that has given up on a record has offsets."""
-        if (self.destination, self.group) not in self.consumers:
+        if not self._has_begun and (self.destination, self.group) not in self.consumers:
+            self._has_begun = True
             self.commit(self.group, dict.fromkeys(range(PARTITIONS), 0))
 
     def consume(self, *, fails):

@@ -399,7 +399,7 @@ def test_a_record_is_read_when_the_group_that_failed_has_committed_past_it(drive
     def passed(of):
         return [s.is_passed for s in of.locate(topic, [Unread(t.locator, 0) for t in trips])]
 
-    assert passed(broker) == [True, False, True]
+    wait_until(lambda: passed(broker) == [True, False, True])  # until it searches the groups again
     assert passed(adapter(consumer_groups=[driver.group, "forgotten"])) == [True, False, False]
     assert passed(adapter(consumer_groups=[driver.group])) == [True, True, True]
 
