@@ -32,6 +32,11 @@ def shop() -> Iterator[str]:
         yield server.dsn("shop")
 
 
+def test_a_server_is_certified(shop: str, tmp_path: Path) -> None:
+    [line] = blocks(INSTALL, "sh", "Certify a PostgreSQL")
+    assert "fencing" in Shell(shop, tmp_path).type(line.replace("…", "/shop?service=rdq"))
+
+
 def test_a_database_is_deployed_lost_and_restored_and_its_roles_are_dropped(
     shop: str, tmp_path: Path
 ) -> None:

@@ -2,6 +2,8 @@
 
 import re
 from base64 import b64encode
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
@@ -13,7 +15,10 @@ import pytest
 from psycopg_pool import ConnectionPool
 from standardwebhooks import Webhook, WebhookVerificationError
 
+import rdq_runner
 from rdq_runner import Handlers, Task, guard, submit
+from rdq_runner.django import ConnectionCleanup
+from rdq_runner.testing import Sandbox
 from tests.conftest import Connection
 from tests.support.command_tree import examples, parse
 from tests.support.commands import ROOT
@@ -132,3 +137,47 @@ def test_the_guide_to_callbacks_checks_a_signature() -> None:
     headers["webhook-signature"] = "v1,wrong"
     with pytest.raises(WebhookVerificationError):
         exec(snippet, {"secret": secret, "request": SimpleNamespace(body="{}", headers=headers)})
+
+
+def test_the_examples_of_the_python_reference_run(database: str, db: Connection) -> None:
+    text = (ROOT / "docs/reference/python.md").read_text(encoding="utf-8")
+    # A block that follows its heading, or the name of its module, is a signature.
+    shown = re.findall(r"^(?!#|In `).+\n\n```python\n((?s:.*?))```", text, re.MULTILINE)
+    handler, hook, with_guard, decorated, cleanup = shown
+    db.execute("select rdq.create_queue('payments')")
+
+    def refuse(_: object) -> None:
+        raise ValueError("no such card")
+
+    with ConnectionPool(database, open=True) as pool, Sandbox(database) as rdq:
+        names: dict[str, Any] = {
+            **{name: getattr(rdq_runner, name) for name in rdq_runner.__all__},
+            "ConnectionCleanup": ConnectionCleanup,
+            "Iterator": Iterator,
+            "Order": dict,
+            "Receipt": str,
+            "charge": refuse,
+            "consumer": SimpleNamespace(commit=list),
+            "contextmanager": contextmanager,
+            "message": SimpleNamespace(value=b"1"),
+            "pool": pool,
+        }
+        exec(with_guard + decorated.replace("...", "raise ValueError"), names)
+        names["charge"]({"order": 42})
+        assert [task.json() for task in rdq.submitted()] == [1, {"order": 42}]
+
+        exec(handler + hook, names)
+        rdq.advance(600)
+        assert [attempt.outcome for attempt in rdq.drain(names["handlers"])] == ["SUCCEEDED"] * 2
+        exec(cleanup, names)  # it meets a real project in tests/runner/producers/stacks
+
+
+def test_the_failure_of_the_worker_protocol_is_transient(db: Connection) -> None:
+    db.execute("select rdq.create_queue('q'); select rdq.submit('q', 'h', 'x')")
+    report = """
+        select r.error_class
+        from rdq.claim('{q}', 'w') c,
+          rdq.report(array[c.task_id], array[c.claim_token], array[%s::jsonb]) r
+        """
+    failure = blocks("docs/reference/workers.md", "json")
+    assert db.execute(report, failure).fetchall() == [("TRANSIENT",)]
