@@ -3,11 +3,13 @@
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from uuid import uuid4
 
 import httpx
 import pytest
+from confluent_kafka import Producer
 from fastapi.testclient import TestClient
 
 from rdq_runner import Runner
@@ -35,6 +37,15 @@ def test_five_partners_get_every_webhook_after_a_bad_day(
                 reader.read(language, text.replace("8099", str(port)))
     delivered = "select count(*) from rdq.tasks where status = 'SUCCEEDED' group by lane"
     assert db.execute(delivered).fetchall() == [(30,)] * 5
+
+
+def test_a_dead_letter_that_does_not_reach_kafka_raises() -> None:
+    names: dict[str, Any] = {}
+    exec(blocks("docs/recipes/kafka.md", "python")[0], names)
+    record = SimpleNamespace(headers=list, topic=str, partition=int, value=bytes, key=bytes)
+    without_brokers = Producer({"message.timeout.ms": 100})
+    with pytest.raises(RuntimeError, match="_MSG_TIMED_OUT"):
+        names["dead_letter"](without_brokers, record, KeyError("price"))
 
 
 @pytest.fixture

@@ -99,8 +99,10 @@ class Reader:
                 assert re.match(DONE_BEFORE, line), line
 
     def _command(self, arguments: list[str]) -> str:
+        if arguments[0] == "retry-now":  # it does not ask if the backoff has ended by itself
+            arguments = [*arguments, "--yes"]
         with Terminal(self._dsn, *arguments) as terminal:
-            if arguments[:2] == ["dlq", "redrive"] or arguments[0] == "retry-now":
+            if arguments[:2] == ["dlq", "redrive"]:
                 terminal.expect("[y/N]")
                 terminal.type("y")
             terminal.ended()
