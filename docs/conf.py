@@ -33,6 +33,12 @@ class Psql(PsqlRegexLexer):
     tokens: ClassVar = {"root": [("…", Punctuation), inherit]}
 
 
+def link_changelog(_app: Sphinx, _page: str, source: list[str]) -> None:
+    """Turn a link to the repository's changelog into one to its page on the site."""
+    source[0] = source[0].replace("](../../CHANGELOG.md", "](/about/changelog.md")
+
+
 def setup(app: Sphinx) -> None:
     """Register what the pages need. Sphinx calls this."""
     app.add_lexer("sql", Psql)
+    app.connect("source-read", link_changelog)
