@@ -458,6 +458,7 @@ create table rdq.turn (
   id uuid not null default gen_random_uuid(),
   queue text collate "C" not null,
   -- How many tasks the lane may still start before other lanes go first, if a claim had no room for its whole share.
+  -- Zero says instead that a claim found the lane's gate locked.
   credit integer,
   -- A Retry-After that a report could not write to rdq.gate, because a claim had locked that row.
   hold_until timestamptz,

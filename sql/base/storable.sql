@@ -1,7 +1,7 @@
 -- Storable: limits the size of the texts that a handler or a server returns, so that every failure can be recorded.
 --
 -- A text that is too long is cut between two characters, and says so. The limits are in the section "Limits" of
--- docs/concepts.md.
+-- docs/reference/tasks.md.
 
 create or replace function rdq._cut(content text, max_bytes integer) returns text
 language plpgsql immutable

@@ -106,7 +106,8 @@ begin
         case l.gate_state when 'new' then rdq._new_gate(l.lane_id, settings.queue) else l.gate end, l.gate_state
       )::rdq._locked_lane) filter (where l.gate_state <> 'busy'),
       -- Another claim is serving the lane, and may not see what our turn stood for.
-      array_agg(row(l.lane_id, clock_timestamp() + rdq._locked_delay(), null, l.hold_until)::rdq._visit) filter (where l.gate_state = 'busy'),
+      array_agg(row(l.lane_id, clock_timestamp() + rdq._locked_delay(), rdq._collided(), l.hold_until)::rdq._visit)
+        filter (where l.gate_state = 'busy'),
       array_agg(l.lane_id) filter (where l.gate_state = 'new'), least(sum(l.share), 1000000),
       settings.breaker is not null or count(coalesce(l.hold_until, (l.gate).judged_from)) > 0
     into lanes, busy, missing, round_size, has_breakers

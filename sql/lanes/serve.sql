@@ -40,6 +40,13 @@ begin
     if line.sweep_after is not null then
       effort_left := effort_left - rdq._sweep(queue, line.sweep_after);
     end if;
+    -- A claim that locks all gates shuts out every other worker. So after a collision it begins with half of the line. A
+    -- short line is not divided, because weights count only among the lanes that are served together.
+    if line.is_contended and line.is_whole and cardinality(line.visits) >= 16 then
+      perform rdq._push_turns(queue, line.visits[cardinality(line.visits) / 2 + 1:]);
+      line.visits := line.visits[:cardinality(line.visits) / 2];
+      has_more := true;
+    end if;
 
     -- 2. Lock their gates, so that no other claim starts a task there, and open or close their breakers.
     locked := rdq._lock_lanes(settings, line.visits);

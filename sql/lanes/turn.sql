@@ -113,7 +113,8 @@ create or replace function rdq._pop_turns(
   out visits rdq._visit[],
   out sweep_after uuid,
   out deleted integer,
-  out is_whole boolean
+  out is_whole boolean,
+  out is_contended boolean
 )
 language plpgsql
 -- Runs with the settings of claim().
@@ -150,12 +151,12 @@ begin
   )
   select
     array_agg(row(l.lane_id, l.at, l.credit, l.hold_until)::rdq._visit) filter (where l.sweep_after is null), min(l.sweep_after),
-    sum(l.turns), (select count(*) from front) < most, array_agg(l.lane_id) filter (where l.is_doubtful)
-  into visits, sweep_after, deleted, is_whole, doubtful
+    sum(l.turns), (select count(*) from front) < most, bool_or(l.has_collided), array_agg(l.lane_id) filter (where l.is_doubtful)
+  into visits, sweep_after, deleted, is_whole, is_contended, doubtful
   from (
     select
-      t.lane_id, min(t.at) as at, max(t.credit) as credit, max(t.hold_until) as hold_until, count(*)::integer as turns,
-      min(t.sweep_after::text collate "C") as sweep_after,
+      t.lane_id, min(t.at) as at, nullif(max(t.credit), rdq._collided()) as credit, max(t.hold_until) as hold_until,
+      count(*)::integer as turns, bool_or(t.credit = rdq._collided()) as has_collided, min(t.sweep_after::text collate "C") as sweep_after,
       bool_or(has_old_snapshot and (t.given_in is not null or t.missed_in = pg_current_xact_id())) as is_doubtful
     from popped t
     group by t.lane_id
@@ -163,7 +164,8 @@ begin
   ) l;
   -- A few lanes with several turns each can fill the front, and still be all that wait.
   if not is_whole and cardinality(visits) <= most / 2 then
-    perform from rdq.turn t where t.queue = _pop_turns.queue and t.at between turns_from and moment order by t.at limit 1;
+    perform from rdq.turn t where t.queue = _pop_turns.queue and t.at between turns_from and moment order by t.at limit 1
+    for update skip locked;
     is_whole := not found;
   end if;
   if doubtful is not null then
@@ -176,7 +178,14 @@ $$;
 
 comment on function rdq._pop_turns(text, timestamptz, integer) is
 'Deletes the turns of the lanes that are first in line, and returns a visit for each lane. deleted counts the turns, and is
-null if none was due. is_whole says that no other lane waits. sweep_after is not null if a sweep was among them.';
+null if none was due. is_whole says that no other lane waits, and is_contended that claims have collided at one of these
+lanes since it was last served. sweep_after is not null if a sweep was among the turns.';
+
+create or replace function rdq._collided() returns integer
+language sql immutable
+return 0;
+
+comment on function rdq._collided() is 'Returns the credit of a turn that a claim has left because another claim had the gate.';
 
 create or replace function rdq._push_turns(queue text, visits rdq._visit[]) returns void
 language plpgsql

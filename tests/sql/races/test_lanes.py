@@ -414,3 +414,22 @@ def test_a_task_that_arrives_while_its_lane_is_found_empty_is_not_forgotten(
             assert first.exchange([running]) == []
     holder.execute("commit")
     assert ids(claim_all(second)) == tasks
+
+
+def test_claims_that_have_collided_divide_the_lanes_between_them(first, second):
+    first.alter(lane_max_running=100)
+    claim_all(first)
+    fill = (
+        "select rdq.submit('q', 'h', '', lane => mod(n, 20)::text) from generate_series(1, 200) n"
+    )
+    claim = "select distinct lane from rdq.claim('{q}', 'w', 40)"
+    first.execute(fill)
+    first.connection.execute(claim)
+    with first.transaction():
+        assert len([*first.connection.execute(claim)]) == 20
+        second.execute(fill)
+        assert second.claim(1000) == []
+    half = {*first.connection.execute(claim)}
+    others = {*second.connection.execute(claim.replace("40", "10"))}
+    assert len(half) == len(others) == 10
+    assert not half & others
