@@ -23,11 +23,11 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.4', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.5', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{redriven,dead,dead,attempt,trip,source,trip}';
     set local rdq.upgrade_functions = on;
-    execute $rdq_files$-- Begin: what every way of installing does first. It waits for its turn, and takes all locks.
+    execute $rdq_files$-- Begin: what every way of installing does first. It waits for other installations, and takes all locks.
 --
 -- An upgrade runs beside workers and producers of older versions, and none of them may get an error. So:
 --
@@ -47,11 +47,11 @@ begin
 
 do $$
 declare
-  patience constant text := current_setting('lock_timeout');
+  given constant text := current_setting('lock_timeout');
 begin
   perform set_config('lock_timeout', '1min', true);
   perform pg_advisory_xact_lock(hashtextextended('rdq_migrations', 0));
-  perform set_config('lock_timeout', case patience when '0' then '5s' else patience end, true);
+  perform set_config('lock_timeout', case given when '0' then '5s' else given end, true);
 
   if to_regclass('rdq.spread') is not null then
     raise sqlstate 'RD004' using
@@ -103,7 +103,7 @@ declare
   timeout constant interval := current_setting('lock_timeout');
   last_deadline constant timestamptz := clock_timestamp() + 12 * timeout;
   deadline timestamptz := clock_timestamp() + timeout;
-  patience interval := '50 milliseconds';
+  longest_wait interval := '50 milliseconds';
   began_at timestamptz;
   against_vacuum text;
   commands text[];
@@ -143,7 +143,7 @@ begin
         execute against_vacuum;
       end if;
       began_at := clock_timestamp();
-      perform set_config('lock_timeout', greatest(1, ceil(1000 * extract(epoch from least(patience, deadline - began_at))))::text, true);
+      perform set_config('lock_timeout', greatest(1, ceil(1000 * extract(epoch from least(longest_wait, deadline - began_at))))::text, true);
       foreach command in array commands loop
         execute command || case when command <> commands[1] and command like 'lock %' then ' nowait' else '' end;
         perform set_config('lock_timeout', '1ms', true);  -- zero would mean no limit
@@ -162,7 +162,7 @@ begin
           table = substring(command from 'rdq[.]([a-z_]+)');
       elsif command = commands[1] then
         -- Calls queue up behind us, and reports give up after five seconds.
-        patience := least(2 * patience, '2 seconds');
+        longest_wait := least(2 * longest_wait, '2 seconds');
       end if;
       commands := command || array_remove(commands, command);
     end;
@@ -1167,6 +1167,68 @@ begin
 end
 $$;
 
+-- Rows: the private types in which functions pass work to each other.
+--
+-- Only a row that is built by position is cheap enough for a hot statement. If it had the type of a table, that table could
+-- never gain a column. A released type cannot change either, because calls that are under way use it; add another instead.
+
+do $$
+begin
+  if to_regtype('rdq._visit') is not null then
+    return;
+  end if;
+
+  -- A task as it was submitted, before it is stored. The columns are those of rdq.task.
+  create type rdq._submission as (
+    id uuid, queue text collate "C", handler text collate "C", handler_version text collate "C", payload bytea,
+    content_type text collate "C", headers jsonb, max_attempts integer, give_up_at timestamptz, dedupe_key text collate "C",
+    created_at timestamptz, run_at timestamptz, lane text collate "C", seq bigint
+  );
+
+  -- A ticket on its way into rdq.due.
+  create type rdq._ticket as (
+    task_id uuid, queue text collate "C", due_at timestamptz, life integer, give_up_at timestamptz, lane_id uuid, seq bigint
+  );
+
+  -- An attempt that did not succeed, before it is recorded. failure_no is the place of its failure in an array that goes
+  -- with it, because many attempts share one. not_before is the earliest time of the next attempt, if there is one.
+  -- claim_token is set if the attempt was ended without its worker, so that a late report can find it.
+  create type rdq._ending as (
+    task_id uuid, attempt_no integer, queue text collate "C", life integer, runner text collate "C",
+    code_version text collate "C", started_at timestamptz, give_up_at timestamptz, outcome text collate "C",
+    finished_at timestamptz, failure_no integer, not_before timestamptz, claim_token uuid
+  );
+
+  -- A failure as rdq.attempt stores it. failed_at is set if a producer has submitted it.
+  create type rdq._failure as (
+    error_class text collate "C", error_type text collate "C", message text, stack text, detail jsonb, failed_at timestamptz
+  );
+
+  -- The answer to a report, as rdq.report returns it.
+  create type rdq._answer as (
+    task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, stale boolean, error_class text
+  );
+
+  -- All turns of one lane as one, while a claim has them. The columns are those of rdq.turn.
+  create type rdq._visit as (
+    lane_id uuid, at timestamptz, credit integer, hold_until timestamptz
+  );
+
+  -- A visit, with what limits the lane. share is its quantum times its weight. gate_state is "locked", "new" if this
+  -- claim has created the gate, or "needless" if nothing restricts the lane.
+  create type rdq._locked_lane as (
+    lane_id uuid, at timestamptz, credit integer, hold_until timestamptz, share integer, max_running integer,
+    per_second double precision, burst integer, paused_until timestamptz, gate rdq.gate, gate_state text
+  );
+
+  -- A lane after a claim has started tasks in it. at is the time of its turn, and blocked_by and until are as in _room().
+  create type rdq._served_lane as (
+    lane_id uuid, place integer, at timestamptz, started integer, credit_left integer, blocked_by text, until timestamptz,
+    next_token_at timestamptz, is_gate_unused boolean
+  );
+end
+$$;
+
 -- Mutex: lets only one session in the whole database do a certain thing at a time.
 --
 -- Whoever takes a mutex locks a table until the transaction ends, in a mode that does not block readers and writers.
@@ -1188,7 +1250,7 @@ comment on function rdq._try_mutex(regclass) is
 'Takes the mutex that a table stands for, until the transaction ends. Returns false if another session, or a vacuum
 of the table, has it.';
 
-create or replace function rdq._take_mutex(place regclass, what text) returns void
+create or replace function rdq._await_mutex(place regclass, what text) returns void
 language plpgsql
 set lock_timeout = '5s'
 as $$
@@ -1199,33 +1261,33 @@ exception when lock_not_available then
 end
 $$;
 
-comment on function rdq._take_mutex(regclass, text) is
+comment on function rdq._await_mutex(regclass, text) is
 'Takes the mutex that a table stands for, until the transaction ends. Waits up to five seconds for another session,
 then refuses (RD010).';
 
 -- Storable: limits the size of the texts that a handler or a server returns, so that every failure can be recorded.
 --
--- A text that is too long is cut between two characters, and marked. The limits are in the section "Limits" of
--- docs/concepts.md.
+-- A text that is too long is cut between two characters, and says so. The limits are in the section "Limits" of
+-- docs/reference/tasks.md.
 
 create or replace function rdq._cut(content text, max_bytes integer) returns text
 language plpgsql immutable
 as $$
 declare
-  mark constant text := E'\n[cut by rdq]';
+  notice constant text := E'\n[cut by rdq]';
   bytes bytea;
-  size integer := max_bytes - octet_length(mark);
+  size integer := max_bytes - octet_length(notice);
 begin
   -- left() comes first, so that a message of hundreds of megabytes is not converted as a whole.
   bytes := convert_to(left(content, max_bytes), 'UTF8');
   while get_byte(bytes, size) & 192 = 128 loop
     size := size - 1;
   end loop;
-  return convert_from(substring(bytes from 1 for size), 'UTF8') || mark;
+  return convert_from(substring(bytes from 1 for size), 'UTF8') || notice;
 end
 $$;
 
-comment on function rdq._cut(text, integer) is 'Shortens a text to max_bytes bytes, which include a mark at the end.';
+comment on function rdq._cut(text, integer) is 'Shortens a text to max_bytes bytes, which include a notice at the end.';
 
 create or replace function rdq._clip(content text, max_bytes integer) returns text
 language sql immutable
@@ -1233,7 +1295,7 @@ language sql immutable
 return case when octet_length(content) > max_bytes then rdq._cut(content, max_bytes) else content end;
 
 comment on function rdq._clip(text, integer) is
-'Returns a text of at most max_bytes bytes. A longer one is cut between two characters, and marked.';
+'Returns a text of at most max_bytes bytes. A longer one is cut between two characters, and says so.';
 
 create or replace function rdq._clip_type(error_type text) returns text
 language sql immutable
@@ -1493,7 +1555,7 @@ comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq c
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.4';
+return '0.2.5';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is not the version of the package: the runners of 0.2.0 accept no
@@ -2707,21 +2769,27 @@ comment on function rdq._attempt_limit(text, text, bigint, integer, bigint, inte
 'Foretells _verdict(): returns one row with what a task will have spent when it dies, and why, if all further attempts
 end as its last one did. The counts include that attempt.';
 
--- Stacks: each distinct stack of a queue is stored once, for as long as an attempt has it.
+-- Stacks: the attempts of a queue share each long stack, which is kept for as long as one of them has it.
 --
 -- The column stack of rdq.attempt holds a short stack itself, and of any other the key: 23 characters of a hash of queue
 -- and text. Earlier versions stored every stack itself. So always write it with _store_stack(), and read it with _stack().
 --
--- Nobody waits for a stack, and no row counts or locks its users. Instead the keys share 32 advisory locks, which are
--- only ever tried:
+-- Whoever deletes attempts also collects the garbage: the stacks that no attempt has any more. That must not hit a stack
+-- which a failure is about to use, and neither side may wait. So the keys share 32 advisory locks, which are only tried:
 --
---   a failure   relies on a stored row only with the shared lock. Without it, it stores a copy, which no sweep can see
---               before it sees the attempt too.
---   a sweep     looks for attempts only with the exclusive lock, so it sees all that rely on a row. Without it, it leaves
---               the key in rdq.loose_stack for a tick. Of two purges of the last two attempts, one so leaves the key or
---               sees what the other has deleted. Of a stack that is still in use, it keeps one copy.
+--   a failure      reuses a stored stack only if it gets the shared lock. Otherwise it stores a copy of its own, which
+--                  becomes visible together with its attempt.
+--   a collection   deletes only if it gets the exclusive lock, when every attempt that uses the stack is visible.
+--                  Otherwise it leaves the key in rdq.loose_stack, and a tick tries again.
 --
--- Any role can take advisory locks, but with these it can only cause copies and delay sweeps.
+-- Any role can take advisory locks, but with these it can only cause copies and delay collections.
+
+create or replace function rdq._is_stack_key(stack text) returns boolean
+language sql immutable parallel safe
+-- Inlined, and the same as the condition of the index attempt_by_stack.
+return octet_length(stack) = 23;
+
+comment on function rdq._is_stack_key(text) is 'Tells whether the column stack of an attempt has the form of a key.';
 
 create or replace function rdq._stack(attempt rdq.attempt) returns text
 language plpgsql stable parallel safe
@@ -2729,7 +2797,7 @@ set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
-  if octet_length(attempt.stack) = 23 then
+  if rdq._is_stack_key(attempt.stack) then
     return coalesce(
       (select s.content from rdq.stack s where s.key = attempt.stack collate "C" and s.queue = attempt.queue limit 1), attempt.stack
     );
@@ -2742,35 +2810,29 @@ comment on function rdq._stack(rdq.attempt) is 'Returns the stack of a stored at
 
 create or replace function rdq._stack_key(queue text, content text) returns text
 language sql stable
--- A key and its index entry take as much room as a short stack.
-return case when octet_length(content) > 100 or octet_length(content) = 23 then
+-- A key and its index entry take as much room as a short stack. One that looks like a key gets a key too.
+return case when octet_length(content) > 100 or rdq._is_stack_key(content) then
   '#' || left(encode(sha256(convert_to(queue || E'\n' || content, 'UTF8')), 'base64'), 22)
 end;
 
 comment on function rdq._stack_key(text, text) is 'Returns the key of a stack, or null if an attempt holds the stack itself.';
 
-create or replace function rdq._copy_stacks(attempts rdq.attempt[]) returns text[]
-language plpgsql
+create or replace function rdq._copy_stack(queue text, content text) returns text
+language plpgsql strict
 as $$
 declare
-  stacks text[];
+  its_key constant text := rdq._stack_key(queue, content);
 begin
-  with keyed as materialized (
-    select a.ordinality, a.queue, a.stack, rdq._stack_key(a.queue, a.stack) collate "C" as key from unnest(attempts) with ordinality a
-  ),
-  copied as (
-    insert into rdq.stack (key, queue, content) select distinct on (k.key) k.key, k.queue, k.stack from keyed k where k.key is not null
-  ),
-  loose as (
-    insert into rdq.loose_stack (id, key) select rdq.uuid_v7(), k.key from keyed k where k.key is not null group by k.key
-  )
-  select array_agg(coalesce(k.key, k.stack) order by k.ordinality) into stacks from keyed k;
-  return stacks;
+  if its_key is not null then
+    insert into rdq.stack (key, queue, content) values (its_key, queue, content);
+    insert into rdq.loose_stack (id, key) values (rdq.uuid_v7(), its_key);
+  end if;
+  return coalesce(its_key, content);
 end
 $$;
 
-comment on function rdq._copy_stacks(rdq.attempt[]) is
-'Does what _store_stacks() does without reading, for a serializable submit. A tick deletes the copies that are not needed.';
+comment on function rdq._copy_stack(text, text) is
+'Does what _store_stack() does without reading, for a serializable submit. A tick deletes the copy if it is not needed.';
 
 create or replace function rdq._store_stack(queue text, content text) returns text
 language plpgsql strict
@@ -2797,33 +2859,6 @@ $$;
 comment on function rdq._store_stack(text, text) is
 'Returns what an attempt holds for a stack. The caller inserts that attempt in the same transaction.';
 
-create or replace function rdq._store_stacks(attempts rdq.attempt[]) returns text[]
-language plpgsql
--- Runs with the settings of _conclude() or _admit().
-as $$
-declare
-  stacks text[] := array_fill(null::text, array[coalesce(cardinality(attempts), 0)]);
-  stored text;
-  places integer[];
-  place integer;
-begin
-  for stored, places in
-    select rdq._store_stack(a.queue, a.stack collate "C"), array_agg(a.ordinality::integer)
-    from unnest(attempts) with ordinality a
-    where a.stack is not null
-    group by a.queue, a.stack collate "C"
-  loop
-    foreach place in array places loop
-      stacks[place] := stored;
-    end loop;
-  end loop;
-  return stacks;
-end
-$$;
-
-comment on function rdq._store_stacks(rdq.attempt[]) is
-'Returns _store_stack() of each attempt, and calls it once for each distinct stack.';
-
 create or replace function rdq._stack_lock(key text) returns bigint
 language sql immutable
 -- The first bytes spell "rdqstak". So few locks fit into the lock table, however many stacks a transaction has.
@@ -2831,7 +2866,7 @@ return x'7264717374616b00'::bigint + (hashtext(key collate "C") & 31);
 
 comment on function rdq._stack_lock(text) is 'Returns the advisory lock that guards the stack with this key.';
 
-create or replace function rdq._sweep_stacks(keys text[]) returns void
+create or replace function rdq._collect_stacks(keys text[]) returns void
 language plpgsql
 set enable_seqscan = off
 set enable_bitmapscan = off
@@ -2846,7 +2881,7 @@ declare
 begin
   with tried as materialized (
     select k.key, case when sees_all then pg_try_advisory_xact_lock(rdq._stack_lock(k.key)) else false end as is_locked
-    from (select distinct k.key collate "C" from unnest(keys) k (key) where octet_length(k.key) = 23) k (key)
+    from (select distinct k.key collate "C" from unnest(keys) k (key) where rdq._is_stack_key(k.key)) k (key)
   ),
   postponed as (
     insert into rdq.loose_stack (id, key) select rdq.uuid_v7(), t.key from tried t where not t.is_locked
@@ -2865,7 +2900,7 @@ begin
       offset coalesce((
         select 1
         from rdq.attempt a
-        where octet_length(a.stack) = 23 and a.stack collate "C" between k.key and k.key
+        where rdq._is_stack_key(a.stack) and a.stack collate "C" between k.key and k.key
         order by a.stack collate "C" desc
         limit 1
       ), 0)
@@ -2874,11 +2909,11 @@ begin
 end
 $$;
 
-comment on function rdq._sweep_stacks(text[]) is
-'Deletes those of the stacks that no attempt has, and the spare copies of the others, or leaves them to a tick. Whoever
+comment on function rdq._collect_stacks(text[]) is
+'Deletes those of the stacks that no attempt has, and the surplus copies of the others, or leaves them to a tick. Whoever
 deletes attempts calls it.';
 
-create or replace function rdq._sweep_loose_stacks(max_stacks integer) returns void
+create or replace function rdq._collect_loose_stacks(max_stacks integer) returns void
 language plpgsql
 set enable_seqscan = off
 set enable_bitmapscan = off
@@ -2896,12 +2931,12 @@ begin
   )
   select array_agg(t.key) into keys from taken t;
   if keys is not null then
-    perform rdq._sweep_stacks(keys);
+    perform rdq._collect_stacks(keys);
   end if;
 end
 $$;
 
-comment on function rdq._sweep_loose_stacks(integer) is 'Sweeps the stacks that have been left to a tick, oldest first.';
+comment on function rdq._collect_loose_stacks(integer) is 'Collects the stacks that have been left to a tick, oldest first.';
 
 -- Fingerprint: which failures have the same cause. docs/operate/dead-letters.md explains the rule with examples.
 --
@@ -3791,7 +3826,7 @@ comment on function rdq._check_keep_dead(jsonb, interval, interval) is
 
 -- Task: what a new task may be, and the form in which rdq.task stores it.
 --
--- Every way to submit, and a redrive that edits a task, is checked by _check_task(). _is_plain() only spares that call.
+-- Every way to submit, and a redrive that edits a task, is checked by _check_task(). _is_plain() only saves that call.
 
 create or replace function rdq._is_usable_time(at timestamptz) returns boolean
 language sql immutable strict parallel safe
@@ -3814,15 +3849,6 @@ return least(start_at, '10000-01-01 00:00:00+00') + give_up_after;
 comment on function rdq._default_deadline(timestamptz, interval) is
 'Returns the deadline of a task that was submitted without one.';
 
-create or replace function rdq._failed_at(error jsonb, moment timestamptz) returns timestamptz
-language sql stable
--- The producer's clock may be ahead of the database's.
-return least(rdq._zoned_time('error.at', error ->> 'at'), moment);
-
-comment on function rdq._failed_at(jsonb, timestamptz) is
-'Returns when a submitted failure happened: its "at", otherwise the moment. Refuses (RD002) an "at" that is not a
-time.';
-
 create or replace function rdq._stored_type(content_type text) returns text
 language sql immutable parallel safe
 return case content_type collate "C"
@@ -3840,7 +3866,7 @@ return case when stored is null then 'text/plain; charset=utf-8' when stored col
 
 comment on function rdq._content_type(text) is 'Returns the content type that _stored_type() has shortened.';
 
-create or replace function rdq._new_task(
+create or replace function rdq._new_submission(
   id uuid,
   queue text,
   handler text,
@@ -3855,15 +3881,14 @@ create or replace function rdq._new_task(
   run_at timestamptz default null,
   lane text default null,
   seq bigint default null
-) returns rdq.task
+) returns rdq._submission
 language sql immutable
--- By position, because only that is inlined: by name, a bulk submit is an eighth slower. A test checks each column.
 return row(
   id, queue, handler, handler_version, payload, content_type, coalesce(headers, '{}'), max_attempts, give_up_at, dedupe_key,
-  created_at, rdq._later(run_at, created_at), lane, seq, null, null
-)::rdq.task;
+  created_at, rdq._later(run_at, created_at), lane, seq
+)::rdq._submission;
 
-comment on function rdq._new_task(
+comment on function rdq._new_submission(
   uuid, text, text, text, bytea, text, jsonb, integer, timestamptz, text, timestamptz, timestamptz, text, bigint
 ) is 'Returns a task as it was submitted, which is not stored yet.';
 
@@ -3886,7 +3911,7 @@ comment on function rdq._is_plain(text, bytea, text, integer, integer) is
 'Tells whether a task is of the most common kind, for which _check_task() would find nothing wrong. others is the
 number of further arguments that the caller gave. This saves a fifth of the time of a bulk submit.';
 
-create or replace function rdq._check_task(task rdq.task, run_at timestamptz, error jsonb, max_payload_bytes integer)
+create or replace function rdq._check_task(task rdq._submission, run_at timestamptz, error jsonb, max_payload_bytes integer)
 returns void
 language plpgsql
 as $$
@@ -3930,7 +3955,7 @@ begin
 end
 $$;
 
-comment on function rdq._check_task(rdq.task, timestamptz, jsonb, integer) is
+comment on function rdq._check_task(rdq._submission, timestamptz, jsonb, integer) is
 'Refuses (RD002, RD006) a task that cannot be stored or could never run.';
 
 create or replace function rdq._check_headers(headers jsonb) returns void
@@ -4089,6 +4114,8 @@ comment on function rdq._status(uuid) is
 
 create or replace function rdq._status_for_worker(task_id uuid) returns text
 language sql volatile
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
 return (
   select rdq._status(t.id)
   from rdq.task t
@@ -4154,7 +4181,7 @@ this life. If has_history is false, it does not read the history.';
 
 create or replace function rdq._tallies(tickets rdq.due[]) returns bigint[]
 language plpgsql stable
--- Runs with the settings of exchange().
+-- Runs with the settings of claim().
 as $$
 begin
   return array(
@@ -4400,7 +4427,7 @@ language plpgsql stable strict
 as $$
 declare
   -- Only a database in UTF-8 has these: single angle quotes, a full-width ampersand, and a zero-width space.
-  marks constant text := case getdatabaseencoding()
+  signs constant text := case getdatabaseencoding()
     when 'UTF8' then convert_from(decode('e280b9e280baefbc86e2808b', 'hex'), 'UTF8')
     else '()+ '
   end;
@@ -4411,9 +4438,9 @@ begin
   return '`' || regexp_replace(
     translate(
       regexp_replace(rdq._without_paths(content) collate "C", E'[\\x01-\\x20\\x7f-\\x9f\\u2028-\\u202e\\u2066-\\u2069]+', ' ', 'g'),
-      '`<>&', '''' || left(marks, 3)
+      '`<>&', '''' || left(signs, 3)
     ),
-    E'(@|:(?=//)|[.](?=[^ -@]{2})(?![A-Za-z0-9]*(?:Error|Exception)))', E'\\1' || right(marks, 1), 'g'
+    E'(@|:(?=//)|[.](?=[^ -@]{2})(?![A-Za-z0-9]*(?:Error|Exception)))', E'\\1' || right(signs, 1), 'g'
   ) || '`';
 end
 $$;
@@ -4469,7 +4496,7 @@ declare
   settings rdq.queue;
   lane text;
   last_seq bigint;
-  tasks rdq.task[];
+  tasks rdq._submission[];
 begin
   -- As _hold_queue(), which would wait for a drop.
   if not pg_try_advisory_xact_lock_shared(rdq._queue_lock_class(), rdq._queue_lock(name))
@@ -4481,7 +4508,7 @@ begin
   lane := rdq._lane_of(null, target ->> 'handler', settings.lane_by);
   last_seq := rdq._last_seq(name, lane, settings.lane_order, moment);
   tasks := array(
-    select rdq._new_task(
+    select rdq._new_submission(
       id => rdq.uuid_v7(), queue => name, handler => target ->> 'handler',
       payload => convert_to((e.event || jsonb_build_object(
         'url', l.url, 'text', concat_ws(E'\n', e.event ->> 'text', l.url)
@@ -4656,14 +4683,14 @@ locked the queue. Refuses (RD001, RD007) a new target to which the caller could 
 -- Each one takes the ticket of a task by deleting it, and writes at most one other in the same transaction. If two
 -- sessions want to move the same task, the one that deletes the ticket wins, and the other finds nothing.
 --
---   _take              deletes leases, through _delete_leases
+--   _take_leases       deletes leases
 --   _schedule          writes tickets to rdq.due
 --   _record_successes  records attempts; no ticket is left              conclude.sql
 --   _conclude          records attempts, and calls _schedule or _bury   conclude.sql
 --   _fail_submitted    does that for a submitted failure                admit.sql
 --   _bury              writes dead letters                              bury.sql
 --
--- _take, _schedule and _bury give the lanes of their tasks a turn, because each may let a lane go on.
+-- _take_leases, _schedule and _bury give the lanes of their tasks a turn, because each may let a lane go on.
 --
 -- A submit of new tasks writes their first tickets itself, which is faster; a claim moves tickets from rdq.due to
 -- rdq.lease.
@@ -4702,7 +4729,7 @@ comment on function rdq._lock_ticket(regclass, tid, uuid) is
 'Locks the row that represents a task, and returns false if the row is gone. Waits up to five seconds for another
 transaction, then refuses (RD010).';
 
-create or replace function rdq._take(task_ids uuid[], claim_tokens uuid[]) returns rdq.lease[]
+create or replace function rdq._take_leases(task_ids uuid[], claim_tokens uuid[]) returns rdq.lease[]
 language plpgsql
 set enable_seqscan = off
 set enable_bitmapscan = off
@@ -4711,26 +4738,12 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  taken constant record := rdq._delete_leases(task_ids, claim_tokens);
-begin
-  if taken.in_lanes then
-    perform rdq._give_turns_after(taken.leases);
-  end if;
-  return taken.leases;
-end
-$$;
-
-comment on function rdq._take(uuid[], uuid[]) is
-'Deletes and returns the leases whose claim tokens are right, and gives their lanes a turn.';
-
-create or replace function rdq._delete_leases(task_ids uuid[], claim_tokens uuid[], out leases rdq.lease[], out in_lanes boolean)
-language plpgsql
--- Runs with the settings of _take() and exchange().
-as $$
+  leases rdq.lease[];
+  in_lanes boolean;
 begin
   -- Reads lease_pkey once, in the order of the ids, whatever their order in the array. So two reports of the same
   -- leases wait for each other and do not deadlock. A lease that a heartbeat has renewed while we waited is still
-  -- found, because we look for its key, not its place. "is true" makes the planner check the pairs in a hash table;
+  -- found, because we look for its key, not its ctid. "is true" makes the planner check the pairs in a hash table;
   -- with a join, it might start by reading all leases.
   with taken as (
     delete from rdq.lease l
@@ -4741,14 +4754,17 @@ begin
     returning l as lease, l.lane_id
   )
   select coalesce(array_agg(t.lease), '{}'), count(t.lane_id) > 0 into leases, in_lanes from taken t;
+  if in_lanes then
+    perform rdq._give_turns_after(leases);
+  end if;
+  return leases;
 end
 $$;
 
-comment on function rdq._delete_leases(uuid[], uuid[]) is
-'Deletes and returns the leases whose claim tokens are right. Every claim that its worker ends goes through this
-function. If they are in_lanes, the caller owes these a turn.';
+comment on function rdq._take_leases(uuid[], uuid[]) is
+'Deletes and returns the leases whose claim tokens are right, and gives their lanes a turn.';
 
-create or replace function rdq._ticket(
+create or replace function rdq._new_ticket(
   task_id uuid,
   queue text,
   due_at timestamptz,
@@ -4756,15 +4772,14 @@ create or replace function rdq._ticket(
   give_up_at timestamptz,
   lane_id uuid,
   seq bigint
-) returns rdq.due
+) returns rdq._ticket
 language sql immutable
--- By position, as _failed_attempt() is, and for its reason.
-return row(task_id, queue, due_at, life, give_up_at, true, lane_id, seq)::rdq.due;
+return row(task_id, queue, due_at, life, give_up_at, lane_id, seq)::rdq._ticket;
 
-comment on function rdq._ticket(uuid, text, timestamptz, integer, timestamptz, uuid, bigint) is
+comment on function rdq._new_ticket(uuid, text, timestamptz, integer, timestamptz, uuid, bigint) is
 'Returns the ticket of a task that waits, for _schedule().';
 
-create or replace function rdq._schedule(tickets rdq.due[], ahead interval default '1 minute') returns void
+create or replace function rdq._schedule(tickets rdq._ticket[], ahead interval default '1 minute') returns void
 language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
@@ -4793,7 +4808,7 @@ begin
 end
 $$;
 
-comment on function rdq._schedule(rdq.due[], interval) is
+comment on function rdq._schedule(rdq._ticket[], interval) is
 'Writes tickets into rdq.due. Wakes the runners of their queues (NOTIFY rdq_due, with the name of the queue),
 unless they are busy anyway.';
 
@@ -4873,7 +4888,108 @@ comment on function rdq._check_conserved(uuid[], bigint) is
 'Raises an error if a transition would lose a ticket. A ticket whose task does not exist is dropped, with a row in
 the audit.';
 
--- Conclude: records how attempts ended. Only a task that arrives with its failures gets them elsewhere.
+-- Failure: turns what a worker has reported, or a producer submitted, into the columns of an attempt.
+--
+-- In an outage, hundreds of tasks fail alike. So each failure of a batch is read once, and each stack is stored once.
+
+create or replace function rdq._store_failures(failures jsonb[], numbers integer[], queues text[], are_submitted boolean)
+returns rdq._failure[]
+language plpgsql
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  stored rdq._failure[] := array_fill(null::rdq._failure, array[cardinality(numbers)]);
+  given record;
+  failure rdq._failure;
+  stack text;
+  place integer;
+begin
+  -- Equal stacks come together, so a failure whose stack is not new has that of the failure before it.
+  for given in
+    select g.queue, g.number, g.places, f.*, row_number() over (partition by g.queue, f.stack collate "C") = 1 as has_new_stack
+    from (
+      select g.queue collate "C", g.number, failures[g.number] as failure, array_agg(g.place) as places
+      from unnest(queues, numbers) with ordinality g (queue, number, place)
+      group by 1, 2
+    ) g
+    cross join lateral rdq._read_failure(g.failure, g.queue) f
+    order by g.queue, f.stack collate "C", has_new_stack desc
+  loop
+    if given.has_new_stack then
+      stack := case
+        when are_submitted and rdq._is_serializable() then rdq._copy_stack(given.queue, given.stack)
+        else rdq._store_stack(given.queue, given.stack)
+      end;
+    end if;
+    failure := row(
+      given.error_class, given.error_type, given.message, stack, given.detail,
+      case when are_submitted then rdq._failed_at(failures[given.number], moment) end
+    )::rdq._failure;
+    foreach place in array given.places loop
+      stored[place] := failure;
+    end loop;
+  end loop;
+  return stored;
+end
+$$;
+
+comment on function rdq._store_failures(jsonb[], integer[], text[], boolean) is
+'Returns failures[number] for each number, as an attempt in the queue beside that number stores it. Stores the stacks, so the
+caller must insert these attempts in the same transaction.';
+
+create or replace function rdq._read_failure(failure jsonb, queue text)
+returns table (error_class text, error_type text, message text, stack text, detail jsonb)
+language sql stable
+-- Inlined into its callers.
+as $$
+  select
+    coalesce(failure ->> 'class', (
+      select rdq._classify(
+        case when failure ? 'chains' then rdq._classify_chains(failure -> 'chains', q.error_rules) end,
+        rdq._clip_type(failure ->> 'type'), q.error_rules
+      )
+      from rdq.queue q
+      where q.queue = _read_failure.queue collate "C"
+    )),
+    rdq._clip_type(failure ->> 'type'), rdq._clip_message(failure ->> 'message'), rdq._clip_stack(failure ->> 'stack'),
+    case
+      -- These are how some languages write "none". As a name, they would join unrelated failures.
+      when failure -> 'cause' not in ('false', '{}', '[]') then rdq._with_cause(nullif(failure -> 'detail', 'null'), failure ->> 'cause')
+      else rdq._clip_detail(nullif(failure -> 'detail', 'null'))
+    end
+$$;
+
+comment on function rdq._read_failure(jsonb, text) is
+'Returns one row with the class of a failure, and its texts cut to their limits.';
+
+create or replace function rdq._not_before(queue text, failure jsonb, give_up_at timestamptz, moment timestamptz)
+returns timestamptz
+language plpgsql
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return (
+    select moment + rdq._asked_to_wait(failure, q.backoff_cap, q.jitter, give_up_at - moment)
+    from rdq.queue q
+    where q.queue = _not_before.queue collate "C"
+  );
+end
+$$;
+
+comment on function rdq._not_before(text, jsonb, timestamptz, timestamptz) is
+'Returns the earliest time of the next attempt that a failure asks for by its retry_after, or null.';
+
+create or replace function rdq._failed_at(error jsonb, moment timestamptz) returns timestamptz
+language sql stable
+-- The producer's clock may be ahead of the database's.
+return least(rdq._zoned_time('error.at', error ->> 'at'), moment);
+
+comment on function rdq._failed_at(jsonb, timestamptz) is
+'Returns when a submitted failure happened: its "at", otherwise the moment. Refuses (RD002) an "at" that is not a
+time.';
+
+-- Conclude: records how attempts ended. Failures that arrive with a task are recorded by its submit, import or intake.
 --
 -- The caller has taken the tickets. A task that succeeded gets no other; any other gets exactly one, due or dead.
 
@@ -4925,12 +5041,8 @@ $$;
 comment on function rdq._record_successes(rdq.lease[], timestamptz) is
 'Ends tasks that succeeded: records the attempts. The caller has taken the leases.';
 
-create or replace function rdq._conclude(
-  endings rdq.attempt[],
-  give_up_ats timestamptz[],
-  not_befores timestamptz[],
-  forced_reason text default null
-) returns table (task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, error_class text)
+create or replace function rdq._conclude(endings rdq._ending[], failures jsonb[], forced_reason text default null)
+returns table (task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, error_class text)
 language plpgsql
 set enable_seqscan = off
 set enable_nestloop = on
@@ -4939,8 +5051,8 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  stacks text[];
-  retries rdq.due[];
+  stored rdq._failure[];
+  retries rdq._ticket[];
   retry_classes text[];
   deaths rdq.dead[];
   death_classes text[];
@@ -4951,10 +5063,13 @@ begin
   if endings is null then
     return;
   end if;
-  stacks := rdq._store_stacks(endings);
+  select rdq._store_failures(failures, array_agg(e.failure_no), array_agg(e.queue), are_submitted => false) into stored
+  from unnest(endings) e;
+
+  -- Count the history of each task, decide by the policy of its queue, and record the attempt.
   with judged as materialized (
     select
-      e.task_id, h.next_no, e.life, e.queue, e.outcome, c.error_class, e.error_type, e.message, e.stored_stack as stack,
+      e.task_id, h.next_no, e.life, e.queue, e.outcome, c.error_class, e.error_type, e.message, e.stack,
       e.detail, e.runner, e.code_version, e.started_at, e.finished_at, e.claim_token, e.give_up_at, n.next_at,
       rdq._lane_id(e.queue, t.lane) as lane_id, t.seq, q.breaker is not null as has_breaker,
       coalesce(forced_reason, rdq._verdict(
@@ -4966,23 +5081,18 @@ begin
         ),
         coalesce(t.max_attempts, q.max_attempts),
         h.ambiguous + (c.error_class = 'AMBIGUOUS' and e.started_at is not null)::integer, q.ambiguous_attempts,
-        h.vanished + 1, q.vanish_limit,
+        h.vanished + 1, q.vanish_limit,  -- these count only if the lease has expired
         n.next_at, e.give_up_at
       )) as verdict
-    from unnest(give_up_ats, not_befores, stacks, endings) as e (give_up_at, not_before, stored_stack)
+    from unnest(endings, stored) e
     cross join lateral (select q.* from rdq.queue q where q.queue = e.queue limit 1) q
     cross join lateral (select t.max_attempts, t.lane, t.seq from rdq.task t where t.id = e.task_id limit 1) t
     -- The offset makes plain columns of the counts. With expressions as arguments, _verdict() and _delay() are not inlined.
-    cross join lateral (select h.* from rdq._tally(e.task_id, e.life, e.attempt_no is distinct from 1) h offset 0) h
-    cross join lateral (
-      select case when e.outcome = 'FAILED'
-        then rdq._classify(e.error_class, e.error_type, q.error_rules)
-      end as error_class
-      offset 0
-    ) c
+    cross join lateral (select h.* from rdq._tally(e.task_id, e.life, (e.outcome = 'FAILED' and e.attempt_no = 1) is not true) h offset 0) h
+    cross join lateral (select case when e.outcome = 'FAILED' then e.error_class end as error_class offset 0) c
     -- Each failure since the last redrive is a step on the ladder. An expired lease was a wait already and says little
     -- about the task, so only the expiries in a row count. A released task waits only as long as it was asked to, except
-    -- for releases beyond max_releases: these count by themselves. Otherwise a runner that hands back everything, because
+    -- for releases beyond max_releases: these count by themselves. Otherwise a runner that releases everything, because
     -- it lacks something, would use up the budgets of a whole queue within minutes.
     cross join lateral (
       select greatest(e.not_before, moment + case
@@ -5013,7 +5123,7 @@ begin
     from judged j
   )
   select
-    array_agg(rdq._ticket(j.task_id, j.queue, j.next_at, j.life, j.give_up_at, j.lane_id, j.seq))
+    array_agg(rdq._new_ticket(j.task_id, j.queue, j.next_at, j.life, j.give_up_at, j.lane_id, j.seq))
       filter (where j.verdict is null),
     array_agg(j.error_class) filter (where j.verdict is null),
     array_agg(rdq._death(j.task_id, j.queue, j.life, j.verdict)) filter (where j.verdict is not null),
@@ -5029,11 +5139,13 @@ begin
       array(select e.task_id from unnest(endings) e),
       coalesce(cardinality(retries), 0) + coalesce(cardinality(deaths), 0)
     );
-    perform rdq._sweep_stacks(stacks);
+    perform rdq._collect_stacks(array(select f.stack from unnest(stored) f));
   end if;
   if to_tally is not null then
     perform rdq._save_tallies(to_tally, their_lives);
   end if;
+
+  -- Write the next tickets.
   if retries is not null then
     -- Not announced: the runner that reported them knows when they are due.
     perform rdq._schedule(retries, ahead => '0');
@@ -5051,96 +5163,26 @@ begin
 end
 $$;
 
-comment on function rdq._conclude(rdq.attempt[], timestamptz[], timestamptz[], text) is
+comment on function rdq._conclude(rdq._ending[], jsonb[], text) is
 'Ends attempts that did not succeed: records each, decides what happens to its task, and writes the next ticket.
-The caller has taken the tickets. give_up_ats are their deadlines, and not_befores the earliest times of the next
-attempts, if not null.';
+The caller has taken the tickets. failures are as a worker reports them; one with only a message explains a release.';
 
-create or replace function rdq._attempt(lease rdq.lease, outcome text, finished_at timestamptz, message text default null)
-returns rdq.attempt
-language plpgsql immutable
-as $$
-declare
-  attempt rdq.attempt;
-begin
-  attempt.task_id := lease.task_id;
-  attempt.life := lease.life;
-  attempt.queue := lease.queue;
-  attempt.runner := lease.runner;
-  attempt.code_version := lease.code_version;
-  attempt.started_at := lease.claimed_at;
-  attempt.finished_at := finished_at;
-  attempt.outcome := outcome;
-  attempt.message := message;
-  return attempt;
-end
-$$;
-
-comment on function rdq._attempt(rdq.lease, text, timestamptz, text) is
-'Returns an attempt that did not fail. _conclude() gives it its number and stores it.';
-
-create or replace function rdq._error_rules(queue text) returns jsonb
-language plpgsql stable
-as $$
-begin
-  return coalesce((select q.error_rules from rdq.queue q where q.queue = _error_rules.queue collate "C"), '[]');
-end
-$$;
-
-comment on function rdq._error_rules(text) is 'Returns the error_rules of a queue. As a subquery, it would keep its caller from being inlined.';
-
-create or replace function rdq._reported_class(failure jsonb, queue text) returns text
-language sql stable
-return coalesce(failure ->> 'class', case when failure ? 'chains' then rdq._classify_chains(failure -> 'chains', rdq._error_rules(queue)) end);
-
-comment on function rdq._reported_class(jsonb, text) is
-'Returns the class that a failure states, or that follows from its chains. Null leaves it to _classify(), by the type.';
-
-create or replace function rdq._failed_attempt(
-  task_id uuid,
-  attempt_no integer,
-  queue text,
-  life integer,
-  failure jsonb,
+create or replace function rdq._end_of(
+  lease rdq.lease,
+  outcome text,
   finished_at timestamptz,
-  runner text default null,
-  code_version text default null,
-  started_at timestamptz default null
-) returns rdq.attempt
-language sql stable
--- By position, because only that is inlined. Built by name, this row and the ticket cost a retry storm 4 % more server time.
+  failure_no bigint default 1,
+  not_before timestamptz default null,
+  claim_token uuid default null
+) returns rdq._ending
+language sql immutable
 return row(
-  task_id, attempt_no, life, queue, 'FAILED', rdq._reported_class(failure, queue), rdq._clip_type(failure ->> 'type'),
-  rdq._clip_message(failure ->> 'message'), rdq._clip_stack(failure ->> 'stack'),
-  case
-    -- These are how some languages write "none". As a name, they would join unrelated failures.
-    when failure -> 'cause' not in ('false', '{}', '[]') then rdq._with_cause(nullif(failure -> 'detail', 'null'), failure ->> 'cause')
-    else rdq._clip_detail(nullif(failure -> 'detail', 'null'))
-  end,
-  runner, code_version, started_at, finished_at, null, null, null, null
-)::rdq.attempt;
+  lease.task_id, lease.attempt_no, lease.queue, lease.life, lease.runner, lease.code_version, lease.claimed_at, lease.give_up_at,
+  outcome, finished_at, failure_no, not_before, claim_token
+)::rdq._ending;
 
-comment on function rdq._failed_attempt(uuid, integer, text, integer, jsonb, timestamptz, text, text, timestamptz) is
-'Returns an attempt for a failure that a worker reported or a producer submitted, with its texts cut to their
-limits. _conclude() counts the history for its number, unless attempt_no is 1.';
-
-create or replace function rdq._not_before(queue text, failure jsonb, give_up_at timestamptz, moment timestamptz)
-returns timestamptz
-language plpgsql
-set enable_seqscan = off
-set plan_cache_mode = force_generic_plan
-as $$
-begin
-  return (
-    select moment + rdq._asked_to_wait(failure, q.backoff_cap, q.jitter, give_up_at - moment)
-    from rdq.queue q
-    where q.queue = _not_before.queue collate "C"
-  );
-end
-$$;
-
-comment on function rdq._not_before(text, jsonb, timestamptz, timestamptz) is
-'Returns the earliest time of the next attempt that a failure asks for by its retry_after, or null.';
+comment on function rdq._end_of(rdq.lease, text, timestamptz, bigint, timestamptz, uuid) is
+'Returns how the attempt of a lease has ended, for _conclude().';
 
 create or replace function rdq._end_redriven(task_ids uuid[], lives integer[], outcomes text[]) returns void
 language plpgsql
@@ -5167,7 +5209,9 @@ comment on function rdq._end_redriven(uuid[], integer[], text[]) is
 'Records how redriven tasks ended, for the bulk redrives that sent them. The caller has taken the tickets, so
 nobody else writes these rows.';
 
--- Bury: makes dead letters. Each is written, counted and announced here, whatever the reason of its death.
+-- Bury: makes dead letters. Every death is written, counted and announced here, whatever its reason.
+--
+-- A restore and an import write rdq.dead too, but their tasks have died before.
 
 create or replace function rdq._death(task_id uuid, queue text, life integer, reason text) returns rdq.dead
 language plpgsql immutable
@@ -5301,7 +5345,7 @@ comment on function rdq._bury(rdq.dead[]) is
 'Makes tasks dead letters, as of now unless they have a dead_at. The caller has taken their tickets. A death that has
 a fingerprint also has its handler, lane and error, and no dedupe key; for the others, these are looked up. Releases their
 keys, submits their events, and announces the deaths if the queue''s notify is on (NOTIFY rdq_dead, with queue, handler,
-reason, count and one task_id as JSON). Every dead letter is written and counted here.';
+reason, count and one task_id as JSON).';
 
 -- Dedupe: at most one live task of a queue has a given key.
 --
@@ -5309,7 +5353,7 @@ reason, count and one task_id as JSON). Every dead letter is written and counted
 -- in rdq.dedupe, and all of them return an id. A holder that can never run again is buried, so that no work joins it.
 
 create or replace function rdq._join_by_key(
-  tasks rdq.task[],
+  tasks rdq._submission[],
   errors jsonb[],
   out ids uuid[],
   out taken_keys uuid[]
@@ -5327,9 +5371,7 @@ begin
   for keyed in
     select
       t.id, t.queue, h.key_hash, t.ordinality,
-      t.error is not null and rdq._classify(
-        rdq._reported_class(t.error, t.queue), t.error ->> 'type', rdq._error_rules(t.queue)
-      ) = 'PERMANENT' as dies_at_once
+      t.error is not null and (select f.error_class from rdq._read_failure(t.error, t.queue) f) = 'PERMANENT' as dies_at_once
     from unnest(errors, tasks) with ordinality as t (error)
     cross join lateral (select sha256(convert_to(t.dedupe_key, 'UTF8')) as key_hash) h
     where t.dedupe_key is not null
@@ -5354,13 +5396,13 @@ begin
 end
 $$;
 
-comment on function rdq._join_by_key(rdq.task[], jsonb[]) is
+comment on function rdq._join_by_key(rdq._submission[], jsonb[]) is
 'Returns for each task the id of the live task that has its dedupe key, otherwise its own id. Takes the keys that
 are free, and returns the ids for which it did.';
 
 -- A probe finds a row without a read that _is_serializable() warns of: it inserts with "on conflict", and takes that back.
 
-create or replace function rdq._probe_ids(tasks rdq.task[]) returns uuid[]
+create or replace function rdq._probe_ids(tasks rdq._submission[]) returns uuid[]
 language plpgsql
 as $$
 declare
@@ -5382,7 +5424,7 @@ exception when no_data_found then
 end
 $$;
 
-comment on function rdq._probe_ids(rdq.task[]) is 'Returns the ids of those tasks with a dedupe key that are stored already.';
+comment on function rdq._probe_ids(rdq._submission[]) is 'Returns the ids of those tasks with a dedupe key that are stored already.';
 
 create or replace function rdq._probe_key(queue text, key_hash bytea) returns boolean
 language plpgsql
@@ -5534,10 +5576,7 @@ begin
   if not found then
     return false;
   end if;
-  perform rdq._conclude(
-    array(select rdq._vanished_attempt(l, moment) from unnest(rdq._take(array[held.task_id], array[held.claim_token])) l),
-    array[held.give_up_at], array[null::timestamptz]
-  );
+  perform rdq._expire(rdq._take_leases(array[held.task_id], array[held.claim_token]), moment);
   return true;
 end
 $$;
@@ -5579,7 +5618,7 @@ is used up; or its lease has expired, and its deadline has passed. Otherwise ret
 -- not know whether its commit succeeded can repeat the submit. The same id with another handler or payload is refused,
 -- because that work would be lost.
 
-create or replace function rdq._insert_new(tasks rdq.task[], notify boolean) returns uuid[]
+create or replace function rdq._insert_new(tasks rdq._submission[], notify boolean) returns uuid[]
 language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
@@ -5624,11 +5663,11 @@ begin
 end
 $$;
 
-comment on function rdq._insert_new(rdq.task[], boolean) is
+comment on function rdq._insert_new(rdq._submission[], boolean) is
 'Stores tasks of one queue whose ids are new, and that have neither a dedupe key nor a failure. Returns their ids in order.';
 
 create or replace function rdq._admit(
-  tasks rdq.task[],
+  tasks rdq._submission[],
   run_ats timestamptz[],
   errors jsonb[],
   is_batch boolean,
@@ -5654,8 +5693,8 @@ declare
   again bigint[];
   own_ids uuid[];
   has_keys boolean;
-  tickets rdq.due[];
-  failed rdq.due[];
+  tickets rdq._ticket[];
+  failed rdq._ticket[];
   their_handlers text[];
   their_numbers integer[];
 begin
@@ -5691,7 +5730,7 @@ begin
       array_agg(g.handler) filter (where g.number is not null), array_agg(g.number) filter (where g.number is not null)
     into fresh, tickets, failed, their_handlers, their_numbers
     from (
-      select g.ordinality, g.handler, numbers[g.ordinality] as number, rdq._ticket(
+      select g.ordinality, g.handler, numbers[g.ordinality] as number, rdq._new_ticket(
         g.id, g.queue, greatest(run_ats[g.ordinality], moment), 0, g.give_up_at, rdq._lane_id(g.queue, g.lane), g.seq
       ) as ticket
       from given g
@@ -5705,6 +5744,13 @@ begin
       perform rdq._fail_submitted(failed, their_handlers, their_numbers, errors, taken_keys);
     end if;
 
+    if answers is null and cardinality(fresh) = cardinality(tasks) then
+      answers := ids;
+      outcomes := array_fill('new'::text, array[cardinality(ids)]);
+      return;
+    end if;
+
+    -- Some of the tasks exist already.
     for i in 1 .. cardinality(places) loop
       answers[places[i]] := ids[i];
       outcomes[places[i]] := case when ids[i] = own_ids[i] then 'known' else 'joined' end;
@@ -5725,11 +5771,11 @@ begin
 end
 $$;
 
-comment on function rdq._admit(rdq.task[], timestamptz[], jsonb[], boolean) is
+comment on function rdq._admit(rdq._submission[], timestamptz[], jsonb[], boolean) is
 'Stores new tasks, each with its first ticket, or with the submitted failure as attempt 1. Returns for each the id
 of the task that represents it, which is its own or that of an existing task, and the outcome as hand_over() does.';
 
-create or replace function rdq._fail_submitted(tickets rdq.due[], handlers text[], numbers integer[], errors jsonb[], taken_keys uuid[])
+create or replace function rdq._fail_submitted(tickets rdq._ticket[], handlers text[], numbers integer[], errors jsonb[], taken_keys uuid[])
 returns void
 language plpgsql
 -- Runs with the settings of _admit().
@@ -5737,81 +5783,66 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   settings constant rdq.queue := rdq._queue(tickets[1].queue);
-  sent integer[];
-  failures rdq.attempt[];
-  stacks text[];
-  retries rdq.due[];
+  delay constant interval := rdq._delay(1, settings.backoff_base, settings.backoff_factor, settings.backoff_cap, settings.ladder);
+  stored constant rdq._failure[] := rdq._store_failures(
+    errors, numbers, array_fill(settings.queue, array[cardinality(numbers)]), are_submitted => true
+  );
+  retries rdq._ticket[];
+  verdicts text[];
   deaths rdq.dead[];
 begin
-  -- What a failure alone decides is worked out once, however many tasks have it.
+  insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at)
+  select t.task_id, 1, 0, t.queue, 'FAILED', t.error_class, t.error_type, t.message, t.stack, t.detail, least(t.failed_at, moment)
+  from unnest(tickets, stored) t;
+
   select
-    array_agg(n.number),
-    array_agg(rdq._failed_attempt(null, 1, settings.queue, 0, errors[n.number], rdq._failed_at(errors[n.number], moment)))
-  into sent, failures
-  from (select distinct unnest(numbers)) n (number);
-  stacks := case when rdq._is_serializable() then rdq._copy_stacks(failures) else rdq._store_stacks(failures) end;
-  with failure as materialized (
-    select
-      f.number, rdq._classify(f.error_class, f.error_type, settings.error_rules) as error_class, f.error_type, f.message,
-      f.stored_stack, f.detail, f.finished_at, errors[f.number] ? 'retry_after' as asks_to_wait
-    from unnest(sent, stacks, failures) f (number, stored_stack)
-  ),
-  judged as materialized (
-    select t.ordinality as place, t.task_id, t.handler, t.give_up_at, t.lane_id, t.seq, f.*, greatest(
-      t.due_at, case when f.asks_to_wait then rdq._not_before(t.queue, errors[f.number], t.give_up_at, moment) end,
-      moment + rdq._jittered(
-        (select rdq._delay(1, settings.backoff_base, settings.backoff_factor, settings.backoff_cap, settings.ladder)), settings.jitter
-      )
+    array_agg(rdq._new_ticket(t.task_id, t.queue, t.next_at, 0, t.give_up_at, t.lane_id, t.seq)) filter (where v.verdict is null),
+    array_agg(v.verdict)
+  into retries, verdicts
+  from (
+    select t.*, greatest(
+      t.due_at, moment + rdq._jittered(delay, settings.jitter),
+      case when errors[t.number] ? 'retry_after' then rdq._not_before(t.queue, errors[t.number], t.give_up_at, moment) end
     ) as next_at
-    from unnest(numbers, handlers, tickets) with ordinality t (number, handler)
-    join failure f on f.number = t.number
-    order by t.ordinality
-  ),
-  recorded as (
-    insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at)
-    select j.task_id, 1, 0, settings.queue, 'FAILED', j.error_class, j.error_type, j.message, j.stored_stack, j.detail, j.finished_at
-    from judged j
-  ),
+    from unnest(numbers, tickets, stored) t (number)
+  ) t
   -- The attempt ran outside rdq, so it uses up no budget.
-  decided as materialized (
-    select j.*, rdq._verdict('FAILED', j.error_class, 0, null, 0, null, 0, null, j.next_at, j.give_up_at) as verdict from judged j
-  ),
-  cause as materialized (
-    select c.number, c.handler, c.verdict, rdq._fingerprint(
-      c.handler, coalesce(f.error_type, c.verdict), f.message, f.stack, nullif(f.detail ->> 'rdq_cause', '')
-    ) as fingerprint
-    from (select distinct d.number, d.handler, d.verdict from decided d where d.verdict is not null) c
-    join unnest(sent, failures) f (number) on f.number = c.number
-  )
-  select
-    array(select rdq._ticket(d.task_id, settings.queue, d.next_at, 0, d.give_up_at, d.lane_id, d.seq) from decided d where d.verdict is null),
-    -- Described here, because _bury() would read back what this transaction has just written: see _is_serializable().
-    array(
-      select jsonb_populate_record(rdq._death(d.task_id, settings.queue, 0, d.verdict), jsonb_build_object(
-        'handler', d.handler, 'lane_id', d.lane_id, 'seq', d.seq, 'error_class', d.error_class, 'error_type', d.error_type,
-        'message', d.message, 'fingerprint', c.fingerprint
-      ))
-      from decided d
-      join cause c on (c.number, c.handler, c.verdict) = (d.number, d.handler, d.verdict)
-      order by d.place
-    )
-  into retries, deaths;
-  if retries <> '{}' then
+  cross join lateral (select rdq._verdict('FAILED', t.error_class, 0, null, 0, null, 0, null, t.next_at, t.give_up_at) as verdict) v;
+  if retries is not null then
     perform rdq._schedule(retries, ahead => '0');
   end if;
-  if deaths <> '{}' then
+
+  if cardinality(retries) is distinct from cardinality(tickets) then
+    -- Described here, because _bury() would read back what this transaction has just written.
+    with dying as (
+      select t.* from unnest(verdicts, numbers, handlers, tickets, stored) with ordinality t (verdict, number, handler) where t.verdict is not null
+    ),
+    cause as materialized (
+      select c.*, rdq._fingerprint(
+        c.handler, coalesce(f.error_type, c.verdict), f.message, f.stack, nullif(f.detail ->> 'rdq_cause', '')
+      ) as fingerprint
+      from (select distinct d.number, d.handler, d.verdict from dying d) c
+      cross join lateral rdq._read_failure(errors[c.number], settings.queue) f
+    )
+    select array_agg(jsonb_populate_record(rdq._death(d.task_id, d.queue, 0, d.verdict), jsonb_build_object(
+      'handler', d.handler, 'lane_id', d.lane_id, 'seq', d.seq, 'error_class', d.error_class, 'error_type', d.error_type,
+      'message', d.message, 'fingerprint', c.fingerprint
+    )) order by d.ordinality)
+    into deaths
+    from dying d
+    join cause c on (c.number, c.handler, c.verdict) = (d.number, d.handler, d.verdict);
     perform rdq._free_keys(array_agg(d.task_id)) from unnest(deaths) d where d.task_id in (select unnest(taken_keys)) having count(*) > 0;
     perform rdq._bury(deaths);
   end if;
 end
 $$;
 
-comment on function rdq._fail_submitted(rdq.due[], text[], integer[], jsonb[], uuid[]) is
-'Does what _conclude() does, for new tasks of one queue, which have no history to count: records errors[number] as
-attempt 1 of each, and writes its ticket, due no earlier than the given one, or buries it. taken_keys are the tasks that
-have just taken a dedupe key.';
+comment on function rdq._fail_submitted(rdq._ticket[], text[], integer[], jsonb[], uuid[]) is
+'Records errors[number] as attempt 1 of new tasks of one queue, and schedules or buries them. taken_keys are the tasks that
+have just taken a dedupe key. _conclude() cannot do this: it reads each task and its history, which would make serializable
+submits abort each other.';
 
-create or replace function rdq._known_no_more(tasks rdq.task[], ids uuid[], taken_keys uuid[], fresh bigint[], places bigint[])
+create or replace function rdq._known_no_more(tasks rdq._submission[], ids uuid[], taken_keys uuid[], fresh bigint[], places bigint[])
 returns bigint[]
 language plpgsql
 as $$
@@ -5860,7 +5891,7 @@ begin
 end
 $$;
 
-comment on function rdq._known_no_more(rdq.task[], uuid[], uuid[], bigint[], bigint[]) is
+comment on function rdq._known_no_more(rdq._submission[], uuid[], uuid[], bigint[], bigint[]) is
 'After a submit that found existing tasks: returns the places of those whose existing task has gone since, so that
 they are submitted again. Refuses (RD005, RD011) an id that belongs to other work. places are those of the tasks in
 their batch, if they came in one.';
@@ -5918,9 +5949,8 @@ answer that something is stored already.';
 -- A task that was accepted is kept until it has succeeded or become a dead letter. A task that is wrong is refused, and
 -- nothing changes.
 --
--- There are two paths. The fast one is the last statement of rdq.hand_over: it stores one task that cannot exist yet. All
--- else is built by _new_task() and stored by admit.sql. Every rdq.submit is rdq.hand_over, inlined into the calling
--- statement; every rdq.submit_many is rdq.hand_over_many or _submit_many().
+-- There are two paths. rdq.hand_over itself inserts one task that has no id of the caller, no dedupe key and no failure. All
+-- else is stored by admit.sql. Every rdq.submit is rdq.hand_over, inlined into the calling statement.
 
 create or replace function rdq.hand_over(
   queue text,
@@ -5950,8 +5980,8 @@ declare
   deadline timestamptz;
   announced boolean;
   its_lane text;
-  place bigint;
-  given rdq.task;
+  its_seq bigint;
+  given rdq._submission;
   admitted record;
 begin
   -- Half of the time of this call is spent on preparing plans and expressions, again in each transaction. So there are
@@ -5961,7 +5991,7 @@ begin
       coalesce(hand_over.give_up_at, rdq._default_deadline(greatest(run_at, moment), q.give_up_after)), q.max_payload_bytes,
       q.notify and coalesce(run_at <= moment + interval '1 minute', true) and (rdq._is_serializable() or not b.busy),
       l.lane, rdq._last_seq(q.queue, l.lane, q.lane_order, moment) + 1
-    into deadline, max_bytes, announced, its_lane, place
+    into deadline, max_bytes, announced, its_lane, its_seq
     from rdq.queue q
     cross join lateral rdq._is_busy(q.queue, moment, transaction_timestamp()) b (busy)
     cross join lateral (select rdq._lane_of(hand_over.lane, handler, q.lane_by) as lane) l
@@ -5974,11 +6004,11 @@ begin
   if rdq._is_plain(handler, payload, content_type, max_bytes, num_nonnulls(
     run_at, give_up_at, max_attempts, dedupe_key, handler_version, error, task_id, lane
   )) is not true then
-    given := rdq._new_task(
+    given := rdq._new_submission(
       id => coalesce(task_id, rdq.uuid_v7()), queue => queue, handler => handler, handler_version => handler_version,
       payload => payload, content_type => coalesce(content_type, 'application/octet-stream'), headers => headers,
       max_attempts => max_attempts, give_up_at => deadline, dedupe_key => dedupe_key, created_at => moment, run_at => run_at,
-      lane => its_lane, seq => place
+      lane => its_lane, seq => its_seq
     );
     error := rdq._clip_failure(error);
     perform rdq._check_task(given, run_at, error, max_bytes);
@@ -6000,12 +6030,12 @@ begin
     values (
       rdq.uuid_v7(), queue, handler, handler_version, payload,
       rdq._stored_type(coalesce(content_type, 'application/octet-stream')), nullif(headers, '{}'), max_attempts, deadline,
-      dedupe_key, moment, rdq._later(run_at, moment), its_lane, place
+      dedupe_key, moment, rdq._later(run_at, moment), its_lane, its_seq
     )
     returning task.id
   )
   insert into rdq.due (task_id, queue, due_at, life, give_up_at, has_history, lane_id, seq)
-  select k.id, hand_over.queue, rdq._not_past(greatest(run_at, moment)), 0, deadline, false, rdq._lane_id(queue, its_lane), place
+  select k.id, hand_over.queue, rdq._not_past(greatest(run_at, moment)), 0, deadline, false, rdq._lane_id(queue, its_lane), its_seq
   from known k
   returning due.task_id into task_id;
   if its_lane is not null then
@@ -6253,7 +6283,7 @@ begin
   deadline := rdq._default_deadline(moment, settings.give_up_after);
   return query
   select unnest(rdq._insert_new(array(
-    select rdq._new_task(
+    select rdq._new_submission(
       id => rdq.uuid_v7(), queue => settings.queue, handler => t.handler, give_up_at => deadline, created_at => moment,
       content_type => coalesce(t.content_type, 'application/octet-stream'),
       -- Checked here, because another look at the arrays would take a tenth of the time of the call.
@@ -6289,7 +6319,7 @@ declare
   advice text;
 begin
   perform rdq._check_task(
-    rdq._new_task(id => null, queue => settings.queue, handler => handler, payload => payload, content_type => content_type),
+    rdq._new_submission(id => null, queue => settings.queue, handler => handler, payload => payload, content_type => content_type),
     null, null, settings.max_payload_bytes
   );
   return payload;
@@ -6410,7 +6440,7 @@ language plpgsql
 as $$
 declare
   settings rdq.queue;
-  tasks rdq.task[];
+  tasks rdq._submission[];
   run_ats timestamptz[];
   errors jsonb[];
   are_new boolean;
@@ -6418,7 +6448,7 @@ begin
   perform rdq._require('producer', queue), rdq._commit_together() and rdq._hold_queue(queue);
   settings := rdq._queue(queue);
   begin
-    select p.* into tasks, run_ats, errors, are_new from rdq._parse_tasks(items, handlers, payloads, content_types, settings) p;
+    select p.* into tasks, run_ats, errors, are_new from rdq._read_tasks(items, handlers, payloads, content_types, settings) p;
   exception when others then
     perform rdq._refuse_item(items, handlers, payloads, content_types, settings);
     raise;
@@ -6435,13 +6465,13 @@ comment on function rdq._submit_many(text, jsonb[], text[], bytea[], text[]) is
 'Does the work of submit_many(). Handlers, payloads and content types are in the items, or in their own arrays. Of a JSON
 payload that is in both, the array has the bytes as they were written.';
 
-create or replace function rdq._parse_tasks(
+create or replace function rdq._read_tasks(
   items jsonb[],
   handlers text[],
   payloads bytea[],
   content_types text[],
   settings rdq.queue,
-  out tasks rdq.task[],
+  out tasks rdq._submission[],
   out run_ats timestamptz[],
   out errors jsonb[],
   out are_new boolean
@@ -6457,7 +6487,7 @@ begin
     count(n.error) + count(n.task_id) + count((n.task).dedupe_key) = 0
   into tasks, run_ats, errors, are_new
   from (
-    select i.run_at, i.error, i.task_id, i.lane, rdq._new_task(
+    select i.run_at, i.error, i.task_id, i.lane, rdq._new_submission(
       id => coalesce(i.task_id, rdq.uuid_v7()),
       queue => settings.queue,
       handler => i.handler,
@@ -6487,10 +6517,11 @@ begin
         g.item, g.bytes, g.place, coalesce(g.handler, g.item ->> 'handler') as handler, g.item -> 'payload' as payload,
         g.item ->> 'payload_base64' as payload_base64, coalesce(g.content_type, g.item ->> 'content_type') as content_type,
         rdq._zoned_time('run_at', g.item ->> 'run_at') as run_at, rdq._zoned_time('give_up_at', g.item ->> 'give_up_at') as give_up_at,
-        rdq._clip_failure(nullif(g.item -> 'error', 'null')) as error, (g.item ->> 'task_id')::uuid as task_id, g.item ->> 'lane' as lane
+        case jsonb_typeof(g.item -> 'error') when 'object' then rdq._clip_failure(g.item -> 'error') else nullif(g.item -> 'error', 'null') end as error,
+        (g.item ->> 'task_id')::uuid as task_id, g.item ->> 'lane' as lane
       from unnest(items, handlers, payloads, content_types) with ordinality as g (item, handler, bytes, content_type, place)
       where case
-        -- Spares the usual task a call. A number or an id that is wrong fails its cast, and _refuse_item() names it.
+        -- Saves the usual task a call. A number or an id that is wrong fails its cast, and _refuse_item() names it.
         when jsonb_typeof(g.item) = 'object' and g.item - fields = '{}' and not g.item ?& '{payload,payload_base64}' and not array[
           jsonb_typeof(g.item -> 'handler'), jsonb_typeof(g.item -> 'payload_base64'), jsonb_typeof(g.item -> 'content_type'),
           jsonb_typeof(g.item -> 'dedupe_key'), jsonb_typeof(g.item -> 'handler_version'), jsonb_typeof(g.item -> 'lane')
@@ -6521,7 +6552,7 @@ begin
 end
 $$;
 
-comment on function rdq._parse_tasks(jsonb[], text[], bytea[], text[], rdq.queue) is
+comment on function rdq._read_tasks(jsonb[], text[], bytea[], text[], rdq.queue) is
 'Reads and checks the tasks of _submit_many(). are_new says that none has an id, a dedupe key or a failure. Its errors do
 not name the item; _refuse_item() does that.';
 
@@ -6544,7 +6575,7 @@ $$;
 
 comment on function rdq._check_item(jsonb) is
 'Returns true, or refuses (RD002) an item that is no object, or has an unknown key, a value of the wrong kind or two
-payloads. _parse_tasks() checks the values that may be "any" here.';
+payloads. _read_tasks() checks the values that may be "any" here.';
 
 create or replace function rdq._refuse_item(items jsonb[], handlers text[], payloads bytea[], content_types text[], settings rdq.queue)
 returns void
@@ -6560,7 +6591,7 @@ begin
   loop
     begin
       perform rdq._check_item(given.item) where given.item <> 'null';
-      perform rdq._parse_tasks(
+      perform rdq._read_tasks(
         array[given.item], case when handlers is not null then array[given.handler] end, array[given.bytes],
         array[given.content_type], settings
       );
@@ -6776,7 +6807,7 @@ and its turns. It searches from the marks on, if they are given.';
 -- No two workers get the same task, because a claim deletes the ticket that it found. A claim also reclaims the expired
 -- leases of its queues. So crashed work is recovered even if the only worker is somebody with psql.
 --
--- rdq.exchange in exchange.sql claims; rdq.claim calls it without reports.
+-- More than half of the time of a small claim is spent on starting plans and expressions, so there are few of them.
 
 create or replace function rdq.claim(
   queues text[],
@@ -6809,19 +6840,156 @@ create or replace function rdq.claim(
 )
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
 as $$
+declare
+  patterns text[];
+  chosen text[] collate "C";
+  known bigint;
+  open_queues text[] collate "C";
+  due_froms timestamptz[];
+  lease_spans interval[];
+  budgets integer[];
+  free_releases integer[];
+  overdue boolean;
+  has_turns_or_limit boolean;
+  tickets rdq.due[];
+  moment timestamptz;
+  leased bigint;
+  looked_at bigint := 0;
 begin
-  return query
+  -- 1. A repeated request gets its first answer again.
+  if request_id is not null then
+    perform rdq._check_claim(queues, runner, max_tasks, lease, code_version, not_after, max_bytes);
+    return query select r.* from rdq._replay_claim(rdq._request_key(runner, request_id)) r;
+    if found then
+      return;
+    end if;
+  end if;
+
+  -- 2. Check the arguments, and look at the queues: their settings, whether a lane waits, whether a lease has expired.
+  moment := clock_timestamp();
+  if not rdq._is_owner() then
+    patterns := rdq._queue_patterns('worker');
+  end if;
+  if (rdq._is_worker(runner, code_version) and rdq._is_count(max_tasks) and rdq._is_lease(lease)
+    and cardinality(queues) between 1 and 10000) is not true or moment > not_after or max_bytes < 1
+  then
+    chosen := rdq._check_claim(queues, runner, max_tasks, lease, code_version, not_after, max_bytes);
+  else
+    chosen := queues;
+  end if;
   select
-    e.task_id, e.claim_token, e.queue, e.handler, e.handler_version, e.payload, e.content_type, e.headers, e.attempt_no,
-    e.attempt_count, e.redrive_count, e.claimed_at, e.lease_expires_at, e.give_up_at, e.created_at, e.due_at, e.lane
-  from rdq.exchange('{}', '{}', null, queues, runner, max_tasks, lease, code_version, not_after, spare, request_id, max_bytes) e;
+    count(*),
+    array_agg(w.queue) filter (where w.paused_at is null), array_agg(w.due_from) filter (where w.paused_at is null),
+    array_agg((w.settings).lease) filter (where w.paused_at is null),
+    array_agg((w.settings).max_attempts) filter (where w.paused_at is null),
+    array_agg((w.settings).max_releases) filter (where w.paused_at is null),
+    bool_or((w.settings).max_running is not null or (
+      select t.at from rdq.turn t where t.queue = w.queue and t.at between w.turns_from and moment order by t.at limit 1
+    ) is not null),
+    bool_or((
+      select l.task_id
+      from rdq.lease l
+      where l.queue = w.queue and l.expires_at between w.expires_from and moment
+      order by l.expires_at
+      limit 1
+    ) is not null)
+  into known, open_queues, due_froms, lease_spans, budgets, free_releases, has_turns_or_limit, overdue
+  from rdq._low_water_marks(chosen) w
+  where rdq._permitted(w.queue, patterns);
+  if known < cardinality(chosen) then
+    -- Refuses the call, unless a name was given twice.
+    perform rdq._chosen_queues(queues);
+  end if;
+
+  -- 3. Take back the tasks of workers that have vanished.
+  if overdue then
+    perform rdq._reclaim(least(max_tasks, 100), chosen, spare);
+  end if;
+
+  while open_queues is not null loop
+    -- 4. Delete due tickets. From here on, no other claim can get these tasks.
+    if max_bytes is not null and max_tasks > 1 then
+      tickets := rdq._take_within(open_queues, max_tasks, max_bytes);
+    -- A reclaim may just have given a lane a turn.
+    elsif has_turns_or_limit or overdue then
+      tickets := rdq._take_fairly(open_queues, max_tasks);
+    else
+      tickets := rdq._take_due(open_queues, due_froms, max_tasks);
+    end if;
+    exit when tickets = '{}';
+
+    -- 5. Write a lease for each task that may still run. Each has its own token, so that a mix-up is noticed.
+    moment := clock_timestamp();
+    return query
+    with judged as materialized (
+      select
+        d.task_id, gen_random_uuid() as claim_token, d.queue, t.handler, t.handler_version, t.payload,
+        rdq._content_type(t.content_type) as content_type, coalesce(t.headers, '{}') as headers, s.next_no, s.spent,
+        d.life, moment + coalesce(claim.lease, lease_spans[q.place]) as expires_at, d.give_up_at, t.created_at, d.due_at,
+        t.dedupe_key is not null as has_key, t.lane, d.lane_id, d.seq
+      from unnest(tickets) with ordinality d
+      cross join lateral (
+        -- Not "t.*": each column is prepared again in each transaction.
+        select
+          t.handler, t.handler_version, t.payload, t.content_type, t.headers, t.max_attempts, t.created_at, t.dedupe_key,
+          t.lane
+        from rdq.task t
+        where t.id = d.task_id
+        limit 1
+      ) t
+      cross join lateral (
+        -- One call for the whole batch, and none if all are first attempts: the plan of _tally() is slow to start.
+        select array_position(open_queues, d.queue) as place, case when d.has_history then (select rdq._tallies(tickets)) end as tallies
+        offset 0
+      ) q
+      cross join lateral (
+        -- A tally has the next attempt number, the runs and the releases.
+        select
+          coalesce(q.tallies[d.ordinality][1], 1)::integer as next_no,
+          coalesce(rdq._spent(q.tallies[d.ordinality][2], q.tallies[d.ordinality][3], free_releases[q.place]), 0) as spent
+      ) s
+      where s.spent < coalesce(t.max_attempts, budgets[q.place])
+        and (d.give_up_at is null or d.give_up_at > moment)
+    ),
+    written as (
+      insert into rdq.lease (
+        task_id, claim_token, queue, life, give_up_at, runner, code_version, claimed_at, expires_at, attempt_no, has_key,
+        lane_id, seq
+      )
+      select
+        j.task_id, j.claim_token, j.queue, j.life, j.give_up_at, claim.runner, claim.code_version, moment,
+        j.expires_at, j.next_no, j.has_key, j.lane_id, j.seq
+      from judged j
+    )
+    select
+      j.task_id, j.claim_token, j.queue, j.handler, j.handler_version, j.payload, j.content_type, j.headers, j.next_no,
+      j.spent::integer + 1, j.life, moment, j.expires_at, j.give_up_at, j.created_at, j.due_at, j.lane
+    from judged j;
+    get diagnostics leased = row_count;
+
+    -- 6. Bury the others. If that was all of them, go on, because an empty answer would mean that nothing is due.
+    if leased < cardinality(tickets) then
+      perform rdq._bury_unfit(tickets, moment);
+    end if;
+    if request_id is not null and leased > 0 then
+      perform rdq._remember_claim(rdq._request_key(runner, request_id), tickets);
+    end if;
+    looked_at := looked_at + cardinality(tickets);
+    exit when leased > 0 or looked_at >= 1000;
+  end loop;
 end
 $$;
 
 comment on function rdq.claim(text[], text, integer, interval, text, timestamptz, interval, text, integer) is
 'Claims due tasks for a worker: returns at most `max_tasks` of them, and no other worker gets them while their
-leases last. It serves the queues in turn, so that none starves, and skips paused ones. A task whose deadline has
+leases last. It serves the queues evenly, so that none starves, and skips paused ones. A task whose deadline has
 passed, or whose budget is used up, becomes a dead letter instead.
 
 - `queues`: null means every queue in which the caller may work, except those whose tasks go back to a broker
@@ -6841,9 +7009,9 @@ passed, or whose budget is used up, becomes a dead letter instead.
 In the result, `attempt_no` is the number of the attempt in the history, and `attempt_count` says how much of the
 budget is used up since the last redrive, including this attempt. The task could have been claimed since `due_at`.
 
-Lanes are served in turn, within their limits. A claim skips a lane that another claim is serving, so it may return
+Lanes are served round robin, within their limits. A claim skips a lane that another claim is serving, so it may return
 nothing although tasks are due; `rdq.next_due_at` says when to try again. Claim again after you have reported a task
-of a lane, because no notification says that its place is free.
+of a lane, because no notification says that its slot is free.
 
 Errors: RD001, RD002, RD007, RD009, 55P03; 40001 if a slow concurrent claim has the same `request_id`.';
 
@@ -6879,8 +7047,10 @@ comment on function rdq.next_due_at(text[]) is
 'Returns when the next task of the queues is due, which may be in the past, or null if no task is waiting. Paused
 queues are ignored. Null `queues` means every queue in which the caller may work.
 
-For a lane, it is the time at which a claim should look at it; that claim may find nothing to start. A lane that is
-full or stopped has no such time. If a claim has found nothing and the time is in the past, wait a little before the
+For a lane, it is the time at which a claim should look at it; that claim may find nothing to start. A lane that a
+claim has found full or blocked has no such time, unless its wait ends by itself.
+
+If a claim has found nothing and the time is in the past, wait a little before the
 next one: another session has locked the task, or the queue has reached its `max_running`.
 
 Errors: RD001, RD002, RD007.';
@@ -6927,92 +7097,6 @@ comment on function rdq._chosen_queues(text[], text) is
 'Returns the queues that the caller named, or all in which it has the capability. Refuses unknown queues (RD001)
 and those in which the caller may not act (RD007).';
 
-create or replace function rdq._take_due(queues text[], due_froms timestamptz[], max_tasks integer) returns rdq.due[]
-language plpgsql
--- Runs with the settings of exchange().
-as $$
-declare
-  moment constant timestamptz := clock_timestamp();
-  count constant integer := cardinality(queues);
-  share integer := (max_tasks + count - 1) / count;
-  wanted integer := max_tasks;
-  taken rdq.due[] := '{}';
-  batch rdq.due[];
-begin
-  -- Takes an even share from each queue, then fills up from any queue that has more. The order is random, so that
-  -- claims of a single task serve all queues too.
-  loop
-    -- Reads due_by_time from the low water on, for one queue at a time, and only tickets that it takes. The array is
-    -- evaluated exactly once. With "in (select ... limit n)", the planner may run the subquery again for each row, and
-    -- take far too many tickets.
-    with picked as (
-      delete from rdq.due d
-      where d.ctid = any (array(
-        select p.ticket
-        from (select w.* from unnest(queues, due_froms) w (queue, due_from) order by random()) w
-        cross join lateral (
-          select due.ctid as ticket
-          from rdq.due
-          where due.queue = w.queue and due.lane_id is null and due.due_at between w.due_from and moment
-          order by due.due_at
-          limit share
-          for update skip locked
-        ) p
-        limit wanted
-      ))
-      returning d.*
-    )
-    select array_agg(p::rdq.due) into batch from picked p;
-    exit when batch is null;
-    taken := taken || batch;
-    wanted := wanted - cardinality(batch);
-    exit when wanted = 0 or share = max_tasks;
-    share := max_tasks;
-  end loop;
-  return taken;
-end
-$$;
-
-comment on function rdq._take_due(text[], timestamptz[], integer) is
-'Deletes and returns at most max_tasks due tickets that have no lane. Starts the search in each queue at its due_from.';
-
-create or replace function rdq._take_within(queues text[], max_tasks integer, max_bytes integer) returns rdq.due[]
-language plpgsql
--- Runs with the settings of exchange().
-as $$
-declare
-  wanted integer := max_tasks;
-  tickets rdq.due[];
-  fitting integer;
-begin
-  -- Tickets do not know the sizes of their payloads. So this takes them, and if they are too large, rolls back and takes
-  -- fewer. That also restores the turns, credits and rates of lanes. octet_length() does not read a payload.
-  loop
-    begin
-      tickets := rdq._take_fairly(queues, wanted, '{}');
-      exit when cardinality(tickets) <= 1;
-      select count(*) into fitting
-      from (
-        select sum((select octet_length(t.payload) from rdq.task t where t.id = d.task_id)) over (
-          order by d.due_at rows unbounded preceding
-        ) as bytes
-        from unnest(tickets) d
-      ) s
-      where s.bytes <= max_bytes;
-      exit when fitting = cardinality(tickets);
-      raise too_many_rows;
-    exception when too_many_rows then
-      -- With several queues or lanes, a smaller claim may take other tasks. Halving keeps the rounds few.
-      wanted := greatest(1, case when wanted = max_tasks then fitting else least(fitting, wanted / 2) end);
-    end;
-  end loop;
-  return tickets;
-end
-$$;
-
-comment on function rdq._take_within(text[], integer, integer) is
-'Does what _take_fairly() does, but takes several tickets only if their payloads together have at most max_bytes.';
-
 create or replace function rdq._bury_unfit(tickets rdq.due[], moment timestamptz) returns void
 language plpgsql
 set enable_seqscan = off
@@ -7033,6 +7117,37 @@ $$;
 
 comment on function rdq._bury_unfit(rdq.due[], timestamptz) is
 'Buries the tasks of a claim that got no lease, because their deadline has passed or their budget is used up.';
+
+create or replace function rdq._check_claim(
+  queues text[],
+  runner text,
+  max_tasks integer,
+  lease interval,
+  code_version text,
+  not_after timestamptz,
+  max_bytes integer
+) returns text[]
+language plpgsql
+as $$
+begin
+  if clock_timestamp() > not_after then
+    raise sqlstate 'RD009' using
+      message = format('the claim arrived at %s, after its not_after (%s)', clock_timestamp(), not_after),
+      hint = 'Nothing was claimed. The request was delayed, or the clock that not_after comes from differs from the database''s.';
+  end if;
+  perform rdq._check_worker(runner, code_version);
+  perform rdq._check_count('max_tasks', max_tasks);
+  perform rdq._check_lease(lease);
+  if max_bytes < 1 then
+    raise sqlstate 'RD002' using message = format('max_bytes is %s', max_bytes), hint = 'Give at least 1, or null for no limit.';
+  end if;
+  return rdq._chosen_queues(queues);
+end
+$$;
+
+comment on function rdq._check_claim(text[], text, integer, interval, text, timestamptz, integer) is
+'Returns the queues to claim from. Refuses (RD001, RD002, RD007, RD009) invalid arguments, unknown or forbidden queues,
+and a claim that arrives too late.';
 
 create or replace function rdq._check_worker(runner text, code_version text) returns void
 language plpgsql immutable
@@ -7061,14 +7176,164 @@ return length(runner) between 1 and 240 and length(coalesce(code_version, '')) <
 comment on function rdq._is_worker(text, text) is
 'Tells whether a runner name and a code version can be stored; null for a null name.';
 
+-- Take: chooses the tickets of a claim, and deletes them. Tickets that another transaction has locked are skipped.
+--
+-- A claim is shared evenly between its queues, and in each queue between the lanes and the tasks that have none. These
+-- functions run with the settings of claim().
+
+create or replace function rdq._take_due(queues text[], due_froms timestamptz[], max_tasks integer) returns rdq.due[]
+language plpgsql
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  count constant integer := cardinality(queues);
+  portion integer := (max_tasks + count - 1) / count;
+  wanted integer := max_tasks;
+  taken rdq.due[] := '{}';
+  batch rdq.due[];
+begin
+  -- Takes an even portion from each queue, then fills up from any queue that has more. The order is random, so that
+  -- claims of a single task serve all queues too.
+  loop
+    -- Reads due_by_time from the low water on, for one queue at a time, and only tickets that it takes. The array is
+    -- evaluated exactly once. With "in (select ... limit n)", the planner may run the subquery again for each row, and
+    -- take far too many tickets.
+    with picked as (
+      delete from rdq.due d
+      where d.ctid = any (array(
+        select p.ticket
+        from (select w.* from unnest(queues, due_froms) w (queue, due_from) order by random()) w
+        cross join lateral (
+          select due.ctid as ticket
+          from rdq.due
+          where due.queue = w.queue and due.lane_id is null and due.due_at between w.due_from and moment
+          order by due.due_at
+          limit portion
+          for update skip locked
+        ) p
+        limit wanted
+      ))
+      returning d.*
+    )
+    select array_agg(p::rdq.due) into batch from picked p;
+    exit when batch is null;
+    taken := taken || batch;
+    wanted := wanted - cardinality(batch);
+    exit when wanted = 0 or portion = max_tasks;
+    portion := max_tasks;
+  end loop;
+  return taken;
+end
+$$;
+
+comment on function rdq._take_due(text[], timestamptz[], integer) is
+'Deletes and returns at most max_tasks due tickets that have no lane. Starts the search in each queue at its due_from.';
+
+create or replace function rdq._take_fairly(queues text[], max_tasks integer) returns rdq.due[]
+language plpgsql
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  taken rdq.due[] := '{}';
+  pool record;
+  gate rdq.gate;
+  wanted integer;
+  batch rdq.due[];
+begin
+  -- A queue has two pools: its lanes, and its other tasks. First take an even portion from each, then the rest from any, in
+  -- random order.
+  for pool in
+    with ready as materialized (
+      select
+        w.queue, (w.settings).max_running, (w.settings).lane_quantum * (w.settings).lane_weight as share,
+        w.due_from, w.laned_from, w.turns_from, k.is_lanes, count(*) over () as pools
+      from rdq._low_water_marks(queues) w
+      cross join lateral (
+        (select true from rdq.turn t where t.queue = w.queue and t.at between w.turns_from and moment order by t.at limit 1)
+        union all (
+          select false
+          from rdq.due d
+          where d.queue = w.queue and d.lane_id is null and d.due_at between w.due_from and moment
+          order by d.due_at
+          limit 1
+        )
+      ) k (is_lanes)
+    )
+    select r.*, case p.pass when 1 then (max_tasks + r.pools - 1) / r.pools else max_tasks end as portion
+    from ready r
+    join (values (1), (2)) p (pass) on p.pass <= r.pools
+    order by p.pass, random()
+  loop
+    wanted := least(pool.portion, max_tasks - cardinality(taken));
+    exit when wanted = 0;
+    if pool.max_running is not null then
+      -- The empty lane name stands for the whole queue.
+      gate := rdq._lock_gate(rdq._lane_id(pool.queue, ''), create_in => pool.queue);
+      continue when gate.lane_id is null;
+      select least(wanted, rdq._queue_slots(pool.queue, pool.max_running) - count(*)) into wanted
+      from unnest(taken) t
+      where t.queue = pool.queue;
+      continue when wanted <= 0;
+      perform rdq._write_gate(gate);
+    end if;
+    if pool.is_lanes then
+      batch := rdq._serve_lanes(pool.queue, pool.turns_from, pool.laned_from, pool.share, wanted, taken);
+    else
+      batch := rdq._take_due(array[pool.queue], array[pool.due_from], wanted);
+    end if;
+    taken := taken || batch;
+  end loop;
+  return taken;
+end
+$$;
+
+comment on function rdq._take_fairly(text[], integer) is
+'Deletes and returns at most max_tasks due tickets of the queues, within the limits of queues and lanes.';
+
+create or replace function rdq._take_within(queues text[], max_tasks integer, max_bytes integer) returns rdq.due[]
+language plpgsql
+as $$
+declare
+  wanted integer := max_tasks;
+  tickets rdq.due[];
+  fitting integer;
+begin
+  -- Tickets do not know the sizes of their payloads. So this takes them, and if they are too large, rolls back and takes
+  -- fewer. That also restores the turns, credits and rates of lanes. octet_length() does not read a payload.
+  loop
+    begin
+      tickets := rdq._take_fairly(queues, wanted);
+      exit when cardinality(tickets) <= 1;
+      select count(*) into fitting
+      from (
+        select sum((select octet_length(t.payload) from rdq.task t where t.id = d.task_id)) over (
+          order by d.due_at rows unbounded preceding
+        ) as bytes
+        from unnest(tickets) d
+      ) s
+      where s.bytes <= max_bytes;
+      exit when fitting = cardinality(tickets);
+      raise too_many_rows;
+    exception when too_many_rows then
+      -- With several queues or lanes, a smaller claim may take other tasks. Halving keeps the rounds few.
+      wanted := greatest(1, case when wanted = max_tasks then fitting else least(fitting, wanted / 2) end);
+    end;
+  end loop;
+  return tickets;
+end
+$$;
+
+comment on function rdq._take_within(text[], integer, integer) is
+'Does what _take_fairly() does, but takes several tickets only if their payloads together have at most max_bytes.';
+
 -- Claim requests: a claim with a request_id can be repeated by a worker that did not get the answer.
 --
 -- A row of rdq.claim_request remembers which leases the claim wrote. The leases alone decide who holds a task, so reports
 -- never touch this row; rdq.tick deletes it after they have ended.
 --
 -- A gateway that could not deliver an answer wants to release its tasks at once. But the worker may have repeated the
--- request through another gateway, and be running them. So a replay marks the row, and rdq.abandon_claim releases only
--- if it can delete the row unmarked. Of the two, exactly one gets the leases.
+-- request through another gateway, and be running them. So a replay sets is_replayed, and rdq.abandon_claim releases only
+-- if it can delete the row before that. Of the two, exactly one gets the leases.
 
 create or replace function rdq.abandon_claim(runner text, request_id text, claim_tokens uuid[]) returns setof uuid
 language plpgsql security definer
@@ -7091,7 +7356,7 @@ end
 $$;
 
 comment on function rdq.abandon_claim(text, text, uuid[]) is
-'Hands back the tasks of a claim whose answer could not be delivered to the worker, as `rdq.release` does, and returns
+'Releases the tasks of a claim whose answer could not be delivered to the worker, as `rdq.release` does, and returns
 their ids. Call it with the role, the `runner` and the `request_id` of the claim, and with all tokens of the answer.
 
 If the claim has been replayed, it does nothing, because the worker may have received the other answer.
@@ -7158,7 +7423,7 @@ returns table (
   lease_expires_at timestamptz, give_up_at timestamptz, created_at timestamptz, due_at timestamptz, lane text
 )
 language plpgsql
--- Runs with the settings of exchange().
+-- Runs with the settings of claim().
 as $$
 declare
   request rdq.claim_request;
@@ -7191,7 +7456,7 @@ longer be abandoned.';
 
 create or replace function rdq._remember_claim(key bytea, tickets rdq.due[]) returns void
 language plpgsql
--- Runs with the settings of exchange().
+-- Runs with the settings of claim().
 as $$
 begin
   delete from rdq.claim_request r
@@ -7251,7 +7516,7 @@ comment on function rdq._forget_claims(integer, text[]) is
 --
 -- The claim token decides, not the clock: a report counts until somebody else takes the lease. A report that comes
 -- later is stale. It does not change the task and raises no error, and is noted on the attempt that was recorded instead.
--- If a place was kept for its handler, it frees that.
+-- If a slot was kept for its handler, it frees that.
 --
 -- If another transaction is ending the lease, the report waits, because only then is it known whether it is stale.
 -- After five seconds it fails with 55P03 (lock_not_available) and records nothing, so that it can be repeated.
@@ -7263,15 +7528,10 @@ language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
 as $$
-declare
-  leases constant rdq.lease[] := rdq._take(array[task_id], array[claim_token]);
 begin
-  if leases <> '{}' then
-    perform rdq._record_successes(leases, clock_timestamp());
+  if rdq._report(array[task_id], array[claim_token], null) is null then
     return rdq._commit_together();
   end if;
-  perform rdq._check_claims(array[task_id], array[claim_token]);
-  perform rdq._note_late(array[task_id], array[claim_token], array['SUCCEEDED']), rdq._free_places(array[claim_token]);
   return false;
 end
 $$;
@@ -7338,24 +7598,15 @@ returns table (
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
-set enable_seqscan = off
-set plan_cache_mode = force_generic_plan
 as $$
 declare
-  moment constant timestamptz := clock_timestamp();
-  leases rdq.lease[];
+  answers rdq._answer[];
 begin
   perform rdq._check_claims(task_ids, claim_tokens);
-  failures := rdq._checked_failures(coalesce(failures, '{}'), cardinality(task_ids));
-  leases := rdq._take(task_ids, claim_tokens);
-  if failures is not null or cardinality(leases) < cardinality(task_ids) then
-    return query select r.* from rdq._report_each(task_ids, claim_tokens, failures, leases, moment) r;
-    return;
-  end if;
-  -- The usual batch: all attempts succeeded, and no claim was lost.
-  perform rdq._record_successes(leases, moment);
+  answers := rdq._report(task_ids, claim_tokens, coalesce(failures, '{}'));
   return query
-  select g.task_id, 'SUCCEEDED', null::timestamptz, null::text, false, null::text from unnest(task_ids) g (task_id);
+  select a.id, case when answers is null then 'SUCCEEDED' else a.status end, a.next_attempt_at, a.dead_reason, a.stale is true, a.error_class
+  from unnest(task_ids, answers) a (id);
 end
 $$;
 
@@ -7396,17 +7647,16 @@ declare
   leases rdq.lease[];
 begin
   perform rdq._check_claims(task_ids, claim_tokens);
-  leases := rdq._take(task_ids, claim_tokens);
+  leases := rdq._take_leases(task_ids, claim_tokens);
   perform rdq._conclude(
-    array_agg(rdq._attempt(l, 'RELEASED', moment, rdq._clip_message(reason))),
-    array_agg(l.give_up_at),
-    array_agg(moment + rdq._capped_retry_after(coalesce(delay, '0'), '0'))
+    array_agg(rdq._end_of(l, 'RELEASED', moment, not_before => moment + rdq._capped_retry_after(coalesce(delay, '0'), '0'))),
+    array[jsonb_build_object('message', rdq._clip_message(reason))]
   )
   from unnest(leases) l
   having count(*) > 0;
   if cardinality(leases) < cardinality(task_ids) then
     perform rdq._note_late(array_agg(g.task_id), array_agg(g.claim_token), array_agg('RELEASED'::text)),
-      rdq._free_places(array_agg(g.claim_token))
+      rdq._free_slots(array_agg(g.claim_token))
     from unnest(task_ids, claim_tokens) as g (task_id, claim_token)
     left join unnest(leases) l on l.task_id = g.task_id and l.claim_token = g.claim_token
     where l.task_id is null;
@@ -7416,7 +7666,7 @@ end
 $$;
 
 comment on function rdq.release(uuid[], uuid[], text, interval) is
-'Hands claimed tasks back without a result, for example because the worker stops or has no such handler. Returns
+'Releases claimed tasks without a result, for example because the worker stops or has no such handler. Returns
 the ids of the tasks that the caller still held.
 
 The history shows the attempt as `RELEASED`. It does not use up the budget, unless the task was released more than
@@ -7458,61 +7708,59 @@ transaction, and so hold up the claims of your connection.
 
 Errors: 55P03.';
 
-create or replace function rdq._report_each(
-  task_ids uuid[],
-  claim_tokens uuid[],
-  failures jsonb[],
-  leases rdq.lease[],
-  moment timestamptz
-) returns table (
-  task_id uuid,
-  status text,
-  next_attempt_at timestamptz,
-  dead_reason text,
-  stale boolean,
-  error_class text
-)
+create or replace function rdq._report(task_ids uuid[], claim_tokens uuid[], failures jsonb[]) returns rdq._answer[]
 language plpgsql
 set enable_nestloop = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
+  moment constant timestamptz := clock_timestamp();
+  leases rdq.lease[];
   -- For each report, where its failure is in failures. The statements pass these on, and not the stacks.
-  numbers constant integer[] := rdq._failure_numbers(failures, are_submitted => false);
-  held uuid[] := task_ids;
+  numbers integer[];
+  valid_ids uuid[] := task_ids;
   succeeded rdq.lease[];
-  endings rdq.attempt[];
-  give_up_ats timestamptz[];
-  not_befores timestamptz[];
+  endings rdq._ending[];
   still_running rdq.lease[];
-  holding rdq.lease[];
+  with_retry_after rdq.lease[];
   their_failures jsonb[];
 begin
-  if cardinality(leases) < cardinality(task_ids) then
+  if failures is not null then
+    failures := rdq._checked_failures(failures, cardinality(task_ids));
+  end if;
+
+  -- 1. Delete the leases. Where every pair of id and token has found its lease, the pairs need no check.
+  leases := rdq._take_leases(task_ids, claim_tokens);
+  if (cardinality(leases) = cardinality(task_ids) and cardinality(leases) = cardinality(claim_tokens)) is not true then
+    perform rdq._check_claims(task_ids, claim_tokens);
     -- Null for a claim that was lost. If a pair was given twice, the first one counts.
-    held := array(
+    valid_ids := array(
       select case when row_number() over (partition by g.task_id, g.claim_token order by g.place) = 1 then l.task_id end
       from unnest(task_ids, claim_tokens) with ordinality as g (task_id, claim_token, place)
       left join unnest(leases) l on l.task_id = g.task_id and l.claim_token = g.claim_token
       order by g.place
     );
+  elsif failures is null then
+    perform rdq._record_successes(leases, moment);
+    return null;
   end if;
+
+  -- 2. Tell successes from failures.
+  numbers := rdq._failure_numbers(failures, are_submitted => false);
   select
     array_agg(l::rdq.lease) filter (where g.number is null),
-    array_agg(rdq._failed_attempt(
-      l.task_id, l.attempt_no, l.queue, l.life, failures[g.number], moment, l.runner, l.code_version, l.claimed_at
-    )) filter (where g.number is not null),
-    array_agg(l.give_up_at) filter (where g.number is not null),
-    array_agg(case when failures[g.number] ? 'retry_after' then rdq._not_before(l.queue, failures[g.number], l.give_up_at, moment) end)
-      filter (where g.number is not null),
+    array_agg(rdq._end_of(l, 'FAILED', moment, g.number, not_before => case
+      when failures[g.number] ? 'retry_after' then rdq._not_before(l.queue, failures[g.number], l.give_up_at, moment)
+    end)) filter (where g.number is not null),
     array_agg(l::rdq.lease) filter (where rdq._is_still_running(failures[g.number])),
     array_agg(l::rdq.lease) filter (where l.lane_id is not null and failures[g.number] ? 'retry_after'),
     array_agg(failures[g.number]) filter (where l.lane_id is not null and failures[g.number] ? 'retry_after')
-  into succeeded, endings, give_up_ats, not_befores, still_running, holding, their_failures
-  from unnest(held, numbers) as g (task_id, number)
+  into succeeded, endings, still_running, with_retry_after, their_failures
+  from unnest(valid_ids, numbers) as g (task_id, number)
   join unnest(leases) l on l.task_id = g.task_id;
 
+  -- 3. Record the successes, the stale reports, and what the failures mean for their lanes.
   if succeeded is not null then
     perform rdq._record_successes(succeeded, moment);
   end if;
@@ -7521,34 +7769,34 @@ begin
       rdq._note_late(array_agg(g.task_id), array_agg(g.claim_token), array_agg(
         case when g.number is null then 'SUCCEEDED' else 'FAILED' end
       )),
-      rdq._free_places(array_agg(g.claim_token) filter (where not rdq._is_still_running(failures[g.number])))
-    from unnest(task_ids, claim_tokens, numbers, held) as g (task_id, claim_token, number, held_id)
-    where g.held_id is null;
+      rdq._free_slots(array_agg(g.claim_token) filter (where not rdq._is_still_running(failures[g.number])))
+    from unnest(task_ids, claim_tokens, numbers, valid_ids) as g (task_id, claim_token, number, valid_id)
+    where g.valid_id is null;
   end if;
   if still_running is not null then
-    perform rdq._keep_places(still_running);
+    perform rdq._keep_slots(still_running);
   end if;
-  if holding is not null then
-    perform rdq._hold_lanes(holding, their_failures);
+  if with_retry_after is not null then
+    perform rdq._hold_lanes(with_retry_after, their_failures);
   end if;
 
-  return query
-  select
-    g.task_id, coalesce(g.status, rdq._status_for_worker(g.task_id)), g.next_attempt_at, g.dead_reason, g.status is null, g.error_class
-  from (
-    select
-      g.task_id, case when g.held_id is not null and g.number is null then 'SUCCEEDED' else c.status end as status,
-      c.next_attempt_at, c.dead_reason, c.error_class, g.place
-    from unnest(task_ids, numbers, held) with ordinality as g (task_id, number, held_id, place)
-    left join rdq._conclude(endings, give_up_ats, not_befores) c on c.task_id = g.held_id
-  ) g
-  order by g.place;
+  -- 4. Retry or bury what has failed. A report is stale if its lease was lost, or if somebody has deleted the task by hand.
+  return array(
+    select row(
+      g.task_id,
+      coalesce(c.status, case when g.valid_id is not null and g.number is null then 'SUCCEEDED' else rdq._status_for_worker(g.task_id) end),
+      c.next_attempt_at, c.dead_reason, g.valid_id is null or g.number is not null and c.status is null, c.error_class
+    )::rdq._answer
+    from unnest(task_ids, numbers, valid_ids) with ordinality as g (task_id, number, valid_id, place)
+    left join rdq._conclude(endings, failures) c on c.task_id = g.valid_id
+    order by g.place
+  );
 end
 $$;
 
-comment on function rdq._report_each(uuid[], uuid[], jsonb[], rdq.lease[], timestamptz) is
-'Does the work of report() for a batch in which an attempt failed or a claim was lost. The caller has taken the
-leases.';
+comment on function rdq._report(uuid[], uuid[], jsonb[]) is
+'Records how attempts ended, for complete(), report() and exchange(). Returns an answer for each, in their order; or null if
+there are no failures, and no report was stale.';
 
 create or replace function rdq._checked_failures(failures jsonb[], tasks integer) returns jsonb[]
 language plpgsql
@@ -7650,7 +7898,7 @@ begin
   perform rdq._check_claims(task_ids, claim_tokens);
   perform rdq._check_lease(lease);
   -- Skips locked leases, because somebody is ending them, and waiting would hold up the others. Reads lease_pkey in the
-  -- order of the ids, as _take() does.
+  -- order of the ids, as _take_leases() does.
   update rdq.lease l
   set expires_at = greatest(l.expires_at, moment + coalesce(
     heartbeat.lease, (select q.lease from rdq.queue q where q.queue = l.queue)
@@ -7668,7 +7916,7 @@ begin
   ));
   get diagnostics renewed = row_count;
   if renewed < cardinality(task_ids) then
-    perform rdq._renew_places(claim_tokens, lease, patterns);
+    perform rdq._renew_slots(claim_tokens, lease, patterns);
   end if;
   return query
   select distinct g.task_id
@@ -7686,7 +7934,7 @@ comment on function rdq.heartbeat(uuid[], uuid[], interval) is
 that has expired can be renewed until another worker reclaims the task. Never waits for a lock.
 
 Returns the ids of the tasks that the caller still holds. A worker should stop working on the others, and report
-them when their handlers have ended. Until then, a heartbeat keeps the place of a cancelled task in its lane.
+them when their handlers have ended. Until then, a heartbeat keeps the slot of a cancelled task in its lane.
 
 Errors: RD002.';
 
@@ -7711,10 +7959,10 @@ $$;
 
 comment on function rdq._check_lease(interval) is 'Refuses (RD002) a lease that is too short or too long.';
 
--- Exchange: a worker's turn in one call. It reports how its last attempts ended, and claims its next tasks.
+-- Exchange: in one call, a worker reports how its last attempts ended, and claims its next tasks.
 --
 -- Both are one transaction, so a worker pays for one round trip and one commit instead of two. The reports come first.
--- If the claim fails, the answer says so, and the reports are kept. rdq.claim is an exchange without reports.
+-- If the claim fails, the answer says so, and the reports are kept.
 
 create or replace function rdq.exchange(
   task_ids uuid[],
@@ -7757,199 +8005,34 @@ create or replace function rdq.exchange(
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
 as $$
 declare
   reports constant boolean := greatest(cardinality(task_ids), cardinality(claim_tokens), cardinality(failures)) > 0;
-  taken record;
-  leases rdq.lease[];
-  in_lanes boolean;
-  owes_turns boolean;
-  patterns text[];
-  chosen text[] collate "C";
-  known bigint;
-  open_queues text[] collate "C";
-  due_froms timestamptz[];
-  lease_spans interval[];
-  budgets integer[];
-  free_releases integer[];
-  overdue boolean;
-  is_controlled boolean;
-  tickets rdq.due[];
-  moment timestamptz := clock_timestamp();
-  leased bigint := 0;
-  looked_at bigint := 0;
+  answers rdq._answer[];
 begin
-  -- More than half of the time of a single task is spent on preparing plans and expressions, so there are few of them.
   if reports then
-    if failures is not null then
-      failures := rdq._checked_failures(failures, cardinality(task_ids));
-    end if;
-    -- Not _take(), which gives turns: after successes, the claim below can often go on with the same lanes.
-    taken := rdq._delete_leases(task_ids, claim_tokens);
-    leases := taken.leases;
-    in_lanes := taken.in_lanes;
-    -- Where every pair has found its lease, the pairs are valid.
-    if (cardinality(leases) = cardinality(task_ids) and cardinality(leases) = cardinality(claim_tokens)) is not true then
-      perform rdq._check_claims(task_ids, claim_tokens);
-    end if;
-    if in_lanes then
-      owes_turns := failures is null and max_tasks > 0 and request_id is null and max_bytes is null
-        and current_setting('transaction_isolation') = 'read committed';
-      if owes_turns is not true then
-        perform rdq._give_turns_after(leases);
-      end if;
-    end if;
-    if failures is null and cardinality(leases) = cardinality(task_ids) then
-      perform rdq._record_successes(leases, moment);
-    else
+    answers := rdq._report(task_ids, claim_tokens, failures);
+    if answers is not null then
       return query
       select
-        r.task_id, null::uuid, null::text, null::text, null::text, null::bytea, null::text, null::jsonb, null::integer,
+        a.task_id, null::uuid, null::text, null::text, null::text, null::bytea, null::text, null::jsonb, null::integer,
         null::integer, null::integer, null::timestamptz, null::timestamptz, null::timestamptz, null::timestamptz,
-        null::timestamptz, null::text, r.status, r.next_attempt_at, r.dead_reason, r.error_class, r.stale, null::text
-      from rdq._report_each(task_ids, claim_tokens, failures, leases, moment) r
-      where r.stale or r.status <> 'SUCCEEDED';
+        null::timestamptz, null::text, a.status, a.next_attempt_at, a.dead_reason, a.error_class, a.stale, null::text
+      from unnest(answers) a
+      where a.stale or a.status <> 'SUCCEEDED';
     end if;
     if max_tasks = 0 then
       return;
     end if;
   end if;
-
-  -- Everything below counts from now on: the reports may have waited for a lock for seconds. The block is a subtransaction,
-  -- so that an error in it does not undo the reports.
+  -- The block is a subtransaction, so that an error in it does not undo the reports.
   begin
-    if request_id is not null then
-      perform rdq._check_claim(queues, runner, max_tasks, lease, code_version, not_after, max_bytes);
-      return query
-      select r.*, null::text, null::timestamptz, null::text, null::text, null::boolean, null::text
-      from rdq._replay_claim(rdq._request_key(runner, request_id)) r;
-      if found then
-        return;
-      end if;
-    end if;
-    moment := clock_timestamp();
-    if not rdq._is_owner() then
-      patterns := rdq._queue_patterns('worker');
-    end if;
-    if (rdq._is_worker(runner, code_version) and rdq._is_count(max_tasks) and rdq._is_lease(lease)
-      and cardinality(queues) between 1 and 10000) is not true or moment > not_after or max_bytes < 1
-    then
-      chosen := rdq._check_claim(queues, runner, max_tasks, lease, code_version, not_after, max_bytes);
-    else
-      chosen := queues;
-    end if;
-    select
-      count(*),
-      array_agg(w.queue) filter (where w.paused_at is null), array_agg(w.due_from) filter (where w.paused_at is null),
-      array_agg((w.settings).lease) filter (where w.paused_at is null),
-      array_agg((w.settings).max_attempts) filter (where w.paused_at is null),
-      array_agg((w.settings).max_releases) filter (where w.paused_at is null),
-      bool_or((w.settings).max_running is not null or (
-        select t.at from rdq.turn t where t.queue = w.queue and t.at between w.turns_from and moment order by t.at limit 1
-      ) is not null),
-      bool_or((
-        select l.task_id
-        from rdq.lease l
-        where l.queue = w.queue and l.expires_at between w.expires_from and moment
-        order by l.expires_at
-        limit 1
-      ) is not null)
-    into known, open_queues, due_froms, lease_spans, budgets, free_releases, is_controlled, overdue
-    from rdq._low_water_marks(chosen) w
-    where rdq._permitted(w.queue, patterns);
-    if known < cardinality(chosen) then
-      -- Refuses the call, unless a name was given twice.
-      perform rdq._chosen_queues(queues);
-    end if;
-    if overdue then
-      perform rdq._reclaim(least(max_tasks, 100), chosen, spare);
-    end if;
-    -- If none of a batch can run, all are buried, and the next batch is tried: an empty answer would mean that nothing is
-    -- due.
-    while open_queues is not null or owes_turns loop
-      if owes_turns then
-        tickets := rdq._take_after(leases, open_queues, due_froms, max_tasks, is_controlled or overdue);
-        owes_turns := false;
-        is_controlled := true;
-      elsif max_bytes is not null and max_tasks > 1 then
-        tickets := rdq._take_within(open_queues, max_tasks, max_bytes);
-      -- A reclaim may just have given a lane a turn.
-      elsif is_controlled or overdue then
-        tickets := rdq._take_fairly(open_queues, max_tasks, '{}');
-      else
-        tickets := rdq._take_due(open_queues, due_froms, max_tasks);
-      end if;
-      exit when tickets = '{}';
-      moment := clock_timestamp();
-      leased := null;
-      -- Each task has its own token, so that a worker cannot mix them up unnoticed.
-      return query
-      with judged as materialized (
-        select
-          d.task_id, gen_random_uuid() as claim_token, d.queue, t.handler, t.handler_version, t.payload,
-          rdq._content_type(t.content_type) as content_type, coalesce(t.headers, '{}') as headers, s.next_no, s.spent,
-          d.life, moment + coalesce(exchange.lease, lease_spans[q.place]) as expires_at, d.give_up_at, t.created_at, d.due_at,
-          t.dedupe_key is not null as has_key, t.lane, d.lane_id, d.seq
-        from unnest(tickets) with ordinality d
-        cross join lateral (
-          -- Not "t.*": each column is prepared again in each transaction.
-          select
-            t.handler, t.handler_version, t.payload, t.content_type, t.headers, t.max_attempts, t.created_at, t.dedupe_key,
-            t.lane
-          from rdq.task t
-          where t.id = d.task_id
-          limit 1
-        ) t
-        cross join lateral (
-          -- One call for the whole batch, and none if all are first attempts: the plan of _tally() is slow to start.
-          select array_position(open_queues, d.queue) as place, case when d.has_history then (select rdq._tallies(tickets)) end as tallies
-          offset 0
-        ) q
-        cross join lateral (
-          select
-            coalesce(q.tallies[d.ordinality][1], 1)::integer as next_no,
-            coalesce(rdq._spent(q.tallies[d.ordinality][2], q.tallies[d.ordinality][3], free_releases[q.place]), 0) as spent
-        ) s
-        where s.spent < coalesce(t.max_attempts, budgets[q.place])
-          and (d.give_up_at is null or d.give_up_at > moment)
-      ),
-      written as (
-        insert into rdq.lease (
-          task_id, claim_token, queue, life, give_up_at, runner, code_version, claimed_at, expires_at, attempt_no, has_key,
-          lane_id, seq
-        )
-        select
-          j.task_id, j.claim_token, j.queue, j.life, j.give_up_at, exchange.runner, exchange.code_version, moment,
-          j.expires_at, j.next_no, j.has_key, j.lane_id, j.seq
-        from judged j
-      )
-      select
-        j.task_id, j.claim_token, j.queue, j.handler, j.handler_version, j.payload, j.content_type, j.headers, j.next_no,
-        j.spent::integer + 1, j.life, moment, j.expires_at, j.give_up_at, j.created_at, j.due_at, j.lane,
-        null::text, null::timestamptz, null::text, null::text, null::boolean, null::text
-      from judged j;
-      get diagnostics leased = row_count;
-      if leased < cardinality(tickets) then
-        perform rdq._bury_unfit(tickets, moment);
-      end if;
-      if request_id is not null and leased > 0 then
-        perform rdq._remember_claim(rdq._request_key(runner, request_id), tickets);
-      end if;
-      looked_at := looked_at + cardinality(tickets);
-      exit when leased > 0 or looked_at >= 1000;
-    end loop;
+    return query
+    select c.*, null::text, null::timestamptz, null::text, null::text, null::boolean, null::text
+    from rdq.claim(queues, runner, max_tasks, lease, code_version, not_after, spare, request_id, max_bytes) c;
   exception when others then
-    -- Rows that were returned cannot be taken back, and an error may come after the first of them.
-    if not reports or leased is distinct from 0 then
+    if not reports then
       raise;
-    end if;
-    if in_lanes then
-      perform rdq._give_turns_after(leases);
     end if;
     claim_refused := format('%s: %s', sqlstate, sqlerrm);
     return next;
@@ -7958,7 +8041,7 @@ end
 $$;
 
 comment on function rdq.exchange(uuid[], uuid[], jsonb[], text[], text, integer, interval, text, timestamptz, interval, text, integer) is
-'Reports how attempts ended, as `rdq.report` does, and then claims due tasks, as `rdq.claim` does: a worker''s turn in
+'Reports how attempts ended, as `rdq.report` does, and then claims due tasks, as `rdq.claim` does, in
 one round trip and one commit. Call it with the tasks that you have finished, and with room for the next ones.
 
 - `task_ids`, `claim_tokens`: the tasks to report; empty if there are none
@@ -7978,37 +8061,6 @@ After an error, nothing was reported or claimed. Repeat the reports then with `m
 `rdq.unless_locked`, so that the claim does not wait for the report of a locked task.
 
 Errors: RD002, 40001, 55P03; without reports also RD001, RD007 and RD009.';
-
-create or replace function rdq._check_claim(
-  queues text[],
-  runner text,
-  max_tasks integer,
-  lease interval,
-  code_version text,
-  not_after timestamptz,
-  max_bytes integer
-) returns text[]
-language plpgsql
-as $$
-begin
-  if clock_timestamp() > not_after then
-    raise sqlstate 'RD009' using
-      message = format('the claim arrived at %s, after its not_after (%s)', clock_timestamp(), not_after),
-      hint = 'Nothing was claimed. The request was delayed, or the clock that not_after comes from differs from the database''s.';
-  end if;
-  perform rdq._check_worker(runner, code_version);
-  perform rdq._check_count('max_tasks', max_tasks);
-  perform rdq._check_lease(lease);
-  if max_bytes < 1 then
-    raise sqlstate 'RD002' using message = format('max_bytes is %s', max_bytes), hint = 'Give at least 1, or null for no limit.';
-  end if;
-  return rdq._chosen_queues(queues);
-end
-$$;
-
-comment on function rdq._check_claim(text[], text, integer, interval, text, timestamptz, integer) is
-'Returns the queues to claim from. Refuses (RD001, RD002, RD007, RD009) invalid arguments, unknown or forbidden queues,
-and a claim that arrives too late.';
 
 -- Reclaim: takes tasks back from workers whose leases have expired.
 --
@@ -8061,12 +8113,10 @@ declare
   ended_by constant timestamptz := moment - least(greatest(spare, '0'), '1 day');
   claimed_from constant timestamptz := rdq._claimed_from(moment);
   reach integer := max_tasks;
-  share integer := ceil(max_tasks::numeric / greatest(cardinality(queues), 1));
+  portion integer := ceil(max_tasks::numeric / greatest(cardinality(queues), 1));
   expired uuid[];
   task_ids uuid[];
   claim_tokens uuid[];
-  endings rdq.attempt[];
-  give_up_ats timestamptz[];
 begin
   -- Nearly every claim finds no expired lease. This check takes a quarter of the time of the full search.
   if not exists (
@@ -8080,7 +8130,7 @@ begin
     perform rdq._note_spared(queues, ended_by, claimed_from, moment);
   end if;
   loop
-    -- Reads lease_by_expiry from the low water on, an even share for each queue. Locks nothing yet.
+    -- Reads lease_by_expiry from the low water on, an even portion for each queue. Locks nothing yet.
     expired := array(
       select e.task_id
       from (
@@ -8096,13 +8146,13 @@ begin
         where l.queue = w.queue and l.expires_at between w.expires_from and greatest(ended_by, w.overdue_by)
           and (l.claimed_at >= claimed_from or l.expires_at <= w.overdue_by)
         order by l.expires_at
-        limit share
+        limit portion
       ) e
       limit reach
     );
-    if share < reach and cardinality(expired) < reach then
+    if portion < reach and cardinality(expired) < reach then
       -- Fills up from any queue that has more.
-      share := reach;
+      portion := reach;
       continue;
     end if;
     -- Locks the leases in the order of their ids, by lease_pkey. "is true" keeps the planner from using another index.
@@ -8118,17 +8168,12 @@ begin
     -- Other sessions have locked all of these. Look further; the order of the ids does not matter yet, because nothing
     -- is locked.
     reach := 4 * reach;
-    share := reach;
+    portion := reach;
   end loop;
   if task_ids is null then
     return;
   end if;
-  select array_agg(rdq._vanished_attempt(l, moment)), array_agg(l.give_up_at)
-  into endings, give_up_ats
-  from unnest(rdq._take(task_ids, claim_tokens)) l;
-  return query
-    select c.task_id, c.status
-    from rdq._conclude(endings, give_up_ats, array_fill(null::timestamptz, array[cardinality(endings)])) c;
+  return query select e.task_id, e.status from rdq._expire(rdq._take_leases(task_ids, claim_tokens), moment) e;
 end
 $$;
 
@@ -8209,21 +8254,25 @@ comment on function rdq._claimed_from(timestamptz) is
 'Returns the time before which a lease must not have been claimed if it is to be reclaimed now. That is the start
 of the server if it was recent, since nobody could report during the outage.';
 
-create or replace function rdq._vanished_attempt(lease rdq.lease, moment timestamptz) returns rdq.attempt
-language plpgsql immutable
+create or replace function rdq._expire(leases rdq.lease[], moment timestamptz) returns table (task_id uuid, status text)
+language plpgsql
 as $$
 declare
-  attempt rdq.attempt := rdq._attempt(lease, 'LEASE_EXPIRED', moment,
-    'The worker reported nothing before its lease ended. It may have crashed, hung, or lost the connection to the database.');
+  message constant text := 'The worker reported nothing before its lease ended. It may have crashed, hung, or lost the connection to the database.';
+  endings rdq._ending[];
+  failures jsonb[];
 begin
-  attempt.detail := jsonb_build_object('lease_expired_at', lease.expires_at);
-  attempt.claim_token := lease.claim_token;
-  return attempt;
+  select
+    array_agg(rdq._end_of(leases[n], 'LEASE_EXPIRED', moment, n, claim_token => leases[n].claim_token)),
+    array_agg(jsonb_build_object('message', message, 'detail', jsonb_build_object('lease_expired_at', leases[n].expires_at)))
+  into endings, failures
+  from generate_subscripts(leases, 1) n;
+  return query select c.task_id, c.status from rdq._conclude(endings, failures) c;
 end
 $$;
 
-comment on function rdq._vanished_attempt(rdq.lease, timestamptz) is
-'Returns the attempt that records an expired lease. It keeps the claim token, so that a late report can find it.';
+comment on function rdq._expire(rdq.lease[], timestamptz) is
+'Records that these leases have expired, and retries or buries their tasks. The caller has taken the leases.';
 
 -- Endpoints: handlers that are HTTP or gRPC callbacks.
 --
@@ -8531,291 +8580,6 @@ $$;
 comment on function rdq._renew_idempotency_key(rdq.task, bytea) is
 'Gives a task the key for the payload that is about to replace its own. The caller has taken its ticket.';
 
--- Tick: one limited step of all periodic work.
---
--- Runners call it every few seconds; psql or a scheduler can do so too. It can run in any number of sessions at once,
--- because each skips what another has locked, and it can be killed at any moment.
-
-create or replace function rdq.tick(
-  max_tasks integer default 1000,
-  queues text[] default null,
-  spare interval default null
-) returns table (reclaimed bigint, given_up bigint, redriven bigint, purged bigint, problems text[])
-language plpgsql security definer
-set search_path = pg_catalog, pg_temp
-set lock_timeout = '2s'
-as $$
-declare
-  chosen constant text[] collate "C" := rdq._chosen_queues(queues, 'upkeep');
-  part text;
-begin
-  perform rdq._check_count('max_tasks', max_tasks);
-  reclaimed := 0;
-  given_up := 0;
-  redriven := 0;
-  purged := 0;
-  -- Redrives come first, because they take dedupe keys, and the other parts release some. A submit that waits for a
-  -- released key may hold one that a redrive needs.
-  foreach part in array '{redrives,leases,deadlines,retention,claim requests,trends,incidents,events,purges,selections,stacks,low water}'::text[] loop
-    begin
-      case part
-        when 'redrives' then redriven := rdq._advance_redrives(max_tasks, rdq._queue_patterns('upkeep'));
-        when 'leases' then
-          reclaimed := (select count(*) from rdq._reclaim(max_tasks, chosen, spare));
-          perform rdq._forget_places(max_tasks, chosen), rdq._forget_spared(chosen);
-        when 'deadlines' then given_up := rdq._give_up(max_tasks, chosen);
-        when 'retention' then purged := rdq._retain(max_tasks, chosen);
-        -- These rows are cheap to delete, and may come as fast as claims do.
-        when 'claim requests' then perform rdq._forget_claims(10 * max_tasks, chosen);
-        -- A count is much less work than a task, and one tick has to keep up with many workers.
-        when 'trends' then perform rdq._fold_deaths(10 * max_tasks, chosen);
-        when 'incidents' then perform rdq._watch_incidents(max_tasks, chosen);
-        when 'events' then perform rdq._send_outboxes(max_tasks, chosen);
-        when 'purges' then purged := purged + rdq._advance_purges(max_tasks, rdq._queue_patterns('upkeep'));
-        when 'selections' then perform rdq._forget_selections(10 * max_tasks);
-        when 'stacks' then perform rdq._sweep_loose_stacks(10 * max_tasks);
-        when 'low water' then perform rdq._raise_low_water(chosen);
-      end case;
-    exception when others then
-      -- If one part fails, the others still run.
-      problems := problems || format('%s: %s (%s)', part, rdq._clip(sqlerrm, 1024), sqlstate);
-    end;
-  end loop;
-  return next;
-end
-$$;
-
-comment on function rdq.tick(integer, text[], interval) is
-'Does one step of the periodic work. Runners call it every few seconds. It
-
-- takes back tasks whose leases have expired,
-- makes dead letters of waiting tasks whose deadline has passed,
-- continues bulk redrives and purges that take dead letters from the caller''s queues,
-- forgets the `request_id` of claims that have ended, up to ten times `max_tasks` of them,
-- adds up the counts of deaths, which keeps `rdq.dead_letter_trends` fast,
-- looks for failing causes in the queues that have `on_event`, in each at most every 20 seconds,
-- submits the events of `on_dead` and `on_event` that could not be submitted at once,
-- deletes ended tasks whose retention has passed, and the stacks that a purge had to leave.
-
-It returns how many tasks each part changed. `max_tasks` limits each part, and `spare` is that of `rdq.claim`.
-
-If one part fails, its changes are undone and the other parts still run. `problems` then has an element such as
-`retention: message (SQLSTATE)`; otherwise it is null.
-
-Errors: RD001, RD002, RD007.';
-
-create or replace function rdq._give_up(max_tasks integer, queues text[]) returns bigint
-language plpgsql
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  moment constant timestamptz := clock_timestamp();
-  deaths rdq.dead[];
-begin
-  -- Reads due_by_deadline from its lower end, for one queue at a time.
-  with late as (
-    delete from rdq.due d
-    where d.ctid = any (array(
-      select p.ticket
-      from unnest(queues) q (queue)
-      cross join lateral (
-        select due.ctid as ticket
-        from rdq.due
-        where due.queue = q.queue and due.give_up_at <= moment
-        order by due.give_up_at
-        limit max_tasks
-        for update skip locked
-      ) p
-      limit max_tasks
-    ))
-    returning d.*
-  )
-  select array_agg(rdq._death(l.task_id, l.queue, l.life, 'DEADLINE')) into deaths from late l;
-  if deaths is not null then
-    perform rdq._bury(deaths);
-  end if;
-  return coalesce(cardinality(deaths), 0);
-end
-$$;
-
-comment on function rdq._give_up(integer, text[]) is
-'Buries waiting tasks whose deadline has passed, also in paused queues.';
-
-create or replace function rdq._advance_redrives(max_tasks integer, patterns text[]) returns bigint
-language plpgsql
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  was rdq.redrive_run;
-  run rdq.redrive_run;
-  repeated bigint;
-begin
-  -- First a redrive that is stopped, to count the tasks that have ended.
-  select r.* into was
-  from rdq.redrive_run r
-  where r.settled_at is null and r.state <> 'RUNNING' and rdq._serves_redrive(r.queues, r.filter, patterns)
-    and (
-      select o.redrive_id from rdq.redriven o where o.redrive_id = r.redrive_id and o.outcome is not null limit 1
-    ) is not null
-  order by random()
-  limit 1
-  for update skip locked;
-  if found then
-    perform rdq._advance_redrive(was, max_tasks);
-  end if;
-  -- Then one that runs. Only one in a transaction: each locks its dead letters in the order of ids, and two of them
-  -- together would not.
-  select r.* into was
-  from (
-    -- Redrives of different queues have the same chance, however many of them each queue has.
-    select r.redrive_id, row_number() over (partition by r.queues, r.filter ->> 'queue' order by random()) as place
-    from rdq.redrive_run r
-    where r.settled_at is null and r.state = 'RUNNING' and rdq._serves_redrive(r.queues, r.filter, patterns)
-  ) o
-  join rdq.redrive_run r on r.redrive_id = o.redrive_id
-  where r.settled_at is null and r.state = 'RUNNING'
-  order by o.place, random()
-  limit 1
-  for update of r skip locked;
-  if not found then
-    return 0;
-  end if;
-  repeated := (rdq._round(was.redrive_id)).repeated;
-  run := rdq._advance_redrive(was, max_tasks);
-  if run.state = 'DONE' then
-    perform rdq._audit('finish_redrive', queue => run.filter ->> 'queue', redrive_id => run.redrive_id,
-      affected => run.sent, after => rdq._redrive_counts(run));
-  end if;
-  return run.sent + run.key_held - was.sent - was.key_held + coalesce((rdq._round(run.redrive_id)).repeated - repeated, 0);
-end
-$$;
-
-comment on function rdq._advance_redrives(integer, text[]) is
-'Does a step of one running bulk redrive, chosen at random among those that take from queues matching patterns.
-Also updates the counts of one that is stopped. Returns how many dead letters the step handled.';
-
-create or replace function rdq._serves_redrive(queues text[], filter jsonb, patterns text[]) returns boolean
-language sql stable
--- A redrive stays locked until the transaction of whoever continues it has ended, and that may be left open. So only
--- those who may work in one of its queues continue it, also when that queue has been dropped: the redrive has to end.
-return patterns is null or '%' = any (patterns) or case
-  when filter ->> 'queue' is not null then rdq._permitted(filter ->> 'queue', patterns)
-  else exists (select from rdq.queue q where rdq._permitted(q.queue, patterns) and rdq._permitted(q.queue, queues))
-end;
-
-comment on function rdq._serves_redrive(text[], jsonb, text[]) is
-'Tells whether a bulk redrive takes from a queue that matches patterns. queues are the patterns of the operator who
-started it.';
-
-create or replace function rdq._redriving_until(queue text) returns timestamptz
-language plpgsql stable
-as $$
-begin
-  return (
-    select coalesce(max(r.began_at), '-infinity')
-    from rdq.redrive_run r
-    where r.settled_at is null and r.state in ('RUNNING', 'PAUSED', 'HALTED')
-      and coalesce(r.filter ->> 'queue' = queue, rdq._permitted(queue, r.queues))
-  );
-end
-$$;
-
-comment on function rdq._redriving_until(text) is
-'Returns the time of death up to which an unfinished bulk redrive may still send dead letters of a queue.';
-
-create or replace function rdq._keep_succeeded(settings rdq.queue) returns interval
-language plpgsql stable
-as $$
-begin
-  if exists (select from rdq.source s where s.queue = settings.queue) then
-    return case settings.keep_succeeded when (rdq._default_settings() ->> 'keep_succeeded')::interval then '336 hours' else settings.keep_succeeded end;
-  end if;
-  return settings.keep_succeeded;
-end
-$$;
-
-comment on function rdq._keep_succeeded(rdq.queue) is
-'Returns how long a queue keeps its successes. In a broker''s source the default means two weeks, because a success is only
-presumed there, and rdq may have the last copy of the message.';
-
-create or replace function rdq._retain(max_tasks integer, queues text[]) returns bigint
-language plpgsql
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  moment constant timestamptz := clock_timestamp();
-  ended record;
-  total bigint := 0;
-begin
-  -- Reads attempt_by_success, dead_by_queue and archived_by_queue from their lower ends, for one queue at a time.
-  for ended in
-    select q.queue, e.task_ids, e.setting
-    from rdq.queue q
-    cross join lateral (select rdq._keep_succeeded(q) offset 0) k (keep)
-    cross join lateral (
-      select 'keep_succeeded', array(
-        select a.task_id
-        from rdq.attempt a
-        where a.queue = q.queue and a.outcome = 'SUCCEEDED' and a.finished_at < moment - k.keep
-          -- Deletes in batches, because each batch is a row of the audit.
-          and moment - k.keep - least(k.keep / 24, interval '1 hour') > (
-            select o.finished_at
-            from rdq.attempt o
-            where o.queue = q.queue and o.outcome = 'SUCCEEDED'
-            order by o.finished_at
-            limit 1
-          )
-        order by a.finished_at
-        limit max_tasks
-        for update skip locked
-      )
-      union all
-      select 'keep_dead', array(
-        select d.task_id
-        from rdq.dead d
-        where d.queue = q.queue and d.dead_at < moment - q.keep_dead
-          -- A bulk redrive that is not finished may still send older ones.
-          and d.dead_at > (select rdq._redriving_until(q.queue))
-        order by d.dead_at
-        limit max_tasks
-        for update skip locked
-      )
-      union all
-      select 'keep_dead', array(
-        select a.task_id
-        from rdq.archived a
-        where a.queue = q.queue and a.dead_at < moment - q.keep_dead
-        order by a.dead_at
-        limit max_tasks
-        for update skip locked
-      )
-    ) e (setting, task_ids)
-    where q.queue = any (queues) and e.task_ids <> '{}'
-  loop
-    total := total + rdq._purge_audited('retention', ended.task_ids[1:max_tasks - total], reason => ended.setting || ' has passed');
-    exit when total >= max_tasks;
-  end loop;
-  return total;
-end
-$$;
-
-comment on function rdq._retain(integer, text[]) is
-'Deletes ended tasks whose retention has passed, with a row of the audit for each batch of a queue. Succeeded tasks
-are deleted in batches, at most one hour late. Dead letters are deleted only if keep_dead is set, and not while an
-unfinished bulk redrive of their queue may still send them.';
-
 -- Lanes: the tasks of a queue that share a name, such as a tenant or a destination.
 --
 -- Nobody creates a lane: it exists while it has tasks, and has the settings of its queue. rdq.lane has a row only if
@@ -8875,7 +8639,7 @@ begin
   perform rdq._change_lane('resume_lane', queue, lane, '{"paused_until": null, "pause_reason": null}', reason);
   perform rdq._close_breaker(queue, lane, reason);
   if was in ('max_running', 'order') then
-    perform rdq._abandon_places(queue, lane, reason);
+    perform rdq._abandon_slots(queue, lane, reason);
   end if;
 end
 $$;
@@ -9000,13 +8764,16 @@ return left(encode(sha256(convert_to(queue, 'UTF8')), 'hex'), 8);
 comment on function rdq._lane_prefix(text) is
 'Returns how the ids of a queue''s lanes begin, so that they are neighbours in an index. Two queues may share it.';
 
-create or replace function rdq._lane_rules(settings rdq.queue, lane_id uuid) returns setof rdq.lane
+create or replace function rdq._lane_settings(settings rdq.queue, lane_id uuid)
+returns table (
+  max_running integer, per_second double precision, burst integer, quantum integer, weight integer, paused_until timestamptz,
+  pause_reason text
+)
 language sql stable
--- The row is built by position, because only that is inlined into a claim. By default the burst is a tenth of a second's
--- worth, so that a worker that comes a little late does not lower the rate.
+-- Inlined into its callers. By default the burst is a tenth of a second's worth, so that a worker that comes a little late
+-- does not lower the rate.
 as $$
   select
-    _lane_rules.lane_id, settings.queue, l.lane,
     coalesce(l.max_running, settings.lane_max_running),
     coalesce(l.per_second, settings.lane_per_second),
     coalesce(l.burst, settings.lane_burst, ceil(coalesce(l.per_second, settings.lane_per_second) / 10)::integer),
@@ -9014,10 +8781,10 @@ as $$
     coalesce(l.weight, settings.lane_weight),
     l.paused_until, l.pause_reason
   from (select) one
-  left join (select l.* from rdq.lane l where l.lane_id = _lane_rules.lane_id limit 1) l on true
+  left join (select l.* from rdq.lane l where l.lane_id = _lane_settings.lane_id limit 1) l on true
 $$;
 
-comment on function rdq._lane_rules(rdq.queue, uuid) is
+comment on function rdq._lane_settings(rdq.queue, uuid) is
 'Returns one row with the settings that apply to a lane: its own, otherwise those of its queue.';
 
 create or replace function rdq._lane_name(lane_id uuid) returns text
@@ -9082,15 +8849,14 @@ comment on function rdq._waiting_lanes(text, uuid, integer) is
 -- Turns: how a claim finds the lanes that can run, without reading those that cannot.
 --
 -- A turn says "look at this lane at that time". Claims read turns in the order of their times, which makes the line in
--- which lanes wait. A lane that is full or blocked has no turn, and one that waits for a time has it then.
+-- which lanes wait. A claim that finds a lane full or blocked writes no next turn, unless the wait ends at a known time.
 --
 -- Two rules make sure that no lane is forgotten, and neither makes anybody wait:
 --
 --   1. Whoever may have made work possible leaves a turn, in the same transaction.
 --   2. A claim deletes turns first, and reads the lane and its settings afterwards, in other statements.
 --
--- So either the claim sees a change, or the turn of that change is still there. A turn too many costs one look. An
--- exchange may look at once instead of leaving a turn: see handoff.sql.
+-- So either the claim sees a change, or the turn of that change is still there. A turn too many costs one look.
 
 create or replace function rdq._give_turns(queues text[], lane_ids uuid[], ats timestamptz[] default null) returns boolean
 language plpgsql
@@ -9106,13 +8872,15 @@ declare
   may_borrow constant boolean := current_setting('transaction_isolation') = 'read committed';
   us constant xid8 := pg_current_xact_id();
 begin
-  -- While nobody claims, each submit would add a turn. So if a lane has several, this borrows a spare one by locking it.
-  -- Claims skip it until this transaction has ended, just as they would not see a new one. It is spare if there are
-  -- earlier turns that no claim has begun to take (xmax): whoever takes these will see all that it stood for. If the
-  -- earlier ones are our own, no claim sees them yet, so only another of our own is spare.
+  -- While nobody claims, each submit would add a turn. So if a lane has more than three, we borrow a later one by locking
+  -- it. Claims skip a locked turn until we have committed, just as they would not see a new one. Only a turn with a
+  -- given_in may be borrowed.
   --
-  -- At a higher level, our own claim must not use up the turn (missed_in). Since our snapshot, another claim may have
-  -- taken the turn of a new task, found the lane full, and left that task to the turn that we give here.
+  -- The work for which that turn was left must not wait for our commit. So three earlier turns must stay free for claims
+  -- (xmax is 0). If this transaction has left those itself, claims cannot see them yet, and we borrow only a turn of our own.
+  --
+  -- Above READ COMMITTED, missed_in keeps a claim in this same transaction from using up the turn. Its snapshot may miss a
+  -- new task, whose own turn another claim has deleted because the lane was full.
   --
   -- Turns of one time are served as they are stored. The sort makes the lanes of a claim neighbours in indexes by lane.
   insert into rdq.turn (lane_id, at, queue, given_in, missed_in)
@@ -9125,7 +8893,7 @@ begin
     order by 1, 2
   ) g
   where not may_borrow or (
-    select spare.id
+    select borrowed.id
     from rdq._low_water_marks(array[g.queue]) w
     cross join lateral (
       select t.at, t.id, t.given_in
@@ -9142,7 +8910,7 @@ begin
       order by t.at, t.id
       limit 1
       for update skip locked
-    ) spare
+    ) borrowed
   ) is null;
   return found;
 end
@@ -9150,11 +8918,11 @@ $$;
 
 comment on function rdq._give_turns(text[], uuid[], timestamptz[]) is
 'Leaves a turn for each lane, at the earliest of its times or now. Ignores null lanes. Returns false if all of them
-had turns to spare: workers have been told of these lanes, and have not come yet.';
+had a turn to borrow: workers have been told of these lanes, and have not come yet.';
 
 create or replace function rdq._give_turns_after(leases rdq.lease[]) returns void
 language plpgsql
--- Runs with the settings of _take() or exchange().
+-- Runs with the settings of its callers.
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
@@ -9186,31 +8954,34 @@ $$;
 
 comment on function rdq._wake_lanes(text[], uuid[]) is 'Gives lanes a turn now, and wakes the workers of their queues.';
 
-create or replace function rdq._take_turns(
+create or replace function rdq._pop_turns(
   queue text,
   turns_from timestamptz,
   most integer,
-  out turns rdq.turn[],
+  out visits rdq._visit[],
+  out sweep_after uuid,
   out deleted integer,
-  out is_whole_line boolean
+  out is_whole boolean,
+  out is_contended boolean
 )
 language plpgsql
--- Runs with the settings of exchange().
+-- Runs with the settings of claim().
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
+  has_old_snapshot constant boolean := current_setting('transaction_isolation') <> 'read committed';
   doubtful uuid[];
 begin
   -- Reads turn_by_time from the low water on, and then turn_pkey for each lane.
   with front as materialized (
     select t.lane_id
     from rdq.turn t
-    where t.queue = _take_turns.queue and t.at between turns_from and moment
+    where t.queue = _pop_turns.queue and t.at between turns_from and moment
     order by t.at
     limit most
     for update skip locked
   ),
-  taken as (
+  popped as (
     delete from rdq.turn t
     where t.ctid = any (array(
       select o.row
@@ -9227,48 +8998,54 @@ begin
     returning t.*
   )
   select
-    array_agg(m.turn order by m.at), sum(m.size), (select count(*) from front) < most,
-    array_agg((m.turn).lane_id) filter (where m.is_doubtful)
-  into turns, deleted, is_whole_line, doubtful
+    array_agg(row(l.lane_id, l.at, l.credit, l.hold_until)::rdq._visit) filter (where l.sweep_after is null), min(l.sweep_after),
+    sum(l.turns), (select count(*) from front) < most, bool_or(l.has_collided), array_agg(l.lane_id) filter (where l.is_doubtful)
+  into visits, sweep_after, deleted, is_whole, is_contended, doubtful
   from (
     select
-      min(t.at) as at, count(*) as size,
-      rdq._turn(t.lane_id, t.queue, min(t.at), max(t.credit), max(t.hold_until), min(t.sweep_after::text collate "C")::uuid) as turn,
-      bool_or(t.given_in is not null or t.missed_in = pg_current_xact_id()) as is_doubtful
-    from taken t
-    group by t.lane_id, t.queue
-  ) m;
-  if current_setting('transaction_isolation') <> 'read committed' then
-    -- Since our snapshot, somebody may have borrowed one of these turns or relied on it. A later transaction looks again.
+      t.lane_id, min(t.at) as at, nullif(max(t.credit), rdq._collided()) as credit, max(t.hold_until) as hold_until,
+      count(*)::integer as turns, bool_or(t.credit = rdq._collided()) as has_collided, min(t.sweep_after::text collate "C") as sweep_after,
+      bool_or(has_old_snapshot and (t.given_in is not null or t.missed_in = pg_current_xact_id())) as is_doubtful
+    from popped t
+    group by t.lane_id
+    order by 2, 1
+  ) l;
+  -- A few lanes with several turns each can fill the front, and still be all that wait.
+  if not is_whole and cardinality(visits) <= most / 2 then
+    perform from rdq.turn t where t.queue = _pop_turns.queue and t.at between turns_from and moment order by t.at limit 1
+    for update skip locked;
+    is_whole := not found;
+  end if;
+  if doubtful is not null then
+    -- These turns may stand for a change that our snapshot is too old to see, so a later transaction looks again.
     insert into rdq.turn (lane_id, at, queue, missed_in)
-    select unnest(doubtful), clock_timestamp() + rdq._locked_delay(), _take_turns.queue, pg_current_xact_id();
+    select unnest(doubtful), clock_timestamp() + rdq._locked_delay(), _pop_turns.queue, pg_current_xact_id();
   end if;
 end
 $$;
 
-comment on function rdq._take_turns(text, timestamptz, integer) is
-'Deletes the turns of the lanes that are first in line, and returns one for each lane; null if none is due.
-is_whole_line says that no other lane is waiting.';
+comment on function rdq._pop_turns(text, timestamptz, integer) is
+'Deletes the turns of the lanes that are first in line, and returns a visit for each lane. deleted counts the turns, and is
+null if none was due. is_whole says that no other lane waits, and is_contended that claims have collided at one of these
+lanes since it was last served. sweep_after is not null if a sweep was among the turns.';
 
-create or replace function rdq._turn(lane_id uuid, queue text, at timestamptz, credit integer, hold_until timestamptz, sweep_after uuid)
-returns rdq.turn
-language plpgsql immutable
+create or replace function rdq._collided() returns integer
+language sql immutable
+return 0;
+
+comment on function rdq._collided() is 'Returns the credit of a turn that a claim has left because another claim had the gate.';
+
+create or replace function rdq._push_turns(queue text, visits rdq._visit[]) returns void
+language plpgsql
 as $$
-declare
-  turn rdq.turn;
 begin
-  turn.lane_id := lane_id;
-  turn.queue := queue;
-  turn.at := at;
-  turn.credit := credit;
-  turn.hold_until := hold_until;
-  turn.sweep_after := sweep_after;
-  return turn;
+  -- A turn may keep its old time. The low water cannot have passed that, because the old turn is visible until this one is.
+  insert into rdq.turn (lane_id, at, id, queue, credit, hold_until)
+  select v.lane_id, min(v.at), (select gen_random_uuid()), queue, max(v.credit), max(v.hold_until) from unnest(visits) v group by v.lane_id;
 end
 $$;
 
-comment on function rdq._turn(uuid, text, timestamptz, integer, timestamptz, uuid) is
-'Returns the turn that stands for all that a claim has taken of one lane.';
+comment on function rdq._push_turns(text, rdq._visit[]) is 'Writes the next turns of lanes whose turns the caller has deleted.';
 
 create or replace function rdq._plan_sweep(queue text, after uuid default '00000000-0000-0000-0000-000000000000')
 returns void
@@ -9281,53 +9058,43 @@ $$;
 comment on function rdq._plan_sweep(text, uuid) is
 'Asks the next claims to give every lane of a queue a turn, because the settings of the queue have changed.';
 
-create or replace function rdq._sweep(turn rdq.turn) returns integer
+create or replace function rdq._sweep(queue text, after uuid) returns integer
 language plpgsql
+-- Runs with the settings of claim().
 as $$
 declare
   step constant integer := 500;
-  lane_ids constant uuid[] := rdq._lanes_to_sweep(turn, step);
+  first_id constant uuid := greatest(after, rpad(rdq._lane_prefix(queue), 32, '0')::uuid);
+  last_id constant uuid := rpad(rdq._lane_prefix(queue), 32, 'f');
+  -- Gates count too: an exchange that has not committed may have written a ticket, and used up its turn.
+  lane_ids constant uuid[] := array(
+    select unnest(rdq._waiting_lanes(queue, first_id, step))
+    union (
+      select g.lane_id
+      from rdq.gate g
+      where g.lane_id > first_id and g.lane_id <= last_id and g.queue = _sweep.queue and g.lane_id <> rdq._lane_id(_sweep.queue, '')
+      order by g.lane_id
+      limit step
+    )
+    order by 1
+    limit step
+  );
 begin
-  perform rdq._give_turns(array_fill(turn.queue, array[cardinality(lane_ids)]), lane_ids);
+  perform rdq._give_turns(array_fill(queue, array[cardinality(lane_ids)]), lane_ids);
   if cardinality(lane_ids) = step then
-    perform rdq._plan_sweep(turn.queue, lane_ids[step]);
+    perform rdq._plan_sweep(queue, lane_ids[step]);
   end if;
   return cardinality(lane_ids);
 end
 $$;
 
-comment on function rdq._sweep(rdq.turn) is 'Gives the next 500 lanes of a sweep a turn, and returns how many there were.';
-
-create or replace function rdq._lanes_to_sweep(turn rdq.turn, most integer) returns uuid[]
-language plpgsql stable
--- Runs with the settings of exchange().
-as $$
-declare
-  first_id constant uuid := greatest(turn.sweep_after, rpad(rdq._lane_prefix(turn.queue), 32, '0')::uuid);
-  last_id constant uuid := rpad(rdq._lane_prefix(turn.queue), 32, 'f');
-begin
-  -- Gates count too: an exchange that has not committed may have written a ticket, and used up its turn.
-  return array(
-    select unnest(rdq._waiting_lanes(turn.queue, first_id, most))
-    union (
-      select g.lane_id
-      from rdq.gate g
-      where g.lane_id > first_id and g.lane_id <= last_id and g.queue = turn.queue and g.lane_id <> turn.lane_id
-      order by g.lane_id
-      limit most
-    )
-    order by 1
-    limit most
-  );
-end
-$$;
-
-comment on function rdq._lanes_to_sweep(rdq.turn, integer) is 'Returns the next lanes of a sweep that have a ticket or a gate.';
+comment on function rdq._sweep(text, uuid) is
+'Gives a turn to the next 500 lanes of a sweep that have a ticket or a gate, and returns how many there were.';
 
 -- Stopping: an attempt has ended, but its handler may still run.
 --
 -- A cancel ends an attempt without its worker, and a worker may report a timeout while the handler runs on. Limits and
--- strict order are about handlers, so such an attempt keeps its place, as a row of rdq.stopping, until
+-- strict order are about handlers, so such an attempt keeps its slot, as a row of rdq.stopping, until
 --
 --   its worker sends another report with the claim token, which says that the handler has ended,
 --   the lease would have ended, which heartbeats still postpone, or
@@ -9337,26 +9104,26 @@ comment on function rdq._lanes_to_sweep(rdq.turn, integer) is 'Returns the next 
 -- ticket: the task may be retried, redriven or purged meanwhile. A row that has expired counts for nothing, so no lane
 -- waits for the tick that deletes it.
 
-create or replace function rdq._keep_places(leases rdq.lease[]) returns void
+create or replace function rdq._keep_slots(leases rdq.lease[]) returns void
 language sql
 as $$
   insert into rdq.stopping (claim_token, task_id, queue, lane_id, claimed_at, expires_at)
   select l.claim_token, l.task_id, l.queue, l.lane_id, l.claimed_at, l.expires_at
   from unnest(leases) l
-  -- No worker would ever free the place of a message that is at its broker.
+  -- No worker would ever free the slot of a message that is at its broker.
   where l.expires_at < rdq._sent_from()
 $$;
 
-comment on function rdq._keep_places(rdq.lease[]) is 'Keeps the places of leases that the caller has taken, because their handlers may still run.';
+comment on function rdq._keep_slots(rdq.lease[]) is 'Keeps the slots of leases that the caller has taken, because their handlers may still run.';
 
-create or replace function rdq._renew_places(claim_tokens uuid[], lease interval, patterns text[]) returns void
+create or replace function rdq._renew_slots(claim_tokens uuid[], lease interval, patterns text[]) returns void
 language plpgsql
 -- Runs with the settings of heartbeat().
 as $$
 begin
   update rdq.stopping s
   set expires_at = greatest(s.expires_at, clock_timestamp() + coalesce(
-    _renew_places.lease, (select q.lease from rdq.queue q where q.queue = s.queue)
+    _renew_slots.lease, (select q.lease from rdq.queue q where q.queue = s.queue)
   ))
   where s.ctid = any (array(
     select o.ctid
@@ -9367,9 +9134,9 @@ begin
 end
 $$;
 
-comment on function rdq._renew_places(uuid[], interval, text[]) is 'Renews the places that are kept for these claims, as a heartbeat renews leases.';
+comment on function rdq._renew_slots(uuid[], interval, text[]) is 'Renews the slots that are kept for these claims, as a heartbeat renews leases.';
 
-create or replace function rdq._free_places(claim_tokens uuid[]) returns void
+create or replace function rdq._free_slots(claim_tokens uuid[]) returns void
 language plpgsql
 set enable_seqscan = off
 set enable_bitmapscan = off
@@ -9396,9 +9163,9 @@ begin
 end
 $$;
 
-comment on function rdq._free_places(uuid[]) is 'Frees the places that are kept for these claims, because their handlers have ended.';
+comment on function rdq._free_slots(uuid[]) is 'Frees the slots that are kept for these claims, because their handlers have ended.';
 
-create or replace function rdq._abandon_places(queue text, lane text, reason text) returns void
+create or replace function rdq._abandon_slots(queue text, lane text, reason text) returns void
 language plpgsql
 as $$
 declare
@@ -9408,7 +9175,7 @@ begin
   where s.ctid = any (array(
     select o.ctid
     from rdq.stopping o
-    where o.queue = _abandon_places.queue collate "C" and o.lane_id = rdq._lane_id(_abandon_places.queue, lane)
+    where o.queue = _abandon_slots.queue collate "C" and o.lane_id = rdq._lane_id(_abandon_slots.queue, lane)
       and o.expires_at > clock_timestamp()
     for update skip locked
   ));
@@ -9419,10 +9186,10 @@ begin
 end
 $$;
 
-comment on function rdq._abandon_places(text, text, text) is
-'Frees the kept places of a lane for an operator, who has given the lane a turn. Skips those that are locked.';
+comment on function rdq._abandon_slots(text, text, text) is
+'Frees the kept slots of a lane for an operator, who has given the lane a turn. Skips those that are locked.';
 
-create or replace function rdq._forget_places(max_rows integer, queues text[]) returns void
+create or replace function rdq._forget_slots(max_rows integer, queues text[]) returns void
 language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
@@ -9439,7 +9206,7 @@ begin
 end
 $$;
 
-comment on function rdq._forget_places(integer, text[]) is 'Deletes places that have expired.';
+comment on function rdq._forget_slots(integer, text[]) is 'Deletes slots that have expired.';
 
 create or replace function rdq._running(queue text, lane_id uuid, moment timestamptz)
 returns table (claimed_at timestamptz, kept_until timestamptz)
@@ -9460,88 +9227,16 @@ is taken.';
 create or replace function rdq._is_still_running(failure jsonb) returns boolean
 language sql immutable
 -- Python runners and Go workers before 0.3.0 say by the type alone that a handler runs on after its timeout. Newer workers
--- send the key, so a handler's own error of that type keeps no place.
+-- send the key, so a handler's own error of that type keeps no slot.
 return coalesce(rdq._is_set(failure ->> 'still_running'), failure ->> 'type' = 'rdq_runner.TimedOut', false);
 
 comment on function rdq._is_still_running(jsonb) is 'Tells whether a failure was reported while its handler may still run.';
 
--- Gates: decide how many tasks of a lane may start now.
+-- Rate: how many tasks a lane may start per second.
 --
--- A limit is exact because only the claim that has locked the gate of a lane starts tasks there, and it counts what
--- runs after it has the lock. No count is stored, so none can drift. A gate is a row, so only rdq's functions can lock
--- it. A lane has one while it has work and something restricts it; a queue with max_running has one too.
---
--- Each claim that starts tasks writes the gate, even if nothing in it changes. So a claim at REPEATABLE READ whose
--- snapshot misses a lease fails with 40001 when it locks the gate. Only a handoff, which replaces a lease, needs no gate.
---
--- A tat of -infinity limits no rate. It is the mark of handoff.sql, and a claim that locks the gate must remove it.
-
-create or replace function rdq._room(
-  settings rdq.queue,
-  rules rdq.lane,
-  gate rdq.gate,
-  moment timestamptz,
-  starting integer,
-  out slots integer,
-  out tokens integer,
-  out head_id uuid,
-  out blocked_by text,
-  out until timestamptz
-)
-language plpgsql stable
--- Stable, so that all its statements have one snapshot, and a task that moves meanwhile is seen exactly once. Runs with
--- the settings of its callers.
-as $$
-declare
-  head record;
-begin
-  if rules.paused_until > moment then
-    blocked_by := 'paused';
-    until := nullif(rules.paused_until, 'infinity');
-  elsif gate.open_until > moment then
-    blocked_by := 'breaker';
-    until := gate.open_until;
-  elsif settings.lane_order = 'strict' then
-    select h.task_id, h.status, h.due_at into head from rdq._head_of(settings, rules.lane_id, null) h;
-    head_id := head.task_id;
-    slots := 1;
-    if head.status = 'DEAD' then
-      blocked_by := 'dead_head';
-    elsif head.status = 'IN_FLIGHT' or starting > 0 then
-      blocked_by := 'order';
-      until := case when head.status = 'IN_FLIGHT' then head.due_at end;
-    elsif head.due_at > moment then
-      blocked_by := 'order';
-      until := head.due_at;
-    end if;
-  elsif rules.max_running is not null then
-    select rules.max_running - starting - count(*), min(r.kept_until) into slots, until
-    from rdq._running(settings.queue, rules.lane_id, moment) r;
-    blocked_by := case when slots <= 0 then 'max_running' end;
-  end if;
-  if blocked_by is null and gate.cooldown is not null then
-    slots := least(slots, rdq._ramp_slots(settings, gate, moment) - starting);
-    until := (select min(r.kept_until) from rdq._running(settings.queue, rules.lane_id, moment) r);
-    blocked_by := case when slots <= 0 then 'breaker' end;
-  end if;
-  if blocked_by is null and rules.per_second is not null then
-    tokens := rdq._tokens(gate.tat, rules.per_second, rules.burst, moment);
-    if tokens = 0 then
-      blocked_by := 'rate';
-      until := rdq._next_token_at(rdq._tat(gate.tat, rules.per_second, rules.burst, moment), rules.per_second, rules.burst);
-    end if;
-  end if;
-end
-$$;
-
-comment on function rdq._room(rdq.queue, rdq.lane, rdq.gate, timestamptz, integer) is
-'Decides what a lane may start, for claims and for the views. Either blocked_by says why it may start nothing, and
-until says when that ends by itself. Or it may start as many tasks as it has slots, which come back when attempts
-end or at until, and tokens, which come back with time; null means no limit. starting counts the tasks that the caller
-has taken and not leased yet. head_id is the first task of a strict lane.';
-
--- The rate follows the generic cell rate algorithm (ITU-T I.371, annex A). Each start moves the theoretical arrival time
--- (tat) on by one period, and a task may start if that leaves it at most burst periods ahead.
+-- It follows the generic cell rate algorithm (ITU-T I.371, annex A). Each start moves the theoretical arrival time
+-- (tat) on by one period, and a task may start if that leaves it at most burst periods ahead. Earlier releases may have
+-- left a tat of -infinity, which limits nothing; the next claim overwrites it.
 
 create or replace function rdq._periods(count integer, per_second double precision) returns interval
 language sql immutable parallel safe
@@ -9550,14 +9245,18 @@ return make_interval(secs => count * ceil(1e6 / per_second) / 1e6);
 
 comment on function rdq._periods(integer, double precision) is 'Returns how long this many starts take at a rate.';
 
-create or replace function rdq._tat(stored timestamptz, per_second double precision, burst integer, moment timestamptz)
+create or replace function rdq._tat_after(tat timestamptz, per_second double precision, burst integer, moment timestamptz, starts integer)
 returns timestamptz
-language sql stable parallel safe
--- It is further ahead than a burst only if the rate was raised, or the clock was set back.
-return least(greatest(stored, moment), moment + rdq._periods(burst, per_second));
+language plpgsql stable parallel safe
+as $$
+begin
+  -- It is further ahead than a burst only if the rate was raised, or the clock was set back.
+  return least(greatest(tat, moment), moment + rdq._periods(burst, per_second)) + rdq._periods(starts, per_second);
+end
+$$;
 
-comment on function rdq._tat(timestamptz, double precision, integer, timestamptz) is
-'Returns the theoretical arrival time that applies at a moment.';
+comment on function rdq._tat_after(timestamptz, double precision, integer, timestamptz, integer) is
+'Returns the theoretical arrival time after so many tasks have started at a moment.';
 
 create or replace function rdq._tokens(tat timestamptz, per_second double precision, burst integer, moment timestamptz)
 returns integer
@@ -9576,6 +9275,77 @@ return tat - rdq._periods(burst - 1, per_second);
 comment on function rdq._next_token_at(timestamptz, double precision, integer) is
 'Returns from when a rate lets the next task start; null without a rate.';
 
+-- Gates: decide how many tasks of a lane may start now.
+--
+-- A limit is exact because only the claim that has locked the gate of a lane starts tasks there, and it counts what
+-- runs after it has the lock. No count is stored, so none can drift. A gate is a row, so only rdq's functions can lock
+-- it. A restricted lane has one from its first claim until a claim finds it empty. A queue with max_running has one too,
+-- under the id of the empty lane name.
+--
+-- Each claim that starts tasks writes the gate, even if nothing in it changes. So a claim at REPEATABLE READ whose
+-- snapshot misses a lease fails with 40001 when it locks the gate.
+
+create or replace function rdq._room(
+  settings rdq.queue,
+  lane_id uuid,
+  max_running integer,
+  per_second double precision,
+  burst integer,
+  paused_until timestamptz,
+  gate rdq.gate,
+  moment timestamptz,
+  starting integer
+) returns table (blocked_by text, until timestamptz, slots integer, tokens integer, head_id uuid, head_ticket tid)
+language sql stable
+-- Inlined into its callers. So it has one snapshot, and sees a task that moves meanwhile exactly once.
+as $$
+  select
+    b.blocked_by,
+    -- When to look again: the block ends by itself, the head becomes due, or a kept slot expires.
+    case
+      when b.blocked_by = 'paused' then nullif(paused_until, 'infinity')
+      when gate.open_until > moment then gate.open_until
+      when b.blocked_by in ('dead_head', 'order') then case when starting = 0 or f.head_status = 'IN_FLIGHT' then f.head_at end
+      when b.blocked_by = 'rate' then rdq._next_token_at(rdq._tat_after(gate.tat, per_second, burst, moment, 0), per_second, burst)
+      when max_running is not null or gate.cooldown is not null then (
+        select min(s.expires_at) from rdq.stopping s where s.queue = settings.queue and s.lane_id = _room.lane_id and s.expires_at > moment
+      )
+    end,
+    least(f.slots, f.ramp_slots), f.tokens, f.head_id, f.head_ticket
+  from (
+    select
+      h.task_id as head_id, h.status as head_status, h.due_at as head_at, h.ticket as head_ticket,
+      case
+        when settings.lane_order = 'strict' then 1
+        when max_running is not null then max_running - starting - (select count(*) from rdq._running(settings.queue, _room.lane_id, moment))
+      end::integer as slots,
+      -- A gate has a cooldown until its lane has recovered from an open breaker.
+      case when gate.cooldown is not null then rdq._ramp_slots(settings, gate, moment) - starting end as ramp_slots,
+      case when per_second is not null then rdq._tokens(gate.tat, per_second, burst, moment) end as tokens
+    from (select) one
+    left join (select h.* from rdq._head_of(settings, _room.lane_id) h where settings.lane_order = 'strict' offset 0) h on true
+    offset 0
+  ) f
+  cross join lateral (
+    select case
+      when paused_until > moment then 'paused'
+      when gate.open_until > moment then 'breaker'
+      when f.head_status = 'DEAD' then 'dead_head'
+      when f.head_status = 'IN_FLIGHT' or f.head_at > moment or starting > 0 and settings.lane_order = 'strict' then 'order'
+      when f.slots <= 0 then 'max_running'
+      when f.ramp_slots <= 0 then 'breaker'
+      when f.tokens = 0 then 'rate'
+    end as blocked_by
+    offset 0
+  ) b
+$$;
+
+comment on function rdq._room(rdq.queue, uuid, integer, double precision, integer, timestamptz, rdq.gate, timestamptz, integer) is
+'Decides what a lane may start, for claims and for the views. Either blocked_by says why it may start nothing, and
+until says when that ends by itself. Or it may start as many tasks as it has slots, which come back when attempts
+end or at until, and tokens, which come back with time; null means no limit. starting counts the tasks that the caller
+has taken and not leased yet. The head is the first task of a strict lane.';
+
 create or replace function rdq._queue_slots(queue text, max_running integer) returns integer
 language plpgsql stable strict
 as $$
@@ -9588,6 +9358,65 @@ $$;
 
 comment on function rdq._queue_slots(text, integer) is
 'Returns how many more leases the max_running of a queue allows; null if it has none.';
+
+create or replace function rdq._lock_lanes(
+  settings rdq.queue,
+  visits rdq._visit[],
+  out lanes rdq._locked_lane[],
+  out busy rdq._visit[],
+  out round_size integer,
+  out has_breakers boolean
+)
+language plpgsql
+-- Runs with the settings of claim().
+as $$
+declare
+  all_need_gates constant boolean := settings.lane_order = 'strict' or settings.breaker is not null;
+  missing uuid[];
+  refused uuid[];
+begin
+  loop
+    -- Reads lane_pkey and gate_pkey for each lane.
+    select
+      array_agg(row(
+        l.lane_id, l.at, l.credit, l.hold_until, l.share, l.max_running, l.per_second, l.burst, l.paused_until,
+        case l.gate_state when 'new' then rdq._new_gate(l.lane_id, settings.queue) else l.gate end, l.gate_state
+      )::rdq._locked_lane) filter (where l.gate_state <> 'busy'),
+      -- Another claim is serving the lane, and may not see what our turn stood for.
+      array_agg(row(l.lane_id, clock_timestamp() + rdq._locked_delay(), rdq._collided(), l.hold_until)::rdq._visit)
+        filter (where l.gate_state = 'busy'),
+      array_agg(l.lane_id) filter (where l.gate_state = 'new'), least(sum(l.share), 1000000),
+      settings.breaker is not null or count(coalesce(l.hold_until, (l.gate).judged_from)) > 0
+    into lanes, busy, missing, round_size, has_breakers
+    from (
+      select v.*, r.quantum * r.weight as share, r.max_running, r.per_second, r.burst, r.paused_until, g.gate, case
+        when (g.gate).lane_id is not null then 'locked'
+        when g.is_stored or v.lane_id = any (refused) then 'busy'
+        when all_need_gates or num_nonnulls(r.max_running, r.per_second, v.hold_until) > 0 then 'new'
+        else 'needless'
+      end as gate_state
+      from unnest(visits) v
+      cross join lateral rdq._lane_settings(settings, v.lane_id) r
+      left join lateral (
+        select true as is_stored, (select o from rdq.gate o where o.lane_id = g.lane_id for update skip locked) as gate
+        from rdq.gate g
+        where g.lane_id = v.lane_id
+        limit 1
+      ) g on true
+      offset 0
+    ) l;
+    exit when missing is null;
+    exit when cardinality(rdq._create_gates(settings.queue, missing)) = cardinality(missing);
+    -- Another claim is creating one of them. The next look finds those that we did create; the others count as busy.
+    refused := refused || missing;
+  end loop;
+end
+$$;
+
+comment on function rdq._lock_lanes(rdq.queue, rdq._visit[]) is
+'Locks or creates the gates of those lanes that need one, and returns the lanes with their settings, in their order. For a
+lane whose gate another transaction has, it returns a later turn in busy. round_size is the sum of their shares.
+has_breakers says that a breaker or a Retry-After may apply.';
 
 create or replace function rdq._create_gates(queue text, lane_ids uuid[]) returns uuid[]
 language plpgsql
@@ -9632,12 +9461,6 @@ end
 $$;
 
 comment on function rdq._new_gate(uuid, text) is 'Returns a gate as _create_gates() has written it.';
-
-create or replace function rdq._is_blank(gate rdq.gate) returns boolean
-language sql immutable
-return num_nonnulls(nullif(gate.tat, '-infinity'), gate.open_until, gate.cooldown, gate.judged_from) = 0;
-
-comment on function rdq._is_blank(rdq.gate) is 'Tells whether a gate is only a lock, and holds no state of a rate or a breaker.';
 
 create or replace function rdq._lock_gate(lane_id uuid, create_in text default null) returns rdq.gate
 language plpgsql
@@ -9688,36 +9511,39 @@ $$;
 
 comment on function rdq._write_gate(rdq.gate) is 'Stores a gate that the caller has locked.';
 
-create or replace function rdq._retire_gate(gate rdq.gate, moment timestamptz) returns timestamptz
+create or replace function rdq._retire_gates(lane_ids uuid[]) returns rdq._visit[]
 language plpgsql
+-- Runs with the settings of claim().
 as $$
 declare
-  needed_until timestamptz;
-  is_leased boolean;
+  moment constant timestamptz := clock_timestamp();
+  later rdq._visit[];
+  were_open rdq.gate[];
 begin
-  -- A lane may have any number of sent leases, so this stops at the first lease.
+  with idle as materialized (
+    select g.ctid as row, g.lane_id, greatest(moment, g.tat, g.judged_from + rdq._breaker_memory(), (
+      select max(s.expires_at) from rdq.stopping s where s.queue = g.queue and s.lane_id = g.lane_id
+    )) as needed_until
+    from rdq.gate g
+    where g.lane_id = any (lane_ids) and (select l.seq from rdq.lease l where l.lane_id = g.lane_id order by l.seq limit 1) is null
+  ),
+  retired as (
+    delete from rdq.gate g where g.ctid = any (array(select i.row from idle i where i.needed_until = moment)) returning g as gate
+  )
   select
-    exists (select from rdq._running(gate.queue, gate.lane_id, moment) r where r.kept_until is null),
-    greatest(gate.tat, gate.judged_from + rdq._breaker_memory(), (
-      select max(r.kept_until) from rdq._running(gate.queue, gate.lane_id, moment) r where r.kept_until is not null
-    ))
-  into is_leased, needed_until;
-  if is_leased then
-    return null;
-  elsif needed_until > moment then
-    return needed_until;
+    (select array_agg(row(i.lane_id, i.needed_until, null, null)::rdq._visit) from idle i where i.needed_until > moment),
+    (select array_agg(r.gate) from retired r where (r.gate).open_until is not null)
+  into later, were_open;
+  if were_open is not null then
+    perform rdq._announce_gate(g, null, moment, not rdq._is_tripped(g), 'the lane has no tasks any more') from unnest(were_open) g;
   end if;
-  delete from rdq.gate g where g.lane_id = gate.lane_id;
-  if gate.open_until is not null then
-    perform rdq._announce_gate(gate, null, moment, not rdq._is_tripped(gate), 'the lane has no tasks any more');
-  end if;
-  return null;
+  return later;
 end
 $$;
 
-comment on function rdq._retire_gate(rdq.gate, timestamptz) is
-'Deletes the gate of a lane in which no task waits, unless one runs. If the rate, the breaker or a kept place
-still needs the gate, returns when to try again.';
+comment on function rdq._retire_gates(uuid[]) is
+'Deletes the locked gates of lanes in which no task waits, unless one runs. Returns a later turn for each lane whose rate,
+breaker or kept slot still needs the gate.';
 
 -- Circuit breaker: stops a lane while most of its attempts fail, so that an outage uses up no budgets.
 --
@@ -9756,7 +9582,7 @@ begin
     gate.open_until := case when not rdq._is_tripped(gate) then rdq._later(gate.open_until, moment) end;
     gate.cooldown := null;
   elsif gate.open_until is null or gate.open_until <= moment then
-    health := rdq._health(settings, gate, moment);
+    select h.* into health from rdq._breaker_sample(settings, gate, moment) h;
     if health.failed >= (breaker ->> 'share')::numeric * health.attempts
       and health.attempts >= (case when gate.cooldown is null then sample else 1 end)
     then
@@ -9782,31 +9608,28 @@ return gate.open_until is not null and (gate.cooldown > interval '0') is true;
 comment on function rdq._is_tripped(rdq.gate) is
 'Tells whether failures have opened a breaker, and no probe has succeeded since. A hold for Retry-After does not count.';
 
-create or replace function rdq._health(settings rdq.queue, gate rdq.gate, moment timestamptz, out attempts bigint, out failed bigint)
-language plpgsql stable
+create or replace function rdq._breaker_sample(settings rdq.queue, gate rdq.gate, moment timestamptz)
+returns table (attempts bigint, failed bigint)
+language sql stable
+-- Inlined into its callers. Reads attempt_by_lane backwards.
 as $$
-declare
-  -- Before keep_succeeded, retention has deleted the successes and left the failures.
-  since constant timestamptz := greatest(gate.judged_from, moment - least(settings.keep_succeeded, rdq._breaker_memory()));
-  -- After the clock was set back, the attempts of the future would otherwise stay the last ones for as long.
-  until constant timestamptz := greatest(moment, clock_timestamp());
-begin
-  -- Reads attempt_by_lane backwards. A batch of reports has one time, and counts as a whole: its failures are written
-  -- last, and would otherwise fill the sample.
   select count(*), count(*) filter (where a.outcome = 'LEASE_EXPIRED' or a.error_class <> 'PERMANENT')
-  into attempts, failed
   from (
     select a.outcome, a.error_class
     from rdq.attempt a
-    where a.lane_id = gate.lane_id and a.finished_at between since and until and a.started_at >= coalesce(gate.judged_from, '-infinity')
+    where a.lane_id = gate.lane_id and a.started_at >= (select coalesce(gate.judged_from, '-infinity'))
+      -- Before keep_succeeded, retention has deleted the successes and left the failures.
+      and a.finished_at >= greatest(gate.judged_from, moment - least(settings.keep_succeeded, rdq._breaker_memory()))
+      -- After the clock was set back, the attempts of the future would otherwise stay the last ones for as long.
+      and a.finished_at <= (select greatest(moment, clock_timestamp()))
     order by a.finished_at desc
-    fetch first (coalesce((settings.breaker ->> 'sample')::integer, 0)) rows with ties
-  ) a;
-end
+    -- A batch of reports has one time, and counts as a whole: its failures are written last, and would fill the sample.
+    fetch first ((select coalesce((settings.breaker ->> 'sample')::integer, 0))) rows with ties
+  ) a
 $$;
 
-comment on function rdq._health(rdq.queue, rdq.gate, timestamptz) is
-'Counts the attempts in the sample of a lane''s breaker, and those that speak against the dependency.';
+comment on function rdq._breaker_sample(rdq.queue, rdq.gate, timestamptz) is
+'Returns one row that counts the attempts by which a breaker judges, and those that speak against the dependency.';
 
 create or replace function rdq._breaker_memory() returns interval
 language sql immutable
@@ -9821,7 +9644,7 @@ begin
   return (
     select (settings.breaker ->> 'probes')::integer + h.attempts - h.failed
       - (select count(*) from rdq._running(gate.queue, gate.lane_id, moment) r where r.claimed_at >= gate.judged_from)
-    from rdq._health(settings, gate, moment) h
+    from rdq._breaker_sample(settings, gate, moment) h
   );
 end
 $$;
@@ -9829,60 +9652,59 @@ $$;
 comment on function rdq._ramp_slots(rdq.queue, rdq.gate, timestamptz) is
 'Returns how many more tasks a lane may start while it is probing or ramping up.';
 
-create or replace function rdq._take_probes(lane_id uuid, laned_from timestamptz, moment timestamptz, most integer)
-returns rdq.due[]
-language plpgsql
--- Runs with the settings of exchange().
+create or replace function rdq._probes(lane_id uuid, laned_from timestamptz, moment timestamptz, most integer) returns tid[]
+language plpgsql stable
+-- Runs with the settings of claim().
 as $$
-declare
-  tickets rdq.due[];
 begin
   -- No index knows which tasks have failed. So this chooses among those that are next (due_by_lane) and those that were
   -- submitted last (due_by_seq), which finds a fresh task behind any number of retries.
-  with picked as (
-    delete from rdq.due d
-    where d.ctid = any (array(
-      select p.ticket
-      from (
-        select c.task_id
-        from (
-          (
-            select o.task_id, o.life, o.has_history, o.due_at
-            from rdq.due o
-            where o.lane_id = _take_probes.lane_id and o.due_at between laned_from and moment
-            order by o.due_at
-            limit most + 100
-          )
-          union (
-            select n.task_id, n.life, n.has_history, n.due_at
-            from rdq.due n
-            where n.lane_id = _take_probes.lane_id
-            order by n.seq desc
-            limit most + 100
-          )
-        ) c
-        cross join lateral rdq._tally(c.task_id, c.life, c.has_history) h
-        where c.due_at <= moment
-        order by h.rungs, c.due_at
-      ) c
-      cross join lateral (
-        select due.ctid as ticket
-        from rdq.due
-        where due.task_id = c.task_id and (due.lane_id = _take_probes.lane_id and due.due_at <= moment) is true
-        for update skip locked
-      ) p
-      limit most
-    ))
-    returning d as ticket
-  )
-  select array_agg(p.ticket) into tickets from picked p;
-  return coalesce(tickets, '{}');
+  return array(
+    select c.ctid
+    from (
+      (
+        select o.ctid, o.*
+        from rdq.due o
+        where o.lane_id = _probes.lane_id and o.due_at between laned_from and moment
+        order by o.due_at
+        limit most + 100
+      )
+      union (select n.ctid, n.* from rdq.due n where n.lane_id = _probes.lane_id order by n.seq desc limit most + 100)
+    ) c
+    cross join lateral rdq._tally(c.task_id, c.life, c.has_history) h
+    where c.due_at <= moment
+    order by h.rungs, c.due_at
+  );
 end
 $$;
 
-comment on function rdq._take_probes(uuid, timestamptz, timestamptz, integer) is
-'Deletes and returns due tickets of a lane that is probing or ramping up: those that have failed least, oldest first.
-Skips locked tickets.';
+comment on function rdq._probes(uuid, timestamptz, timestamptz, integer) is
+'Returns due tickets for a lane that is probing or ramping up: first those that have failed least, and of these the oldest.';
+
+create or replace function rdq._switch_breakers(settings rdq.queue, lanes rdq._locked_lane[]) returns rdq._locked_lane[]
+language plpgsql
+-- Runs with the settings of claim().
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  enough_to_open constant integer := ceil((settings.breaker ->> 'share')::numeric * (settings.breaker ->> 'sample')::integer);
+  place integer;
+begin
+  -- Nearly all breakers are closed and stay so. One statement finds the others.
+  for place in
+    select l.ordinality
+    from unnest(lanes) with ordinality l
+    where num_nonnulls(l.hold_until, (l.gate).open_until, (l.gate).cooldown) > 0 or (l.gate).judged_from > moment
+      or (select s.failed from rdq._breaker_sample(settings, l.gate, moment) s) >= enough_to_open
+  loop
+    lanes[place].gate := rdq._switch_breaker(settings, lanes[place].gate, moment, lanes[place].hold_until);
+  end loop;
+  return lanes;
+end
+$$;
+
+comment on function rdq._switch_breakers(rdq.queue, rdq._locked_lane[]) is
+'Opens or closes the breakers of the lanes that a claim has locked, and returns the lanes with their gates as they are then.';
 
 create or replace function rdq._switch_breaker(settings rdq.queue, gate rdq.gate, moment timestamptz, hold_until timestamptz)
 returns rdq.gate
@@ -9902,7 +9724,7 @@ begin
         else format('%s of the last %s attempts failed', h.failed, h.attempts)
       end
     )
-    from rdq._health(settings, gate, moment) h;
+    from rdq._breaker_sample(settings, gate, moment) h;
   end if;
   return after;
 end
@@ -10222,7 +10044,7 @@ comment on function rdq._pass_dead(text) is
 'Skips all dead letters of a queue whose lanes no longer wait for them, so that they do not block again if the setting
 is changed back.';
 
-create or replace function rdq._head_of(settings rdq.queue, lane_id uuid, seq_from bigint)
+create or replace function rdq._head_of(settings rdq.queue, lane_id uuid)
 returns table (task_id uuid, status text, due_at timestamptz, ticket tid)
 language sql stable
 -- Inlined into its callers. Reads one entry each of lease_by_lane, due_by_seq, dead_blocking and stopping_by_lane.
@@ -10241,7 +10063,7 @@ as $$
   left join lateral (
     select d.ctid, d.task_id, d.due_at, d.seq
     from rdq.due d
-    where l.task_id is null and d.lane_id = _head_of.lane_id and d.seq >= coalesce(seq_from, -9223372036854775808)
+    where l.task_id is null and d.lane_id = _head_of.lane_id
     order by d.seq
     limit 1
   ) d on true
@@ -10262,41 +10084,66 @@ as $$
   ) s on true
 $$;
 
-comment on function rdq._head_of(rdq.queue, uuid, bigint) is
+comment on function rdq._head_of(rdq.queue, uuid) is
 'Returns one row with the task that the others of a strict lane wait for: the one that runs, otherwise the one with the
 lowest seq; nulls if there is none. If that could start, but an attempt is still stopping, the latter counts as
-IN_FLIGHT until due_at. ticket is the row of a PENDING head in rdq.due. If seq_from is not null, no ticket is below it.';
+IN_FLIGHT until due_at. ticket is the row of a PENDING head in rdq.due.';
 
-create or replace function rdq._park(head_id uuid) returns integer
+create or replace function rdq._park(queue text, lane_ids uuid[], enough integer) returns integer
 language plpgsql
--- Runs with the settings of exchange().
+-- Runs with the settings of claim().
 as $$
 declare
+  lane uuid;
   head rdq.dead;
-  deaths rdq.dead[];
+  deaths rdq.dead[] := '{}';
 begin
-  -- Parks nothing if somebody may be about to send the head back. Tasks that are not parked wait, as with "block".
-  select x.* into head
-  from rdq.dead x
-  where x.task_id = head_id and x.blocks and (x.dead_at > rdq._redriving_until(x.queue)) is true
-  for update skip locked;
-  with parked as (
-    delete from rdq.due d
-    where d.ctid = any (array(
-      select f.ctid from rdq.due f where f.lane_id = head.lane_id and f.seq >= head.seq order by f.seq limit 100 for update skip locked
-    ))
-    returning d.*
-  )
-  select array_agg(rdq._death(p.task_id, p.queue, p.life, 'BEHIND')) into deaths from parked p;
-  if deaths is not null then
+  foreach lane in array lane_ids loop
+    if cardinality(deaths) >= enough then
+      perform rdq._give_turns(array[queue], array[lane]);
+      continue;
+    end if;
+    -- Parks nothing if somebody may be about to send the head back. Tasks that are not parked wait, as with "block".
+    select x.* into head
+    from rdq.dead x
+    where x.task_id = (select h.task_id from rdq._head_of(rdq._queue(_park.queue), lane) h)
+      and (x.blocks and x.dead_at > rdq._redriving_until(x.queue)) is true
+    for update skip locked;
+    with parked as (
+      delete from rdq.due d
+      where d.ctid = any (array(
+        select f.ctid from rdq.due f where f.lane_id = head.lane_id and f.seq >= head.seq order by f.seq limit 100 for update skip locked
+      ))
+      returning d.*
+    )
+    select deaths || array_agg(rdq._death(p.task_id, p.queue, p.life, 'BEHIND')) into deaths from parked p;
+  end loop;
+  if deaths <> '{}' then
     perform rdq._bury(deaths);
   end if;
-  return coalesce(cardinality(deaths), 0);
+  return cardinality(deaths);
 end
 $$;
 
-comment on function rdq._park(uuid) is
-'Makes dead letters of up to a hundred tasks that wait behind a dead head, and returns how many.';
+comment on function rdq._park(text, uuid[], integer) is
+'Makes dead letters of up to a hundred tasks behind the dead head of each lane, and returns how many. Once they are enough
+for one claim, the other lanes get a turn instead.';
+
+create or replace function rdq._redriving_until(queue text) returns timestamptz
+language plpgsql stable
+as $$
+begin
+  return (
+    select coalesce(max(r.began_at), '-infinity')
+    from rdq.redrive_run r
+    where r.settled_at is null and r.state in ('RUNNING', 'PAUSED', 'HALTED')
+      and coalesce(r.filter ->> 'queue' = queue, rdq._permitted(queue, r.queues))
+  );
+end
+$$;
+
+comment on function rdq._redriving_until(text) is
+'Returns the time of death up to which an unfinished bulk redrive may still send dead letters of a queue.';
 
 create or replace function rdq._is_behind(letter rdq.dead) returns boolean
 language plpgsql stable
@@ -10465,218 +10312,20 @@ $$;
 
 comment on function rdq._refuse_out_of_order(text) is 'Refuses (RD004) a redrive that would break a strict order.';
 
--- Heads: serves the strict lanes of a claim together.
---
--- A strict lane starts one task at most, so statements for each lane would be statements for each task. These are the
--- steps of _serve_lane(), each as one statement for all lanes that nothing but their order restricts: lock the gates, find
--- the heads with a newer snapshot, take those that are due, and write their gates. Every lane that needs more, or a next
--- turn, is left to _serve_lane().
-
-create or replace function rdq._start_heads(
-  settings rdq.queue,
-  turns rdq.turn[],
-  taken rdq.due[],
-  out tickets rdq.due[],
-  out others rdq.turn[]
-)
-language plpgsql
--- Runs with the settings of exchange().
-as $$
-declare
-  moment constant timestamptz := clock_timestamp();
-  locked uuid[];
-  marked uuid[];
-  missing uuid[];
-  created uuid[];
-  heads record;
-  served uuid[];
-begin
-  tickets := '{}';
-  if not rdq._is_only_ordered(settings) then
-    others := turns;
-    return;
-  end if;
-  -- Tickets in "taken" have no leases yet, so their lanes would seem free.
-  select
-    array_agg(g.lane_id) filter (where g.is_blank), array_agg(g.lane_id) filter (where g.is_blank and g.tat is not null),
-    array_agg(t.lane_id) filter (where g.lane_id is null and (select o.lane_id from rdq.gate o where o.lane_id = t.lane_id) is null)
-  into locked, marked, missing
-  from unnest(turns) t
-  left join lateral (
-    select g.lane_id, g.tat, rdq._is_blank(g) as is_blank
-    from rdq.gate g
-    where g.lane_id = t.lane_id
-    for update skip locked
-  ) g on true
-  where t.sweep_after is null and t.hold_until is null
-    and (select l.lane_id from rdq.lane l where l.lane_id = t.lane_id) is null
-    and t.lane_id not in (select d.lane_id from unnest(taken) d where d.lane_id is not null);
-  if missing is not null then
-    created := rdq._create_gates(settings.queue, missing);
-  end if;
-
-  heads := rdq._take_heads(settings, locked || created, null, moment);
-  tickets := heads.tickets;
-  -- gate.sql says why these are written. A new gate has been written already.
-  if heads.started is not null and locked is not null or marked is not null then
-    update rdq.gate g set tat = null where g.lane_id = any (heads.started || marked);
-  end if;
-  -- A lane in which a task runs gets a turn when that attempt ends.
-  served := heads.started || heads.running;
-  if heads.empty <> '{}' then
-    with retired as (
-      delete from rdq.gate g
-      where g.lane_id = any (array(
-        select e.lane_id
-        from unnest(heads.empty) e (lane_id)
-        where (select true from rdq._running(settings.queue, e.lane_id, moment) limit 1) is null
-      ))
-      returning g.lane_id
-    )
-    select served || array_agg(r.lane_id) into served from retired r;
-  end if;
-  if cardinality(served) < cardinality(turns) then
-    others := array(select t::rdq.turn from unnest(turns) t where t.lane_id not in (select unnest(served)));
-  end if;
-end
-$$;
-
-comment on function rdq._start_heads(rdq.queue, rdq.turn[], rdq.due[]) is
-'Deletes and returns the heads that may start, of lanes whose turns the caller has taken. Returns the turns of the lanes
-that it has not dealt with as others, in their order; null if there are none.';
-
-create or replace function rdq._take_heads(
-  settings rdq.queue,
-  lane_ids uuid[],
-  ended_seqs bigint[],
-  moment timestamptz,
-  out tickets rdq.due[],
-  out started uuid[],
-  out running uuid[],
-  out empty uuid[]
-)
-language plpgsql
--- Runs with the settings of exchange().
-as $$
-begin
-  with head as materialized (
-    select i.lane_id, h.status, h.due_at, h.ticket
-    from unnest(lane_ids, ended_seqs) i (lane_id, ended_seq)
-    -- Mark, turns and tickets must be read with one snapshot.
-    left join lateral (
-      select i.ended_seq
-      from rdq.gate g
-      where i.ended_seq is not null and g.lane_id = i.lane_id and g.tat = '-infinity'
-        and (select t.at from rdq.turn t where t.lane_id = i.lane_id limit 1) is null
-      limit 1
-    ) trusted on true
-    cross join lateral rdq._head_of(settings, i.lane_id, trusted.ended_seq) h
-  ),
-  picked as (
-    delete from rdq.due d
-    where d.ctid = any (array(
-      select due.ctid
-      from rdq.due
-      where due.ctid = any (array(select h.ticket from head h where h.status = 'PENDING' and h.due_at <= moment))
-      for update skip locked
-    ))
-    returning d as ticket, d.lane_id
-  )
-  select
-    coalesce(array_agg(p.ticket), '{}'), array_agg(p.lane_id),
-    array(select h.lane_id from head h where h.status = 'IN_FLIGHT' and h.due_at is null),
-    array(select h.lane_id from head h where h.status is null)
-  into tickets, started, running, empty
-  from picked p;
-end
-$$;
-
-comment on function rdq._take_heads(rdq.queue, uuid[], bigint[], timestamptz) is
-'Deletes and returns the heads that are due, of strict lanes in which no other claim can start a task. Skips locked
-tickets. Also returns the lanes of these heads, those in which a task runs, and those that have no head.
-ended_seqs is null except in a handoff, and for the lanes that this has just marked.';
-
-create or replace function rdq._is_only_ordered(settings rdq.queue) returns boolean
-language sql immutable
-return settings.lane_order = 'strict' and settings.lane_per_second is null and settings.breaker is null;
-
-comment on function rdq._is_only_ordered(rdq.queue) is 'Tells whether a queue restricts its lanes by their order alone.';
-
--- Serve: how a claim takes the tickets of queues that have lanes or a max_running.
---
---   _take_fairly    shares the claim between the queues, and in each between its lanes and its other tasks
---   _serve_lanes    takes turns until the claim is full
---   _start_heads    serves most strict lanes, all at once (heads.sql)
---   _serve_each     shares what is wanted between the other lanes, and writes their next turns
---   _serve_lane     takes the tickets that the gate of one lane lets through
+-- Serve: how a claim takes the tickets of lanes. Each step is one statement for all lanes of the claim.
 --
 -- Lanes are served by deficit round robin: each starts quantum * weight tasks, and then goes to the end of the line. A
 -- ticket is only taken if its task may start, so waiting costs a task neither an attempt nor a release.
 --
--- All these functions run with the settings of exchange(), which writes the leases afterwards. Until then, the tickets
--- in "taken" count as running.
-
-create or replace function rdq._take_fairly(queues text[], max_tasks integer, taken rdq.due[]) returns rdq.due[]
-language plpgsql
-as $$
-declare
-  moment constant timestamptz := clock_timestamp();
-  source record;
-  gate rdq.gate;
-  wanted integer;
-  batch rdq.due[];
-begin
-  -- As in _take_due(): first an even share from each source, then the rest from any, in random order.
-  for source in
-    with ready as materialized (
-      select w.queue, (w.settings).max_running, w.due_from, w.laned_from, w.turns_from, k.is_lanes, count(*) over () as sources
-      from rdq._low_water_marks(queues) w
-      cross join lateral (
-        (select true from rdq.turn t where t.queue = w.queue and t.at between w.turns_from and moment order by t.at limit 1)
-        union all (
-          select false
-          from rdq.due d
-          where d.queue = w.queue and d.lane_id is null and d.due_at between w.due_from and moment
-          order by d.due_at
-          limit 1
-        )
-      ) k (is_lanes)
-    )
-    select r.*, case p.pass when 1 then (max_tasks + r.sources - 1) / r.sources else max_tasks end as share
-    from ready r
-    join (values (1), (2)) p (pass) on p.pass <= r.sources
-    order by p.pass, random()
-  loop
-    wanted := least(source.share, max_tasks - cardinality(taken));
-    exit when wanted = 0;
-    if source.max_running is not null then
-      gate := rdq._lock_gate(rdq._lane_id(source.queue, ''), create_in => source.queue);
-      continue when gate.lane_id is null;
-      select least(wanted, rdq._queue_slots(source.queue, source.max_running) - count(*)) into wanted
-      from unnest(taken) t
-      where t.queue = source.queue;
-      continue when wanted <= 0;
-      perform rdq._write_gate(gate);
-    end if;
-    if source.is_lanes then
-      batch := rdq._serve_lanes(source.queue, source.turns_from, source.laned_from, wanted, taken);
-    else
-      batch := rdq._take_due(array[source.queue], array[source.due_from], wanted);
-    end if;
-    taken := taken || batch;
-  end loop;
-  return taken;
-end
-$$;
-
-comment on function rdq._take_fairly(text[], integer, rdq.due[]) is
-'Deletes due tickets of the queues, within the limits of queues and lanes. Returns them after those that the caller has
-taken, at most max_tasks in all.';
+-- All these functions run with the settings of claim(), which writes the leases afterwards. Until then, the tickets
+-- in "taken" count as running. turns_from and laned_from are the low-water marks of the queue's turns and of its tickets in
+-- lanes.
 
 create or replace function rdq._serve_lanes(
   queue text,
   turns_from timestamptz,
   laned_from timestamptz,
+  usual_share integer,
   wanted integer,
   taken rdq.due[]
 ) returns rdq.due[]
@@ -10684,277 +10333,255 @@ language plpgsql
 as $$
 declare
   -- Limits the rows that one claim spends on lanes that start nothing. The next claim goes on from there.
-  patience integer := 2000;
+  effort_left integer := 2000;
   tickets rdq.due[] := '{}';
-  postponed rdq.turn[];
-  batch rdq.due[];
+  postponed rdq._visit[];
   settings rdq.queue;
+  has_more boolean := true;
   line record;
-  heads record;
+  locked record;
+  rounds integer;
+  moment timestamptz;
   served record;
+  turns record;
 begin
-  while wanted > 0 and patience > 0 loop
-    line := rdq._take_turns(queue, turns_from, wanted);
-    exit when line.turns is null;
+  while has_more and wanted > 0 and effort_left > 0 loop
+    -- 1. Delete the turns of the lanes that are first in line. Whatever changes after this leaves a new turn.
+    line := rdq._pop_turns(queue, turns_from, most => (wanted + usual_share - 1) / usual_share);
+    exit when line.deleted is null;
+    has_more := not line.is_whole or line.sweep_after is not null;
     settings := rdq._queue(queue);
-    heads := rdq._start_heads(settings, line.turns, taken || tickets);
-    batch := heads.tickets;
-    if heads.others is not null then
-      served := rdq._serve_each(
-        settings, heads.others, line.is_whole_line, laned_from, wanted - cardinality(batch), taken || tickets, patience
-      );
-      batch := batch || served.tickets;
-      patience := served.patience;
-      postponed := postponed || served.postponed;
+    if line.sweep_after is not null then
+      effort_left := effort_left - rdq._sweep(queue, line.sweep_after);
     end if;
-    tickets := tickets || batch;
-    exit when line.is_whole_line and heads.others is null;
-    wanted := wanted - cardinality(batch);
-    patience := patience - greatest(line.deleted - cardinality(batch), 0);
+    -- A claim that locks all gates shuts out every other worker. So after a collision it begins with half of the line. A
+    -- short line is not divided, because weights count only among the lanes that are served together.
+    if line.is_contended and line.is_whole and cardinality(line.visits) >= 16 then
+      perform rdq._push_turns(queue, line.visits[cardinality(line.visits) / 2 + 1:]);
+      line.visits := line.visits[:cardinality(line.visits) / 2];
+      has_more := true;
+    end if;
+
+    -- 2. Lock their gates, so that no other claim starts a task there, and open or close their breakers.
+    locked := rdq._lock_lanes(settings, line.visits);
+    if locked.busy is not null then
+      postponed := postponed || locked.busy;
+      effort_left := effort_left - 20 * cardinality(locked.busy);  -- a gate that is being created costs a wait
+    end if;
+    if locked.has_breakers then
+      locked.lanes := rdq._switch_breakers(settings, locked.lanes);
+    end if;
+
+    -- 3. Take the tickets that each has room for. If no other lane waits, that is done for several rounds at once.
+    rounds := case when line.is_whole then greatest(wanted / locked.round_size, 1) else 1 end;
+    moment := clock_timestamp();
+    served := rdq._take_from_lanes(settings, locked.lanes, laned_from, wanted, taken || tickets, rounds, moment);
+    tickets := tickets || served.tickets;
+    wanted := wanted - cardinality(served.tickets);
+
+    -- 4. Put those that have more work back in line. Tidy up those that are empty, or have stopped at a dead letter.
+    if served.unfinished is not null then
+      turns := rdq._next_turns(served.unfinished, laned_from, moment, is_claim_full => wanted = 0);
+      postponed := postponed || turns.postponed;
+      if turns.idle is not null then
+        postponed := postponed || rdq._retire_gates(turns.idle);
+      end if;
+      if turns.dead_heads is not null and settings.lane_on_dead = 'park' then
+        effort_left := effort_left - rdq._park(queue, turns.dead_heads, greatest(effort_left, 1));
+        has_more := true;
+      end if;
+      if turns.ready is not null then
+        perform rdq._push_turns(queue, turns.ready);
+        has_more := true;
+      end if;
+    end if;
+    effort_left := effort_left - greatest(line.deleted - cardinality(served.tickets), 0);
+    -- If the claim is not full yet, lanes start less than their share, so take more of them at once.
+    usual_share := greatest(usual_share / 10, 1);
   end loop;
   -- Only now, or a long claim would come back to these lanes: it would wait for a gate, or take a burst, again and again.
   if postponed is not null then
-    insert into rdq.turn (lane_id, at, queue, hold_until) select t.lane_id, t.at, t.queue, t.hold_until from unnest(postponed) t;
+    perform rdq._push_turns(queue, postponed);
   end if;
   return tickets;
 end
 $$;
 
-comment on function rdq._serve_lanes(text, timestamptz, timestamptz, integer, rdq.due[]) is
-'Deletes and returns up to the wanted number of tickets from the lanes of one queue.';
+comment on function rdq._serve_lanes(text, timestamptz, timestamptz, integer, integer, rdq.due[]) is
+'Deletes and returns up to the wanted number of tickets from the lanes of one queue. usual_share is the quantum times the
+weight of the queue, and only says how many lanes to try first.';
 
-create or replace function rdq._serve_each(
+create or replace function rdq._take_from_lanes(
   settings rdq.queue,
-  turns rdq.turn[],
-  is_whole_line boolean,
+  lanes rdq._locked_lane[],
   laned_from timestamptz,
   wanted integer,
   taken rdq.due[],
-  inout patience integer,
+  rounds integer,
+  moment timestamptz,
   out tickets rdq.due[],
-  out postponed rdq.turn[]
+  out unfinished rdq._served_lane[]
 )
 language plpgsql
 as $$
 declare
-  lanes constant record := rdq._prepare_lanes(settings, turns);
-  -- If no other lane waits, several rounds are served at once. So a lone lane fills a claim with one statement.
-  rounds constant integer := case when is_whole_line then greatest(wanted / lanes.round_size, 1) else 1 end;
-  starting constant uuid[] := array(select t.lane_id from unnest(taken) t);
-  turn rdq.turn;
-  rules rdq.lane;
-  credit integer;
-  served record;
+  is_strict constant boolean := settings.lane_order = 'strict';
+  unleased uuid[] := '{}';
+  gate_ids uuid[];
+  tats timestamptz[];
 begin
-  tickets := '{}';
-  for place in 1 .. cardinality(turns) loop
-    exit when wanted = 0 or patience <= 0;
-    turn := turns[place];
-    if turn.sweep_after is not null then
-      patience := patience - rdq._sweep(turn);
-      turns[place] := null;
-      continue;
-    end if;
-    rules := lanes.rules[place];
-    credit := least(turn.credit, rules.quantum * rules.weight) + (rounds - 1) * rules.quantum * rules.weight;
-    served := rdq._serve_lane(
-      settings, rules, lanes.gated[place], (turn.lane_id = any (lanes.created)) is true, laned_from,
-      least(credit, wanted), cardinality(array_positions(starting, turn.lane_id)), turn.hold_until
-    );
-    tickets := tickets || served.tickets;
-    wanted := wanted - cardinality(served.tickets);
-    patience := patience - served.effort;
-    -- A lane keeps its place if the claim is full before its credit is used up.
-    turn.credit := case when wanted = 0 and served.next_at <= clock_timestamp() then nullif(credit - cardinality(served.tickets), 0) end;
-    turn.at := case when turn.credit is null then served.next_at else turn.at end;
-    turn.hold_until := served.hold_until;
-    if turn.at > clock_timestamp() then
-      postponed := postponed || turn;
-      turn := null;
-    end if;
-    turns[place] := turn;
-  end loop;
-  -- Lanes that were not served keep their places too. The low water cannot have passed them, since their old turns are
-  -- visible until these are.
-  insert into rdq.turn (lane_id, at, queue, credit, hold_until, sweep_after)
-  select t.lane_id, t.at, t.queue, t.credit, t.hold_until, t.sweep_after from unnest(turns) t where t.at is not null;
-end
-$$;
-
-comment on function rdq._serve_each(rdq.queue, rdq.turn[], boolean, timestamptz, integer, rdq.due[], integer) is
-'Serves lanes whose turns the caller has taken, in their order, and writes their next turns. Those that lie in the
-future are returned instead, for the caller to write.';
-
-create or replace function rdq._prepare_lanes(
-  settings rdq.queue,
-  turns rdq.turn[],
-  out rules rdq.lane[],
-  out gated boolean[],
-  out created uuid[],
-  out round_size bigint
-)
-language plpgsql
-as $$
-declare
-  missing uuid[];
-begin
+  if taken <> '{}' then
+    unleased := array(select t.lane_id from unnest(taken) t where t.lane_id is not null);
+  end if;
+  -- The snapshot of this statement is newer than the locks on the gates, so it has every lease that another claim wrote.
+  with room as materialized (
+    select
+      l.ordinality as place, l.lane_id, l.at, l.per_second, l.burst, (l.gate).tat, (l.gate).cooldown is not null as is_recovering,
+      l.gate_state, c.credit, c.starting, r.blocked_by, r.until, r.slots, r.head_ticket, least(c.credit, r.slots, r.tokens) as most
+    from unnest(lanes) with ordinality l
+    cross join lateral (
+      select least(l.credit, l.share) + (rounds - 1) * l.share as credit, cardinality(array_positions(unleased, l.lane_id)) as starting
+    ) c
+    cross join lateral rdq._room(settings, l.lane_id, l.max_running, l.per_second, l.burst, l.paused_until, l.gate, moment, c.starting) r
+  ),
+  -- Goes through the lanes in their order until the claim is full, and locks only the tickets that it takes.
+  picked as (
+    delete from rdq.due d
+    where d.ctid = any (array(
+      select p.ctid
+      from room r
+      cross join lateral (
+        -- A strict lane starts its head, and a recovering one its probes.
+        select t.ctid
+        from (select unnest(case when is_strict then array[r.head_ticket] else rdq._probes(r.lane_id, laned_from, moment, r.most) end)) c (ctid)
+        cross join lateral (select due.ctid from rdq.due where due.ctid = c.ctid for update skip locked) t
+        where is_strict or r.is_recovering
+        union all
+        -- Any other starts its oldest tasks. Reads due_by_lane from the low water on.
+        select t.ctid
+        from (
+          select due.ctid
+          from rdq.due
+          where due.lane_id = r.lane_id and due.due_at between laned_from and moment
+          order by due.due_at
+          limit r.most
+          for update skip locked
+        ) t
+        where not is_strict and not r.is_recovering
+        limit r.most
+      ) p
+      where r.blocked_by is null
+      limit wanted
+    ))
+    returning d as ticket, d.lane_id
+  ),
+  served as (
+    select r.*, coalesce(p.started, 0) as started, case when r.per_second is not null then
+      rdq._tat_after(r.tat, r.per_second, r.burst, moment, coalesce(p.started, 0))
+    end as new_tat
+    from room r
+    -- A full join cannot be a nested loop, whose time would grow with the square of the lanes.
+    full join (select p.lane_id, count(*)::integer as started from picked p group by p.lane_id) p on p.lane_id = r.lane_id
+    offset 0
+  )
   select
-    array_agg(r), array_agg(g.needed or g.present), sum(r.quantum * r.weight),
-    array_agg(t.lane_id) filter (where g.needed and not g.present and t.sweep_after is null)
-  into rules, gated, round_size, missing
-  from unnest(turns) t
-  cross join lateral rdq._lane_rules(settings, t.lane_id) r
+    array(select p.ticket from picked p),
+    array_agg(row(
+      s.lane_id, s.place, s.at, s.started, n.credit_left, n.blocked_by, s.until, n.next_token_at, n.is_gate_unused
+    )::rdq._served_lane) filter (where not n.is_filled),
+    array_agg(s.lane_id) filter (where n.writes_gate), array_agg(s.new_tat) filter (where n.writes_gate)
+  into tickets, unfinished, gate_ids, tats
+  from served s
   cross join lateral (
     select
-      settings.lane_order = 'strict' or num_nonnulls(r.max_running, r.per_second, settings.breaker, t.hold_until) > 0 as needed,
-      (select g.lane_id from rdq.gate g where g.lane_id = t.lane_id) is not null as present
-    offset 0
-  ) g;
-  if missing is not null then
-    created := rdq._create_gates(settings.queue, missing);
+      s.credit - s.started as credit_left,
+      coalesce(s.blocked_by, case when s.started = s.slots then 'max_running' end) as blocked_by,
+      rdq._next_token_at(s.new_tat, s.per_second, s.burst) as next_token_at,
+      s.gate_state <> 'needless' and s.started + s.starting = 0 as is_gate_unused,
+      -- A lane that we have filled needs nothing more: it gets a turn when one of its attempts ends.
+      (s.started > 0 and s.started = s.slots and s.until is null) is true as is_filled,
+      -- Every start writes the gate, so that a claim with an older snapshot fails. A new gate has been written already.
+      case
+        when s.started > 0 then s.gate_state = 'locked' or s.new_tat is not null
+        else s.tat is not null and (s.new_tat >= s.tat) is not true  -- the rate was raised or removed
+      end as writes_gate
+  ) n;
+  if gate_ids is not null then
+    update rdq.gate g
+    set tat = n.tat
+    from unnest(gate_ids, tats) n (lane_id, tat)
+    where g.ctid = (select o.ctid from rdq.gate o where o.lane_id = n.lane_id);
   end if;
 end
 $$;
 
-comment on function rdq._prepare_lanes(rdq.queue, rdq.turn[]) is
-'Returns for each turn the settings of its lane and whether that has a gate, and how many tasks all of them start in
-one round. Creates the gates that are missing, and returns their ids.';
+comment on function rdq._take_from_lanes(rdq.queue, rdq._locked_lane[], timestamptz, integer, rdq.due[], integer, timestamptz) is
+'Deletes and returns the tickets that the lanes may start, and writes their gates. Skips locked tickets. Also returns the
+lanes that may need another turn.';
 
-create or replace function rdq._serve_lane(
-  settings rdq.queue,
-  rules rdq.lane,
-  is_gated boolean,
-  is_gate_new boolean,
+create or replace function rdq._next_turns(
+  lanes rdq._served_lane[],
   laned_from timestamptz,
-  most integer,
-  starting integer,
-  inout hold_until timestamptz,
-  out tickets rdq.due[],
-  out next_at timestamptz,
-  out effort integer
+  served_at timestamptz,
+  is_claim_full boolean,
+  out ready rdq._visit[],
+  out postponed rdq._visit[],
+  out idle uuid[],
+  out dead_heads uuid[]
 )
 language plpgsql
 as $$
-declare
-  stored constant rdq.gate := case
-    when is_gate_new then rdq._new_gate(rules.lane_id, rules.queue)
-    when is_gated then rdq._lock_gate(rules.lane_id)
-  end;
-  moment constant timestamptz := clock_timestamp();
-  gate rdq.gate := stored;
-  room record;
 begin
-  tickets := '{}';
-  effort := 0;
-  if is_gated and gate.lane_id is null then
-    -- Another claim is serving the lane, and may not see what our turn stood for.
-    next_at := moment + rdq._locked_delay();
-    effort := 20;
-    return;
-  end if;
-  if num_nonnulls(settings.breaker, gate.judged_from, hold_until) > 0 then
-    gate := rdq._switch_breaker(settings, gate, moment, hold_until);
-    hold_until := null;
-  end if;
-  room := rdq._room(settings, rules, gate, moment, starting);
-  if room.blocked_by is null and gate.cooldown is not null and settings.lane_order = 'free' then
-    tickets := rdq._take_probes(rules.lane_id, laned_from, moment, least(most, room.slots, room.tokens));
-  elsif room.blocked_by is null and (room.head_id is not null or settings.lane_order = 'free') then
-    tickets := rdq._take_of_lane(rules.lane_id, room.head_id, laned_from, moment, least(most, room.slots, room.tokens));
-  elsif room.blocked_by = 'dead_head' and settings.lane_on_dead = 'park' then
-    effort := rdq._park(room.head_id);
-  end if;
-  gate.tat := rdq._tat(gate.tat, rules.per_second, rules.burst, moment) + rdq._periods(cardinality(tickets), rules.per_second);
-  if is_gated and (gate.tat is distinct from stored.tat or cardinality(tickets) > 0 and not is_gate_new) then
-    perform rdq._write_gate(gate);
-  end if;
-  if room.blocked_by = 'paused' then
-    -- The pause must outlast this transaction, which may have written tickets that other claims cannot see yet.
-    perform from rdq.lane l where l.lane_id = rules.lane_id and l.paused_until = rules.paused_until for update skip locked;
-    next_at := case when found then room.until else moment + rdq._locked_delay() end;
-  elsif room.blocked_by is not null then
-    next_at := room.until;
-  elsif cardinality(tickets) is distinct from room.slots then
-    next_at := rdq._next_turn_at(rules, gate, laned_from, moment, cardinality(tickets), starting);
-  else
-    -- A lane that is full now gets a turn when an attempt ends. It needs one only for a kept place that expires.
-    next_at := room.until;
-  end if;
+  select
+    array_agg(case
+      -- The claim was full before the lane had used up its credit, so the lane stays at the front of the line.
+      when is_claim_full and l.credit_left > 0 then row(l.lane_id, l.at, l.credit_left, null)::rdq._visit
+      else row(l.lane_id, served_at + l.place * interval '1 microsecond', null, null)::rdq._visit
+    end) filter (where l.next_at <= served_at),
+    array_agg(row(l.lane_id, l.next_at, null, null)::rdq._visit) filter (where l.next_at > served_at),
+    array_agg(l.lane_id) filter (where l.is_gate_unused and l.blocked_by is null and l.next_at is null),
+    array_agg(l.lane_id) filter (where l.blocked_by = 'dead_head')
+  into ready, postponed, idle, dead_heads
+  from (
+    -- next_at is null if the lane is empty, or if whoever ends its wait will leave a turn.
+    select l.*, case
+      when l.blocked_by = 'paused' then rdq._pause_end(l.lane_id, l.until)
+      when l.blocked_by is not null then l.until
+      else (
+        -- Reads one entry of due_by_lane. A due ticket that we wanted and did not get is locked.
+        select case
+          when d.due_at <= served_at and l.started = 0 and not is_claim_full then clock_timestamp() + rdq._locked_delay()
+          else greatest(d.due_at, l.next_token_at)
+        end
+        from rdq.due d
+        where d.lane_id = l.lane_id and d.due_at >= laned_from
+        order by d.due_at
+        limit 1
+      )
+    end as next_at
+    from unnest(lanes) l
+    offset 0
+  ) l;
 end
 $$;
 
-comment on function rdq._serve_lane(rdq.queue, rdq.lane, boolean, boolean, timestamptz, integer, integer, timestamptz) is
-'Deletes and returns the tickets that a lane may start now. Also returns the time of its next turn, or null if it
-needs none; the effort that went into anything else, in rows; and hold_until, if it could not be applied.';
+comment on function rdq._next_turns(rdq._served_lane[], timestamptz, timestamptz, boolean) is
+'Decides when lanes need their next turn: now (ready), later (postponed) or never. Of the last kind, it returns those that
+are empty and still have a gate (idle), and those that have stopped at a dead letter.';
 
-create or replace function rdq._take_of_lane(lane_id uuid, head_id uuid, laned_from timestamptz, moment timestamptz, most integer)
-returns rdq.due[]
+create or replace function rdq._pause_end(lane_id uuid, until timestamptz) returns timestamptz
 language plpgsql
 as $$
-declare
-  tickets rdq.due[];
 begin
-  if head_id is null then
-    -- Reads due_by_lane from the low water on, and only tickets that it takes.
-    with picked as (
-      delete from rdq.due d
-      where d.ctid = any (array(
-        select due.ctid
-        from rdq.due
-        where due.lane_id = _take_of_lane.lane_id and due.due_at between laned_from and moment
-        order by due.due_at
-        limit most
-        for update skip locked
-      ))
-      returning d as ticket
-    )
-    select array_agg(p.ticket) into tickets from picked p;
-  else
-    -- The head may have been cancelled and redriven since it was found. "is true" leaves the planner only due_pkey.
-    delete from rdq.due d
-    where d.ctid = (
-      select due.ctid
-      from rdq.due
-      where due.task_id = head_id and (due.lane_id = _take_of_lane.lane_id and due.due_at <= moment) is true
-      for update skip locked
-    )
-    returning array[d] into tickets;
-  end if;
-  return coalesce(tickets, '{}');
+  -- This transaction may have written tickets that other claims cannot see yet. A resume must wait until they can, or its
+  -- turn would be used up for nothing.
+  perform from rdq.lane l where l.lane_id = _pause_end.lane_id and l.paused_until = coalesce(until, 'infinity') for update skip locked;
+  return case when found then until else clock_timestamp() + rdq._locked_delay() end;
 end
 $$;
 
-comment on function rdq._take_of_lane(uuid, uuid, timestamptz, timestamptz, integer) is
-'Deletes and returns the oldest due tickets of a lane, or only its head if that is given. Skips locked tickets.';
-
-create or replace function rdq._next_turn_at(
-  rules rdq.lane,
-  gate rdq.gate,
-  laned_from timestamptz,
-  moment timestamptz,
-  served integer,
-  starting integer
-) returns timestamptz
-language plpgsql
-as $$
-declare
-  due_at constant timestamptz := (
-    select d.due_at from rdq.due d where d.lane_id = rules.lane_id and d.due_at >= laned_from order by d.due_at limit 1
-  );
-begin
-  if due_at <= moment and served = 0 then
-    return moment + rdq._locked_delay();
-  elsif due_at is not null then
-    return greatest(due_at, rdq._next_token_at(gate.tat, rules.per_second, rules.burst), clock_timestamp());
-  elsif gate.lane_id is not null and served + starting = 0 then
-    return rdq._retire_gate(gate, moment);
-  end if;
-  return null;
-end
-$$;
-
-comment on function rdq._next_turn_at(rdq.lane, rdq.gate, timestamptz, timestamptz, integer, integer) is
-'Returns when a lane that is neither blocked nor full needs its next turn, or null if it is empty.';
+comment on function rdq._pause_end(uuid, timestamptz) is
+'Returns when a paused lane needs its next turn: at the end of the pause, or soon if an operator is changing the lane.';
 
 create or replace function rdq._locked_delay() returns interval
 language sql immutable
@@ -10962,122 +10589,6 @@ return interval '10 ms';
 
 comment on function rdq._locked_delay() is
 'Returns when to look again at a lane whose gate or ticket another transaction has locked.';
-
--- Handoff: an exchange goes on with the strict lanes whose tasks it has just reported, and writes no turns for them.
---
--- If nothing else waits, the next head takes the place of the lease that has ended. That needs no gate: every other
--- claim sees either the old lease or the new one, and so starts nothing there. A lane that is empty loses its gate at once.
--- Any other lane gets its turn, at the end of the line.
---
--- due_by_seq keeps the entries of finished tasks until a vacuum, so a run of handoffs searches from the ended lease onwards.
--- A slow submit, a redrive or an import may add an earlier task, but leaves a turn. So the first handoff marks the gate
--- and then searches from the beginning, and a claim that uses up a turn removes the mark. While the lane has the mark and no
--- turn, it has no ticket below its first lease.
---
--- These functions run with the settings of exchange(), and only at READ COMMITTED.
-
-create or replace function rdq._take_after(
-  leases rdq.lease[],
-  queues text[],
-  due_froms timestamptz[],
-  max_tasks integer,
-  others_wait boolean
-) returns rdq.due[]
-language plpgsql
-as $$
-declare
-  moment constant timestamptz := clock_timestamp();
-  owed rdq.lease[] := leases;
-  tickets rdq.due[] := '{}';
-  settings rdq.queue;
-  lane_ids uuid[];
-  seqs bigint[];
-  unmarked uuid[];
-begin
-  for settings in select q.* from rdq.queue q where q.queue = any (queues) and rdq._is_only_ordered(q) loop
-    if not others_wait and cardinality(leases) <= max_tasks then
-      select array_agg(l.lane_id), array_agg(case when g.is_marked then l.seq end), array_agg(l.lane_id) filter (where not g.is_marked)
-      into lane_ids, seqs, unmarked
-      -- A claim that began before the lane was strict may have added a second lease.
-      from (select l.lane_id, min(l.seq) as seq from unnest(leases) l where l.queue = settings.queue group by l.lane_id) l
-      cross join lateral (select g.tat is not null as is_marked from rdq.gate g where g.lane_id = l.lane_id and rdq._is_blank(g) limit 1) g
-      where (select o.lane_id from rdq.lane o where o.lane_id = l.lane_id) is null
-        -- Tasks without a lane have no turns, and must not starve either.
-        and (
-          select true
-          from unnest(queues, due_froms) w (queue, due_from)
-          where (
-            select d.due_at
-            from rdq.due d
-            where d.queue = w.queue and d.lane_id is null and d.due_at between w.due_from and moment
-            order by d.due_at
-            limit 1
-          ) is not null
-          limit 1
-        ) is null;
-      if unmarked is not null then
-        update rdq.gate g
-        set tat = '-infinity'
-        where g.lane_id = any (array(
-          select o.lane_id from rdq.gate o where o.lane_id = any (unmarked) and o.tat is null for update skip locked
-        ));
-      end if;
-      if lane_ids is not null then
-        tickets := tickets || (rdq._take_heads(settings, lane_ids, seqs, moment)).tickets;
-        if cardinality(tickets) = cardinality(leases) then
-          return tickets;
-        end if;
-        owed := array(select l::rdq.lease from unnest(owed) l where l.lane_id not in (select t.lane_id from unnest(tickets) t));
-      end if;
-    end if;
-    owed := rdq._retire_empty(settings.queue, owed);
-  end loop;
-  if owed <> '{}' then
-    perform rdq._give_turns_after(owed);
-  end if;
-  return rdq._take_fairly(queues, max_tasks, tickets);
-end
-$$;
-
-comment on function rdq._take_after(rdq.lease[], text[], timestamptz[], integer, boolean) is
-'Does what _take_fairly() does, for an exchange that has recorded the successes of these leases and owes their lanes a
-turn. others_wait says that a turn may be due, or that a queue has a max_running.';
-
-create or replace function rdq._retire_empty(queue text, leases rdq.lease[]) returns rdq.lease[]
-language plpgsql
-as $$
-declare
-  retired uuid[];
-begin
-  with deleted as (
-    delete from rdq.gate g
-    where g.ctid = any (array(
-      select g.ctid
-      from unnest(leases) l
-      cross join lateral (select g.ctid from rdq.gate g where g.lane_id = l.lane_id and rdq._is_blank(g) for update skip locked) g
-      where l.queue = _retire_empty.queue
-        and (select d.task_id from rdq.due d where d.lane_id = l.lane_id and d.seq >= l.seq order by d.seq limit 1) is null
-    ))
-    returning g.lane_id
-  )
-  select array_agg(d.lane_id) into retired from deleted d;
-  if retired is null then
-    return leases;
-  end if;
-  -- Until we locked the gate, another claim could use up the turn of a new task, because it still saw our lease. So this
-  -- reads the lanes again.
-  return array(
-    select l::rdq.lease
-    from unnest(leases) l
-    where (l.lane_id in (select unnest(retired))) is not true
-      or (select d.task_id from rdq.due d where d.lane_id = l.lane_id order by d.seq limit 1) is not null
-  );
-end
-$$;
-
-comment on function rdq._retire_empty(text, rdq.lease[]) is
-'Deletes the gates of those strict lanes of ended leases in which no task waits. Skips locked gates. Returns the leases
-whose lanes still need a turn.';
 
 -- Payloads as people see them.
 --
@@ -14891,12 +14402,11 @@ begin
       hint = 'Give a patch that has only the values that you want to change.';
   end if;
   -- What a queue has accepted is not checked again, even if its limits have changed.
-  task.payload := coalesce(payload, case when to_queue collate "C" <> task.queue then task.payload end, '');
-  task.queue := coalesce(to_queue, task.queue);
-  task.content_type := coalesce(content_type, task.content_type);
-  task.headers := coalesce(headers, '{}');
-  task.give_up_at := give_up_at;
-  perform rdq._check_task(task, run_at, null, (rdq._queue(task.queue)).max_payload_bytes);
+  perform rdq._check_task(rdq._new_submission(
+    task.id, coalesce(to_queue, task.queue), task.handler, task.handler_version,
+    coalesce(payload, case when to_queue collate "C" <> task.queue then task.payload end, ''), coalesce(content_type, task.content_type),
+    headers, give_up_at => give_up_at
+  ), run_at, null, (rdq._queue(coalesce(to_queue, task.queue))).max_payload_bytes);
 end
 $$;
 
@@ -14996,7 +14506,7 @@ $$;
 comment on function rdq._merge_patch(json, jsonb) is
 'Applies a JSON merge patch (RFC 7396, section 2). Values that it does not name keep their text and their order.';
 
--- The move of a redrive: from rdq.dead to rdq.due, with a new deadline, a dedupe key and perhaps a new place.
+-- The move of a redrive: from rdq.dead to rdq.due, with a new deadline, a dedupe key and perhaps a new queue.
 --
 -- It deletes the ticket in rdq.dead. If somebody else redrives the same task, only one of the two finds that ticket.
 
@@ -15041,14 +14551,14 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  tickets tid[];
+  ctids tid[];
   locked uuid[];
   keyed uuid[];
-  spent uuid[];
-  blocked uuid[] := '{}';
-  late uuid[] := '{}';
+  without_span uuid[];
+  key_held uuid[] := '{}';
+  misordered uuid[] := '{}';
   staying uuid[];
-  due_again rdq.due[];
+  due_again rdq._ticket[];
   any_strict boolean;
   any_by_handler boolean;
 begin
@@ -15063,10 +14573,10 @@ begin
   -- Reads dead_pkey once, and so locks the dead letters in the order of their ids; skips those that another transaction has
   -- locked. While a ticket is locked, nobody changes it or its task, so the next ticket is made at once. Dedupe keys are
   -- taken before any ticket is deleted.
-  with taken (tickets, locked, due_again, keyed, spent, targets) as (
+  with candidates (ctids, locked, due_again, keyed, without_span, targets) as (
     select
-      array_agg(d.ticket), array_agg(d.task_id),
-      array_agg(rdq._ticket(
+      array_agg(d.ctid), array_agg(d.task_id),
+      array_agg(rdq._new_ticket(
         d.task_id, d.queue, d.start_at, d.life + 1,
         coalesce(_redrive.give_up_at, case when t.span > interval '0' then d.start_at + t.span end), d.lane_id, d.seq
       )),
@@ -15074,7 +14584,7 @@ begin
       array_agg(distinct coalesce(to_queue collate "C", d.queue))
     from (
       select
-        d.ctid as ticket, d.task_id, d.queue, d.life, d.lane_id, d.seq,
+        d.ctid, d.task_id, d.queue, d.life, d.lane_id, d.seq,
         greatest(run_ats[width_bucket(d.task_id, task_ids)], moment) as start_at
       from rdq.dead d
       -- Somebody else may have redriven it since it was chosen, and it may have died again.
@@ -15089,26 +14599,26 @@ begin
       limit 1
     ) t
   )
-  select t.tickets, t.locked, t.due_again, t.keyed, t.spent, q.*
-  into tickets, locked, due_again, keyed, spent, any_strict, any_by_handler
-  from taken t
+  select t.ctids, t.locked, t.due_again, t.keyed, t.without_span, q.*
+  into ctids, locked, due_again, keyed, without_span, any_strict, any_by_handler
+  from candidates t
   cross join lateral (
     select bool_or(q.lane_order = 'strict'), bool_or(q.lane_by = 'handler') from rdq.queue q where q.queue = any (t.targets)
   ) q;
-  if spent is null or give_up_at is not null then
-    spent := '{}';
+  if without_span is null or give_up_at is not null then
+    without_span := '{}';
   end if;
   if any_strict and out_of_order is not true then
-    late := array(select l.id from unnest(locked) l (id) where l.id <> all (spent) and rdq._is_out_of_order(l.id, to_queue, to_handler));
+    misordered := array(select l.id from unnest(locked) l (id) where l.id <> all (without_span) and rdq._is_out_of_order(l.id, to_queue, to_handler));
   end if;
   if keyed is not null then
-    blocked := rdq._blocked_by_key(array(select unnest(keyed) except select unnest(spent || late)), to_queue);
+    key_held := rdq._blocked_by_key(array(select unnest(keyed) except select unnest(without_span || misordered)), to_queue);
   end if;
-  staying := blocked || spent || late;
+  staying := key_held || without_span || misordered;
   if staying <> '{}' then
     due_again := (select array_agg(d) from unnest(due_again) d where d.task_id <> all (staying));
   end if;
-  delete from rdq.dead d where d.ctid = any (tickets) and d.task_id <> all (staying);
+  delete from rdq.dead d where d.ctid = any (ctids) and d.task_id <> all (staying);
   if num_nonnulls(to_queue, to_handler, to_handler_version) > 0 or any_by_handler then
     due_again := rdq._reroute(due_again, to_queue, to_handler, to_handler_version);
   end if;
@@ -15122,11 +14632,11 @@ begin
   return query
     select d.task_id, d.due_at, d.life, null::text from unnest(due_again) d
     union all
-    select b.task_id, null, null, 'key_held' from unnest(blocked) b (task_id)
+    select b.task_id, null, null, 'key_held' from unnest(key_held) b (task_id)
     union all
-    select s.task_id, null, null, 'no_span' from unnest(spent) s (task_id)
+    select s.task_id, null, null, 'no_span' from unnest(without_span) s (task_id)
     union all
-    select l.task_id, null, null, 'out_of_order' from unnest(late) l (task_id)
+    select l.task_id, null, null, 'out_of_order' from unnest(misordered) l (task_id)
     union all
     select o.task_id, null, null, 'locked'
     from (
@@ -15144,8 +14654,8 @@ function. The result says why a dead letter was skipped: key_held, a live task h
 submitted after its own deadline and no other is given; out_of_order, its strict lane has not waited for it;
 locked, by another transaction. Tasks that are not dead are not returned.';
 
-create or replace function rdq._reroute(tickets rdq.due[], to_queue text, to_handler text, to_handler_version text)
-returns rdq.due[]
+create or replace function rdq._reroute(tickets rdq._ticket[], to_queue text, to_handler text, to_handler_version text)
+returns rdq._ticket[]
 language plpgsql
 -- Runs with the settings of _redrive().
 as $$
@@ -15167,15 +14677,15 @@ begin
     select d.task_id from unnest(tickets) d where d.lane_id is null or num_nonnulls(to_queue, to_handler, to_handler_version) > 0
   ));
   return (
-    select array_agg(rdq._ticket(d.task_id, t.queue, d.due_at, d.life, d.give_up_at, rdq._lane_id(t.queue, t.lane), t.seq))
+    select array_agg(rdq._new_ticket(d.task_id, t.queue, d.due_at, d.life, d.give_up_at, rdq._lane_id(t.queue, t.lane), t.seq))
     from unnest(tickets) d
     cross join lateral (select t.queue, t.lane, t.seq from rdq.task t where t.id = d.task_id limit 1) t
   );
 end
 $$;
 
-comment on function rdq._reroute(rdq.due[], text, text, text) is
-'Gives tasks that are being redriven their new queue, handler and lane, and returns their tickets for that place.';
+comment on function rdq._reroute(rdq._ticket[], text, text, text) is
+'Gives tasks that are being redriven their new queue, handler and lane, and returns their tickets with these.';
 
 create or replace function rdq._span(give_up_at timestamptz, run_at timestamptz, created_at timestamptz) returns interval
 language sql immutable parallel safe
@@ -16133,7 +15643,7 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   start_at constant timestamptz := greatest(run.next_due_at, moment);
-  batch constant integer := least(max_tasks, rdq._room(run), case when run.per_second is not null then
+  batch constant integer := least(max_tasks, rdq._slow_start_allows(run), case when run.per_second is not null then
     greatest(0, floor(extract(epoch from moment + interval '10 seconds' - start_at) * run.per_second) + 1)
   end);
   overdue constant text := 'it waits for tasks that are overdue';
@@ -16479,7 +15989,7 @@ begin
   set tried_at = clock_timestamp(), sent_before = run.sent
   where f.redrive_id = run.redrive_id and run.phase = 'CANARY';
   if found then
-    perform rdq._retry_now(array(select f.task_id from rdq._retrying_again(run.redrive_id, null) f), run.per_second);
+    perform rdq._bring_forward(array(select f.task_id from rdq._retrying_again(run.redrive_id, null) f), run.per_second);
   else
     run.phase := 'REST';
   end if;
@@ -16618,7 +16128,7 @@ return rdq._max_out(run) is not null;
 
 comment on function rdq._starts_slowly(rdq.redrive_run) is 'Tells whether a redrive was started with slow_start.';
 
-create or replace function rdq._room(run rdq.redrive_run) returns bigint
+create or replace function rdq._slow_start_allows(run rdq.redrive_run) returns bigint
 language sql stable
 as $$
   select greatest(rdq._max_out(run) - (
@@ -16628,7 +16138,7 @@ as $$
   where r.redrive_id = run.redrive_id and r.growth is not null
 $$;
 
-comment on function rdq._room(rdq.redrive_run) is 'Returns how many more tasks a redrive may start now, or null without slow start.';
+comment on function rdq._slow_start_allows(rdq.redrive_run) is 'Returns how many more tasks a redrive may start now, or null without slow start.';
 
 create or replace function rdq._may_halt(run rdq.redrive_run) returns boolean
 language sql stable
@@ -16651,7 +16161,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 begin
   if not rdq._starts_slowly(run) or run.sent = run.succeeded + run.died + run.cancelled
-    or rdq._room(run) > 0 and (
+    or rdq._slow_start_allows(run) > 0 and (
       run.sent + run.key_held + run.no_span + run.no_longer_dead < run.matched
       or exists (select from rdq.redrive_repeat p where p.redrive_id = run.redrive_id)
     )
@@ -16836,7 +16346,7 @@ begin
     dead_ids, array(select start_at + step * n from generate_series(0, cardinality(dead_ids) - 1) n),
     died_until => moment, redrive_id => run.redrive_id, out_of_order => run.out_of_order
   ) r;
-  hurried := cardinality(rdq._retry_now(waiting_ids, run.per_second, start_at + step * revived));
+  hurried := cardinality(rdq._bring_forward(waiting_ids, run.per_second, start_at + step * revived));
   delete from rdq.redrive_repeat p
   using unnest(chosen) c
   where (p.redrive_id, p.failed_at, p.task_id) = (c.redrive_id, c.failed_at, c.task_id) and c.task_id <> all (locked);
@@ -17120,7 +16630,7 @@ declare
   leases rdq.lease[] := '{}';
   tickets rdq.due[];
 begin
-  -- Locks the leases in the order of their ids, as _take() does. Skips what is locked.
+  -- Locks the leases in the order of their ids, as _take_leases() does. Skips what is locked.
   select array_agg(l.task_id), array_agg(l.claim_token) into held, tokens
   from (
     select l.task_id, l.claim_token
@@ -17130,8 +16640,8 @@ begin
     for update skip locked
   ) l;
   if held is not null then
-    leases := rdq._take(held, tokens);
-    perform rdq._keep_places(leases);
+    leases := rdq._take_leases(held, tokens);
+    perform rdq._keep_slots(leases);
   end if;
   with taken as (
     delete from rdq.due d
@@ -17142,8 +16652,8 @@ begin
   )
   select array_agg(t.ticket) into tickets from taken t;
   perform rdq._conclude(
-    array_agg(rdq._cancelled_attempt(l, moment, reason)), array_agg(l.give_up_at),
-    array_fill(null::timestamptz, array[count(*)::integer]), 'CANCELLED'
+    array_agg(rdq._end_of(l, 'RELEASED', moment, claim_token => l.claim_token)),
+    array[jsonb_build_object('message', rdq._clip_message(concat_ws(': ', 'cancelled by ' || rdq._actor(), reason)))], 'CANCELLED'
   )
   from unnest(leases) l
   having count(*) > 0;
@@ -17160,21 +16670,6 @@ $$;
 comment on function rdq._cancel_many(uuid[], uuid[], integer, text) is
 'Cancels at most max_tasks of these tasks, if they are still waiting or held. Skips those that another transaction
 has locked.';
-
-create or replace function rdq._cancelled_attempt(lease rdq.lease, moment timestamptz, reason text) returns rdq.attempt
-language plpgsql stable
-as $$
-declare
-  attempt rdq.attempt := rdq._attempt(lease, 'RELEASED', moment,
-    rdq._clip_message(concat_ws(': ', 'cancelled by ' || rdq._actor(), reason)));
-begin
-  attempt.claim_token := lease.claim_token;
-  return attempt;
-end
-$$;
-
-comment on function rdq._cancelled_attempt(rdq.lease, timestamptz, text) is
-'Returns the attempt that records a cancelled claim. It keeps the claim token, so that a late report can find it.';
 
 -- Purge: deletes a task that has ended. Retention does that too; nothing else does. purge_run.sql purges many.
 --
@@ -17309,7 +16804,7 @@ begin
       select a.queue from rdq.attempt a where a.task_id = s.id and a.outcome = 'SUCCEEDED' limit 1
     ) a;
     with gone as (delete from rdq.attempt a where a.task_id = any (dead || succeeded) returning a.stack)
-    select stacks || array_agg(g.stack) into stacks from gone g where octet_length(g.stack) = 23;
+    select stacks || array_agg(g.stack) into stacks from gone g where rdq._is_stack_key(g.stack);
     delete from rdq.tally s where s.task_id = any (dead || succeeded);
     -- One look spares an installation without brokers two for each task.
     if exists (select from rdq.origin) then
@@ -17320,7 +16815,7 @@ begin
     delete from rdq.task t where t.id = any (dead || succeeded);
   end loop;
   if stacks is not null then
-    perform rdq._sweep_stacks(stacks);
+    perform rdq._collect_stacks(stacks);
   end if;
 end
 $$;
@@ -18182,9 +17677,10 @@ create or replace function rdq._enveloped_task(envelope jsonb) returns rdq.task
 language plpgsql
 as $$
 declare
+  given rdq._submission;
   task rdq.task;
 begin
-  task := rdq._new_task(
+  given := rdq._new_submission(
     (envelope ->> 'id')::uuid, envelope ->> 'queue', envelope ->> 'handler', envelope ->> 'handler_version',
     rdq._enveloped_bytes(envelope, '{payload}'), envelope ->> 'content_type',
     -- rdq's own headers, which no producer may give, are checked like the others.
@@ -18193,7 +17689,10 @@ begin
     (envelope ->> 'created_at')::timestamptz, (envelope ->> 'run_at')::timestamptz, envelope ->> 'lane', (envelope ->> 'seq')::bigint
   );
   -- The task was accepted once, so the queue's max_payload_bytes does not apply.
-  perform rdq._check_task(task, null, null, null);
+  perform rdq._check_task(given, null, null, null);
+  select given.* into
+    task.id, task.queue, task.handler, task.handler_version, task.payload, task.content_type, task.headers, task.max_attempts,
+    task.give_up_at, task.dedupe_key, task.created_at, task.run_at, task.lane, task.seq;
   task.headers := envelope -> 'headers';
   task.first_handler := envelope #>> '{edited,first_handler}';
   task.first_payload_hash := decode(envelope #>> '{edited,first_payload_sha256}', 'hex');
@@ -18283,7 +17782,7 @@ begin
     values (id, rdq._enveloped_bytes(envelope, '{origin,likeness}'), rdq._enveloped_bytes(envelope, '{origin,content}'));
   end if;
   if status = 'PENDING' then
-    perform rdq._schedule(array[rdq._ticket(
+    perform rdq._schedule(array[rdq._new_ticket(
       id, settings.queue, (envelope ->> 'next_attempt_at')::timestamptz, (envelope ->> 'redrive_count')::integer,
       (envelope ->> 'deadline_at')::timestamptz, lane_id, (envelope ->> 'seq')::bigint
     )]);
@@ -19329,9 +18828,9 @@ begin
   end loop;
   select d.* into ticket from rdq.due d where d.task_id = task.id and status = 'PENDING';
   if exists (select from rdq._last_failure(ticket.task_id, ticket.life)) then
-    next_attempt_at := coalesce((rdq._retry_now(array[task.id]))[1].due_at, ticket.due_at);
+    next_attempt_at := coalesce((rdq._bring_forward(array[task.id]))[1].due_at, ticket.due_at);
   elsif rdq._scheduled_ahead(ticket, clock_timestamp()) is not null then
-    next_attempt_at := coalesce((rdq._reschedule(array[task.id]))[1].due_at, ticket.due_at);
+    next_attempt_at := coalesce((rdq._correct_due_times(array[task.id]))[1].due_at, ticket.due_at);
   else
     perform rdq._task(task.id);
     raise sqlstate 'RD004' using
@@ -19380,7 +18879,7 @@ declare
   last_id uuid;
   chosen rdq.due[];
   locked uuid[];
-  moved rdq.due[];
+  moved rdq._ticket[];
   start_at timestamptz;
 begin
   -- Reads due_pkey from the cursor on. The order of due times would change with the work itself, and a task that failed
@@ -19428,7 +18927,7 @@ begin
     where c.due_at > statement_timestamp()
   );
   start_at := greatest(given.next_at, clock_timestamp());
-  moved := rdq._retry_now(locked, given.per_second, start_at);
+  moved := rdq._bring_forward(locked, given.per_second, start_at);
   perform rdq._audit('retry_now_batch', queue => m.queue, filter => selection, affected => count(*), reason => given.reason,
     after => jsonb_strip_nulls(jsonb_build_object('per_second', given.per_second, 'last_due_at', max(m.due_at))))
   from unnest(moved) m
@@ -19505,8 +19004,8 @@ $$;
 comment on function rdq._retry_options(jsonb) is
 'Reads the options of retry_now_batch(). A page has the next time of the pace, and the last id that was read.';
 
-create or replace function rdq._retry_now(task_ids uuid[], per_second double precision default null, start_at timestamptz default null)
-returns rdq.due[]
+create or replace function rdq._bring_forward(task_ids uuid[], per_second double precision default null, start_at timestamptz default null)
+returns rdq._ticket[]
 language plpgsql
 set enable_seqscan = off
 set enable_nestloop = on
@@ -19516,9 +19015,9 @@ as $$
 declare
   first_at constant timestamptz := coalesce(start_at, clock_timestamp());
   places tid[];
-  tickets rdq.due[];
+  tickets rdq._ticket[];
 begin
-  select array_agg(d.place), array_agg(rdq._ticket(d.task_id, d.queue, p.at, d.life, d.give_up_at, d.lane_id, d.seq))
+  select array_agg(d.place), array_agg(rdq._new_ticket(d.task_id, d.queue, p.at, d.life, d.give_up_at, d.lane_id, d.seq))
   into places, tickets
   from unnest(task_ids) with ordinality g (task_id, number)
   cross join lateral (select first_at + coalesce(rdq._periods(g.number::integer - 1, per_second), '0') as at) p
@@ -19534,7 +19033,7 @@ begin
 end
 $$;
 
-comment on function rdq._retry_now(uuid[], double precision, timestamptz) is
+comment on function rdq._bring_forward(uuid[], double precision, timestamptz) is
 'Makes waiting tasks due from start_at or now on, in the given order and at a rate, and returns their new tickets. Skips
 those that are due sooner anyway, are locked, or do not wait. No id may be given twice.';
 
@@ -19578,7 +19077,7 @@ begin
       when 'purge' then
         perform rdq.cancel_purge(p.id, why) from unnest(ahead.ids) p (id);
       when 'waiting task' then
-        perform from unnest(rdq._reschedule(ahead.ids));
+        perform from unnest(rdq._correct_due_times(ahead.ids));
       when 'lease' then
         update rdq.lease l
         set claimed_at = moment, expires_at = moment + (l.expires_at - l.claimed_at)
@@ -19800,7 +19299,7 @@ $$;
 
 comment on function rdq._last_sent_by(rdq.redrive_run) is 'Returns a time that the clock had reached when a bulk redrive last sent a task.';
 
-create or replace function rdq._reschedule(task_ids uuid[]) returns rdq.due[]
+create or replace function rdq._correct_due_times(task_ids uuid[]) returns rdq._ticket[]
 language plpgsql
 set enable_seqscan = off
 set enable_nestloop = on
@@ -19810,9 +19309,9 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   locked tid[];
-  tickets rdq.due[];
+  tickets rdq._ticket[];
 begin
-  select array_agg(d.place), array_agg(rdq._ticket(
+  select array_agg(d.place), array_agg(rdq._new_ticket(
     d.task_id, d.queue, greatest(moment, (select t.run_at from rdq.task t where t.id = d.task_id and d.life = 0)), d.life,
     d.give_up_at, d.lane_id, d.seq
   ))
@@ -19832,7 +19331,7 @@ begin
 end
 $$;
 
-comment on function rdq._reschedule(uuid[]) is
+comment on function rdq._correct_due_times(uuid[]) is
 'Makes tasks that were scheduled in the future due now, or at their run_at, and returns their tickets. Skips locked ones.';
 
 create or replace function rdq._doctor_clock(patterns text[], deep boolean)
@@ -21522,7 +21021,7 @@ begin
       ids := array(select c.task_id from rdq._cancel_many(ids, ids, cardinality(ids), reason) c);
     when 'retry_many' then
       ids := array(select d.task_id from rdq.due d where d.task_id = any (ids) for update skip locked);
-      perform rdq._retry_now(ids, per_second, greatest(start_at, clock_timestamp()));
+      perform rdq._bring_forward(ids, per_second, greatest(start_at, clock_timestamp()));
   end case;
   return ids;
 end
@@ -21541,6 +21040,275 @@ as $$
 $$;
 
 comment on function rdq._totals(text[], bigint[]) is 'Adds up the answer of a verb. A fate is why tasks were skipped, or null if they were not.';
+
+-- Tick: one limited step of all periodic work.
+--
+-- Runners call it every few seconds; psql or a scheduler can do so too. It can run in any number of sessions at once,
+-- because each skips what another has locked, and it can be killed at any moment.
+
+create or replace function rdq.tick(
+  max_tasks integer default 1000,
+  queues text[] default null,
+  spare interval default null
+) returns table (reclaimed bigint, given_up bigint, redriven bigint, purged bigint, problems text[])
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '2s'
+as $$
+declare
+  chosen constant text[] collate "C" := rdq._chosen_queues(queues, 'upkeep');
+  part text;
+begin
+  perform rdq._check_count('max_tasks', max_tasks);
+  reclaimed := 0;
+  given_up := 0;
+  redriven := 0;
+  purged := 0;
+  -- Redrives come first, because they take dedupe keys, and the other parts release some. A submit that waits for a
+  -- released key may hold one that a redrive needs.
+  foreach part in array '{redrives,leases,deadlines,retention,claim requests,trends,incidents,events,purges,selections,stacks,low water}'::text[] loop
+    begin
+      case part
+        when 'redrives' then redriven := rdq._advance_redrives(max_tasks, rdq._queue_patterns('upkeep'));
+        when 'leases' then
+          reclaimed := (select count(*) from rdq._reclaim(max_tasks, chosen, spare));
+          perform rdq._forget_slots(max_tasks, chosen), rdq._forget_spared(chosen);
+        when 'deadlines' then given_up := rdq._give_up(max_tasks, chosen);
+        when 'retention' then purged := rdq._retain(max_tasks, chosen);
+        -- These rows are cheap to delete, and may come as fast as claims do.
+        when 'claim requests' then perform rdq._forget_claims(10 * max_tasks, chosen);
+        -- A count is much less work than a task, and one tick has to keep up with many workers.
+        when 'trends' then perform rdq._fold_deaths(10 * max_tasks, chosen);
+        when 'incidents' then perform rdq._watch_incidents(max_tasks, chosen);
+        when 'events' then perform rdq._send_outboxes(max_tasks, chosen);
+        when 'purges' then purged := purged + rdq._advance_purges(max_tasks, rdq._queue_patterns('upkeep'));
+        when 'selections' then perform rdq._forget_selections(10 * max_tasks);
+        when 'stacks' then perform rdq._collect_loose_stacks(10 * max_tasks);
+        when 'low water' then perform rdq._raise_low_water(chosen);
+      end case;
+    exception when others then
+      -- If one part fails, the others still run.
+      problems := problems || format('%s: %s (%s)', part, rdq._clip(sqlerrm, 1024), sqlstate);
+    end;
+  end loop;
+  return next;
+end
+$$;
+
+comment on function rdq.tick(integer, text[], interval) is
+'Does one step of the periodic work. Runners call it every few seconds. It
+
+- takes back tasks whose leases have expired,
+- makes dead letters of waiting tasks whose deadline has passed,
+- continues bulk redrives and purges that take dead letters from the caller''s queues,
+- forgets the `request_id` of claims that have ended, up to ten times `max_tasks` of them,
+- adds up the counts of deaths, which keeps `rdq.dead_letter_trends` fast,
+- looks for failing causes in the queues that have `on_event`, in each at most every 20 seconds,
+- submits the events of `on_dead` and `on_event` that could not be submitted at once,
+- deletes ended tasks whose retention has passed, and the stacks that a purge had to leave.
+
+It returns how many tasks each part changed. `max_tasks` limits each part, and `spare` is that of `rdq.claim`.
+
+If one part fails, its changes are undone and the other parts still run. `problems` then has an element such as
+`retention: message (SQLSTATE)`; otherwise it is null.
+
+Errors: RD001, RD002, RD007.';
+
+create or replace function rdq._give_up(max_tasks integer, queues text[]) returns bigint
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  deaths rdq.dead[];
+begin
+  -- Reads due_by_deadline from its lower end, for one queue at a time.
+  with late as (
+    delete from rdq.due d
+    where d.ctid = any (array(
+      select p.ticket
+      from unnest(queues) q (queue)
+      cross join lateral (
+        select due.ctid as ticket
+        from rdq.due
+        where due.queue = q.queue and due.give_up_at <= moment
+        order by due.give_up_at
+        limit max_tasks
+        for update skip locked
+      ) p
+      limit max_tasks
+    ))
+    returning d.*
+  )
+  select array_agg(rdq._death(l.task_id, l.queue, l.life, 'DEADLINE')) into deaths from late l;
+  if deaths is not null then
+    perform rdq._bury(deaths);
+  end if;
+  return coalesce(cardinality(deaths), 0);
+end
+$$;
+
+comment on function rdq._give_up(integer, text[]) is
+'Buries waiting tasks whose deadline has passed, also in paused queues.';
+
+create or replace function rdq._advance_redrives(max_tasks integer, patterns text[]) returns bigint
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  was rdq.redrive_run;
+  run rdq.redrive_run;
+  repeated bigint;
+begin
+  -- First a redrive that is stopped, to count the tasks that have ended.
+  select r.* into was
+  from rdq.redrive_run r
+  where r.settled_at is null and r.state <> 'RUNNING' and rdq._serves_redrive(r.queues, r.filter, patterns)
+    and (
+      select o.redrive_id from rdq.redriven o where o.redrive_id = r.redrive_id and o.outcome is not null limit 1
+    ) is not null
+  order by random()
+  limit 1
+  for update skip locked;
+  if found then
+    perform rdq._advance_redrive(was, max_tasks);
+  end if;
+  -- Then one that runs. Only one in a transaction: each locks its dead letters in the order of ids, and two of them
+  -- together would not.
+  select r.* into was
+  from (
+    -- Redrives of different queues have the same chance, however many of them each queue has.
+    select r.redrive_id, row_number() over (partition by r.queues, r.filter ->> 'queue' order by random()) as place
+    from rdq.redrive_run r
+    where r.settled_at is null and r.state = 'RUNNING' and rdq._serves_redrive(r.queues, r.filter, patterns)
+  ) o
+  join rdq.redrive_run r on r.redrive_id = o.redrive_id
+  where r.settled_at is null and r.state = 'RUNNING'
+  order by o.place, random()
+  limit 1
+  for update of r skip locked;
+  if not found then
+    return 0;
+  end if;
+  repeated := (rdq._round(was.redrive_id)).repeated;
+  run := rdq._advance_redrive(was, max_tasks);
+  if run.state = 'DONE' then
+    perform rdq._audit('finish_redrive', queue => run.filter ->> 'queue', redrive_id => run.redrive_id,
+      affected => run.sent, after => rdq._redrive_counts(run));
+  end if;
+  return run.sent + run.key_held - was.sent - was.key_held + coalesce((rdq._round(run.redrive_id)).repeated - repeated, 0);
+end
+$$;
+
+comment on function rdq._advance_redrives(integer, text[]) is
+'Does a step of one running bulk redrive, chosen at random among those that take from queues matching patterns.
+Also updates the counts of one that is stopped. Returns how many dead letters the step handled.';
+
+create or replace function rdq._serves_redrive(queues text[], filter jsonb, patterns text[]) returns boolean
+language sql stable
+-- A redrive stays locked until the transaction of whoever continues it has ended, and that may be left open. So only
+-- those who may work in one of its queues continue it, also when that queue has been dropped: the redrive has to end.
+return patterns is null or '%' = any (patterns) or case
+  when filter ->> 'queue' is not null then rdq._permitted(filter ->> 'queue', patterns)
+  else exists (select from rdq.queue q where rdq._permitted(q.queue, patterns) and rdq._permitted(q.queue, queues))
+end;
+
+comment on function rdq._serves_redrive(text[], jsonb, text[]) is
+'Tells whether a bulk redrive takes from a queue that matches patterns. queues are the patterns of the operator who
+started it.';
+
+create or replace function rdq._keep_succeeded(settings rdq.queue) returns interval
+language plpgsql stable
+as $$
+begin
+  if exists (select from rdq.source s where s.queue = settings.queue) then
+    return case settings.keep_succeeded when (rdq._default_settings() ->> 'keep_succeeded')::interval then '336 hours' else settings.keep_succeeded end;
+  end if;
+  return settings.keep_succeeded;
+end
+$$;
+
+comment on function rdq._keep_succeeded(rdq.queue) is
+'Returns how long a queue keeps its successes. In a broker''s source the default means two weeks, because a success is only
+presumed there, and rdq may have the last copy of the message.';
+
+create or replace function rdq._retain(max_tasks integer, queues text[]) returns bigint
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  ended record;
+  total bigint := 0;
+begin
+  -- Reads attempt_by_success, dead_by_queue and archived_by_queue from their lower ends, for one queue at a time.
+  for ended in
+    select q.queue, e.task_ids, e.setting
+    from rdq.queue q
+    cross join lateral (select rdq._keep_succeeded(q) offset 0) k (keep)
+    cross join lateral (
+      select 'keep_succeeded', array(
+        select a.task_id
+        from rdq.attempt a
+        where a.queue = q.queue and a.outcome = 'SUCCEEDED' and a.finished_at < moment - k.keep
+          -- Deletes in batches, because each batch is a row of the audit.
+          and moment - k.keep - least(k.keep / 24, interval '1 hour') > (
+            select o.finished_at
+            from rdq.attempt o
+            where o.queue = q.queue and o.outcome = 'SUCCEEDED'
+            order by o.finished_at
+            limit 1
+          )
+        order by a.finished_at
+        limit max_tasks
+        for update skip locked
+      )
+      union all
+      select 'keep_dead', array(
+        select d.task_id
+        from rdq.dead d
+        where d.queue = q.queue and d.dead_at < moment - q.keep_dead
+          -- A bulk redrive that is not finished may still send older ones.
+          and d.dead_at > (select rdq._redriving_until(q.queue))
+        order by d.dead_at
+        limit max_tasks
+        for update skip locked
+      )
+      union all
+      select 'keep_dead', array(
+        select a.task_id
+        from rdq.archived a
+        where a.queue = q.queue and a.dead_at < moment - q.keep_dead
+        order by a.dead_at
+        limit max_tasks
+        for update skip locked
+      )
+    ) e (setting, task_ids)
+    where q.queue = any (queues) and e.task_ids <> '{}'
+  loop
+    total := total + rdq._purge_audited('retention', ended.task_ids[1:max_tasks - total], reason => ended.setting || ' has passed');
+    exit when total >= max_tasks;
+  end loop;
+  return total;
+end
+$$;
+
+comment on function rdq._retain(integer, text[]) is
+'Deletes ended tasks whose retention has passed, with a row of the audit for each batch of a queue. Succeeded tasks
+are deleted in batches, at most one hour late. Dead letters are deleted only if keep_dead is set, and not while an
+unfinished bulk redrive of their queue may still send them.';
 
 -- Trips: an attempt that sends a message back to its broker. The task stays IN_FLIGHT until the trip has an outcome.
 --
@@ -21647,7 +21415,7 @@ begin
       message = 'destinations does not have a name for each task',
       hint = 'Give the queue or topic that each message was sent to, in at most 2000 bytes.';
   end if;
-  -- Locks the leases in the order of their ids, as _take() does, and their trips only afterwards.
+  -- Locks the leases in the order of their ids, as _take_leases() does, and their trips only afterwards.
   select array_agg(g.task_id), array_agg(l.attempt_no), array_agg(g.destination) into held, numbers, places
   from (select g.* from unnest(task_ids, claim_tokens, destinations) as g (task_id, claim_token, destination) order by g.task_id) g
   cross join lateral (
@@ -21756,7 +21524,7 @@ begin
     set sent_at = null, presumed = (select l.attempt_no from rdq.lease l where l.task_id = p.task_id) is not distinct from p.attempt_no
     where p.ctid = any (batch.trips);
     if batch.task_ids is not null then
-      perform rdq._presume(rdq._take(batch.task_ids, batch.claim_tokens), moment);
+      perform rdq._presume(rdq._take_leases(batch.task_ids, batch.claim_tokens), moment);
       settled := settled + cardinality(batch.task_ids);
     end if;
     exit when cardinality(batch.trips) = coalesce(cardinality(batch.task_ids), 0) or settled = max_tasks;
@@ -22038,7 +21806,7 @@ begin
   if matched = '{}' and doubts = '{}' then
     return letters;
   end if;
-  -- The leases first. Whoever has ended one meanwhile has committed its attempt by the time that _take() returns.
+  -- The leases first. Whoever has ended one meanwhile has committed its attempt by the time that _take_leases() returns.
   closing := array(
     select c
     from unnest(rdq._fail_trips(array(select m from unnest(matched) m where m.outcome is null) || doubts)) c
@@ -22193,27 +21961,22 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   task_ids constant uuid[] := array(select m.trip_of from unnest(letters) m);
-  leases constant rdq.lease[] := rdq._take(task_ids, array(
+  leases constant rdq.lease[] := rdq._take_leases(task_ids, array(
     select (select l.claim_token from rdq.lease l where l.task_id = m.trip_of and l.attempt_no = m.attempt_no) from unnest(letters) m
   ));
   returned rdq._arrival[];
-  endings rdq.attempt[];
-  give_up_ats timestamptz[];
+  endings rdq._ending[];
 begin
-  select
-    array_agg(m::rdq._arrival), array_agg(l.give_up_at), array_agg(rdq._failed_attempt(
-      l.task_id, l.attempt_no, l.queue, l.life, rdq._failure_of(m.letter), greatest(m.failed_at, l.claimed_at), l.runner,
-      l.code_version, l.claimed_at
-    ))
-  into returned, give_up_ats, endings
+  select array_agg(letters[m.ordinality]), array_agg(rdq._end_of(l, 'FAILED', greatest(m.failed_at, l.claimed_at), m.ordinality))
+  into returned, endings
   from unnest(leases) l
-  join unnest(letters) m on m.trip_of = l.task_id and m.attempt_no = l.attempt_no;
+  join unnest(letters) with ordinality m on m.trip_of = l.task_id and m.attempt_no = l.attempt_no;
   if returned is null then
     return '{}';
   end if;
   return array(
     select rdq._with_trip(m, m.trip_of, m.attempt_no, 'returned', c.status)
-    from rdq._conclude(endings, give_up_ats, '{}') c
+    from rdq._conclude(endings, array(select rdq._failure_of(l.letter) from unnest(letters) l)) c
     join unnest(returned) m on m.trip_of = c.task_id
   );
 end
@@ -22444,7 +22207,8 @@ repeated. `letters` is an array of objects, and the other two arrays have an ele
 
 - `id`: a UUID of version 5 that is the same at each delivery. Any other version counts as random, and the doctor reports it.
 - `redelivered`: give it if two failures can have the same `id`. If it is false, the letter is never `known`, so make it true
-  when you repeat a batch. If it is true, the letter is `known` unless the task with its id has been tried since.
+  when you repeat a batch. If it is true, the letter is `known` unless the task with its id has been tried since, and
+  `failed_at` is missing or later than the stored failure.
 - `consumer`: the queue or topic in which the message failed. The handler is named after it.
 - `likeness`: a text that stands for key and consumer, and is the same on each trip
 - `marker`: the header `rdq-attempt` of a returned message
@@ -22500,9 +22264,11 @@ declare
   letter record;
 begin
   for letter in
-    select g.id, g.place, g.redelivered
+    select g.id, g.place, g.redelivered, g.failed_at
     from (
-      select g.id, g.place::integer, g.content -> 'redelivered' = 'true' as redelivered, row_number() over (partition by g.id order by g.place) as nth
+      select
+        g.id, g.place::integer, g.content -> 'redelivered' = 'true' as redelivered, rdq._time_of_letter(g.content, clock_timestamp()) as failed_at,
+        row_number() over (partition by g.id order by g.place) as nth
       from rows from (unnest(ids), jsonb_array_elements(letters)) with ordinality g (id, content, place)
       where g.content ->> 'redelivered' is not null and g.content ->> 'marker' is null
     ) g
@@ -22518,8 +22284,11 @@ begin
           union all
           select p.task_id, p.attempt_no from rdq.trip p where p.letter_id = letter.id
         ) k (task_id, attempt_no)
-        where not letter.redelivered or (select true from rdq.lease l where l.task_id = k.task_id)
+        -- Once the task was tried, only its time tells a redelivery from a new failure. Without one the letter is kept.
+        where not letter.redelivered or (
+          (select true from rdq.lease l where l.task_id = k.task_id)
           or (select true from rdq.attempt a where a.task_id = k.task_id and a.attempt_no = k.attempt_no + 1)
+        ) and (select letter.failed_at <= a.finished_at from rdq.attempt a where a.task_id = k.task_id and a.attempt_no = k.attempt_no) is not true
       );
       letter.id := case step when 20 then gen_random_uuid() else encode(substr(sha256(uuid_send(letter.id)), 1, 16), 'hex')::uuid end;
     end loop;
@@ -22530,6 +22299,15 @@ end
 $$;
 
 comment on function rdq._unused_ids(uuid[], jsonb) is 'Gives another id to each letter that has a known one, but is a new failure.';
+
+create or replace function rdq._time_of_letter(letter jsonb, moment timestamptz) returns timestamptz
+language sql stable
+-- Brokers write 0 or -1 for a time that they do not know.
+return case when jsonb_typeof(letter -> 'failed_at') = 'number' and letter -> 'failed_at' > '0' then
+  to_timestamp(round(least((letter -> 'failed_at')::numeric, extract(epoch from moment)), 6))
+end;
+
+comment on function rdq._time_of_letter(jsonb, timestamptz) is 'Returns when a letter says that it failed, at most the given moment, or null.';
 
 create or replace function rdq._uuid_or_null(content text) returns uuid
 language sql immutable
@@ -22549,11 +22327,7 @@ begin
     -- By position, because a payload must not pass through JSON.
     select row(
       g.place, g.id, g.letter, coalesce(g.payload, ''), coalesce(g.origin, ''),
-      rdq._likeness(g.letter), g.letter ->> 'marker',
-      -- Brokers write 0 or -1 for a time that they do not know.
-      coalesce(case when jsonb_typeof(g.letter -> 'failed_at') = 'number' and g.letter -> 'failed_at' > '0' then
-        to_timestamp(round(least((g.letter -> 'failed_at')::numeric, extract(epoch from moment)), 6))
-      end, moment),
+      rdq._likeness(g.letter), g.letter ->> 'marker', coalesce(rdq._time_of_letter(g.letter, moment), moment),
       null, null, null, null
     )::rdq._arrival
     from rows from (unnest(ids), jsonb_array_elements(letters), unnest(payloads), unnest(origins))
@@ -22579,7 +22353,7 @@ declare
   settings constant rdq.queue := rdq._queue(source.queue);
   deadline constant timestamptz := rdq._default_deadline(moment, settings.give_up_after);
   earliest constant timestamptz := least(rdq._earliest_death(settings, moment), moment);
-  retries rdq.attempt[];
+  retries rdq._ending[];
   deaths rdq.dead[];
   answers jsonb;
 begin
@@ -22588,8 +22362,8 @@ begin
       l.*, n.handler, n.lane, f.failure, c.class, (l.place - 1) * interval '1 microsecond' as nudge,
       c.class = 'TRANSIENT' and l.marker is null and l.outcome is null and l.failed_at > moment - source.retry_within
         and (not source.returns or l.letter ->> 'destination' is not null)
-        and not rdq._may_loop(source, l::rdq._arrival, (select rdq._sent_excerpts(source.queue))) as is_retried
-    from unnest(letters) l
+        and not rdq._may_loop(source, letters[l.ordinality], (select rdq._sent_excerpts(source.queue))) as is_retried
+    from unnest(letters) with ordinality l
     cross join lateral (select rdq._handler_of(l.letter ->> 'consumer', source.queue) offset 0) h (handler)
     cross join lateral (select h.handler, rdq._lane_of(null, h.handler, settings.lane_by) as lane) n
     cross join lateral (select rdq._failure_of(l.letter) offset 0) f (failure)
@@ -22618,14 +22392,15 @@ begin
   ),
   recorded as (
     insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at)
-    select a.task_id, 1, 0, a.queue, a.outcome, j.class, a.error_type, a.message, rdq._store_stack(a.queue, a.stack), a.detail, a.finished_at
+    select j.id, 1, 0, source.queue, 'FAILED', j.class, a.error_type, a.message, rdq._store_stack(source.queue, a.stack), a.detail, j.failed_at
     from judged j
-    cross join lateral rdq._failed_attempt(j.id, 1, source.queue, 0, j.failure, j.failed_at) a
+    cross join lateral rdq._read_failure(j.failure, source.queue) a
     where not j.is_retried
     on conflict do nothing
   )
   select
-    array_agg(rdq._failed_attempt(j.id, 1, source.queue, 0, j.failure, j.failed_at)) filter (where j.is_retried),
+    array_agg(row(j.id, 1, source.queue, 0, null, null, null, deadline, 'FAILED', j.failed_at, j.ordinality, null, null)::rdq._ending)
+      filter (where j.is_retried),
     array_agg(rdq._parked(j.id, source.queue, rdq._after_equals(source.queue, greatest(j.failed_at, earliest)) + j.nudge))
       filter (where not j.is_retried),
     jsonb_object_agg(j.place, jsonb_build_array(j.id, coalesce(j.outcome, 'new'), 'DEAD'))
@@ -22636,7 +22411,7 @@ begin
   end if;
   if retries is not null then
     select answers || jsonb_object_agg(l.place, jsonb_build_array(l.id, 'new', c.status)) into answers
-    from rdq._conclude(retries, array_fill(deadline, array[cardinality(retries)]), '{}') c
+    from rdq._conclude(retries, array(select rdq._failure_of(f.letter) from unnest(letters) f)) c
     join unnest(letters) l on l.id = c.task_id;
     -- _conclude() expects that its caller will run them, but a source that only collects has workers of its own.
     perform rdq._wake_workers(array[source.queue]);
@@ -22764,6 +22539,20 @@ create or replace function rdq.unread(queue text, destination text, max_tasks in
 returns table (task_id uuid, attempt_no integer, locator jsonb, age interval)
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
+as $$
+begin
+  return query select u.* from rdq.unread_behind(queue, destination, 0, max_tasks) u;
+end
+$$;
+
+comment on function rdq.unread(text, text, integer) is
+'Returns the oldest messages at a destination that its consumer is not known to have read, each with the locator that
+`rdq.sent_to` got. Errors: RD001, RD002, RD007.';
+
+create or replace function rdq.unread_behind(queue text, destination text, skip integer, max_tasks integer default 1000)
+returns table (task_id uuid, attempt_no integer, locator jsonb, age interval)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
 set enable_bitmapscan = off
 set enable_sort = off
@@ -22776,16 +22565,15 @@ begin
   return query
   select p.task_id, p.attempt_no, p.locator, statement_timestamp() - p.claimed_at
   from rdq.trip p
-  where p.queue = unread.queue collate "C" and p.destination = unread.destination collate "C"
+  where p.queue = unread_behind.queue collate "C" and p.destination = unread_behind.destination collate "C"
     and p.sent_at is not null and p.locator is not null and p.read_at is null
   order by p.sent_at
-  limit max_tasks;
+  limit max_tasks offset greatest(skip, 0);
 end
 $$;
 
-comment on function rdq.unread(text, text, integer) is
-'Returns the oldest messages at a destination that its consumer is not known to have read, each with the locator that
-`rdq.sent_to` got. Errors: RD001, RD002, RD007.';
+comment on function rdq.unread_behind(text, text, integer, integer) is
+'Does what `rdq.unread` does, but leaves out the `skip` oldest messages, which may stay unread for good. Errors: RD001, RD002, RD007.';
 
 create or replace function rdq.sighted(queue text, task_ids uuid[], attempt_nos integer[], passed boolean[], kept boolean[]) returns void
 language plpgsql security definer
@@ -22821,15 +22609,15 @@ begin
   update rdq.trip p set read_at = clock_timestamp() where p.ctid = any (seen.read);
   perform rdq._fail_sent(rdq._take_sent(seen.dropped), 'Dropped', 'the broker removed the message before its consumer had acknowledged it');
   perform rdq._fail_sent(
-    rdq._take_sent(seen.unknown), 'Unaccounted', 'the broker removed the message, and cannot say whether its consumer had read it', 'AMBIGUOUS'
+    rdq._take_sent(seen.unknown), 'Unaccounted', 'the message may have been removed or skipped before its consumer had read it', 'AMBIGUOUS'
   );
 end
 $$;
 
 comment on function rdq.sighted(text, uuid[], integer[], boolean[], boolean[]) is
 'Says of messages from `rdq.unread` whether their consumer has `passed` them, and whether the broker has `kept` them for it.
-If both hold, the window begins. If neither does, the attempt fails as `Dropped`. A message that is passed but gone may not
-have been read, so its task dies as `AMBIGUOUS`, with the error `Unaccounted`.
+If both hold, the window begins. If neither does, the attempt fails as `Dropped`. A message that is passed but gone, or that its
+consumer may have skipped, is not `kept`. It may not have been read, so its task dies as `AMBIGUOUS`, with the error `Unaccounted`.
 
 Errors: RD001, RD002, RD007.';
 
@@ -22855,7 +22643,7 @@ as $$
 declare
   leases rdq.lease[];
 begin
-  -- In the order of their ids, as _take() does, which serves only workers.
+  -- In the order of their ids, as _take_leases() does, which serves only workers.
   with taken as (
     delete from rdq.lease l
     where l.task_id = any (array(
@@ -22875,10 +22663,9 @@ create or replace function rdq._fail_sent(leases rdq.lease[], error_type text, m
 language plpgsql
 as $$
 begin
-  perform rdq._conclude(array_agg(rdq._failed_attempt(
-    l.task_id, l.attempt_no, l.queue, l.life, jsonb_build_object('type', error_type, 'message', message), clock_timestamp(), l.runner,
-    l.code_version, l.claimed_at
-  )), array_agg(l.give_up_at), '{}', dead_reason)
+  perform rdq._conclude(
+    array_agg(rdq._end_of(l, 'FAILED', clock_timestamp())), array[jsonb_build_object('type', error_type, 'message', message)], dead_reason
+  )
   from unnest(leases) l;
 end
 $$;
@@ -22904,7 +22691,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  tickets rdq.due[];
+  tickets rdq._ticket[];
 begin
   perform rdq._require('worker', queue), rdq._queue(queue);
   -- Reads redriven_undecided. It looks ahead, so that no task becomes due between this call and the claim.
@@ -22925,7 +22712,7 @@ begin
     returning d.*
   )
   select array(
-    select rdq._ticket(h.task_id, h.queue, moment + interval '1 minute' + (h.due_at - min(h.due_at) over ()), h.life, h.give_up_at, h.lane_id, h.seq)
+    select rdq._new_ticket(h.task_id, h.queue, moment + interval '1 minute' + (h.due_at - min(h.due_at) over ()), h.life, h.give_up_at, h.lane_id, h.seq)
     from held h
   ) into tickets;
   perform rdq._schedule(tickets, ahead => '0') where tickets <> '{}';
@@ -23071,7 +22858,7 @@ $$;
 comment on function rdq._after_equals(text, timestamptz) is
 'Moves a time of death behind those of the letters that came earlier and died within the same second.';
 
-create or replace function rdq._in_source_order(tickets rdq.due[]) returns rdq.due[]
+create or replace function rdq._in_source_order(tickets rdq._ticket[]) returns rdq._ticket[]
 language plpgsql stable
 -- Runs with the settings of _redrive().
 as $$
@@ -23080,7 +22867,7 @@ begin
     return tickets;
   end if;
   return array(
-    select rdq._ticket(t.task_id, t.queue, t.due_at + (row_number() over (order by
+    select rdq._new_ticket(t.task_id, t.queue, t.due_at + (row_number() over (order by
       t.due_at, (select k.created_at from rdq.task k where k.id = t.task_id),
       -- Letters that an earlier release took in together have one created_at.
       (select a.finished_at from rdq.attempt a where a.task_id = t.task_id and a.attempt_no = 1)
@@ -23090,7 +22877,7 @@ begin
 end
 $$;
 
-comment on function rdq._in_source_order(rdq.due[]) is 'Makes redriven letters that are due together due in the order in which they came.';
+comment on function rdq._in_source_order(rdq._ticket[]) is 'Makes redriven letters that are due together due in the order in which they came.';
 
 -- One letter, for an operator: what it carries beside its payload, what its trip waits for, and the last word on that trip.
 
@@ -24288,7 +24075,7 @@ begin
   select
     (select count(*) from rdq._running(settings.queue, its_id, moment)),
     (select count(*) from (select from rdq.due d where d.lane_id = its_id order by d.seq limit 1000) d),
-    case settings.lane_order when 'strict' then (select h.task_id from rdq._head_of(settings, its_id, null) h) else oldest.task_id end,
+    case settings.lane_order when 'strict' then (select h.task_id from rdq._head_of(settings, its_id) h) else oldest.task_id end,
     (select t.at from rdq.turn t where t.lane_id = its_id order by t.at limit 1),
     coalesce(b.blocked_by, rdq._queue_block(settings)), g.open_until, b.until,
     case
@@ -24300,7 +24087,7 @@ begin
     (select count(*) from (select from rdq.dead x where x.lane_id = its_id limit 1000) x),
     r.max_running, r.per_second, r.burst, r.quantum, r.weight, case when b.blocked_by = 'paused' then r.pause_reason end,
     coalesce((select rdq._own_settings(o) - '{paused_until,pause_reason}'::text[] from rdq.lane o where o.lane_id = its_id), '{}')
-  from rdq._lane_rules(settings, its_id) r
+  from rdq._lane_settings(settings, its_id) r
   cross join rdq._lane_block(settings, its_id) b
   left join rdq.gate g on g.lane_id = its_id
   left join (select d.task_id, d.due_at from rdq.due d where d.lane_id = its_id order by d.due_at limit 1) oldest on true;
@@ -24370,7 +24157,7 @@ Errors: RD001, RD002, RD007.';
 create or replace function rdq._last_attempts(settings rdq.queue, lane_id uuid)
 returns table (attempts bigint, failed bigint, error_type text, succeeded_at timestamptz, unanswered bigint)
 language sql stable
--- Inlined into its callers. Reads attempt_by_lane backwards, and takes whole batches within keep_succeeded, as _health() does.
+-- Inlined into its callers. Reads attempt_by_lane backwards, and takes whole batches within keep_succeeded, as _breaker_sample() does.
 as $$
   select
     count(*), count(*) filter (where a.outcome <> 'SUCCEEDED'),
@@ -24589,10 +24376,13 @@ set enable_sort = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  gate constant rdq.gate := (select g from rdq.gate g where g.lane_id = _lane_block.lane_id);
 begin
   select o.blocked_by, case when o.blocked_by is not null then o.until end, o.head_id into blocked_by, until, head_id
-  from rdq._lane_rules(settings, _lane_block.lane_id) r
-  cross join lateral rdq._room(settings, r, (select g from rdq.gate g where g.lane_id = r.lane_id), clock_timestamp(), 0) o;
+  from rdq._lane_settings(settings, _lane_block.lane_id) r
+  cross join lateral rdq._room(settings, _lane_block.lane_id, r.max_running, r.per_second, r.burst, r.paused_until, gate, moment, 0) o;
 end
 $$;
 
@@ -25657,7 +25447,7 @@ as $$
         '  -- fix the cause first; or go on without it: select rdq.skip(%1$L);'
     end, h.task_id)
   from unnest(rdq._lanes_with_dead(settings.queue, 100)) l (id)
-  cross join lateral rdq._head_of(settings, l.id, null) h
+  cross join lateral rdq._head_of(settings, l.id) h
   where rdq._waits_for_dead(settings) and h.status = 'DEAD'
   order by h.task_id
   limit 1
@@ -25709,7 +25499,7 @@ as $$
     where d.lane_id is not null
     group by d.lane_id
   ) l
-  cross join lateral rdq._lane_rules(settings, l.lane_id) r
+  cross join lateral rdq._lane_settings(settings, l.lane_id) r
   cross join lateral rdq._last_attempts(settings, l.lane_id) a
   -- A source refuses a breaker. Otherwise this asks whether one with the default settings would open.
   where case when l.is_throttled
@@ -26731,7 +26521,7 @@ begin
       hint = 'Give globs such as {payments.*}; {*} is every queue.';
   end if;
   -- Two sessions would change the same rows of the catalogue. PostgreSQL raises an error then, instead of waiting.
-  perform rdq._take_mutex('rdq.access', 'who may do what');
+  perform rdq._await_mutex('rdq.access', 'who may do what');
   perform rdq._forget_lost_roles();
   select to_jsonb(a) into before
   from rdq.access a
@@ -26780,7 +26570,7 @@ declare
   propagation constant text := rdq._propagate_ddl('off');
 begin
   perform rdq._require_all_queues('admin');
-  perform rdq._take_mutex('rdq.access', 'who may do what');
+  perform rdq._await_mutex('rdq.access', 'who may do what');
   perform rdq._forget_lost_roles();
   delete from rdq.access a
   where a.role = rdq._role(revoke_access.role) and a.capability = revoke_access.capability collate "C"
@@ -26851,7 +26641,7 @@ as $$
       '{version, revision, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         unless_locked, refused_queues,
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
-        sent_to, source_findings, hold_back, unread, sighted, settle_read}'),
+        sent_to, source_findings, hold_back, unread, unread_behind, sighted, settle_read}'),
     ('viewer', '{viewer}',
       '{version, revision, my_access, tasks, queues, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes, redrive_progress, redrive_outlook, redrive_slow_start, cause_name, fix_evidence,
