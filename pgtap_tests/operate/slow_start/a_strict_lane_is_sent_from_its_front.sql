@@ -2,7 +2,7 @@ begin;
 \ir ../../helpers/common.psql
 \ir ../../helpers/canary.psql
 \ir ../../helpers/orders.psql
-select plan(2);
+select plan(3);
 
 select rdq.alter_queue('q', '{"lane_order": "strict"}');
 select array_agg(rdq.submit('q', 'h', 'x', lane => 'a')) as ids from generate_series(1, 15) \gset
@@ -11,9 +11,11 @@ select redrive_id as id from rdq.redrive_many(:'ids') \gset
 select pg_temp.work(10, null), pg_temp.ticked(:'id') from generate_series(1, 17);
 select is(s.state || s.succeeded, 'DONE15', 'although its head has died last') from rdq.redrive_status(:'id') s;
 
-select array_agg(rdq.submit('q', 'h', 'x', lane => 'a')) as ids from generate_series(1, 15) \gset
+-- Tasks that have died together are selected in the order of their ids, which here is the reverse of the lane's.
+select array_agg(rdq.submit('q', 'h', 'x', lane => 'a', task_id => lpad(n::text, 32, '0')::uuid)) as ids from generate_series(15, 1, -1) n \gset
 select rdq.cancel_many(:'ids');
 select redrive_id as id from rdq.redrive_many((:'ids'::uuid[])[2:]) \gset
+select is(pg_temp.ticked(:'id'), 'RUNNING', 'nine from the front have left room for a tenth');
 select is(pg_temp.ticked(:'id'), 'HALTED: its tasks wait behind dead letters in strict lanes', 'without its head, it halts');
 
 select * from finish();

@@ -51,7 +51,7 @@ FAULTS = {
         "Tasks that were claimed twice",
     ),
     "fencing": (
-        edited("_delete_leases", ")) is true", ")) is not null"),
+        edited("_take_leases", ")) is true", ")) is not null"),
         "An old token completed the task",
     ),
     "lease-recovery": (
