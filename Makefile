@@ -21,7 +21,7 @@
 #   make bench           how fast it is, on a private PostgreSQL; ARGS="--only wakeup" for some of it
 #   make chaos           a million tasks through faults and failovers, checked; ARGS=--help for shorter runs
 #   make docs            the documentation as a site, in build/site
-#   make reference       the references of SQL and the server, and the pictures of the command line and the console
+#   make reference       the generated references, and the pictures of the command line and the console
 
 PYTHON ?= python3
 SUITE := core

@@ -12,12 +12,20 @@ class SourceMetrics:
             return Counter(f"rdq_source_{name}", text, ["queue", *labels], registry=registry)
 
         self.up = gauge("up", "1 if this intake can read the source and store its letters.")
-        self.lag = gauge("lag", "Dead letters that wait at the broker, for all intakes together.")
+        self.lag = gauge(
+            "lag",
+            "Letters that wait at the broker for any intake, so take the max. NaN while the"
+            " source is down; for Redis at most 10,000.",
+        )
         self.listening = gauge(
-            "listening", "1 if the consumer of a destination shows life.", "destination"
+            "listening",
+            "1 if the destination has an active consumer. Without it no success is presumed.",
+            "destination",
         )
         self.letters = counter(
-            "letters", "Letters taken in: new, known, returned, late.", "outcome"
+            "letters",
+            "Letters that were new, known, returned to their task, or late for their window.",
+            "outcome",
         )
         self.sends = counter(
             "sends", "Messages sent back: confirmed, unroutable, rejected, unconfirmed.", "result"
@@ -25,4 +33,4 @@ class SourceMetrics:
         self.presumed = counter(
             "presumed", "Returned messages that are presumed to have succeeded."
         )
-        self.errors = counter("errors", "Times that the broker failed, or could not be reached.")
+        self.errors = counter("errors", "Errors of the broker, each followed by a new connection.")

@@ -8,13 +8,14 @@ import re
 import textwrap
 from collections import Counter
 from collections.abc import Iterator
-from pathlib import Path
 
 import click
 
+from rdq_runner.cli.exits import MEANINGS
 from rdq_runner.cli.program import main
+from tools.pages import FOLDER, table
 
-PATH = Path(__file__).parents[1] / "docs/reference/commands.md"
+PATH = FOLDER / "commands.md"
 
 HEAD = """\
 # Commands
@@ -36,7 +37,10 @@ def reference() -> str:
     usual = {option[0].split()[0]: option for option, n in reversed(uses.most_common()) if n > 3}
     shared = sorted(usual.values())
     parts = [HEAD, *(part for context in contexts for part in _entry(context, shared))]
-    return "\n\n".join([*parts, "## Shared options", _table(shared)]) + "\n"
+    statuses = ((str(status.value), _markdown(meaning)) for status, meaning in MEANINGS.items())
+    parts += ["## Shared options", _table(shared)]
+    parts += ["## Exit status", table(("status", "meaning"), statuses)]
+    return "\n\n".join(parts) + "\n"
 
 
 def write() -> None:
@@ -74,9 +78,8 @@ def _entry(context: click.Context, shared: list[Option]) -> Iterator[str]:
 
 
 def _table(options: list[Option]) -> str:
-    cells = ((f"`{flags}`", _markdown(" ".join(meaning.split()))) for flags, meaning in options)
-    rows = (" | ".join(cell.replace("|", r"\|") for cell in row) for row in cells)
-    return "\n".join(f"| {row} |" for row in ("option | meaning", "--- | ---", *rows))
+    rows = ((f"`{flags}`", _markdown(meaning)) for flags, meaning in options)
+    return table(("option", "meaning"), rows)
 
 
 def _markdown(text: str) -> str:

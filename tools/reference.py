@@ -18,7 +18,13 @@ from typing import Any
 import psycopg
 from psycopg.conninfo import make_conninfo
 
-from tools import command_reference, python_reference, screenshots, server_reference
+from tools import (
+    command_reference,
+    python_reference,
+    runner_reference,
+    screenshots,
+    server_reference,
+)
 from tools.examples import run_examples
 from tools.template import clone, drop, ensure_template
 from tools.testbed import obtain
@@ -167,6 +173,7 @@ def main() -> None:
     """Write the pages and the pictures."""
     command_reference.write()
     python_reference.write()
+    runner_reference.write()
     server_reference.write()
     with obtain() as server_dsn:
         ensure_template(server_dsn)

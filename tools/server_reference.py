@@ -1,11 +1,8 @@
-"""The reference of rdq-server: its routes from the OpenAPI document, its options, its metrics.
-
-The two pages begin with text that is written by hand. What follows `MARK` is written here.
-"""
+"""The reference of rdq-server: its routes from the OpenAPI document, its options, its metrics."""
 
 import json
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import fields
 from pathlib import Path
 from typing import Any
@@ -16,9 +13,8 @@ import rdq_server
 from rdq_server import command
 from rdq_server.api.openapi import document
 from rdq_server.settings import Settings
+from tools.pages import FOLDER, below_introduction, table
 
-FOLDER = Path(__file__).parents[1] / "docs/reference"
-MARK = "<!-- `make reference` writes the rest of this page. -->\n"
 FIRST_TAGS = ("submit", "claims", "reports", "tasks", "dead_letters", "redrives")
 
 Object = dict[str, Any]
@@ -27,14 +23,11 @@ Object = dict[str, Any]
 def files() -> dict[Path, str]:
     """Return what each file should contain."""
     openapi = document()
-    found = {FOLDER / "openapi.json": json.dumps(openapi, indent=1) + "\n"}
-    for name, parts in {
-        "rest.md": [*_routes(openapi), *_objects(openapi)],
-        "server.md": ["## Options", _options(), "## Metrics", _metrics()],
-    }.items():
-        head = (FOLDER / name).read_text(encoding="utf-8").partition(MARK)[0]
-        found[FOLDER / name] = head + MARK + "".join(f"\n{part}\n" for part in parts if part)
-    return found
+    return {
+        FOLDER / "openapi.json": json.dumps(openapi, indent=1) + "\n",
+        **below_introduction("rest.md", [*_routes(openapi), *_objects(openapi)]),
+        **below_introduction("server.md", ["## Options", _options(), "## Metrics", _metrics()]),
+    }
 
 
 def _routes(openapi: Object) -> Iterator[str]:
@@ -54,7 +47,7 @@ def _operation(operation: Object) -> Iterator[str]:
     for place in ("query", "header"):
         given = [each for each in operation["parameters"] if each["in"] == place]
         rows = (_field(each["name"], each["schema"], each["required"]) for each in given)
-        yield _table((place, "type", "notes"), rows)
+        yield table((place, "type", "notes"), rows)
     lines = [f"- Body: {_content(body)}"] if (body := operation.get("requestBody")) else []
     answers = operation["responses"]
     lines += [f"- {status}: {_content(answers[status])}" for status in answers if status < "400"]
@@ -81,7 +74,7 @@ def _objects(openapi: Object) -> Iterator[str]:
             _field(key, field, key in schema.get("required", ()))
             for key, field in schema.get("properties", {}).items()
         )
-        yield _table(("field", "type", "notes"), rows)
+        yield table(("field", "type", "notes"), rows)
 
 
 def _field(name: str, schema: Object, required: bool) -> tuple[str, str, str]:
@@ -123,7 +116,7 @@ def _options() -> str:
             if option.default and isinstance(option.default, str | int | float):
                 meaning += f" Default: {'on' if option.is_flag else f'`{option.default}`'}."
             rows.append((names, meaning))
-    return _table(("option, variable, keyword", "meaning"), rows)
+    return table(("option, variable, keyword", "meaning"), rows)
 
 
 def _metrics() -> str:
@@ -132,17 +125,7 @@ def _metrics() -> str:
         for each in rdq_server.app(console=False).service.registry.collect()
         if each.name.startswith("rdq_")
     )
-    return _table(("metric", "type", "meaning"), rows)
-
-
-def _table(head: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> str:
-    """Lay out a table without its empty columns. Without rows, there is no table."""
-    columns = [
-        (name, "---", *(" ".join(cell.split()).replace("|", r"\|") for cell in cells))
-        for name, *cells in zip(head, *rows, strict=True)
-        if any(cells)
-    ]
-    return "\n".join(f"| {' | '.join(line)} |" for line in zip(*columns, strict=True))
+    return table(("metric", "type", "meaning"), rows)
 
 
 def write() -> None:

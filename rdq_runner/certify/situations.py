@@ -1,4 +1,4 @@
-"""The table of docs/reference/workers.md that gives a task the same fate in every language."""
+"""The table that gives a task the same fate in every language."""
 
 import socket
 from typing import Final, NamedTuple

@@ -157,7 +157,7 @@ def certify_worker(
     given server and drops at the end.
 
     The worker must read RDQ_DSN, RDQ_QUEUES and RDQ_POLL_INTERVAL, and have a handler named fetch.
-    The page "Worker protocol" of the manual describes them.
+    The page "Certify a worker" of the manual describes them.
 
     \b
     Example:

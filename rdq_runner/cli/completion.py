@@ -13,14 +13,14 @@ def completion(context: click.Context, shell: str) -> None:
     """Print the script that completes commands in your shell.
 
     \b
-    Example:
-      rdq-runner completion bash
+    Write the output to this file:
+    - bash: ~/.local/share/bash-completion/completions/rdq-runner
+    - zsh:  _rdq-runner, in a folder of $fpath
+    - fish: ~/.config/fish/completions/rdq-runner.fish
 
     \b
-    Write the output to this file:
-      bash: ~/.local/share/bash-completion/completions/rdq-runner
-      zsh:  _rdq-runner, in a folder of $fpath
-      fish: ~/.config/fish/completions/rdq-runner.fish
+    Example:
+      rdq-runner completion bash
     """
     made = get_completion_class(shell)
     assert made is not None

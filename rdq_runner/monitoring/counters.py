@@ -54,20 +54,25 @@ class Metrics:
         )
         self._upkeep = self._counter(
             "rdq_upkeep",
-            "Tasks that this runner's ticks reclaimed, gave up, redrove in bulk or purged.",
+            "Tasks that this runner's ticks have reclaimed, given_up at their deadline,"
+            " redriven or purged. Many reclaims mean that runners die or lose the database.",
             ["action"],
         )
         self._attempts = self._counter(
             "rdq_attempts",
-            "Attempts that this runner reported, by outcome; STALE if it no longer held the claim.",
+            "Reported attempts: SUCCEEDED, FAILED (with its final class), RELEASED, or STALE"
+            " after a lost lease, a cancel or a repeated report. Releases outside a deploy"
+            " usually mean a missing handler.",
             [*_PAIR, "outcome", "error_class"],
         )
         self._duration = self._histogram(
             "rdq_attempt_duration_seconds",
-            "Time from the claim to the end of the handler, for successes and failures.",
+            "Histogram of the time from claim to success or failure; compare it with"
+            " handler_timeout.",
         )
         self._claim_latency = self._histogram(
-            "rdq_claim_latency_seconds", "Time from when a task was due until it was claimed."
+            "rdq_claim_latency_seconds",
+            "Histogram of the time from due to claimed; if it grows, add concurrency or runners.",
         )
         self._retries = self._counter("rdq_retries", "Failed attempts that will be retried.", _PAIR)
         self._rescued = self._counter(
@@ -75,12 +80,13 @@ class Metrics:
         )
         self._dead = self._counter(
             "rdq_dead_letters",
-            "Tasks that died in a report, claim or tick of this runner, by reason.",
+            "Tasks that died in a report, claim or tick of this runner. It misses other deaths,"
+            " more so behind a transaction pooler, so prefer rdq_queue_dead.",
             [*_PAIR, "reason"],
         )
         self._lost = self._counter(
             "rdq_heartbeats_lost",
-            "Leases that this runner lost while the handler was still running.",
+            "Leases lost while the handler was still running, so work may have run twice.",
             _PAIR,
         )
         self.ticked(Tick(0, 0, 0, 0))

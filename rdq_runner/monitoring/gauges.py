@@ -69,7 +69,9 @@ class RunnerGauges(Collector):
             "rdq_slots", "Tasks that this runner may run at once.", entry.concurrency
         )
         in_flight = GaugeMetricFamily(
-            "rdq_in_flight", "Tasks that this runner is running.", labels=["queue", "handler"]
+            "rdq_in_flight",
+            "Tasks that this runner is running; absent if there are none.",
+            labels=["queue", "handler"],
         )
         claims = [lease.claim for lease in self.leases.running()]
         running = Counter((c.queue, self.label(c.queue, c.handler)) for c in claims)
@@ -77,11 +79,14 @@ class RunnerGauges(Collector):
             in_flight.add_metric(pair, count)
         yield in_flight
         yield GaugeMetricFamily(
-            "rdq_overdue", "Handlers that are still running after their timeout.", self.overdue()
+            "rdq_overdue",
+            "Handlers still running after their timeout; run them in a child process.",
+            self.overdue(),
         )
         yield GaugeMetricFamily(
             "rdq_reports_pending",
-            "Finished attempts whose outcome is not yet stored in the database.",
+            "Finished attempts whose outcome is not yet stored in the database. At"
+            " max_unreported, by default 1,000, the runner stops claiming.",
             self.leases.finished_count,
         )
         yield GaugeMetricFamily(
@@ -106,22 +111,26 @@ class RunnerGauges(Collector):
 _GAUGES: Final = {
     "due": "Tasks that are due and wait for a worker.",
     "scheduled": "Tasks that are due later, such as retries.",
-    "retrying": "Due and scheduled tasks that have failed; an estimate if there are thousands.",
-    "in_backoff": "Scheduled tasks that have failed; an estimate if there are thousands.",
-    "succeeded_per_minute": "Tasks that succeeded in the last minute, or are presumed to have.",
+    "retrying": "Due and scheduled tasks that have failed; estimated beyond 2,000.",
+    "in_backoff": "Scheduled tasks that have failed; estimated beyond 2,000.",
+    "succeeded_per_minute": "Successes of the last minute, also presumed ones, unless retention"
+    " has deleted them. Beyond 1,000, the rate of the last 1,000.",
     "in_flight": "Tasks that a worker has claimed, including those with an expired lease.",
-    "expired": "Tasks whose lease has expired and that nobody has reclaimed yet.",
-    "demand": "Slots of workers that the queue can use now; 0 if it needs no worker.",
+    "expired": "Expired leases that are not reclaimed yet; if they stay, no worker is alive.",
+    "demand": "Slots of workers that the queue can use now, for autoscaling.",
     "dead": "Dead letters.",
     "oldest_due_age_seconds": "How long the oldest due task has been due; 0 if there is none.",
     "oldest_dead_age_seconds": "Age of the oldest dead letter; 0 if there is none.",
     "paused": "1 if the queue is paused.",
     "runners": "Runners of the queue that were seen in the last 30 seconds.",
-    "stats_age_seconds": "Age of the numbers of due, scheduled and dead tasks; 0 if just counted.",
-    "intake_alive": "1 if an intake of this source was seen in the last 30 seconds.",
-    "sent_back": "Tasks in flight that are back at their broker, or on their way.",
-    "window_seconds": "How long a message that was sent back has to fail again.",
-    "oldest_sent_age_seconds": "How long the oldest of them has been back; 0 if there is none.",
+    "stats_age_seconds": "Age of the cached counts; 0 if just counted. If it keeps growing,"
+    " look for 'the queues are not counted' in the log.",
+    "intake_alive": "Of a source: 1 if an intake was seen in the last 30 seconds.",
+    "sent_back": "Of a source with return_to: tasks in flight that are back at their broker, or on"
+    " their way.",
+    "window_seconds": "Of a source with return_to: how long a message has to fail again.",
+    "oldest_sent_age_seconds": "Of a source with return_to: how long the oldest task in flight"
+    " has been back at its broker; 0 if there is none.",
 }
 
 
@@ -142,7 +151,7 @@ def _families(answer: _Answer | None) -> Iterator[Metric]:
     lanes = answer.lanes if answer else None
     yield from lane_gauges(lanes or [])
     redrives = GaugeMetricFamily(
-        "rdq_redrives", "Bulk redrives that are running, paused or halted.", labels=["state"]
+        "rdq_redrives", "Bulk redrives that are RUNNING, PAUSED or HALTED.", labels=["state"]
     )
     if answer:
         for state in OPEN_REDRIVE_STATES:
@@ -150,7 +159,8 @@ def _families(answer: _Answer | None) -> Iterator[Metric]:
     yield redrives
     yield GaugeMetricFamily(
         "rdq_database_scrape_success",
-        "0 if the database did not answer in time, and gauges of queues or lanes are missing.",
+        "0 if gauges of queues or lanes are missing, because the database did not answer"
+        " within two seconds or the role lacks the capability viewer.",
         lanes is not None,
     )
 

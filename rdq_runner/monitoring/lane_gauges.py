@@ -36,7 +36,8 @@ def lane_gauges(queues: Sequence[LaneStats]) -> Iterator[GaugeMetricFamily]:
         yield count
     ratio = GaugeMetricFamily(
         "rdq_lanes_blocked_ratio",
-        "Share of the waiting lanes that can start no task now, by cause.",
+        f"Share of the waiting lanes that can start no task now, by cause: {', '.join(CAUSES)}."
+        " If a limit blocks them most of the time (avg_over_time), more runners will not help.",
         labels=["queue", "cause"],
     )
     for stats in queues:

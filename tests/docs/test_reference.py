@@ -1,7 +1,13 @@
 """The generated references and the pictures show what rdq says and does now."""
 
 import rdq_runner
-from tools import command_reference, python_reference, screenshots, server_reference
+from tools import (
+    command_reference,
+    python_reference,
+    runner_reference,
+    screenshots,
+    server_reference,
+)
 from tools.reference import PATH, reference
 
 
@@ -26,7 +32,7 @@ def test_the_pictures_of_the_command_line_show_what_it_prints(database: str) -> 
         assert shown == screenshots.text_of(picture), "stale: run make reference"
 
 
-def test_the_reference_of_the_server_is_what_it_declares() -> None:
-    files = server_reference.files().items()
+def test_the_references_of_server_and_runner_are_what_these_declare() -> None:
+    files = (server_reference.files() | runner_reference.files()).items()
     stale = [path.name for path, text in files if path.read_text(encoding="utf-8") != text]
     assert not stale, "stale: run make reference"

@@ -15,14 +15,14 @@ from psycopg.conninfo import make_conninfo
 
 from rdq_runner.certify.extended import EXTENDED
 from rdq_runner.certify.scenarios import SCENARIOS
-from rdq_runner.certify.situations import SITUATIONS, TABLE
+from rdq_runner.certify.situations import SITUATIONS
 from rdq_runner.cli.exits import Exit
 from tests.conftest import Connection
 from tests.support.commands import ROOT, rdq_runner
 from tests.support.documents import blocks
 from tests.support.waiting import wait_until
 
-PAGE: Final = "docs/reference/workers.md"
+PAGE: Final = "docs/reference/certification.md"
 PASSWORD: Final = "s3cret/@ word"
 
 
@@ -98,16 +98,6 @@ def test_a_command_that_does_not_exist_is_named() -> None:
     assert "'./no-such-worker' was not found" in done.stderr
 
 
-def test_the_page_shows_every_scenario_and_the_handler_of_the_example() -> None:
-    _, table = (ROOT / PAGE).read_text(encoding="utf-8").split("### The scenarios")
-    assert re.findall(r"^\| `(\S+)`", table, re.MULTILINE) == list(
-        SCENARIOS | EXTENDED | SITUATIONS
-    )
+def test_the_page_shows_the_handler_of_the_example() -> None:
     [handler] = blocks(PAGE, "python")
     assert handler in (ROOT / "examples/python/worker.py").read_text(encoding="utf-8")
-
-
-def test_the_page_has_the_table_of_fates() -> None:
-    rows = r"^\| [^|]+ \| `([^|]+)` \| `([A-Z]+)`"
-    shown = re.findall(rows, (ROOT / PAGE).read_text(encoding="utf-8"), re.MULTILINE)
-    assert shown == [row[:2] for row in TABLE]

@@ -1,7 +1,6 @@
 """The help and the reference page of the command line are complete and correct."""
 
 import re
-from pathlib import Path
 
 import click
 import pytest
@@ -12,7 +11,6 @@ from rdq_runner.cli.program import main
 from tests.support.command_tree import ASKING, EVERYTHING, OURS, examples, parse
 from tests.support.night_page import COMMANDS, shell_lines
 
-PAGE = (Path(__file__).parents[3] / "docs/reference/command-line.md").read_text(encoding="utf-8")
 GROUPS = {path[:length] for path in EVERYTHING for length in range(len(path))}
 PAGES = sorted([*GROUPS, *EVERYTHING])
 
@@ -71,7 +69,5 @@ def test_the_script_that_tries_the_commands_has_every_command_in_valid_examples(
     assert left_out <= {("task", "show"), ("queue", "drop"), ("redrive", "show")}
 
 
-def test_the_table_of_exit_statuses_is_up_to_date() -> None:
-    rows = re.findall(r"^\| (\d+) \| (.*) \|$", PAGE, re.MULTILINE)
-    assert {Exit(int(status)): said for status, said in rows} == MEANINGS
+def test_every_exit_status_has_a_meaning() -> None:
     assert set(MEANINGS) == set(Exit)
