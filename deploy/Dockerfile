@@ -6,7 +6,7 @@
 ARG BASE=python:3.13-slim-trixie
 
 FROM ${BASE} AS build
-# --build-arg EXTRAS=server,kafka adds the client of a broker, for rdq-runner intake.
+# --build-arg EXTRAS=server,grpc,kafka adds gRPC, and the client of a broker for rdq-runner intake.
 ARG EXTRAS=server
 WORKDIR /source
 COPY . .

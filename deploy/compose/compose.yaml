@@ -1,9 +1,16 @@
 # rdq with PostgreSQL, Prometheus and Grafana, to try on your own machine: see docs/operate/deploy.md.
-# Its passwords are no secrets, so all ports are open to this machine only.
+# Its passwords are no secrets, so all ports are open to this machine only. In this folder:
+#
+#   docker compose up --detach --build
+#   docker compose exec postgres psql --username=postgres --command \
+#     "select count(rdq.submit('payments', 'charge', '{}'::json, lane => 'shop ' || n % 3)) from generate_series(1, 5000) n"
+#
+# Watch retries and dead letters at http://127.0.0.1:3000/d/rdq, and alerts at http://127.0.0.1:9090/alerts. Then try:
 #
 #   docker compose exec runner rdq-runner dlq groups   why did tasks die?
 #   docker compose up --detach --scale runner=2        Prometheus finds the second runner by itself
 #   docker compose stop runner                         the exporter still reports the queue
+#   docker compose down --volumes                      removes everything
 #   psql postgresql://postgres:postgres@127.0.0.1:54320/postgres
 name: rdq
 

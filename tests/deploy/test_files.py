@@ -19,7 +19,6 @@ from rdq_server.http.serving import DRAIN_SECONDS
 from tests.deploy.conftest import DEPLOY, manifests
 from tests.support.command_tree import EVERYTHING, parse
 from tests.support.commands import ROOT
-from tests.support.documents import blocks
 
 BIN: Final = Path(sys.executable).parent
 UNIT: Final = DEPLOY / "systemd/rdq-runner.service"
@@ -43,8 +42,9 @@ def pod(name: str) -> Any:
     return manifests(name)[0]["spec"]["template"]["spec"]
 
 
-def test_the_dockerfile_passes_hadolint() -> None:
-    assert lint("hadolint", DEPLOY / "Dockerfile") == ""
+@pytest.mark.parametrize("name", ["Dockerfile", "handlers.Dockerfile"])
+def test_a_dockerfile_passes_hadolint(name: str) -> None:
+    assert lint("hadolint", DEPLOY / name) == ""
 
 
 def test_the_image_is_built_from_everything_that_the_wheel_needs() -> None:
@@ -96,31 +96,9 @@ def test_compose_uses_files_and_commands_that_exist() -> None:
     assert "charge" in runpy.run_path(str(COMPOSE.with_name("handlers.py")))["handlers"]
 
 
-def test_the_page_gives_docker_and_kubectl_files_and_commands_that_exist() -> None:
-    script = "".join(blocks("docs/operate/deploy.md", "sh"))
-    paths, commands = re.findall(r"deploy/\S+", script), re.findall(r" myapp (.*)", script)
-    assert paths
-    assert commands
-    for path in paths:
-        assert (ROOT / path).exists()
-    for arguments in commands:
-        parse(arguments.split())
-
-
-def test_the_page_waits_for_objects_that_the_manifests_have() -> None:
-    script = "".join(blocks("docs/operate/deploy.md", "sh"))
-    objects = [manifests(name)[0] for name in ("migrate.yaml", "runner.yaml")]
-    assert re.findall(r" ((?:job|deployment)/\S+)", script) == [
-        f"{one['kind'].lower()}/{one['metadata']['name']}" for one in objects
-    ]
-
-
-def test_the_dockerfile_of_the_page_passes_hadolint_and_keeps_the_user(tmp_path: Path) -> None:
-    [shown] = blocks("docs/operate/deploy.md", "dockerfile")
-    assert shown.splitlines()[-1] in (DEPLOY / "Dockerfile").read_text().splitlines()
-    (file := tmp_path / "Dockerfile").write_text(shown)
-    # The base image is the reader's own build, so it has no version to pin.
-    assert lint("hadolint", "--ignore=DL3006", file) == ""
+def test_the_image_with_handlers_keeps_the_user() -> None:
+    *_, user = (DEPLOY / "handlers.Dockerfile").read_text().splitlines()
+    assert user in (DEPLOY / "Dockerfile").read_text().splitlines()
 
 
 @pytest.mark.parametrize("name", WORKLOADS)

@@ -22,7 +22,8 @@ from tools.postgres import embedded_binaries
 
 GUIDE = "docs/guides/http.md"
 SECURITY = "docs/operate/security.md"
-*STORY, PYTHON, TYPESCRIPT = blocks(GUIDE, "sh")
+STORY = blocks(GUIDE, "sh")
+PYTHON, TYPESCRIPT = blocks("examples/http/README.md", "sh")
 
 
 def typed(script: str, folder: Path, **variables: str) -> str:

@@ -147,10 +147,17 @@ def test_the_exporter_serves_the_queues(shell: Shell, db: Connection) -> None:
 
 def test_the_work_for_compose_fills_three_lanes(shell: Shell, db: Connection) -> None:
     db.execute("select rdq.create_queue('payments')")
-    script = "".join(blocks("docs/operate/deploy.md", "sh"))
+    script = (ROOT / "deploy/compose/compose.yaml").read_text().replace("\n#", "\n")
     [command] = re.findall(r"psql --username=postgres (--command \\\n.*)", script)
     shell.type(f"psql {command}")
     assert db.execute("select count(*) from rdq.lanes").fetchone() == (3,)
+
+
+def test_the_arguments_for_containers_migrate_and_run(bare: str, tmp_path: Path) -> None:
+    migrate, run = re.findall(r" myapp (\w.*)", (ROOT / "deploy/handlers.Dockerfile").read_text())
+    shell = Shell(bare, tmp_path)
+    shell.type(f"rdq-runner {migrate}; rdq-runner queue create payments")
+    assert "payments" in shell.type(f"rdq-runner {run}")
 
 
 def test_the_configuration_is_applied_and_run_as_the_page_shows(

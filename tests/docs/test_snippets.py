@@ -32,7 +32,6 @@ STORIES = {
     "docs/operate/psql.md",
     "docs/recipes/payments.md",
     "docs/reference/sql.md",
-    "docs/reference/workers.md",
     "docs/tutorial.md",
 }
 WITH_SQL = sorted(page for page in PAGES if statements(page) and page not in STORIES)

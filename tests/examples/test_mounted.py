@@ -62,6 +62,6 @@ def test_a_claim_waits_for_a_task_but_does_not_delay_the_shutdown(module: str, s
     assert "Traceback" not in log
 
 
-def test_the_guide_shows_the_lines_of_the_examples() -> None:
-    for module, shown in zip(MODULES, blocks("docs/guides/http.md", "python"), strict=True):
-        assert {*shown.splitlines()} <= {*(FOLDER / f"{module}.py").read_text().splitlines()}
+def test_the_guide_shows_the_lines_of_the_example() -> None:
+    [shown] = blocks("docs/guides/http.md", "python")
+    assert {*shown.splitlines()} <= {*(FOLDER / "in_fastapi.py").read_text().splitlines()}

@@ -1,5 +1,5 @@
 // Submits, claims, fails, lists and redrives a task. The compiler checks the paths, bodies and answers
-// against rdq.d.ts, which is generated from the OpenAPI document: see docs/guides/http.md.
+// against rdq.d.ts, which is generated from the OpenAPI document: see ../README.md.
 import createClient from "openapi-fetch";
 import type { paths } from "./rdq.js";
 
