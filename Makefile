@@ -14,6 +14,7 @@
 #   make release         raises the schema's revision if need be, and records what is public; the last step of a change
 #   make rabbitmq        RabbitMQ 4 in build/, unless it is on PATH; what needs it does this by itself
 #   make grpcurl         the same for grpcurl
+#   make kubernetes      the same for the API server of Kubernetes, its controllers and kubectl
 #   make tables          sql/tables.sql, after a new migration
 #   make proto           compiles proto/ for the server, after a change
 #   make lint            what can be seen without running it
@@ -31,7 +32,7 @@ MINIMUM := build/minimum
 NEWEST := build/newest
 NEWEST_VERSION := 3.14
 
-.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-all test-thorough test-minimum release lint lint-go lint-java lint-typescript lock bench chaos etcd docs reference tables rabbitmq grpcurl proto clean
+.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-all test-thorough test-minimum release lint lint-go lint-java lint-typescript lock bench chaos etcd docs reference tables rabbitmq grpcurl kubernetes proto clean
 
 demo: .venv/demo
 	$(BIN)/python -m tools.demo $(ARGS)
@@ -50,6 +51,7 @@ demo-console: .venv/demo .venv/server
 
 test: export RDQ_TEST_NEWEST_PYTHON := $(CURDIR)/$(NEWEST)/bin/python
 test: $(if $(filter core,$(SUITE)),.venv/test,.venv/contributing $(NEWEST)/installed rabbitmq grpcurl)
+test: $(if $(filter thorough all,$(SUITE)),.venv/bench kubernetes)
 test: $(if $(filter docker,$(PG)),.venv/docker)
 	$(BIN)/python -m tools.test --suite=$(SUITE) --no-skips $(ARGS)
 
@@ -129,6 +131,13 @@ grpcurl:
 	  command -v micromamba >/dev/null || { \
 	    echo "This needs grpcurl: put it on PATH, or micromamba to install it in build/." >&2; exit 1; }; \
 	  micromamba create --yes --quiet --prefix $(CURDIR)/build/grpcurl --channel conda-forge grpcurl; }
+
+kubernetes:
+	@command -v kube-apiserver >/dev/null || test -x build/kubernetes/bin/kube-apiserver || { \
+	  command -v micromamba >/dev/null || { \
+	    echo "This needs Kubernetes and etcd: put them on PATH, or micromamba to install them in build/." >&2; exit 1; }; \
+	  micromamba create --yes --quiet --prefix $(CURDIR)/build/kubernetes --channel conda-forge \
+	    kubernetes-server kubernetes-client etcd; }
 
 # Not Debian 12's 3.0.2, whose leader overwrites its successor's key in etcd when it thaws.
 build/patroni: | $(BIN)/uv

@@ -32,6 +32,8 @@ select rdq.create_queue('mails'), rdq.create_queue('payments', '{"max_attempts":
 select
   rdq.runner_seen('app-1:4242', 'app-1', rdq.version(), 'v42', '{mails,payments}', 8, 3),
   rdq.runner_seen('app-2:1717', 'app-2', rdq.version(), 'v42', '{mails,payments}', 8, 0);
+-- Within its first second, a time is shown as "now".
+update rdq.runner set started_at = started_at - interval '2 seconds';
 
 create function pg_temp.die(version text, number integer, error_type text, message text)
 returns void language sql

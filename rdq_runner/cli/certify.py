@@ -161,7 +161,7 @@ def certify_worker(
 
     \b
     Example:
-      rdq-runner certify-worker -- node worker.js
+      rdq-runner certify-worker -- python examples/python/worker.py
     """
     if not shutil.which(command[0]):
         raise click.UsageError(f"{command[0]!r} was not found, or is not executable")

@@ -2,23 +2,49 @@
 
 import re
 import shlex
+import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
 from bench import figures, plot
-from bench.__main__ import main, options_of
+from bench.__main__ import USUAL, WORKLOADS, Options, main, options_of
 from tests.support.commands import ROOT
+from tests.support.documents import blocks
 
 PAGE = (ROOT / "docs/about/benchmarks.md").read_text(encoding="utf-8")
+LINES = "".join(blocks("docs/about/benchmarks.md", "sh")).splitlines()
+SMALL = "--repeats 1 --tasks 200 --seconds 4 --rows 1000 --contender rdq --contender rdq-go"
+
+
+def arguments_of(line: str) -> str:
+    make, target, *variables = shlex.split(line, comments=True)
+    assert (make, target) == ("make", "bench")
+    return "".join(variables).removeprefix("ARGS=")
+
+
+def run_small(line: str, folder: Path) -> set[str]:
+    """Run a line with few tasks and without other projects; return the measured workloads."""
+    files = f"--results {folder}/results.jsonl --document {folder}/report.md"
+    subprocess.run(
+        ["make", "bench", f"ARGS={arguments_of(line)} {SMALL} {files}"], cwd=ROOT, check=True
+    )
+    return {sample.workload for sample in figures.read(folder / "results.jsonl")[1]}
 
 
 def test_the_options_of_the_benchmark_are_valid() -> None:
-    shown = re.findall(r'make bench ARGS="(.*?)"', PAGE)
-    assert shown
-    for arguments in shown:
-        options_of(shlex.split(arguments))
+    assert [options_of(shlex.split(arguments_of(line))) for line in LINES]
+
+
+# That of Citus is in tests/cluster/citus.
+@pytest.mark.parametrize("line", [line for line in LINES if "citus" not in line], ids=arguments_of)
+def test_a_command_measures_its_workloads(line: str, tmp_path: Path) -> None:
+    names = options_of(shlex.split(arguments_of(line))).only or USUAL
+    cases = (
+        case for name in names for case in WORKLOADS[name](Options(tasks=200, seconds=4, rows=1000))
+    )
+    assert run_small(line, tmp_path) == {case.workload for case in cases}
 
 
 def test_the_report_has_the_raw_figures(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

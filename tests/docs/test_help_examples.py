@@ -1,0 +1,66 @@
+"""The examples of --help, which are those of docs/reference/commands.md, can be typed."""
+
+import gzip
+import json
+import sys
+
+import pytest
+
+from rdq_runner import Runner
+from tests.docs import test_dead_letters
+from tests.docs.test_dead_letters import Scene, handlers, run_shown
+from tests.docs.test_shell import Shell
+from tests.support.documents import blocks
+
+LINES = "".join(blocks("docs/reference/commands.md", "sh")).replace("\\\n", "").splitlines()
+SLOW_REDRIVE = "select redrive_id from rdq.redrive_where('payments', per_second => 0.1)"
+FAILED = "select rdq.submit('payments', 'charge', 'x', lane => 'acme', error => '%s')"
+TIMEOUT = FAILED % json.dumps({"class": "PERMANENT", "type": "Timeout"})
+TIMEOUTS = f"{TIMEOUT} from generate_series(1, 60)"
+BEFORE = {
+    "*Timeout*": TIMEOUT,
+    "30 days ago": f"{TIMEOUT}; update rdq.dead set dead_at = dead_at - interval '2 months'",
+    "--archived": f"select rdq.archive(({TIMEOUT}))",
+    "dlq restore": f"select rdq.archive(({TIMEOUT}))",
+    "redrive alter": f"{TIMEOUTS}; {SLOW_REDRIVE}",
+    "redrive cancel": f"{TIMEOUTS}; {SLOW_REDRIVE}",
+    "redrive list": f"{TIMEOUTS}; {SLOW_REDRIVE}",
+    "redrive resume": f"{TIMEOUTS}; select rdq.pause_redrive(({SLOW_REDRIVE}))",
+    "redrive show": f"{TIMEOUT}; {SLOW_REDRIVE}",
+    "redrive watch": f"{TIMEOUT}; {SLOW_REDRIVE}",
+    "token revoke": "select rdq.create_token(current_user)",
+}
+"""What an example with these words needs, beyond the scene of the page on dead letters."""
+
+
+@pytest.mark.parametrize("line", [line for line in LINES if "certify" not in line])
+def test_an_example_succeeds(line, db, database, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("RDQ_DSN", database)
+    monkeypatch.setenv("VISUAL", "sed -i s/42/43/")
+    monkeypatch.setitem(sys.modules, "myapp.handlers", test_dead_letters)
+    (tmp_path / "mail.json").write_text("{}")
+    scene = Scene(db)
+    for words, statements in BEFORE.items():
+        if words in line:
+            db.execute(statements)
+    if "queue drop" not in line:
+        line = scene.set_for(line)
+    if "dlq import" in line:
+        run_shown("rdq-runner dlq export --output payments.jsonl")
+
+    if " | " in line:
+        Shell(database, tmp_path).type(line)
+        assert b"Timeout" in gzip.decompress((tmp_path / line.split()[-1]).read_bytes())
+    elif "watch" in line:
+        with Runner(database, queues=["payments"], handlers=handlers, poll_interval=0.1):
+            run_shown(line)
+    else:
+        run_shown(line)
+
+
+def test_the_examples_of_certifying_are_those_that_the_tests_of_their_pages_run():
+    [postgres] = blocks("docs/operate/install.md", "sh", "Certify a PostgreSQL")
+    [worker] = blocks("docs/reference/certification.md", "sh")
+    shown = postgres.replace("…", "owner@db.example/shop") + worker
+    assert [line for line in LINES if "certify" in line] == shown.splitlines()
