@@ -15,7 +15,7 @@ from tests.support.documents import blocks
 
 PAGE = (ROOT / "docs/about/benchmarks.md").read_text(encoding="utf-8")
 LINES = "".join(blocks("docs/about/benchmarks.md", "sh")).splitlines()
-SMALL = "--repeats 1 --tasks 200 --seconds 4 --rows 1000 --contender rdq --contender rdq-go"
+SMALL = "--repeats 1 --seconds 4 --rows 1000 --contender rdq --contender rdq-go"
 
 
 def arguments_of(line: str) -> str:
@@ -26,9 +26,12 @@ def arguments_of(line: str) -> str:
 
 def run_small(line: str, folder: Path) -> set[str]:
     """Run a line with few tasks and without other projects; return the measured workloads."""
+    tasks = 10_000 if "intake" in line else 200  # its clock starts after the first batches
     files = f"--results {folder}/results.jsonl --document {folder}/report.md"
     subprocess.run(
-        ["make", "bench", f"ARGS={arguments_of(line)} {SMALL} {files}"], cwd=ROOT, check=True
+        ["make", "bench", f"ARGS={arguments_of(line)} {SMALL} --tasks {tasks} {files}"],
+        cwd=ROOT,
+        check=True,
     )
     return {sample.workload for sample in figures.read(folder / "results.jsonl")[1]}
 

@@ -26,15 +26,15 @@ def test_five_partners_get_every_webhook_after_a_bad_day(
     database: str, db: Connection, tmp_path: Path
 ) -> None:
     reader, [port] = Reader(tmp_path, database), free_ports(1)
+    by_lane = "select lane, status, count(*) from rdq.tasks group by 1, 2"
     told = {("acme", "SUCCEEDED", 30), ("initech", "DEAD", 30), ("umbrella", "DEAD", 30)}
     with ExitStack() as stack:
         stack.callback(reader.stop, "partners.py")
         stack.callback(reader.stop, "run")
         for language, text in fenced("docs/recipes/webhooks.md"):
-            if language == "sql":
-                wait_until(lambda query=text: told <= {*db.execute(query)})
-            else:
-                reader.read(language, text.replace("8099", str(port)))
+            if "--by lane" in text:
+                wait_until(lambda: told <= {*db.execute(by_lane)})
+            reader.read(language, text.replace("8099", str(port)))
     delivered = "select count(*) from rdq.tasks where status = 'SUCCEEDED' group by lane"
     assert db.execute(delivered).fetchall() == [(30,)] * 5
 
