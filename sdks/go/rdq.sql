@@ -23,7 +23,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.5', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.6', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{redriven,dead,dead,attempt,trip,source,trip}';
     set local rdq.upgrade_functions = on;
@@ -1555,7 +1555,7 @@ comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq c
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.5';
+return '0.2.6';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is not the version of the package: the runners of 0.2.0 accept no
@@ -2938,7 +2938,7 @@ $$;
 
 comment on function rdq._collect_loose_stacks(integer) is 'Collects the stacks that have been left to a tick, oldest first.';
 
--- Fingerprint: which failures have the same cause. docs/operate/dead-letters.md explains the rule with examples.
+-- Fingerprint: which failures have the same cause. docs/reference/causes.md explains the rule with examples.
 --
 -- A fingerprint is a hash of the handler, the error type, and either the name that the failure gives to its cause, or:
 --
@@ -11089,7 +11089,7 @@ begin
       -- The value may be personal, so the error does not repeat it.
       raise sqlstate 'RD002' using
         message = 'where is not FIELD=VALUE, or has more than 1000 characters',
-        hint = 'Examples are currency=NOR, customer.email=(absent), and: amount=(string) and headers.tenant="acme"';
+        hint = 'Examples are currency=NOR, customer.email=(absent), items[*].unit=kg, and: amount=(string) and headers.tenant="acme"';
     end if;
     -- Lax mode would take a value for an array of it, and the reverse. In strict mode, each step is tested before it is taken.
     path := format('$ ? (exists(@.%1$s)).%1$s', to_json(parts[1]));
@@ -20641,23 +20641,40 @@ declare
   sample constant uuid[] := array(
     select d.task_id from rdq._dead_matching(rdq._redrivable(run.filter), run.queues) d order by uuid_hash_extended(d.task_id, 0) limit 1000
   );
-  patched constant jsonb := (
-    select jsonb_object_agg(f.field, f.value) from rdq._facts(jsonb_build_object('$', patch)) f where f.value not like '(%' and f.type <> 'null'
-  );
 begin
   return array(
-    select format('the patch replaces %s or more different values of %s: if some of them are right, narrow the selection', count(distinct f.value), f.field)
-    from unnest(rdq._documents(sample)) d (document)
-    cross join lateral rdq._facts(d.document) f
-    where f.value <> patched ->> f.field and f.value not like '(%'
-    group by f.field
-    having count(distinct f.value) > 1
+    with patched as (
+      select f.field, f.value from rdq._facts(jsonb_build_object('$', patch)) f where f.type <> 'null' and f.field not like '%[*]'
+    ), stored as materialized (
+      select distinct f.field, f.value
+      from unnest(rdq._documents(sample)) d (document)
+      cross join lateral rdq._facts(d.document) f
+      where f.field = any (array(select p.field from patched p))
+    ) (
+      -- An array in the patch counts too, because the stored one may be redacted, or outside the sample.
+      select distinct format('the patch replaces %s as a whole: if a payload has an array there, none of its items is kept', a.field)
+      from (table patched union all table stored) a
+      where a.value = '(array)' and a.field not like '%[*].%'
+      order by 1 limit 5
+    ) union all (
+      select format('the patch sets %s, which is one name and no path: nest objects, as in {"a": {"b": 1}}, and give an array whole', p.field)
+      from patched p
+      where p.field ~ '[.]"[^"]*[.[][^"]*"$' and p.field not in (select s.field from stored s)
+      order by 1 limit 1
+    ) union all (
+      select format('the patch replaces %s or more different values of %s: if some of them are right, narrow the selection', count(distinct s.value), s.field)
+      from stored s join patched p on p.field = s.field
+      where s.value <> p.value and s.value not like '(%' and p.value not like '(%'
+      group by s.field
+      having count(distinct s.value) > 1
+    )
   );
 end
 $$;
 
 comment on function rdq._patch_warnings(rdq.redrive_run, jsonb) is
-'Warns of fields in which a sample of the tasks differs. No slow start notices a good value that is replaced by another good one.';
+'Warns of fields in which a sample of the tasks differs, of arrays, and of a name that is written like a path. No slow start notices
+a wrong payload that the receiver accepts.';
 
 create or replace function rdq._letters(task_ids uuid[]) returns rdq.dead[]
 language sql stable
@@ -20791,7 +20808,7 @@ start: `retried` counts those. `redrive_id` is null in a dry run, and if no task
 
 - `dry_run`: changes nothing, and raises the warnings of a redrive as notices. It cannot run on a standby.
 - `per_second`: a ceiling, for each of the two kinds. A retry that is due sooner by itself keeps its time.
-- `patch`: a JSON merge patch (RFC 7396) for every payload: objects are merged, other values replaced, and null removes one
+- `patch`: a JSON merge patch (RFC 7396) for every payload: objects are merged, arrays and other values replaced, and null removes one
 - `patches`: instead, a patch for each id, in the same order
 - `payloads`: instead, a new payload for each id. It cannot replace one of which something is hidden from you.
 - `out_of_order`: allows a redrive into strict lanes that have not waited for these tasks

@@ -1,4 +1,4 @@
--- Fingerprint: which failures have the same cause. docs/operate/dead-letters.md explains the rule with examples.
+-- Fingerprint: which failures have the same cause. docs/reference/causes.md explains the rule with examples.
 --
 -- A fingerprint is a hash of the handler, the error type, and either the name that the failure gives to its cause, or:
 --

@@ -145,23 +145,40 @@ declare
   sample constant uuid[] := array(
     select d.task_id from rdq._dead_matching(rdq._redrivable(run.filter), run.queues) d order by uuid_hash_extended(d.task_id, 0) limit 1000
   );
-  patched constant jsonb := (
-    select jsonb_object_agg(f.field, f.value) from rdq._facts(jsonb_build_object('$', patch)) f where f.value not like '(%' and f.type <> 'null'
-  );
 begin
   return array(
-    select format('the patch replaces %s or more different values of %s: if some of them are right, narrow the selection', count(distinct f.value), f.field)
-    from unnest(rdq._documents(sample)) d (document)
-    cross join lateral rdq._facts(d.document) f
-    where f.value <> patched ->> f.field and f.value not like '(%'
-    group by f.field
-    having count(distinct f.value) > 1
+    with patched as (
+      select f.field, f.value from rdq._facts(jsonb_build_object('$', patch)) f where f.type <> 'null' and f.field not like '%[*]'
+    ), stored as materialized (
+      select distinct f.field, f.value
+      from unnest(rdq._documents(sample)) d (document)
+      cross join lateral rdq._facts(d.document) f
+      where f.field = any (array(select p.field from patched p))
+    ) (
+      -- An array in the patch counts too, because the stored one may be redacted, or outside the sample.
+      select distinct format('the patch replaces %s as a whole: if a payload has an array there, none of its items is kept', a.field)
+      from (table patched union all table stored) a
+      where a.value = '(array)' and a.field not like '%[*].%'
+      order by 1 limit 5
+    ) union all (
+      select format('the patch sets %s, which is one name and no path: nest objects, as in {"a": {"b": 1}}, and give an array whole', p.field)
+      from patched p
+      where p.field ~ '[.]"[^"]*[.[][^"]*"$' and p.field not in (select s.field from stored s)
+      order by 1 limit 1
+    ) union all (
+      select format('the patch replaces %s or more different values of %s: if some of them are right, narrow the selection', count(distinct s.value), s.field)
+      from stored s join patched p on p.field = s.field
+      where s.value <> p.value and s.value not like '(%' and p.value not like '(%'
+      group by s.field
+      having count(distinct s.value) > 1
+    )
   );
 end
 $$;
 
 comment on function rdq._patch_warnings(rdq.redrive_run, jsonb) is
-'Warns of fields in which a sample of the tasks differs. No slow start notices a good value that is replaced by another good one.';
+'Warns of fields in which a sample of the tasks differs, of arrays, and of a name that is written like a path. No slow start notices
+a wrong payload that the receiver accepts.';
 
 create or replace function rdq._letters(task_ids uuid[]) returns rdq.dead[]
 language sql stable

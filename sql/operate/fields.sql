@@ -235,7 +235,7 @@ begin
       -- The value may be personal, so the error does not repeat it.
       raise sqlstate 'RD002' using
         message = 'where is not FIELD=VALUE, or has more than 1000 characters',
-        hint = 'Examples are currency=NOR, customer.email=(absent), and: amount=(string) and headers.tenant="acme"';
+        hint = 'Examples are currency=NOR, customer.email=(absent), items[*].unit=kg, and: amount=(string) and headers.tenant="acme"';
     end if;
     -- Lax mode would take a value for an array of it, and the reverse. In strict mode, each step is tested before it is taken.
     path := format('$ ? (exists(@.%1$s)).%1$s', to_json(parts[1]));

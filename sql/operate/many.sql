@@ -70,7 +70,7 @@ start: `retried` counts those. `redrive_id` is null in a dry run, and if no task
 
 - `dry_run`: changes nothing, and raises the warnings of a redrive as notices. It cannot run on a standby.
 - `per_second`: a ceiling, for each of the two kinds. A retry that is due sooner by itself keeps its time.
-- `patch`: a JSON merge patch (RFC 7396) for every payload: objects are merged, other values replaced, and null removes one
+- `patch`: a JSON merge patch (RFC 7396) for every payload: objects are merged, arrays and other values replaced, and null removes one
 - `patches`: instead, a patch for each id, in the same order
 - `payloads`: instead, a new payload for each id. It cannot replace one of which something is hidden from you.
 - `out_of_order`: allows a redrive into strict lanes that have not waited for these tasks

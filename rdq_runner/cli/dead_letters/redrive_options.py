@@ -148,7 +148,8 @@ _payload_options: Final = (
         "--patch",
         type=patch,
         metavar="JSON",
-        help="Change only these members of a JSON payload; null removes one.",
+        help="Change only these members of a JSON payload; null removes one."
+        " An array is replaced whole.",
     ),
 )
 _type_options: Final = (

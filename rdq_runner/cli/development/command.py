@@ -91,7 +91,7 @@ def dev(dsn: str, handlers: str | None, names: tuple[str, ...], console: bool) -
             if handlers or names:
                 _reload_until(stop, ready_dsn, [handlers or "", *names])
             else:  # a runner would only hand the tasks back, and keep them from other workers
-                screen.note("no handlers: tasks wait until you start again with --handlers", "cyan")
+                screen.note("no handlers: start a runner, or start again with --handlers", "cyan")
                 while not stop.is_set():
                     time.sleep(LOOK_MILLISECONDS / 1000)
     except (MigrationError, SchemaError, ServerError, psycopg.Error, OSError) as error:

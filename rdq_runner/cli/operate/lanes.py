@@ -47,7 +47,8 @@ def _list(
     """List lanes, the worst first.
 
     Lanes that are stopped or failing come first, then those in which most tasks wait. Waiting tasks
-    and dead letters are counted up to 1000.
+    and dead letters are counted up to 1000. A lane that has only dead letters is not listed unless
+    they stop it; 'dlq groups --by lane' counts those.
 
     This reads every lane, so prefer 'lane show' if there are very many.
 

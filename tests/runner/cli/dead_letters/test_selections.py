@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+from rdq_runner.cli.exits import Exit
+
 LETTERS = """
     select rdq.submit('payments', 'charge', jsonb_build_object('order', n,
       'currency', case when n <= 45 then 'NOR' else 'NOK' end), error => '{"class": "PERMANENT"}')
@@ -27,6 +29,10 @@ def test_a_patch_for_a_common_field_starts_slowly_and_is_reverted(rdq, db, dead,
     assert (run["matched"], db.execute(patched, [patch]).fetchone()) == (45, (10,))
     rdq("redrive", "revert", run["redrive_id"], "--yes")
     assert (dead.count(), db.execute(patched, [patch]).fetchone()) == (50, (0,))
+
+
+def test_a_revert_refuses_the_id_of_a_task_before_it_asks(rdq, ids):
+    assert "does not exist" in rdq("redrive", "revert", ids[0], exits=Exit.NOTHING).stderr
 
 
 @pytest.mark.parametrize(
