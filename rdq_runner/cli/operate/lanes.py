@@ -48,7 +48,7 @@ def _list(
 
     Lanes that are stopped or failing come first, then those in which most tasks wait. Waiting tasks
     and dead letters are counted up to 1000. A lane that has only dead letters is not listed unless
-    they stop it; 'dlq groups --by lane' counts those.
+    it is stopped or has settings of its own; 'dlq groups --by lane' counts those.
 
     This reads every lane, so prefer 'lane show' if there are very many.
 

@@ -176,7 +176,7 @@ def offer_to_send_again(row: Row) -> None:
     """Say how to send the tasks that died again, unless a resume will."""
     if row["still_dead"] and not takes_along(row):
         click.echo(
-            f"a redrive sends no task twice; to send the {still_dead(row)} that died,"
+            f"to send the {still_dead(row)} that died,"
             f" after a fix:\n  rdq-runner dlq redrive --redrive {row['redrive_id']}",
             err=True,
         )

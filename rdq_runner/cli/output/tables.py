@@ -250,7 +250,9 @@ def _lines(cells: Sequence[str], style: str, screen_width: int) -> Iterator["Tex
     if rest := last.removeprefix(start).lstrip():
         lines.append([" " * indent + rest])
     for parts in lines:
-        line = Text(" " * _GAP).join(Text(part, STYLES.get(part.strip(), style)) for part in parts)
+        line = Text(" " * _GAP).join(
+            Text(part, style or STYLES.get(part.strip(), "")) for part in parts
+        )
         line.truncate(screen_width, overflow="ellipsis")
         yield line
 

@@ -567,3 +567,13 @@ def test_a_revert_of_a_task_that_was_redriven_meanwhile_is_refused(
         assert terminal.ended() == 1
     assert "is DEAD again; nothing was changed" in " ".join(terminal.output.split())
     assert content(db, task_id)[0] == b"three"
+
+
+def test_the_difference_in_a_long_line_shows_the_member_that_changed(rdq, dead, db, monkeypatch):
+    payload = json.dumps({f"item {n}": "kilo" if n == 20 else "kg" for n in range(40)})
+    query = "select rdq.submit('payments', 'charge', %s::json, error => %s)"
+    [(task_id,)] = db.execute(query, [payload, '{"class": "PERMANENT"}'])
+    monkeypatch.setenv("VISUAL", "sed -i s/kilo/kg/")
+    shown = rdq("dlq", "edit", task_id, "--dry-run", exits=3).stdout
+    assert '\n-…  "item 20": "kilo",\n+…  "item 20": "kg",\n' in shown
+    assert "item 39" not in shown

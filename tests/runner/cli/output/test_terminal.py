@@ -36,6 +36,13 @@ def test_a_terminal_has_colour_and_a_pipe_has_none(database: str, rdq: Rdq, dead
     assert "\x1b" not in rdq("dlq", "list").stdout
 
 
+def test_a_heading_does_not_get_the_colour_of_a_state(database: str, dead: Dead) -> None:
+    dead.letters()
+    with Terminal(database, "causes") as terminal:
+        assert terminal.ended() == 0
+    assert "\x1b[1mfailing" in terminal.output
+
+
 @pytest.mark.parametrize("columns", [20, 60, 80, 120, 300])
 def test_a_narrow_terminal_shows_fewer_columns_and_cuts_none(
     database: str, dead: Dead, columns: int
