@@ -14,6 +14,7 @@ release = metadata.version("rdq-runner")
 extensions = ["myst_parser"]
 myst_enable_extensions = ["html_image"]  # for pictures that follow the theme, by their class
 myst_heading_anchors = 4
+smartquotes = False  # people copy values such as "process" into their code
 
 html_theme = "furo"
 pygments_dark_style = "github-dark"

@@ -22,7 +22,7 @@ QUESTION: Final = "[y/N]: "
 
 COMMANDS: Final = {
     "causes": "rdq-runner causes",
-    "dlq-redrive": "rdq-runner dlq redrive --error-type ConnectionError --per-second 20",
+    "dlq-redrive": "rdq-runner dlq redrive --error-type ConnectionError",
     "top": "rdq-runner top --once",
 }
 """By the name of the picture, in the order in which they run: each sees what was done before."""
