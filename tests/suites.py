@@ -1,7 +1,7 @@
 """Which tests are in which suite, and in which order the workers get them.
 
-core      guards the guarantees, in about five minutes on two cores, with only Python and any
-          PostgreSQL. A test is in it unless it is marked `slow`, uses one of FIXTURES, or is listed
+core      guards the guarantees, with only Python and any PostgreSQL.
+          A test is in it unless it is marked `slow`, uses one of FIXTURES, or is listed
 minimum   the core and the FRONT_ENDS without the tests of SQL, for the oldest versions of libraries
 ci        all tests but those in THOROUGH
 thorough  those

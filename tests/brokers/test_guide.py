@@ -105,7 +105,7 @@ def test_hand_written_letters_are_three_causes_and_return_in_order(
         )
     text = blocks(RECIPE, "toml")[0].replace('"orders', f'"{topic}').replace("env:KAFKA", address)
     config.write_text(text.replace("5 minutes", "1 second"))
-    check, peek, _, causes, search, dry_run, redrive = "\n".join(
+    check, peek, intake, causes, search, dry_run, redrive = "\n".join(
         b.strip() for b in blocks(RECIPE, "sh")
     ).splitlines()
 
@@ -121,8 +121,11 @@ def test_hand_written_letters_are_three_causes_and_return_in_order(
         kafka.wait_for_records(f"{topic}.dlq", 36, f"watcher-{language}")
         shell(check)
         assert shell(peek).count('payload        {"n": ') == 3
-        with Intake(database, tmp_path, tomllib.loads(config.read_text())["sources"]) as intake:
-            wait_until(lambda: intake.metric("rdq_source_letters_total") == 36, PATIENCE)
+        words = intake.replace("rdq.toml", str(config)).split()[1:]
+        with running(
+            [sys.executable, "-m", "rdq_runner", *words, "--dsn", database], tmp_path / "intake"
+        ):
+            wait_until(lambda: db.execute("select from rdq.dead").rowcount == 36, PATIENCE)
             assert "TypeError" in shell(causes)
             assert len(json.loads(shell(f"{causes} --json"))) == 3
             hits = json.loads(shell(f"{search} --json"))["hits"]
@@ -131,13 +134,24 @@ def test_hand_written_letters_are_three_causes_and_return_in_order(
             fix.touch()
             shell(dry_run, exits=3)
             shell(redrive)
-            assert intake.stop() == 0
     handled = [
         line.split()[1:] for line in log.read_text().splitlines() if line.startswith("handled")
     ]
     expected = [[f"customer-{k}", str(k % 2), str(n)] for k in range(4) for n in range(k, 36, 4)]
     assert sorted(handled, key=lambda words: words[0]) == expected
     assert db.execute(blocks(GUIDE, "sql")[0]).fetchall() == [("DEAD",)] * 36
+
+
+def test_the_fields_of_the_guide_name_the_parts_of_a_letter(kafka, database, db, tmp_path):
+    kafka.create("orders")
+    body = b'{"problem": {"text": "no price"}, "culprit": "order 7"}'
+    kafka.publish(kafka.create("orders.dlq"), [Message(body, headers=[("kind", b"KeyError")])])
+    text = blocks(RECIPE, "toml")[0] + blocks(GUIDE, "toml")[1]
+    sources = tomllib.loads(text.replace("env:KAFKA", kafka.kafka.address))["sources"]
+    read = "select error_type, message, rdq.payload_text(task_id) from rdq.dead_letters"
+    with Intake(database, tmp_path, sources):
+        letters = wait_until(lambda: db.execute(read).fetchall(), PATIENCE)
+    assert letters == [("KeyError", "no price", "order 7")]
 
 
 @pytest.fixture

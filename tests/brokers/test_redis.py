@@ -1,5 +1,6 @@
 """Redis Streams: the contract, and the traps of its pending entries."""
 
+import tomllib
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from uuid import uuid4
@@ -14,6 +15,7 @@ from rdq_brokers.adapters.redis import Broker
 from rdq_brokers.letters import Message, Outgoing
 from tests.brokers.contract import Contract, consumed, numbered
 from tests.brokers.intakes import PATIENCE, Intake, Letters
+from tests.support.documents import blocks
 from tests.support.waiting import wait_until
 from tools.brokers.redis import Redis
 
@@ -375,3 +377,14 @@ def test_a_claim_ends_at_the_bytes_of_a_batch(driver, intake, letters):
     letters.send_back()
     consumed(driver, 2)
     assert letters.db.execute("select count(distinct claimed_at) from rdq.lease").fetchone() == (2,)
+
+
+def test_the_source_of_the_manual_takes_an_idle_entry(driver, database, letters, tmp_path):
+    [text] = blocks("docs/reference/brokers.md", "toml")
+    text = text.replace('"mails"', f'"{driver.stream}"').replace("senders", "billing")
+    source = tomllib.loads(text)["sources"]["mails"]
+    source["environment"] = {"MAILS_REDIS": driver.server.url}
+    driver.dead_letter(numbered(driver, range(1)))
+    with Intake(database, tmp_path, {"q": source}):
+        letters.wait_for_dead(1)
+        wait_until(lambda: driver.pending() == [])

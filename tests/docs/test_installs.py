@@ -4,10 +4,13 @@ import os
 import re
 import subprocess
 import sys
+from pathlib import Path
+from subprocess import PIPE, STDOUT
 
 import pytest
 
 from tests.support.commands import ROOT
+from tests.support.documents import blocks
 
 TUTORIAL = "docs/tutorial.md"
 WEBHOOKS = "docs/recipes/webhooks.md"
@@ -27,6 +30,12 @@ def installs(page):
     return re.findall(r"pip install [^`\n]+", (ROOT / page).read_text(encoding="utf-8"))
 
 
+def environment(programs):
+    """Return our variables, which may configure pip, without those of Python, pytest and rdq."""
+    kept = {k: v for k, v in os.environ.items() if not k.startswith(("PYT", "RDQ_"))}
+    return kept | {"PATH": f"{programs}:{os.defpath}"}
+
+
 def test_no_page_with_an_install_is_left_out():
     pages = [ROOT / "README.md", *ROOT.glob("docs/**/*.md")]
     assert {str(page.relative_to(ROOT)) for page in pages if installs(page)} == {*NEEDS}
@@ -37,9 +46,30 @@ def test_an_install_brings_what_its_page_needs(page, tmp_path):
     subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
     before = installs(TUTORIAL) if page == WEBHOOKS else []
     script = "\n".join([*before, *installs(page), f"cd {tmp_path}", NEEDS[page]])
-    variables = {k: v for k, v in os.environ.items() if not k.startswith(("PYT", "RDQ_"))}
-    variables["PATH"] = f"{tmp_path}/venv/bin:{os.defpath}"
+    variables = environment(tmp_path / "venv/bin")
     done = subprocess.run(
         ["sh", "-ec", script], cwd=ROOT, env=variables, capture_output=True, text=True
     )
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_an_install_and_two_terminals_of_the_tutorial_reach_a_database(tmp_path):
+    first, second, create, *_ = blocks(TUTORIAL, "sh")
+    variables = environment(Path(sys.executable).parent)
+
+    def terminal(script):
+        command = ["bash", "-ec", script.replace("~", str(tmp_path))]
+        return subprocess.Popen(
+            command, cwd=ROOT, env=variables, stdout=PIPE, stderr=STDOUT, text=True
+        )
+
+    with terminal(first.replace("rdq-runner", "exec rdq-runner")) as dev:
+        try:
+            assert any("The console is at" in line for line in dev.stdout)
+            printed, _ = terminal(
+                f"""{second}{create}psql "$RDQ_DSN" -c 'table rdq.queues'"""
+            ).communicate()
+            assert "(1 row)" in printed
+        finally:
+            dev.terminate()
+            dev.communicate()

@@ -14,6 +14,7 @@ from fastapi.testclient import TestClient
 
 from rdq_runner import Runner
 from tests.conftest import Connection
+from tests.docs.test_shell import Shell
 from tests.docs.test_tutorial import Reader
 from tests.support.documents import blocks, fenced, paste
 from tests.support.waiting import wait_until
@@ -91,3 +92,12 @@ def test_an_order_is_charged_under_one_key(
     Runner(database, queues=["payments"], handlers=shop["handlers"]).run(until_idle=True)
     assert db.execute("select state, status from orders, rdq.tasks").fetchall() == [ending]
     assert keys == keys[:1] * len(answers)
+
+
+def test_the_runner_for_payments_retries_while_the_bank_is_down(shop, database, db, tmp_path):
+    (tmp_path / "payments.py").write_text(blocks(PAYMENTS, "python")[1])
+    [run], [closed_port] = blocks(PAYMENTS, "sh"), free_ports(1)
+    Shell(database, tmp_path).type(
+        f"BANK_URL=http://127.0.0.1:{closed_port} {run.strip()} --until-idle"
+    )
+    assert db.execute("select error_class from rdq.attempt").fetchall() == [("TRANSIENT",)] * 8
