@@ -16,7 +16,7 @@ from tests.support.scenes import Scene
 BEYOND_THE_SCHEMA = (
     # Rules about two values.
     "^give either|^both .* are given|request_id differ|^queue is null",
-    "is later than give_up_at|^the time range has",
+    "is later than give_up_at|^the time range has|^(cause|where) is given without queue",
     # Rules about the clock, or about earlier requests.
     "^until is|is before the first attempt|^after is not valid|^this request_id has started",
     # JSON Schema takes 1.0 for an integer, and does not check contentEncoding.

@@ -116,6 +116,10 @@ def test_schemathesis_finds_nothing(api: Api, site: Site, tmp_path: Path) -> Non
         *("--checks=all", "--exclude-checks=positive_data_acceptance"),  # the hooks call that one
         *("--suppress-health-check=too_slow", "--no-shrink", *size.split()),
     ]
+    # A query with too many items is longer than the server reads, so it is refused with 431.
+    statuses = [400, 401, 403, 404, 405, 409, 415, 422, 429, 431]
+    refusals = f"checks.negative_data_rejection.expected-statuses = {statuses}"
+    (tmp_path / "schemathesis.toml").write_text(refusals)
     env = {
         "SCHEMATHESIS_HOOKS": "tests.support.fuzzing",
         "PYTHONPATH": str(Path(__file__).parents[3]),

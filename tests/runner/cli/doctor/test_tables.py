@@ -10,8 +10,8 @@ from tests.support import pages
 
 ROWS = 100_000
 OFF = "warning: autovacuum is switched off for it"
-PAGES = 3000
-"""At most a thousand entries of each index for each queue."""
+PAGES = 1500
+"""What full tables may cost beyond empty ones: a thousand entries of each index for each queue."""
 
 FILL = {
     "due": """
@@ -135,17 +135,18 @@ def test_the_doctor_reads_little_beside_full_tables(unkept: Connection, connect:
     # Statistics that know one queue, and many to look at: each way that is not by index costs.
     db.execute("select rdq.create_queue('q' || nullif(n, 0)) from generate_series(1, 30) n")
     db.execute("select rdq.create_queue('q')")
+    without_rows = touched(connect())
     for table in FILL:
         fill(db, table, 2 * ROWS)
-    costs = {"empty tables": touched(connect())}
+    costs = {"no statistics": touched(connect())}
     db.execute("analyze rdq.due, rdq.dead, rdq.attempt")
     costs["full tables"] = touched(connect())
     db.execute("update rdq.due set due_at = due_at - interval '1 year'")
     db.execute("vacuum rdq.due")
     costs["all due"] = touched(connect())
-    assert all(cost < PAGES for cost in costs.values()), costs
+    assert all(cost < without_rows + PAGES for cost in costs.values()), costs
     [(size,)] = db.execute("select min(relpages) from pg_class where relname = any (%s)", [[*FILL]])
-    assert size > PAGES / 2, "reading one of the tables would be noticed"
+    assert size > PAGES, "reading one of the tables would be noticed"
 
 
 def submit_to_lanes(db: Connection, lanes: range, each: int) -> None:
