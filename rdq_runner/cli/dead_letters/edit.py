@@ -296,11 +296,11 @@ def _payload_lines(payload: bytes) -> list[str]:
     text = text_or_bytes(payload)
     if isinstance(text, str):
         # splitlines() would hide whether the last line ends with a newline.
-        return [part for line in text.split("\n") for part in _parts(line, len(text))]
+        return [part for line in text.split("\n") for part in _broken_at_commas(line, len(text))]
     return [f"{len(payload)} bytes of binary data, SHA-256 {sha256(payload).hexdigest()}"]
 
 
-def _parts(line: str, payload_length: int) -> list[str]:
+def _broken_at_commas(line: str, payload_length: int) -> list[str]:
     """Break a long line after its commas, so that a difference shows the member that changed."""
     # Comparing can take the square of the number of lines.
     if len(line) <= 120 or payload_length > 20_000:

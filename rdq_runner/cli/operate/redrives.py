@@ -225,7 +225,7 @@ def _revert(
     Example:
       rdq-runner redrive revert 01980000-0000-7000-8000-000000000000
     """
-    session.row(queries.redrive_progress(redrive_id))  # refuses an unknown id before the question
+    session.query("redrive_status", redrive_id=redrive_id)  # refuses an unknown id before we ask
     if not ask("End this redrive, and give its tasks their old payloads?", yes=yes):
         return Exit.REFUSED
     [row] = session.query("revert_redrive", redrive_id=redrive_id, reason=reason)
