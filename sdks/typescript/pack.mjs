@@ -1,7 +1,9 @@
 // Completes dist/ after the compiler.
-import { copyFileSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 
-// npm packs no links.
-copyFileSync("rdq.sql", "dist/rdq.sql");
+// The script is a module, because a bundler would leave a file behind.
+const script = JSON.stringify(readFileSync("rdq.sql", "utf8"));
+writeFileSync("dist/script.js", `export const script = ${script};\n`);
+writeFileSync("dist/cjs/script.js", `exports.script = ${script};\n`);
 // Jest loads only CommonJS, unless it is set up otherwise.
 writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');

@@ -24,6 +24,7 @@ from tests.sdks.support import (
 )
 from tests.support.documents import blocks
 from tests.support.poolers import StartPooler
+from tools.script import FILE
 
 pytestmark = pytest.mark.timeout(1800)
 
@@ -84,6 +85,32 @@ def test_the_program_of_the_page_installs_works_and_shows_a_failure(
     run("sh", "-c", build, cwd=sdk.project)
     node, program = start.split()
     runs_the_shop(database, variables, tmp_path / "log", "ts", node, str(sdk.project / program))
+
+
+@pytest.mark.parametrize(
+    ("kind", "loads"),
+    [("esm", 'import { Rdq } from "rdq";'), ("cjs", 'const { Rdq } = require("rdq");')],
+    ids=["esm", "cjs"],
+)
+def test_a_bundle_brings_the_whole_script(
+    sdk: TypeScriptSdk, kind: str, loads: str, tmp_path: Path
+) -> None:
+    run("npm", "install", "--no-audit", "--prefer-offline", "esbuild@0.28", cwd=sdk.project)
+    prints = "new Rdq({ query: async (text) => process.stdout.write(text) }).migrate();"
+    (sdk.project / f"{kind}.js").write_text(loads + prints)
+    bundle = tmp_path / ("main.mjs" if kind == "esm" else "main.cjs")
+    options = ["--bundle", "--platform=node", f"--format={kind}", f"--outfile={bundle}"]
+    if kind == "esm":  # pg is CommonJS, and requires Node's modules
+        creates = 'const require = (await import("node:module")).createRequire(import.meta.url);'
+        options.append(f"--banner:js={creates}")
+    run("npx", "esbuild", f"{kind}.js", *options, cwd=sdk.project)
+    assert run("node", bundle, cwd=tmp_path).splitlines() == FILE.read_text().splitlines()
+
+
+def test_the_package_needs_no_symbolic_link() -> None:
+    files = run("git", "ls-files", cwd=TypeScriptSdk.SOURCES).splitlines()
+    assert "rdq.sql" in files
+    assert [file for file in files if (TypeScriptSdk.SOURCES / file).is_symlink()] == []
 
 
 def test_the_page_tests_a_handler(sdk: TypeScriptSdk) -> None:

@@ -1,7 +1,6 @@
 import { call, codeOf, isPool, type Queryable, survivePoolErrors } from "./database.js";
 import { type Envelope, parseEnvelope } from "./envelope.js";
 import { describeFailure, once } from "./failure.js";
-import { script } from "./script.js";
 import type { TaskType } from "./task.js";
 
 /** The options of a client. */
@@ -112,8 +111,10 @@ export class Rdq {
    * and a current or newer schema is left alone.
    */
   async migrate(): Promise<void> {
+    // It has a megabyte, which a process that does not migrate need not load.
+    const { script } = await import("./script.js");
     const level = isPool(this.#db) ? "set transaction isolation level read committed;\n" : "";
-    await this.#db.query(level + (await script()), []);
+    await this.#db.query(level + script, []);
   }
 
   /** Submits a task. In a transaction, it exists once that commits. */
