@@ -256,6 +256,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir watch/pages.sql
 \ir watch/search.sql
 \ir watch/lanes.sql
+\ir watch/running.sql
 \ir watch/recent_stats.sql
 \ir watch/doctor.sql
 \ir watch/doctor_queues.sql

@@ -42,9 +42,19 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Queue {{ $labels.queue }}: the oldest due task has been waiting for {{ $value | humanizeDuration }}.'
-          action: Start more runners, raise --concurrency, or find out why the present runners are slow. If the queue has lanes, first look for blocked ones in rdq.lanes. If it is a source, check its intake and broker instead.
+          action: Run rdq-runner doctor, which says whether attempts hang. If none does, start more runners or raise --concurrency. If the queue has lanes, first look for blocked ones in rdq.lanes. If it is a source, check its intake and broker instead.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#tasks-wait-too-long
           console_url: '{{ $externalLabels.rdq_console }}/queues/{{ $labels.queue | urlquery }}'
+
+      - alert: RdqAttemptsHang
+        expr: max by (queue) (rdq_queue_hung) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Queue {{ $labels.queue }}: {{ $value }} attempts have run far longer than their handlers usually need.'
+          action: rdq-runner doctor names the handler, a task and its runner. Restart that runner, and set the queue's handler_timeout.
+          runbook_url: https://docs.example.com/rdq/operate/runbook.html#attempts-hang
+          console_url: '{{ $externalLabels.rdq_console }}/queues/{{ $labels.queue | urlquery }}?status=IN_FLIGHT'
 
       - alert: RdqPausedWithWork
         expr: >-
@@ -90,8 +100,9 @@ groups:
 
       # Compared with the lowest value of the last 15 minutes, so that a redrive does not hide new dead
       # letters. The counters cannot be used, because they miss tasks that died outside of a runner.
+      # A cancel is no failure, so neither this rule nor RdqDeadLettersForgotten counts cancelled tasks.
       - alert: RdqDeadLettersGrow
-        expr: max by (queue) (rdq_queue_dead - min_over_time(rdq_queue_dead[15m])) > 0
+        expr: max by (queue) (rdq_queue_failed - min_over_time(rdq_queue_failed[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: 'Queue {{ $labels.queue }}: {{ $value }} new dead letters in the last 15 minutes.'
@@ -109,7 +120,7 @@ groups:
           console_url: '{{ $externalLabels.rdq_console }}/redrives'
 
       - alert: RdqDeadLettersForgotten
-        expr: max by (queue) (rdq_queue_oldest_dead_age_seconds) > 604800
+        expr: max by (queue) (rdq_queue_oldest_failed_age_seconds) > 604800
         labels: {severity: info}
         annotations:
           summary: 'Queue {{ $labels.queue }}: the oldest dead letter is {{ $value | humanizeDuration }} old.'
@@ -130,8 +141,12 @@ groups:
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#attempts-fail
           console_url: '{{ $externalLabels.rdq_console }}/queues/{{ $labels.queue | urlquery }}'
 
+      # A cancel takes the lease of a running task too, but nothing runs twice then.
       - alert: RdqHeartbeatsLost
-        expr: sum by (queue, handler) (increase(rdq_heartbeats_lost_total[15m])) > 0
+        expr: >-
+          sum by (queue, handler) (increase(rdq_heartbeats_lost_total[15m])) > 0
+          unless on (queue, handler) sum by (queue, handler) (increase(rdq_heartbeats_lost_total[15m]))
+          <= sum by (queue, handler) (increase(rdq_leases_revoked_total[15m]))
         labels: {severity: warning}
         annotations:
           summary: 'Handler {{ $labels.handler }} in queue {{ $labels.queue }}: leases were lost while the handler was running.'

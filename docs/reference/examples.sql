@@ -77,6 +77,9 @@ from rdq.claim('{payments}', 'worker 1');
 -- not shown
 select task_id, claim_token from rdq.lease \gset
 
+-- rdq.running_tasks
+select task_id, handler, runner, attempt_age from rdq.running_tasks order by claimed_at;
+
 -- rdq.heartbeat
 select rdq.heartbeat(array[:'task_id']::uuid[], array[:'claim_token']::uuid[],
   lease => '5 minutes');
@@ -110,6 +113,9 @@ select * from rdq.attempt_limit(:'task_id');
 
 -- rdq.queue_overview
 select queue, scheduled, retrying, in_backoff, succeeded_per_minute from rdq.queue_overview();
+
+-- rdq.queue_health
+select queue, failed, cancelled, hung from rdq.queue_health();
 
 -- not shown
 begin;

@@ -150,6 +150,11 @@ class QueueStats:
     retrying: int
     in_backoff: int
     succeeded_per_minute: int
+    failed: int
+    cancelled: int
+    hung: int
+    oldest_failed_age_seconds: float
+    oldest_attempt_age_seconds: float
     intake_alive: bool | None = None
     sent_back: int | None = None
     window_seconds: float | None = None

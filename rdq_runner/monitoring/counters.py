@@ -6,6 +6,7 @@ the queues is the same for every runner; it is in `rdq_runner.monitoring.gauges`
 
 import json
 import threading
+import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import cache, partial
@@ -89,6 +90,11 @@ class Metrics:
             "Leases lost while the handler was still running, so work may have run twice.",
             _PAIR,
         )
+        self._revoked = self._counter(
+            "rdq_leases_revoked",
+            "Those of the lost leases that had not run out, as when a task is cancelled.",
+            _PAIR,
+        )
         self.ticked(Tick(0, 0, 0, 0))
 
     def _counter(self, name: str, text: str, labels: Sequence[str] = ()) -> Counter:
@@ -162,7 +168,10 @@ class Metrics:
 
     def lost(self, lease: Lease) -> None:
         """Count a lease that was lost while the handler was still running."""
-        self._pair(lease.claim.queue, lease.claim.handler).lost.inc()
+        pair = self._pair(lease.claim.queue, lease.claim.handler)
+        if time.monotonic() < lease.expires_at:
+            pair.revoked.inc()
+        pair.lost.inc()
 
     def ticked(self, tick: Tick) -> None:
         """Count the tasks that a tick has processed, and its failures."""
@@ -210,6 +219,7 @@ class Metrics:
             self._retries.labels(*pair),
             self._rescued.labels(*pair),
             self._lost.labels(*pair),
+            self._revoked.labels(*pair),
         )
         # Every series starts at zero, because increase() in Prometheus ignores the first value.
         for outcome in ("SUCCEEDED", "RELEASED", "STALE"):
@@ -239,3 +249,4 @@ class _Pair:
     retries: Counter
     rescued: Counter
     lost: Counter
+    revoked: Counter

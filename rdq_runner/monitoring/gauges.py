@@ -118,9 +118,17 @@ _GAUGES: Final = {
     "in_flight": "Tasks that a worker has claimed, including those with an expired lease.",
     "expired": "Expired leases that are not reclaimed yet; if they stay, no worker is alive.",
     "demand": "Slots of workers that the queue can use now, for autoscaling.",
-    "dead": "Dead letters.",
+    "hung": "Attempts that have run far longer than their handler needs, as rdq.queue_health"
+    " decides.",
+    "dead": "Dead letters, including cancelled tasks.",
+    "failed": "Dead letters that were not cancelled.",
+    "cancelled": "Dead letters that were cancelled.",
     "oldest_due_age_seconds": "How long the oldest due task has been due; 0 if there is none.",
     "oldest_dead_age_seconds": "Age of the oldest dead letter; 0 if there is none.",
+    "oldest_failed_age_seconds": "Age of the oldest dead letter that was not cancelled; 0 if there"
+    " is none.",
+    "oldest_attempt_age_seconds": "How long the oldest running attempt has run; 0 if there is none."
+    " Expired leases and messages at a broker do not count.",
     "paused": "1 if the queue is paused.",
     "runners": "Runners of the queue that were seen in the last 30 seconds.",
     "stats_age_seconds": "Age of the cached counts; 0 if just counted. If it keeps growing,"

@@ -147,6 +147,82 @@ comment on function rdq.queue_overview() is
 'Returns what `rdq.recent_queue_stats` does, and the last four columns of the view `rdq.queue_stats`: retrying tasks and
 recent successes. These too are of the time `counted_at`.';
 
+create or replace function rdq.queue_health(exact boolean default false)
+returns table (queue text, failed bigint, cancelled bigint, oldest_failed_age interval, oldest_attempt_age interval, hung bigint)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := statement_timestamp();
+  stored constant rdq.queue_count := case when exact is not true then rdq._stored_count() end;
+  patterns constant text[] := rdq._queue_patterns('viewer');
+begin
+  return query
+  select
+    q.queue, d.failed, d.cancelled, moment - d.oldest_failed_at, moment - l.claimed_at,
+    (select count(*) from rdq._long_attempts(q) a where a.is_hung)
+  from rdq.queue q
+  left join jsonb_array_elements(stored.counts) s (counts) on s.counts ->> 'queue' = q.queue
+  -- A count that an earlier version has stored lacks these numbers.
+  cross join lateral jsonb_to_record(case when s.counts ? 'failed' then s.counts else to_jsonb(rdq._count_dead(q.queue)) end)
+    d (failed bigint, cancelled bigint, oldest_failed_at timestamptz)
+  cross join lateral (select min(l.claimed_at) as claimed_at from rdq._renewed_leases(q.queue) l) l
+  where rdq._permitted(q.queue, patterns);
+end
+$$;
+
+comment on function rdq.queue_health(boolean) is
+'Returns for each queue the numbers that say whether it needs a person.
+
+- `failed`, `cancelled`: its dead letters, told apart. `oldest_failed_age` is the age of the oldest that was not cancelled.
+  Unless you ask for `exact` ones, these three are as recent as the counts of `rdq.recent_queue_stats`.
+- `oldest_attempt_age`: how long the oldest of `rdq.running_tasks` has run. Expired leases do not count.
+- `hung`: attempts that have run for five minutes, and ten times as long as any recent success of their handler; counted up to
+  1,001. It compares with up to 1,000 successes of the queue. If fewer than five are of that handler, an attempt must also have
+  run for a day, and for the queue''s `handler_timeout`.';
+
+create or replace function rdq._count_dead(queue text, out failed bigint, out cancelled bigint, out oldest_failed_at timestamptz)
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  -- Reads only dead_by_cause, because no other index has this order.
+  select count(*) filter (where d.reason <> 'CANCELLED'), count(*) filter (where d.reason = 'CANCELLED')
+  into failed, cancelled
+  from (select d.reason from rdq.dead d where d.queue = _count_dead.queue collate "C" order by d.fingerprint, d.reason) d;
+  oldest_failed_at := (select d.dead_at from rdq._failed_since(queue, '-infinity', null) d where failed > 0 limit 1);
+end
+$$;
+
+comment on function rdq._count_dead(text) is 'Counts the dead letters of a queue that were cancelled and the others, and finds the oldest of these.';
+
+create or replace function rdq._failed_since(queue text, since timestamptz, looks integer) returns table (dead_at timestamptz)
+language sql stable
+-- Inlined. Reads dead_by_queue. The condition on the queue is not an equality, because dead_by_time would have the order too.
+as $$
+  select d.dead_at
+  from (
+    select d.dead_at, d.reason
+    from rdq.dead d
+    where d.queue = any (array[_failed_since.queue collate "C"]) and d.dead_at > since
+    order by d.queue, d.dead_at
+    limit looks
+  ) d
+  where d.reason <> 'CANCELLED'
+$$;
+
+comment on function rdq._failed_since(text, timestamptz, integer) is
+'Looks at so many dead letters of a queue from a time on, the oldest first, and returns those that were not cancelled.';
+
 create or replace function rdq.refresh_queue_stats() returns void
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -173,9 +249,12 @@ begin
   -- Locks before it starts the clock, so that waiting for a lock does not count.
   lock table rdq.queue, rdq.due, rdq.dead, rdq.attempt in access share mode;
   -- Nor does planning, which in a new session takes longer than counting a small queue.
-  perform rdq._activity('');
+  perform rdq._activity(''), rdq._count_dead('');
   began_at := clock_timestamp();
-  counts := (select coalesce(jsonb_agg(to_jsonb(c) || to_jsonb(rdq._activity(c.queue))), '[]') from rdq._queue_counts c);
+  counts := (
+    select coalesce(jsonb_agg(to_jsonb(c) || to_jsonb(rdq._activity(c.queue)) || to_jsonb(rdq._count_dead(c.queue))), '[]')
+    from rdq._queue_counts c
+  );
   took := clock_timestamp() - began_at;
   delete from rdq.queue_count;
   if took >= rdq._slow_count() then

@@ -40,6 +40,8 @@ def test_two_runners_report_the_same_gauges(queue: Queue, watch: Watch, hold: Ho
     with queue.db.transaction():  # counts may be cached at any moment
         for _ in range(3):
             queue.submit("ok")
+        for _ in range(2):
+            queue.db.execute("select rdq.cancel(%s)", [queue.submit("ok")])
         queue.db.execute(
             "update rdq.due set due_at = due_at - interval '1 hour'"
             " where due_at <= clock_timestamp()"
@@ -53,7 +55,10 @@ def test_two_runners_report_the_same_gauges(queue: Queue, watch: Watch, hold: Ho
         "rdq_queue_succeeded_per_minute": 0,
         "rdq_queue_in_flight": 1,
         "rdq_queue_expired": 0,
-        "rdq_queue_dead": 1,
+        "rdq_queue_hung": 0,
+        "rdq_queue_dead": 3,
+        "rdq_queue_failed": 1,
+        "rdq_queue_cancelled": 2,
         "rdq_queue_demand": 1,
         "rdq_queue_paused": 1,
         "rdq_queue_runners": 2,
@@ -64,7 +69,10 @@ def test_two_runners_report_the_same_gauges(queue: Queue, watch: Watch, hold: Ho
         assert depths(scrape) == expected
         assert scrape.value("rdq_queue_oldest_due_age_seconds", queue="q") > 3600
         assert 0 < scrape.value("rdq_queue_oldest_dead_age_seconds", queue="q") < 60
-        assert scrape.values_of("rdq_queue_oldest_due_age_seconds", queue="empty") == [0]
+        assert 0 < scrape.value("rdq_queue_oldest_failed_age_seconds", queue="q") < 60
+        assert 0 < scrape.value("rdq_queue_oldest_attempt_age_seconds", queue="q") < 60
+        for age in ("due", "failed", "attempt"):
+            assert scrape.values_of(f"rdq_queue_oldest_{age}_age_seconds", queue="empty") == [0]
         assert scrape.value("rdq_queue_runners", queue="empty") == 0
         # Zero, unless the machine was so busy that the count was worth keeping.
         ages = scrape.values_of("rdq_queue_stats_age_seconds")

@@ -69,6 +69,17 @@ def test_a_success_after_a_failure_counts_as_one_after_a_retry(queue: Queue, wat
     assert site.scrape().value("rdq_successes_after_retry_total", handler="ok") == 0
 
 
+def test_the_lease_of_a_cancelled_task_counts_as_revoked(
+    queue: Queue, watch: Watch, hold: Hold
+) -> None:
+    site = watch().site
+    task = queue.submit("hold", **hold.payload)
+    hold.wait_until_begun()
+    queue.db.execute("select rdq.cancel(%s)", [task])
+    site.wait_for(1, "rdq_heartbeats_lost_total", queue="q", handler="hold")
+    assert site.scrape().value("rdq_leases_revoked_total", queue="q", handler="hold") == 1
+
+
 def test_a_lost_lease_is_counted_when_it_is_lost_and_its_report_as_stale(
     queue: Queue, watch: Watch, hold: Hold
 ) -> None:

@@ -187,6 +187,7 @@ CALLS = {
         "retry_list": "()",
         "attempt_limit": "(%(due)s)",
         "queue_overview": "()",
+        "queue_health": "()",
         "lane_stats": "()",
         "why_waiting": "(%(due)s)",
     },

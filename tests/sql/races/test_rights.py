@@ -26,6 +26,8 @@ LOOKS: Mapping[str, tuple[str, ...]] = {
     "dead_letters": ("select * from rdq.dead_letters", "select * from rdq.dead_letters()"),
     "dead_letter_groups": ("select * from rdq.dead_letter_groups()",),
     "queue_overview": ("select * from rdq.queue_overview()",),
+    "queue_health": ("select * from rdq.queue_health()",),
+    "running_tasks": ("select * from rdq.running_tasks",),
     "dead_letter_timeline": ("select * from rdq.dead_letter_timeline()",),
     "dead_letter_trends": ("select * from rdq.dead_letter_trends(group_by => 'queue')",),
     "cause_notes": ("select * from rdq.cause_notes()",),

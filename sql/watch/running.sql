@@ -1,0 +1,98 @@
+-- Running: how long the attempts in flight have taken so far, and which of them seem to hang.
+--
+-- A worker renews the lease of a handler that hangs, so only its age gives such an attempt away. No one limit suits both a
+-- thumbnail and a backup, so an attempt is compared with the latest successes of its own handler.
+
+create or replace view rdq.running_tasks with (security_barrier) as
+select l.task_id, l.queue, t.handler, t.lane, l.runner, l.claimed_at, statement_timestamp() - l.claimed_at as attempt_age
+from rdq.lease l
+left join rdq.task t on t.id = l.task_id
+where l.expires_at < rdq._sent_from() and (
+  (select rdq._queue_patterns('viewer')) is null or l.queue like any ((select rdq._queue_patterns('viewer'))::text[])
+);
+
+comment on view rdq.running_tasks is
+'The tasks that workers hold: who holds each, since when, and for how long that is (`attempt_age`). A message that is back at
+its broker is `IN_FLIGHT` too, but is not here.';
+
+create or replace function rdq._renewed_leases(queue text) returns setof rdq.lease
+language sql stable
+-- Inlined into its callers. Reads lease_by_expiry.
+as $$
+  select l.*
+  from rdq.lease l
+  where l.queue = _renewed_leases.queue and l.expires_at > statement_timestamp() and l.expires_at < rdq._sent_from()
+$$;
+
+comment on function rdq._renewed_leases(text) is 'Returns the leases of a queue that have neither expired nor been sent to a broker.';
+
+create or replace function rdq._long_attempts(settings rdq.queue)
+returns table (task_id uuid, handler text, runner text, age interval, usual interval, is_hung boolean)
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return query
+  with old as materialized (
+    select l.task_id, (select t.handler from rdq.task t where t.id = l.task_id) as handler, l.runner, l.claimed_at
+    from (
+      select l.*
+      from rdq._renewed_leases(settings.queue) l
+      where l.claimed_at < statement_timestamp() - interval '5 minutes'
+      order by l.claimed_at
+      limit 1001
+    ) l
+    -- An intake holds a task only to send it.
+    where not rdq._returns(settings.queue)
+  ),
+  -- The latest successes may all be of other handlers, so those from before the oldest attempt are read too.
+  history as materialized (
+    select s.handler, count(distinct s.task_id) as successes, max(s.finished_at - s.started_at) as longest
+    from (select unnest(array[min(o.claimed_at), 'infinity']) from old o having count(*) > 0) m (moment)
+    cross join lateral rdq._successes_around(settings.queue, m.moment, 500, 0) s
+    group by s.handler
+  )
+  select
+    o.task_id, o.handler, o.runner, a.age, case when h.successes >= 5 then h.longest end,
+    coalesce(h.successes, 0) >= 5 or a.age > greatest(interval '1 day', settings.handler_timeout)
+  from old o
+  left join history h on h.handler = o.handler
+  cross join lateral (select statement_timestamp() - o.claimed_at as age) a
+  where (a.age <= 10 * h.longest) is not true;
+end
+$$;
+
+comment on function rdq._long_attempts(rdq.queue) is
+'Returns those of the 1,001 oldest attempts of a queue that have run for five minutes, and ten times as long as any known success
+of their handler. usual is the longest of these successes, if there are five. Without it, an attempt counts as hung only after a
+day, or after the handler_timeout if that is longer.';
+
+create or replace function rdq._successes_around(queue text, moment timestamptz, earlier integer, later integer)
+returns table (task_id uuid, handler text, runner text, started_at timestamptz, finished_at timestamptz)
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  -- Reads attempt_by_success in both directions.
+  return query
+  with success as not materialized (
+    select a.* from rdq.attempt a where a.queue = _successes_around.queue collate "C" and a.outcome = 'SUCCEEDED'
+  )
+  select a.task_id, (select t.handler from rdq.task t where t.id = a.task_id), a.runner, a.started_at, a.finished_at
+  from (
+    (select s.* from success s where s.finished_at <= moment order by s.finished_at desc limit earlier)
+    union all
+    (select s.* from success s where s.finished_at > moment order by s.finished_at limit later)
+  ) a;
+end
+$$;
+
+comment on function rdq._successes_around(text, timestamptz, integer, integer) is
+'Returns so many successes of a queue that ended until a moment, and so many that ended after it: the nearest of each.';
