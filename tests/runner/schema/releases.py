@@ -8,18 +8,22 @@ import tarfile
 from dataclasses import dataclass
 from pathlib import Path
 
+from rdq_runner.database.version import NEEDED_SCHEMA
 from tests.support.commands import ROOT
 
-FIRST, SECOND, LATEST = "67e302d", "da8fc4f", "470d2e7"
+FIRST, SECOND, PREVIOUS, LATEST = "67e302d", "da8fc4f", "470d2e7", "0a98dbb9"
 # With what their rdq.version() returns. Before revisions, several schemas had one version.
 VERSIONS = {
     FIRST: "0.1.0",
     SECOND: "0.2.0.dev0",
     "2315e8f": "0.2.1",
     "6a971a7": "0.2.1",
-    LATEST: "0.2.1",
+    PREVIOUS: "0.2.1",
     "4ff38f1": "0.2.3",
+    LATEST: "0.2.6",
 }
+# The checkout has the revision of the latest release until `make release` raises it.
+OLDER = [commit for commit, version in VERSIONS.items() if version != NEEDED_SCHEMA]
 
 
 @dataclass(frozen=True)

@@ -119,3 +119,35 @@ select redrive_id from rdq.redrive_many(array(select task_id from rdq.failures w
 select rdq.fail(task_id, claim_token, 'E') from rdq.claim('{slow}', 'w');
 select rdq.pause_redrive(:'redrive_id'), rdq.resume_redrive(:'redrive_id');
 \endif
+
+select to_regproc('rdq.source_findings') is not null as since_0_3 \gset
+
+\if :since_0_3
+-- Keys whose tasks have ended, are dead, run and wait.
+select rdq.create_queue('keyed');
+select rdq.submit('keyed', 'h', 'x', dedupe_key => 'succeeded');
+select rdq.complete(task_id, claim_token) from rdq.claim('{keyed}', 'w');
+select rdq.cancel(rdq.submit('keyed', 'h', 'x', dedupe_key => 'dead'));
+select rdq.submit('keyed', 'h', 'x', dedupe_key => 'runs');
+select count(*) from rdq.claim('{keyed}', 'keyer', lease => '1 day');
+select rdq.submit('keyed', 'h', 'x', dedupe_key => 'waits');
+
+-- Trips whose consumer has read them and has not, a letter that matches neither, and a finding.
+select rdq.create_queue('followed'), rdq.source_seen('followed', 'kafka', true, '5 minutes', '1 hour', '{"orders": true}');
+select rdq.source_findings('followed', '{another group reads orders}');
+select rdq.take_in('followed', jsonb_build_array(jsonb_build_object('id', overlay(md5('trip' || n) placing '5' from 13)::uuid, 'destination', 'orders')),
+  array[('body' || n)::bytea], '{origin}')
+from generate_series(1, 2) n;
+select rdq.redrive(task_id) from rdq.dead where queue = 'followed';
+select array_agg(task_id) as ids, array_agg(claim_token) as tokens from rdq.claim('{followed}', 'intake', 2) \gset
+select rdq.origins(:'ids', :'tokens');
+select rdq.sent_to(:'ids', :'tokens', '{orders,orders}', array['{"at": 1}', '{"at": 2}']::jsonb[]);
+select rdq.sighted('followed', array[task_id], array[attempt_no], '{true}', '{true}') from rdq.unread('followed', 'orders') where locator = '{"at": 1}';
+select rdq.take_in('followed', jsonb_build_array(jsonb_build_object('id', overlay(md5('stranger') placing '5' from 13)::uuid, 'destination', 'orders')),
+  '{another}', '{origin}');
+
+-- A cause that was announced to a queue that refuses the event, which therefore waits in the outbox.
+select rdq.create_queue('narrow', '{"max_payload_bytes": 1}');
+select rdq.create_queue('unheard', '{"on_event": {"queue": "narrow", "handler": "chat"}}');
+select rdq.submit('unheard', 'h', 'x', error => '{"type": "E", "class": "PERMANENT"}');
+\endif

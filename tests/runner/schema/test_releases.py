@@ -15,7 +15,7 @@ from rdq_runner.database.version import NEEDED_SCHEMA, REVISION
 from rdq_runner.schema import schema_files
 from rdq_runner.schema.bookkeeping import sha256
 from tests.runner.producers.stacks.projects import Project
-from tests.runner.schema.releases import FIRST, LATEST, SECOND, VERSIONS
+from tests.runner.schema.releases import FIRST, LATEST, OLDER, PREVIOUS, SECOND, VERSIONS
 from tests.runner.schema.ways import WAYS, _binary, as_superuser, dump, execute, without_retired
 from tests.support.commands import ROOT
 from tools.template import OWNER, acting_as_owner, clone, drop
@@ -42,9 +42,8 @@ def filled(server, server_dsn, release_of, worker):
         server.execute(f"create database {name} owner {OWNER} template template0")
         dsn = make_conninfo(server_dsn, dbname=name)
         execute(dsn, f"drop schema public; create role {name}")
-        printed = release_of(commit).run(acting_as_owner(dsn), "migrate")
-        schema = printed.rpartition("nothing -> ")[2].strip()
-        assert schema.replace("revision ", "0.2.") == VERSIONS[commit]
+        release_of(commit).run(acting_as_owner(dsn), "migrate")
+        assert execute(dsn, "select rdq.version()") == [(VERSIONS[commit],)]
         pairs = ("ON_ERROR_STOP=1", f"worker={worker}", f"gone={name}")
         rows = Path(__file__).with_name("rows.sql")
         command = [_binary("psql"), "-Xq", *(f"--set={pair}" for pair in pairs), f"--file={rows}"]
@@ -129,6 +128,22 @@ def test_work_goes_on_after_an_upgrade(old, commit, worker):
     assert execute(old, "select count(rdq.envelope(id)) = count(*) from rdq.task") == [(True,)]
 
 
+@pytest.mark.parametrize("commit", [LATEST])
+def test_keys_trips_and_incidents_go_on_after_an_upgrade(old):
+    migrate(old)
+    holders = "select dedupe_key, id from rdq.task where queue = 'keyed' order by 1"
+    for key, task in execute(old, holders):
+        submit = f"select rdq.submit('keyed', 'h', 'x', dedupe_key => '{key}')"
+        assert (execute(old, submit) == [(task,)]) == (key in ("runs", "waits")), key
+    unread = "select locator from rdq.unread('followed', 'orders')"
+    assert execute(old, unread) == [({"at": 2},)]
+    execute(old, "select rdq.source_seen('followed', 'kafka', true, '0', '1 hour')")
+    assert execute(old, "select rdq.settle_read('followed', 'orders', now())") == [(1,)]
+    execute(old, """select rdq.alter_queue('narrow', '{"max_payload_bytes": 100000}')""")
+    execute(old, "select rdq.tick()")
+    assert execute(old, "select handler from rdq.tasks where queue = 'narrow'") == [("chat",)]
+
+
 @each_release
 def test_the_submit_of_a_task_that_was_edited_can_be_repeated(old):
     migrate(old)
@@ -179,7 +194,7 @@ def test_direct_grants_of_0_1_0_are_granted_again(new_role, old):
     assert execute(old, held) == [(True, True)]
 
 
-@pytest.mark.parametrize("commit", [SECOND, LATEST])
+@pytest.mark.parametrize("commit", [SECOND, PREVIOUS, LATEST])
 @pytest.mark.parametrize("upgrade", WAYS)
 def test_every_function_and_view_of_a_release_is_replaced_in_place(old, upgrade):
     # So what depends on it stays, and a call that is under way finds it.
@@ -191,7 +206,7 @@ def test_every_function_and_view_of_a_release_is_replaced_in_place(old, upgrade)
     assert before - set(execute(old, objects)) == set()
 
 
-@pytest.mark.parametrize("commit", [SECOND, LATEST])
+@pytest.mark.parametrize("commit", [SECOND, PREVIOUS, LATEST])
 def test_the_commands_of_a_release_work_on_this_schema(old, commit, release_of):
     execute(as_superuser(old), "create publication everything for all tables")
     migrate(old)
@@ -225,7 +240,7 @@ def test_no_released_step_was_edited_without_saying_what_it_corrects(commit, rel
         assert text == ours[path.stem] or f"Corrects {sha256(text)}" in ours[path.stem]
 
 
-@pytest.mark.parametrize("commit", [LATEST])
+@pytest.mark.parametrize("commit", [PREVIOUS, LATEST])
 def test_every_task_has_the_envelope_that_it_had(old):
     envelopes = "select id, rdq.envelope(id) from rdq.task"
     before = dict(execute(old, envelopes))
@@ -252,7 +267,7 @@ def test_django_upgrades_what_an_earlier_state_of_its_version_has_installed(
     assert execute(bare, "select rdq.revision()") == [(REVISION,)]
 
 
-@each_release
+@pytest.mark.parametrize("commit", OLDER)
 def test_no_installer_of_a_release_puts_its_functions_back(commit, release_of, database):
     release, dsn = release_of(commit), acting_as_owner(database)
     before = dump(dsn)
@@ -263,7 +278,7 @@ def test_no_installer_of_a_release_puts_its_functions_back(commit, release_of, d
     assert dump(dsn) == before
 
 
-@pytest.mark.parametrize("commit", list(VERSIONS)[1:])
+@pytest.mark.parametrize("commit", OLDER[1:])
 def test_the_doctor_and_the_clients_notice_the_schema_of_a_release(old):
     [finding] = examine(old)
     assert (finding.severity, finding.advice) == ("error", "rdq-runner migrate")

@@ -17,7 +17,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from rdq_runner.database.version import NEEDED_SCHEMA
-from tests.runner.schema.releases import LATEST, SECOND
+from tests.runner.schema.releases import LATEST, PREVIOUS, SECOND
 from tests.runner.schema.ways import execute, with_psql, with_the_statement
 from tests.support.invariants import assert_conserved
 from tests.support.runners import RunnerProcess
@@ -163,7 +163,7 @@ def with_the_command(dsn):
     subprocess.run(command, check=True)
 
 
-@pytest.fixture(scope="module", params=[LATEST, SECOND])
+@pytest.fixture(scope="module", params=[LATEST, PREVIOUS, SECOND])
 def commit(request):
     return request.param
 
@@ -203,7 +203,7 @@ def test_no_client_of_the_release_notices_an_upgrade(
     granted, problems = execute(site.dsn, DIRECT_GRANTS), []
 
     held, behind = work_in_order(site.db, "that waits for the upgrade", stop_after=3)
-    assert site.value("select tat = '-infinity' from rdq.gate") or commit == SECOND
+    assert site.value("select tat = '-infinity' from rdq.gate") or commit != PREVIOUS
 
     def dsn_of(*capabilities):
         return make_conninfo(site.dsn, user=site.role(*capabilities), password=PASSWORD)
