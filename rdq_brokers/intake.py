@@ -4,6 +4,7 @@ import logging
 import threading
 import time
 from collections.abc import Sequence
+from typing import Final
 
 import psycopg
 from prometheus_client import CollectorRegistry, ProcessCollector
@@ -22,7 +23,9 @@ from rdq_runner.monitoring.registry import Entry
 from rdq_runner.monitoring.upkeep import Upkeep
 from rdq_runner.tasks.leases import Leases
 from rdq_runner.text.logs import say
-from rdq_runner.worker.claims import REDRIVE_TICK_SECONDS, TICK_TASKS
+
+# A redrive to a broker waits for each of its steps.
+TICK_SECONDS: Final = 1.0
 
 
 class Ticks(Loop):
@@ -34,13 +37,13 @@ class Ticks(Loop):
 
     def step(self, rdq: Functions) -> float:
         try:
-            tick = rdq.tick(TICK_TASKS, self._recovery.spare(clock_ahead(rdq)))
+            tick = rdq.upkeep(self._recovery.spare(clock_ahead(rdq)))
         except psycopg.Error as error:
             if not is_refusal(error):
                 raise
-            return REDRIVE_TICK_SECONDS  # the sources are refused too, and say why
+            return TICK_SECONDS  # the sources are refused too, and say why
         self._upkeep.ticked(tick)
-        return 0 if max(tick.moved.values()) >= TICK_TASKS else REDRIVE_TICK_SECONDS
+        return min(tick.again_in, TICK_SECONDS)
 
 
 class Intake:

@@ -8,7 +8,7 @@ These five work with the database, each on a connection of its own:
 thread         what it does                        what wakes it
 =============  ==================================  ==========================================
 rdq-claims     claims tasks and starts their       a notification, the time of the next due
-               attempts; calls ``rdq.tick``        task, a free slot, a report that makes
+               attempts; calls ``rdq.upkeep``      task, a free slot, a report that makes
                                                    room in a lane, the poll interval
 rdq-reports    reports how attempts ended; after   the end of an attempt
                successes in lanes, claims too
@@ -391,8 +391,7 @@ class Runner:
 
         With `until_idle`, it waits for tasks that its handlers submit, for a place under
         ``max_running``, and through a database outage. It does not wait for rates of one a second
-        or less, for other runners' tasks, or for tasks whose handler it lacks. Of several bulk
-        redrives, it may leave one unfinished.
+        or less, for other runners' tasks, or for tasks whose handler it lacks.
 
         :param until_idle: also stop when the runner has reported all its tasks, and no other task
             of its queues can start within a second. It does not wait for later retries, for paused

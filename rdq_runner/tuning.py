@@ -25,8 +25,8 @@ class Tuning:
     """After an outage, leave other runners this long to report and renew before their expired
     leases are reclaimed. It must exceed the longest pause plus the time to open a connection."""
 
-    tick_seconds: float = 5.0
-    """Call ``rdq.tick`` this often."""
+    tick_seconds: float | None = None
+    """Call ``rdq.upkeep`` this often when it has no backlog, instead of when it says."""
 
     least_pause_seconds: float = 0.1
     """Wait at least this long for a task that is due but that the last claim did not return, for

@@ -237,6 +237,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir operate/bulk_edit.sql
 \ir operate/many.sql
 \ir operate/tick.sql
+\ir operate/upkeep.sql
 
 -- Dead letters of brokers: taken in, and sent back.
 \ir brokers/trip.sql

@@ -16,9 +16,10 @@ from bench.contenders.rdq import QUEUE, Rdq
 from bench.figures import Figures
 from bench.stage import Stage
 from bench.tenfold import tenfold
-from rdq_runner.worker.claims import TICK_TASKS
 
 TASKS: Final = 50_000
+TICK_TASKS: Final = 1000
+"""As many as ``rdq.upkeep`` sends."""
 LARGE_BATCH: Final = 10_000
 """As many as ``rdq.redrive_where`` itself sends."""
 DRY_RUNS: Final = 5

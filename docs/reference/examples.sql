@@ -443,6 +443,12 @@ select * from rdq.reclaim();
 -- rdq.tick
 select * from rdq.tick();
 
+-- rdq.upkeep
+select purged, problems, again_in < '10 seconds' as soon from rdq.upkeep();
+
+-- rdq.is_idle
+select rdq.is_idle('{payments}');
+
 -- rdq.recent_queue_stats
 select queue, due, scheduled, in_flight, dead, recount_due from rdq.recent_queue_stats();
 

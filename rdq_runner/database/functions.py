@@ -324,20 +324,24 @@ class Functions:
         )
         return float(seconds)
 
-    def tick(self, max_tasks: int, spare: Spare) -> Tick:
-        """Do one step of the periodic work in all queues that the role may work on.
-
-        :param max_tasks: limits how many tasks each part of that work moves.
-        """
+    def upkeep(self, spare: Spare) -> Tick:
+        """Do one step of the periodic work in all queues that the role may work on."""
         ticks: list[Tick] = self._rows(
             f"""
-            select reclaimed, given_up, redriven, purged, problems
-            from rdq.tick(max_tasks => %s, spare => {SPARE})
+            select reclaimed, given_up, redriven, purged, problems,
+              extract(epoch from again_in)::float8 as again_in
+            from rdq.upkeep(spare => {SPARE})
             """,
-            [max_tasks, *spare],
+            [*spare],
             class_row(Tick),
         )
         return ticks[0]
+
+    def is_idle(self, queues: Sequence[str] | None, spare: Spare) -> bool:
+        """Whether a runner that holds no task, and runs until idle, may stop."""
+        query = f"select rdq.is_idle(queues => %s::text[], spare => {SPARE})"
+        [(is_idle,)] = self._rows(query, [queues, *spare])
+        return bool(is_idle)
 
     def runner_seen(
         self,

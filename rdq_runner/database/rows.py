@@ -103,9 +103,10 @@ class Endpoint:
 
 @dataclass(frozen=True, slots=True)
 class Tick:
-    """How many tasks one call of ``rdq.tick`` has moved.
+    """How many tasks one call of ``rdq.upkeep`` has moved.
 
     :param problems: ``part: message`` for each part that failed, None if none did.
+    :param again_in: the seconds until the next call.
     """
 
     reclaimed: int
@@ -113,6 +114,7 @@ class Tick:
     redriven: int
     purged: int
     problems: list[str] | None = None
+    again_in: float = 0.0
 
     @property
     def moved(self) -> dict[str, int]:

@@ -31,7 +31,6 @@ _RUNNER: Final = "sandbox"
 # Nobody renews a lease here, and a handler may stand at a breakpoint for a long time.
 _LEASE: Final = timedelta(days=1)
 _SPARE_NOTHING: Final = Spare(None, math.inf, math.inf)
-_TICK_TASKS: Final = 1000
 
 
 def make_task(payload: Payload, **fields: Any) -> Task:
@@ -150,7 +149,7 @@ class Sandbox:
         if not 0 <= seconds < math.inf:
             raise ValueError(f"time cannot advance by {seconds} s: give a finite span of 0 or more")
         self.connection.execute(sql.SQL(statements.ADVANCE).format(seconds=seconds))
-        self._rdq.tick(_TICK_TASKS, _SPARE_NOTHING)
+        self._rdq.upkeep(_SPARE_NOTHING)
 
     def _attempt(self, handlers: Handlers, queues: tuple[str, ...]) -> Attempt | None:
         executor = self._executor(handlers)
@@ -180,7 +179,7 @@ class Sandbox:
         return self._executors[id(handlers)]
 
     def _claim(self, handlers: Handlers, queues: list[str] | None) -> Lease | None:
-        self._rdq.tick(_TICK_TASKS, _SPARE_NOTHING)
+        self._rdq.upkeep(_SPARE_NOTHING)
         self._policies.refresh(self._rdq.policies(queues))
         with self.connection.transaction():  # a task without a handler stays as it was
             claims = self._rdq.claim(queues, _RUNNER, 1, _LEASE, None, math.inf, _SPARE_NOTHING)

@@ -29,18 +29,14 @@ from rdq_runner.worker.claim_schedule import ClaimSchedule
 from rdq_runner.worker.limits import Limits
 from rdq_runner.worker.served_queues import ServedQueues, may_refuse_a_queue
 
-# How often to tick while a bulk redrive releases tasks at its rate.
-REDRIVE_TICK_SECONDS: Final = 1.0
-TICK_TASKS: Final = 1000
+# When to tick again after a call that has failed.
+FAILED_TICK_SECONDS: Final = 5.0
 # How often an unknown handler may cause a look at the registered endpoints.
 REFRESH_SECONDS: Final = 1.0
 # When a task without a handler here is due again. Another runner may have the handler.
 UNROUTABLE_DELAY_SECONDS: Final = 60.0
 # How often to check, after an outage, whether all outcomes from before it are reported.
 DELIVERY_SECONDS: Final = 0.02
-# A runner is not idle while a task can start this soon. Without this margin it would be idle
-# between any two tasks of a lane or a redrive that has a rate.
-IDLE_SECONDS: Final = 1.0
 # How long a report waits for a step of this loop to end, so that it can claim too.
 EXCHANGE_SECONDS: Final = 0.001
 
@@ -67,7 +63,7 @@ class Successes:
 
 
 class Claims(Loop):
-    """Claims tasks, hands them to their executors, and calls ``rdq.tick``.
+    """Claims tasks, hands them to their executors, and calls ``rdq.upkeep``.
 
     If the very first claim fails with an error that waiting cannot mend, such as a queue that does
     not exist, the runner ends: it was started with a mistake. Later errors never end it, and a
@@ -188,8 +184,8 @@ class Claims(Loop):
         now = time.monotonic()
         if now >= self._tick_at:
             # Set before the call, so that a tick that fails is not repeated at once.
-            self._tick_at = now + self._tuning.tick_seconds * random.uniform(0.8, 1.2)
-            self._tick_at -= self._tick(rdq)
+            self._tick_at = now + (self._tuning.tick_seconds or FAILED_TICK_SECONDS)
+            self._tick_at = now + self._tick(rdq)
             self._refresh(rdq)
         longest = self._tuning.handlers_first_seconds if self._exhausted else math.inf
         if self.when_idle:
@@ -210,12 +206,10 @@ class Claims(Loop):
             return False
         if queues == []:
             return True
-        if rdq.seconds_until_due(queues) <= IDLE_SECONDS:
-            return False
-        self._tick(rdq)  # an expired lease or a bulk redrive may bring more work
-        seconds = rdq.seconds_until_due(queues)
-        self._schedule.plan(seconds)
-        return seconds > IDLE_SECONDS
+        if rdq.is_idle(queues, self._recovery.spare(self._clock_ahead)):
+            return True
+        self._schedule.next_due_in(rdq.seconds_until_due(queues))
+        return False
 
     def _has_to_deliver(self) -> bool:
         """Whether outcomes from an outage are still to be reported, or leases to be renewed."""
@@ -228,12 +222,10 @@ class Claims(Loop):
         )
 
     def _tick(self, rdq: Functions) -> float:
-        """Call ``rdq.tick``; return by how many seconds the next call should come earlier."""
-        tick = rdq.tick(TICK_TASKS, self._recovery.spare(self._clock_ahead))
+        """Call ``rdq.upkeep``; return the seconds until the next call."""
+        tick = rdq.upkeep(self._recovery.spare(self._clock_ahead))
         self._upkeep.ticked(tick)
-        if max(tick.reclaimed, tick.given_up, tick.redriven, tick.purged) >= TICK_TASKS:
-            return math.inf
-        return self._tuning.tick_seconds - REDRIVE_TICK_SECONDS if tick.redriven else 0.0
+        return tick.again_in and (self._tuning.tick_seconds or tick.again_in)
 
     def failed(self, error: psycopg.Error) -> float:
         """Return the pause before the next try, or raise if the runner was started wrongly."""

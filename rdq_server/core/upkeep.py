@@ -9,8 +9,7 @@ from rdq_runner.text.logs import Rarely, say
 from rdq_server.core.database import Database
 from rdq_server.core.errors import Error
 
-TICK_TASKS: Final = 1000
-# A bulk redrive needs a tick every second to keep its pace.
+# Somebody may be watching a redrive in the console.
 TICK_SECONDS: Final = 1.0
 TICK_TIMEOUT_SECONDS: Final = 30.0
 # A stored count is good for at least 90 seconds.
@@ -49,12 +48,11 @@ async def keep_counts(database: Database) -> None:
 
 
 async def _tick(database: Database, rarely: Rarely) -> None:
-    step = statements.query("tick", max_tasks=TICK_TASKS)
+    step = statements.query("upkeep")
     [tick] = await database.rows(None, step, timeout=TICK_TIMEOUT_SECONDS)
     for problem in tick["problems"] or ():
         part, _, reason = problem.partition(": ")
         if rarely.allows(part):
             say(logging.WARNING, "upkeep fails", part=part, reason=reason[:500])
-    most = max(tick[part] or 0 for part in ("reclaimed", "given_up", "redriven", "purged"))
-    if most < TICK_TASKS:
+    if tick["again_in"]:
         await asyncio.sleep(TICK_SECONDS)

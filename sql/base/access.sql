@@ -145,7 +145,7 @@ as $$
     ('producer', '{producer}'::text[], '{version, revision, my_access, uuid_v7, submit, submit_many, hand_over, hand_over_many, max_payload_bytes}'::text[]),
     ('worker', '{worker, upkeep}',
       '{version, revision, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
-        unless_locked, refused_queues,
+        upkeep, is_idle, unless_locked, refused_queues,
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
         sent_to, source_findings, hold_back, unread, unread_behind, sighted, settle_read}'),
     ('viewer', '{viewer}',
@@ -166,11 +166,11 @@ as $$
         dlq_redrive, dlq_purge, dlq_purge_batch, alter_redrive, start_purge, cancel_purge,
         archive, restore, dlq_archive, dlq_restore, regroup, retry_now, retry_now_batch, correct_times,
         resume_redrive_as_seen, resume_queue_as_seen, resume_lane_as_seen, pause_lane_as_seen,
-        pause_queue, resume_queue, pause_lane, resume_lane, skip, redrive_lane, note_cause, settle_task, reclaim, tick}'),
+        pause_queue, resume_queue, pause_lane, resume_lane, skip, redrive_lane, note_cause, settle_task, reclaim, tick, upkeep}'),
     ('admin', '{admin, operator, inspector, viewer, worker, producer, upkeep}',
       '{create_queue, alter_queue, drop_queue, set_lane, set_endpoint, drop_endpoint, grant_access, revoke_access,
         import_tasks, purge_audit, create_token, revoke_token, tokens}'),
-    ('server', '{server, upkeep}', '{version, revision, my_access, authenticate, next_due_at, tick, refresh_queue_stats,
+    ('server', '{server, upkeep}', '{version, revision, my_access, authenticate, next_due_at, tick, upkeep, refresh_queue_stats,
       end_session, session_has_ended, known_tasks, known_redrive}')
 $$;
 

@@ -1,6 +1,6 @@
 -- Tick: one limited step of all periodic work.
 --
--- Runners call it every few seconds; psql or a scheduler can do so too. It can run in any number of sessions at once,
+-- Workers call it through rdq.upkeep; psql or a scheduler can do so too. It can run in any number of sessions at once,
 -- because each skips what another has locked, and it can be killed at any moment.
 
 create or replace function rdq.tick(
@@ -53,7 +53,7 @@ end
 $$;
 
 comment on function rdq.tick(integer, text[], interval) is
-'Does one step of the periodic work. Runners call it every few seconds. It
+'Does one step of the periodic work. Workers call it every few seconds, through `rdq.upkeep`. It
 
 - takes back tasks whose leases have expired,
 - makes dead letters of waiting tasks whose deadline has passed,
@@ -123,7 +123,10 @@ as $$
 declare
   was rdq.redrive_run;
   run rdq.redrive_run;
+  id uuid;
   repeated bigint;
+  handled bigint := 0;
+  tries_left integer := 10;
 begin
   -- First a redrive that is stopped, to count the tasks that have ended.
   select r.* into was
@@ -138,36 +141,34 @@ begin
   if found then
     perform rdq._advance_redrive(was, max_tasks);
   end if;
-  -- Then one that runs. Only one in a transaction: each locks its dead letters in the order of ids, and two of them
-  -- together would not.
-  select r.* into was
-  from (
-    -- Redrives of different queues have the same chance, however many of them each queue has.
-    select r.redrive_id, row_number() over (partition by r.queues, r.filter ->> 'queue' order by random()) as place
+  -- Then those that run, until one gets on. Only one may in a transaction: each locks its dead letters in the order of
+  -- ids, and two of them together would not.
+  foreach id in array array(
+    select r.redrive_id
     from rdq.redrive_run r
     where r.settled_at is null and r.state = 'RUNNING' and rdq._serves_redrive(r.queues, r.filter, patterns)
-  ) o
-  join rdq.redrive_run r on r.redrive_id = o.redrive_id
-  where r.settled_at is null and r.state = 'RUNNING'
-  order by o.place, random()
-  limit 1
-  for update of r skip locked;
-  if not found then
-    return 0;
-  end if;
-  repeated := (rdq._round(was.redrive_id)).repeated;
-  run := rdq._advance_redrive(was, max_tasks);
-  if run.state = 'DONE' then
-    perform rdq._audit('finish_redrive', queue => run.filter ->> 'queue', redrive_id => run.redrive_id,
-      affected => run.sent, after => rdq._redrive_counts(run));
-  end if;
-  return run.sent + run.key_held - was.sent - was.key_held + coalesce((rdq._round(run.redrive_id)).repeated - repeated, 0);
+    -- Redrives of different queues have the same chance, however many of them each queue has.
+    order by row_number() over (partition by r.queues, r.filter ->> 'queue' order by random()), random()
+  ) loop
+    select r.* into was from rdq.redrive_run r where r.redrive_id = id and r.state = 'RUNNING' for update skip locked;
+    continue when not found;
+    repeated := (rdq._round(id)).repeated;
+    run := rdq._advance_redrive(was, max_tasks);
+    if run.state = 'DONE' then
+      perform rdq._audit('finish_redrive', queue => run.filter ->> 'queue', redrive_id => id,
+        affected => run.sent, after => rdq._redrive_counts(run));
+    end if;
+    handled := run.sent + run.key_held - was.sent - was.key_held + coalesce((rdq._round(id)).repeated - repeated, 0);
+    tries_left := tries_left - 1;
+    exit when handled > 0 or run.cursor_id <> was.cursor_id or tries_left = 0;
+  end loop;
+  return handled;
 end
 $$;
 
 comment on function rdq._advance_redrives(integer, text[]) is
-'Does a step of one running bulk redrive, chosen at random among those that take from queues matching patterns.
-Also updates the counts of one that is stopped. Returns how many dead letters the step handled.';
+'Does a step of one running bulk redrive, chosen at random among those that take from queues matching patterns. If that
+one has to wait, it tries others. Also updates the counts of one that is stopped. Returns how many dead letters it handled.';
 
 create or replace function rdq._serves_redrive(queues text[], filter jsonb, patterns text[]) returns boolean
 language sql stable

@@ -196,8 +196,8 @@ def test_a_call_that_arrives_late_spares_leases_that_expired_since_the_last_answ
     with sessions(database, "one") as (_, [one]), one.functions() as rdq:
         now = rdq.clock()
         late = Spare(None, asked_at=now - 3, answered_at=now - 40)
-        assert rdq.tick(10, late).reclaimed == 1
-        assert rdq.tick(10, late).reclaimed == 0
+        assert rdq.upkeep(late).reclaimed == 1
+        assert rdq.upkeep(late).reclaimed == 0
         claims = rdq.claim(["q"], "r", 1, None, None, now + 60, Spare(None, now, now - 40))
     assert len(claims) <= 1
     assert sorted(map(queue.outcomes, tasks)) == [["LEASE_EXPIRED"]] * 2
@@ -282,7 +282,7 @@ def test_after_an_outage_a_runner_reports_and_renews_before_it_claims(
 
         monkeypatch.setattr(Functions, name, call)
 
-    for name in ("report", "heartbeat", "claim", "tick"):
+    for name in ("report", "heartbeat", "claim", "upkeep"):
         note(name)
     own, ends = Handlers(), {"first": threading.Event(), "second": threading.Event()}
 
@@ -303,11 +303,11 @@ def test_after_an_outage_a_runner_reports_and_renews_before_it_claims(
             wait_until(lambda: all(lease.lost for lease in runner._leases.running()))
             answered.clear()
             own_server.start()
-            wait_until(lambda: {"claim", "tick"} & set(answered))
+            wait_until(lambda: {"claim", "upkeep"} & set(answered))
             ends["second"].set()
             with psycopg.connect(own_server.dsn(), autocommit=True) as again:
                 Queue(again).wait_for("SUCCEEDED", first, second)
                 for task in (first, second):
                     assert Queue(again).outcomes(task) == ["SUCCEEDED"]
-    until_claim = answered[: min(answered.index(n) for n in ("claim", "tick") if n in answered)]
+    until_claim = answered[: min(answered.index(n) for n in ("claim", "upkeep") if n in answered)]
     assert {"report", "heartbeat"} <= set(until_claim)

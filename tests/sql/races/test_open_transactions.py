@@ -126,6 +126,8 @@ CALLS = {
         "reclaim": "(10, array[%(q)s])",
         "next_due_at": "(array[%(q)s])",
         "tick": "(10, array[%(q)s])",
+        "upkeep": "(array[%(q)s])",
+        "is_idle": "(array[%(q)s])",
         "policies": "(array[%(q)s])",
         "refused_queues": "(array[%(q)s, 'none'])",
         "unless_locked": "(array[%(held)s::uuid], array[%(token)s::uuid])",

@@ -1,0 +1,67 @@
+-- Upkeep: when a worker ticks, and when one that runs until idle may stop. So no worker needs rules of its own for these.
+
+create or replace function rdq.upkeep(queues text[] default null, spare interval default null)
+returns table (reclaimed bigint, given_up bigint, redriven bigint, purged bigint, problems text[], again_in interval)
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  batch constant integer := 1000;
+begin
+  return query
+  select t.*, case
+    when greatest(t.reclaimed, t.given_up, t.redriven, t.purged) >= batch then interval '0'
+    when t.redriven > 0 then interval '1 second'
+    -- Workers that have started together drift apart.
+    else rdq._jittered('5 seconds', 0.2)
+  end
+  from rdq.tick(batch, queues, spare) t;
+end
+$$;
+
+comment on function rdq.upkeep(text[], interval) is
+'Does an `rdq.tick`, and says in `again_in` when to call it next: at once while there is a backlog, in a second while a
+bulk redrive sends tasks, and otherwise in about five seconds. Go on claiming and reporting between the calls.
+
+Errors: RD001, RD002, RD007.';
+
+create or replace function rdq.is_idle(queues text[], spare interval default null) returns boolean
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '2s'
+as $$
+declare
+  -- Without it, a worker would be idle between any two tasks of a lane or a redrive that has a rate.
+  margin constant interval := '1 second';
+  patterns constant text[] := rdq._queue_patterns('upkeep');
+begin
+  if rdq.next_due_at(queues) <= clock_timestamp() + margin then
+    return false;
+  end if;
+  begin
+    -- A tick would skip a redrive that another session is continuing, and miss what that sends.
+    perform
+    from rdq.redrive_run r
+    where r.settled_at is null and r.state = 'RUNNING' and rdq._serves_redrive(r.queues, r.filter, patterns)
+    order by r.redrive_id
+    for update;
+  exception when lock_not_available then
+    null;  -- somebody has left a transaction open
+  end;
+  -- The tick comes first, because a redrive or an expired lease may bring more work.
+  if (select t.redriven from rdq.tick(queues => queues, spare => spare) t) > 0 then
+    return false;
+  end if;
+  return coalesce(rdq.next_due_at(queues) > clock_timestamp() + margin, true);
+end
+$$;
+
+comment on function rdq.is_idle(text[], interval) is
+'Tells a worker that runs until idle whether it may stop. Call it when you hold no task and a claim has found none, and
+go on claiming if it returns false.
+
+It does an `rdq.tick`, and returns true if no bulk redrive had a task to send, and no task of the queues can start
+within a second. So it does not wait for later retries, paused queues, stopped lanes, rates of one a second or less, or
+the tasks of other workers. `queues` and `spare` are those of `rdq.claim`.
+
+Errors: RD001, RD002, RD007.';
