@@ -157,6 +157,13 @@ select task_id, claim_token from rdq.lease \gset
 select rdq.release(array[:'task_id']::uuid[], array[:'claim_token']::uuid[], 'the worker stops');
 
 -- not shown
+select task_id, claim_token from rdq.claim('{payments}', 'worker 1') \gset
+
+-- rdq.hand_back
+select task_id, dead_reason
+from rdq.hand_back(array[:'task_id']::uuid[], array[:'claim_token']::uuid[], 'the worker stops');
+
+-- not shown
 select rdq.submit('payments', 'charge', '{"order": 5}'::json, task_id => '01980000-0000-7000-8000-000000000005');
 select rdq.submit('payments', 'charge', '{"order": 6}'::json, task_id => '01980000-0000-7000-8000-000000000006');
 select array_agg(task_id order by task_id) as task_ids, array_agg(claim_token order by task_id) as claim_tokens

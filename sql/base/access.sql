@@ -145,7 +145,7 @@ as $$
     ('producer', '{producer}'::text[], '{version, revision, my_access, uuid_v7, submit, submit_many, hand_over, hand_over_many, max_payload_bytes}'::text[]),
     ('worker', '{worker, upkeep}',
       '{version, revision, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
-        upkeep, is_idle, unless_locked, refused_queues,
+        upkeep, is_idle, unless_locked, refused_queues, hand_back,
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
         sent_to, source_findings, hold_back, unread, unread_behind, sighted, settle_read}'),
     ('viewer', '{viewer}',

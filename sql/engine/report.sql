@@ -121,6 +121,28 @@ create or replace function rdq.release(
   reason text default null,
   delay interval default '0'
 ) returns setof uuid
+language sql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select h.task_id from rdq.hand_back(task_ids, claim_tokens, reason, delay) h
+$$;
+
+comment on function rdq.release(uuid[], uuid[], text, interval) is
+'Releases claimed tasks without a result, for example because the worker stops or has no such handler. Returns
+the ids of the tasks that the caller still held.
+
+The history shows the attempt as `RELEASED`. It does not use up the budget, unless the task was released more than
+`max_releases` times since the last redrive. The task is due again after `delay`, which is at most one day;
+beyond `max_releases`, it waits at least as long as after a failure.
+
+Errors: RD002, 55P03.';
+
+create or replace function rdq.hand_back(
+  task_ids uuid[],
+  claim_tokens uuid[],
+  reason text default null,
+  delay interval default '0'
+) returns table (task_id uuid, next_attempt_at timestamptz, dead_reason text)
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
@@ -134,12 +156,17 @@ declare
 begin
   perform rdq._check_claims(task_ids, claim_tokens);
   leases := rdq._take_leases(task_ids, claim_tokens);
-  perform rdq._conclude(
-    array_agg(rdq._end_of(l, 'RELEASED', moment, not_before => moment + rdq._capped_retry_after(coalesce(delay, '0'), '0'))),
+  return query
+  select l.task_id, c.next_attempt_at, c.dead_reason
+  from unnest(leases) with ordinality l
+  left join rdq._conclude(
+    (
+      select array_agg(rdq._end_of(e, 'RELEASED', moment, not_before => moment + rdq._capped_retry_after(coalesce(delay, '0'), '0')))
+      from unnest(leases) e
+    ),
     array[jsonb_build_object('message', rdq._clip_message(reason))]
-  )
-  from unnest(leases) l
-  having count(*) > 0;
+  ) c on c.task_id = l.task_id
+  order by l.ordinality;
   if cardinality(leases) < cardinality(task_ids) then
     perform rdq._note_late(array_agg(g.task_id), array_agg(g.claim_token), array_agg('RELEASED'::text)),
       rdq._free_slots(array_agg(g.claim_token))
@@ -147,17 +174,12 @@ begin
     left join unnest(leases) l on l.task_id = g.task_id and l.claim_token = g.claim_token
     where l.task_id is null;
   end if;
-  return query select l.task_id from unnest(leases) l;
 end
 $$;
 
-comment on function rdq.release(uuid[], uuid[], text, interval) is
-'Releases claimed tasks without a result, for example because the worker stops or has no such handler. Returns
-the ids of the tasks that the caller still held.
-
-The history shows the attempt as `RELEASED`. It does not use up the budget, unless the task was released more than
-`max_releases` times since the last redrive. The task is due again after `delay`, which is at most one day;
-beyond `max_releases`, it waits at least as long as after a failure.
+comment on function rdq.hand_back(uuid[], uuid[], text, interval) is
+'Does an `rdq.release`, and says what has become of each task that the caller still held. It has a `dead_reason` if the
+release has spent its budget, or if its deadline comes before its next attempt.
 
 Errors: RD002, 55P03.';
 
