@@ -20,6 +20,7 @@ import javax.sql.DataSource;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import rdq.NewTask.Encoded;
+import rdq.internal.Borrowed;
 import rdq.internal.Failure;
 import rdq.internal.Json;
 import rdq.internal.Repeats;
@@ -243,20 +244,18 @@ public final class Rdq {
   }
 
   private <T> T alone(Sql.Call<Connection, T> call) {
-    try (Connection connection = dataSource.getConnection()) {
-      boolean commits = !connection.getAutoCommit();
+    try (var borrowed = new Borrowed(dataSource.getConnection())) {
+      Connection connection = borrowed.connection();
       try {
         T result = call.apply(connection);
-        if (commits) {
+        if (!connection.getAutoCommit()) {
           connection.commit();
         }
         return result;
-      } catch (SQLException | RuntimeException e) {
-        if (e instanceof SQLException refusal && "25006".equals(refusal.getSQLState())) {
+      } catch (SQLException e) {
+        if ("25006".equals(e.getSQLState())) {
           // The primary has become a standby, and the pool would keep lending this connection.
           Sql.discard(connection);
-        } else if (commits) {
-          Sql.rollBack(connection, e);
         }
         throw e;
       }

@@ -66,15 +66,6 @@ public final class Sql {
     }
   }
 
-  /** Rolls back after an error, without hiding that error behind another. */
-  public static void rollBack(Connection connection, Throwable error) {
-    try {
-      connection.rollback();
-    } catch (SQLException e) {
-      error.addSuppressed(e);
-    }
-  }
-
   /** Returns a duration as {@code make_interval} takes it. */
   public static double seconds(Duration duration) {
     return duration.getSeconds() + duration.getNano() / 1e9;

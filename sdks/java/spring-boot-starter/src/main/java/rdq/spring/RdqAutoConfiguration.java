@@ -40,7 +40,7 @@ public final class RdqAutoConfiguration {
     if (environment.getProperty("rdq.migrate", Boolean.class, false)) {
       Rdq.create(target, codec).migrate();
     }
-    return Rdq.create(target, codec)
+    return Rdq.create(Transactions.outside(target), codec)
         .joining(() -> Transactions.current(target))
         .withTracing(headers -> tracing.ifAvailable(bean -> bean.inject(headers)));
   }

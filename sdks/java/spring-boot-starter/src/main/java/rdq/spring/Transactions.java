@@ -1,5 +1,8 @@
 package rdq.spring;
 
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.ArrayList;
@@ -10,6 +13,7 @@ import java.util.WeakHashMap;
 import javax.sql.DataSource;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.jdbc.datasource.ConnectionHolder;
+import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.transaction.ConfigurableTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
@@ -20,7 +24,6 @@ import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.jta.JtaTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
-import rdq.RdqException;
 import rdq.worker.TransactionScope;
 
 /**
@@ -37,26 +40,63 @@ final class Transactions implements BeanPostProcessor, TransactionExecutionListe
     return dataSource instanceof TransactionAwareDataSourceProxy proxy ? proxy.getTargetDataSource() : dataSource;
   }
 
+  /** Returns the connection of this thread's transaction, if somebody will still commit it. */
   static Optional<Connection> current(DataSource target) {
+    return bound(target).filter(holder -> !hasEnded(holder)).map(ConnectionHolder::getConnection);
+  }
+
+  /**
+   * Returns the source of connections for what commits by itself. A thread that still holds the connection of an ended
+   * transaction gets that one, because threads that each hold one and wait for another could drain the pool.
+   */
+  static DataSource outside(DataSource target) {
+    return new DelegatingDataSource(target) {
+      @Override
+      public Connection getConnection() throws SQLException {
+        Optional<ConnectionHolder> ended = bound(target).filter(Transactions::hasEnded);
+        return ended.isPresent() ? lend(ended.get().getConnection()) : target.getConnection();
+      }
+    };
+  }
+
+  private static Optional<ConnectionHolder> bound(DataSource target) {
     // A connection can be bound without a transaction, and then nobody would commit it.
     if (!TransactionSynchronizationManager.isActualTransactionActive()
         || !(TransactionSynchronizationManager.getResource(target) instanceof ConnectionHolder holder)) {
       return Optional.empty();
     }
-    End end = ENDS.get(holder);
-    if (end == null && (!TransactionSynchronizationManager.isSynchronizationActive()
+    if (!ENDS.containsKey(holder) && (!TransactionSynchronizationManager.isSynchronizationActive()
         || TransactionSynchronizationManager.getSynchronizations().stream().anyMatch(End.class::isInstance))) {
       // A manager that is no bean has completed its transaction, or the connection has joined that of another data source.
       return Optional.empty();
-    } else if (end != null && end.reached) {
-      try {
-        // Not on a second connection: threads that each hold one and wait for another could drain the pool.
-        holder.getConnection().setAutoCommit(true);
-      } catch (SQLException e) {
-        throw new RdqException(e);
-      }
     }
-    return Optional.of(holder.getConnection());
+    return Optional.of(holder);
+  }
+
+  private static boolean hasEnded(ConnectionHolder holder) {
+    End end = ENDS.get(holder);
+    return end != null && end.reached;
+  }
+
+  /**
+   * Lends Spring's connection in auto-commit mode, so that a failure undoes no write of the application. Closing it only
+   * restores the mode, on which the next transaction of a JPA session relies.
+   */
+  private static Connection lend(Connection connection) throws SQLException {
+    boolean autoCommit = connection.getAutoCommit();
+    connection.setAutoCommit(true);
+    InvocationHandler lent = (proxy, method, arguments) -> {
+      if (method.getName().matches("close|abort")) {
+        connection.setAutoCommit(autoCommit);
+        return null;
+      }
+      try {
+        return method.invoke(connection, arguments);
+      } catch (InvocationTargetException e) {
+        throw e.getCause();
+      }
+    };
+    return (Connection) Proxy.newProxyInstance(Transactions.class.getClassLoader(), new Class<?>[] {Connection.class}, lent);
   }
 
   static TransactionScope scope(PlatformTransactionManager manager, DataSource target) {

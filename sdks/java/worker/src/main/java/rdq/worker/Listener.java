@@ -2,12 +2,12 @@ package rdq.worker;
 
 import java.sql.Connection;
 import java.sql.SQLException;
-import java.sql.Statement;
 import java.util.Arrays;
 import java.util.Set;
 import org.postgresql.PGConnection;
 import org.postgresql.PGNotification;
 import org.slf4j.LoggerFactory;
+import rdq.internal.Sql;
 
 /** Tells the exchanger when tasks may be due. Notifications are hints: without them, it still polls. */
 final class Listener implements Runnable {
@@ -44,38 +44,32 @@ final class Listener implements Runnable {
             session.close();
             signal.await(3600 * Clock.SECOND);
           } else {
-            session.call(this::listen);
+            session.listen("rdq_due");
+            session.call(this::relay);
           }
         } catch (SQLException | RuntimeException | OutOfMemoryError e) {
+          session.close();
           signal.await(session.failed("listen", e));
         }
       }
     }
   }
 
-  private Void listen(Connection connection) throws SQLException {
+  private Void relay(Connection connection) throws SQLException {
     PGConnection driver = connection.unwrap(PGConnection.class);
-    try (Statement statement = connection.createStatement()) {
-      statement.execute("listen rdq_due");
-      try {
-        session.worked("listen");
-        // What was announced before this moment is lost.
+    session.worked("listen");
+    // What was announced before this moment is lost.
+    notified.run();
+    long probeAt = Clock.now() + PROBE_INTERVAL;
+    while (!stopped) {
+      if (Arrays.stream(driver.getNotifications(WAIT_MILLIS)).map(PGNotification::getParameter).anyMatch(queues::contains)) {
         notified.run();
-        long probeAt = Clock.now() + PROBE_INTERVAL;
-        while (!stopped) {
-          if (Arrays.stream(driver.getNotifications(WAIT_MILLIS)).map(PGNotification::getParameter).anyMatch(queues::contains)) {
-            notified.run();
-          }
-          if (Clock.now() >= probeAt) {
-            statement.execute("select");
-            probeAt = Clock.now() + PROBE_INTERVAL;
-          }
-        }
-        return null;
-      } finally {
-        // The connection may go back to a pool. If it is broken, this is also how the pool learns that.
-        statement.execute("unlisten rdq_due");
+      }
+      if (Clock.now() >= probeAt) {
+        Sql.execute(connection, "select");
+        probeAt = Clock.now() + PROBE_INTERVAL;
       }
     }
+    return null;
   }
 }

@@ -6,7 +6,6 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
-import java.util.Optional;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import javax.sql.DataSource;
@@ -14,6 +13,7 @@ import org.postgresql.PGConnection;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import rdq.RdqException;
+import rdq.internal.Borrowed;
 import rdq.internal.Sql;
 
 /**
@@ -24,7 +24,7 @@ final class Session implements AutoCloseable {
   private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
 
   private final DataSource dataSource;
-  private Connection connection;
+  private Borrowed borrowed;
   private boolean direct;
   private boolean needsTransactions;
   private Duration patience = Duration.ofSeconds(30);
@@ -58,41 +58,64 @@ final class Session implements AutoCloseable {
   }
 
   <T> T call(Sql.Call<Connection, T> call) throws SQLException {
-    boolean opening = connection == null;
+    boolean opening = borrowed == null;
     try {
       if (opening) {
-        connection = OwnConnections.open(dataSource);
-        connection.setAutoCommit(true);
-      }
-      // Without a limit, a network that goes silent would block this thread for ever.
-      connection.setNetworkTimeout(Runnable::run, (int) patience.toMillis());
-      if (opening) {
-        adapt();
+        open();
       }
       opening = false;
-      return call.apply(connection);
+      return call.apply(patient());
     } catch (SQLException e) {
       // 25006 comes from a primary that has become a standby.
-      if (opening || Objects.toString(e.getSQLState(), "08").matches("08.*|57P.*|25006") || connection.isClosed()) {
-        Optional.ofNullable(connection).ifPresent(Sql::discard);
+      if (borrowed != null && (opening || Objects.toString(e.getSQLState(), "08").matches("08.*|57P.*|25006")
+          || borrowed.connection().isClosed())) {
+        Sql.discard(borrowed.connection());
         close();
       }
       throw e;
     }
   }
 
+  /** Listens on a channel until the session is closed. */
+  void listen(String channel) throws SQLException {
+    call(connection -> {
+      borrowed.onReturn(() -> {
+        Sql.execute(connection, "unlisten " + channel);
+        // The driver would keep what has arrived for the next borrower.
+        connection.unwrap(PGConnection.class).getNotifications();
+      });
+      return Sql.execute(connection, "listen " + channel);
+    });
+  }
+
   /** Sees to it that calls run at read committed, and leave nothing in a session that a pooler may lend to others. */
-  private void adapt() throws SQLException {
+  private void open() throws SQLException {
+    Connection connection = OwnConnections.open(dataSource);
+    borrowed = new Borrowed(connection);
+    int timeout = connection.getNetworkTimeout();
+    borrowed.onReturn(() -> connection.setNetworkTimeout(Runnable::run, timeout));
+    patient();
+    borrowed.setAutoCommit(true);
     PGConnection driver = connection.unwrap(PGConnection.class);
     // A pooler makes up the process id that it tells at the login.
     direct = serverProcess() == driver.getBackendPID();
     boolean isStricter = !"read committed".equals(Sql.execute(connection, "show transaction_isolation"));
     needsTransactions = isStricter && !direct;
     if (!direct) {
+      int threshold = driver.getPrepareThreshold();
+      borrowed.onReturn(() -> driver.setPrepareThreshold(threshold));
       driver.setPrepareThreshold(0);
     } else if (isStricter) {
+      int level = connection.getTransactionIsolation();
+      borrowed.onReturn(() -> connection.setTransactionIsolation(level));
       connection.setTransactionIsolation(Connection.TRANSACTION_READ_COMMITTED);
     }
+  }
+
+  /** Returns the connection with a limit, without which a network that goes silent would block this thread for ever. */
+  private Connection patient() throws SQLException {
+    borrowed.connection().setNetworkTimeout(Runnable::run, (int) patience.toMillis());
+    return borrowed.connection();
   }
 
   private int serverProcess() throws SQLException {
@@ -114,7 +137,7 @@ final class Session implements AutoCloseable {
 
   /** After an error, true means that the database has refused the call, and false that its fate is unknown. */
   boolean isConnected() {
-    return connection != null;
+    return borrowed != null;
   }
 
   /** Any thread may ask this. */
@@ -152,14 +175,9 @@ final class Session implements AutoCloseable {
 
   @Override
   public void close() {
-    try {
-      if (connection != null) {
-        connection.close();
-      }
-    } catch (SQLException e) {
-      LOG.debug("Cannot close a connection", e);
-    } finally {
-      connection = null;
+    if (borrowed != null) {
+      borrowed.close();
+      borrowed = null;
     }
   }
 }

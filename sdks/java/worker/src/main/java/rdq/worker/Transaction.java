@@ -11,6 +11,7 @@ import org.postgresql.core.BaseConnection;
 import org.slf4j.LoggerFactory;
 import rdq.PermanentException;
 import rdq.Rdq;
+import rdq.internal.Borrowed;
 import rdq.internal.Failure;
 import rdq.internal.Sql;
 
@@ -35,15 +36,10 @@ final class Transaction {
 
   static TransactionScope on(DataSource dataSource) {
     return work -> {
-      try (Connection connection = dataSource.getConnection()) {
-        try {
-          connection.setAutoCommit(false);
-          work.run(connection, () -> {});
-          connection.commit();
-        } catch (Throwable error) {
-          Sql.rollBack(connection, error);
-          throw error;
-        }
+      try (var borrowed = new Borrowed(dataSource.getConnection())) {
+        borrowed.setAutoCommit(false);
+        work.run(borrowed.connection(), () -> {});
+        borrowed.connection().commit();
       }
     };
   }
