@@ -206,6 +206,8 @@ class JavaSdk:
         for part in ("java", "fixtures"):
             built = shutil.ignore_patterns("target")
             shutil.copytree(ROOT / "sdks" / part, self.sources.with_name(part), ignore=built)
+        self.sources.with_name("go").mkdir(exist_ok=True)
+        shutil.copy(ROOT / "sdks/go/rdq.sql", self.sources.with_name("go"))
         options = [os.environ.get("MAVEN_OPTS", ""), *QUICK, f"-Dmaven.repo.local={self._cache()}"]
         self._env = {"MAVEN_OPTS": " ".join(options), "RDQ": str(folder / "checkout")}
         run("sh", "-euc", blocks(self.PAGE, "sh")[0], env=self._env)

@@ -20,4 +20,17 @@
       <version>2.0.20</version>
     </dependency>
   </dependencies>
+
+  <build>
+    <resources>
+      <!-- The script that all SDKs install. Not through a link, which Git on Windows checks out as a text file. -->
+      <resource>
+        <directory>../../go</directory>
+        <includes>
+          <include>rdq.sql</include>
+        </includes>
+        <targetPath>rdq</targetPath>
+      </resource>
+    </resources>
+  </build>
 </project>

@@ -104,6 +104,9 @@ public final class Rdq {
    */
   public void migrate() {
     try (var file = Rdq.class.getResourceAsStream("rdq.sql")) {
+      if (file == null) {
+        throw new IllegalStateException("rdq-client was built without sdks/go/rdq.sql; build it in a whole checkout");
+      }
       String script = new String(file.readAllBytes(), UTF_8);
       // The driver sends both in one transaction, in autocommit mode too.
       alone(connection -> Sql.execute(connection, "set transaction isolation level read committed;\n" + script));
