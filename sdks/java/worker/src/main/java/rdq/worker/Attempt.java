@@ -45,6 +45,7 @@ final class Attempt implements TaskContext {
   private boolean observed;
   private boolean interrupted;
   private boolean timedOut;
+  private boolean lost;
   private boolean completing;
   private boolean ended;
 
@@ -167,6 +168,7 @@ final class Attempt implements TaskContext {
   synchronized void lose() {
     if (!ended && !completing && !interrupted) {
       LOG.warn("Stopping {}, which was cancelled or has lost its lease", task);
+      lost = true;
       interrupt();
     }
   }
@@ -198,6 +200,10 @@ final class Attempt implements TaskContext {
   synchronized void end(Outcome outcome) {
     if (!ended && outcome != null) {
       outcomes.add(outcome);
+      // After a timeout or a loss, the release only frees the task's place.
+      if (outcome instanceof Outcome.Released released && !timedOut && !lost) {
+        LOG.warn("Handing back {}: {}{}", task, released.reason(), released.cause() == null ? "" : ": " + released.cause());
+      }
     }
     ended = true;
     endedAt = Math.min(endedAt, Clock.now());
@@ -262,8 +268,8 @@ final class Attempt implements TaskContext {
       return CANCELLED;
     }
     if (chain.stream().anyMatch(Transaction.NoConnection.class::isInstance)) {
-      LOG.warn("Handing back {}: there is no connection for its transaction", task);
-      return new Outcome.Released("the worker had no connection for the handler", Duration.ofSeconds(10));
+      String cause = chain.get(chain.size() - 1).toString();
+      return new Outcome.Released("the worker had no connection for the handler", Duration.ofSeconds(10), cause);
     }
     Map<String, Object> failure = Failure.of(error);
     failure.put("still_running", false);

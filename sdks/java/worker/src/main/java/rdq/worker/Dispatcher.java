@@ -7,14 +7,10 @@ import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
-import org.slf4j.Logger;
-import org.slf4j.LoggerFactory;
 import rdq.Rdq;
 
 /** Gives each attempt a thread and a timeout. It never uses the database, so timeouts also work in an outage. */
 final class Dispatcher implements AutoCloseable {
-  private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
-
   private final Settings settings;
   private final Runnable changed;
   private final ExecutorService threads = Executors.newCachedThreadPool(daemons("rdq-handler"));
@@ -43,15 +39,13 @@ final class Dispatcher implements AutoCloseable {
     Settings.Body body = settings.bodies().get(new Settings.Route(task.queue(), task.handler()));
     if (body == null) {
       // During a deploy, a newer worker may have it. Without the delay, we would claim the task again at once.
-      LOG.warn("Handing back {}: this worker has no such handler", task);
       attempt.end(new Outcome.Released("no handler '" + task.handler() + "' in this worker", Duration.ofMinutes(1)));
       return;
     }
     try {
       threads.execute(() -> run(attempt, body, timeout));
     } catch (OutOfMemoryError e) {
-      LOG.error("Handing back {}: there is no thread for it", task, e);
-      attempt.end(new Outcome.Released("the worker had no thread for the handler", Duration.ofSeconds(10)));
+      attempt.end(new Outcome.Released("the worker had no thread for the handler", Duration.ofSeconds(10), e.getMessage()));
     }
   }
 

@@ -11,6 +11,10 @@ sealed interface Outcome {
   /** The attempt has failed. The failure has the keys of {@code rdq.report}. */
   record Failed(Map<String, Object> failure) implements Outcome {}
 
-  /** The task is handed back, which costs it no attempt. */
-  record Released(String reason, Duration delay) implements Outcome {}
+  /** The task is handed back, which costs it no attempt. The history gets the reason, and the log also its cause, if any. */
+  record Released(String reason, Duration delay, String cause) implements Outcome {
+    Released(String reason, Duration delay) {
+      this(reason, delay, null);
+    }
+  }
 }

@@ -23,6 +23,7 @@ final class Transaction {
    */
   private static final String BEGIN =
       "set transaction isolation level read committed; set local rdq.handling = 'on'; show transaction_read_only";
+  private static final int BEGIN_MILLIS = 30_000;
   private static final int MOST_READ_ONLY = 20;
 
   private final Attempt attempt;
@@ -70,13 +71,9 @@ final class Transaction {
     setOpen(connection);
     try {
       attempt.onInterrupt(() -> Dispatcher.daemons("rdq-abort").newThread(this::abort).start());
-      attempt.startClock();
-      if (!"off".equals(Sql.execute(connection, BEGIN))) {
-        // After a failover, a pool may keep connections to a server that has become a standby.
-        Sql.discard(connection);
-        throw new SQLException("the connection is read-only", "25006");
-      }
+      begin(connection);
       begun = true;
+      attempt.startClock();
       try {
         work.run();
       } catch (Exception e) {
@@ -88,6 +85,23 @@ final class Transaction {
       attempt.complete(connection);
     } finally {
       setOpen(null);
+    }
+  }
+
+  /** Behind a pooler, this is what waits for a server connection, and so the handler's timeout does not run yet. */
+  private static void begin(Connection connection) throws SQLException {
+    int given = connection.getNetworkTimeout();
+    // The connection may have gone silent in its pool.
+    connection.setNetworkTimeout(Runnable::run, given > 0 ? given : BEGIN_MILLIS);
+    try {
+      if (!"off".equals(Sql.execute(connection, BEGIN))) {
+        throw new SQLException("the connection is read-only", "25006");
+      }
+      connection.setNetworkTimeout(Runnable::run, given);
+    } catch (SQLException e) {
+      // After a failover, for example, a pool may keep connections to a server that has become a standby.
+      Sql.discard(connection);
+      throw e;
     }
   }
 
@@ -127,7 +141,7 @@ final class Transaction {
     InvocationHandler guard = (proxy, method, arguments) -> {
       String name = method.getName();
       if (name.equals("commit") || name.equals("setAutoCommit") && (boolean) arguments[0]) {
-        throw ended(null);
+        throw new PermanentException("the handler must not end rdq's transaction; for a nested one, use a savepoint");
       } else if (name.equals("close") || name.equals("rollback") && arguments == null) {
         rolledBack |= name.equals("rollback");
         return null;
