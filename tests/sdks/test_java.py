@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+import psycopg
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
@@ -23,6 +24,7 @@ from tests.sdks.support import (
     shares_a_pooler,
     variables_of,
 )
+from tests.support.commands import ROOT
 from tests.support.documents import blocks
 from tests.support.poolers import StartPooler
 from tests.support.waiting import wait_until
@@ -53,10 +55,45 @@ def variables(database: str, db: Connection) -> Iterator[Environment]:
         yield found
 
 
-def test_the_sdk_passes_its_own_tests(sdk: JavaSdk, variables: Environment) -> None:
-    goal = ("surefire:test", f"-DargLine={' '.join(QUICK)}")
+def passes(sdk: JavaSdk, variables: Environment, *options: str) -> None:
+    goal = ("surefire:test", f"-DargLine={' '.join(QUICK)}", *options)
     output = sdk.maven("--projects", "tests", *goal, cwd=sdk.sources, env=variables)
-    assert re.search(r"Tests run: [1-9]\d+, Failures: 0, Errors: 0, Skipped: 0\S*\n", output)
+    assert re.search(r"Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0\S*\n", output)
+
+
+def test_the_sdk_passes_its_own_tests(sdk: JavaSdk, variables: Environment) -> None:
+    passes(sdk, variables)
+
+
+def test_a_borrowed_connection_goes_back_as_it_came_behind_a_pooler_too(
+    sdk: JavaSdk, start_pooler: StartPooler
+) -> None:
+    passes(sdk, variables_of(start_pooler("session", 20).dsn), "-Dtest=BorrowTest#aWorker*")
+
+
+def test_a_handler_that_waits_for_a_poolers_connection_spends_no_attempt(
+    sdk: JavaSdk, variables: Environment, db: Connection, start_pooler: StartPooler, tmp_path: Path
+) -> None:
+    pooler = start_pooler("transaction", 1).dsn
+    urls = jdbc_url(variables_of(pooler)), jdbc_url(variables)
+    program = sdk.program((PROGRAMS / "Pooled.java").read_text())
+    db.execute("select rdq.submit('payments', 'book', '1'::json)")
+    # The first renewal comes after five seconds, and so after the handler's timeout of four.
+    outlasted = """
+        select from rdq.lease where expires_at > claimed_at + '1 min 4.5 s'
+        union all select from rdq.attempt
+        """
+    with psycopg.connect(pooler) as other:
+        other.execute("select")
+        with running([*program, *urls], tmp_path / "log") as worker:
+            wait_until(lambda: db.execute(outlasted).rowcount, PATIENCE)
+            other.commit()
+            assert worker.wait(PATIENCE) == 0
+    assert db.execute("select outcome from rdq.attempt").fetchall() == [("SUCCEEDED",)]
+
+
+def test_the_sdk_has_no_symbolic_link_which_a_checkout_on_windows_would_lack() -> None:
+    assert [path for path in (ROOT / "sdks/java").rglob("*") if path.is_symlink()] == []
 
 
 def test_a_worker_on_the_sdk_is_certified(sdk: JavaSdk, server_dsn: str) -> None:
@@ -124,6 +161,7 @@ def test_the_starter_migrates_and_shares_transactions_with_jpa(
     db.execute("drop schema rdq cascade")
     options = (
         "--rdq.migrate=true",
+        "--rdq.create-queues.books=",
         "--rdq.worker.auto-startup=false",
         "--rdq.worker.log-errors=true",
     )
@@ -142,6 +180,8 @@ def test_a_spring_kafka_listener_hands_over_and_moves_on_and_a_rollback_leaves_n
 ) -> None:
     sources = blocks(sdk.PAGE, "java")[1], (PROGRAMS / "Bank.java").read_text()
     java = sdk.project("spring", blocks(sdk.PAGE, "xml")[1], *sources, parent=BOOT)
+    [properties] = blocks(sdk.PAGE, "properties")
+    (sdk.folder / "spring/target/classes/application.properties").write_text(properties)
     # The retry comes at once, and no lease expires on a machine that stalls.
     db.execute("""select rdq.alter_queue('payments', '{"backoff_base": 0, "lease": "1 hour"}')""")
     tasks = """
@@ -195,3 +235,5 @@ def test_a_spring_kafka_listener_hands_over_and_moves_on_and_a_rollback_leaves_n
         group.close()
         read_the_topic(tmp_path / "second.log")
     assert db.execute(tasks).fetchall() == first
+    queues = db.execute("select queue, max_attempts from rdq.queues order by queue").fetchall()
+    assert queues == [("mail", 8), ("payments", 5)]

@@ -50,7 +50,6 @@ public class Books {
       var books = context.getBean(Books.class);
       var transactions = context.getBean(TransactionTemplate.class);
       transactions.executeWithoutResult(status -> {
-        books.entities.createNativeQuery("select 1 from rdq.create_queue('books')").getResultList();
         books.submit(1);
         context.publishEvent(2);
       });

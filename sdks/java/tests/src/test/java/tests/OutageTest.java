@@ -101,6 +101,25 @@ class OutageTest extends DatabaseTest {
   }
 
   @Test
+  void aWorkerThatLosesOnlyItsListenerKeepsItsOtherConnectionsAndPolls() throws Exception {
+    String sessions = "select pid from pg_stat_activity where application_name = 'unreliable " + queue + "'";
+    String listener = sessions + " and query = 'listen rdq_due'";
+    try (Worker worker = Worker.builder(unreliable, CODEC).pollInterval(Duration.ofMillis(200))
+        .handle(charge, (task, context) -> {}).build()) {
+      worker.start();
+      waitUntil(() -> db.queryForList(sessions).size() == 3 && !db.queryForList(listener).isEmpty());
+      var others = db.queryForList(sessions + " except " + listener + " order by 1");
+      down.set(true);
+      db.queryForList("select pg_terminate_backend(pid, 90000) from (" + listener + ") l");
+      waitUntil(() -> refusals.get() > 1);
+      awaitOutcomes(submit(1), "SUCCEEDED");
+      assertEquals(others, db.queryForList(sessions + " order by 1"));
+      down.set(false);
+      waitUntil(() -> !db.queryForList(listener).isEmpty());
+    }
+  }
+
+  @Test
   void aLoginThatTheDriverGivesUpIsNoOutage() {
     DataSource rejecting = new DelegatingDataSource() {
       @Override

@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import java.io.IOException;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.sql.Savepoint;
 import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
@@ -40,6 +41,40 @@ class PoolTest extends DatabaseTest {
     }).build().runUntilIdle();
     ids.forEach(id -> assertEquals(Optional.of("PERMANENT"), firstAttempt(id).errorClass()));
     assertEquals(List.of(4), booked());
+  }
+
+  @Test
+  void aSavepointThatIsRolledBackDoesNotEndTheTransaction() throws InterruptedException {
+    UUID id = submit(1);
+    worker().handleInTransaction(charge, (task, context, connection) -> {
+      Savepoint first = connection.setSavepoint();
+      run(connection, "insert into " + ledger + " values (1)");
+      connection.rollback(first);
+      run(connection, "insert into " + ledger + " values (2); savepoint s; insert into " + ledger + " values (3); rollback to s");
+      rdq.guard(connection, raw.with(new byte[0]), () -> run(connection, "insert into " + ledger + " values (2)"));
+    }).build().runUntilIdle();
+    assertEquals(List.of(List.of("SUCCEEDED"), List.of(2)), List.of(outcomes(id), booked()));
+  }
+
+  @Test
+  void anOperatorsCancelEndsTheStatementAndTheTransactionOfAHandler() throws Exception {
+    String slow = "select pg_sleep(600), '" + queue + "'";
+    String running = "select 1 from pg_stat_activity where query = ?";
+    var end = new CountDownLatch(1);
+    UUID id = submit(1);
+    try (Worker worker = worker().handleInTransaction(charge, (task, context, connection) -> {
+      try {
+        run(connection, slow);
+      } finally {
+        hang(end);
+      }
+    }).build()) {
+      worker.start();
+      waitUntil(() -> !db.queryForList(running, slow).isEmpty());
+      db.queryForList("select rdq.cancel(?)", id);
+      waitUntil(() -> db.queryForList(running, slow).isEmpty());
+      end.countDown();
+    }
   }
 
   @Test

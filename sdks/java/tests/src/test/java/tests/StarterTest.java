@@ -7,29 +7,42 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.micrometer.core.instrument.simple.SimpleMeterRegistry;
 import java.io.IOException;
+import java.sql.Connection;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.beans.factory.BeanCreationException;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.boot.health.contributor.HealthIndicator;
+import org.springframework.boot.jdbc.autoconfigure.DataSourceAutoConfiguration;
+import org.springframework.boot.jdbc.init.DataSourceScriptDatabaseInitializer;
+import org.springframework.boot.sql.init.DatabaseInitializationSettings;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Lazy;
+import org.springframework.context.annotation.Scope;
+import org.springframework.dao.DuplicateKeyException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.scheduling.annotation.Async;
+import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 import rdq.Envelope;
 import rdq.Rdq;
+import rdq.RdqException;
 import rdq.TaskType;
 import rdq.spring.RdqHandler;
 import rdq.spring.RdqTracing;
@@ -44,8 +57,12 @@ class StarterTest extends DatabaseTest {
   }
 
   private ConfigurableApplicationContext start(DataSource source, Class<?> beans, String... properties) {
+    return start(Map.of("dataSource", source), beans, properties);
+  }
+
+  private ConfigurableApplicationContext start(Map<String, DataSource> sources, Class<?> beans, String... properties) {
     return new SpringApplicationBuilder(Application.class, beans)
-        .initializers(context -> context.getBeanFactory().registerSingleton("dataSource", source))
+        .initializers(context -> sources.forEach(context.getBeanFactory()::registerSingleton))
         .properties("spring.main.banner-mode=off", "queue=" + queue, "ledger=" + ledger)
         .properties(properties)
         .run();
@@ -126,6 +143,80 @@ class StarterTest extends DatabaseTest {
     }
   }
 
+  @ParameterizedTest
+  @ValueSource(booleans = {true, false})
+  void theStarterLeavesItsConnectionsAsTheyCameAlsoAfterACommit(boolean autoCommit) throws Exception {
+    try (var careless = new CarelessPool(autoCommit)) {
+      try (var context = start(careless, Shop.class, "rdq.migrate=true", "rdq.create-queues." + queue + "=")) {
+        Rdq client = context.getBean(Rdq.class);
+        context.getBean(TransactionTemplate.class).executeWithoutResult(status ->
+            TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+              @Override
+              public void afterCommit() {
+                client.submit(charge.with(new Charge(1)));
+                client.submit(charge.with(new Charge(13)));
+                assertThrows(RdqException.class, () -> client.envelope(UUID.randomUUID()));
+                assertFalse(context.getBean(JdbcTemplate.class).execute(Connection::getAutoCommit));
+              }
+            }));
+        awaitOutcomes(tasks().get(0), "SUCCEEDED");
+        awaitOutcomes(tasks().get(1), "FAILED");
+      }
+      careless.assertUntouched(0);
+    }
+  }
+
+  @Test
+  void aNestedTransactionThatFailsInATransactionalHandlerUndoesOnlyItself() throws Exception {
+    try (var context = start(Shop.class)) {
+      assertTrue(context.isRunning());
+      awaitOutcomes(submit(50), "SUCCEEDED");
+      assertEquals(List.of(50, 52), booked());
+    }
+  }
+
+  @Test
+  void queuesAreCreatedAfterTheApplicationsScriptsAndBeforeAnyBeanSubmits() throws Exception {
+    String events = queue + ".z_events";
+    try (var context = start(Early.class, "spring.main.lazy-initialization=true",
+        "rdq.create-queues." + events + "=", "rdq.create-queues." + queue + """
+            .new={"max_attempts": 3, "ladder": [1, "2 s"], "on_dead": {"queue": "%s", "handler": "123"}}""".formatted(events))) {
+      assertEquals(List.of("3 {00:00:01,00:00:02}"), db.queryForList(
+          "select max_attempts || ' ' || ladder::text from rdq.queue where queue = ?", String.class, queue + ".new"));
+      awaitOutcomes(context.getBean(UUID.class), "SUCCEEDED");
+    }
+  }
+
+  @Test
+  void aWrongSettingStopsTheStartAndCreatesNoQueue() {
+    var error = assertThrows(BeanCreationException.class, () -> start(Application.class, "logging.level.root=off",
+        "rdq.create-queues." + queue + ".a=", "rdq.create-queues." + queue + ".b={\"max_atempts\": 3}").close());
+    assertTrue(error.getMessage().matches(".*create-queues.\\w+.b.*\"max_atempts\" does not exist.*"), error.getMessage());
+    assertEquals(List.of(queue), db.queryForList("select queue from rdq.queue where queue ^@ ?", String.class, queue));
+  }
+
+  @Test
+  void handlersWithoutOneDataSourceStopTheStartAndSayWhy() throws Throwable {
+    Map<String, DataSource> two = Map.of("orders", pool, "reports", direct(queue));
+    var error = assertThrows(IllegalStateException.class, () -> start(two, Plain.class, "logging.level.root=off").close());
+    assertTrue(error.getMessage().matches(".*Plain.take: .*reports.*must be @Primary.*"), error.getMessage());
+    error = assertThrows(IllegalStateException.class, () -> start(Map.of(), Plain.class, "logging.level.root=off",
+        "spring.autoconfigure.exclude=" + DataSourceAutoConfiguration.class.getName()).close());
+    assertTrue(error.getMessage().contains("has no DataSource"), error.getMessage());
+    String log = Log.of(() -> start(two, Plain.class, "rdq.worker.auto-startup=false", "logging.level.root=warn").close());
+    assertTrue(log.contains("rdq is off: of the data sources"), log);
+  }
+
+  @Test
+  void aHandlerThatCannotBeFoundOrKeptIsNamedInTheLog() throws Throwable {
+    String log = Log.of(() -> {
+      try (var context = start(Hidden.class, "logging.level.root=warn")) {
+        context.getBean("late");
+      }
+    });
+    assertTrue(log.contains("Plain.take: its bean is not a singleton") && log.contains("Plain.take: its bean is lazy"), log);
+  }
+
   @Test
   void aSubmitInTheTransactionOfAnotherDataSourceIsStored() {
     var manual = pool("manual");
@@ -168,6 +259,50 @@ class StarterTest extends DatabaseTest {
   @EnableAutoConfiguration
   static class Application {}
 
+  static class Plain {
+    @RdqHandler(queue = "${queue}.new", name = "take")
+    void take(byte[] payload) {}
+  }
+
+  static class Hidden {
+    @Bean
+    @Scope("prototype")
+    Plain each() {
+      return new Plain();
+    }
+
+    @Bean
+    @Lazy
+    Object late() {
+      return new Plain();
+    }
+  }
+
+  /** Has a client of its own, and submits while it starts. Its initializer stands where Flyway's would. */
+  static class Early extends Plain {
+    @Bean
+    static DataSourceScriptDatabaseInitializer scripts(DataSource source, @Value("${queue}.new") String created) {
+      return new DataSourceScriptDatabaseInitializer(source, new DatabaseInitializationSettings()) {
+        @Override
+        public boolean initializeDatabase() {
+          assertEquals(List.of(), new JdbcTemplate(source).queryForList("select from rdq.queue where queue = ?", created));
+          return true;
+        }
+      };
+    }
+
+    @Bean
+    static Rdq own(DataSource source) {
+      return Rdq.create(source, CODEC);
+    }
+
+    @Bean
+    @Lazy(false)
+    static UUID submitted(Rdq rdq, @Value("${queue}.new") String created) {
+      return rdq.submit(TaskType.ofBytes(created, "take").with(new byte[0])).id();
+    }
+  }
+
   static class Wrong {
     @RdqHandler(queue = "${queue}", name = "all")
     void all(List<Charge> charges) {}
@@ -186,6 +321,8 @@ class StarterTest extends DatabaseTest {
     private Rdq rdq;
     @Autowired
     private JdbcTemplate db;
+    @Autowired
+    private PlatformTransactionManager manager;
     @Value("insert into ${ledger} values (?)")
     private String book;
 
@@ -226,6 +363,15 @@ class StarterTest extends DatabaseTest {
       db.update(book, task.payload().order());
       if (task.payload().order() == 13) {
         throw new IOException("after the write");
+      } else if (task.payload().order() == 50) {
+        var nested = new TransactionTemplate(manager);
+        nested.setPropagationBehavior(TransactionTemplate.PROPAGATION_NESTED);
+        nested.setIsolationLevel(TransactionTemplate.ISOLATION_SERIALIZABLE);
+        assertThrows(DuplicateKeyException.class, () -> nested.executeWithoutResult(status -> {
+          db.update(book, 51);
+          db.update(book, 50);
+        }));
+        nested.executeWithoutResult(status -> db.update(book, 52));
       } else if (task.payload().order() == 77) {
         String renew = "update rdq.lease set expires_at = expires_at + '1 s' where task_id = ?";
         CompletableFuture.runAsync(() -> db.update(renew, task.id())).join();

@@ -26,7 +26,6 @@ import java.util.concurrent.locks.LockSupport;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
-import org.springframework.jdbc.datasource.DelegatingDataSource;
 import rdq.Envelope;
 import rdq.RdqException;
 import rdq.TaskType;
@@ -259,27 +258,32 @@ class WorkerTest extends DatabaseTest {
   }
 
   @Test
-  void aWorkerLeavesItsConnectionsAsItFoundThemAndCanStartAgain() throws Exception {
-    try (var hostile = pool("hostile")) {
-      hostile.setAutoCommit(false);
-      hostile.setTransactionIsolation("TRANSACTION_SERIALIZABLE");
-      Worker worker = Worker.builder(new DelegatingDataSource(hostile), CODEC).handle(charge, (task, context) -> {}).build();
-      for (int round = 0; round < 2; round++) {
-        UUID id = submit(round);
-        worker.runUntilIdle();
-        assertEquals(List.of("SUCCEEDED"), outcomes(id));
-      }
-      waitUntil(() -> hostile.getHikariPoolMXBean().getActiveConnections() == 0);
-      var connections = new ArrayList<Connection>();
-      while (hostile.getHikariPoolMXBean().getIdleConnections() > 0) {
-        connections.add(hostile.getConnection());
-      }
-      for (Connection connection : connections) {
-        try (connection; var rows = connection.createStatement().executeQuery("select pg_listening_channels()")) {
-          assertFalse(rows.next());
-        }
-      }
+  void aWorkerCanStartAgain() throws Exception {
+    Worker worker = worker().handle(charge, (task, context) -> {}).build();
+    for (int round = 0; round < 2; round++) {
+      UUID id = submit(round);
+      worker.runUntilIdle();
+      assertEquals(List.of("SUCCEEDED"), outcomes(id));
     }
+  }
+
+  @Test
+  void everyHandBackHasItsReasonInTheLog() throws Throwable {
+    UUID unknown = rdq.submit(TaskType.ofBytes(queue, "unknown").with(new byte[0])).id();
+    UUID unconnected = submit(1);
+    UUID stopped = rdq.submit(raw.with(new byte[0])).id();
+    var closed = pool("closed");
+    closed.close();
+    String log = Log.of(() -> {
+      try (Worker worker = Worker.builder(closed, CODEC).connections(pool).grace(Duration.ZERO)
+          .handleInTransaction(charge, (task, context, connection) -> {}).handle(raw, (task, context) -> await(finish)).build()) {
+        worker.start();
+        awaitOutcomes(unconnected, "RELEASED");
+      }
+    });
+    Map.of(unknown, "no handler 'unknown'", unconnected, "no connection.*has been closed", stopped, "stopped the handler")
+        .forEach((id, reason) ->
+            assertTrue(log.lines().anyMatch(line -> line.matches(".*Handing back task " + id + ".*" + reason + ".*")), log));
   }
 
   @Test

@@ -4,20 +4,20 @@ import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
 import java.util.Arrays;
 import java.util.List;
-import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
+import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import javax.sql.DataSource;
-import org.springframework.aop.framework.autoproxy.AutoProxyUtils;
-import org.springframework.aop.scope.ScopedProxyUtils;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.context.SmartLifecycle;
-import org.springframework.core.MethodIntrospector;
 import org.springframework.core.ResolvableType;
 import org.springframework.core.annotation.AnnotatedElementUtils;
-import org.springframework.core.annotation.AnnotationUtils;
 import org.springframework.core.env.Environment;
 import org.springframework.scheduling.annotation.Async;
 import org.springframework.transaction.PlatformTransactionManager;
@@ -37,6 +37,8 @@ import rdq.worker.Worker;
  * order. Without such methods, it does nothing and takes no connection.
  */
 public final class RdqWorker implements SmartLifecycle, SmartInitializingSingleton {
+  private static final Logger LOG = LoggerFactory.getLogger(RdqWorker.class);
+
   private final DataSource dataSource;
   private final Worker.Builder builder;
   private final boolean autoStartup;
@@ -63,18 +65,12 @@ public final class RdqWorker implements SmartLifecycle, SmartInitializingSinglet
 
   @Override
   public void afterSingletonsInstantiated() {
-    boolean found = false;
-    for (String name : beans.getBeanNamesForType(Object.class, false, false)) {
-      Class<?> type = ScopedProxyUtils.isScopedTarget(name) ? null : AutoProxyUtils.determineTargetClass(beans, name);
-      if (type != null && AnnotationUtils.isCandidateClass(type, RdqHandler.class)) {
-        Map<Method, RdqHandler> methods = MethodIntrospector.selectMethods(type,
-            (Method method) -> AnnotatedElementUtils.findMergedAnnotation(method, RdqHandler.class));
-        methods.forEach((method, annotation) ->
-            register(beans.getBean(name), method, annotation, payloadType(method, type)));
-        found |= !methods.isEmpty();
-      }
+    List<HandlerMethod> handlers = HandlerMethod.findAll(beans);
+    for (HandlerMethod found : handlers) {
+      register(beans.getBean(found.bean()), found.method(), found.annotation(), payloadType(found.method(), found.type()));
     }
-    if (found) {
+    warnOfLateHandlers(handlers.stream().map(HandlerMethod::bean).collect(Collectors.toSet()));
+    if (!handlers.isEmpty()) {
       beans.getBeanProvider(Middleware.class).orderedStream().forEach(builder::use);
       beans.getBeanProvider(Metrics.class).ifAvailable(builder::metrics);
       builder.logErrors(beans.getBean(Environment.class).getProperty("rdq.worker.log-errors", Boolean.class, false));
@@ -82,7 +78,24 @@ public final class RdqWorker implements SmartLifecycle, SmartInitializingSinglet
         builder.connections(beans.getBean("rdqConnections", DataSource.class));
       }
       worker = Optional.of(builder.build());
+      if (!autoStartup) {
+        LOG.info("rdq runs no handler yet, because rdq.worker.auto-startup is false");
+      }
     }
+  }
+
+  /** The class of a lazy bean is known only once it exists, if its factory method declares another type. */
+  private void warnOfLateHandlers(Set<String> known) {
+    beans.addBeanPostProcessor(new BeanPostProcessor() {
+      @Override
+      public Object postProcessBeforeInitialization(Object bean, String name) {
+        if (!known.contains(name) && beans.containsBeanDefinition(name) && beans.getBeanDefinition(name).isSingleton()) {
+          HandlerMethod.of(name, bean.getClass()).forEach(late ->
+              LOG.warn("rdq does not run {}: its bean is lazy, and its @Bean method declares another type", late));
+        }
+        return bean;
+      }
+    });
   }
 
   @Override
