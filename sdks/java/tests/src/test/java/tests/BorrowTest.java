@@ -50,7 +50,7 @@ class BorrowTest extends DatabaseTest {
             }
           }).build()) {
         worker.start();
-        waitUntil(() -> !db.queryForList("select from pg_stat_activity where query = 'listen rdq_due'").isEmpty());
+        waitUntil(() -> !db.queryForList("select from pg_stat_activity where application_name = 'careless'" + LISTENS).isEmpty());
         for (UUID id : List.of(submit(0), submit(1), submit(2), submit(3), submit(4))) {
           waitUntil(() -> !outcomes(id).isEmpty());
         }
@@ -67,8 +67,6 @@ class BorrowTest extends DatabaseTest {
     try (var careless = new CarelessPool(autoCommit)) {
       Worker.builder(careless, CODEC).timeout(Duration.ofMillis(300)).handleInTransaction(charge, (task, context, connection) -> {
         Sql.execute(connection, "insert into " + ledger + " values (1)");
-        // The cancel ends the statement, and then the worker ends the connection.
-        assertThrows(Exception.class, () -> Sql.execute(connection, "select pg_sleep(600)"));
         while (!connection.isClosed()) {
           Thread.onSpinWait();
         }

@@ -26,6 +26,8 @@ import tools.jackson.databind.json.JsonMapper;
 abstract class DatabaseTest {
   static final JsonCodec CODEC = JsonCodec.of(JsonMapper.shared()::writeValueAsBytes, JsonMapper.shared()::readValue);
   static final Duration PATIENCE = Duration.ofSeconds(90);
+  /** Finds a worker's listener in pg_stat_activity, also after its probe. */
+  static final String LISTENS = " and query in ('listen rdq_due', 'select')";
 
   final String queue = "q" + UUID.randomUUID().toString().replace("-", "");
   final String ledger = "ledger_" + queue;

@@ -103,7 +103,7 @@ class OutageTest extends DatabaseTest {
   @Test
   void aWorkerThatLosesOnlyItsListenerKeepsItsOtherConnectionsAndPolls() throws Exception {
     String sessions = "select pid from pg_stat_activity where application_name = 'unreliable " + queue + "'";
-    String listener = sessions + " and query = 'listen rdq_due'";
+    String listener = sessions + LISTENS;
     try (Worker worker = Worker.builder(unreliable, CODEC).pollInterval(Duration.ofMillis(200))
         .handle(charge, (task, context) -> {}).build()) {
       worker.start();

@@ -258,6 +258,15 @@ class WorkerTest extends DatabaseTest {
   }
 
   @Test
+  void aWorkerIsNotIdleWhileARedriveHasTasksToSend() throws InterruptedException {
+    rdq.submitAll(Collections.nCopies(60, charge.with(new Charge(1))));
+    db.queryForList("select rdq.cancel(task_id) from rdq.tasks where queue = ?", queue);
+    db.queryForList("select rdq.redrive_many(array(select task_id from rdq.tasks where queue = ?))", queue);
+    worker().pollInterval(Duration.ofHours(1)).handle(charge, (task, context) -> {}).build().runUntilIdle();
+    assertEquals(List.of(), db.queryForList("select status from rdq.tasks where queue = ? and status <> 'SUCCEEDED'", queue));
+  }
+
+  @Test
   void aWorkerCanStartAgain() throws Exception {
     Worker worker = worker().handle(charge, (task, context) -> {}).build();
     for (int round = 0; round < 2; round++) {

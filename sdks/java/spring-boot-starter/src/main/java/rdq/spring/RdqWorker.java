@@ -58,7 +58,7 @@ public final class RdqWorker implements SmartLifecycle, SmartInitializingSinglet
     Optional.ofNullable(properties.codeVersion()).ifPresent(builder::codeVersion);
   }
 
-  /** For a test with {@code rdq.worker.auto-startup=false}: works until no task is running or due. */
+  /** For a test with {@code rdq.worker.auto-startup=false}: see {@link Worker#runUntilIdle}. */
   public void runUntilIdle() throws InterruptedException {
     worker.orElseThrow(() -> new IllegalStateException("no bean has a method with @RdqHandler")).runUntilIdle();
   }

@@ -139,16 +139,22 @@ final class Calls {
         .stream().collect(Collectors.toMap(Map.Entry::getKey, Map.Entry::getValue));
   }
 
-  /** Does a step of the periodic work, and tells whether there was any. */
-  boolean tick(Double spare) throws SQLException {
+  /** Does a step of the periodic work, and returns the nanoseconds until the next. */
+  long upkeep(Double spare) throws SQLException {
     return session.query(row -> {
       if (row.getString("problems") != null) {
         LOG.warn("Part of the periodic work has failed: {}", row.getString("problems"));
       }
-      return row.getBoolean("busy");
+      return (long) (row.getDouble("again_in") * Clock.SECOND);
     }, """
-        select problems, reclaimed + given_up + redriven + purged > 0 as busy
-        from rdq.tick(spare => make_interval(secs => ?::float8))""", spare).get(0);
+        select problems, extract(epoch from again_in)::float8 as again_in
+        from rdq.upkeep(spare => make_interval(secs => ?::float8))""", spare).get(0);
+  }
+
+  /** Tells whether a worker that holds no task, and whose claim has found none, may stop. */
+  boolean isIdle(Double spare) throws SQLException {
+    return session.query(row -> row.getBoolean(1),
+        "select rdq.is_idle(?::text[], make_interval(secs => ?::float8))", queues(), spare).get(0);
   }
 
   void runnerSeen(long inFlight, long unreported) throws SQLException {

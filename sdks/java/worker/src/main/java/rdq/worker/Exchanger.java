@@ -34,7 +34,8 @@ final class Exchanger implements Runnable {
   static final long REPORT_GRACE = 5 * SECOND;
 
   private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
-  private static final long UPKEEP_INTERVAL = 5 * SECOND;
+  /** How often the worker checks in, and repeats a call that the database has refused. */
+  private static final long INTERVAL = 5 * SECOND;
   /** Submits skip their notification while workers are busy, so a busy worker looks again this soon. */
   private static final long BUSY_POLL = SECOND / 10;
   /** For so long after an outage, the leases that expired in it are left to their workers. */
@@ -63,6 +64,7 @@ final class Exchanger implements Runnable {
   private UUID request = UUID.randomUUID();
   private boolean claimInDoubt;
   private long claimAt;
+  private long checkInAt;
   private long upkeepAt;
   private boolean cutOff;
   private long outageBegan;
@@ -146,12 +148,12 @@ final class Exchanger implements Runnable {
     try {
       turn();
       session.worked("report and claim");
-      long next = Math.min(upkeepAt, room() > 0 ? claimAt : NEVER);
+      long next = Math.min(Math.min(checkInAt, upkeepAt), room() > 0 ? claimAt : NEVER);
       return refused.values().stream().reduce(next, Math::min) - now();
     } catch (SQLException | RuntimeException | OutOfMemoryError e) {
       noteOutage();
       if (e instanceof SQLException refusal && String.valueOf(refusal.getSQLState()).matches("RD00[17]")) {
-        upkeepAt = 0;
+        checkInAt = 0;
       }
       return session.failed("report and claim", e);
     }
@@ -177,8 +179,12 @@ final class Exchanger implements Runnable {
       spareUntil = now() + SPARING;
       cutOff = false;
     }
+    if (now() >= checkInAt) {
+      checkInAt = periodic(this::checkIn);
+    }
+    // One step in a turn, so that a backlog does not hold up reports and claims.
     if (now() >= upkeepAt) {
-      upkeep();
+      upkeepAt = periodic(() -> calls.upkeep(spare()));
     }
     // In a shutdown, a claim whose answer was lost is still repeated, so that its tasks can be handed back.
     exchange(isStopping() && claimInDoubt ? 1 : room());
@@ -213,10 +219,10 @@ final class Exchanger implements Runnable {
     if (wanted > 0) {
       claimInDoubt = false;
       accept(claimed);
-      if (mayEnd && claimed.isEmpty()) {
+      if (mayEnd && claimed.isEmpty() && calls.isIdle(spare())) {
         stop();
       } else if (claimed.size() < wanted) {
-        claimAt = nextClaim(announced || !claimed.isEmpty());
+        claimAt = nextClaim(mayEnd || announced || !claimed.isEmpty());
       }
     }
   }
@@ -284,7 +290,7 @@ final class Exchanger implements Runnable {
         report(group.subList(group.size() / 2, group.size()));
       } else {
         LOG.warn("Cannot report {}, and will try again: {}", group.get(0).task(), new RdqException(e).getMessage());
-        refused.put(group.get(0), now() + UPKEEP_INTERVAL);
+        refused.put(group.get(0), now() + INTERVAL);
       }
     }
   }
@@ -315,23 +321,28 @@ final class Exchanger implements Runnable {
     }
   }
 
-  private void upkeep() throws SQLException {
-    long running = held.stream().filter(Attempt::isRunning).count();
-    if (running >= settings.concurrency() + MOST_HUNG) {
-      LOG.error("Claiming nothing, because {} handlers have not returned. Restart this process.", running);
-    }
-    boolean busy = false;
+  /** Runs periodic work, and returns when it is due again. A refusal must not keep the worker from its tasks. */
+  private long periodic(Periodic work) throws SQLException {
+    long wait = INTERVAL;
     try {
-      readQueues();
-      busy = calls.tick(spare());
-      calls.runnerSeen(running, held.size() - running);
+      wait = work.run();
     } catch (SQLException e) {
       if (!session.isConnected()) {
         throw e;
       }
       LOG.warn("Cannot do the periodic work: {}", new RdqException(e).getMessage());
     }
-    upkeepAt = now() + (busy ? SECOND : UPKEEP_INTERVAL);
+    return now() + wait;
+  }
+
+  private long checkIn() throws SQLException {
+    long running = held.stream().filter(Attempt::isRunning).count();
+    if (running >= settings.concurrency() + MOST_HUNG) {
+      LOG.error("Claiming nothing, because {} handlers have not returned. Restart this process.", running);
+    }
+    readQueues();
+    calls.runnerSeen(running, held.size() - running);
+    return INTERVAL;
   }
 
   /** Finds out which queues can be served, since one that cannot would fail the claims of all, and reads their timeouts. */
@@ -392,5 +403,11 @@ final class Exchanger implements Runnable {
     } catch (SQLException e) {
       LOG.debug("Cannot leave rdq.runners", e);
     }
+  }
+
+  /** Work that returns the nanoseconds until its next run. */
+  @FunctionalInterface
+  private interface Periodic {
+    long run() throws SQLException;
   }
 }

@@ -59,8 +59,8 @@ public final class Worker implements AutoCloseable {
   }
 
   /**
-   * Works until no task is running or due, and returns when all results are recorded. It waits for no retry, so it suits
-   * tests and batch jobs. An interrupt shuts it down.
+   * Works until it runs no task, none can start within a second, and no bulk redrive has one to send. It returns when all
+   * results are recorded. It waits for no later retry, so it suits tests and batch jobs. An interrupt shuts it down.
    *
    * @throws rdq.RdqException as {@link #start} does, and if the database cannot be reached at the start
    */
