@@ -68,7 +68,7 @@ func (c *calls) exchange(ctx context.Context, reports []*claim, room int, spare 
 		switch {
 		case token.Valid:
 			claimed := &claim{
-				id: id, token: token, pool: c.pool, claimedAt: time.Now(),
+				id: id, token: token, pool: c.pool, log: c.log, claimedAt: time.Now(),
 				lease: expires.Time.Sub(claimedAt.Time), renewedAt: time.Now().Add(claimedAt.Time.Sub(now.Time)),
 			}
 			claimed.task = Task[[]byte]{Payload: payload, TaskInfo: TaskInfo{
@@ -98,11 +98,19 @@ func (c *calls) report(ctx context.Context, claims []*claim) error {
 	r := claims[0].reports[0]
 	if r.release != "" {
 		ids, tokens := keys(claims)
-		held, err := c.queryIDs(ctx, `
-			select rdq.release(rdq.unless_locked($1::uuid[], $2::uuid[]), $2::uuid[], $3::text, make_interval(secs => $4::float8))`,
+		deadReasons := map[pgtype.UUID]string{}
+		err := c.query(ctx, func(row scanner) error {
+			var id pgtype.UUID
+			var reason pgtype.Text
+			err := row.Scan(&id, &reason)
+			deadReasons[id] = reason.String
+			return err
+		}, `select task_id, dead_reason
+			from rdq.hand_back(rdq.unless_locked($1::uuid[], $2::uuid[]), $2::uuid[], $3::text, make_interval(secs => $4::float8))`,
 			ids, tokens, r.release, r.delay.Seconds())
 		for _, released := range claims {
-			released.reports[0].stale = !held[released.id]
+			reason, held := deadReasons[released.id]
+			released.reports[0].verdict = verdict{stale: !held, deadReason: reason}
 		}
 		return err
 	}
@@ -165,16 +173,23 @@ func (c *calls) timeouts(ctx context.Context) (map[string]time.Duration, error) 
 	return timeouts, err
 }
 
-// tick does a step of the periodic work, and tells whether there was any.
-func (c *calls) tick(ctx context.Context, spare *float64) (busy bool, err error) {
+// tick does a step of the periodic work, and returns the time until the next.
+func (c *calls) tick(ctx context.Context, spare *float64) (time.Duration, error) {
 	var problems pgtype.Text
-	err = c.query(ctx, into(&problems, &busy), `
-		select problems::text, reclaimed + given_up + redriven + purged > 0
-		from rdq.tick(spare => make_interval(secs => $1::float8))`, spare)
+	seconds := upkeepInterval.Seconds()
+	err := c.query(ctx, into(&problems, &seconds), `
+		select problems::text, extract(epoch from again_in)::float8
+		from rdq.upkeep(spare => make_interval(secs => $1::float8))`, spare)
 	if problems.Valid {
 		c.log.Warn("rdq: part of the periodic work has failed", "error", problems.String)
 	}
-	return busy, err
+	return time.Duration(seconds * float64(time.Second)), err
+}
+
+// isIdle tells a worker that holds no task whether it may stop.
+func (c *calls) isIdle(ctx context.Context, spare *float64) (idle bool, err error) {
+	err = c.query(ctx, into(&idle), "select rdq.is_idle($1::text[], make_interval(secs => $2::float8))", c.queues, spare)
+	return idle, err
 }
 
 func (c *calls) runnerSeen(ctx context.Context, inFlight, unreported int) error {

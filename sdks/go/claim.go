@@ -23,6 +23,7 @@ type claim struct {
 	task      Task[[]byte]
 	lease     time.Duration
 	pool      *pgxpool.Pool
+	log       *slog.Logger
 	ctx       context.Context
 	cancel    context.CancelCauseFunc
 
@@ -30,8 +31,8 @@ type claim struct {
 	alarm     *time.Timer                     // reports the timeout of a handler that does not return
 	restarted atomic.Pointer[context.Context] // see restartClock
 
-	completed atomic.Bool // the handler's transaction completes the task
-	unstarted atomic.Bool // there is no connection yet for that transaction
+	completed atomic.Bool           // the handler's transaction completes the task
+	unstarted atomic.Pointer[error] // why there is no connection for that transaction
 
 	renewedAt time.Time // guarded by leases.mu
 
@@ -50,6 +51,7 @@ type report struct {
 	logged  *Failure
 	release string        // why the task is handed back, which costs no attempt
 	delay   time.Duration // of a release
+	refusal error         // what has led to a release
 	verdict               // once it is answered
 }
 
@@ -88,7 +90,7 @@ func (c *claim) run(handle handler, timeout time.Duration, tell func(event)) {
 		// A handler that heeds its context gets to say where it was.
 		c.timeout = timeout
 		c.alarm = time.AfterFunc(timeout+cancelGrace, func() {
-			if !c.unstarted.Load() {
+			if c.unstarted.Load() == nil {
 				tell(event{claim: c, timeout: timedOut(timeout, "")})
 			}
 		})
@@ -104,20 +106,29 @@ func (c *claim) run(handle handler, timeout time.Duration, tell func(event)) {
 	err = catching(ctx, func(ctx context.Context) error { return handle(ctx, &task) })
 }
 
-// restartClock gives a handler its whole timeout from now on. The context has the values of ctx,
-// and also ends with it, unless for the old timeout.
-func (c *claim) restartClock(ctx context.Context) context.Context {
-	own, stop := context.WithTimeoutCause(c.ctx, c.timeout, ErrTimedOut)
-	c.restarted.Store(&own)
-	c.alarm.Reset(c.timeout + cancelGrace)
+// untimed returns a context that has the values of ctx, and ends with it, unless for the timeout.
+func (c *claim) untimed(ctx context.Context) context.Context {
+	if c.timeout == 0 {
+		return ctx
+	}
 	next, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-	next, stopNext := context.WithTimeoutCause(next, c.timeout, ErrTimedOut)
-	context.AfterFunc(c.ctx, func() { cancel(context.Cause(c.ctx)); stopNext(); stop() })
+	context.AfterFunc(c.ctx, func() { cancel(context.Cause(c.ctx)) })
 	context.AfterFunc(ctx, func() {
 		if cause := context.Cause(ctx); cause != ErrTimedOut {
 			cancel(cause)
 		}
 	})
+	return next
+}
+
+// restartClock gives a handler its whole timeout from now on.
+func (c *claim) restartClock(untimed context.Context) context.Context {
+	own, stop := context.WithTimeoutCause(c.ctx, c.timeout, ErrTimedOut)
+	c.restarted.Store(&own)
+	c.alarm.Reset(c.timeout + cancelGrace)
+	next, stopNext := context.WithTimeoutCause(untimed, c.timeout, ErrTimedOut)
+	context.AfterFunc(own, stop)
+	context.AfterFunc(next, stopNext)
 	return next
 }
 
@@ -133,13 +144,15 @@ func (c *claim) judge(ctx context.Context, err error, timeout time.Duration) eve
 		err = context.Cause(ctx)
 	}
 	deadline, limited := ctx.Deadline()
-	switch {
+	switch unstarted := c.unstarted.Load(); {
 	case err == nil && c.completed.Load():
 		// If that transaction was rolled back, a success would lose the work. The lease expires then.
 	case err == nil:
 		e.end = &report{}
-	case c.unstarted.Load():
-		e.end = &report{release: "the worker had no connection for the handler", delay: 10 * time.Second}
+	case unstarted != nil && c.ctx.Err() != nil:
+		e.end = &stopped
+	case unstarted != nil:
+		e.end = &report{release: "the worker had no connection for the handler", refusal: *unstarted, delay: 10 * time.Second}
 	case context.Cause(ctx) == ErrTimedOut, ctx.Err() == nil && limited && !time.Now().Before(deadline):
 		// A socket that has the context's deadline may notice it first.
 		e.timeout, e.end = timedOut(timeout, Describe(err).Stack), &stopped
@@ -154,9 +167,9 @@ func (c *claim) judge(ctx context.Context, err error, timeout time.Duration) eve
 }
 
 // lose stops the handler because the lease is gone, which is no loss if this attempt has ended it.
-func (c *claim) lose(log *slog.Logger) {
+func (c *claim) lose() {
 	if c.ctx.Err() == nil && !c.completed.Load() {
-		log.Warn("rdq: stopping a task that was cancelled or has lost its lease", "task", c.task.TaskInfo)
+		c.log.Warn("rdq: stopping a task that was cancelled or has lost its lease", "task", c.task.TaskInfo)
 		c.cancel(ErrClaimLost)
 	}
 }

@@ -116,12 +116,15 @@ func (c *Client[Tx]) GuardTx(
 		return nil, err
 	}
 	failed := catching(ctx, work)
+	// Even if ctx has ended, tx must not keep half of the work.
+	tidying, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+	defer cancel()
 	if failed != nil {
-		if err := db(ctx, nil, "rollback to rdq_guard"); err != nil {
+		if err := db(tidying, nil, "rollback to rdq_guard"); err != nil {
 			return nil, errors.Join(err, failed)
 		}
 	}
-	if err := db(ctx, nil, "release rdq_guard"); err != nil {
+	if err := db(tidying, nil, "release rdq_guard"); err != nil {
 		return nil, errors.Join(err, failed)
 	}
 	return c.handOver(ctx, db, task, failed)

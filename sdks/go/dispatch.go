@@ -17,7 +17,7 @@ func (x *exchanger) start(claims []*claim) {
 		c.ctx, c.cancel = context.WithCancelCause(x.handling)
 	}
 	for _, older := range x.leases.add(claims) {
-		older.lose(x.log)
+		older.lose()
 	}
 	x.running += len(claims)
 	stopping, tell := x.stopping(), x.tell
@@ -30,7 +30,6 @@ func (x *exchanger) start(claims []*claim) {
 		case stopping:
 			x.end(c, &stopped)
 		case handle == nil:
-			x.log.Warn("rdq: handing back a task, because this worker has no such handler", "task", c.task.TaskInfo)
 			x.end(c, &report{release: "no handler '" + c.task.Handler + "' in this worker", delay: time.Minute})
 		default:
 			x.fresh++

@@ -8,6 +8,7 @@ import (
 )
 
 const (
+	// The periodic work, or a report, is repeated after so long if the database has refused it.
 	upkeepInterval = 5 * time.Second
 	// Submits skip their notification while workers are busy, so a busy worker looks again this soon.
 	busyPoll = 100 * time.Millisecond
@@ -175,7 +176,12 @@ func (x *exchanger) reportAndClaim(ctx context.Context, room int) error {
 	x.claimInDoubt, x.backlog = false, len(claims) >= room
 	x.start(claims)
 	if x.untilIdle && x.running == 0 && len(x.unreported) == 0 {
-		x.stop()
+		if idle, err := x.isIdle(ctx, x.spare()); err != nil {
+			return err
+		} else if idle {
+			x.stop()
+		}
+		x.claimAt = time.Now().Add(min(busyPoll, x.config.PollInterval))
 	} else if len(claims) < room {
 		var wait time.Duration
 		if !announced && len(claims) == 0 {
@@ -286,10 +292,10 @@ func (x *exchanger) upkeep(ctx context.Context) error {
 	if x.running >= x.config.Concurrency+mostHung {
 		x.log.Error("rdq: claiming nothing, because handlers have not returned; restart this process", "count", x.running)
 	}
-	busy := false
+	began, wait := time.Now(), upkeepInterval
 	err := x.readQueues(ctx)
 	if err == nil {
-		busy, err = x.tick(ctx, x.spare())
+		wait, err = x.tick(ctx, x.spare())
 	}
 	if err == nil {
 		err = x.runnerSeen(ctx, x.running, len(x.unreported))
@@ -299,10 +305,11 @@ func (x *exchanger) upkeep(ctx context.Context) error {
 	} else if err != nil {
 		x.log.Warn("rdq: cannot do the periodic work", "error", err.Error())
 	}
-	x.upkeepAt = time.Now().Add(upkeepInterval)
-	if busy {
-		x.upkeepAt = time.Now().Add(time.Second)
+	if x.running > 0 || len(x.unreported) > 0 {
+		// A backlog of periodic work leaves half of the time to the tasks.
+		wait = max(wait, time.Since(began))
 	}
+	x.upkeepAt = time.Now().Add(wait)
 	return nil
 }
 

@@ -70,9 +70,13 @@ func (l *leases) keep(ctx context.Context, s *session) {
 	defer s.close()
 	for ctx.Err() == nil {
 		wait, limit := l.next()
-		if wait <= 0 {
+		// It connects before there is a lease, because the database may have no connection to spare by then.
+		if wait <= 0 || s.conn == nil {
 			limited, cancel := context.WithTimeout(ctx, limit)
-			err := l.renew(limited, s)
+			err := s.connect(limited)
+			if err == nil {
+				err = l.renew(limited, s)
+			}
 			cancel()
 			if err == nil {
 				s.worked()
@@ -105,13 +109,19 @@ func (l *leases) renew(ctx context.Context, s *session) error {
 		return nil
 	}
 	ids, tokens := keys(claims)
-	kept, err := s.queryIDs(ctx, "select rdq.heartbeat($1::uuid[], $2::uuid[])", ids, tokens)
+	kept := map[pgtype.UUID]bool{}
+	err := s.query(ctx, func(row scanner) error {
+		var id pgtype.UUID
+		err := row.Scan(&id)
+		kept[id] = true
+		return err
+	}, "select rdq.heartbeat($1::uuid[], $2::uuid[])", ids, tokens)
 	if err != nil {
 		return err
 	}
 	for _, c := range claims {
 		if !kept[c.id] {
-			c.lose(s.log)
+			c.lose()
 		}
 	}
 	l.mu.Lock()

@@ -41,12 +41,19 @@ func (o *observer) ended(c *claim, r report) {
 		log.Debug("rdq: a report was stale", "task_id", task.ID)
 	case r.release != "":
 		outcome = "RELEASED"
+		why := []any{"task", task, "reason", r.release}
+		if r.refusal != nil {
+			why = append(why, "error", r.refusal.Error())
+		}
+		log.Warn("rdq: handed a task back", why...)
 	case r.deadReason != "":
 		outcome = "FAILED"
-		log.Warn("rdq: a task is a dead letter", "task_id", task.ID, "task", task, "reason", r.deadReason)
 	case r.failure != nil:
 		outcome = "FAILED"
 		log.Info("rdq: a task has failed, and will be retried", "task_id", task.ID, "class", r.class)
+	}
+	if r.deadReason != "" {
+		log.Warn("rdq: a task is a dead letter", "task_id", task.ID, "task", task, "reason", r.deadReason)
 	}
 	if o.config.Metrics != nil {
 		o.measure(c, outcome, r.verdict)

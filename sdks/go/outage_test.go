@@ -3,6 +3,7 @@ package rdq_test
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"io"
 	"net"
 	"sync/atomic"
@@ -134,4 +135,25 @@ func TestAFrozenFirstHostLeavesTimeForTheSecond(t *testing.T) {
 	b.drain(rdq.WorkerConfig{})
 	equal(t, limited.Load(), true)
 	equal(t, b.history(id), "SUCCEEDED")
+}
+
+func TestAWorkerThatLosesOnlyItsListenerPollsAndRenewsOnAFullServer(t *testing.T) {
+	n, name := &network{}, rand.Text()
+	b := newBed(t, n.install, func(c *pgxpool.Config) {
+		c.MaxConns, c.ConnConfig.RuntimeParams["application_name"] = 1, name
+	})
+	rdq.Handle(b.handlers, func(ctx context.Context, _ charging) error { <-ctx.Done(); return nil })
+	b.start(rdq.WorkerConfig{PollInterval: 100 * time.Millisecond})
+	const ours = " from pg_stat_activity where application_name = $1 and pid <> pg_backend_pid()"
+	b.until(func() bool { return b.number("select count(*)"+ours+" and state = 'idle' and query <> ''", name) == 3 })
+	n.down.Store(true)
+	b.until(func() bool {
+		b.exec("select pg_terminate_backend(pid)"+ours+" and query in ('listen rdq_due', 'select')", name)
+		return n.refusals.Load() > 0
+	})
+	id := b.submit(Charge{}, nil)
+	b.await(id, rdq.StatusInFlight)
+	// Only a heartbeat tells of the cancel.
+	b.exec("select rdq.cancel($1::uuid)", id)
+	b.until(func() bool { return b.envelope(id).Attempts[0].LateOutcome == "RELEASED" })
 }

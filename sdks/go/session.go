@@ -10,7 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
@@ -125,17 +124,6 @@ func (s *session) query(ctx context.Context, row func(scanner) error, statement 
 		s.close()
 	}
 	return err
-}
-
-// queryIDs runs a statement that returns the ids of tasks.
-func (s *session) queryIDs(ctx context.Context, statement string, args ...any) (map[pgtype.UUID]bool, error) {
-	ids := map[pgtype.UUID]bool{}
-	return ids, s.query(ctx, func(row scanner) error {
-		var id pgtype.UUID
-		err := row.Scan(&id)
-		ids[id] = true
-		return err
-	}, statement, args...)
 }
 
 // failed logs the first of a series of errors and every thirtieth, and returns how long to wait.

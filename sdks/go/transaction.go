@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 )
 
 // The setting ends with the transaction, and so shows whether it is still ours. Unlike a query for
@@ -16,6 +18,8 @@ const beginSQL = "begin isolation level read committed; set local rdq.handling =
 
 // It is permanent, because another attempt could repeat what this one has committed.
 var errEnded = Permanent(errors.New("the handler must not end rdq's transaction; check what it has written"))
+
+var errWaiting = errors.New("the pool has not lent one yet")
 
 // guardedTx is the transaction as a handler gets it.
 type guardedTx struct {
@@ -33,28 +37,29 @@ func (g *guardedTx) Rollback(context.Context) error {
 
 // inTransaction does some work in a transaction that also completes the task.
 func (c *claim) inTransaction(ctx context.Context, work func(context.Context, pgx.Tx) error) error {
-	askedAt := time.Now()
-	c.unstarted.Store(true)
-	tx, err := c.begin(ctx)
+	askedAt, untimed := time.Now(), c.untimed(ctx)
+	c.unstarted.Store(&errWaiting)
+	conn, tx, err := c.borrow(untimed)
 	if err != nil {
+		c.unstarted.Store(&err)
 		return fmt.Errorf("begin the handler's transaction: %w", err)
 	}
 	if c.timeout > 0 && time.Since(askedAt) > c.timeout/100 {
-		ctx = c.restartClock(ctx)
+		ctx = c.restartClock(untimed)
 	}
-	c.unstarted.Store(false)
-	defer tx.Rollback(ctx)
-	// A handler that ignores its context must not keep its locks from the next attempt. A pooler
-	// passes the cancel on only while the connection is open.
-	conn := tx.Conn().PgConn()
-	socket := conn.Conn()
-	keep := context.AfterFunc(ctx, func() {
-		briefly, cancel := context.WithTimeout(context.Background(), cancelGrace)
-		defer cancel()
-		conn.CancelRequest(briefly)
-		socket.Close()
-	})
-	defer keep()
+	c.unstarted.Store(nil)
+	// A handler that ignores its context must not keep its locks from the next attempt.
+	raw := conn.Conn()
+	drop := sync.OnceFunc(func() { hangUp(raw) })
+	keep := context.AfterFunc(ctx, drop)
+	defer func() {
+		keep()
+		// pgx closes a connection whose statement it has given up on, but that statement may run on.
+		if tx.Rollback(ctx); raw.IsClosed() {
+			go drop()
+		}
+		conn.Release()
+	}()
 	guarded := &guardedTx{Tx: tx}
 	err = catching(ctx, func(ctx context.Context) error { return work(ctx, guarded) })
 	if !keep() {
@@ -74,21 +79,45 @@ func (c *claim) inTransaction(ctx context.Context, work func(context.Context, pg
 	return tx.Commit(ctx)
 }
 
+// borrow waits for a transaction, in the pool and in a pooler, for as long as that takes. It starts
+// anew from time to time, because a connection may have gone silent.
+func (c *claim) borrow(ctx context.Context) (*pgxpool.Conn, pgx.Tx, error) {
+	for first := true; ; first = false {
+		try, cancel := context.WithTimeout(ctx, patience)
+		conn, tx, err := c.begin(try)
+		isOver := err == nil || try.Err() == nil || ctx.Err() != nil
+		cancel()
+		if isOver {
+			return conn, tx, err
+		}
+		if first {
+			c.log.Warn("rdq: a task is still waiting for a connection", "task", c.task.TaskInfo)
+		}
+	}
+}
+
 // begin closes the read-only connections that it meets, which a pool may keep after a failover.
-func (c *claim) begin(ctx context.Context) (pgx.Tx, error) {
+func (c *claim) begin(ctx context.Context) (*pgxpool.Conn, pgx.Tx, error) {
 	for range c.pool.Stat().MaxConns() + 1 {
-		tx, err := c.pool.BeginTx(ctx, pgx.TxOptions{BeginQuery: beginSQL})
+		conn, err := c.pool.Acquire(ctx)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		var readOnly string
-		if unprepared(tx)(ctx, into(&readOnly), "show transaction_read_only") == nil && readOnly == "off" {
-			return tx, nil
+		tx, err := conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: beginSQL})
+		if err == nil {
+			err = unprepared(tx)(ctx, into(&readOnly), "show transaction_read_only")
 		}
-		tx.Conn().Close(ctx)
-		tx.Rollback(ctx)
+		if err == nil && readOnly == "off" {
+			return conn, tx, nil
+		}
+		conn.Conn().Close(ctx)
+		conn.Release()
+		if err != nil {
+			return nil, nil, err
+		}
 	}
-	return nil, errors.New("the database is read-only")
+	return nil, nil, errors.New("the database is read-only")
 }
 
 // unprepared leaves no statement in a session that a pooler may lend to others.

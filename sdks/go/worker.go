@@ -117,8 +117,9 @@ func (w *Worker) Run(ctx context.Context) error {
 	return w.run(ctx, false)
 }
 
-// RunUntilIdle works until no task is due or running, and is meant for tests. It does not wait for
-// a retry's backoff. It fails if the database cannot be reached at its start, or if ctx ends first.
+// RunUntilIdle works until it holds no task and none can start within a second, so it suits tests
+// and batch jobs. It carries a bulk redrive through, and does not wait for later retries. It fails
+// if the database cannot be reached at its start, or if ctx ends first.
 func (w *Worker) RunUntilIdle(ctx context.Context) error {
 	return cmp.Or(w.run(ctx, true), ctx.Err())
 }

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+import psycopg
 import pytest
 
 from tests.sdks.support import (
@@ -62,6 +63,17 @@ def test_a_worker_leaves_nothing_in_a_pooler(database: str, mode: str, tmp_path:
         tmp_path / "log",
         *GoSdk(tmp_path).program((Path(__file__).parent / "go/certified.go").read_text()),
     )
+
+
+def test_the_wait_in_a_pooler_neither_fails_a_task_nor_hands_it_back(
+    database: str, start_pooler: StartPooler, tmp_path: Path
+) -> None:
+    command = GoSdk(tmp_path).program((Path(__file__).parent / "go/books.go").read_text())
+    with psycopg.connect(database, autocommit=True) as db:
+        db.execute("""select rdq.create_queue('q', '{"handler_timeout": "5 seconds"}')""")
+        db.execute("select rdq.submit('q', 'book', '{}'::json) from generate_series(1, 16)")
+        run(*command, env=variables_of(start_pooler("transaction", 2).dsn))
+        assert db.execute("select outcome from rdq.attempt").fetchall() == [("SUCCEEDED",)] * 16
 
 
 @pytest.mark.parametrize("way", ["direct", "pooled"])
