@@ -114,3 +114,22 @@ test("on a silent network, a handler learns that its lease has run out, and a sh
   await stop();
   assert.match(log.join("\n"), /Stopping with 1 attempts unreported/);
 });
+
+test("a worker that loses only its listener polls on a full server", async (t) => {
+  const type = await newType();
+  const log: string[] = [];
+  const admitted = new Set<Socket>();
+  let listener: Socket | undefined;
+  const connection = await proxy(t, (answer, socket) => {
+    if (answer.includes("LISTEN")) listener ??= socket;
+    if (!listener?.destroyed) admitted.add(socket);
+    return admitted.has(socket) ? "pass" : "cut";
+  });
+  start(t, newWorker({ connection, pollIntervalMs: 100 }, log).handle(type, String));
+  await until(() => listener && admitted.size === 3);
+  listener?.destroy();
+  await until(() => log.some((line) => line.startsWith("Cannot listen")));
+  const { id } = await rdq.submit(type, 0);
+  await until(() => hasStatus(id, "SUCCEEDED"));
+  assert.equal([...admitted].filter(({ destroyed }) => destroyed).length, 1);
+});

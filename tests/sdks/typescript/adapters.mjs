@@ -22,8 +22,25 @@ const transactions = {
   Prisma: (work) => new prisma.PrismaClient({ adapter: new PrismaPg({}) }).$transaction(work, patient),
   "postgres.js": (work) => postgres().begin(work),
 };
+const nestings = (client) => ({
+  Drizzle: (isolationLevel, accessMode, text) =>
+    drizzle(client).transaction((tx) => tx.execute(text), { isolationLevel, accessMode, deferrable: false }),
+  Kysely: (level, mode, text) =>
+    new Kysely({ dialect: new PostgresDialect({ pool: { connect: async () => client } }) })
+      .transaction()
+      .setIsolationLevel(level)
+      .setAccessMode(mode)
+      .execute((tx) => tx.executeQuery(CompiledQuery.raw(text))),
+  Knex: (isolationLevel, mode, text) =>
+    knex({ client: "pg" }).transaction((tx) => tx.raw(text), {
+      connection: client,
+      isolationLevel,
+      readOnly: mode === "read only",
+    }),
+});
+const says = (words) => (error) => words.test(`${error.message} ${error.cause?.message}`);
 
-await pool.query("select rdq.create_queue('q'); create table ledger (name text)");
+await pool.query("select rdq.create_queue('q'); create table ledger (name text); create table notes ()");
 for (const [name, within] of Object.entries(adapters)) {
   await transactions[name](async (tx) => {
     assert.equal((await within(tx).submit(type, name)).outcome, "new");
@@ -38,8 +55,15 @@ await new Worker()
     const db = drizzle(client);
     await db.execute(sql`insert into ledger values (${payload})`);
     await assert.rejects(db.transaction((tx) => tx.execute(sql`select 1 / 0`)));
+    for (const nested of Object.values(nestings(client))) {
+      await nested("read committed", "read write", "insert into notes default values");
+      await nested("read committed", "read only", "table notes");
+      await assert.rejects(nested("read committed", "read only", "delete from notes"), says(/read-only transaction/));
+      await assert.rejects(nested("serializable", "read write", "delete from notes"), says(/cannot be serializable/));
+    }
   })
   .runUntilIdle();
 const { rows } = await pool.query("table ledger");
 assert.deepEqual(rows.map(({ name }) => name).sort(), Object.keys(transactions).sort());
+assert.equal((await pool.query("table notes")).rowCount, 3 * rows.length);
 process.exit();

@@ -4,10 +4,18 @@ import { CancelledError } from "../errors.js";
 import { causes, describeFailure, type Failure } from "../failure.js";
 import type { Task, TaskContext } from "../task.js";
 import { now } from "./alarm.js";
-import type { Body, Settings } from "./settings.js";
+import type { Settings } from "./settings.js";
+
+/** A handler with its decoding, and perhaps its middleware. */
+export type Body = (task: Task<Buffer>, context: TaskContext, attempt: Attempt) => unknown;
+
+/** The bodies, by queue and then by handler. */
+export type Routes = ReadonlyMap<string, ReadonlyMap<string, Body>>;
 
 export type Outcome =
-  { kind: "succeeded" } | { kind: "failed"; failure: Failure } | { kind: "released"; reason: string; delayMs: number };
+  | { kind: "succeeded" }
+  | { kind: "failed"; failure: Failure }
+  | { kind: "released"; reason: string; delayMs: number; refusal?: unknown };
 
 const SUCCEEDED: Outcome = { kind: "succeeded" };
 const CANCELLED: Outcome = { kind: "released", reason: "the worker has stopped the handler", delayMs: 0 };
@@ -205,9 +213,10 @@ export class Attempt {
     // After an abort, libraries throw all kinds of errors, and none is the task's fault.
     if (this.#wasInterrupted() || chain.includes(this.#soft.reason) || chain.includes(this.#hard.reason))
       return CANCELLED;
-    if (chain.some((link) => link instanceof NoConnectionError)) {
-      this.log("warn", `Handing back ${this.label}: there is no connection for its transaction`);
-      return { kind: "released", reason: "the worker had no connection for the handler", delayMs: 10_000 };
+    const unstarted = chain.find((link) => link instanceof NoConnectionError);
+    if (unstarted) {
+      const reason = "the worker had no connection for the handler";
+      return { kind: "released", reason, delayMs: 10_000, refusal: unstarted.cause };
     }
     return { kind: "failed", failure: { ...describeFailure(error), still_running: false } };
   }

@@ -115,11 +115,13 @@ export class Calls {
       await this.exchange(attempts, 0);
       return;
     }
-    const sql = `select rdq.release(${CLAIMS}, $3::text, make_interval(secs => $4::float8))`;
-    const held = new Set(
-      (await this.session.query(sql, [...claimsOf(attempts), next.reason, next.delayMs / 1000])).flat(),
-    );
-    for (const attempt of attempts) this.observer.ended(attempt, { stale: !held.has(attempt.task.id) });
+    const sql = `select task_id, dead_reason from rdq.hand_back(${CLAIMS}, $3::text, make_interval(secs => $4::float8))`;
+    const values = [...claimsOf(attempts), next.reason, next.delayMs / 1000];
+    const deadReasons = new Map(await this.session.query<[string, string | null]>(sql, values));
+    for (const attempt of attempts) {
+      const deadReason = deadReasons.get(attempt.task.id);
+      this.observer.ended(attempt, deadReason === undefined ? { stale: true } : { deadReason });
+    }
   }
 
   /** Returns the milliseconds until a task is due, which are negative if it is overdue, and infinite if none waits. */
@@ -157,13 +159,20 @@ export class Calls {
     );
   }
 
-  /** Does a step of the periodic work, and tells whether there was any. */
-  async tick(spare: number | undefined): Promise<boolean> {
+  /** Does a step of the periodic work, and returns the milliseconds until the next. */
+  async tick(spare: number | undefined): Promise<number> {
     const sql =
-      "select problems, reclaimed + given_up + redriven + purged > 0 from rdq.tick(spare => make_interval(secs => $1::float8))";
-    const [[problems, busy] = [] as Row] = await this.session.query(sql, [spare]);
+      "select problems, date_part('epoch', again_in) from rdq.upkeep(spare => make_interval(secs => $1::float8))";
+    const [[problems, seconds] = [] as Row] = await this.session.query(sql, [spare]);
     if (problems) this.settings.log("warn", `Part of the periodic work has failed: ${problems}`);
-    return busy === "t";
+    return Number(seconds) * 1000;
+  }
+
+  /** Tells a worker that holds no task whether it may stop. */
+  async isIdle(spare: number | undefined): Promise<boolean> {
+    const sql = "select rdq.is_idle($1::text[], make_interval(secs => $2::float8))";
+    const [row] = await this.session.query(sql, [[...this.queues], spare]);
+    return row?.[0] === "t";
   }
 
   async runnerSeen(inFlight: number, unreported: number): Promise<void> {

@@ -2,18 +2,19 @@ import { randomUUID } from "node:crypto";
 import { codeOf, ignore } from "../database.js";
 import type { Failure } from "../failure.js";
 import { Alarm, now } from "./alarm.js";
-import type { Attempt } from "./attempt.js";
+import type { Attempt, Routes } from "./attempt.js";
 import { alike, Calls } from "./calls.js";
 import { Listener } from "./listener.js";
 import { Observer } from "./observer.js";
 import { renew, Renewer } from "./renewer.js";
 import { Session, summary } from "./session.js";
-import type { Routes, Settings } from "./settings.js";
+import type { Settings } from "./settings.js";
 import { keepStragglers } from "./stragglers.js";
 
 /** After the grace: how long aborted handlers have to end, and then how long the last reports may take. */
 const ABORT_GRACE_MS = 1000;
 const REPORT_GRACE_MS = 5000;
+/** The periodic work, or a report, is repeated after so long if the database has refused it. */
 const UPKEEP_INTERVAL_MS = 5000;
 /** Submits skip their notification while workers are busy, so a busy worker looks again this soon. */
 const BUSY_POLL_MS = 100;
@@ -207,7 +208,8 @@ export class Exchanger {
     const claimed = await (splits ? this.#sendHalves(reports, wanted) : this.#send(this.#calls, reports, wanted));
     if (wanted === 0) return;
     if (mayEnd && claimed === 0 && this.#inDoubt.size === 0) {
-      this.stop();
+      if (await this.#calls.isIdle(this.#spare())) this.stop();
+      this.#claimAt = now() + Math.min(BUSY_POLL_MS, this.settings.pollIntervalMs);
     } else if (claimed < wanted && this.#inDoubt.size === 0) {
       const due = announced || claimed > 0 ? 0 : await this.#calls.untilDue();
       // A task that is overdue but was not claimed is locked, or its queue is at its limit.
@@ -264,7 +266,6 @@ export class Exchanger {
         void attempt.run(body, this.settings.timeoutMs ?? this.#timeouts.get(queue), this.#alarm.ring);
       } else {
         // During a deploy, a newer worker may have it. Without the delay, we would claim the task again at once.
-        this.settings.log("warn", `Handing back ${attempt.label}: this worker has no such handler`);
         attempt.end({ kind: "released", reason: `no handler '${handler}' in this worker`, delayMs: 60_000 });
       }
       if (!attempt.isRunning) this.#alarm.ring();
@@ -321,16 +322,18 @@ export class Exchanger {
     if (running >= concurrency + MOST_HUNG) {
       log("error", `Claiming nothing, because ${running} handlers have not returned. Restart this process.`);
     }
-    let busy = false;
+    const began = now();
+    let wait = UPKEEP_INTERVAL_MS;
     try {
       await this.#readQueues();
-      busy = await this.#calls.tick(this.#spare());
+      wait = await this.#calls.tick(this.#spare());
       await this.#calls.runnerSeen(running, unreported);
     } catch (error) {
       if (!this.#session.isConnected()) throw error;
       log("warn", `Cannot do the periodic work: ${summary(error)}`);
     }
-    this.#upkeepAt = now() + (busy ? 1000 : UPKEEP_INTERVAL_MS);
+    // A backlog of periodic work leaves half of the time to the tasks.
+    this.#upkeepAt = now() + Math.max(wait, this.#held.size > 0 ? now() - began : 0);
   }
 
   /** Finds out which queues can be served, since one that cannot would fail the claims of all, and reads their timeouts. */

@@ -1,7 +1,8 @@
 import type { Failure } from "../failure.js";
 import { now } from "./alarm.js";
-import type { Attempt } from "./attempt.js";
-import type { Routes, Settings } from "./settings.js";
+import type { Attempt, Routes } from "./attempt.js";
+import { summary } from "./session.js";
+import type { Settings } from "./settings.js";
 
 const HOUR_MS = 3_600_000;
 const MOST_KINDS = 100;
@@ -32,6 +33,8 @@ export class Observer {
     const { id, queue, handler, attemptNo } = attempt.task;
     const next = attempt.outcomes[0];
     if (next?.kind === "failed") this.#failed(attempt, next.failure);
+    if (next?.kind === "released" && !stale)
+      log("warn", `Handed back ${attempt.label}: ${next.reason}${next.refusal ? `: ${summary(next.refusal)}` : ""}`);
     if (stale) log("debug", `The report of task ${id} was stale`);
     else if (deadReason) log("warn", `Task ${id} is a dead letter (${deadReason}) of ${queue}/${handler}`);
     else if (errorClass) log("info", `Task ${id} has failed (${errorClass}), and will be retried`);

@@ -1,8 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import type pg from "pg";
-import type { Task, TaskContext } from "../task.js";
-import type { Attempt } from "./attempt.js";
 
 /** Takes a worker's messages, which quote no payload, and errors only with `logErrors`. `console` and pino fit. */
 export type Logger = Record<"debug" | "info" | "warn" | "error", (message: string) => void>;
@@ -36,12 +34,6 @@ export interface WorkerOptions {
   /** Gets the metrics of each attempt once it is recorded, under the names that the Python runner has. */
   metrics?: Metrics | undefined;
 }
-
-/** A handler with its decoding, and perhaps its middleware. */
-export type Body = (task: Task<Buffer>, context: TaskContext, attempt: Attempt) => unknown;
-
-/** The bodies, by queue and then by handler. */
-export type Routes = ReadonlyMap<string, ReadonlyMap<string, Body>>;
 
 export interface Settings {
   connection: pg.ClientConfig;

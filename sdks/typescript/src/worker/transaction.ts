@@ -1,6 +1,6 @@
 // The transaction of a handler, which also completes its task.
 
-import { connect } from "node:net";
+import type { Socket } from "node:net";
 import type pg from "pg";
 import { call, ignore, UNPARSED } from "../database.js";
 import { PermanentError } from "../errors.js";
@@ -11,7 +11,7 @@ import { type Attempt, NoConnectionError } from "./attempt.js";
 const BEGIN = "begin isolation level read committed; set local rdq.handling = 'on'; show transaction_read_only";
 const IS_OURS = "select (current_setting('rdq.handling', true) is not distinct from 'on')::text";
 const CONTROL =
-  /^\s*(?:(begin|start)|(commit|end)|rollback|abort)(?:\s+(?:work|transaction))?(?: isolation level read committed)?[\s;]*$/i;
+  /^\s*(?:(begin|start)|(commit|end)|rollback|abort)(?:\s+(?:work|transaction))?(?:[\s,]+(?:isolation|level|serializable|repeatable|read|committed|uncommitted|only|write|not|deferrable))*[\s;]*$/i;
 const MOST_READ_ONLY = 20;
 const CANCEL_PATIENCE_MS = 2000;
 
@@ -32,7 +32,9 @@ export async function inTransaction(
   // pg knows no signals. Closing the connection rolls back, but only once its statement has ended.
   const drop = () => {
     guard.isOpen = false;
-    dropped ??= cancelStatement(client).then(() => client.release(true));
+    dropped ??= cancelStatement(pool, client)
+      .catch(ignore)
+      .then(() => client.release(true));
   };
   signal.addEventListener("abort", drop);
   try {
@@ -119,6 +121,14 @@ class Guard {
     if (!this.isOpen) return new Error("the transaction of this attempt has ended");
     const [controls, begins, commits] = CONTROL.exec(text) ?? [];
     if (!controls) return undefined;
+    const [level] = /serializable|repeatable\s+read/i.exec(text) ?? [];
+    if (level) {
+      // To go on at a weaker level could lose an update.
+      return new PermanentError(
+        `a transaction within rdq's is a savepoint at read committed, and cannot be ${level.toLowerCase()}; ` +
+          "drop the option, and lock the rows with FOR UPDATE",
+      );
+    }
     if (begins && this.isNested) {
       // A rollback of one would undo writes of the other.
       this.isRolledBack = true;
@@ -126,7 +136,9 @@ class Guard {
     }
     if (begins || this.isNested) {
       this.isNested = !this.isNested;
-      return `${begins ? "savepoint" : commits ? "release" : "rollback to"} rdq_nested`;
+      // This mode ends with its savepoint. No other has an effect at read committed.
+      const mode = /read\s+only/i.test(text) ? "; set transaction read only" : "";
+      return `${begins ? "savepoint" : commits ? "release" : "rollback to"} rdq_nested${mode}`;
     }
     if (commits) return ended();
     // The rollback follows when the handler has ended, so that nothing runs outside the transaction until then.
@@ -135,21 +147,25 @@ class Guard {
   }
 }
 
+interface Unconnected {
+  connection: { stream: Socket };
+}
+
 /** Sends PostgreSQL's CancelRequest, which needs no free connection, and passes a pooler. pg has no call for it. */
-function cancelStatement(client: pg.PoolClient): Promise<unknown> {
-  const {
-    host,
-    port,
-    processID = 0,
-    secretKey = 0,
-  } = client as unknown as pg.Client & { processID?: number; secretKey?: number };
+async function cancelStatement(pool: pg.Pool, client: pg.PoolClient): Promise<void> {
+  const { host, port, processID = 0, secretKey = 0 } = client as pg.Client & { processID?: number; secretKey?: number };
   const request = Buffer.alloc(16);
   [request.length, 80_877_102, processID, secretKey].forEach((word, place) => request.writeInt32BE(word, 4 * place));
-  const socket = host.startsWith("/") ? connect(`${host}/.s.PGSQL.${port}`) : connect(port, host);
-  socket
-    .setTimeout(CANCEL_PATIENCE_MS, () => socket.destroy())
-    .on("error", ignore)
-    .resume()
-    .write(request);
-  return new Promise((resolve) => socket.on("close", resolve));
+  // Only a socket such as the pool's own reaches a server behind a tunnel, or behind the connector of a cloud.
+  const socket = new (client.constructor as new (options: unknown) => Unconnected)(pool.options).connection.stream;
+  let impatience;
+  await new Promise((resolve) => {
+    impatience = setTimeout(resolve, CANCEL_PATIENCE_MS);
+    socket.on("error", resolve).on("close", resolve);
+    socket.once("connect", () => socket.resume().write(request));
+    if (host.startsWith("/")) socket.connect(`${host}/.s.PGSQL.${port}`);
+    else socket.connect(port, host);
+  }).catch(ignore);
+  clearTimeout(impatience);
+  socket.destroy();
 }

@@ -2,8 +2,9 @@ import type pg from "pg";
 import { survivePoolErrors } from "../database.js";
 import { PermanentError } from "../errors.js";
 import type { Handler, Middleware, Task, TaskType, TransactionalHandler } from "../task.js";
+import type { Body } from "./attempt.js";
 import { Exchanger } from "./exchanger.js";
-import { type Body, type Settings, settingsOf, type WorkerOptions } from "./settings.js";
+import { type Settings, settingsOf, type WorkerOptions } from "./settings.js";
 import { inTransaction } from "./transaction.js";
 
 const STOP_SIGNALS = ["SIGINT", "SIGTERM"] as const;
@@ -71,8 +72,9 @@ export class Worker {
   }
 
   /**
-   * Works until no task is running or due, and resolves when all results are recorded. It waits for no retry, so it suits
-   * tests and batch jobs. It rejects as `run` does, and if the database cannot be reached at the start.
+   * Works until it holds no task and none can start within a second, so it suits tests and batch jobs. It carries a bulk
+   * redrive through, and does not wait for later retries. It rejects as `run` does, and if the database cannot be reached
+   * at the start.
    */
   async runUntilIdle({ signal }: { signal?: AbortSignal | undefined } = {}): Promise<void> {
     return this.#work(true, signal);
