@@ -70,8 +70,8 @@ sealed class Worker(Dictionary<string, Handler> handlers)
         await (attempt is { Failure.IsCompleted: false } ? Heartbeat(db, attempt) : Exchange(db));
         if (Environment.TickCount64 >= nextTick)
         {
-            await db.Command("select from rdq.tick()").ExecuteNonQueryAsync();
-            nextTick = Environment.TickCount64 + PollMillis;
+            if ((bool)(await db.Command("select again_in = '0' from rdq.upkeep()").ExecuteScalarAsync())!) woken = true;
+            else nextTick = Environment.TickCount64 + PollMillis;
         }
         if (attempt is null) await Idle(db, longestSleep);
         else await Task.WhenAny(

@@ -116,8 +116,8 @@ final class Worker
         $longestSleep = $this->woken ? self::MOMENT : $this->poll; // while workers are busy, not every task is announced
         $this->attempt && !$this->attempt->endsWithin(0) ? $this->heartbeat($this->attempt->task) : $this->exchange();
         if (hrtime(true) >= $this->nextTick) {
-            $this->query('select rdq.tick()');
-            $this->nextTick = hrtime(true) + $this->poll * 1e9;
+            $backlog = $this->query("select 1 from rdq.upkeep() where again_in = '0'");
+            $backlog ? $this->woken = true : $this->nextTick = hrtime(true) + $this->poll * 1e9;
         }
         $this->attempt
             ? $this->attempt->endsWithin(min($this->attempt->task->lease / 3, $this->poll))

@@ -142,8 +142,8 @@ class Worker:
 
     def tick(self, db):
         if (now := time.monotonic()) >= self.tick_at:
-            db.execute("select rdq.tick()")
-            self.tick_at = now + POLL_SECONDS
+            [has_backlog] = db.execute("select again_in = '0' from rdq.upkeep()").fetchone()
+            self.tick_at = now if has_backlog else now + POLL_SECONDS
 
     def next_due_in(self, db):
         [wait] = db.execute("select rdq.next_due_at(%s) - clock_timestamp()", [QUEUES]).fetchone()

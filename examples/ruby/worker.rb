@@ -103,8 +103,8 @@ class Worker
   end
 
   def tick
-    query("select rdq.tick()")
-    @next_tick = now + POLL
+    backlog = query("select from rdq.upkeep() where again_in = '0'").ntuples.positive?
+    backlog ? @woken = true : @next_tick = now + POLL
   end
 
   def idle(longest)

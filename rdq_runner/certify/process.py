@@ -51,10 +51,10 @@ class Worker:
         self._command, self._variables, self._log = command, variables, log
         self.start()
 
-    def start(self) -> None:
+    def start(self, **more_variables: str) -> None:
         self.process = subprocess.Popen(
             self._command,
-            env=self._variables,
+            env={**self._variables, **more_variables},
             stdin=subprocess.DEVNULL,
             stdout=self._log,
             stderr=self._log,

@@ -104,14 +104,14 @@ async def wake_ups(trial: Trial) -> None:
 
 @_scenario(
     "polls, and does the periodic work",
-    "Claim in each poll interval even if no notice comes, and call rdq.tick every few seconds.",
+    "Claim in each poll interval even if no notice comes, and call rdq.upkeep as it asks.",
     notify=False,
 )
 async def polling(trial: Trial) -> None:
     await trial.queue.miss_deadline(await trial.submit(delay_seconds=HOUR))
     await trial.settle()
     await trial.works("find a task that no notice announced")
-    await trial.until(trial.queue.dead, "call rdq.tick, so a task still waits after its deadline")
+    await trial.until(trial.queue.dead, "call rdq.upkeep, so a task still waits after its deadline")
 
 
 @_scenario(

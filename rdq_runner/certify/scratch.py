@@ -35,6 +35,17 @@ begin
 end $$;
 create trigger record after update on rdq.lease for each row execute function certify.record();
 
+create table certify.burial (pid integer, began_at timestamptz, ended_at timestamptz);
+create function certify.note() returns trigger language plpgsql as $$
+begin
+  insert into certify.burial
+  select pg_backend_pid(), statement_timestamp(), clock_timestamp()
+  where exists (select from buried where queue = 'certify.upkeep');
+  return null;
+end $$;
+create trigger note after insert on rdq.dead referencing new table as buried
+for each statement execute function certify.note();
+
 -- A real lock would take five seconds. The sequence counts although the report is rolled back.
 create sequence certify.reports;
 create function certify.refuse() returns trigger language plpgsql as $$
@@ -188,6 +199,32 @@ class Queue:
     async def miss_deadline(self, task: UUID) -> None:
         miss = "update rdq.due set give_up_at = now() where task_id = %s"
         await self.connection.execute(miss, [task])
+
+    async def pile_up_deadlines(self, tasks: int) -> None:
+        """Make a backlog for the periodic work, of tasks that no claim takes."""
+        submit = """
+            select count(rdq.submit(%s, 'fetch', ''::text, run_at => now() + interval '1 hour'))
+            from generate_series(1, %s)"""
+        miss = "update rdq.due set give_up_at = now() where queue = %s"
+        async with self.connection.transaction():
+            await self._ask(submit, self.name, tasks)
+            await self.connection.execute(miss, [self.name])
+
+    async def has_waiting_tasks(self) -> bool:
+        return bool(await self._ask("select 1 from rdq.due where queue = %s limit 1", self.name))
+
+    async def shortest_pause_in_upkeep(self) -> float:
+        """Return the fewest seconds between two calls of one session that buried our tasks."""
+        shortest = """
+            select coalesce(min(date_part('epoch', b.began_at - a.ended_at)), 'infinity')
+            from certify.burial a join certify.burial b on b.pid = a.pid and b.began_at > a.ended_at
+            """
+        return float((await self._ask(shortest))[0])
+
+    async def kill_and_redrive(self, tasks: list[UUID]) -> None:
+        """Make dead letters of waiting tasks, and start their bulk redrive with slow start."""
+        await self._ask("select 1 from unnest(%s) t, rdq.cancel(t)", tasks)
+        await self._ask("select redriving from rdq.redrive_many(%s)", tasks)
 
     async def outcomes(self, task: UUID) -> list[str]:
         """Return the history, except for claims that rdq-server could not deliver."""

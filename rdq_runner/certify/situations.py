@@ -1,16 +1,22 @@
-"""The table that gives a task the same fate in every language."""
+"""What the runner and the SDKs do alike, above all the table of the fates of failures."""
 
 import socket
 from typing import Final, NamedTuple
 from uuid import uuid4
 
 from rdq_runner.certify.network import LOOPBACK
-from rdq_runner.certify.scenarios import Scenario, registrar
+from rdq_runner.certify.scenarios import HOUR, Scenario, registrar
 from rdq_runner.certify.trial import Mistake, Trial
 from rdq_runner.tasks.outcomes import TIMED_OUT
 
 SITUATIONS: Final[dict[str, Scenario]] = {}
 _scenario = registrar(SITUATIONS)
+
+_BACKLOG: Final = 2500
+"""Three steps of rdq.upkeep."""
+_LONGEST_UPKEEP_PAUSE_SECONDS: Final = 0.7
+_REDRIVEN: Final = 40
+"""Slow start sends ten, then twenty, and then the rest."""
 
 
 class Row(NamedTuple):
@@ -97,3 +103,48 @@ async def late_return(trial: Trial) -> None:
 async def long_lease(trial: Trial) -> None:
     task, _ = await trial.begin()
     await trial.until(lambda: trial.queue.heartbeats(task), "ask whether it still held its task")
+
+
+@_scenario(
+    "keeps up with a backlog of periodic work",
+    "Call rdq.upkeep, and again after the again_in that it returns, which is zero while there is"
+    " a backlog. Claim and report between the calls.",
+    poll_seconds=2,
+)
+async def upkeep(trial: Trial) -> None:
+    # The pause is judged, and not the pace, which depends on the machine. The workers of other
+    # scenarios take steps too, so one backlog may not be enough.
+    async def has_hurried() -> bool:
+        if await trial.queue.shortest_pause_in_upkeep() < _LONGEST_UPKEEP_PAUSE_SECONDS:
+            return True
+        if not await trial.queue.has_waiting_tasks():
+            await trial.queue.pile_up_deadlines(_BACKLOG)
+        return False
+
+    await trial.until(has_hurried, "go on at once with periodic work that had a backlog")
+    await trial.works("run a task after a backlog of periodic work")
+
+
+@_scenario(
+    "carries a redrive through if it runs until idle",
+    "A claim that finds nothing is no reason to stop, because a redrive sends more tasks only"
+    " after the first have succeeded. Call rdq.is_idle, and go on claiming if it returns false.",
+)
+async def until_idle(trial: Trial) -> None:
+    trial.worker.kill()
+    await trial.proxy.cut()
+    tasks = [await trial.submit(delay_seconds=HOUR) for _ in range(_REDRIVEN)]
+    await trial.queue.kill_and_redrive(tasks)
+    trial.proxy.restore()
+    # A worker without this mode runs on, and passes.
+    trial.worker.start(RDQ_UNTIL_IDLE="1")
+
+    def let_one_succeed() -> bool:
+        started = next((task for task in tasks if trial.site.runs[task]), None)
+        if started:
+            trial.site.runs[started][0].end()
+            tasks.remove(started)
+        return started is not None
+
+    while tasks:
+        await trial.starting().until(let_one_succeed, "run all tasks of a redrive with slow start")

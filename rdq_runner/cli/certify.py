@@ -138,7 +138,7 @@ def certify_postgres(dsn: str, in_place: bool, timeout: float, as_json: bool) ->
 @click.option(
     "--situations",
     is_flag=True,
-    help="Also test that failures have the same fates as with the runner and the SDKs.",
+    help="Also test that failures, timeouts and upkeep go as with the runner and the SDKs.",
 )
 @connection_options
 def certify_worker(

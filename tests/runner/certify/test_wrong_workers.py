@@ -50,7 +50,19 @@ WRONG: Final = {
     "sleeps past a due task": Wrong(
         "self.next_due_in(db)", "POLL_SECONDS", "wake-ups", "wake up when a task became due"
     ),
-    "never ticks": Wrong("select rdq.tick()", "select", "polling", "did not call rdq.tick", 1.5),
+    "never ticks": Wrong(
+        "again_in = '0' from rdq.upkeep()", "false", "polling", "did not call rdq.upkeep", 1.5
+    ),
+    "ticks at its leisure": Wrong(
+        "now if has_backlog else ", "", "upkeep", "did not go on at once with periodic work", 6
+    ),
+    "stops at the first empty claim": Wrong(
+        "            if self.is_done():",
+        '            self.stopping |= "RDQ_UNTIL_IDLE" in os.environ and not self.held\n'
+        "            if self.is_done():",
+        "until-idle",
+        "exited with status 0, and did not run all tasks of a redrive",
+    ),
     "drops its results in an outage": Wrong(
         "time.sleep(0.5)",
         "time.sleep(0.5); self.held.clear()",
@@ -146,6 +158,13 @@ def test_a_wrong_worker_fails_for_the_right_reason(
         monkeypatch.setattr(trial, "_QUIET_SECONDS", 2 * trial._QUIET_SECONDS)
     assert verdict.name == wrong.scenario
     assert wrong.mistake in verdict.mistake
+
+
+def test_a_worker_need_not_be_able_to_run_until_idle(server_dsn: str) -> None:
+    command = [sys.executable, str(ROOT / "examples/python/worker.py")]
+    scenarios = [SITUATIONS["until-idle"], SITUATIONS["upkeep"]]
+    verdicts = asyncio.run(certify(server_dsn, command, scenarios, 60, print))
+    assert [verdict.mistake for verdict in verdicts] == ["", ""]
 
 
 def test_every_scenario_has_a_worker_that_fails_it() -> None:

@@ -94,7 +94,11 @@ func main() {
 		PollInterval: must(time.ParseDuration(os.Getenv("RDQ_POLL_INTERVAL") + "s")),
 		Grace:        10 * time.Minute,
 	}))
-	if err := worker.Run(ctx); err != nil {
+	run := worker.Run
+	if os.Getenv("RDQ_UNTIL_IDLE") != "" {
+		run = worker.RunUntilIdle
+	}
+	if err := run(ctx); err != nil {
 		log.Fatal(err)
 	}
 }

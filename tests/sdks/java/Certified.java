@@ -60,7 +60,7 @@ public class Certified {
     }
   }
 
-  public static void main(String[] args) {
+  public static void main(String[] args) throws InterruptedException {
     var env = System.getenv();
     var database = new PGSimpleDataSource();
     database.setUrl("jdbc:postgresql://%s:%s/%s".formatted(env.get("PGHOST"), env.get("PGPORT"), env.get("PGDATABASE")));
@@ -68,12 +68,16 @@ public class Certified {
     database.setPassword(env.get("PGPASSWORD"));
     database.setSslMode(env.get("PGSSLMODE"));
     // Its payloads are bytes, and loading a JSON library would slow each of its many starts.
-    Worker.builder(database, JsonCodec.of(value -> null, (json, type) -> null))
+    var worker = Worker.builder(database, JsonCodec.of(value -> null, (json, type) -> null))
         .handle(TaskType.ofBytes(env.get("RDQ_QUEUES"), "fetch"), Certified::fetch)
         .pollInterval(Duration.ofSeconds(Long.parseLong(env.get("RDQ_POLL_INTERVAL"))))
         .grace(Duration.ofMinutes(10))
         .registerShutdownHook()
-        .build()
-        .start();
+        .build();
+    if (env.containsKey("RDQ_UNTIL_IDLE")) {
+      worker.runUntilIdle();
+    } else {
+      worker.start();
+    }
   }
 }

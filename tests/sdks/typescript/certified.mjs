@@ -1,7 +1,7 @@
 // The worker that certify-worker tests.
 import { defineBytesTask, HttpError, PermanentError, TransientError, Worker } from "rdq";
 
-const { RDQ_QUEUES, RDQ_POLL_INTERVAL } = process.env;
+const { RDQ_QUEUES, RDQ_POLL_INTERVAL, RDQ_UNTIL_IDLE } = process.env;
 
 class CardExpired extends Error {}
 
@@ -23,4 +23,4 @@ await new Worker({ pollIntervalMs: RDQ_POLL_INTERVAL * 1000, graceMs: 600_000 })
     if (body === "block") Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 12_000);
     else if (body !== "ok") throw body === "lane" ? new Error(lane) : errorOf(body);
   })
-  .run();
+  [RDQ_UNTIL_IDLE ? "runUntilIdle" : "run"]();
