@@ -87,7 +87,8 @@ class Proxy(Network):
 
 def common_faults(workers: Sequence[Worker], proxy: Proxy, port: int) -> dict[str, Fault]:
     def some_workers(random: Random) -> list[Worker]:
-        return random.sample([worker for worker in workers if worker.starts], 3)
+        started = [worker for worker in workers if worker.starts]  # most wait for the upgrade
+        return random.sample(started, min(len(started), 3))
 
     def kill_workers(random: Random) -> None:
         for worker in some_workers(random):

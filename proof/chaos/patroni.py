@@ -368,8 +368,13 @@ class Cluster:
         until("a switchover", attempt)
 
     def _kill_postmaster(self, _: Random) -> None:
-        pid = (self.leader().data / "postmaster.pid").read_text().split()[0]
-        os.kill(int(pid), signal.SIGKILL)
+        def attempt() -> list[int]:
+            with suppress(FileNotFoundError):  # Patroni is restarting it
+                pids = (self.leader().data / "postmaster.pid").read_text().split()[:1]
+                return send(signal.SIGKILL, map(int, pids))
+            return []
+
+        until("a postmaster to kill", attempt)
 
     def _fill_disk(self, random: Random) -> None:
         node = self.leader()

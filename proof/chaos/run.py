@@ -153,16 +153,17 @@ def _schedule(
     has_enough: Callable[[], bool],
 ) -> Iterator[tuple[str, Fault]]:
     """Yield rounds of all faults in the seed's order, with the upgrade early in the first."""
-    random, rounds = Random(f"{plan.seed} order"), 0
+    random, rounds, is_upgraded = Random(f"{plan.seed} order"), 0, False
     while True:
         faults = [*common.items(), *system.faults.items()]
         random.shuffle(faults)
         if rounds == 0:
             faults.insert(2, ("upgrade", upgrade))
-        for fault in faults:
-            if has_enough() and rounds >= plan.rounds:
+        for name, fault in faults:
+            if has_enough() and rounds >= plan.rounds and is_upgraded:
                 return
-            yield fault
+            yield name, fault
+            is_upgraded |= fault is upgrade
         rounds += 1
 
 
