@@ -106,6 +106,12 @@ SPARE: Final = f"""
     """
 """The expired leases that a call must not reclaim. Its arguments are the fields of a `Spare`."""
 
+PRIMARY: Final = """
+    select case when not current_setting('transaction_read_only')::boolean
+      then extract(epoch from pg_postmaster_start_time())::float8 end as started_at
+    """
+"""Tells one primary from another, by its start. It is null if the session cannot write."""
+
 # What DISCARD ALL does, except that prepared statements and plans are kept: they are the reason to
 # keep a connection.
 RESET: Final = """
@@ -152,6 +158,11 @@ class Functions:
         """Return the version of the schema."""
         [(version,)] = self._rows("select rdq.version()")
         return str(version)
+
+    def primary(self) -> float | None:
+        """Return what tells this server from any other, or None if the session cannot write."""
+        [(started_at,)] = self._rows(PRIMARY)
+        return None if started_at is None else float(started_at)
 
     def is_front(self) -> bool:
         """Whether this is the coordinator of a Citus cluster whose tasks are on the workers."""

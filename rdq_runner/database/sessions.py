@@ -1,8 +1,12 @@
 """Connections that recover after a restart, a failover, a silence or a read-only server.
 
 Each thread has its own connection in autocommit, so none stays idle in a transaction. After an
-error the connection is closed and a new one opened, because only a new one finds the new primary.
-The exception are errors that only mean a conflict with another session.
+error it opens a new one, because only a new one finds the new primary. The exception are errors
+that only mean a conflict with another session.
+
+A server that is full admits no new connection, so one that works is kept until its successor is
+there. After another session's error, a connection only has to answer a short check. It is given up
+once a newer one has reached another primary.
 
 Behind a pooler the next transaction may run in a server session that others use. So the isolation
 level of a session is set only if the connection is direct, or the listener has found that sessions
@@ -41,6 +45,9 @@ CONNECT_SECONDS: Final = 10
 # libpq raises a shorter limit to this one.
 LEAST_CONNECT_SECONDS: Final = 2
 
+# How long a connection has to answer after another one was lost.
+CHECK_SECONDS: Final = 2.0
+
 # A statement is prepared after it was sent this many times.
 PREPARE_AFTER: Final = 2
 
@@ -57,6 +64,10 @@ _TOO_LATE: Final = "RD009"
 
 # Conflicts with other sessions: serialization_failure, deadlock_detected, lock_not_available.
 _CONFLICTS: Final = frozenset({"40001", "40P01", "55P03"})
+
+# Errors that this connection would raise again: connection, prepared statements, read-only server,
+# operator.
+_WORN_OUT: Final = ("08", "0A", "26", "25", "57P")
 
 # Errors that affect every client of the database: connection, read-only server, resources,
 # operator, and a late claim. An error without an SQLSTATE means that there was no connection.
@@ -99,6 +110,12 @@ class Database:
         self.tuning = tuning
         self.outages = 0
         """How many outages there have been."""
+        self.primary: float | None = None
+        """The primary that a new connection has reached last, as `Functions.primary` names it."""
+        self.optional: set[str] = set()
+        """The sessions whose loss is no outage once another one has worked after it."""
+        self.missing: set[str] = set()
+        """Those of them that the others now work without."""
         self.problem = UNAVAILABLE
         """Why the database is `out`, while it is."""
         self.recovery = Recovery(tuning.recovery_seconds)
@@ -161,13 +178,13 @@ class Database:
     def lost(self, purpose: str, error: psycopg.Error, seen: int) -> None:
         """Record that a session failed.
 
-        :param seen: the value of `outages` when the session connected. A thread may learn only now
-            that an earlier outage has broken its connection; that is not another outage.
+        :param seen: the value of `outages` when the session began its call. A thread may learn only
+            now that an earlier outage has broken its connection; that is not another outage.
         """
         mistake = error.mistake if isinstance(error, Misconfigured) else None
         with self._lock:
             first = not self._lost_by
-            if first and seen != self.outages:
+            if purpose in self.missing or (first and seen != self.outages):
                 return
             # Each session reports the absence only once until it works again. It may be the only
             # one that gets no connection, and could otherwise prolong the outage for ever.
@@ -193,16 +210,21 @@ class Database:
         else:
             _log(event, purpose, error)
 
-    def found(self, purpose: str, waited: float | None = None) -> None:
+    def found(self, purpose: str, waited: float | None, seen: int) -> None:
         """Record that a session works.
 
         :param waited: how long the server took to answer, in seconds; None if it was not asked.
+        :param seen: as for `lost`.
         """
         with self._lock:
-            was_lost = purpose in self._lost_by
+            was_out, was_lost = self.out, purpose in self._lost_by
+            if was_out and waited is not None and seen == self.outages:
+                self.missing |= self._lost_by & self.optional
+                self._lost_by -= self.optional
             self._lost_by.discard(purpose)
+            self.missing.discard(purpose)
             self._absence_reported_by.discard(purpose)
-            last = was_lost and not self._lost_by
+            last = was_out and not self.out
             if waited is not None:
                 self.recovery.found(waited)
         if last:
@@ -211,9 +233,9 @@ class Database:
             for act in self._when_back:
                 act()
 
-    def hindered(self, purpose: str, error: psycopg.Error) -> None:
+    def hindered(self, purpose: str, error: psycopg.Error, seen: int) -> None:
         """Record a conflict with another session. The call is repeated, so nothing is lost."""
-        self.found(purpose, 0.0)
+        self.found(purpose, 0.0, seen)
         event = "conflict with another session"
         if self._rarely.allows(event):
             _log(event, purpose, error)
@@ -242,10 +264,10 @@ def _seconds(connect_timeout: object) -> int:
 
 
 class Session:
-    """One thread's connection. It is opened when first used and closed after an error.
+    """One thread's connection. It is opened when first used and replaced after an error.
 
     :param purpose: the name of the session in the log.
-    :param opened: called with each new connection before anything else uses it.
+    :param opened: called before the first use of a connection, and the first after an error.
     :param quiet: no work depends on this session, so its errors do not count as an outage.
     """
 
@@ -267,12 +289,15 @@ class Session:
         self._functions: Functions
         self._pid = 0
         self._is_read_committed = False
+        self._primary: float | None = None
+        self._has_failed = False
         self._outages = 0
+        self._outages_at_opening = 0
         self._failures = 0
 
     @contextmanager
     def functions(self) -> Iterator[Functions]:
-        """Provide the functions of the schema. Errors close the connection, except for conflicts.
+        """Provide the functions of the schema. Errors but conflicts lead to a new connection.
 
         :raises psycopg.Error: the connection cannot be opened, or a call in the block failed.
         """
@@ -285,15 +310,17 @@ class Session:
         except psycopg.Error as error:
             self._failures += 1
             if not is_conflict(error):
-                self.close()
+                self._has_failed = True
+                if (error.sqlstate or "08").startswith(_WORN_OUT):
+                    self.close()
                 if not self._quiet:
                     self._database.lost(self.purpose, error, self._outages)
             elif not self._quiet:
-                self._database.hindered(self.purpose, error)
+                self._database.hindered(self.purpose, error, self._outages)
             raise
         self._failures = 0
         if not self._quiet:
-            self._database.found(self.purpose, self._waited_since(began_at))
+            self._database.found(self.purpose, self._waited_since(began_at), self._outages)
 
     def _waited_since(self, moment: float) -> float | None:
         """Return the longest wait for an answer since then, None if there was no answer."""
@@ -309,25 +336,67 @@ class Session:
         return longest * random.uniform(0.5, 1)
 
     def _connection_now(self) -> Connection:
-        # When another session has seen an outage, this connection is probably broken as well.
-        if self._connection is None or self._outages != self._database.outages:
+        database, outages = self._database, self._outages
+        self._outages = database.outages
+        # Once for each outage at most, because a proxy may show each connection another server.
+        is_outdated = self._outages_at_opening != self._outages
+        if is_outdated and database.primary not in (None, self._primary):
             self.close()
-            self._outages = self._database.outages
-            self._connection = self._database.connect(self.patience)
-            rdq = self._functions = Functions(self._connection)
-            self._pid = rdq.backend_pid()
-            self._database.backends[self._pid] = self.purpose
-            self._is_read_committed = rdq.is_direct()
-            if self._is_read_committed:
-                self._connection.prepare_threshold = PREPARE_AFTER
-                rdq.read_committed()
-            self._opened(rdq)
-        if not self._is_read_committed and self._database.sessions_last:
+        if (self._has_failed or outages != self._outages) and not self._can_write():
+            self.close()
+        connection = self._connection
+        if connection is None or self._has_failed:
+            connection = self._replace()
+        if not self._is_read_committed and database.sessions_last:
             self._functions.read_committed()
             self._is_read_committed = True
-        if self._connection.watch:
+        if connection.watch:
+            connection.watch.patience = self.patience
+        return connection
+
+    def _can_write(self) -> bool:
+        """Whether the connection is open, and answers soon that it leads to a primary."""
+        if self._connection is None or self._connection.watch is None:
+            return False
+        self._connection.watch.patience = min(self.patience, CHECK_SECONDS)
+        try:
+            return self._functions.primary() is not None
+        except psycopg.Error:
+            return False
+        finally:
             self._connection.watch.patience = self.patience
+
+    def _replace(self) -> Connection:
+        """Return a new connection, or the present one if there is no other to be had."""
+        try:
+            successor = self._database.connect(self.patience)
+        except psycopg.Error:
+            if self._connection is None:
+                raise
+        else:
+            self.close()
+            self._connection = successor
+            try:
+                self._set_up(successor)
+            except psycopg.Error:
+                self.close()
+                raise
+        self._has_failed = True  # so that `opened` is called again if it fails, also in a conflict
+        self._opened(self._functions)
+        self._has_failed = False
         return self._connection
+
+    def _set_up(self, connection: Connection) -> None:
+        database = self._database
+        rdq = self._functions = Functions(connection)
+        self._pid = rdq.backend_pid()
+        database.backends[self._pid] = self.purpose
+        self._primary, self._outages_at_opening = rdq.primary(), self._outages
+        database.primary = self._primary or database.primary
+        self._is_read_committed = rdq.is_direct()
+        if self._is_read_committed:
+            connection.prepare_threshold = PREPARE_AFTER
+            rdq.read_committed()
 
     def close(self) -> None:
         """Close the connection. The next use opens another one."""

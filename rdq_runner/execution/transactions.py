@@ -22,7 +22,7 @@ from psycopg.rows import tuple_row
 
 from rdq_runner.database.functions import RESET, complete, complete_async
 from rdq_runner.database.sessions import Database
-from rdq_runner.database.watchdog import AsyncConnection, Connection, shut
+from rdq_runner.database.watchdog import AsyncConnection, Connection, NoAnswer, shut
 from rdq_runner.execution.timeouts import Overdue, TimeLimits
 from rdq_runner.tasks import hooks
 from rdq_runner.tasks.attempts import outcome_of
@@ -110,15 +110,15 @@ class Transactions:
             try:
                 connection.execute(RESET)
                 break
-            except psycopg.Error:
+            except psycopg.Error as error:
                 connection.close()
-                self._close_idle()
+                if isinstance(error, NoAnswer):  # each of the others could take as long
+                    self._close_idle()
         with self._lock:
             self._running.add(connection)
         return connection
 
     def _close_idle(self) -> None:
-        """Close the idle connections; when one is broken, the others probably are too."""
         with self._lock:
             idle, self._idle = self._idle, []
         for connection in idle:
@@ -197,9 +197,10 @@ class AsyncTransactions:
             _limit_statements(connection)
             try:
                 await connection.execute(RESET)
-            except psycopg.Error:
+            except psycopg.Error as error:
                 await connection.close()
-                await self.close()
+                if isinstance(error, NoAnswer):
+                    await self.close()
             else:
                 return connection
         return await self._database.connect_async()

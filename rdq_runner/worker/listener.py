@@ -2,7 +2,7 @@
 
 Some poolers lend a server session for one transaction only, as PgBouncer does in transaction mode.
 They may accept LISTEN, but no notification ever arrives. A probe detects this. The runner then logs
-a warning once and relies on polling.
+a warning once and relies on polling. It also polls while it gets no connection to listen on.
 """
 
 import logging
@@ -18,7 +18,7 @@ import psycopg
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.session_loop import Loop
 from rdq_runner.database.sessions import Database, Session
-from rdq_runner.text.logs import say
+from rdq_runner.text.logs import Rarely, say
 
 # How long `stop` may go unnoticed. A notification is heard at once.
 LISTEN_SECONDS: Final = 0.5
@@ -55,7 +55,9 @@ class Listener(Loop):
         self._deaf = False
         self._warned = False
         self._check_at = 0.0
+        self._rarely = Rarely()
         self.session.patience = database.tuning.listener_answer_seconds
+        database.optional.add(self.session.purpose)
 
     def step(self, rdq: Functions) -> float:
         """Listen for a moment."""
@@ -73,6 +75,14 @@ class Listener(Loop):
             elif self._works_on(notice.payload):
                 self._due()
         return 0
+
+    def failed(self, error: psycopg.Error) -> float:
+        """Return the pause before the next try, and say so if only the listener is missing."""
+        database, event = self._database, "cannot listen: the runner polls"
+        is_alone = self.session.purpose in database.missing and not database.out
+        if is_alone and self._rarely.allows(event):
+            say(logging.WARNING, event, reason=next(iter(str(error).splitlines()), None))
+        return super().failed(error)
 
     def _works_on(self, queue: str) -> bool:
         return self._queues is None or queue in self._queues

@@ -8,7 +8,7 @@ import asyncio
 import hashlib
 import re
 from collections.abc import Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, Self
 from weakref import WeakValueDictionary
@@ -19,6 +19,8 @@ from psycopg.pq.abc import PGresult
 from psycopg_pool import AsyncConnectionPool
 
 from rdq_runner.database.connector import Connector
+from rdq_runner.database.functions import PRIMARY
+from rdq_runner.database.sessions import CHECK_SECONDS
 from rdq_runner.database.version import FRONT, SchemaError, require_schema
 from rdq_runner.operations.statements import Statement
 from rdq_server.core import errors
@@ -80,6 +82,15 @@ Caller = Token | Person | None
 
 
 class _Pooled(Pipeline):
+    primary: float | None
+    losses_at_opening: int
+    losses_at_check: int
+
+    async def ask_for_primary(self, seconds: float) -> float | None:
+        """Return what tells its server from any other, or None if that cannot write."""
+        [result] = await self.exchange([self.bind(Statement(PRIMARY))], seconds)
+        return next((row["started_at"] for row in self.rows(result)), None)
+
     @classmethod
     async def connect(cls, conninfo: str = "", **given: Any) -> Self:
         """Connect as the ``connector`` says now. The pool has no hook around this call."""
@@ -98,10 +109,12 @@ class Database:
         self._begin = _BEGIN_READ_ONLY if settings.read_only else _BEGIN
         defaults = {"fallback_application_name": "rdq-server", "connect_timeout": 5}
         self.connector = Connector(settings.dsn, defaults)
-        self.pool = AsyncConnectionPool[Pipeline](
+        self._losses = 0
+        self._primary: float | None = None
+        self.pool = AsyncConnectionPool[_Pooled](
             connection_class=_Pooled,
             kwargs={"connector": self.connector},
-            configure=Pipeline.take_over,
+            configure=self._configure,
             min_size=0,
             max_size=settings.pool_size,
             max_waiting=MOST_WAITING,
@@ -153,11 +166,10 @@ class Database:
             hint = "Text must be valid Unicode without NUL characters."
             raise errors.Invalid("a value cannot be stored", hint, code="RD002") from error
         except psycopg.OperationalError as error:
-            await self.pool.drain()  # the others have probably met the same fate
+            self._losses += 1
             raise errors.unanswered() from error
         finally:
-            returned = self.pool.putconn(connection)
-            await (asyncio.shield(returned) if connection.closed else returned)
+            await self._put_back(connection)
 
     async def check(self) -> bool:
         """Raise `Unavailable` unless requests can be served. Return whether they can write."""
@@ -176,15 +188,44 @@ class Database:
             raise _not_ready()
         return not state["read_only"]
 
-    async def _connection(self) -> Pipeline:
-        try:
+    async def _configure(self, connection: _Pooled) -> None:
+        connection.losses_at_opening = connection.losses_at_check = self._losses
+        await connection.take_over()
+        connection.primary = await connection.ask_for_primary(5)
+        self._primary = connection.primary or self._primary
+
+    async def _connection(self) -> _Pooled:
+        with suppress(psycopg.OperationalError):
             for _ in range(self._settings.pool_size + 1):
-                if not (connection := await self.pool.getconn()).closed:
+                connection = await self.pool.getconn()
+                try:
+                    await self._close_if_stale(connection)
+                finally:
+                    if connection.closed:
+                        await self._put_back(connection)
+                if not connection.closed:
                     return connection
-                await self.pool.putconn(connection)
-        except psycopg.OperationalError:
-            pass
         raise _no_connection()
+
+    async def _close_if_stale(self, connection: _Pooled) -> None:
+        """Check a connection that is older than the loss of another, as a runner's sessions do.
+
+        One that works is kept, because a full server would admit no successor.
+        """
+        if connection.closed or connection.losses_at_opening == self._losses:
+            return
+        if self._primary not in (None, connection.primary):
+            connection.abort()
+        elif connection.losses_at_check != self._losses:
+            connection.losses_at_check = self._losses
+            try:
+                await connection.ask_for_primary(CHECK_SECONDS)
+            except psycopg.OperationalError:
+                await self.pool.drain()  # each of the others could take as long
+
+    async def _put_back(self, connection: _Pooled) -> None:
+        returned = self.pool.putconn(connection)
+        await (asyncio.shield(returned) if connection.closed else returned)
 
     async def _try_again(self, pool: AsyncConnectionPool[Any]) -> None:
         counts = pool.get_stats()

@@ -23,6 +23,7 @@ from rdq_runner.testing.private_server import Server, embedded_binaries
 from rdq_server.core import exact_json, wakeups
 from rdq_server.core.database import Person, Token
 from rdq_server.core.errors import Error
+from rdq_server.core.pipeline import BACKEND
 from rdq_server.http.problems import explained
 from rdq_server.http.service import Service
 from tests.support.networks import Network
@@ -125,6 +126,24 @@ async def test_an_exhausted_pool_is_a_503(site: Site) -> None:
         with pytest.raises(Error, match="busy"):
             await service.database.run(None)
         await service.database.pool.putconn(held)
+
+
+@on_a_loop
+async def test_a_lost_connection_leaves_the_others_to_a_server_that_is_full(site: Site) -> None:
+    async with running(site.login_dsn, pool_size=3) as service:
+        database, pool = service.database, service.database.pool
+        held = [await pool.getconn(30) for _ in range(3)]
+        pids = {connection.info.backend_pid for connection in held}
+        for connection in held:
+            await pool.putconn(connection)
+        site.db.execute(f"alter role {site.login} connection limit 0")
+        try:
+            with pytest.raises(Error):
+                await database.run(None, Statement("select pg_terminate_backend(pg_backend_pid())"))
+            answers = [await database.rows(None, BACKEND) for _ in range(4)]
+        finally:
+            site.db.execute(f"alter role {site.login} connection limit -1")
+        assert {row["pid"] for [row] in answers} < pids
 
 
 @on_a_loop
