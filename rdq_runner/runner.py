@@ -27,7 +27,7 @@ wakes rdq-reports:
 rdq-slot-N     a plain function each; started when all others are busy, and kept for later
 rdq-async      all async functions, on one event loop
 rdq-callbacks  all callbacks, once there is an endpoint; starts unnamed threads to look up hosts
-rdq-timeouts   ends the attempts that exceed their timeout; checks that the event loop responds
+rdq-timeouts   interrupts handlers after a timeout or a lost lease; watches the event loop
 =============  =================================================================================
 
 These exist only when they are needed:
@@ -103,6 +103,7 @@ SIGNAL_SECONDS: Final = 0.5
 # The most tasks that one claim may ask the database for.
 MOST_CONCURRENCY: Final = 10_000
 _NAME_BYTES: Final = 200
+_ABANDONED: Final = Release("the lease was lost: the handler was interrupted")
 
 
 class _Event(Enum):
@@ -153,7 +154,8 @@ class Runner:
         runner. None means the setting of each queue.
     :param poll_interval: how many seconds an idle runner waits before it looks for tasks that no
         notification has announced.
-    :param grace: how many seconds running handlers have to end when the runner stops.
+    :param grace: how many seconds running handlers have to end when the runner stops, and when
+        their task is cancelled or reclaimed.
     :param max_unreported: stop claiming while this many outcomes could not be reported to the
         database.
     :param metrics_port: serve ``/metrics``, ``/healthz`` and ``/readyz`` on this port. 0 chooses a
@@ -271,7 +273,7 @@ class Runner:
 
         # The threads that work with the database.
         self._heartbeat = Heartbeat(
-            Session(database, "heartbeat"), leases, plan.lease, metrics.lost
+            Session(database, "heartbeat"), leases, plan.lease, metrics.lost, self._abandon_later
         )
         self._claims = Claims(
             database,
@@ -365,7 +367,7 @@ class Runner:
             self.interrupted = len(self._leases.running()) + self._functions.overdue
             for executor in self._executors:
                 executor.stop()
-            for lease in self._leases.running():
+            for lease in self._leases.unfinished():
                 self._finish(lease, Release("shutdown"))
             if not self._leases.wait_for(lambda: not self._leases.finished(), REPORT_SECONDS):
                 unreported = len(self._leases.finished())
@@ -433,6 +435,8 @@ class Runner:
 
     def _finish(self, lease: Lease, outcome: Outcome) -> bool:
         """Take the outcome of an attempt, from any thread; return False if it already had one."""
+        if lease.is_abandoned and isinstance(outcome, Failure | Release):
+            outcome = _ABANDONED  # the interrupt has caused it, and not the handler
         if not self._leases.finish(lease, outcome):
             say(logging.WARNING, "attempt ended after its end was reported", **lease.labels)
             self._reports.stopped(lease)
@@ -444,6 +448,16 @@ class Runner:
         self._wake_reports()
         self._schedule.freed()
         return True
+
+    def _abandon_later(self, lease: Lease) -> None:
+        """Give a handler whose lease is gone the grace period, and then treat it as a timeout."""
+
+        def abandon() -> None:
+            if self._leases.abandon(lease):
+                say(logging.WARNING, "handler interrupted", **lease.labels, grace=self._grace)
+                self._schedule.freed()
+
+        self._functions.timers.after(self._grace, abandon)
 
     def _log_failure(self, lease: Lease, failure: Failure) -> None:
         claim = lease.claim

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 from importlib.metadata import version
 from typing import Final
 from urllib.parse import urlsplit
@@ -165,6 +166,9 @@ class Callbacks:
 
     async def _attempt(self, work: _Work) -> None:
         exchange = Exchange("grpc" if grpc_calls.is_grpc(work.endpoint.url) else "http")
+        task = asyncio.current_task()
+        assert task, "a coroutine runs in a task"
+        work.lease.interrupt = partial(self._loop.call_soon_threadsafe, task.cancel)
         try:
             outcome = await self._exchange(work, exchange)
         except asyncio.CancelledError:
@@ -172,6 +176,8 @@ class Callbacks:
             raise
         except Exception as error:
             outcome = describe(error)
+        finally:
+            work.lease.interrupt = None
         self._finish(work.lease, outcome)
 
     async def _exchange(self, work: _Work, exchange: Exchange) -> Outcome:

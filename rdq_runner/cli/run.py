@@ -107,7 +107,7 @@ log_format_option = option(
     type=Seconds(min=0),
     default=30.0,
     show_default=True,
-    help="Seconds that running handlers have to finish at shutdown.",
+    help="Seconds that running handlers have to finish at shutdown, or after a cancel.",
 )
 @option(
     "--until-idle",

@@ -1,21 +1,23 @@
 """Runs async handlers, all on one event loop in a thread of its own.
 
 The loop is never replaced, because the handlers' pools and sessions are bound to it. If a handler
-blocks it, the others wait: their leases are renewed, and a timeout counts from its handler's start.
-If it stays blocked, only a new process helps.
+blocks it, the others wait: their leases are renewed, and the wait does not count towards their
+timeouts. If it stays blocked, only a new process helps.
 """
 
 import asyncio
 import logging
 import threading
+import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass
+from itertools import chain
 from typing import Any, Final
 
 from rdq_runner.database.sessions import Database
-from rdq_runner.execution.timeouts import Overdue, TimeLimits, TooManyOverdue
+from rdq_runner.execution.timeouts import Limit, Overdue, TimeLimits, TooManyOverdue
 from rdq_runner.execution.transactions import AsyncTransactions
 from rdq_runner.tasks.attempts import attempt_async
 from rdq_runner.tasks.executors import Finish
@@ -29,6 +31,8 @@ STOP_SECONDS: Final = 2.0
 # After how many checks without an answer the runner gives up. They are counted instead of timed, so
 # that a process that was suspended is not taken for blocked.
 MOST_MISSED_CHECKS: Final = 6
+# How often to look who blocks the loop, while a handler has a timeout.
+SAMPLE_SECONDS: Final = 0.05
 
 
 class EventLoop:
@@ -101,6 +105,7 @@ class Attempt:
     handler: Registration
     lease: Lease
     timeout: float | None
+    limit: Limit | None = None
 
 
 class Coroutines:
@@ -127,6 +132,7 @@ class Coroutines:
         self._loop: EventLoop | None = None
         self._waiting: set[Attempt] = set()
         self._running: dict[asyncio.Task[Any], Attempt] = {}
+        self._is_sampling = False
 
     def run(self, attempts: Sequence[Attempt]) -> None:
         """Start attempts and return at once."""
@@ -144,6 +150,9 @@ class Coroutines:
         loop = self._loop
         with self._lock:
             self._waiting.update(attempts)
+            if not self._is_sampling and any(each.timeout is not None for each in attempts):
+                self._is_sampling = True
+                self._sample(loop)
         loop.submit(self._attempt(attempt, loop) for attempt in attempts)
 
     def stop(self) -> None:
@@ -191,16 +200,34 @@ class Coroutines:
             outcome = loop.transactions.attempt(handler, lease, connection)
         else:
             outcome = attempt_async(handler, lease.task)
-        if attempt.timeout is None:
-            return await outcome
 
-        def late() -> None:
+        def interrupt() -> None:
             loop.call(task.cancel)
             seconds = self._database.tuning.cancel_seconds
             self._limits.timers.after(seconds, lambda: self._overdue.add(lease))
 
-        with self._overdue.watch(lease), self._limits.limit(lease, attempt.timeout, late):
+        attempt.limit = self._limits.limit(lease, attempt.timeout, interrupt)
+        with attempt.limit:
             return await outcome
+
+    def _sample(self, loop: EventLoop) -> None:
+        """Add the time in which one handler keeps the loop to the timeouts of the others."""
+        answered, task, began_at = threading.Event(), loop.current_task, time.monotonic()
+        loop.call(answered.set)
+
+        def check() -> None:
+            is_blocked = task is loop.current_task and not answered.is_set()
+            with self._lock:
+                if is_blocked and (blocker := task and self._running.get(task)):
+                    for attempt in self._running.values():
+                        if attempt.limit and attempt is not blocker:
+                            attempt.limit.excused += time.monotonic() - began_at
+                attempts = chain(self._waiting, self._running.values())
+                self._is_sampling = any(attempt.timeout is not None for attempt in attempts)
+                if self._is_sampling:
+                    self._sample(loop)
+
+        self._limits.timers.after(SAMPLE_SECONDS, check)
 
     def _watch(self, loop: EventLoop, missed: int) -> None:
         """Check again and again that the loop responds; it has missed so many checks in a row."""

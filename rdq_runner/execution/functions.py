@@ -50,8 +50,8 @@ class FunctionExecutor:
         self._handlers = handlers
         self._policies = policies
         self._finish = finish
-        self._timers = Timers("rdq-timeouts")
-        self._limits = limits = TimeLimits(self._timers, finish)
+        self.timers = Timers("rdq-timeouts")
+        self._limits = limits = TimeLimits(self.timers, finish)
         self._overdue = overdue = Overdue(concurrency, tuning.least_overdue_limit, give_up)
         self._threads = HandlerThreads(concurrency)
         self._transactions = Transactions(database, limits, overdue, concurrency)
@@ -60,12 +60,12 @@ class FunctionExecutor:
 
     @property
     def overdue(self) -> int:
-        """How many handlers run on after their timeout."""
+        """How many handlers run on after their timeout or their lease."""
         return self._overdue.count
 
     def start(self) -> None:
         """Prepare to run attempts."""
-        self._timers.start()
+        self.timers.start()
         self._children.start()
 
     def run(self, leases: Sequence[Lease]) -> None:
@@ -97,7 +97,7 @@ class FunctionExecutor:
         self._children.stop()
         self._transactions.stop()
         self._threads.stop()
-        self._timers.stop()
+        self.timers.stop()
 
     def _body(self, handler: Registration) -> Body:
         if handler.isolation == "process":
@@ -107,10 +107,7 @@ class FunctionExecutor:
     def _in_this_thread(
         self, handler: Registration, lease: Lease, timeout: float | None
     ) -> Outcome:
-        if timeout is None:
-            return attempt(handler, lease.task)
-        late = partial(self._overdue.add, lease)
-        with self._overdue.watch(lease), self._limits.limit(lease, timeout, late):
+        with self._limits.limit(lease, timeout, partial(self._overdue.add, lease)):
             return attempt(handler, lease.task)
 
     def _attempt(

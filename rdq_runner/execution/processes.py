@@ -31,7 +31,7 @@ from rdq_runner.tasks.shortages import handed_back
 from rdq_runner.tasks.task import Task
 
 START_SECONDS: Final = 60.0
-# How long a handler has to react to its cancellation after a timeout, before its process is killed.
+# How long a handler has to react to an interrupt, before its process is killed.
 KILL_SECONDS: Final = 1.0
 # How long a retired child has for its exit functions.
 RETIRE_SECONDS: Final = 5.0
@@ -49,6 +49,8 @@ _FIELDS: Final = [field.name for field in fields(Task) if field.name != "cancell
 class _ChildProcess:
     def __init__(self, handlers: Mapping[str, bytes]) -> None:
         self.attempts = 0
+        self.used_by: Lease | None = None
+        """The attempt that has the child, until the child is free for another."""
         self._lease: Lease | None = None
         self._lock = threading.Lock()
         self._connection, theirs = Pipe()
@@ -186,11 +188,12 @@ class ChildProcesses:
             how, _ = _ending(self._remove(child, KILL_SECONDS))
             return self._not_started(f"a child process ended before the handler began: {how}")
 
-        def late() -> None:
-            self._limits.timers.after(KILL_SECONDS, child.kill)
+        def interrupt() -> None:
+            self._limits.timers.after(KILL_SECONDS, lambda: self._kill(child, lease))
 
+        child.used_by = lease
         try:
-            with self._limits.limit(lease, timeout, late):
+            with self._limits.limit(lease, timeout, interrupt):
                 outcome = child.attempt(lease)
         except Exception:
             return self._died(child)
@@ -198,9 +201,10 @@ class ChildProcesses:
             # A new process imports the handler again; its files may be mended by then.
             self._remove(child)
             return self._not_started(outcome.reason)
-        # After a timeout the child is about to be killed. After a failure with a memory limit, the
-        # child may have run out of memory anywhere, and its state cannot be trusted.
-        spoilt = lease.outcome is not None or (
+        # After an interrupt the child is about to be killed. After a failure with a memory limit,
+        # the child may have run out of memory anywhere, and its state cannot be trusted.
+        is_interrupted = lease.outcome is not None or lease.is_abandoned
+        spoilt = is_interrupted or (
             handler.memory_limit is not None and isinstance(outcome, Failure)
         )
         self._give_back(child, spoilt)
@@ -254,7 +258,14 @@ class ChildProcesses:
             self._start_idle()
         else:
             with self._lock:
+                child.used_by = None
                 self._idle.append(child)
+
+    def _kill(self, child: _ChildProcess, lease: Lease) -> None:
+        # A handler may end at the very moment of its interrupt, and leave the child to another.
+        with self._lock:
+            if child.used_by is lease:
+                child.kill()
 
     def _remove(self, child: _ChildProcess, seconds: float = 0.0) -> int:
         with self._lock:

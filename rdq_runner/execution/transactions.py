@@ -65,27 +65,27 @@ class Transactions:
         self._most_idle = most_idle
         self._lock = threading.Lock()
         self._idle: list[Connection] = []
-        self._running: set[Connection] = set()
+        self._running: dict[Connection, Lease] = {}
         self._ended: set[Connection] = set()
         self._stopped = False
 
     def attempt(self, handler: Registration, lease: Lease, timeout: float | None) -> Outcome:
         """Run a handler, and commit or roll back its transaction."""
         try:
-            connection = self._take()
+            connection = self._take(lease)
         except (psycopg.Error, OSError) as error:
             return _not_started(error)
         _allow_long_statements(connection, lease)
 
-        def late() -> None:
+        def interrupt() -> None:
             # In a thread of its own, because it waits for the server.
             threading.Thread(
-                target=self._end, args=[connection], name="rdq-cancel", daemon=True
+                target=self._end, args=[connection, lease], name="rdq-cancel", daemon=True
             ).start()
             self._overdue.add(lease)
 
         try:
-            with self._overdue.watch(lease), self._limits.limit(lease, timeout, late):
+            with self._limits.limit(lease, timeout, interrupt):
                 return _transact(connection, handler, lease)
         finally:
             self._give_back(connection)
@@ -94,12 +94,12 @@ class Transactions:
         """End the open transactions, whose locks would delay the next attempts of the tasks."""
         with self._lock:
             self._stopped = True
-            running = list(self._running)
+            running = list(self._running.items())
         self._close_idle()
-        for connection in running:
-            self._end(connection)
+        for connection, lease in running:
+            self._end(connection, lease)
 
-    def _take(self) -> Connection:
+    def _take(self, lease: Lease) -> Connection:
         while True:
             with self._lock:
                 connection = self._idle.pop() if self._idle else None
@@ -115,7 +115,7 @@ class Transactions:
                 if isinstance(error, NoAnswer):  # each of the others could take as long
                     self._close_idle()
         with self._lock:
-            self._running.add(connection)
+            self._running[connection] = lease
         return connection
 
     def _close_idle(self) -> None:
@@ -126,7 +126,7 @@ class Transactions:
 
     def _give_back(self, connection: Connection) -> None:
         with self._lock:
-            self._running.discard(connection)
+            del self._running[connection]
             keep = (
                 _is_reusable(connection)
                 and connection not in self._ended
@@ -140,20 +140,20 @@ class Transactions:
         if not keep:
             connection.close()
 
-    def _end(self, connection: Connection) -> None:
+    def _end(self, connection: Connection, lease: Lease) -> None:
         """End a connection that another thread is using, so that the server rolls back.
 
         The current statement is cancelled first, because the server notices a lost client only when
         the statement has ended.
         """
         with self._lock:
-            if connection not in self._running:
+            if self._running.get(connection) is not lease:  # another attempt may have it by now
                 return
             self._ended.add(connection)
         with suppress(psycopg.Error):
             connection.cancel_safe(timeout=CANCEL_SECONDS)
         with self._lock:
-            # As long as it is in this set it is not closed, so its file descriptor is still valid.
+            # As long as it is running it is not closed, so its file descriptor is still valid.
             if connection in self._running:
                 shut(connection)
 
@@ -211,6 +211,7 @@ def _transact(connection: psycopg.Connection[Any], handler: Registration, lease:
     try:
         with hooks.enter(handler.hooks, lease.task):
             ended = _commit(connection, handler, lease)
+            lease.is_committed = isinstance(ended, Committed)
     except BaseException as error:
         return _failed(error, handler, lease, ended)
     return ended
@@ -223,6 +224,7 @@ async def _transact_async(
     try:
         async with await hooks.enter_async(handler.hooks, lease.task):
             ended = await _commit_async(connection, handler, lease)
+            lease.is_committed = isinstance(ended, Committed)
     except BaseException as error:
         return _failed(error, handler, lease, ended)
     return ended

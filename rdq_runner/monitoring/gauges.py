@@ -80,7 +80,7 @@ class RunnerGauges(Collector):
         yield in_flight
         yield GaugeMetricFamily(
             "rdq_overdue",
-            "Handlers still running after their timeout; run them in a child process.",
+            "Handlers still running after their timeout or a cancel; run them in a child process.",
             self.overdue(),
         )
         yield GaugeMetricFamily(

@@ -1,9 +1,10 @@
 """The leases that this process holds.
 
-A lease is in one of two sets: its handler is running, or the handler has finished and the outcome
-is still to be reported. As in the database, the place of a lease is its state, and no counter or
-list repeats it. Free slots, the backlog of reports, the leases to renew and what a shutdown hands
-back are all read from here.
+A lease is in one of three sets: its handler is running; the lease is gone, and the runner has
+abandoned a handler that has yet to end; or the handler has finished and the outcome is still to be
+reported. As in the database, the place of a lease is its state, and no counter or list repeats it.
+Free slots, the backlog of reports, the leases to renew and what a shutdown hands back are all read
+from here.
 """
 
 import threading
@@ -41,6 +42,14 @@ class Lease:
     ended_at: float | None = None
     lost: bool = False
     """Another runner has the task, or may have had it since the lease expired."""
+    is_gone: bool = False
+    """The database has said that the attempt is over: it was cancelled or reclaimed."""
+    is_committed: bool = False
+    """The handler's own transaction has completed the task. Its hooks may still run."""
+    is_abandoned: bool = False
+    """The lease is gone, and the handler has not ended within the grace period."""
+    interrupt: Callable[[], object] | None = None
+    """Stops the handler, as far as that can be done, and does not block. Set while it runs."""
     _labels: dict[str, object] | None = None
 
     @property
@@ -93,6 +102,7 @@ class Leases:
     def __init__(self) -> None:
         # Dictionaries serve as ordered sets; their values mean nothing.
         self._running: dict[Lease, None] = {}
+        self._abandoned: dict[Lease, None] = {}
         self._finished: dict[Lease, None] = {}
         self._latest: dict[int, Lease] = {}
         """By `Lease.key`. A task can have two leases here: see `take`."""
@@ -116,13 +126,33 @@ class Leases:
                 self._running[lease] = None
         return leases
 
+    def is_latest(self, lease: Lease) -> bool:
+        """Whether this runner has not claimed the lease's task again."""
+        return self._latest.get(lease.key) is lease
+
+    def abandon(self, lease: Lease) -> bool:
+        """Interrupt a handler whose lease is gone, and free its slot; return whether it still ran.
+
+        The lease is renewed until the handler ends, because that keeps its place in a lane.
+        """
+        with self._lock:
+            if lease not in self._running or lease.is_committed or not lease.is_gone:
+                return False
+            self._abandoned[lease] = self._running.pop(lease)
+            lease.is_abandoned = True
+            self._notify()
+        if interrupt := lease.interrupt:
+            interrupt()
+        return True
+
     def finish(self, lease: Lease, outcome: Outcome) -> bool:
         """Record the outcome of an attempt; return False if it already has one."""
         now = time.monotonic()
         with self._lock:
-            if lease not in self._running:
+            place = self._abandoned if lease.is_abandoned else self._running
+            if lease not in place:
                 return False
-            del self._running[lease]
+            del place[lease]
             lease.outcome = outcome
             lease.ended_at = now
             self._finished[lease] = None
@@ -158,6 +188,11 @@ class Leases:
         with self._lock:
             return list(self._running)
 
+    def unfinished(self) -> list[Lease]:
+        """Return the leases whose handler is running or abandoned."""
+        with self._lock:
+            return [*self._running, *self._abandoned]
+
     def finished(self, limit: int | None = None) -> list[Lease]:
         """Return the leases whose outcome is still to be reported, the first ones first."""
         with self._lock:
@@ -166,7 +201,7 @@ class Leases:
     def held(self) -> list[Lease]:
         """Return all leases."""
         with self._lock:
-            return [*self._running, *self._finished]
+            return [*self.unfinished(), *self._finished]
 
     def wait_for(self, condition: Callable[[], bool], seconds: float) -> bool:
         """Wait until the condition holds, at most for `seconds`; return whether it does.

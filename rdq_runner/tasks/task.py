@@ -146,8 +146,13 @@ class Task:
     def cancelled(self) -> bool:
         """Whether the handler should stop.
 
-        The reason is a shutdown of the runner, a timeout, or a lost lease, after which another
-        runner may have the task. A handler that stops because of it should raise `Cancelled`.
+        The reason is a shutdown of the runner, a timeout, a cancel, or a lost lease, after which
+        another runner may have the task. A handler that stops because of it should raise
+        `Cancelled`.
+
+        After a cancel or a reclaim, a handler that has not ended within the runner's ``grace`` is
+        interrupted as after a timeout. A lease that has only expired in an outage interrupts
+        nothing, because the result may still count.
         """
         return self.cancellation.is_set()
 

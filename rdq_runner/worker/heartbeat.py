@@ -29,10 +29,13 @@ class Heartbeat(Loop):
     seconds or more, this leaves time for a second and a third try.
 
     When a lease is lost, its handler is told to stop. The runner goes on renewing such a lease: the
-    claim token decides whether it still holds the task, and asking costs nothing extra.
+    claim token decides whether it still holds the task, and a cancelled handler keeps its place in
+    a lane that way.
 
     :param lease: the length of a renewed lease; None means each queue's own.
     :param lost: called with each lease that was lost while its handler ran.
+    :param gone: called once with each of these of which the database says so. One that has only
+        expired in an outage may still be ours.
     """
 
     def __init__(
@@ -41,10 +44,12 @@ class Heartbeat(Loop):
         leases: Leases,
         lease: timedelta | None,
         lost: Callable[[Lease], None],
+        gone: Callable[[Lease], object],
     ) -> None:
         super().__init__(session)
         self._longest_patience = session.patience
         self._lost = lost
+        self._gone = gone
         self._leases = leases
         self._lease = lease
         self._planned_at = float("inf")
@@ -74,10 +79,14 @@ class Heartbeat(Loop):
             kept = rdq.heartbeat(*ids_and_tokens(leases), lease=self._lease)
             for lease in leases:
                 lease.plan_renewal(now)
-                if lease.claim.task_id in kept:
+                if lease.claim.task_id in kept and self._leases.is_latest(lease):
                     lease.renewed_at = now
-                else:
+                    lease.lost = lease.is_gone = False
+                elif not (lease.is_gone or lease.is_committed):
+                    lease.is_gone = True
                     self._cancel(lease, "lease lost")
+                    if lease.outcome is None:
+                        self._gone(lease)
         self._planned_at = min((lease.renew_at for lease in leases), default=float("inf"))
         return self._planned_at - now if leases else None
 

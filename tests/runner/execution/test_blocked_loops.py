@@ -81,6 +81,26 @@ def test_a_loop_that_stays_blocked_ends_the_runner_and_costs_the_others_nothing(
     assert scene.loops == []
 
 
+def test_only_the_handler_that_blocks_the_loop_times_out_for_it(queue, start, scene):
+    began = threading.Event()
+
+    @scene.handlers.handler("neighbour", timeout=2)
+    async def neighbour(task):
+        began.set()
+        while task.json()["hangs"] or not scene.free.is_set():
+            await asyncio.sleep(0.01)
+
+    scene.handlers.handler("block-longer", timeout=3)(scene.block)
+    quick, hung = (queue.submit("neighbour", hangs=hangs) for hangs in (False, True))
+    blocking = queue.submit("block-longer")
+    start(handlers=scene.handlers)
+    queue.wait_for_outcomes("FAILED", blocking)
+    assert began.is_set()
+    scene.free.set()
+    queue.wait_for_outcomes("SUCCEEDED", quick)
+    queue.wait_for_outcomes("FAILED", hung)
+
+
 def test_a_task_that_was_taken_over_while_it_waited_does_not_start(queue, start, scene, caplog):
     queue.alter(lease="6 seconds")
     start(handlers=scene.handlers)
