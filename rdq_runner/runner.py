@@ -234,7 +234,10 @@ class Runner:
         self._schedule = schedule = ClaimSchedule(
             concurrency,
             free=lambda: concurrency - leases.running_count,
-            is_backlog_full=lambda: leases.finished_count >= max_unreported,
+            # Without the heartbeat, each long task would lose its lease and an attempt.
+            is_backlog_full=lambda: (
+                leases.finished_count >= max_unreported or database.lacks("heartbeat")
+            ),
             least_pause_seconds=tuning.least_pause_seconds,
         )
 

@@ -133,6 +133,10 @@ class Database:
         """Whether at least one session cannot work with the database now."""
         return bool(self._lost_by)
 
+    def lacks(self, purpose: str) -> bool:
+        """Whether this session cannot work with the database now."""
+        return purpose in self._lost_by
+
     def when_back(self, act: Callable[[], None]) -> None:
         """Call `act` each time a session works again after an error.
 

@@ -13,11 +13,12 @@ from psycopg.conninfo import make_conninfo
 
 from rdq_runner import Task
 from rdq_runner.database.sessions import Database, Session
+from rdq_runner.tuning import Tuning
 from tests.runner.database.test_sessions import lose, use
 from tests.runner.ordeals import registered
 from tests.support.logs import events
 from tests.support.queues import Queue
-from tests.support.runners import Start
+from tests.support.runners import Hold, Start
 from tests.support.waiting import wait_until
 from tools.postgres import Server
 
@@ -64,6 +65,28 @@ def test_a_runner_without_its_listener_polls_is_ready_and_listens_again_when_it_
     wait_until(queue.listener)
     assert others <= login.backends()
     assert events(caplog).count("database unavailable") == 1
+
+
+def test_a_runner_that_cannot_renew_leases_reports_its_tasks_and_claims_no_more(
+    queue: Queue, login: Login, start: Start, hold: Hold
+) -> None:
+    runner = start(dsn=login.dsn, poll_interval=0.05, tuning=Tuning(recovery_seconds=0))
+    held = queue.submit("hold", **hold.payload)
+    hold.wait_until_begun()
+    wait_until(lambda: len(runner._database.backends) == 5)
+    [heartbeat] = [pid for pid, name in runner._database.backends.items() if name == "heartbeat"]
+    login.admit(0)
+    login.end(heartbeat)
+    runner._heartbeat.renew_now(runner._leases.held())
+    wait_until(lambda: runner._database.out)
+    hold.end()
+    queue.wait_for("SUCCEEDED", held)
+    task = queue.submit("ok")
+    failures = runner._heartbeat.session._failures
+    wait_until(lambda: runner._heartbeat.session._failures > failures + 1)
+    assert queue.status(task) == "PENDING"
+    login.admit(-1)
+    queue.wait_for("SUCCEEDED", task)
 
 
 def test_a_session_that_is_refused_a_call_keeps_its_connection_until_it_has_another(
