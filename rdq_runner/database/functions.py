@@ -468,12 +468,12 @@ class Functions:
 
 def complete(connection: psycopg.Connection[Any], claim: Claim) -> bool:
     """Complete a task in the open transaction; return False if the claim was lost."""
-    cursor = connection.cursor(row_factory=scalar_row)
+    cursor = psycopg.Cursor(connection, row_factory=scalar_row)  # a handler may choose another
     return bool(cursor.execute(COMPLETE, [claim.task_id, claim.claim_token]).fetchone())
 
 
 async def complete_async(connection: psycopg.AsyncConnection[Any], claim: Claim) -> bool:
     """Complete a task in the open transaction; return False if the claim was lost."""
-    cursor = connection.cursor(row_factory=scalar_row)
+    cursor = psycopg.AsyncCursor(connection, row_factory=scalar_row)
     await cursor.execute(COMPLETE, [claim.task_id, claim.claim_token])
     return bool(await cursor.fetchone())

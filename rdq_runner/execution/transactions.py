@@ -6,19 +6,21 @@ So the effects of a task in this database happen once, however often it is attem
 Hooks are entered outside the transaction, so they see a commit that fails.
 
 Connections are kept for later attempts, because the first calls of rdq's functions on a new one are
-slow. Before a connection is used again, the session settings of the last handler are reset.
+slow. The next handler finds nothing of the last one's: neither settings of the session, nor
+changes to psycopg's object.
 """
 
 import asyncio
 import logging
 import threading
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Any, Final
 
 import psycopg
+from psycopg.adapt import AdaptersMap
 from psycopg.pq import TransactionStatus
-from psycopg.rows import tuple_row
 
 from rdq_runner.database.functions import RESET, complete, complete_async
 from rdq_runner.database.sessions import Database
@@ -40,6 +42,14 @@ CANCEL_SECONDS: Final = 2.0
 TAKE_SECONDS: Final = 60.0
 
 _REASON_BYTES: Final = 1000
+
+# psycopg refuses to change autocommit and the mode of transactions inside one. It has no public way
+# to restore the last three of these; the tests notice a change.
+_CHANGEABLE: Final = (
+    *("row_factory", "cursor_factory", "server_cursor_factory"),
+    *("prepare_threshold", "prepared_max"),
+    *("_adapters", "_notice_handlers", "_notify_handlers"),
+)
 
 # psycopg refuses commit() and rollback() in a handler, but not the statements. The setting ends
 # with the transaction. That failure is permanent, because a retry could repeat committed writes.
@@ -85,7 +95,7 @@ class Transactions:
             self._overdue.add(lease)
 
         try:
-            with self._limits.limit(lease, timeout, interrupt):
+            with _lent(connection), self._limits.limit(lease, timeout, interrupt):
                 return _transact(connection, handler, lease)
         finally:
             self._give_back(connection)
@@ -135,7 +145,6 @@ class Transactions:
             )
             self._ended.discard(connection)
             if keep:
-                connection.row_factory = tuple_row
                 self._idle.append(connection)
         if not keep:
             connection.close()
@@ -178,9 +187,9 @@ class AsyncTransactions:
     ) -> Outcome:
         """Run a handler, and commit or roll back its transaction."""
         _allow_long_statements(connection, lease)
-        outcome = await _transact_async(connection, handler, lease)
+        with _lent(connection):
+            outcome = await _transact_async(connection, handler, lease)
         if _is_reusable(connection):
-            connection.row_factory = tuple_row
             self._idle.append(connection)
         else:
             await connection.close()
@@ -269,6 +278,20 @@ async def _commit_async(
             outcome = _LOCKED
         raise psycopg.Rollback(transaction)
     return outcome
+
+
+@contextmanager
+def _lent(connection: Connection | AsyncConnection) -> Iterator[None]:
+    """Undo what a handler changes in psycopg's object."""
+    before = {name: getattr(connection, name) for name in _CHANGEABLE}
+    connection._adapters = AdaptersMap(connection.adapters)
+    connection._notice_handlers = connection._notice_handlers.copy()
+    connection._notify_handlers = connection._notify_handlers.copy()
+    try:
+        yield
+    finally:
+        for name, value in before.items():
+            setattr(connection, name, value)
 
 
 def _can_answer(connection: psycopg.BaseConnection[Any]) -> bool:

@@ -10,7 +10,7 @@ No library is imported here. If the application has not imported one, it has no 
 import re
 import sys
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, contextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, contextmanager, suppress
 from typing import Any, Final, LiteralString, NamedTuple, TypeVar
 
 import psycopg
@@ -111,11 +111,17 @@ def _require_postgresql(vendor: str) -> None:
 
 def _opened(open_one: Any, statement: Statement) -> Rows:
     with open_one() as connection:
-        rows = send(connection, statement)
-        # The end of the block may roll back, as with SQLAlchemy or contextlib.closing.
-        if sender(connection) in (_psycopg, _psycopg2, _sqlalchemy, _session):
+        if sender(connection) not in (_psycopg, _psycopg2, _sqlalchemy, _session):
+            return send(connection, statement)
+        # The end of the block may roll back, as with contextlib.closing, or do nothing at all.
+        try:
+            rows = send(connection, statement)
             with _unless_in_block():
                 connection.commit()
+        except BaseException:
+            with suppress(Exception):  # the first error says more
+                connection.rollback()
+            raise
     return rows
 
 
@@ -128,10 +134,16 @@ async def _opened_async(open_one: Any, statement: Statement) -> Rows:
             connection = await stack.enter_async_context(connection)
         else:  # as from asyncpg.connect
             stack.push_async_callback(connection.close)
-        rows = await send_async(connection, statement)
-        if async_sender(connection) in (_psycopg_async, _sqlalchemy_async, _session_async):
+        if async_sender(connection) not in (_psycopg_async, _sqlalchemy_async, _session_async):
+            return await send_async(connection, statement)
+        try:
+            rows = await send_async(connection, statement)
             with _unless_in_block():
                 await connection.commit()
+        except BaseException:
+            with suppress(Exception):
+                await connection.rollback()
+            raise
     return rows
 
 

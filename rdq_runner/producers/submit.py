@@ -114,7 +114,8 @@ def submit(
     Custom row factories, codecs and encodings are fine. Behind a transaction pooler, where prepared
     statements can fail, give psycopg ``prepare_threshold=None``. If a session has several
     databases, pass ``session.connection(bind_arguments={"mapper": Order})``. If you pass a
-    function, rdq commits and closes what it returns, so never return a connection that is in use.
+    function, rdq commits or rolls back what it returns and leaves its ``with`` block, so never
+    return a connection that is in use. rdq changes no setting of a connection.
 
     The SQLSTATE of a refusal is ``error.sqlstate`` in psycopg and asyncpg, and ``error.pgcode`` in
     psycopg2. SQLAlchemy has the driver's error in ``error.orig``, and Django in

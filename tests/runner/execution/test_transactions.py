@@ -7,6 +7,9 @@ from typing import Any
 
 import psycopg
 import pytest
+from psycopg.pq import Format
+from psycopg.rows import dict_row
+from psycopg.types.string import TextLoader
 
 from rdq_runner import Task
 from rdq_runner.database.sessions import Database
@@ -166,6 +169,46 @@ def test_transactions_share_a_connection_but_not_its_settings(
     assert len(seen) == 3
     assert {row[1:] for row in seen} == {("rdq-runner runner-1", None)}
     assert len({row[0] for row in seen}) == 1
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_handler_gets_the_connection_as_the_first_one_got_it(
+    queue: Queue, start: Start, is_async: bool, fails: bool
+) -> None:
+    seen: list[object] = []
+    heard: list[object] = []
+    names = (
+        "autocommit isolation_level read_only deferrable prepare_threshold prepared_max"
+        " row_factory cursor_factory server_cursor_factory"
+    )
+    notice = "do $$ begin raise notice 'once'; end $$"
+
+    def meddle(connection: Any) -> None:
+        state = [getattr(connection, name) for name in names.split()]
+        loader = connection.adapters.get_loader(psycopg.adapters.types["int4"].oid, Format.TEXT)
+        seen.append((connection.info.backend_pid, loader, *state))
+        connection.prepare_threshold, connection.prepared_max = 0, 3
+        connection.row_factory = dict_row
+        connection.cursor_factory = psycopg.AsyncRawCursor if is_async else psycopg.RawCursor
+        connection.server_cursor_factory = None
+        connection.adapters.register_loader("int4", TextLoader)
+        connection.add_notice_handler(heard.append)
+
+    def act(task: Task, connection: Any) -> None:
+        meddle(connection)
+        connection.execute(notice)
+        connection.execute("select 1 / $1", [int(not fails)])
+
+    async def act_async(task: Task, connection: Any) -> None:
+        meddle(connection)
+        await connection.execute(notice)
+        await connection.execute("select 1 / $1", [int(not fails)])
+
+    queue.alter(max_attempts=1)
+    start(handlers=registered(act_async if is_async else act, transactional=True), concurrency=1)
+    queue.wait_for("DEAD" if fails else "SUCCEEDED", *[queue.submit("act") for _ in range(3)])
+    assert (len(seen), len(set(seen)), len(heard)) == (3, 1, 3)
 
 
 @pytest.mark.parametrize("is_async", [False, True])

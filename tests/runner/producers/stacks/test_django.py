@@ -78,6 +78,35 @@ def test_a_task_is_part_of_the_atomic_block(project: Project, queue: Queue, opti
     take(queue.db, [UUID(word) for word in (project.folder / "ids").read_text().split()])
 
 
+def test_migrate_and_submit_leave_the_connection_as_it_was(project: Project, queue: Queue) -> None:
+    configure(project, OPTIONS={"isolation_level": 3})
+    queue.db.execute("drop schema rdq cascade; create schema if not exists public")
+    project.write("""# script.py
+import contextlib, django.core.management
+from django.db import DatabaseError, connection
+from rdq_runner import submit
+
+def state():
+    with connection.cursor() as cursor:
+        cursor.execute("select name, setting from pg_settings where name !~ '[.]'")
+        own = connection.connection
+        return cursor.fetchall(), own, own.autocommit, own.isolation_level, own.prepare_threshold
+
+django.setup()
+connection.cursor().execute("set lock_timeout = '66s'; set client_min_messages = log")
+before = state()
+django.core.management.call_command("migrate", "rdq")
+assert state() == before
+connection.cursor().execute("select rdq.create_queue('q')")
+for queue in ("q", "nowhere"):
+    with contextlib.suppress(DatabaseError):
+        submit(connection, queue, "h", "x")
+    assert state() == before
+""")
+    project.type("python script.py")
+    assert queue.db.execute("select queue from rdq.tasks").fetchall() == [("q",)]
+
+
 def test_a_killed_connection_costs_one_attempt(project: Project, queue: Queue) -> None:
     configure(project, CONN_MAX_AGE=None)
     project.write(HANDLERS)
