@@ -75,7 +75,8 @@ def test_a_handler_that_waits_for_a_poolers_connection_spends_no_attempt(
     sdk: JavaSdk, variables: Environment, db: Connection, start_pooler: StartPooler, tmp_path: Path
 ) -> None:
     pooler = start_pooler("transaction", 1).dsn
-    urls = jdbc_url(variables_of(pooler)), jdbc_url(variables)
+    # With this option the login runs no statement, so what waits is the handler's BEGIN.
+    urls = jdbc_url(variables_of(pooler)) + "&assumeMinServerVersion=14", jdbc_url(variables)
     program = sdk.program((PROGRAMS / "Pooled.java").read_text())
     db.execute("select rdq.submit('payments', 'book', '1'::json)")
     # The first renewal comes after five seconds, and so after the handler's timeout of four.
