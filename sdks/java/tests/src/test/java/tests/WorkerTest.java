@@ -296,6 +296,14 @@ class WorkerTest extends DatabaseTest {
   }
 
   @Test
+  void aTaskThatDiesOfAHandBackIsNamedInTheLog() throws Throwable {
+    configure("{\"max_releases\": 0, \"max_attempts\": 1}");
+    UUID id = submit(1);
+    String log = Log.of(() -> worker().handle(raw, (task, context) -> {}).build().runUntilIdle());
+    assertTrue(log.contains("Task " + id + " is a dead letter"), log);
+  }
+
+  @Test
   void aDroppedQueueStopsNoOtherAndIsServedWhenItIsBack() throws Exception {
     TaskType<byte[]> old = TaskType.ofBytes(queue + ".old", "raw");
     db.queryForList("select rdq.create_queue(?)", queue + ".old");

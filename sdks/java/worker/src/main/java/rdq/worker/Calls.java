@@ -88,10 +88,11 @@ final class Calls {
   void report(List<Attempt> group, Outcome outcome) throws SQLException {
     Object tokens = Attempt.tokens(group);
     if (outcome instanceof Outcome.Released released) {
-      Set<UUID> held = Set.copyOf(session.query(row -> row.getObject(1, UUID.class),
-          "select rdq.release(" + CLAIMS + ", ?::text, make_interval(secs => ?::float8))",
-          Attempt.ids(group), tokens, tokens, released.reason(), Sql.seconds(released.delay())));
-      group.forEach(attempt -> observer.ended(attempt, new Verdict(!held.contains(attempt.task().id()), null, null)));
+      var verdicts = new HashMap<UUID, Verdict>();
+      session.query(row -> verdicts.put(row.getObject(1, UUID.class), new Verdict(false, null, row.getString(2))),
+          "select task_id, dead_reason from rdq.hand_back(" + CLAIMS + ", ?::text, make_interval(secs => ?::float8))",
+          Attempt.ids(group), tokens, tokens, released.reason(), Sql.seconds(released.delay()));
+      group.forEach(attempt -> observer.ended(attempt, verdicts.getOrDefault(attempt.task().id(), Verdict.STALE)));
     } else {
       String failure = outcome instanceof Outcome.Failed failed ? Json.write(failed.failure()) : null;
       observer.ended(group.get(0), session.query(Calls::verdict, "select * from rdq.report(" + CLAIMS + ", array[?::jsonb])",

@@ -25,6 +25,7 @@ final class Observer {
   /** What the database has made of a report. The texts may be null. */
   record Verdict(boolean stale, String errorClass, String deadReason) {
     static final Verdict NONE = new Verdict(false, null, null);
+    static final Verdict STALE = new Verdict(true, null, null);
   }
 
   /** Takes the answer to an attempt's next report. One that has none was completed by its own transaction. */
