@@ -51,6 +51,7 @@
 --   which lane is next                                 lanes/turn.sql, lanes/serve.sql
 --   when a circuit breaker opens and closes            lanes/breaker.sql, _judged()
 --   which dead letters a filter matches                operate/filter.sql, _matches()
+--   when an attempt hangs, when a runner is to blame   watch/running.sql, watch/failing_runners.sql
 --   what the audit records                             base/audit.sql
 --   how a task commits on Citus, and on which node     cluster/commit.sql, coordinator/front.sql
 --   which of two schemas is newer                      base/revision.sql
@@ -259,9 +260,11 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir watch/lanes.sql
 \ir watch/running.sql
 \ir watch/recent_stats.sql
+\ir watch/failing_runners.sql
 \ir watch/doctor.sql
 \ir watch/doctor_queues.sql
 \ir watch/doctor_tasks.sql
+\ir watch/doctor_attempts.sql
 \ir watch/doctor_lanes.sql
 \ir watch/doctor_access.sql
 \ir watch/doctor_server.sql

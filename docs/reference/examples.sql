@@ -114,6 +114,9 @@ select * from rdq.attempt_limit(:'task_id');
 -- rdq.queue_overview
 select queue, scheduled, retrying, in_backoff, succeeded_per_minute from rdq.queue_overview();
 
+-- rdq.failing_runners
+select runner, handler, failures, attempts from rdq.failing_runners('payments');
+
 -- rdq.queue_health
 select queue, failed, cancelled, hung from rdq.queue_health();
 

@@ -8,7 +8,14 @@ from uuid import UUID
 from rdq_runner.database.enumerations import OPEN_REDRIVE_STATES
 from rdq_runner.operations.statements import Arguments, Statement, json_object, query, select
 
-QUEUES: Final = Statement("select * from rdq.queue_stats order by queue")
+_EXACT_COUNTS: Final = "rdq.queue_stats join rdq.queue_health(exact => true) using (queue)"
+# The aggregates give a task that does not run its row.
+_ATTEMPT: Final = (
+    "lateral (select max(claimed_at) as claimed_at, max(attempt_age) as attempt_age"
+    " from rdq.running_tasks where task_id = t.task_id and t.status = 'IN_FLIGHT') r"
+)
+
+QUEUES: Final = Statement(f"select * from {_EXACT_COUNTS} order by queue")
 PAUSED_QUEUES: Final = Statement("select queue from rdq.queues where paused_at is not null")
 RUNNERS: Final = Statement("select * from rdq.runners order by alive desc, runner", name="runners")
 TOKENS: Final = Statement("select * from rdq.tokens")
@@ -16,16 +23,15 @@ TOKENS: Final = Statement("select * from rdq.tokens")
 
 def queue(queue: str) -> Statement:
     """Return the settings of a queue, and count its tasks by state."""
-    return Statement(
-        "select * from rdq.queues join rdq.queue_stats using (queue) where queue = %(queue)s",
-        {"queue": queue},
-    )
+    text = f"select * from rdq.queues join ({_EXACT_COUNTS}) using (queue) where queue = %(queue)s"
+    return Statement(text, {"queue": queue})
 
 
 def queue_overview(queue: str | None = None) -> Statement:
     """Return the settings and the recent counts of one queue, or of all."""
     which = "order by queue" if queue is None else "where queue = %(queue)s"
-    text = f"select * from rdq.queues join rdq.queue_overview() using (queue) {which}"
+    counts = "join rdq.queue_overview() using (queue) join rdq.queue_health() using (queue)"
+    text = f"select * from rdq.queues {counts} {which}"
     return Statement(text, {"queue": queue}, "queue_overview")
 
 
@@ -110,8 +116,8 @@ def cancelled_in_lane(queue: str, lane: str) -> Statement:
 
 def task(task_id: UUID) -> Statement:
     """Return the status of a task."""
-    text = "select * from rdq.tasks t, rdq.attempt_limit(t.task_id) where task_id = %(id)s"
-    return Statement(text, {"id": task_id}, "task")
+    rows = f"rdq.tasks t, rdq.attempt_limit(t.task_id), {_ATTEMPT}"
+    return Statement(f"select * from {rows} where task_id = %(id)s", {"id": task_id}, "task")
 
 
 def tasks(queue: str, status: str, max_rows: int, after: str | None) -> Statement:
@@ -124,15 +130,16 @@ def tasks(queue: str, status: str, max_rows: int, after: str | None) -> Statemen
         " max(destination) as destination from rdq.tasks"
         " where task_id = t.task_id and (select true from rdq.sources s where s.queue = t.queue)"
     )
-    return replace(page, text=f"{page.text} t, rdq.attempt_limit(t.task_id), lateral ({later}) v")
+    more = f"rdq.attempt_limit(t.task_id), lateral ({later}) v, {_ATTEMPT}"
+    return replace(page, text=f"{page.text} t, {more}")
 
 
 def lane_tasks(queue: str, lane: str, max_rows: int, after: str | None) -> Statement:
     """Return a page of the tasks that wait in a lane, with the columns of `tasks`."""
     arguments = {"queue": queue, "lane": lane, "max_rows": max_rows, "after": after}
-    page = select("t.*, a.*, w.page from ", "lane_tasks", arguments)
+    page = select("t.*, a.*, r.*, w.page from ", "lane_tasks", arguments)
     task = "lateral (select * from rdq.tasks where task_id = w.task_id limit 1) t"
-    return replace(page, text=f"{page.text} w, {task}, rdq.attempt_limit(w.task_id) a")
+    return replace(page, text=f"{page.text} w, {task}, rdq.attempt_limit(w.task_id) a, {_ATTEMPT}")
 
 
 def cancel_lane(queue: str, lane: str, until: datetime, reason: str | None = None) -> Statement:

@@ -126,7 +126,7 @@ class Trend(Struct):
 class TotalQuery(Filter, kw_only=True):
     """The parameters of `rdq.dlq_totals`."""
 
-    group_by: Literal["error_type", "handler", "code_version", "lane"] = "lane"
+    group_by: Literal["error_type", "handler", "code_version", "lane", "runner"] = "lane"
     redrive_id: UUID | None = None
     max_rows: MaxRows = 100
 
@@ -177,7 +177,7 @@ async def list_groups(call: Call, query: PageQuery) -> Response:
 
 @route("GET", "/dead-letters/totals", {200: Top[Total]}, errors=[404])
 async def get_totals(call: Call, query: TotalQuery) -> Top[Total]:
-    """Count dead letters by lane, error type, handler or code version, the largest count first."""
+    """Count dead letters by lane, error type, handler, code version or runner, the most first."""
     read = partial(statements.filtered, "dlq_totals", arguments(query), group_by=query.group_by)
     return await top(call, Total, query.max_rows, read)
 
@@ -194,7 +194,8 @@ async def get_timeline(call: Call, query: TimelineQuery) -> Top[Bucket]:
 async def get_trends(call: Call, query: TrendQuery) -> Top[Trend]:
     """Count deaths over time, also of tasks that were redriven or purged since.
 
-    `counts` has a number for each `bucket` of seconds from `first_bucket_at` on.
+    `counts` has a number for each `bucket` of seconds from `first_bucket_at` on. Cancels count only
+    with the `dead_reason` `CANCELLED`.
     """
     given = arguments(query) | {"bucket": timedelta(seconds=query.bucket)}
     read = partial(statements.query, "dead_letter_trends", **given)

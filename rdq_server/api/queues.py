@@ -40,7 +40,9 @@ class Source(Struct):
 
 
 class QueueStats(Struct):
-    """A row of `rdq.queue_overview`. Large counts may be as old as `counted_at`."""
+    """A row of `rdq.queue_overview`, with the columns of `rdq.queue_health`. Large counts may be as
+    old as `counted_at`.
+    """
 
     queue: str
     paused: bool
@@ -57,6 +59,11 @@ class QueueStats(Struct):
     in_backoff: int
     retrying_estimated: bool
     succeeded_per_minute: int
+    failed: int
+    cancelled: int
+    oldest_failed_age: float | None
+    oldest_attempt_age: float | None
+    hung: int
 
 
 class Queue(QueueStats):

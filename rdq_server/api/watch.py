@@ -40,6 +40,23 @@ class Runner(Struct):
     alive: bool
 
 
+class FailingRunner(Struct):
+    """A row of `rdq.failing_runners`."""
+
+    queue: str
+    handler: str
+    runner: str
+    attempts: int
+    failures: int
+    other_attempts: int
+    other_failures: int
+    first_failed_at: Time
+    last_failed_at: Time
+    sample_task_id: UUID
+    fingerprints: list[str]
+    summary: str
+
+
 class AuditEntry(Struct):
     """A row of `rdq.audit_log`."""
 
@@ -113,6 +130,12 @@ class SearchQuery(Input):
 async def list_runners(call: Call) -> Page[Runner]:
     """List the runners that were seen in the last day, those that are alive first."""
     return whole(Runner, await call.look(queries.RUNNERS))
+
+
+@route("GET", "/queues/{queue}/failing-runners", {200: Page[FailingRunner]})
+async def list_failing_runners(call: Call, queue: Name) -> Page[FailingRunner]:
+    """List the runners that have failed in the last day where others succeeded."""
+    return whole(FailingRunner, await call.look(statements.query("failing_runners", queue=queue)))
 
 
 @route("GET", "/audit", paged(Page[AuditEntry]), errors=[429])

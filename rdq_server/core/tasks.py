@@ -24,7 +24,8 @@ class Task(Struct):
     """A row of `rdq.tasks`, with the columns of `rdq.attempt_limit`.
 
     A task with `sent_at` is back at its broker, at `destination`, and waits for its window. Ignore
-    its `lease_expires_at`. A success is `presumed` if the message did not come back.
+    its `lease_expires_at`. A success is `presumed` if the message did not come back. While
+    a worker runs it, `claimed_at` and `attempt_age`, in seconds, say for how long.
     """
 
     task_id: UUID
@@ -52,6 +53,8 @@ class Task(Struct):
     sent_at: Time | None
     presumed: bool
     destination: str | None
+    claimed_at: Time | None
+    attempt_age: float | None
 
 
 class TaskDetails(Task):

@@ -243,7 +243,7 @@ begin
   return rdq._event(
     kind, letter.queue,
     case kind when 'dead' then '/tasks/' || letter.task_id else format('/causes/%s?queue=%s', letter.fingerprint, letter.queue) end,
-    format('%s task of `%s` died in queue `%s`%s (%s).%s',
+    format(case letter.reason when 'CANCELLED' then '%s task of `%s` was cancelled in queue `%s`%s.' else '%s task of `%s` died in queue `%s`%s (%s).%s' end,
       case kind when 'dead' then 'A' when 'new_cause' then 'New cause: a' else 'A resolved cause has returned: a' end,
       letter.handler, letter.queue, ', lane ' || rdq._quoted_for_chat(lane), letter.reason,
       E'\n' || rdq._quoted_for_chat(nullif(concat_ws(': ', letter.error_type, letter.message), ''))),

@@ -56,7 +56,7 @@ comment on function rdq.dlq_groups(jsonb, integer, text) is
 of `rdq.dlq_list`.
 
 `share` is the group''s part of all matching dead letters, from 0 to 1. `growing` is true if one of the group died
-in the last five minutes. The sample is the one that died last.
+in the last five minutes, and not by a cancel. The sample is the one that died last.
 
 - `messages`: the five most frequent, each with `message`, `count` and one whole `example`. If there are more, words that
   vary are shown as `<*>`. `other_messages` counts the dead letters with any other.
@@ -92,27 +92,35 @@ declare
   visible constant jsonb := rdq._without_idle_bounds(rdq._visible_filter(filter));
   patterns constant text[] collate "C" := rdq._queue_patterns('viewer');
   key constant text collate "C" := group_by;
-  in_index constant boolean := rdq._counts_in_index(visible);
+  in_index constant boolean := key <> 'runner' and rdq._counts_in_index(visible);
   listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
-  if (key in ('error_type', 'handler', 'code_version', 'lane')) is not true then
+  if (key in ('error_type', 'handler', 'code_version', 'lane', 'runner')) is not true then
     raise sqlstate 'RD002' using
       message = format('group_by is unknown: %s', coalesce(left(group_by, 60), 'null')),
-      hint = 'Give error_type, handler, code_version or lane.';
+      hint = 'Give error_type, handler, code_version, lane or runner.';
   end if;
   return query
   with counted as materialized (
     select
       case key when 'lane' then d.lane_id end as lane_id, d.queue, d.fingerprint, d.code_version, d.handler, d.error_type,
-      count(*) as size
+      count(*) as size,
+      -- Of the attempt that _bury() has taken the error from.
+      case key when 'runner' then (
+        select a.runner
+        from rdq.attempt a
+        where a.task_id = d.task_id and (a.outcome <> 'RELEASED' or d.reason = 'UNROUTABLE')
+        order by a.attempt_no desc
+        limit 1
+      ) end as runner
     from rdq._dead_matching(visible, patterns) d
     where not in_index or key = 'lane' and d.lane_id is not null
-    group by 1, 2, 3, 4, 5, 6
+    group by 1, 2, 3, 4, 5, 6, 8
   ),
   -- dead_by_lane_cause has no entry for a dead letter without a lane. Those are what dead_by_cause has more.
   rest as (
-    select null::uuid, c.queue, c.fingerprint, c.code_version, c.handler, c.error_type, sum(c.size)::bigint
+    select null::uuid, c.queue, c.fingerprint, c.code_version, c.handler, c.error_type, sum(c.size)::bigint, null
     from (
       select c.queue, c.fingerprint, c.code_version, c.handler, c.error_type, c.size from rdq._causes_counted(visible, patterns) c
       union all
@@ -124,7 +132,8 @@ begin
   ),
   cause as materialized (
     select c.*, case key
-      when 'lane' then c.lane_id::text when 'handler' then c.handler when 'error_type' then c.error_type else c.code_version
+      when 'lane' then c.lane_id::text when 'handler' then c.handler when 'error_type' then c.error_type
+      when 'runner' then c.runner else c.code_version
     end collate "C" as value
     from (select * from counted union all select * from rest) c
   ),
@@ -147,13 +156,14 @@ end
 $$;
 
 comment on function rdq.dlq_totals(jsonb, text, integer) is
-'Counts the matching dead letters by `error_type`, `handler`, `code_version` or `lane`, with the largest count first. An
+'Counts the matching dead letters by `error_type`, `handler`, `code_version`, `lane` or `runner`, with the largest count first. An
 outage that hits ten handlers is ten groups in `rdq.dlq_groups`, and one error type here. The filter is that of
 `rdq.dlq_list`.
 
-`name` is the error type, handler, code version or lane; it is null for dead letters that have none. Lanes of the same
+`name` is the error type, handler, code version, lane or runner; it is null for dead letters that have none. Lanes of the same
 name in two queues are two rows. `causes` counts the fingerprints, and `share` is the part of all matching dead letters,
-from 0 to 1.
+from 0 to 1. The runner is that of the last failure. It is looked up for each dead letter, so narrow the filter if there are
+millions.
 
 Errors: RD001, RD002, RD003, RD007.';
 
@@ -184,7 +194,13 @@ begin
   return query
   select
     g.fingerprint, e.handler, e.error_type, g.size, e.first_at, e.last_at, g.queues, g.reasons, g.classes, g.versions,
-    e.task_id, e.message, g.share::double precision, rdq._is_growing(e.last_at), g.size || ' ' || g.fingerprint
+    e.task_id, e.message, g.share::double precision,
+    rdq._is_growing(e.last_at) and ('CANCELLED' <> all (g.reasons) or exists (
+      select
+      from rdq._newest_of_cause(g.fingerprint, e.last_at, 1000) d
+      where d.reason <> 'CANCELLED' and rdq._is_growing(d.dead_at) and rdq._matches(d, filter, patterns)
+    )),
+    g.size || ' ' || g.fingerprint
   from (
     select
       c.fingerprint, sum(c.size)::bigint as size, sum(c.size) / sum(sum(c.size)) over () as share,

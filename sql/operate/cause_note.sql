@@ -108,7 +108,7 @@ as $$
     left join lateral (
       select c.id, c.code_version
       from rdq._counts_of_cause(n.queue, n.fingerprint, n.resolved_at) c
-      where array_position(n.old_versions, c.code_version) is null
+      where array_position(n.old_versions, c.code_version) is null and c.reason <> 'CANCELLED'
       limit 1
     ) back on true
     order by n.noted_at desc

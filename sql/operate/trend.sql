@@ -37,7 +37,7 @@ as $$
   select t.*
   from rdq._trend_buckets(since, until, bucket) b
   cross join lateral rdq._dead_letter_trends(
-    rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, null, null)),
+    rdq._redrivable(rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, null, null))),
     rdq._pasted_fingerprints(fingerprints) collate "C", b.since_at, b.buckets, bucket, group_by collate "C", max_rows
   ) t
 $$;
@@ -47,7 +47,7 @@ comment on function rdq.dead_letter_trends(
 ) is
 'Counts deaths over time, with a row for each cause, queue or code version. Deaths count for 90 days, even if their dead
 letters are redriven or purged; a task that died twice counts twice. Growing rows come first, then the largest. The
-filter is that of `rdq.dead_letters`.
+filter is that of `rdq.dead_letters`. A cancel is no failure, so it counts only if `dead_reason` is `CANCELLED`.
 
 - `since` and `until` are widened to whole buckets, of which there may be 1,000. The defaults are those of
   `rdq.dead_letter_timeline`.
@@ -141,7 +141,7 @@ begin
       date_bin(bucket, c.last_at, since_at) as at, sum(c.deaths)::bigint as deaths,
       min(c.first_at) as first_at, max(c.last_at) as last_at,
       bool_or(case
-        when rdq._is_growing(c.last_at) then rdq._is_growing(rdq._last_still_dead(c.queue, c.fingerprint))
+        when rdq._is_growing(c.last_at) and c.reason <> 'CANCELLED' then rdq._is_growing(rdq._last_still_dead(c.queue, c.fingerprint))
       end) is true as growing,
       min(c.handler) filter (where group_by = 'fingerprint') as handler,
       min(c.error_type) filter (where group_by = 'fingerprint') as error_type
@@ -182,20 +182,20 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
-  -- If other queues have a hundred newer dead letters of the cause, the last of them stands in.
+  -- If a hundred newer dead letters of the cause are cancelled or of other queues, the last of them stands in.
   return (
     select d.dead_at
     from (
-      select d.queue, d.dead_at, row_number() over (rows current row) as place
+      select d.queue, d.reason, d.dead_at, row_number() over (rows current row) as place
       from rdq._newest_of_cause(fingerprint, 'infinity', 100) d
     ) d
-    where d.queue = _last_still_dead.queue or d.place = 100
+    where d.queue = _last_still_dead.queue and d.reason <> 'CANCELLED' or d.place = 100
     limit 1
   );
 end
 $$;
 
-comment on function rdq._last_still_dead(text, text) is 'Returns when the newest dead letter of a cause died in a queue, or null.';
+comment on function rdq._last_still_dead(text, text) is 'Returns when the newest dead letter of a cause died in a queue, or null. Cancels do not count.';
 
 create or replace function rdq._death_counts(filter jsonb, fingerprints text[], since_at timestamptz, before_at timestamptz)
 returns setof rdq.death_count

@@ -5,7 +5,7 @@
 --
 -- A viewer is told about the queues that it may see, and about the server. Only those who may see every queue are told
 -- about roles. The doctor reads no whole table, unless it is asked to. It searches the tables of rdq by index, and
--- counts nothing beyond a thousand.
+-- counts nothing beyond a thousand. A cancel is no failure, so it does not speak of cancelled tasks unless they are in the way.
 
 create or replace function rdq.doctor(deep boolean default false)
 returns table (severity text, subject text, finding text, advice text)
@@ -45,6 +45,9 @@ as $$
   cross join lateral (
     select * from rdq._doctor_waiting(v.patterns)
     union all select * from rdq._doctor_retrying(v.patterns)
+    union all select * from rdq._doctor_hung(v.patterns)
+    union all select * from rdq._doctor_failing_runners(v.patterns)
+    union all select * from rdq._doctor_schedules(v.patterns)
     union all select * from rdq._doctor_lanes(v.patterns, deep)
     union all select * from rdq._doctor_clock(v.patterns, deep)
     union all select * from rdq._doctor_upkeep(v.patterns)

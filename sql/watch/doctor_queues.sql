@@ -25,6 +25,11 @@ as $$
     from rdq.queue q
     cross join lateral (select o.due_at, o.laned_at, o.expires_at from rdq._oldest(q.queue) o offset 0) o
     where rdq._permitted(q.queue, patterns)
+  ),
+  held as materialized (
+    select h.*
+    from (select array_agg(q.queue) from queue q where q.due_for > interval '5 minutes' having count(*) > 0) w (queues)
+    cross join lateral rdq._held_slots(w.queues, patterns) h
   )
   select
     'warning', q.queue,
@@ -32,15 +37,17 @@ as $$
       when q.unlaned_for
         then format('%s due, the oldest for %s, %s', rdq._due_tasks(q.queue, false), rdq._in_words(ready.span), w.finding)
       else format('a lane has been waiting for a worker for %s, %s', rdq._in_words(ready.span), w.finding)
-    end,
-    case when w.alive > 0
-      then format('select * from rdq.runners where queues is null or %L = any (queues);  -- if all are busy, start another or raise its --concurrency', q.queue)
+    end || coalesce(h.finding, ''),
+    case
+      when h.advice is not null then h.advice
+      when w.alive > 0 then format('select * from rdq.runners where queues is null or %L = any (queues);  -- if all are busy, start another or raise its --concurrency', q.queue)
       else format('select * from rdq.runners where alive;'
         '  -- then, in a shell: rdq-runner run --queue %s --handlers myapp.handlers  # the module with your handlers', q.queue)
     end
   from queue q
   cross join lateral rdq._workers_of(q.queue) w
   cross join lateral (select greatest(q.unlaned_for, q.lanes_for) as span) ready
+  left join held h on h.queue = q.queue
   where q.blocked_by is null and ready.span > interval '1 minute'
     -- _doctor_sources() reports those that wait for an intake.
     and not rdq._returns(q.queue)
@@ -48,10 +55,12 @@ as $$
   union all
   select
     'info', q.queue,
-    format('%s due, the oldest for %s, while the queue has reached its max_running of %s',
-      rdq._due_tasks(q.queue, true), rdq._in_words(q.due_for), q.max_running),
-    format('select rdq.alter_queue(%L, ''{"max_running": %s}'');  -- only if what the tasks call can take more', q.queue, 2 * q.max_running)
+    format('%s due, the oldest for %s, while the queue has reached its max_running of %s%s',
+      rdq._due_tasks(q.queue, true), rdq._in_words(q.due_for), q.max_running, h.finding),
+    coalesce(h.advice,
+      format('select rdq.alter_queue(%L, ''{"max_running": %s}'');  -- only if what the tasks call can take more', q.queue, 2 * q.max_running))
   from queue q
+  left join held h on h.queue = q.queue
   where q.blocked_by = 'queue_max_running' and q.due_for > interval '5 minutes'
   union all
   select
@@ -265,13 +274,17 @@ as $$
   )
   select
     'info', q.queue,
-    format('%s, the oldest for %s%s', rdq._counted(rdq._dead_letters_since(q.queue, '-infinity'), 'dead letter', 'dead letters'),
-      rdq._in_words(q.dead_for),
-      '; growing: ' || rdq._counted(nullif(fresh, 0), 'died', 'died') || ' in the last five minutes'),
+    -- The times are among those of cancelled tasks, so the search for them may give up.
+    concat(rdq._counted(failed, 'dead letter', 'dead letters'),
+      ', the oldest for ' || (select rdq._in_words(statement_timestamp() - d.dead_at) from rdq._failed_since(q.queue, '-infinity', 5000) d limit 1),
+      '; growing: ' || (
+        select rdq._counted(nullif(count(*), 0), 'died', 'died')
+        from (select from rdq._failed_since(q.queue, statement_timestamp() - interval '5 minutes', 5000) limit 1001) d
+      ) || ' in the last five minutes'),
     format('select * from rdq.causes where queue = %L;', q.queue)
   from queue q
-  cross join lateral rdq._dead_letters_since(q.queue, statement_timestamp() - interval '5 minutes') fresh
-  where q.dead_for is not null
+  cross join lateral rdq._failed_letters(q.queue) failed
+  where q.dead_for is not null and failed > 0
   union all
   select
     'info', q.queue, 'dead letters or notes have fingerprints of an earlier version, so one fault can look like two causes',
@@ -295,23 +308,39 @@ $$;
 comment on function rdq._doctor_ended(text[]) is
 'Finds queues that have dead letters, old fingerprints, or ended tasks that should have been deleted by now.';
 
-create or replace function rdq._dead_letters_since(queue text, since timestamptz) returns bigint
-language sql stable
--- Runs with the settings of _doctor_ended(), and reads dead_by_queue as that does.
+create or replace function rdq._failed_letters(queue text) returns bigint
+language plpgsql stable
+-- Runs with the settings of _doctor_ended().
 as $$
-  select count(*)
-  from (
-    select
-    from rdq.dead d
-    where (d.queue, d.dead_at) > (_dead_letters_since.queue, since)
-      and (d.queue, d.dead_at) <= (_dead_letters_since.queue, 'infinity'::timestamptz)
-    order by d.queue, d.dead_at
-    limit 1001
-  ) d
+declare
+  failed bigint := 0;
+  after text collate "C" := '';
+  letter record;
+begin
+  -- Reads dead_by_cause, in which the cancelled tasks of a fingerprint lie together, and jumps over them.
+  <<jumps>>
+  for jump in 1 .. 1000 loop
+    for letter in
+      select d.fingerprint, d.reason
+      from rdq.dead d
+      where (d.queue, d.fingerprint, d.reason) > (_failed_letters.queue collate "C", after, 'CANCELLED')
+        and d.queue <= _failed_letters.queue collate "C"
+      order by d.queue, d.fingerprint, d.reason
+      limit 1001
+    loop
+      after := letter.fingerprint;
+      continue jumps when letter.reason = 'CANCELLED';
+      failed := failed + 1;
+      exit when failed > 1000;
+    end loop;
+    exit;
+  end loop;
+  return failed;
+end
 $$;
 
-comment on function rdq._dead_letters_since(text, timestamptz) is
-'Counts the dead letters of a queue that died since a time; 1001 means more than a thousand.';
+comment on function rdq._failed_letters(text) is
+'Counts the dead letters of a queue that were not cancelled; 1001 means more than a thousand.';
 
 create or replace function rdq._doctor_redrives(patterns text[])
 returns table (severity text, subject text, finding text, advice text)

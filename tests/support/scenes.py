@@ -83,6 +83,7 @@ EXAMPLES = {
     "pause_lane": Example("operator", given={"lane": "a/b"}),
     "resume_lane": Example("operator", given={"lane": "$paused_lane"}),
     "list_runners": Example("viewer"),
+    "list_failing_runners": Example("viewer"),
     "list_audit": Example("viewer", given=_QUEUE),
     "doctor": Example("viewer"),
     "search": Example("viewer", given={**_QUEUE, "term": "card"}),

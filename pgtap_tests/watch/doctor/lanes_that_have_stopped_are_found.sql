@@ -10,7 +10,7 @@ select rdq.create_queue('strict', '{"lane_order": "strict"}'), rdq.create_queue(
 select rdq.submit(q.queue, 'h', 'x', lane => :'lane') from rdq.queues q;
 
 select rdq.cancel(rdq.submit('strict', 'h', 'x', lane => :'lane'));
-select doesnt_match(pg_temp.found('strict'), 'lane', 'a dead letter that the lane has not reached stops nothing');
+select is(pg_temp.found('strict'), null, 'a dead letter that the lane has not reached stops nothing');
 select c.task_id as head, c.claim_token from pg_temp.claim_one('strict') c \gset
 select rdq.fail(:'head', :'claim_token', 'E', error_class => 'PERMANENT');
 select rdq.fail(c.task_id, c.claim_token, error_type => 'E') from pg_temp.claim_one('open') c;

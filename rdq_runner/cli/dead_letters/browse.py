@@ -15,6 +15,7 @@ from rdq_runner.cli.dead_letters.filters import filter_options
 from rdq_runner.cli.dead_letters.left_out import mention_archive
 from rdq_runner.cli.dead_letters.previews import show_contents
 from rdq_runner.cli.exits import CommandError
+from rdq_runner.cli.failing_runners import mention_failing_runners
 from rdq_runner.cli.on_demand import OnDemand
 from rdq_runner.cli.options import after_option, limit_option
 from rdq_runner.cli.output.results import Output
@@ -114,7 +115,7 @@ def _list(
 @after_option
 @click.option(
     "--by",
-    type=Word(["error-type", "handler", "code-version", "lane"]),
+    type=Word(["error-type", "handler", "code-version", "lane", "runner"]),
     help="Add up the causes that have this in common.",
 )
 def _groups(
@@ -141,6 +142,8 @@ def _groups(
         output.table(rows, GROUP_COLUMNS, session.now)
         if output.is_table and not output.node:
             show_contents(output, rows, err=True)
+            fingerprints = (row["fingerprint"] for row in rows)
+            mention_failing_runners(session, output, filters.get("queue"), fingerprints)
         output.offer_more(rows, limit)
         if not after:
             _explain_none(session, output, filters, rows)
@@ -150,7 +153,7 @@ def _groups(
     key = by.replace("-", "_")
     rows = session.rows(filtered("dlq_totals", filters, group_by=key, max_rows=limit))
     if output.is_table:
-        nameless = "(no lane)" if by == "lane" else None
+        nameless = f"(no {by})" if by in ("lane", "runner") else None
         rows = [{key: row.pop("name") or nameless, **row} for row in rows]
     output.table(rows, [key, *(name for name in TOTAL_COLUMNS if name != f"{key}s")], session.now)
     if output.node:

@@ -9,6 +9,7 @@ import click
 from rdq_runner.cli.command import command
 from rdq_runner.cli.dead_letters.browse import say_if_cut
 from rdq_runner.cli.dead_letters.filters import filter_options, trend_options
+from rdq_runner.cli.failing_runners import mention_failing_runners
 from rdq_runner.cli.options import after_option, limit_option, reason_option
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.session import CommandSession
@@ -37,7 +38,8 @@ def causes(
     """Show what is wrong: failing and dead tasks, by cause.
 
     A failing task waits for a retry. Failures that differ only by a name are one cause, whose
-    message has <*>. Give --queue and --cause to 'retry-now' and to the 'dlq' commands.
+    message has <*>. Give --queue and --cause to 'retry-now' and to the 'dlq' commands. A
+    warning names any runner that fails with one of them where others succeed.
 
     \b
     Example:
@@ -51,6 +53,8 @@ def causes(
     output.table(rows, _CAUSE_COLUMNS, session.now)
     if is_marked:
         click.echo("~ estimated from a sample, which may miss a rare cause", err=True)
+    fingerprints = (each for row in rows for each in row["fingerprints"])
+    mention_failing_runners(session, output, filter_.get("queue"), fingerprints)
     output.offer_more(rows, limit)
 
 
@@ -96,7 +100,7 @@ def trends(
 
     These counts have no lanes and messages; 'dlq timeline' can select by them.
 
-    They are kept for 90 days.
+    They are kept for 90 days. Cancels count only with --dead-reason CANCELLED.
 
     \b
     Example:

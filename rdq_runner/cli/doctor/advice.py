@@ -16,10 +16,12 @@ COMMANDS: Final = {
     "rdq.create_queue('{}')": "queue create {}",
     "rdq.resume_queue('{}')": "queue resume {}",
     "rdq.alter_queue('{}', '{\"max_running\": {}}')": "queue alter {} max_running={}",
+    "rdq.alter_queue('{}', '{\"ambiguous_attempts\": {}}')": "queue alter {} ambiguous_attempts={}",
     "rdq.alter_queue('{}', '{\"breaker\": {\"sample\": {}}}')": (
         "queue alter {} 'breaker={{\"sample\": {}}}'"
     ),
     "* from rdq.causes where queue = '{}'": "causes --queue {}",
+    "* from rdq.running_tasks where queue = '{}' order by claimed_at": "task list {} IN_FLIGHT",
     "summary from rdq.redrive_progress('{}')": "redrive show {}",
     "* from rdq.regroup('{}')": "dlq regroup --queue {}",
     "* from rdq.history('{}')": "dlq history {}",

@@ -71,13 +71,14 @@ def doctor(
     Without pg_monitor, it knows only the age of other users' snapshots. This is what it finds:
 
     Work: ten or more tasks of a handler that retry after the same type of error; tasks that are
-    overdue or released repeatedly; expired leases; dead letters; forgotten pauses.
+    overdue or released repeatedly; attempts that hang; a runner that fails where others succeed;
+    expired leases; dead letters that were not cancelled; forgotten pauses.
 
     Lanes: dead heads, open breakers and paused lanes, and those in which a breaker or a rate would
     help, in a sample.
 
     Configuration: lane settings without lanes, JSON sent as text/plain, broken event targets,
-    several versions of your code.
+    several versions of your code, a retry schedule that ambiguous_attempts cuts short.
 
     Upkeep: late deadlines and retention; halted, paused or stalled redrives.
 

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Sequence
+from datetime import timedelta
 from math import isfinite
 from typing import Final
 
@@ -23,11 +24,13 @@ from rdq_runner.text.storable import Json
 COLUMNS: Final = (
     *("queue", "paused", "due", "scheduled", "in_flight", "expired", "dead"),
     *("oldest_due_age", "oldest_dead_age", "retrying", "succeeded_per_minute"),
+    *("cancelled", "oldest_attempt_age", "hung"),
 )
 _SCREEN_COLUMNS: Final = (
-    *("queue", "paused", "due", "scheduled", "retrying", "in_flight", "expired", "dead"),
-    *("ok/min", "oldest_due_age", "oldest_dead_age"),
+    *("queue", "paused", "due", "scheduled", "retrying", "in_flight", "hung", "expired", "dead"),
+    *("ok/min", "running_for", "oldest_due_age", "cancelled", "oldest_dead_age"),
 )
+_RARE: Final = ("paused", "hung", "expired", "cancelled", "running_for")
 
 _queue = click.argument("queue")
 settings_argument = click.argument("settings", nargs=-1, metavar="[SETTING=VALUE]...")
@@ -43,7 +46,9 @@ def _list(session: CommandSession, output: Output) -> None:
     """List the queues, and count their tasks by state.
 
     'retrying' counts the due and scheduled tasks that have failed; 'rdq-runner retries' says why.
-    'ok/min' counts the successes of the last minute.
+    'ok/min' counts the successes of the last minute. 'running_for' is the age of the oldest
+    attempt, and 'hung' counts those that take far longer than usual; 'rdq-runner doctor' names
+    them. On a screen, 'dead' leaves out the 'cancelled'.
 
     \b
     Example:
@@ -163,16 +168,22 @@ def table(rows: Sequence[Row], output: Output) -> tuple[Sequence[Row], Sequence[
     """Return the rows and columns of the table of queues; on a screen, those that fit in 80."""
     if not output.is_table or output.wide or not is_screen(console()):
         return rows, COLUMNS
-    unused = [name for name in ("paused", "expired") if not any(row[name] for row in rows)]
     shown = [
         {
             **row,
             "retrying": f"~{row['retrying']}" if row["retrying_estimated"] else row["retrying"],
             "ok/min": row["succeeded_per_minute"],
+            "running_for": row["oldest_attempt_age"],
+            "dead": row["failed"],
+            "oldest_dead_age": row["oldest_failed_age"],
         }
         for row in rows
     ]
-    return shown, [name for name in _SCREEN_COLUMNS if name not in unused]
+    unused = [name for name in _RARE if not any(row[name] for row in shown)]
+    columns = [name for name in _SCREEN_COLUMNS if name not in unused]
+    if all((row["running_for"] or timedelta()) < timedelta(minutes=1) for row in shown):
+        columns.sort(key=lambda name: name == "running_for")  # the first to be left out
+    return shown, columns
 
 
 def show_queue(session: CommandSession, output: Output, queue: str) -> None:

@@ -18,6 +18,7 @@ from rdq_runner.cli.dead_letters.filters import (
     text_option,
 )
 from rdq_runner.cli.exits import Exit
+from rdq_runner.cli.failing_runners import mention_failing_runners
 from rdq_runner.cli.options import (
     Confirmation,
     confirmation_options,
@@ -93,6 +94,8 @@ def retries(
             output.table(rows, (), session.now)
         if output.is_table and len(rows) == limit:
             click.echo("there may be more causes; raise --limit to see them", err=True)
+    fingerprints = (row["fingerprint"] for row in rows)
+    mention_failing_runners(session, output, filter_.get("queue"), fingerprints)
     if not rows and not after:
         _say_if_sampled(session, filter_)
 

@@ -42,7 +42,8 @@ _TIMES: Final = {
 }
 """The column by which the tasks of each status are listed."""
 _LAST_ERROR: Final = ("last_error_type", "last_message")
-_OF_LETTERS: Final = ("sent_at", "presumed", "destination")
+_RUNNING: Final = ("attempt_age", "handler", "attempts", "runner", "lease_expires_at")
+_IF_SET: Final = ("sent_at", "presumed", "destination", "claimed_at", "attempt_age")
 
 
 @click.group()
@@ -67,7 +68,8 @@ def _list(
 ) -> None:
     """List the tasks of a queue that have a status.
 
-    STATUS is PENDING, IN_FLIGHT, SUCCEEDED or DEAD.
+    STATUS is PENDING, IN_FLIGHT, SUCCEEDED or DEAD. 'attempt_age' is how long a worker has been
+    running a task.
 
     \b
     Example:
@@ -80,7 +82,8 @@ def _list(
     else:
         raise click.UsageError("--lane needs the status PENDING; 'dlq list' has the dead letters")
     when = ("sent_at", "destination") if any(row["sent_at"] for row in rows) else (_TIMES[status],)
-    columns = ("task_id", *when, "presumed", "attempts", "handler", "lane", *_LAST_ERROR)
+    what = _RUNNING if when == ("lease_expires_at",) else (*when, "presumed", "attempts", "handler")
+    columns = ("task_id", *what, "lane", *_LAST_ERROR)
     if output.is_table:
         rows = [{**_for_people(row), "attempts": _attempts(row)} for row in rows]
     output.table(rows, columns, session.now)
@@ -137,7 +140,7 @@ def _show(session: CommandSession, output: Output, task_id: UUID) -> None:
         del row["attempt_limit"]
         if (reason := row.pop("limit_reason")) != "EXHAUSTED":
             row["attempt_count"] += f", the limit for {reason}"
-        row = {name: value for name, value in row.items() if value or name not in _OF_LETTERS}
+        row = {name: value for name, value in row.items() if value or name not in _IF_SET}
         for attempt in session.query("history", task_id=task_id, max_rows=1):
             row |= {"answer": said} if (said := answer(attempt["detail"])) else {}
     output.record(row, session.now)

@@ -100,6 +100,7 @@ async def cause(page: Page) -> View | Response:
             "folded": folded,
             "chosen": chosen,
             "in_common": await _in_common(page, chosen | members, dead["queues"]),
+            "to_blame": await _to_blame(page, members, dead["queues"]),
             "counted_at": min(counted.at, dead["counted_at"]),
             "sample": await samples.last_attempt(page, dead["letters"] or retries["tasks"]),
             "payloads": await samples.payloads(page, dead["letters"] + retries["tasks"]),
@@ -126,6 +127,15 @@ async def _in_common(page: Page, filters: Row, queues: list[str]) -> list[Row]:
     before = f"{filters['where']} and " if "where" in filters else ""
     rows = found.rows if found else []
     return [{**row, "where": f"{before}{row['field']}={row['value']}"} for row in rows]
+
+
+async def _to_blame(page: Page, members: Row, queues: list[str]) -> list[Row]:
+    """Return the runners that fail with this cause where others succeed."""
+    statement = query("failing_runners", queue=None if queues[1:] else queues[0])
+    found = await unless_slow(page.counted(statement))
+    fingerprints = set(members.get("fingerprints") or [members["fingerprint"]])
+    rows = found.rows if found else []
+    return [r for r in rows if r["queue"] in queues and fingerprints & set(r["fingerprints"])]
 
 
 async def _failing(page: Page, filters: Row) -> Row:

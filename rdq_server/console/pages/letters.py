@@ -35,6 +35,16 @@ async def browse(page: Page) -> View:
     return View("dead_letters.html", "Dead letters", later=lambda: page.listed("dlq_list", filters))
 
 
+async def by_runner(page: Page) -> View:
+    """Count dead letters by the runner of their last failure."""
+    totals = filtered("dlq_totals", page.filters(), group_by="runner")
+
+    async def count() -> Row:
+        return {"rows": (await page.counted(totals)).rows}
+
+    return View("by_runner.html", "Dead letters by runner", later=count)
+
+
 async def newest(page: Page) -> Response:
     """Narrow a page to its newest dead letters. A flood may fit into any fixed span of time."""
     filters = page.filters("next")
@@ -87,6 +97,7 @@ def _cell(value: object) -> object:
 
 ROUTES: Final[Routes] = {
     "GET /dead-letters": browse,
+    "GET /dead-letters/by-runner": by_runner,
     "GET /dead-letters/newest": newest,
     "GET /dead-letters/export.csv": export,
     "GET /dead-letters/export.ndjson": export,

@@ -18,7 +18,7 @@ async def overview(page: Page) -> View:
     span = charts.span(page, None)
 
     async def later() -> dict[str, Any]:
-        queues = (await page.counted(query("queue_overview"))).rows
+        queues = (await page.counted(queries.queue_overview())).rows
         by_queue, _ = await page.counted(
             query("dead_letter_trends", group_by="queue", max_rows=1000)
         )
@@ -31,7 +31,7 @@ async def overview(page: Page) -> View:
         lanes = await _unless_slow(page, queries.lanes(None, False, 100))
         return {
             "queues": sorted(
-                queues, key=lambda q: (not q["paused"], -q["dead"] - q["retrying"], q["queue"])
+                queues, key=lambda q: (not q["paused"], -q["failed"] - q["retrying"], q["queue"])
             ),
             "trends": {trend["name"]: trend for trend in by_queue},
             "causes": causes and await described(page, first[:CAUSES], span),

@@ -6,7 +6,7 @@ from typing import Final
 from starlette.responses import Response
 
 from rdq_runner.operations import queries
-from rdq_runner.operations.statements import as_seen, call, filtered, query
+from rdq_runner.operations.statements import as_seen, call, filtered
 from rdq_server.console.page import ROWS, Page, Routes, View, paged, unless_slow
 from rdq_server.console.selections import seen_at
 from rdq_server.console.text import plural
@@ -21,7 +21,7 @@ async def queues(page: Page) -> View:
     """List the queues with their recent counts."""
 
     async def count() -> Row:
-        rows = (await page.counted(query("queue_overview"))).rows
+        rows = (await page.counted(queries.queue_overview())).rows
         return {"rows": rows, "sources": await page.rows(queries.sources())}
 
     return View("queues.html", "Queues", later=count, live=5)
@@ -33,7 +33,7 @@ async def queue(page: Page) -> View:
     name = settings["queue"]
 
     async def read() -> Row:
-        counts = (await page.counted(query("queue_overview"))).rows
+        counts = (await page.counted(queries.queue_overview())).rows
         rows = await page.rows(queries.tasks(name, status, ROWS + 1, page.get("after")))
         return {"counts": next((c for c in counts if c["queue"] == name), None), **paged(rows)}
 

@@ -19,7 +19,7 @@ from tests.support.servers import Api, Site
 
 FULL = os.environ.get("RDQ_TEST_FULL") == "1"
 SOURCES: dict[type[msgspec.Struct], str] = {
-    tasks.Task: "tasks, rdq.attempt_limit(null)",
+    tasks.Task: "tasks, rdq.attempt_limit(null), rdq.running_tasks",
     tasks.Attempt: "history(null)",
     tasks.Wait: "why_waiting(null)",
     dead_letters.DeadLetter: "dead_letters()",
@@ -32,11 +32,12 @@ SOURCES: dict[type[msgspec.Struct], str] = {
     " rdq.redrive_slow_start(null)",
     purges.PurgeStart: "dlq_purge(null)",
     purges.Purge: "purges",
-    queues.QueueStats: "queue_overview()",
-    queues.Queue: "queues, rdq.queue_overview(), (select null as source) s",
+    queues.QueueStats: "queue_overview(), rdq.queue_health()",
+    queues.Queue: "queues, rdq.queue_overview(), rdq.queue_health(), (select null as source) s",
     queues.Source: "sources",
     queues.Lane: "lanes, rdq.lane_health(null, null)",
     watch.Runner: "runners",
+    watch.FailingRunner: "failing_runners()",
     watch.AuditEntry: "audit_log",
     watch.Finding: "doctor()",
 }

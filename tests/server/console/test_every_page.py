@@ -93,7 +93,7 @@ def hostile_pages(site: Site) -> list[str]:
     site.value("select rdq.runner_seen(%s, %s, '1', %s, null, 4)", *[HOSTILE] * 3)
     site.value("select rdq.refresh_queue_stats()")
     lists = ("causes", "dead-letters", "redrives/new", "purges/new", "lanes", "audit")
-    lists += ("retries", "archive", "archive/new")
+    lists += ("retries", "archive", "archive/new", "dead-letters/by-runner")
     return [
         *(f"/retries/{retry}", f"/tasks/{retrying}"),
         *("/", f"/causes/{cause}", "/runners", "/doctor", "/queues", f"/queues/{queue}"),

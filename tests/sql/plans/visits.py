@@ -30,6 +30,7 @@ BUFFERS = {
     "/dead-letters?until=10d&handler=rare": 3_000,
     # From here to the dry runs, the cost is that of the 2,000 dead letters that are chosen.
     "/dead-letters/newest?fingerprint={fingerprint}": 30_000,
+    "/dead-letters/by-runner?fingerprint={fingerprint}": 12_000,
     "/dead-letters/export.csv?fingerprint={fingerprint}": 30_000,
     "/dead-letters/export.ndjson?fingerprint={fingerprint}": 30_000,
     "/causes/{fingerprint}/export.csv": 30_000,

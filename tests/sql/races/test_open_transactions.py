@@ -190,6 +190,7 @@ CALLS = {
         "attempt_limit": "(%(due)s)",
         "queue_overview": "()",
         "queue_health": "()",
+        "failing_runners": "()",
         "lane_stats": "()",
         "why_waiting": "(%(due)s)",
     },
