@@ -50,6 +50,12 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
+  -- Without a success there is no witness. What goes back to a broker is failed by its consumer, not by the intake.
+  if rdq._returns(queue)
+    or not exists (select from rdq._successes_around(queue, 'infinity', 10, 0) s where s.finished_at > since and s.runner is not null)
+  then
+    return;
+  end if;
   return query
   with failure as materialized (
     select f.task_id, f.handler collate "C", f.runner collate "C", f.started_at, f.finished_at, f.outcome, f.attempt_no
@@ -141,8 +147,8 @@ as $$
 #variable_conflict use_variable
 begin
   return query
-  with success as materialized (
-    select a.task_id, a.attempt_no, a.runner
+  with success as (
+    select a.task_id, a.attempt_no
     from rdq.attempt a
     where a.queue = queue collate "C" and a.outcome = 'SUCCEEDED' and a.finished_at > since
     order by a.finished_at desc
@@ -166,13 +172,11 @@ begin
   ) k
   cross join lateral (select t.handler from rdq.task t where t.id = k.task_id limit 1) t
   cross join lateral (select a.* from rdq.attempt a where a.task_id = k.task_id order by a.attempt_no desc limit 5) a
-  where exists (select from success s where s.runner is not null) and not rdq._returns(queue)
-    and a.queue = queue collate "C" and a.finished_at > since and a.started_at is not null and a.outcome <> 'SUCCEEDED'
+  where a.queue = queue collate "C" and a.finished_at > since and a.started_at is not null and a.outcome <> 'SUCCEEDED'
     -- A release with a token is a cancel.
     and (a.outcome <> 'RELEASED' or a.claim_token is null);
 end
 $$;
 
 comment on function rdq._latest_failures(text, timestamptz) is
-'Returns a sample of the attempts in a queue that have ended without success since a time. It is empty if there is no success to
-compare with, or if the tasks go back to a broker, where consumers fail them.';
+'Returns a sample of the attempts in a queue that have ended without success since a time.';

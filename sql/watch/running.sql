@@ -34,24 +34,22 @@ set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
+declare
+  long_ago constant timestamptz := statement_timestamp() - interval '5 minutes';
 begin
+  -- An intake holds a task only to send it.
+  if not exists (select from rdq._renewed_leases(settings.queue) l where l.claimed_at < long_ago) or rdq._returns(settings.queue) then
+    return;
+  end if;
   return query
   with old as materialized (
     select l.task_id, (select t.handler from rdq.task t where t.id = l.task_id) as handler, l.runner, l.claimed_at
-    from (
-      select l.*
-      from rdq._renewed_leases(settings.queue) l
-      where l.claimed_at < statement_timestamp() - interval '5 minutes'
-      order by l.claimed_at
-      limit 1001
-    ) l
-    -- An intake holds a task only to send it.
-    where not rdq._returns(settings.queue)
+    from (select l.* from rdq._renewed_leases(settings.queue) l where l.claimed_at < long_ago order by l.claimed_at limit 1001) l
   ),
   -- The latest successes may all be of other handlers, so those from before the oldest attempt are read too.
   history as materialized (
     select s.handler, count(distinct s.task_id) as successes, max(s.finished_at - s.started_at) as longest
-    from (select unnest(array[min(o.claimed_at), 'infinity']) from old o having count(*) > 0) m (moment)
+    from (select unnest(array[min(o.claimed_at), 'infinity']) from old o) m (moment)
     cross join lateral rdq._successes_around(settings.queue, m.moment, 500, 0) s
     group by s.handler
   )
