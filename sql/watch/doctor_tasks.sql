@@ -16,10 +16,10 @@ as $$
       rdq._in_words(statement_timestamp() - max(n.finished_at)), rdq._one_line((array_agg(n.message order by n.finished_at desc))[1])),
     'select * from rdq.runners where alive;  -- start a runner that has the handler; or redrive the tasks with to_handler once they are dead'
   from (
-    select q.queue, t.handler, r.message, r.finished_at
+    -- Only the few that were handed back cost a look at their task.
+    select q.queue, (select t.handler from rdq.task t where t.id = d.task_id) as handler, r.message, r.finished_at
     from rdq.queue q
     cross join lateral rdq._tried_tasks(q.queue, statement_timestamp() - interval '1 minute', 50) d
-    cross join lateral (select t.handler from rdq.task t where t.id = d.task_id limit 1) t
     cross join lateral (
       select (array_agg(a.message order by a.attempt_no desc))[1] as message, max(a.finished_at) as finished_at
       from (

@@ -52,7 +52,7 @@ as $$
 begin
   -- Without a success there is no witness. What goes back to a broker is failed by its consumer, not by the intake.
   if rdq._returns(queue)
-    or not exists (select from rdq._successes_around(queue, 'infinity', 10, 0) s where s.finished_at > since and s.runner is not null)
+    or not exists (select from rdq._successes_around(queue, 'infinity', 1, 0) s where s.finished_at > since and s.runner is not null)
   then
     return;
   end if;
