@@ -39,6 +39,7 @@
 --
 --   what a failure may be                              base/failure.sql
 --   class of an error, backoff, when a task dies       base/policy.sql
+--   what an HTTP answer means, and how long to wait    base/answer.sql
 --   which failures have the same cause                 base/fingerprint.sql
 --   what is kept of long texts                         base/storable.sql
 --   how long a stack is kept, and where                base/stack.sql
@@ -153,6 +154,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir base/server.sql
 \ir base/compression.sql
 \ir base/failure.sql
+\ir base/answer.sql
 \ir base/policy.sql
 \ir base/stack.sql
 \ir base/fingerprint.sql

@@ -266,8 +266,8 @@ def _trace(headers: Mapping[str, str]) -> dict[str, str]:
 
 
 def _outcome(work: _Work, exchange: Exchange, trouble: Trouble | None) -> Outcome:
-    rules, now = verdicts.rules(work.endpoint.response_rules), datetime.now(UTC)
-    return verdicts.outcome(exchange, trouble, rules, now, in_doubt=work.lease.claim.in_doubt)
+    rules = verdicts.rules(work.endpoint.response_rules)
+    return verdicts.outcome(exchange, trouble, rules, in_doubt=work.lease.claim.in_doubt)
 
 
 def _cut_off(work: _Work, exchange: Exchange) -> Outcome:

@@ -1,18 +1,16 @@
 """Turns the response to a callback into the outcome of the attempt.
 
-The status alone decides; errors while the body is read change nothing. If there is no status, the
-outcome depends on whether the request was sent, because only then can the receiver have acted.
+The status and headers decide; errors while the body is read change nothing. If there is no status,
+the outcome depends on whether the request was sent, because only then can the receiver have acted.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import datetime
 from fnmatch import fnmatchcase
 from typing import Final, Literal, cast
 
-from rdq_runner.tasks import http_errors
 from rdq_runner.tasks.outcomes import ErrorClass, Failure, Outcome, Success
-from rdq_runner.text import responses, retry_after, storable
+from rdq_runner.text import responses, storable
 from rdq_runner.text.storable import Json
 
 Verdict = Literal["SUCCEEDED"] | ErrorClass
@@ -40,6 +38,8 @@ _GRPC: Final[dict[str, Verdict]] = {
     **dict.fromkeys(("CANCELLED", "DATA_LOSS", "DEADLINE_EXCEEDED"), "AMBIGUOUS"),
     **dict.fromkeys(("INTERNAL", "UNAVAILABLE", "UNKNOWN"), "AMBIGUOUS"),
 }
+# With a pushback these speak of the service and not of one task, as 403, 429 and 503 do.
+_THROTTLES: Final = ("PERMISSION_DENIED", "RESOURCE_EXHAUSTED", "UNAVAILABLE")
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,10 +108,10 @@ def rules(documents: Iterable[Mapping[str, str]]) -> tuple[Rule, ...]:
     )
 
 
-def verdict(status: int, rules: Sequence[Rule] = (), *, in_doubt: bool = False) -> Verdict:
-    """Return what a status means; the first matching rule decides.
+def verdict(status: int, rules: Sequence[Rule] = (), *, in_doubt: bool = False) -> Verdict | None:
+    """Return what a status means for this endpoint; None for a failure that the database classes.
 
-    A status that HTTP does not define is AMBIGUOUS.
+    The first matching rule decides.
 
     :param in_doubt: an earlier request of the task may still be running at the receiver.
     """
@@ -120,21 +120,19 @@ def verdict(status: int, rules: Sequence[Rule] = (), *, in_doubt: bool = False) 
             return rule.verdict
     if in_doubt and status == _STILL_RUNNING:
         return "TRANSIENT"
-    return "SUCCEEDED" if 200 <= status < 300 else http_errors.class_of(status)
+    return "SUCCEEDED" if 200 <= status < 300 else None
 
 
 def outcome(
     exchange: Exchange,
     trouble: Trouble | None,
     rules: Sequence[Rule],
-    now: datetime,
     *,
     in_doubt: bool = False,
 ) -> Outcome:
     """Return the outcome of the attempt.
 
     :param trouble: why there is no status; it is ignored if there is one.
-    :param now: the time for a date in Retry-After, if the response has no Date header.
     :param in_doubt: as for `verdict`.
     """
     if exchange.status is None:
@@ -153,7 +151,8 @@ def outcome(
         message=storable.text(f"HTTP {exchange.status} {exchange.reason}".rstrip()),
         detail=_detail(exchange),
         error_class=means,
-        retry_after=retry_after.wait(exchange.fields, now),
+        chains=[[responses.detail(exchange.status, exchange.fields, None, False)]],
+        is_answer=True,
     )
 
 
@@ -169,8 +168,8 @@ def grpc_outcome(exchange: Exchange, status: GrpcStatus, rules: Sequence[Rule]) 
         if status.pushback < 0:
             means = "PERMANENT"
         else:
-            wait = min(status.pushback / 1000, retry_after.LONGEST_SECONDS)
-            means = "TRANSIENT" if status.code == "UNAVAILABLE" and not status.made_up else means
+            wait = status.pushback / 1000
+            means = "TRANSIENT" if status.code in _THROTTLES and not status.made_up else means
     means = next((rule.verdict for rule in rules if rule.status == status.code), means)
     if means == "SUCCEEDED":
         return Success()
@@ -182,8 +181,7 @@ def grpc_outcome(exchange: Exchange, status: GrpcStatus, rules: Sequence[Rule]) 
         detail={**_detail(exchange), "status": status.code, "body": body},
         error_class=means,
         retry_after=wait,
-        # As with 429 and 503, these speak of the service and not of one task.
-        hold_lane=bool(wait) and status.code in ("RESOURCE_EXHAUSTED", "UNAVAILABLE"),
+        hold_lane=bool(wait) and status.code in _THROTTLES,
     )
 
 

@@ -121,12 +121,10 @@ class Run:
         )
         self._client.close()
 
-    def refuse(self, status: int, retry_after_seconds: int) -> None:
-        """Answer with a status that is no success."""
-        self._client.write(
-            b"HTTP/1.1 %d No\r\nRetry-After: %d\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
-            % (status, retry_after_seconds)
-        )
+    def refuse(self, status: str, *headers: str) -> None:
+        """Answer with a status that is no success, and headers such as ``Retry-After: 1``."""
+        lines = (f"HTTP/1.1 {status} No", *headers, "Content-Length: 0", "Connection: close")
+        self._client.write("\r\n".join((*lines, "", "")).encode())
         self._client.close()
 
     def break_off(self) -> None:

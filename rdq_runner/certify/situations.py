@@ -1,5 +1,6 @@
 """What the runner and the SDKs do alike, above all the table of the fates of failures."""
 
+import re
 import socket
 from typing import Final, NamedTuple
 from uuid import uuid4
@@ -20,7 +21,7 @@ _REDRIVEN: Final = 40
 
 
 class Row(NamedTuple):
-    """What `fetch` meets: a fault of the network, an HTTP status, or a body that names errors."""
+    """What `fetch` meets: a fault of the network, an HTTP answer, or a body that names errors."""
 
     meets: str
     error_class: str
@@ -32,8 +33,21 @@ TABLE: Final = (
     Row("refused", "TRANSIENT"),
     Row("broken", "AMBIGUOUS"),
     Row("404", "PERMANENT"),
-    Row("429", "TRANSIENT", task_waits=True, lane_waits=True),
     Row("502", "AMBIGUOUS"),
+    Row("403", "PERMANENT"),
+    Row("403 with X-RateLimit-Remaining: 9 and X-RateLimit-Reset: 3600", "PERMANENT"),
+    Row("500 with x-ms-retry-after-ms: 3600000", "AMBIGUOUS", task_waits=True),
+    *(
+        Row(throttle, "TRANSIENT", task_waits=True, lane_waits=True)
+        for throttle in (
+            "429 with Retry-After: 3600.0",
+            "503 with Retry-After: 1 and Retry-After: 3600 and Retry-After: 2",
+            "403 with Retry-After: 3600",
+            "403 with X-RateLimit-Remaining: 0 and X-RateLimit-Reset: 1700003600"
+            " and Date: Tue, 14 Nov 2023 22:13:20 GMT",
+            '429 with RateLimit: "hour";r=0;t=3600',
+        )
+    ),
     Row("plain", "AMBIGUOUS"),
     Row("expired from plain", "PERMANENT"),
     Row("plain from expired", "PERMANENT"),
@@ -64,8 +78,8 @@ async def fates(trial: Trial) -> None:
             await trial.queue.submit(task, "fetch", url, 0, row.meets)
             if row.meets == "broken":
                 (await trial.running(task)).break_off()
-            elif row.meets.isdigit():
-                (await trial.running(task)).refuse(int(row.meets), 3600 * row.task_waits)
+            elif row.meets[0].isdigit():
+                (await trial.running(task)).refuse(*re.split(" with | and ", row.meets))
             elif row.meets != "refused":
                 (await trial.running(task)).end(row.meets.encode())
             await trial.recorded(task, "FAILED", duty=f"report <{row.meets}> as a failure")

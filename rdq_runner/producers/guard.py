@@ -23,6 +23,7 @@ from uuid import UUID
 
 from rdq_runner.producers.connections import async_sender, sender
 from rdq_runner.producers.submit import NewCall, Payload, Submission, TaskOptions, check_names
+from rdq_runner.tasks.http_errors import with_responses
 from rdq_runner.tasks.outcomes import ErrorClass, Failure, describe, strictest
 from rdq_runner.text.logs import say
 
@@ -58,6 +59,7 @@ def guard(
     payload: Payload,
     *,
     reraise: bool = False,
+    http_errors: bool = False,
     **options: Unpack[TaskOptions],
 ) -> Iterator[Guard]:
     """Run a ``with`` block; if it fails, submit a task and continue after the block::
@@ -75,6 +77,8 @@ def guard(
         open transaction. With a pool, it is committed at once.
     :param payload: the payload of the task; it is encoded before the block can change it.
     :param reraise: raise the exception of the block again after the task was submitted.
+    :param http_errors: as for a handler, let an HTTP error's status decide its class, obey its
+        request to wait, and keep its body.
     :param options: options of the task, as for `submit`; its `error` is the exception.
     :raises TypeError, ValueError: as `submit`, before the block runs.
     :raises Exception: if the task could not be submitted. The exception of the block is its
@@ -86,7 +90,8 @@ def guard(
     try:
         yield state
     except Exception as error:
-        state.handed = _submit_failed(connection, submission, error, describe(error))
+        failure = _described(error, http_errors)
+        state.handed = _submit_failed(connection, submission, error, failure)
         if reraise:
             raise
 
@@ -99,6 +104,7 @@ async def guard_async(
     payload: Payload,
     *,
     reraise: bool = False,
+    http_errors: bool = False,
     **options: Unpack[TaskOptions],
 ) -> AsyncIterator[Guard]:
     """Guard an ``async with`` block like `guard`, on an asynchronous connection."""
@@ -108,7 +114,8 @@ async def guard_async(
     try:
         yield state
     except Exception as error:
-        state.handed = await _submit_failed_async(connection, submission, error, describe(error))
+        failure = _described(error, http_errors)
+        state.handed = await _submit_failed_async(connection, submission, error, failure)
         if reraise:
             raise
 
@@ -122,6 +129,7 @@ def guarded(
     attempts: int = 2,
     delay: float = 0.1,
     reraise: bool = False,
+    http_errors: bool = False,
 ) -> Callable[[Callable[P, R]], Callable[P, R | Handed]]:
     """Decorate a function: call it a few times, and if it still fails, submit a task::
 
@@ -148,6 +156,8 @@ def guarded(
         two seconds, and is shortened at random by up to a half.
     :param reraise: raise the last exception after the task was submitted, instead of returning
         `Handed`.
+    :param http_errors: as for `guard`. After such an error the task is submitted without further
+        calls, because the service may have asked to wait.
     :raises ValueError: if `attempts` or `delay` is out of range.
     :raises Exception: if the task could not be submitted. The exception of the function is its
         ``__context__``.
@@ -167,7 +177,7 @@ def guarded(
                 try:
                     return function(*args, **kwargs)
                 except Exception as error:
-                    failure = retries.failure(error)
+                    failure = retries.weighed(_described(error, http_errors))
                     pause = retries.pause_after(failure)
                     if pause is None:
                         handed = _submit_failed(connection, submission, error, failure)
@@ -190,6 +200,7 @@ def guarded_async(
     attempts: int = 2,
     delay: float = 0.1,
     reraise: bool = False,
+    http_errors: bool = False,
 ) -> Callable[[Callable[P, Awaitable[R]]], Callable[P, Coroutine[Any, Any, R | Handed]]]:
     """Decorate a coroutine function like `guarded`, with an asynchronous connection."""
     async_sender(connection)
@@ -209,7 +220,7 @@ def guarded_async(
                 try:
                     return await function(*args, **kwargs)
                 except Exception as error:
-                    failure = retries.failure(error)
+                    failure = retries.weighed(_described(error, http_errors))
                     pause = retries.pause_after(failure)
                     if pause is None:
                         handed = await _submit_failed_async(connection, submission, error, failure)
@@ -235,11 +246,12 @@ class _Retries:
         self._delay = delay
         self._earlier: set[ErrorClass | None] = set()
 
-    def failure(self, error: Exception) -> Failure:
-        """Describe a failed call. It is AMBIGUOUS if an earlier call may have had its effect."""
-        failure = describe(error)
+    def weighed(self, failure: Failure) -> Failure:
+        """Return the failure of a call, as AMBIGUOUS if an earlier call may have had its effect."""
         own = failure.error_class
-        if strictest([own, *self._earlier]) != own:
+        if failure.is_answer and isinstance(failure.chains, list):
+            failure.chains += [[{"class": kind or "AMBIGUOUS"}] for kind in self._earlier]
+        elif strictest([own, *self._earlier]) != own:
             failure.error_class = "AMBIGUOUS"
         self._earlier.add(own)
         return failure
@@ -248,10 +260,16 @@ class _Retries:
         """Return the seconds to wait before the next call; None if there should be none."""
         self._left -= 1
         least = failure.retry_after or 0.0
-        if not self._left or failure.error_class == "PERMANENT" or least > LONGEST_PAUSE_SECONDS:
+        is_last = not self._left or failure.is_answer or failure.error_class == "PERMANENT"
+        if is_last or least > LONGEST_PAUSE_SECONDS:
             return None
         longest, self._delay = self._delay, min(2 * self._delay, LONGEST_PAUSE_SECONDS)
         return max(least, longest * random.uniform(0.5, 1))
+
+
+def _described(error: Exception, http_errors: bool) -> Failure:
+    failure = describe(error)
+    return with_responses(failure, error, {}, {}) if http_errors else failure
 
 
 def _submission(queue: str, handler: str, call: NewCall) -> Submission:

@@ -98,7 +98,7 @@ def failure_of(error: BaseException, handler: Registration) -> Failure:
     failure = describe(error, handler.errors)
     if handler.http_errors is None:
         return failure
-    return http_errors.classed(failure, error, handler.errors, handler.http_errors)
+    return http_errors.with_responses(failure, error, handler.errors, handler.http_errors)
 
 
 def stopped_when_cancelled(error: BaseException, task: Task) -> bool:

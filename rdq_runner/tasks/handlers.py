@@ -222,7 +222,7 @@ class Handlers(Mapping[str, Handler]):
         :param errors: the error class, such as "PERMANENT", of exceptions that the handler raises.
             For an exception that is not listed, its nearest listed base class counts.
         :param http_errors: class the HTTP errors of requests, httpx, aiohttp and urllib by their
-            status, as for callbacks, and obey their ``Retry-After``. Instead of True, give the
+            status, as for callbacks, and obey a request to wait. Instead of True, give the
             statuses that have another class, such as ``{404: "TRANSIENT"}``.
         :param version: the version of the handler. The queue's ``on_version_mismatch`` decides
             about a task that was submitted with another ``handler_version``.

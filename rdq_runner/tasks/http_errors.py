@@ -1,4 +1,4 @@
-"""What an HTTP status means: for callbacks, and for the exceptions of a handler's own client.
+"""Finds the HTTP responses in the exceptions of a handler's own client. The database judges them.
 
 No client is imported here. Their exceptions are recognized by name.
 """
@@ -8,8 +8,6 @@ import traceback
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from datetime import UTC, datetime
-from fnmatch import fnmatchcase
 from http.client import HTTPException
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
@@ -19,25 +17,13 @@ from rdq_runner.tasks.outcomes import (
     ErrorClass,
     Failure,
     HandlerError,
+    chain,
     classify,
     leaves,
-    strictest,
 )
-from rdq_runner.text import responses, retry_after
+from rdq_runner.text import responses
+from rdq_runner.text.storable import Json
 
-# 408, 425, 429 and 503 mean that the receiver has not acted on the request. After any other 5xx it
-# may have acted, especially after 502 and 504, when a gateway has passed the request on. A redirect
-# that was not followed will come again.
-_CLASSES: Final[Mapping[str, ErrorClass]] = {
-    "408": "TRANSIENT",
-    "425": "TRANSIENT",
-    "429": "TRANSIENT",
-    "503": "TRANSIENT",
-    "4??": "PERMANENT",
-    "3??": "PERMANENT",
-}
-# These speak of the service, not of one request. rdq._hold_lanes knows them for callbacks.
-_OVERLOADED: Final = (429, 503)
 _MOST_CAUSES: Final = 10
 _BODY_SECONDS: Final = 0.25
 
@@ -90,41 +76,29 @@ _CLIENTS: Final[Mapping[str, tuple[Callable[[Any], Any], Callable[[Any], tuple[b
 }
 
 
-def class_of(status: int) -> ErrorClass:
-    """Return the class of a status that is no success; an undefined one is AMBIGUOUS."""
-    matches = (kind for form, kind in _CLASSES.items() if fnmatchcase(str(status), form))
-    return next(matches, "AMBIGUOUS")
-
-
-def classed(
+def with_responses(
     failure: Failure, error: BaseException, errors: Classes, statuses: Mapping[int, ErrorClass]
 ) -> Failure:
-    """Return a failure with the class and the Retry-After of the responses that caused it.
-
-    Unless the handler gave a detail, the first response of that class becomes the detail.
+    """Return a failure whose chains have the responses that caused it, if any did.
 
     :param errors: the handler's classes of exceptions.
-    :param statuses: the handler's classes of statuses, which come before `class_of`.
+    :param statuses: the handler's classes of statuses, which come before those of the database.
     """
     with suppress(Exception):  # a mock, or a subclass, may have anything in these attributes
-        classes: list[ErrorClass | None] = []
-        firsts: dict[ErrorClass | None, _Response] = {}
+        chains: dict[str, Json] = {}
+        seen: set[int] = set()
         for leaf in leaves(error):
             if (response := _response(leaf, errors)) is None:
-                classes.append(classify(leaf, errors))
-                continue
-            classes.append(statuses.get(response.status) or class_of(response.status))
-            firsts.setdefault(classes[-1], response)
-            if wait := retry_after.wait(response.fields, datetime.now(UTC)):
-                failure = replace(
-                    failure,
-                    retry_after=max(wait, failure.retry_after or 0),
-                    hold_lane=failure.hold_lane or response.status in _OVERLOADED,
-                )
-        if firsts:
-            failure = replace(failure, error_class=strictest(classes))
-        if failure.detail is None and failure.error_class in firsts:
-            failure = replace(failure, detail=responses.detail(*firsts[failure.error_class]))
+                links = chain(error, leaf, errors)
+            else:
+                # Of a group, only the first body with a status can become the detail.
+                body = None if response.status in seen else response.body
+                seen.add(response.status)
+                answer = responses.detail(*response._replace(body=body))
+                links = [answer | {"class": statuses.get(response.status)}]
+            chains[repr(links)] = links
+        if seen:
+            return replace(failure, error_class=None, chains=[*chains.values()], is_answer=True)
     return failure
 
 
@@ -147,7 +121,9 @@ def _response(error: BaseException, errors: Classes) -> _Response | None:
             (status, headers), body, ended = head(error), None, False
             with suppress(Exception):
                 body, ended = read(error)
-            fields = {name.lower(): [value] for name, value in (headers or {}).items()}
+            fields: dict[str, list[str]] = {}
+            for field, value in (headers or {}).items():
+                fields.setdefault(field.lower(), []).append(value)
             return (
                 _Response(int(status), fields, body if body or ended else None, ended)
                 if status >= 300

@@ -187,7 +187,8 @@ class Failure:
     """The attempt failed. PostgreSQL can store every field; `retry_after` is in seconds.
 
     :param still_running: the handler has not ended, and keeps its place in its lane.
-    :param chains: the types of its causes and members, for the queue's rules.
+    :param chains: the facts from which the database decides the class and the wait.
+    :param is_answer: the chains have an HTTP response.
     """
 
     type: str
@@ -200,6 +201,7 @@ class Failure:
     cause: str | None = None
     still_running: bool = False
     chains: Json = None
+    is_answer: bool = False
 
     def document(self) -> dict[str, Json]:
         """Return the failure in the form that ``rdq.report`` takes. What is None is left out."""
@@ -262,16 +264,18 @@ def _chains(error: BaseException, errors: Classes) -> Json:
     members = leaves(error)
     if members[0] is error and error.__cause__ is None:
         return None
-    chains: dict[str, Json] = {}
-    for member in members:
-        links = [error] if member is error else [error, member]
-        while (cause := links[-1].__cause__) is not None and len(links) < _MOST_CAUSES:
-            links.append(cause)
-        chain: list[Json] = [{"type": type_name(type(link))} for link in links]
-        if known := classify(member, errors):
-            chain = [{"class": known}]
-        chains[repr(chain)] = chain
-    return [*chains.values()]
+    chains = (chain(error, member, errors) for member in members)
+    return [*{repr(links): links for links in chains}.values()]
+
+
+def chain(error: BaseException, member: BaseException, errors: Classes) -> list[Json]:
+    """Return the facts for the class of an exception, or of one member if it is a group."""
+    if known := classify(member, errors):
+        return [{"class": known}]
+    links = [error] if member is error else [error, member]
+    while (cause := links[-1].__cause__) is not None and len(links) < _MOST_CAUSES:
+        links.append(cause)
+    return [{"type": type_name(type(link))} for link in links]
 
 
 def leaves(error: BaseException) -> list[BaseException]:

@@ -1,4 +1,4 @@
-"""What the history keeps of a response that is no success, for callbacks and handlers alike.
+"""What the database is told of a response that is no success, for callbacks and handlers alike.
 
 A body may quote the payload or a secret. So it is kept only in the detail of a failure, which is
 not logged, is not part of an event, and does not count for the fingerprint.
@@ -15,7 +15,11 @@ from rdq_runner.text.storable import Json
 BODY_BYTES: Final = 4096
 _FIELD_BYTES: Final = 256
 
-_KEPT_FIELDS: Final = ("content-type", "date", "location", "retry-after", "server")
+# Those that ``rdq._answer_headers`` keeps. Any other may be a secret, and stays in this process.
+_KEPT_FIELDS: Final = re.compile(
+    "content-type|date|location|server|(x-ms-)?retry-after(-ms)?|ratelimit"
+    "|(x-)?rate-?limit-(remaining|reset)(-after|-requests|-tokens)?"
+)
 _CONTROLS: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 # A stranger names the charset, and some of Python's codecs are not for text. Any other is UTF-8.
 _CHARSET: Final = re.compile(
@@ -32,7 +36,7 @@ def detail(
     :param fields: all values of each header, by name in lower case.
     :param ended: nothing follows `body`.
     """
-    headers = {name: ", ".join(fields[name]) for name in _KEPT_FIELDS if name in fields}
+    headers = {name: ", ".join(fields[name]) for name in fields if _KEPT_FIELDS.fullmatch(name)}
     kept: dict[str, Json] = {
         "status": status,
         "headers": {name: text(value, _FIELD_BYTES) for name, value in headers.items()},

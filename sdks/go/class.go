@@ -2,8 +2,10 @@ package rdq
 
 import (
 	"fmt"
+	"regexp"
 	"runtime"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -28,10 +30,16 @@ func Permanent(err error, options ...FailureOption) error { return mark(ClassPer
 // Ambiguous marks an error after which the work may or may not be done: the task gets few retries.
 func Ambiguous(err error, options ...FailureOption) error { return mark(ClassAmbiguous, err, options) }
 
-// HTTPError describes an answer that is no success. Its status decides the class, and the retry
-// obeys retryAfter, which is the value of the header Retry-After, or empty.
+// HTTPResponseError describes an answer that is no success. Its status decides the class, and the
+// retry obeys a request to wait in its header, which is an http.Header. The history keeps the
+// beginning of the body, and the headers that tell of waits. Neither is in the error's text.
+func HTTPResponseError(status int, header map[string][]string, body []byte) error {
+	return answered(status, header, body)
+}
+
+// HTTPError is like [HTTPResponseError], with only the value of the header Retry-After, or empty.
 func HTTPError(status int, retryAfter string) error {
-	m := &marked{error: fmt.Errorf("the service has answered %d", status), status: status}
+	m := answered(status, map[string][]string{"retry-after": {retryAfter}}, nil)
 	if seconds, err := strconv.ParseFloat(retryAfter, 64); err == nil && seconds > 0 {
 		m.says.RetryAfter = time.Duration(min(seconds, 1e9) * float64(time.Second))
 	} else if at, err := time.Parse(time.RFC1123, retryAfter); err == nil {
@@ -39,6 +47,20 @@ func HTTPError(status int, retryAfter string) error {
 	}
 	m.says.HoldLane = status == 429 || status == 503
 	return m
+}
+
+// waitHeaders matches the headers from which the database reads a wait. Any other may be a secret.
+var waitHeaders = regexp.MustCompile(
+	`^(date|(x-ms-)?retry-after(-ms)?|ratelimit|(x-)?rate-?limit-(remaining|reset)(-after|-requests|-tokens)?)$`)
+
+func answered(status int, header map[string][]string, body []byte) *marked {
+	kept := &answer{Headers: map[string]string{}, Body: storable(string(body[:min(len(body), mostBodyBytes)]))}
+	for name, values := range header {
+		if name, value := strings.ToLower(name), strings.Join(values, ", "); waitHeaders.MatchString(name) && value != "" {
+			kept.Headers[name] = storable(value)
+		}
+	}
+	return &marked{error: fmt.Errorf("the service has answered %d", status), status: status, answer: kept}
 }
 
 // A FailureOption adds to what [Transient], [Permanent] or [Ambiguous] says.
@@ -64,6 +86,7 @@ type marked struct {
 	says   Failure
 	where  string
 	status int // of an HTTPError, which has no class of its own
+	answer *answer
 }
 
 func (m *marked) Unwrap() error { return m.error }

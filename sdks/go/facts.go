@@ -15,6 +15,13 @@ type link struct {
 	Class  Class  `json:"class,omitzero"`
 	Status int    `json:"status,omitzero"`
 	Unsent bool   `json:"unsent,omitzero"` // no connection was made
+	*answer
+}
+
+// An answer is what the database is told of an HTTP response, beside its status.
+type answer struct {
+	Headers map[string]string `json:"headers"`
+	Body    string            `json:"body,omitzero"`
 }
 
 // facts has each different way from an error to a root cause. A mark stands for its whole way.
@@ -26,8 +33,12 @@ type facts struct {
 
 func (f *facts) walk(err error, above []link) {
 	if m, ok := err.(*marked); ok {
+		told := m.answer
+		if told != nil && slices.ContainsFunc(f.marks, func(other *marked) bool { return other.status == m.status }) {
+			told = &answer{Headers: told.Headers} // only the first body with a status can be kept
+		}
 		f.marks = append(f.marks, m)
-		f.add([]link{{Class: m.says.Class, Status: m.status}})
+		f.add([]link{{Class: m.says.Class, Status: m.status, answer: told}})
 		return
 	}
 	inner := wrapped(err)

@@ -24,6 +24,7 @@ import (
 const (
 	// The database cuts texts to their limits. This only bounds what is sent to it.
 	mostTextBytes = 128 << 10
+	mostBodyBytes = 8 << 10
 	// So much of a message counts for its fingerprint.
 	countedBytes = 400
 	// A tree of errors may have a cycle.

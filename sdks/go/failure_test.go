@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"strings"
 	"syscall"
@@ -138,4 +139,24 @@ func TestARefusalIsTransientBehindALabelButNotBesideAnotherFailure(t *testing.T)
 		id := b.submit(Charge{}, &rdq.SubmitOpts{Err: fmt.Errorf(format, errDeclined, dialError(1, syscall.ECONNREFUSED))})
 		equal(t, b.number("select count(*) from rdq.history($1::uuid) where error_class = 'TRANSIENT'", id), want)
 	}
+}
+
+func TestAnAnswerIsKeptAsTheDetailAndNowhereElse(t *testing.T) {
+	b := newBed(t)
+	header := http.Header{"Set-Cookie": {"secret"}, "X-Ratelimit-Remaining": {"7"}}
+	err := rdq.HTTPResponseError(422, header, []byte("secret\x00"+strings.Repeat("ü", 1<<20)))
+	equal(t, strings.Contains(fmt.Sprintf("%v %+v %#v %v", err, err, err, rdq.Describe(err)), "secret"), false)
+	id := b.submit(Charge{}, &rdq.SubmitOpts{Err: err})
+	equal(t, b.number(`select count(*) from rdq.history($1::uuid) where detail = jsonb_build_object('status', 422,
+		'headers', '{"x-ratelimit-remaining": "7"}'::jsonb, 'body', $2::text)`,
+		id, "secret\uFFFD"+strings.Repeat("ü", 2037)+"\n[cut by rdq]"), 1)
+	bare := b.submit(Charge{}, &rdq.SubmitOpts{Err: rdq.HTTPError(422, "")})
+	equal(t, b.envelope(id).Dead.Fingerprint, b.envelope(bare).Dead.Fingerprint)
+}
+
+func TestRetryAfterAloneMakesA403Transient(t *testing.T) {
+	b := newBed(t)
+	id := b.submit(Charge{}, &rdq.SubmitOpts{Err: rdq.HTTPError(403, "1, 7200.0")})
+	equal(t, b.number("select count(*) from rdq.tasks where task_id = $1::uuid and next_attempt_at > now() + '1 hour'", id), 1)
+	equal(t, rdq.Describe(rdq.HTTPError(429, "7200")).RetryAfter, 2*time.Hour)
 }

@@ -1,5 +1,5 @@
 -- Policy: every decision about a failure. These functions decide its class, the wait before the next attempt, and
--- whether the task is dead.
+-- whether the task is dead. What an HTTP answer means is in answer.sql.
 --
 -- They depend on nothing but their arguments, so that pgTAP can test them with tables of values. None of them raises an
 -- error, because a failure must always be recorded.
@@ -25,7 +25,7 @@ comment on function rdq._classify(text, text, jsonb) is
 error_rules whose glob matches the error type, otherwise AMBIGUOUS.';
 
 create or replace function rdq._classify_chains(chains jsonb, rules jsonb) returns text
-language plpgsql immutable parallel safe
+language plpgsql stable
 as $$
 declare
   classes text[];
@@ -43,7 +43,7 @@ comment on function rdq._classify_chains(jsonb, jsonb) is
 'Decides the class of errors that came together: the strictest counts. Returns null if there are none.';
 
 create or replace function rdq._classify_chain(chain jsonb, rules jsonb) returns text
-language plpgsql immutable parallel safe
+language plpgsql stable
 as $$
 declare
   last constant integer := case when jsonb_typeof(chain) = 'array' then jsonb_array_length(chain) else 0 end - 1;
@@ -54,12 +54,7 @@ begin
     if rdq._is_class(coalesce(link ->> 'class', '')) then
       return link ->> 'class';
     elsif jsonb_typeof(link -> 'status') = 'number' then
-      -- With these four, the receiver says that it has not acted. After any other 5xx it may have.
-      return case
-        when link -> 'status' in ('408', '425', '429', '503') then 'TRANSIENT'
-        when link -> 'status' between '300' and '499' then 'PERMANENT'
-        else 'AMBIGUOUS'
-      end;
+      return rdq._answer_class(link);
     end if;
   end loop;
   for place in 0 .. jsonb_array_length(rules) - 1 loop
@@ -143,24 +138,52 @@ $$;
 comment on function rdq._parse_retry_after(jsonb) is
 'Reads the retry_after of a reported failure: a number of seconds, or an interval as text. Ignores anything else.';
 
+create or replace function rdq._may_wait(failure jsonb) returns boolean
+language sql immutable
+return failure ? 'retry_after'
+  or failure @? '$.chains[*][*].headers.keyvalue() ? (@.key like_regex "retry-after|rate-?limit" flag "i")';
+
+comment on function rdq._may_wait(jsonb) is 'Tells quickly whether _waits() may find anything in a failure.';
+
+create or replace function rdq._waits(failure jsonb) returns table (wait interval, holds_lane boolean)
+language sql stable
+-- These statuses speak of the service, and not of one task (RFC 6585, section 4; RFC 9110, section 15.6.4).
+as $$
+  select
+    rdq._parse_retry_after(failure -> 'retry_after'),
+    rdq._is_set(failure ->> 'hold_lane') or failure ->> 'type' in ('http.403', 'http.429', 'http.503')
+  union all
+  select rdq._answer_wait(a.answer, statement_timestamp()), a.answer -> 'status' in ('403', '429', '503')
+  from rdq._answers(failure -> 'chains') a (answer)
+$$;
+
+comment on function rdq._waits(jsonb) is
+'Returns the waits that a failure asks for, by its retry_after and by its HTTP answers, and whether each is for the whole lane.
+A wait may be null.';
+
 create or replace function rdq._asked_to_wait(
   failure jsonb,
   backoff_cap interval,
   jitter double precision,
   left_until_deadline interval
 ) returns interval
-language sql volatile parallel safe
--- An overloaded server gives the same time to everybody, and would be overloaded again if all came back at once. The
--- jitter does not move a task beyond its deadline if retry_after itself ends before it.
-return (
-  select least(w.wait * (1 + jitter * random()), greatest(w.wait, coalesce(left_until_deadline, interval '1000 years')))
-  from (select rdq._capped_retry_after(rdq._parse_retry_after(failure -> 'retry_after'), backoff_cap) as wait offset 0) w
-  where w.wait is not null
-);
+language plpgsql
+as $$
+declare
+  longest constant interval := (select max(w.wait) from rdq._waits(failure) w);
+  wait constant interval := rdq._capped_retry_after(longest, backoff_cap);
+begin
+  -- An overloaded server gives the same time to everybody, and would be overloaded again if all came back at once. The
+  -- jitter does not move a task beyond its deadline if the wait itself ends before it.
+  return case when wait is not null
+    then least(wait * (1 + jitter * random()), greatest(wait, coalesce(left_until_deadline, interval '1000 years')))
+  end;
+end
+$$;
 
 comment on function rdq._asked_to_wait(jsonb, interval, double precision, interval) is
-'Returns how long to wait because a failure has a retry_after, or null if it has none. Draws at random between
-retry_after and retry_after * (1 + jitter), but does not pass the deadline if retry_after itself ends before it.';
+'Returns how long to wait because a failure asks for it, or null if it does not. Draws at random between its longest wait
+and that times (1 + jitter), but does not pass the deadline if the wait itself ends before it.';
 
 create or replace function rdq._spent(runs bigint, releases bigint, max_releases integer) returns bigint
 language sql immutable parallel safe

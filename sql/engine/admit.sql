@@ -191,7 +191,7 @@ begin
   from (
     select t.*, greatest(
       t.due_at, moment + rdq._jittered(delay, settings.jitter),
-      case when errors[t.number] ? 'retry_after' then rdq._not_before(t.queue, errors[t.number], t.give_up_at, moment) end
+      case when rdq._may_wait(errors[t.number]) then rdq._not_before(t.queue, errors[t.number], t.give_up_at, moment) end
     ) as next_at
     from unnest(numbers, tickets, stored) t (number)
   ) t

@@ -64,9 +64,13 @@ as $$
     rdq._clip_type(failure ->> 'type'), rdq._clip_message(failure ->> 'message'), rdq._clip_stack(failure ->> 'stack'),
     case
       -- These are how some languages write "none". As a name, they would join unrelated failures.
-      when failure -> 'cause' not in ('false', '{}', '[]') then rdq._with_cause(nullif(failure -> 'detail', 'null'), failure ->> 'cause')
-      else rdq._clip_detail(nullif(failure -> 'detail', 'null'))
+      when failure -> 'cause' not in ('false', '{}', '[]') then rdq._with_cause(d.detail, failure ->> 'cause')
+      else rdq._clip_detail(d.detail)
     end
+  from (
+    select coalesce(nullif(failure -> 'detail', 'null'), case when failure ? 'chains' then rdq._answer_detail(failure -> 'chains') end)
+    offset 0
+  ) d (detail)
 $$;
 
 comment on function rdq._read_failure(jsonb, text) is
@@ -88,7 +92,7 @@ end
 $$;
 
 comment on function rdq._not_before(text, jsonb, timestamptz, timestamptz) is
-'Returns the earliest time of the next attempt that a failure asks for by its retry_after, or null.';
+'Returns the earliest time of the next attempt that a failure asks for, or null.';
 
 create or replace function rdq._failed_at(error jsonb, moment timestamptz) returns timestamptz
 language sql stable

@@ -62,8 +62,8 @@ comment on function rdq.fail(uuid, uuid, text, text, text, jsonb, text, interval
 
 - `error_class`: `TRANSIENT`, `PERMANENT` or `AMBIGUOUS`; by default the queue''s `error_rules` decide
 - `retry_after`: wait at least this long before the next attempt. At most one day counts, or the queue''s
-  `backoff_cap` if that is longer. The queue''s jitter is added. If `error_type` is `http.429` or `http.503`, the whole
-  lane of the task waits.
+  `backoff_cap` if that is longer. The queue''s jitter is added. If `error_type` is `http.403`, `http.429` or
+  `http.503`, the whole lane of the task waits.
 - `message`, `stack` and `detail` are cut at 4, 64 and 16 KiB. A `detail` that is nested more than 64 deep is kept as
   text.
 - The key `rdq_cause` of `detail` names the cause, as `cause` does in `rdq.report`.
@@ -108,7 +108,9 @@ is stored as the key `rdq_cause` of the detail. To send a failure only once, giv
   you report or release the claim once more, or the lease ends.
 
 Without a `class`, `chains` may give the facts that decide it. It has an array for each error that came together, with the
-error and its causes, outermost first, each as `{"type", "class", "status", "unsent"}`.
+error and its causes, outermost first, each as `{"type", "class", "status", "unsent"}`. Beside an HTTP `status`, give the
+answer''s `headers`, as an object of texts, and its `body`. rdq reads from them how long to wait, with or without a `class`, and
+keeps them as the `detail`, unless you give one.
 
 In the result, `stale` is true if the caller had lost the claim: nothing changed, and `status` is the task''s
 current state. `error_class` is the class that the failure was given, by the worker or by the queue''s rules.
@@ -259,11 +261,11 @@ begin
   select
     array_agg(l::rdq.lease) filter (where g.number is null),
     array_agg(rdq._end_of(l, 'FAILED', moment, g.number, not_before => case
-      when failures[g.number] ? 'retry_after' then rdq._not_before(l.queue, failures[g.number], l.give_up_at, moment)
+      when rdq._may_wait(failures[g.number]) then rdq._not_before(l.queue, failures[g.number], l.give_up_at, moment)
     end)) filter (where g.number is not null),
     array_agg(l::rdq.lease) filter (where rdq._is_still_running(failures[g.number])),
-    array_agg(l::rdq.lease) filter (where l.lane_id is not null and failures[g.number] ? 'retry_after'),
-    array_agg(failures[g.number]) filter (where l.lane_id is not null and failures[g.number] ? 'retry_after')
+    array_agg(l::rdq.lease) filter (where l.lane_id is not null and rdq._may_wait(failures[g.number])),
+    array_agg(failures[g.number]) filter (where l.lane_id is not null and rdq._may_wait(failures[g.number]))
   into succeeded, endings, still_running, with_retry_after, their_failures
   from unnest(valid_ids, numbers) as g (task_id, number)
   join unnest(leases) l on l.task_id = g.task_id;

@@ -239,9 +239,10 @@ declare
   gate rdq.gate;
 begin
   for lane in
-    select l.queue, l.lane_id, (array_agg(l.task_id))[1] as task_id, max(rdq._parse_retry_after(l.failure -> 'retry_after')) as wait
+    select l.queue, l.lane_id, (array_agg(l.task_id))[1] as task_id, max(w.wait) as wait
     from unnest(failures, leases) as l (failure)
-    where l.lane_id is not null and (rdq._is_set(l.failure ->> 'hold_lane') or l.failure ->> 'type' in ('http.429', 'http.503'))
+    cross join lateral rdq._waits(l.failure) w
+    where l.lane_id is not null and w.holds_lane
     group by l.queue, l.lane_id
   loop
     continue when (lane.wait > interval '0') is not true;
@@ -260,8 +261,7 @@ end
 $$;
 
 comment on function rdq._hold_lanes(rdq.lease[], jsonb[]) is
-'Stops a lane until the retry_after of a failure that speaks of the service and not of one task: one with hold_lane, or
-HTTP 429 or 503 (RFC 6585, section 4; RFC 9110, section 15.6.4).';
+'Stops a lane for the longest wait that its failures ask of the whole lane.';
 
 create or replace function rdq._close_breaker(queue text, lane text, reason text) returns void
 language plpgsql

@@ -1,5 +1,5 @@
 begin;
-select plan(19);
+select plan(20);
 
 select rdq.create_queue('q', '{"error_rules": [{"match": "*Expired", "class": "PERMANENT"}, {"match": "Busy", "class": "TRANSIENT"}]}');
 
@@ -29,6 +29,10 @@ from (values
   ('"text"', 'TRANSIENT')
 ) v (chains, class);
 
+select is(
+  array(select s from generate_series(101, 999) s where rdq._answer_class(jsonb_build_object('status', s)) = 'TRANSIENT'),
+  '{408,425,429,503}', 'only these statuses are transient by themselves'
+);
 select is(pg_temp.class_of('{"class": "AMBIGUOUS", "chains": [[{"status": 404}]]}'), 'AMBIGUOUS', 'a stated class comes first');
 select is(
   pg_temp.class_of('{"chains": [[{"status": 404}]]}' || jsonb_build_object('stack', repeat('x', 300000))), 'PERMANENT',

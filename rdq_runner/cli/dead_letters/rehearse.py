@@ -115,7 +115,8 @@ def _rehearse(handler: Registration, task: Task, dsn: str, *, debug: bool) -> Ex
     except BaseException as error:
         failure = failure_of(error, handler)
         screen.stack(failure.stack or failure.message, err=True)
-        kind = failure.error_class or "the rules of the queue would decide its class"
+        judge = "the HTTP status" if failure.is_answer else "the rules of the queue"
+        kind = failure.error_class or f"{judge} would decide its class"
         _say(f"The handler failed: {kind}.", "red")
         if debug:
             import pdb

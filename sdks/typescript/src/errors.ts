@@ -65,26 +65,59 @@ export class AmbiguousError extends TaskError {
   readonly errorClass = "AMBIGUOUS";
 }
 
+/** The headers of `fetch`, or an object of them, as `node:http` and most clients have it. */
+export type HttpHeaders = Iterable<readonly [string, unknown]> | Readonly<Record<string, unknown>>;
+
+/** The key of an `HttpError`'s headers and body. It is hidden, so that no logger prints them. */
+export const ANSWER = Symbol.for("rdq.answer");
+
+/** The headers from which the database reads a wait. Any other may be a secret. */
+const WAIT_HEADERS =
+  /^(date|(x-ms-)?retry-after(-ms)?|ratelimit|(x-)?rate-?limit-(remaining|reset)(-after|-requests|-tokens)?)$/;
+/** The database cuts a body to its limit. This only bounds what is sent to it. */
+const MOST_BODY_CHARACTERS = 8192;
+
 /**
- * An HTTP answer that is no success. Its status decides the class, and the retry obeys its `Retry-After`.
+ * An HTTP answer that is no success. Its status decides the class, and the retry obeys a request to wait in its headers.
+ * The history keeps the beginning of the body, and the headers that tell of waits.
  *
  * @example
- * if (!response.ok) throw new HttpError(response.status, response.headers.get("retry-after"));
+ * if (!response.ok) throw new HttpError(response.status, response.headers, await response.text());
  */
 export class HttpError extends Error {
   static {
     brand(this, "HttpError");
   }
   readonly status: number;
-  /** The wait that the service has asked for, or `NaN`. */
+  /** The wait in a `Retry-After` that was given by itself, or `NaN`. Only the database reads whole headers. */
   readonly retryAfterMs: number;
 
-  constructor(status: number, retryAfter?: string | null) {
+  /** Takes all headers, or only the value of `Retry-After`. A body that is not text is kept as JSON. */
+  constructor(status: number, headers?: HttpHeaders | string | null, body?: unknown) {
     super(`the service has answered ${status}`);
-    const wait = retryAfter?.trim() ?? "";
+    const wait = typeof headers === "string" ? headers.trim() : "";
     this.name = `http.${status}`;
     this.status = status;
     this.retryAfterMs = wait.endsWith("GMT") ? Date.parse(wait) - Date.now() : Number(wait || NaN) * 1000;
+    const all = typeof headers === "string" ? { "retry-after": wait } : (headers ?? {});
+    const kept = new Map<string, string>();
+    for (const [name, value] of Symbol.iterator in all ? all : Object.entries(all)) {
+      const key = name.toLowerCase();
+      if (WAIT_HEADERS.test(key)) kept.set(key, [kept.get(key) ?? [], value ?? []].flat().map(String).join(", "));
+    }
+    Object.defineProperty(this, ANSWER, {
+      value: { headers: kept, body: textOf(body)?.slice(0, MOST_BODY_CHARACTERS) },
+    });
+  }
+}
+
+function textOf(body: unknown): string | undefined {
+  if (body instanceof Uint8Array) return new TextDecoder().decode(body.subarray(0, MOST_BODY_CHARACTERS));
+  try {
+    return typeof body === "string" ? body : JSON.stringify(body ?? undefined);
+  } catch {
+    // A stream, for example, has cycles. The status must be reported all the same.
+    return undefined;
   }
 }
 

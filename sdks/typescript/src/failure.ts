@@ -1,7 +1,7 @@
 // Describes whatever was thrown with the keys that rdq.report takes.
 
 import { inspect } from "node:util";
-import { type ErrorClass, HttpError, TaskError } from "./errors.js";
+import { ANSWER, type ErrorClass, HttpError, TaskError } from "./errors.js";
 
 export interface Failure {
   type: string;
@@ -20,6 +20,8 @@ interface Link {
   type?: string | undefined;
   class?: ErrorClass;
   status?: number;
+  headers?: Record<string, string>;
+  body?: string | undefined;
   unsent?: true;
 }
 
@@ -104,8 +106,8 @@ function factsOf(thrown: unknown): { chains: Link[][]; marks: (TaskError | HttpE
     if (!isErrorLike(error) || left-- <= 0 || above.length >= MOST_CAUSES) {
       add(...above);
     } else if (error instanceof TaskError || error instanceof HttpError) {
+      add(error instanceof TaskError ? { class: error.errorClass } : answerOf(error, marks));
       marks.push(error);
-      add(error instanceof TaskError ? { class: error.errorClass } : { status: error.status });
     } else {
       const inner = members(error).length ? members(error) : [error.cause].filter(isErrorLike);
       // fetch wraps every fault of the network in a TypeError, which a rule for bugs must not match.
@@ -117,6 +119,18 @@ function factsOf(thrown: unknown): { chains: Link[][]; marks: (TaskError | HttpE
   };
   walk(thrown, []);
   return { chains: [...chains.values()], marks };
+}
+
+/** Of several answers with one status, only the first body can be kept. An older copy of this package has no `ANSWER`. */
+function answerOf(error: HttpError, earlier: (TaskError | HttpError)[]): Link {
+  const { headers = [], body } =
+    (error as { [ANSWER]?: { headers?: Map<string, string>; body?: string } })[ANSWER] ?? {};
+  const isFirst = !earlier.some((other) => other instanceof HttpError && other.status === error.status);
+  return {
+    status: error.status,
+    headers: Object.fromEntries([...headers].map(([name, value]) => [name, storable(value)])),
+    body: isFirst && body ? storable(body) : undefined,
+  };
 }
 
 /** Whether no connection was made. A timeout or a missing route says so only if it comes from connecting. */

@@ -12,7 +12,7 @@ export {
   TaskError,
   TransientError,
 } from "./errors.js";
-export type { ErrorClass, RdqErrorReason, TaskErrorOptions } from "./errors.js";
+export type { ErrorClass, HttpHeaders, RdqErrorReason, TaskErrorOptions } from "./errors.js";
 export { defineBytesTask, defineTask } from "./task.js";
 export type { Handler, Middleware, Task, TaskContext, TaskType, TransactionalHandler } from "./task.js";
 export type { Logger, Metrics, WorkerOptions } from "./worker/settings.js";

@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { createRequire } from "node:module";
 import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
+import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 import { AmbiguousError, type Envelope, HttpError, PermanentError, TransientError } from "rdq";
 import { HOUR_MS, newType, newWorker, rdq } from "./support.js";
@@ -41,6 +42,35 @@ test("Retry-After is read as seconds or as a date", () => {
     waits.map((wait) => Math.round(new HttpError(503, wait).retryAfterMs / HOUR_MS)),
     [2, 2, NaN, NaN],
   );
+});
+
+test("an answer is kept as the detail and nowhere else, whatever form its client gives it", async () => {
+  const headers = { "Set-Cookie": "secret", "X-RateLimit-Remaining": "7" };
+  const answers: ConstructorParameters<typeof HttpError>[] = [
+    [422, new Headers(headers), `secret\0${"ü".repeat(1e6)}`],
+    [422, { ...headers, "retry-after": ["1", "2"] }, { zip: "secret" }],
+    [422, null, Buffer.from("secret")],
+    [422],
+  ];
+  const errors = answers.map((answer) => new copy.HttpError(...answer));
+  assert.doesNotMatch(inspect(errors) + JSON.stringify(errors), /secret/);
+  const tasks = await failOf(errors);
+  const left = { "x-ratelimit-remaining": "7" };
+  assert.deepEqual(
+    tasks.map(({ attempts }) => attempts[0]?.detail),
+    [
+      { status: 422, headers: left, body: `secret\uFFFD${"ü".repeat(2037)}\n[cut by rdq]` },
+      { status: 422, headers: { ...left, "retry-after": "1, 2" }, body: '{"zip":"secret"}' },
+      { status: 422, headers: {}, body: "secret" },
+      { status: 422, headers: {} },
+    ],
+  );
+  assert.equal(new Set(tasks.map(({ dead }) => dead?.fingerprint)).size, 1);
+});
+
+test("Retry-After alone makes a 403 transient", async () => {
+  const [task] = await failOf([new HttpError(403, "1, 7200.0")], 2);
+  assert.ok(Number(task?.nextAttemptAt) > Date.now() + HOUR_MS);
 });
 
 test("the log has the first failure of a kind, and messages only on request; metrics have all, even if they throw", async () => {

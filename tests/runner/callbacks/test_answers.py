@@ -1,7 +1,6 @@
 """The meaning of each status, and the parts of a response that are kept."""
 
 import json
-from datetime import UTC, datetime
 
 import pytest
 
@@ -10,22 +9,10 @@ from rdq_runner.tasks.outcomes import Failure, Success
 from rdq_runner.text.responses import BODY_BYTES
 from rdq_runner.text.storable import CUT, DETAIL_BYTES
 
-NOW = datetime(2026, 11, 6, tzinfo=UTC)
 
-
-@pytest.mark.parametrize(
-    ("statuses", "means"),
-    [
-        ([200, 201, 202, 204, 206, 299], "SUCCEEDED"),
-        ([300, 301, 302, 303, 304, 307, 308], "PERMANENT"),
-        ([400, 401, 403, 404, 405, 409, 410, 413, 415, 422, 451, 499], "PERMANENT"),
-        ([408, 425, 429, 503], "TRANSIENT"),
-        ([500, 501, 502, 504, 505, 507, 511, 529, 599], "AMBIGUOUS"),
-        ([101, 600, 999], "AMBIGUOUS"),
-    ],
-)
-def test_each_status_has_its_documented_meaning(statuses: list[int], means: str) -> None:
-    assert {verdict(status) for status in statuses} == {means}
+def test_only_2xx_is_a_success_and_the_database_classes_the_rest() -> None:
+    assert {verdict(status) for status in (200, 201, 202, 204, 206, 299)} == {"SUCCEEDED"}
+    assert {verdict(status) for status in (101, 300, 409, 429, 500, 999)} == {None}
 
 
 def test_the_first_matching_rule_decides_and_other_statuses_keep_their_meaning() -> None:
@@ -38,12 +25,12 @@ def test_the_first_matching_rule_decides_and_other_statuses_keep_their_meaning()
     )
     assert verdict(409, own) == "SUCCEEDED"
     assert verdict(410, own) == "TRANSIENT"
-    assert verdict(500, own) == "AMBIGUOUS"
+    assert verdict(500, own) is None
 
 
 def failure(exchange: Exchange, trouble: Trouble | None = None) -> Failure:
     """Return the failure that results from an exchange."""
-    found = outcome(exchange, trouble, (), NOW)
+    found = outcome(exchange, trouble, ())
     assert isinstance(found, Failure)
     return found
 
@@ -61,12 +48,8 @@ def test_a_failure_keeps_the_status_headers_and_body_of_the_response() -> None:
             body_ended=True,
         )
     )
-    assert (found.type, found.message, found.error_class) == (
-        "http.503",
-        "HTTP 503 Busy",
-        "TRANSIENT",
-    )
-    assert found.retry_after == 7
+    assert (found.type, found.message) == ("http.503", "HTTP 503 Busy")
+    assert "secret" not in repr(found.document())
     assert isinstance(found.detail, dict)
     headers = found.detail.pop("headers")
     assert isinstance(headers, dict)
@@ -116,8 +99,8 @@ def test_a_long_body_is_cut_at_a_character_and_marked() -> None:
 
 def test_a_status_decides_whatever_happened_to_the_body() -> None:
     lost = Trouble("lost", "reset", "AMBIGUOUS")
-    assert outcome(Exchange(sent=True, status=200), lost, (), NOW) == Success()
-    assert failure(Exchange(sent=True, status=429), lost).error_class == "TRANSIENT"
+    assert outcome(Exchange(sent=True, status=200), lost, ()) == Success()
+    assert failure(Exchange(sent=True, status=429), lost).type == "http.429"
 
 
 def test_without_a_status_the_kind_of_trouble_decides() -> None:

@@ -8,19 +8,18 @@ import sys
 import threading
 import urllib.request
 from contextlib import contextmanager
-from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from urllib.parse import parse_qsl
+from uuid import uuid4
 
 import aiohttp
 import httpx
 import pytest
 import requests
+from psycopg.rows import namedtuple_row
 
-from rdq_runner import Handlers, Permanent
+from rdq_runner import Handlers, Permanent, guard, guarded
 from rdq_runner.operations.wording.answers import error_title
-from rdq_runner.tasks.attempts import attempt
-from rdq_runner.testing import make_task
 from rdq_runner.text.storable import CUT
 
 
@@ -78,10 +77,28 @@ def with_urllib(url):
 CLIENTS = [with_requests, with_httpx, with_aiohttp, with_urllib]
 
 
-def failure(get, url, **options):
-    handlers = Handlers()
-    handlers.handler("h", **options)(lambda task: get(url))
-    return attempt(handlers.registration("h"), make_task(b""))
+@pytest.fixture
+def failure(rdq):
+    """Let a task in a lane of its own fail, and return what the database has made of that."""
+
+    def fail(get, url, **options):
+        handlers, name = Handlers(), uuid4().hex
+        handler = handlers.handler(name, queue="q", **options)(lambda task: get(url))
+        task = handler.submit(rdq.connection, "", lane=name)
+        rdq.drain(handlers)
+        return recorded(rdq.connection, task)
+
+    return fail
+
+
+def recorded(connection, task):
+    first = """
+        select h.*, t.status, exists (
+            select from rdq.gate g where g.lane = t.lane and g.open_until > now()
+          ) as holds_lane,
+          coalesce(t.next_attempt_at - h.finished_at >= '2 hours', false) as waits
+        from rdq.tasks t, rdq.history(t.task_id) h where t.task_id = %s and h.attempt_no = 1"""
+    return connection.cursor(row_factory=namedtuple_row).execute(first, [task]).fetchone()
 
 
 @contextmanager
@@ -93,30 +110,46 @@ def wrapped_in(kind):
 
 
 @pytest.mark.parametrize("get", CLIENTS)
-def test_the_status_decides_and_the_cause_stays_the_same(partner, get):
-    classes = {"PERMANENT": [404, 410, 422], "TRANSIENT": [408, 429, 503], "AMBIGUOUS": [500, 502]}
-    for expected, statuses in classes.items():
-        for status in statuses:
-            before = failure(get, f"{partner}/{status}")
-            after = failure(get, f"{partner}/{status}", http_errors=True)
-            assert before.error_class is None
-            assert after == replace(before, error_class=expected, detail=after.detail)
-            assert after.detail["status"] == status
-            assert error_title(after.type, after.message) == f"{after.type} {status}"
+def test_the_status_decides_and_the_cause_stays_the_same(partner, failure, get):
+    for status, expected in {422: "PERMANENT", 408: "TRANSIENT", 502: "AMBIGUOUS"}.items():
+        before = failure(get, f"{partner}/{status}")
+        after = failure(get, f"{partner}/{status}", http_errors=True)
+        assert (before.error_class, after.error_class) == ("AMBIGUOUS", expected)
+        assert (after.message, after.stack) == (before.message, before.stack)
+        assert after.detail["status"] == status
+        assert error_title(after.error_type, after.message) == f"{before.error_type} {status}"
 
 
 @pytest.mark.parametrize("get", CLIENTS)
-def test_retry_after_is_obeyed_and_overload_holds_the_lane(partner, get):
-    dates = "Date=Sun,+06+Nov+1994+08:49:37+GMT&Retry-After=Sun,+06+Nov+1994+08:50:37+GMT"
+def test_a_request_to_wait_is_obeyed_and_a_throttle_holds_the_lane(partner, failure, get):
+    dates = "Date=Sun,+06+Nov+1994+08:49:37+GMT&Retry-After=Sun,+06+Nov+1994+10:49:37+GMT"
     for path, expected in {
-        "429?Retry-After=120": (120, True),
-        f"503?{dates}": (60, True),
-        "500?retry-after=7": (7, False),
-        "429?Retry-After=soon": (None, False),
+        "429?Retry-After=1&Retry-After=7200.0&Retry-After=2": ("TRANSIENT", True, True),
+        f"503?{dates}": ("TRANSIENT", True, True),
+        "403?X-RateLimit-Remaining=0&X-RateLimit-Reset=7200": ("TRANSIENT", True, True),
+        "403?X-RateLimit-Remaining=9&X-RateLimit-Reset=7200": ("PERMANENT", False, False),
+        "500?retry-after-ms=7200000": ("AMBIGUOUS", True, False),
+        "429?Retry-After=soon": ("TRANSIENT", False, False),
     }.items():
         found = failure(get, f"{partner}/{path}", http_errors=True)
-        assert (found.retry_after, found.hold_lane) == expected
-    assert failure(get, f"{partner}/429?Retry-After=120").retry_after is None
+        assert (found.error_class, found.waits, found.holds_lane) == expected
+    assert not failure(get, f"{partner}/429?Retry-After=7200").waits
+
+
+def test_a_guard_hands_over_an_answer_at_once(partner, rdq):
+    db, paths = rdq.connection, ["garbled", "403?Retry-After=7200", "200"]
+    db.execute("select rdq.create_queue('guarded')")
+
+    @guarded(db, "guarded", "h", task=lambda: {"payload": ""}, attempts=3, http_errors=True)
+    def call():
+        with_httpx(f"{partner}/{paths.pop(0)}")
+
+    found = recorded(db, call().task_id)
+    assert (found.error_class, found.waits, paths) == ("AMBIGUOUS", True, ["200"])
+    for http_errors, status in {True: "DEAD", False: "PENDING"}.items():
+        with guard(db, "guarded", "h", "", http_errors=http_errors) as state:
+            with_httpx(f"{partner}/410")
+        assert recorded(db, state.handed.task_id).status == status
 
 
 @contextmanager
@@ -140,11 +173,15 @@ def answering(body, *fields):
             done.set()
 
 
-def detail(get, body, *fields):
-    with answering(body, *fields) as url:
-        found = failure(get, url, http_errors=True)
-    assert found.error_class == "PERMANENT"
-    return found.detail
+@pytest.fixture
+def detail(failure):
+    def kept(get, body, *fields):
+        with answering(body, *fields) as url:
+            found = failure(get, url, http_errors=True)
+        assert found.error_class == "PERMANENT"
+        return found.detail
+
+    return kept
 
 
 # urllib leaves it to the collector to close a response that has not ended.
@@ -153,7 +190,7 @@ unclosed = pytest.mark.filterwarnings("ignore::ResourceWarning")
 
 @unclosed
 @pytest.mark.parametrize("get", [*CLIENTS[:3], urllib.request.urlopen])
-def test_the_beginning_of_the_answer_is_kept(get):
+def test_the_beginning_of_the_answer_is_kept(detail, get):
     assert detail(get, b"no such zip") == {"status": 422, "headers": {}, "body": "no such zip"}
     chunks = b"2\r\nno\r\n4\r\n zip\r\n0\r\n\r\n"
     assert detail(get, chunks, "Transfer-Encoding: chunked")["body"] == "no zip"
@@ -165,14 +202,14 @@ def test_the_beginning_of_the_answer_is_kept(get):
 
 
 @pytest.mark.parametrize("get", CLIENTS[:3])
-def test_a_compressed_answer_is_kept_as_the_client_has_unpacked_it(get):
+def test_a_compressed_answer_is_kept_as_the_client_has_unpacked_it(detail, get):
     packed = gzip.compress(b"no such zip")
     fields = (f"Content-Length: {len(packed)}", "Content-Encoding: gzip")
     assert detail(get, packed, *fields)["body"] == "no such zip"
 
 
 @unclosed
-def test_nobody_waits_for_the_rest_of_an_answer():
+def test_nobody_waits_for_the_rest_of_an_answer(detail):
     def streaming_requests(url):
         requests.get(url, stream=True).raise_for_status()
 
@@ -191,7 +228,7 @@ def test_nobody_waits_for_the_rest_of_an_answer():
     assert "body" not in detail(urllib.request.urlopen, b"", "Content-Length: 100")
 
 
-def test_an_answer_that_the_handler_has_read_with_aiohttp_is_kept():
+def test_an_answer_that_the_handler_has_read_with_aiohttp_is_kept(detail):
     async def get(url):
         async with aiohttp.ClientSession() as session, session.get(url) as response:
             await response.text()
@@ -200,7 +237,7 @@ def test_an_answer_that_the_handler_has_read_with_aiohttp_is_kept():
     assert detail(lambda url: asyncio.run(get(url)), b"no such zip")["body"] == "no such zip"
 
 
-def test_the_handler_has_the_last_word(partner):
+def test_the_handler_has_the_last_word(partner, failure):
     def class_of(get, status, **options):
         return failure(get, f"{partner}/{status}", **{"http_errors": True, **options}).error_class
 
@@ -214,7 +251,7 @@ def test_the_handler_has_the_last_word(partner):
     assert class_of(wrapping, 503, errors={RuntimeError: "AMBIGUOUS"}) == "AMBIGUOUS"
 
 
-def test_in_a_group_the_strictest_class_and_the_longest_wait_count(partner):
+def test_in_a_group_the_strictest_class_and_the_longest_wait_count(partner, failure):
     def get_all(paths):
         errors = []
         for path in paths:
@@ -223,17 +260,18 @@ def test_in_a_group_the_strictest_class_and_the_longest_wait_count(partner):
             errors.append(raised.value)
         raise ExceptionGroup("partners", [*errors, TimeoutError()])
 
-    found = failure(get_all, ["429?Retry-After=9", "502?Retry-After=3"], http_errors=True)
-    assert (found.error_class, found.retry_after) == ("AMBIGUOUS", 9)
+    found = failure(get_all, ["429?Retry-After=7200", "502?Retry-After=3"], http_errors=True)
+    assert (found.error_class, found.waits) == ("AMBIGUOUS", True)
     assert found.detail["status"] == 502
 
 
-def test_an_error_without_a_status_of_the_partner_is_left_alone(partner):
+def test_an_error_without_a_status_of_the_partner_is_left_alone(partner, failure):
     def without_response(url):
         raise requests.HTTPError("made by hand")
 
     for get in [*CLIENTS, without_response]:  # aiohttp gives a garbled response the status 400
-        assert failure(get, f"{partner}/garbled", http_errors=True).error_class is None
+        found = failure(get, f"{partner}/garbled", http_errors=True)
+        assert (found.error_class, found.detail) == ("AMBIGUOUS", None)
 
 
 def test_the_database_buries_a_410_and_holds_the_lane_of_a_429(partner, rdq):

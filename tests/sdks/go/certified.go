@@ -28,10 +28,10 @@ func fetch(ctx context.Context, task *rdq.Task[[]byte]) error {
 		return err
 	}
 	defer response.Body.Close()
-	if response.StatusCode >= 300 {
-		return rdq.HTTPError(response.StatusCode, response.Header.Get("Retry-After"))
-	}
 	body, err := io.ReadAll(response.Body)
+	if response.StatusCode >= 300 {
+		return rdq.HTTPResponseError(response.StatusCode, response.Header, body)
+	}
 	if err != nil {
 		return err
 	}

@@ -50,7 +50,7 @@ public class Certified {
     var request = HttpRequest.newBuilder(URI.create(new String(task.payload(), UTF_8))).build();
     var response = HTTP.send(request, HttpResponse.BodyHandlers.ofString());
     if (response.statusCode() >= 300) {
-      throw new HttpStatusException(response.statusCode(), response.headers().firstValue("Retry-After").orElse(null));
+      throw new HttpStatusException(response.statusCode(), response.headers().map(), response.body());
     }
     switch (response.body()) {
       case "ok" -> {}

@@ -18,8 +18,8 @@ function errorOf(body, cause) {
 await new Worker({ pollIntervalMs: RDQ_POLL_INTERVAL * 1000, graceMs: 600_000 })
   .handle(defineBytesTask(RDQ_QUEUES, "fetch"), async ({ payload, lane }) => {
     const response = await fetch(String(payload));
-    if (!response.ok) throw new HttpError(response.status, response.headers.get("retry-after"));
     const body = await response.text();
+    if (!response.ok) throw new HttpError(response.status, response.headers, body);
     if (body === "block") Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 12_000);
     else if (body !== "ok") throw body === "lane" ? new Error(lane) : errorOf(body);
   })

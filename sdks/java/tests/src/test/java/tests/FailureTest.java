@@ -22,6 +22,7 @@ import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import rdq.AmbiguousException;
 import rdq.Envelope;
+import rdq.HttpStatusException;
 import rdq.PermanentException;
 import rdq.Rdq;
 import rdq.TaskType;
@@ -78,6 +79,22 @@ class FailureTest extends DatabaseTest {
     assertEquals(9, Duration.between(closed.finishedAt(), tasks.get(1).nextAttemptAt().orElseThrow()).toHours());
     assertEquals(Optional.of("closed"), closed.message());
     assertEquals(Optional.of(Map.of("rdq_cause", "bank")), closed.detail());
+  }
+
+  @Test
+  void anAnswerIsKeptAsTheDetailAndNowhereElse() throws InterruptedException {
+    var headers = Map.of("Set-Cookie", List.of("secret"), "X-RateLimit-Remaining", List.of("7", "8"));
+    List<Envelope> tasks = fail(List.of(
+        throwing(() -> new HttpStatusException(422, headers, "secret\0" + "ü".repeat(1 << 20))),
+        throwing(() -> new HttpStatusException(403, "1, 7200.0"))));
+    Envelope.Attempt refused = tasks.get(0).attempts().get(0);
+    Map<?, ?> detail = (Map<?, ?>) refused.detail().orElseThrow();
+    assertEquals(Map.of("x-ratelimit-remaining", "7, 8"), detail.get("headers"));
+    assertEquals("secret\ufffd" + "ü".repeat(2037) + "\n[cut by rdq]", detail.get("body"));
+    assertEquals(Optional.of("the service has answered 422"), refused.message());
+    assertFalse(refused.stack().orElseThrow().contains("secret"));
+    Envelope throttled = tasks.get(1);
+    assertEquals(2, Duration.between(throttled.attempts().get(0).finishedAt(), throttled.nextAttemptAt().orElseThrow()).toHours());
   }
 
   @Test

@@ -65,11 +65,19 @@ public final class Failure {
         return List.of(Map.of("class", own.errorClass()));
       } else if (link instanceof HttpStatusException http) {
         http.retryAfter().ifPresent(wait -> putWait(failure, wait, http.status() == 429 || http.status() == 503));
-        return List.of(Map.of("status", http.status()));
+        return List.of(answer(http));
       }
       links.add(Map.of("type", typeOf(link), "unsent", !triedBefore && isUnsent(link)));
     }
     return links;
+  }
+
+  private static Map<String, ?> answer(HttpStatusException http) {
+    var headers = new HashMap<>(http.headers());
+    headers.replaceAll((name, value) -> Json.storable(value));
+    var answer = new HashMap<String, Object>(Map.of("status", http.status(), "headers", headers));
+    http.body().ifPresent(body -> answer.put("body", Json.storable(body)));
+    return answer;
   }
 
   private static Stream<List<Throwable>> suppressed(List<Throwable> chain) {
