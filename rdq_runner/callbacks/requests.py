@@ -5,11 +5,12 @@ request is written. That attempt would be AMBIGUOUS, although the receiver has n
 A new connection also means that the address is checked for each request.
 """
 
+import asyncio
 import errno
 import re
 import socket
 import ssl
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
@@ -27,6 +28,7 @@ from rdq_runner.tasks import shortages
 from rdq_runner.text.responses import BODY_BYTES
 
 _HEAD_BYTES: Final = 65_536
+_STALL_SECONDS: Final = 1.0
 # RFC 9112, sections 4 and 5.
 _STATUS: Final = re.compile(rb"HTTP/1\.[01] ([0-9]{3})(?: (.*))?")
 _FIELD: Final = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]+):[ \t]*(.*)")
@@ -58,11 +60,18 @@ def tls_context() -> ssl.SSLContext:
 class _Post:
     exchange: Exchange
     host: str
+    body: BytesIO
+    size: int
     sockets: list[socket.socket] = field(default_factory=list)
     line: bytes = b""
     head_bytes: int = 0
     head_ended: bool = False
     interim: bool = False
+
+    @property
+    def unsent(self) -> int:
+        """How many bytes of the body aiohttp has yet to write."""
+        return 0 if self.body.closed else self.size - self.body.tell()
 
     def read_head(self, data: bytes) -> None:
         """Read the status and headers as soon as they arrive, and skip interim responses.
@@ -112,7 +121,44 @@ class _Protocol(ResponseHandler):
 
     def data_received(self, data: bytes) -> None:
         _POST.get().read_head(data)
-        super().data_received(data)
+        self._pass_on(data)
+
+    def _pass_on(self, data: bytes, unsent_before: int = 0) -> None:
+        """Hold back an early success for as long as the receiver goes on reading the request.
+
+        aiohttp stops sending when the response has ended, so half a payload would count as done.
+        """
+        post = _POST.get()
+        if self.transport is None:
+            return
+        if post.exchange.status in range(200, 300) and post.unsent not in (0, unsent_before):
+            self.transport.pause_reading()
+            asyncio.get_running_loop().call_later(_STALL_SECONDS, self._pass_on, data, post.unsent)
+        else:
+            if unsent_before:
+                self.transport.resume_reading()
+            super().data_received(data)
+
+
+class _Socket(socket.socket):
+    """Drops what it cannot send because the receiver has hung up.
+
+    A receiver may answer before it has read the request (RFC 9112, section 9.5). After a failed
+    write, asyncio would close the socket with that answer unread. So the end is left to the reader.
+    """
+
+    def send(self, data: Any, flags: int = 0, /) -> int:
+        try:
+            return super().send(data, flags)
+        except (BrokenPipeError, ConnectionResetError):
+            return memoryview(data).nbytes
+
+    def sendmsg(self, buffers: Iterable[Any], *rest: Any) -> int:
+        buffers = list(buffers)
+        try:
+            return super().sendmsg(buffers, *rest)
+        except (BrokenPipeError, ConnectionResetError):
+            return sum(memoryview(data).nbytes for data in buffers)
 
 
 class Client:
@@ -166,9 +212,10 @@ class Client:
         target = URL(url, encoded=url.isascii())
         if _UNSENDABLE.search(str(target)):
             raise ValueError("it contains a space or a control character")
-        _POST.set(_Post(exchange, target.raw_host or ""))
+        body = BytesIO(payload)
+        _POST.set(_Post(exchange, target.raw_host or "", body, len(payload)))
         async with self._session.post(
-            target, allow_redirects=False, data=BytesIO(payload), headers=fields
+            target, allow_redirects=False, data=body, headers=fields
         ) as response:
             exchange.status = response.status
             exchange.reason = response.reason or ""
@@ -189,7 +236,7 @@ class Client:
             post.exchange.refused = refused
             raise DestinationRefused(errno.EACCES, refused)
         post.exchange.address = spelled(address)
-        post.sockets.append(socket.socket(family, kind, protocol))
+        post.sockets.append(_Socket(family, kind, protocol))
         return post.sockets[-1]
 
 

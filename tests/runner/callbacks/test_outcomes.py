@@ -10,6 +10,7 @@ import trustme
 
 from tests.runner.callbacks.conftest import Callbacks, Receive, Start
 from tests.runner.callbacks.receivers import (
+    Behaviour,
     Request,
     answer,
     close,
@@ -86,6 +87,20 @@ def test_each_status_is_recorded_with_its_class(
     assert len(receiver.requests) == len(tasks)
 
 
+def test_a_403_that_asks_to_wait_is_transient_unless_a_rule_says_otherwise(
+    queue: Callbacks, start: Start, receive: Receive
+) -> None:
+    url = receive(answer(403, "X-RateLimit-Remaining: 0", "X-RateLimit-Reset: 7200")).url
+    queue.set_endpoint(url)
+    queue.set_endpoint(url, "strict", rules=[{"status": "403", "class": "PERMANENT"}])
+    start()
+    task = queue.send()
+    queue.wait_for("DEAD", queue.send(handler="strict"))
+    queue.wait_for_outcomes("FAILED", task)
+    wait = queue.task(task).next_attempt_at - queue.last(task).finished_at
+    assert (queue.last(task).error_class, wait.total_seconds() >= 7200) == ("TRANSIENT", True)
+
+
 def test_an_endpoint_can_override_the_meaning_of_a_status(
     queue: Callbacks, start: Start, receive: Receive
 ) -> None:
@@ -112,7 +127,7 @@ def test_an_endpoint_can_override_the_meaning_of_a_status(
 @pytest.mark.parametrize(
     ("value", "least", "most"),
     [
-        ("3600", 3590, 3610),
+        ("3600.0", 3590, 3610),
         ("Sun, 06 Nov 2095 08:49:37 GMT", 86_390, 86_410),
         ("99999999999999999999", 86_390, 86_410),
         ("Sun, 06 Nov 1994 08:49:37 GMT", 290, 310),
@@ -329,6 +344,53 @@ def test_an_early_response_to_a_large_request_counts(
     task = queue.send(b"x" * 20_000_000)
     queue.wait_for("DEAD", task)
     assert queue.last(task).error_type == "http.413"
+
+
+@pytest.mark.parametrize("is_secure", [False, True])
+def test_an_early_response_counts_even_if_the_receiver_hangs_up(
+    queue: Callbacks,
+    start: Start,
+    receive: Receive,
+    authority: trustme.CA,
+    trusted: None,
+    is_secure: bool,
+) -> None:
+    queue.alter(max_attempts=1)
+    tls = served_as(authority, "127.0.0.1") if is_secure else None
+
+    def at_once(status: int) -> Behaviour:
+        def behave(request: Request, connection: socket.socket) -> None:
+            # A reset discards what the receiver's own kernel has held back.
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            answer(status)(request, connection)
+
+        return behave
+
+    behaviours = {"http.413": at_once(413), "http.lost": close, None: at_once(200)}
+    for number, behave in enumerate(behaviours.values()):
+        queue.set_endpoint(receive(behave, tls=tls, reads_bodies=False).url, str(number))
+    start()
+    for number, error_type in enumerate(behaviours):
+        tasks = [queue.send(b"x" * 900_000, handler=str(number)) for _ in range(4)]
+        queue.wait_for("DEAD" if error_type else "SUCCEEDED", *tasks)
+        assert {queue.last(task).error_type for task in tasks} == {error_type}
+
+
+def test_a_receiver_that_accepts_before_it_reads_gets_the_whole_payload(
+    queue: Callbacks, start: Start, receive: Receive
+) -> None:
+    endings = []
+
+    def behave(request: Request, connection: socket.socket) -> None:
+        answer(202)(request, connection)
+        with connection.makefile("rb") as rest:
+            endings.append(rest.read()[-3:])
+
+    queue.alter(max_payload_bytes=20_000_000)
+    queue.set_endpoint(receive(behave, reads_bodies=False).url)
+    start()
+    queue.wait_for("SUCCEEDED", queue.send(b"x" * 5_000_000 + b"end"))
+    assert wait_until(lambda: endings) == [b"end"]
 
 
 def test_a_trusted_certificate_for_the_host_is_accepted(
