@@ -65,6 +65,17 @@ def test_a_chat_gets_one_message_for_each_cause_and_its_url_stays_secret(
     assert TOKEN not in f"{stored} {runner.output} {second.body}"
 
 
+def test_the_test_message_reaches_the_chat(database, db, tmp_path, monkeypatch):
+    send, look = blocks(PAGE, "sql", "Send a test message")
+    paste(database, blocks(PAGE, "sql")[0] + send)
+    assert db.execute(look).fetchall() == [("PENDING", None)]
+    with Receiver(answer(200)).running() as chat:
+        monkeypatch.setenv("CHAT_WEBHOOK_URL", chat.url)
+        with RunnerProcess(database, tmp_path, "--allow-destination", "127.0.0.1", queue="alerts"):
+            wait_until(lambda: db.execute(look).fetchall() == [("SUCCEEDED", None)])
+    assert [json.loads(one.body) for one in chat.requests] == [{"text": "A test from rdq"}]
+
+
 @pytest.mark.parametrize(
     ("url", "outcome", "says"),
     [

@@ -1,14 +1,18 @@
 """The TypeScript SDK, packed as its page says and used by a project outside the checkout."""
 
 import json
+import os
 import re
 import shutil
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
 import pytest
 
+from tests.conftest import Connection
+from tests.runner.callbacks.receivers import Receiver, answer, in_turn
 from tests.sdks.support import (
     VERSION,
     Environment,
@@ -24,6 +28,7 @@ from tests.sdks.support import (
 )
 from tests.support.documents import blocks
 from tests.support.poolers import StartPooler
+from tests.support.waiting import wait_until
 from tools.script import FILE
 
 pytestmark = pytest.mark.timeout(1800)
@@ -111,6 +116,26 @@ def test_the_package_needs_no_symbolic_link() -> None:
     files = run("git", "ls-files", cwd=TypeScriptSdk.SOURCES).splitlines()
     assert "rdq.sql" in files
     assert [file for file in files if (TypeScriptSdk.SOURCES / file).is_symlink()] == []
+
+
+def test_the_recipe_posts_events_to_a_chat(
+    sdk: TypeScriptSdk, db: Connection, variables: Environment
+) -> None:
+    page, section = "docs/sdks/operate.md", "Post to a chat"
+    db.execute(blocks(page, "sql", section)[0].encode())
+    db.execute("""
+        select rdq.alter_queue('alerts', '{"backoff_base": 0}'),
+          rdq.submit('payments', 'charge', 'x', error => '{"class": "PERMANENT"}')""")
+    command = sdk.program(blocks(page, "javascript", section)[0])
+    with Receiver(in_turn(answer(429, "Retry-After: 0.1"), answer(200))).running() as chat:
+        env = {**os.environ, **variables, "CHAT_WEBHOOK_URL": chat.url}
+        with subprocess.Popen(command, env=env) as worker:
+            try:
+                wait_until(lambda: len(chat.requests) == 2)
+            finally:
+                worker.kill()
+    assert chat.requests[1].fields["content-type"] == "application/json"
+    assert json.loads(chat.requests[1].body)["text"].startswith("New cause: a task of `charge`")
 
 
 def test_the_page_tests_a_handler(sdk: TypeScriptSdk) -> None:
