@@ -47,7 +47,10 @@
 --   who sees what of a payload                         operate/payload.sql
 --   what each setting of a queue may be                engine/settings.sql, _setting_rules()
 --   what a task may be                                 engine/task.sql, _check_task()
---   when a submit finds an earlier task                engine/admit.sql, engine/dedupe.sql
+--   when a submit finds an earlier task                engine/admit.sql, engine/join.sql
+--   which tasks must not run beside each other         engine/apart.sql
+--   which task is blamed for a crash                   engine/suspect.sql, _findings()
+--   when a failing runner is slowed                    engine/streak.sql
 --   how many tasks a lane may start                    lanes/gate.sql, _room()
 --   which lane is next                                 lanes/turn.sql, lanes/serve.sql
 --   when a circuit breaker opens and closes            lanes/breaker.sql, _judged()
@@ -62,7 +65,8 @@
 -- locked in the order of their task ids, and keys in the order of their hashes, so that two bulk calls do not deadlock.
 -- Periodic and bulk work skips tickets that another transaction has locked. Turns and gates of lanes are skipped too, so
 -- they need no order. An intake locks its source before any lease, and a trip after its lease. An import
--- does wait for the gates of its strict lanes, last of all and for at most five seconds each; no claim waits for it.
+-- does wait for the gates of its strict lanes, last of all and for at most five seconds each; no claim waits for it. A submit
+-- that joins a waiting task shares a lock on its ticket until it commits, and waits half a second at most to get it.
 --
 -- Planner profiles. Tickets come and go so fast that the statistics of their tables are often wrong. A plan that reads a
 -- whole table instead of an index would then slow down every worker. So a function that depends on its plan has the
@@ -96,7 +100,7 @@ set local standard_conforming_strings = on;
 set local client_encoding = 'UTF8';
 
 -- One installation at a time, which yields to running work. The tables are those that the steps after 0015 change.
-set local rdq.upgrade_tables = '{attempt,dead,redriven,source,trip}';
+set local rdq.upgrade_tables = '{attempt,dead,queue,redriven,source,trip}';
 set local rdq.upgrade_functions = on;
 \ir upgrade/begin.sql
 
@@ -139,6 +143,9 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir ../migrations/0032.trip_positions.sql
 \ir ../migrations/0033.source_findings.sql
 \ir ../migrations/0034.trip_indexes.sql
+\ir ../migrations/0035.dedupe_while.sql
+\ir ../migrations/0036.streaks.sql
+\ir ../migrations/0037.attempt_by_expiry.sql
 
 -- What everything else uses: callers and their rights, the audit, limits of texts, decisions about failures.
 \ir upgrade/reshape.sql
@@ -170,6 +177,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir engine/conclude.sql
 \ir engine/bury.sql
 \ir engine/dedupe.sql
+\ir engine/join.sql
 \ir engine/admit.sql
 \ir engine/submit.sql
 \ir engine/submit_many.sql
@@ -177,6 +185,9 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir engine/low_water.sql
 \ir engine/claim.sql
 \ir engine/take.sql
+\ir engine/apart.sql
+\ir engine/suspect.sql
+\ir engine/streak.sql
 \ir engine/claim_request.sql
 \ir engine/report.sql
 \ir engine/heartbeat.sql

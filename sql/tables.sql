@@ -54,6 +54,7 @@ create table rdq.queue (
   lane_on_dead text collate "C" not null default 'block',
   breaker jsonb,
   redact text[] collate "C" not null default '{}',
+  dedupe_while text collate "C" default 'live',
   primary key (queue),
   check (queue ~ '^[a-z0-9][a-z0-9._-]*$' and length(queue) <= 240),
   check (max_attempts >= 1),
@@ -81,7 +82,8 @@ create table rdq.queue (
   check (lane_quantum >= 1),
   check (lane_weight >= 1),
   check (lane_order in ('free', 'strict')),
-  check (lane_on_dead in ('block', 'skip', 'park'))
+  check (lane_on_dead in ('block', 'skip', 'park')),
+  check (dedupe_while in ('live', 'waiting'))
 );
 
 -- What was submitted. The row changes only if a redrive edits it. Its state is the table that has its ticket: due, lease,
@@ -234,7 +236,8 @@ create index archived_by_time on rdq.archived (dead_at, task_id);
 -- The dedupe key of a task, for as long as the task is PENDING or IN_FLIGHT.
 create table rdq.dedupe (
   queue text collate "C" not null,
-  -- The SHA-256 of the key, which may itself be too long for an index.
+  -- The SHA-256 of the key, which may itself be too long for an index. More bytes follow if the task has lent the key, or
+  -- holds it beside another task.
   key_hash bytea not null,
   task_id uuid not null,
   primary key (queue, key_hash),
@@ -284,6 +287,8 @@ create table rdq.attempt (
   check (started_at is not null or attempt_no = 1 and outcome = 'FAILED'),
   check (late_outcome in ('SUCCEEDED', 'FAILED', 'RELEASED'))
 );
+-- The tasks that vanished from a worker together, to tell a suspect from a culprit.
+create index attempt_by_expiry on rdq.attempt (runner, finished_at) where outcome = 'LEASE_EXPIRED';
 -- The latest attempts of a lane, by which its circuit breaker decides.
 create index attempt_by_lane on rdq.attempt (lane_id, finished_at) where lane_id is not null;
 -- Whether any attempt still refers to a row of rdq.stack.
@@ -380,7 +385,7 @@ create table rdq.spared (
   primary key (queue, at)
 );
 
--- Each worker that has announced itself, for people and metrics. No task depends on it.
+-- Each worker that has announced itself, for people and metrics, and to compare their failures.
 create table rdq.runner (
   runner text collate "C" not null,
   host text collate "C" not null,
@@ -398,6 +403,20 @@ create table rdq.runner (
   role text collate "C",
   primary key (runner)
 );
+
+-- The failures in a row of a runner in a queue, by which claims slow a runner that fails where others do not. The latest row
+-- counts, for two minutes.
+create table rdq.streak (
+  queue text collate "C" not null,
+  runner text collate "C" not null,
+  -- Of its last failure; in an outage, to the second.
+  at timestamptz not null,
+  -- Counted up to 20.
+  failures integer not null,
+  -- For how long claims give it nothing. Null unless it is slowed.
+  pause interval,
+  primary key (queue, runner, at)
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
 
 -- A handler that is a URL, which runners call by HTTP or gRPC.
 create table rdq.endpoint (

@@ -162,6 +162,7 @@ THOROUGH = (
     "proof/test_model.py::test_a_mutant_*",
     "runner/certify/test_wrong_workers.py",
     # Each takes from half a minute to several beside the others.
+    "acceptance/test_blame.py::test_of_eight_*",
     "acceptance/test_dead_letters.py",
     "acceptance/test_demo.py::test_the_story_*",
     "acceptance/test_lanes.py::*while_runners_are_killed",

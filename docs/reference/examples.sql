@@ -16,6 +16,9 @@ select rdq.alter_queue('payments', '{"keep_dead": "90 days", "max_attempts": nul
 -- view rdq.queues
 select queue, max_attempts, backoff_base, backoff_cap, lease, keep_dead from rdq.queues;
 
+-- view rdq.queue_settings
+select queue, settings ->> 'dedupe_while' as dedupe_while from rdq.queue_settings;
+
 -- rdq.policies
 select * from rdq.policies('{payments}');
 
@@ -458,6 +461,9 @@ select purged, problems, again_in < '10 seconds' as soon from rdq.upkeep();
 
 -- rdq.is_idle
 select rdq.is_idle('{payments}');
+
+-- rdq.wake_workers
+select rdq.wake_workers('{payments}');
 
 -- rdq.recent_queue_stats
 select queue, due, scheduled, in_flight, dead, recount_due from rdq.recent_queue_stats();

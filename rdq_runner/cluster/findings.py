@@ -21,9 +21,8 @@ Pauses = dict[tuple[str, str | None], bool]
 _SETTINGS: Final = """
 select subject, settings
 from (
-  select format('queue "%%s"', q.queue), q.queue,
-    to_jsonb(q) - '{created_at,paused_at,pause_reason}'::text[]
-  from rdq.queues q
+  select format('queue "%%s"', q.queue), q.queue, q.settings
+  from rdq.queue_settings q
   union all
   select format('endpoint "%%s" of queue "%%s"', e.handler, e.queue), e.queue,
     to_jsonb(e) - 'created_at'

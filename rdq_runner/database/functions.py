@@ -376,6 +376,10 @@ class Functions:
             [runner, host, version, code_version, queues, concurrency, in_flight, unreported],
         )
 
+    def wake_workers(self, queues: Sequence[str]) -> None:
+        """Wake the other workers of those queues in which tasks wait."""
+        self._connection.execute("select rdq.wake_workers(%s::text[])", [queues])
+
     def runner_gone(self, runner: str) -> None:
         """Remove the runner's row from ``rdq.runners``."""
         self._connection.execute("select rdq.runner_gone(%s)", [runner])

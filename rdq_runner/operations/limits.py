@@ -19,4 +19,4 @@ MOST_COUNTED: Final = 1000
 
 LANE_SETTINGS: Final = ("max_running", "per_second", "burst", "quantum", "weight")
 NOT_SETTINGS: Final = frozenset({"queue", "paused_at", "pause_reason", "created_at"})
-"""The other columns of ``rdq.queues`` are the settings of a queue."""
+"""The other columns of `queries.SETTINGS` are the settings of a queue."""

@@ -19,11 +19,16 @@ QUEUES: Final = Statement(f"select * from {_EXACT_COUNTS} order by queue")
 PAUSED_QUEUES: Final = Statement("select queue from rdq.queues where paused_at is not null")
 RUNNERS: Final = Statement("select * from rdq.runners order by alive desc, runner", name="runners")
 TOKENS: Final = Statement("select * from rdq.tokens")
+SETTINGS: Final = """(
+  select q.*, s.settings ->> 'dedupe_while' as dedupe_while
+  from rdq.queues q join rdq.queue_settings s using (queue)
+) q"""
+"""The view ``rdq.queues``, and the settings for which it has no column."""
 
 
 def queue(queue: str) -> Statement:
     """Return the settings of a queue, and count its tasks by state."""
-    text = f"select * from rdq.queues join ({_EXACT_COUNTS}) using (queue) where queue = %(queue)s"
+    text = f"select * from {SETTINGS} join ({_EXACT_COUNTS}) using (queue) where queue = %(queue)s"
     return Statement(text, {"queue": queue})
 
 
@@ -31,13 +36,13 @@ def queue_overview(queue: str | None = None) -> Statement:
     """Return the settings and the recent counts of one queue, or of all."""
     which = "order by queue" if queue is None else "where queue = %(queue)s"
     counts = "join rdq.queue_overview() using (queue) join rdq.queue_health() using (queue)"
-    text = f"select * from rdq.queues {counts} {which}"
+    text = f"select * from {SETTINGS} {counts} {which}"
     return Statement(text, {"queue": queue}, "queue_overview")
 
 
 def queue_settings(queue: str) -> Statement:
     """Return the settings of a queue, or no row. It counts nothing."""
-    text = "select * from rdq.queues where queue = %(queue)s"
+    text = f"select * from {SETTINGS} where queue = %(queue)s"
     return Statement(text, {"queue": queue}, "queue_settings")
 
 

@@ -113,6 +113,8 @@ class Reports(Loop):
                 refused = self._deliver(rdq, [lease]) or refused
             if lease in self._alone:
                 break  # it may have taken its time, so the next batch comes first
+        if self._claims.stopping.is_set():
+            rdq.wake_workers(list({lease.claim.queue for lease in leases}))
         if refused:
             raise refused
         if self._leases.finished_count > len(self._alone):

@@ -101,6 +101,7 @@ class Queue(QueueStats):
     lane_on_dead: str
     breaker: Object | None
     redact: list[str] | None
+    dedupe_while: str | None = None
     on_dead: Object | None = None
     on_event: Object | None = None
     source: Source | None = None

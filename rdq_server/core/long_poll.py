@@ -146,6 +146,8 @@ class LongPoll:
         """Look again when the next task is due. A lane with a rate loses every delay for good."""
         if outlook["next_due_at"]:
             seconds = (outlook["next_due_at"] - outlook["now"]).total_seconds()
+            if seconds <= 0:  # a claim may refuse this worker what it would give to another
+                place.give_way()
             place.team.wake_in(max(seconds, self._again))
             self._again = min(2 * self._again, SOON_SECONDS)
 

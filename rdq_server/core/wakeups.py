@@ -80,6 +80,11 @@ class Subscription:
         """Wake another member of the team, because there may be more than this one has taken."""
         self.team.wake_one(but=self)
 
+    def give_way(self) -> None:
+        """Go to the end of the team, so that another member looks next."""
+        self.team.remove(self)
+        self.team.append(self)
+
 
 class Wakeups:
     """The subscribers of one process, and the signal that ends their waiting."""

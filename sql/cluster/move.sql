@@ -198,14 +198,9 @@ begin
     end if;
     perform rdq._import_state(envelope, true);
     stored := stored || id;
-    -- Both tasks with one key were acknowledged, so both run. The newcomer gets the key when the holder ends.
+    -- Both tasks with one key were acknowledged, so both run.
     if envelope ->> 'status' = 'PENDING' and envelope ->> 'dedupe_key' is not null then
-      insert into rdq.dedupe (queue, key_hash, task_id)
-      select k.queue, rdq._lent_key(k.hash, h.holder), id
-      from (values (envelope ->> 'queue', sha256(convert_to(envelope ->> 'dedupe_key', 'UTF8')))) k (queue, hash)
-      cross join rdq._hold_key(k.queue, k.hash, id) h (holder)
-      where h.holder is not null
-      on conflict do nothing;
+      perform rdq._share_key(envelope ->> 'queue', sha256(convert_to(envelope ->> 'dedupe_key', 'UTF8')), id);
     end if;
   end loop;
   for run in select o.* from rdq._overlapping(jsonb_build_object('task_ids', stored), null, '-infinity') o where stored <> '{}' loop
@@ -254,3 +249,23 @@ as $$
 $$;
 
 comment on function rdq._receive_state(text, jsonb) is 'Stores a row of _queue_state(). What this node has stays, except that a stop wins.';
+
+create or replace function rdq._share_key(queue text, key_hash bytea, task_id uuid) returns void
+language plpgsql
+as $$
+declare
+  holder uuid := rdq._hold_key(queue, key_hash, task_id);
+  number integer := 0;
+begin
+  while holder <> task_id and (rdq._queue(queue)).dedupe_while = 'waiting' loop
+    number := number + 1;
+    holder := rdq._hold_key(queue, rdq._numbered_key(key_hash, number), task_id);
+  end loop;
+  if holder is not null then
+    insert into rdq.dedupe (queue, key_hash, task_id) values (queue, rdq._lent_key(key_hash, holder), task_id) on conflict do nothing;
+  end if;
+end
+$$;
+
+comment on function rdq._share_key(text, bytea, uuid) is
+'Gives a moved task its dedupe key. If another task has that, it gets the next number, or else the key when the holder ends.';

@@ -54,6 +54,9 @@ declare
   free_releases integer[];
   overdue boolean;
   has_turns_or_limit boolean;
+  keeps_keys_apart boolean;
+  is_slowed boolean;
+  slowed record;
   tickets rdq.due[];
   moment timestamptz;
   leased bigint;
@@ -68,7 +71,8 @@ begin
     end if;
   end if;
 
-  -- 2. Check the arguments, and look at the queues: their settings, whether a lane waits, whether a lease has expired.
+  -- 2. Check the arguments, and look at the queues: their settings, whether a lane waits, whether a lease has expired,
+  -- whether this worker keeps failing.
   moment := clock_timestamp();
   if not rdq._is_owner() then
     patterns := rdq._queue_patterns('worker');
@@ -95,13 +99,21 @@ begin
       where l.queue = w.queue and l.expires_at between w.expires_from and moment
       order by l.expires_at
       limit 1
-    ) is not null)
-  into known, open_queues, due_froms, lease_spans, budgets, free_releases, has_turns_or_limit, overdue
+    ) is not null),
+    bool_or((w.settings).dedupe_while = 'waiting'),
+    bool_or((select s.pause from rdq._streak(w.queue, claim.runner, moment) s) is not null)
+  into known, open_queues, due_froms, lease_spans, budgets, free_releases, has_turns_or_limit, overdue, keeps_keys_apart, is_slowed
   from rdq._low_water_marks(chosen) w
   where rdq._permitted(w.queue, patterns);
   if known < cardinality(chosen) then
     -- Refuses the call, unless a name was given twice.
     perform rdq._chosen_queues(queues);
+  end if;
+  if is_slowed then
+    slowed := rdq._slowed(open_queues, runner);
+    -- A null keeps the other queues in their places, beside their settings.
+    open_queues := nullif(array(select case when q.queue <> all (slowed.closed) then q.queue end from unnest(open_queues) q (queue)), '{}');
+    max_tasks := case when slowed.has_probe then 1 else max_tasks end;
   end if;
 
   -- 3. Take back the tasks of workers that have vanished.
@@ -121,7 +133,7 @@ begin
     end if;
     exit when tickets = '{}';
 
-    -- 5. Write a lease for each task that may still run. Each has its own token, so that a mix-up is noticed.
+    -- 5. Write a lease for each task that may run now. Each has its own token, so that a mix-up is noticed.
     moment := clock_timestamp();
     return query
     with judged as materialized (
@@ -146,13 +158,18 @@ begin
         offset 0
       ) q
       cross join lateral (
-        -- A tally has the next attempt number, the runs and the releases.
+        -- A tally has the next attempt number, the runs, the releases, and the expiries in a row.
         select
+          q.tallies[d.ordinality][4] > 0 as has_vanished,
           coalesce(q.tallies[d.ordinality][1], 1)::integer as next_no,
           coalesce(rdq._spent(q.tallies[d.ordinality][2], q.tallies[d.ordinality][3], free_releases[q.place]), 0) as spent
       ) s
       where s.spent < coalesce(t.max_attempts, budgets[q.place])
         and (d.give_up_at is null or d.give_up_at > moment)
+        -- One call for the whole batch, and none unless a task may have to stay apart from another.
+        and case when s.has_vanished or (keeps_keys_apart and t.dedupe_key is not null) then
+          d.task_id <> all ((select rdq._put_back(tickets, claim.runner, keeps_keys_apart))::uuid[])
+        else true end
     ),
     written as (
       insert into rdq.lease (
@@ -170,7 +187,7 @@ begin
     from judged j;
     get diagnostics leased = row_count;
 
-    -- 6. Bury the others. If that was all of them, go on, because an empty answer would mean that nothing is due.
+    -- 6. Bury those that can never run. If no task got a lease, go on, because an empty answer would mean that nothing is due.
     if leased < cardinality(tickets) then
       perform rdq._bury_unfit(tickets, moment);
     end if;
@@ -189,7 +206,8 @@ leases last. It serves the queues evenly, so that none starves, and skips paused
 passed, or whose budget is used up, becomes a dead letter instead.
 
 - `queues`: null means every queue in which the caller may work, except those whose tasks go back to a broker
-- `runner`: the name of the worker, which the history shows
+- `runner`: the name of the worker, which the history shows. Give each process its own, because a claim also uses it to
+  keep tasks apart that may have crashed a worker, and to slow a worker that fails where others succeed.
 - `lease`: how long the claims last without a heartbeat; by default the queue''s `lease`
 - `code_version`: the version of the worker''s code, which the history shows
 - `not_after`: refuses a claim that arrives after this time, by the database''s clock, so that a delayed request
@@ -299,20 +317,20 @@ set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
-  perform rdq._bury(array(
-    select rdq._death(
-      d.task_id, d.queue, d.life, case when d.give_up_at <= moment then 'DEADLINE' else 'EXHAUSTED' end
-    )
-    from unnest(tickets) d
-    where (select l.task_id from rdq.lease l where l.task_id = d.task_id) is null
-  ));
+  perform rdq._bury(array_agg(
+    rdq._death(d.task_id, d.queue, d.life, case when d.give_up_at <= moment then 'DEADLINE' else 'EXHAUSTED' end)
+  ))
+  from unnest(tickets) d
+  where (select l.task_id from rdq.lease l where l.task_id = d.task_id) is null
+    and (select o.task_id from rdq.due o where o.task_id = d.task_id) is null
+  having count(*) > 0;
   -- The claim has counted them as running. _bury() cannot give a turn for a task that was deleted by hand.
   perform rdq._give_turns(array_agg(d.queue), array_agg(d.lane_id)) from unnest(tickets) d having count(d.lane_id) > 0;
 end
 $$;
 
 comment on function rdq._bury_unfit(rdq.due[], timestamptz) is
-'Buries the tasks of a claim that got no lease, because their deadline has passed or their budget is used up.';
+'Buries the tasks of a claim that got no lease and were not put back: their deadline has passed or their budget is used up.';
 
 create or replace function rdq._check_claim(
   queues text[],

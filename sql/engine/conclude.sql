@@ -90,7 +90,8 @@ begin
         ),
         coalesce(t.max_attempts, q.max_attempts),
         h.ambiguous + (c.error_class = 'AMBIGUOUS' and e.started_at is not null)::integer, q.ambiguous_attempts,
-        h.vanished + 1, q.vanish_limit,  -- these count only if the lease has expired
+        -- These count only if the lease has expired. Only its budget ends a task that may be innocent.
+        h.vanished + 1, case when e.detail ? 'suspect' then 2147483647 else q.vanish_limit end,
         n.next_at, e.give_up_at
       )) as verdict
     from unnest(endings, stored) e

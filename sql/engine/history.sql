@@ -200,12 +200,15 @@ language plpgsql stable
 as $$
 begin
   return array(
-    select array[h.next_no, h.runs, h.releases] from unnest(tickets) d cross join lateral rdq._tally(d.task_id, d.life, d.has_history) h
+    select array[h.next_no, h.runs, h.releases, h.vanished]
+    from unnest(tickets) d
+    cross join lateral rdq._tally(d.task_id, d.life, d.has_history) h
   );
 end
 $$;
 
-comment on function rdq._tallies(rdq.due[]) is 'Returns a row of _tally() for each ticket: the next attempt number, the runs and the releases.';
+comment on function rdq._tallies(rdq.due[]) is
+'Returns a row of _tally() for each ticket: the next attempt number, the runs, the releases, and the expiries in a row.';
 
 create or replace function rdq._save_tallies(task_ids uuid[], lives integer[]) returns void
 language plpgsql

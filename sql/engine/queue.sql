@@ -15,8 +15,8 @@ end
 $$;
 
 comment on function rdq.create_queue(text, jsonb) is
-'Creates a queue with these settings, and the defaults of the others. The view `rdq.queues` has a column for each
-setting. If the queue exists, the call changes the settings that are given and keeps the others. The queue that
+'Creates a queue with these settings, and the defaults of the others. The view `rdq.queue_settings` shows them
+all. If the queue exists, the call changes the settings that are given and keeps the others. The queue that
 `on_dead` or `on_event` names must exist, and you need the right to submit to it.
 
 Errors: RD001, RD002, RD007, RD010.';
@@ -83,6 +83,7 @@ begin
   delete from rdq.gate g where g.queue = drop_queue.queue collate "C";
   delete from rdq.stopping s where s.queue = drop_queue.queue collate "C";
   delete from rdq.spared s where s.queue = drop_queue.queue collate "C";
+  delete from rdq.streak s where s.queue = drop_queue.queue collate "C";
   delete from rdq.source s where s.queue = drop_queue.queue collate "C";
   -- A claim may still hold tasks of other queues.
   update rdq.claim_request r

@@ -2,7 +2,7 @@
 --
 -- Each expired lease is recorded as an attempt (LEASE_EXPIRED), and the task is rescheduled or buried in the same
 -- transaction. Any worker does this. Locked leases are skipped, because somebody is ending them. Tasks whose leases
--- expired together are retried at different times, spread by the queue's jitter.
+-- expired together are retried at different times, spread by the queue's jitter. suspect.sql says which of them is blamed.
 --
 -- During a database outage, nobody can renew a lease or report a result, so a lease that expires then says nothing
 -- about its worker. Such leases are left alone for a while after a start of the server, and as long as a worker asks
@@ -195,12 +195,15 @@ language plpgsql
 as $$
 declare
   message constant text := 'The worker reported nothing before its lease ended. It may have crashed, hung, or lost the connection to the database.';
+  findings constant jsonb := (select jsonb_object_agg(s.task_id, s.findings) from rdq._suspicions(leases) s);
   endings rdq._ending[];
   failures jsonb[];
 begin
   select
     array_agg(rdq._end_of(leases[n], 'LEASE_EXPIRED', moment, n, claim_token => leases[n].claim_token)),
-    array_agg(jsonb_build_object('message', message, 'detail', jsonb_build_object('lease_expired_at', leases[n].expires_at)))
+    array_agg(jsonb_build_object(
+      'message', message, 'detail', jsonb_build_object('lease_expired_at', leases[n].expires_at) || coalesce(findings -> leases[n].task_id::text, '{}')
+    ))
   into endings, failures
   from generate_subscripts(leases, 1) n;
   return query select c.task_id, c.status from rdq._conclude(endings, failures) c;

@@ -169,6 +169,10 @@ begin
     array[jsonb_build_object('message', rdq._clip_message(reason))]
   ) c on c.task_id = l.task_id
   order by l.ordinality;
+  -- With a delay, a worker says that it cannot run the task, as when it lacks the handler.
+  if delay > '0' then
+    perform rdq._count_failures(leases);
+  end if;
   if cardinality(leases) < cardinality(task_ids) then
     perform rdq._note_late(array_agg(g.task_id), array_agg(g.claim_token), array_agg('RELEASED'::text)),
       rdq._free_slots(array_agg(g.claim_token))
@@ -231,6 +235,7 @@ declare
   numbers integer[];
   valid_ids uuid[] := task_ids;
   succeeded rdq.lease[];
+  failed rdq.lease[];
   endings rdq._ending[];
   still_running rdq.lease[];
   with_retry_after rdq.lease[];
@@ -259,18 +264,18 @@ begin
   -- 2. Tell successes from failures.
   numbers := rdq._failure_numbers(failures, are_submitted => false);
   select
-    array_agg(l::rdq.lease) filter (where g.number is null),
+    array_agg(l::rdq.lease) filter (where g.number is null), array_agg(l::rdq.lease) filter (where g.number is not null),
     array_agg(rdq._end_of(l, 'FAILED', moment, g.number, not_before => case
       when rdq._may_wait(failures[g.number]) then rdq._not_before(l.queue, failures[g.number], l.give_up_at, moment)
     end)) filter (where g.number is not null),
     array_agg(l::rdq.lease) filter (where rdq._is_still_running(failures[g.number])),
     array_agg(l::rdq.lease) filter (where l.lane_id is not null and rdq._may_wait(failures[g.number])),
     array_agg(failures[g.number]) filter (where l.lane_id is not null and rdq._may_wait(failures[g.number]))
-  into succeeded, endings, still_running, with_retry_after, their_failures
+  into succeeded, failed, endings, still_running, with_retry_after, their_failures
   from unnest(valid_ids, numbers) as g (task_id, number)
   join unnest(leases) l on l.task_id = g.task_id;
 
-  -- 3. Record the successes, the stale reports, and what the failures mean for their lanes.
+  -- 3. Record the successes, the stale reports, and what the failures mean for their lanes and their runner.
   if succeeded is not null then
     perform rdq._record_successes(succeeded, moment);
   end if;
@@ -288,6 +293,9 @@ begin
   end if;
   if with_retry_after is not null then
     perform rdq._hold_lanes(with_retry_after, their_failures);
+  end if;
+  if failed is not null then
+    perform rdq._count_failures(failed);
   end if;
 
   -- 4. Retry or bury what has failed. A report is stale if its lease was lost, or if somebody has deleted the task by hand.

@@ -38,6 +38,7 @@ as $$
     ('lane_on_dead', 'block|skip|park', '"block"', null, null),
     ('breaker', 'breaker', 'null', null, null),
     ('redact', 'paths', '[]', null, null),
+    ('dedupe_while', 'live|waiting', '"live"', null, null),
     ('on_dead', 'target', 'null', null, null),
     ('on_event', 'target', 'null', null, null)
 $$;

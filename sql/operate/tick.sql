@@ -29,7 +29,7 @@ begin
         when 'redrives' then redriven := rdq._advance_redrives(max_tasks, rdq._queue_patterns('upkeep'));
         when 'leases' then
           reclaimed := (select count(*) from rdq._reclaim(max_tasks, chosen, spare));
-          perform rdq._forget_slots(max_tasks, chosen), rdq._forget_spared(chosen);
+          perform rdq._forget_slots(max_tasks, chosen), rdq._forget_spared(chosen), rdq._forget_streaks(chosen);
         when 'deadlines' then given_up := rdq._give_up(max_tasks, chosen);
         when 'retention' then purged := rdq._retain(max_tasks, chosen);
         -- These rows are cheap to delete, and may come as fast as claims do.

@@ -217,6 +217,7 @@ begin
     when w.cause = 'breaker' then jsonb_build_object('breaker', s.breaker, 'state', (select h.state from rdq.lane_health(task.queue, task.lane) h))
     when w.cause in ('dead_head', 'order') then jsonb_build_object('head_task_id', s.head_task_id)
     when w.cause = 'max_running' then jsonb_build_object('max_running', s.max_running, 'running', s.running)
+    when w.cause = 'key' then jsonb_build_object('running_task_id', rdq._running_with_key(task.id))
     when w.cause = 'rate' then jsonb_build_object('per_second', s.per_second, 'burst', s.burst)
     else '{}'
   end)
@@ -230,6 +231,7 @@ comment on function rdq.why_waiting(uuid) is
 'Says why a task is not running: a row for each cause, and none if the task is not `PENDING`. `until` is the time at
 which the cause ends by itself, if that is known. The causes are those of `blocked_by` in the view `rdq.lanes`, and:
 
+- `key`: another task with its dedupe key is running, in a queue whose `dedupe_while` is `waiting`
 - `scheduled`: its `run_at` has not come
 - `backoff`: it waits for its next attempt
 - `ready`: nothing holds it back, and it waits for a worker
@@ -300,11 +302,13 @@ as $$
 declare
   ticket constant rdq.due := (select d from rdq.due d where d.task_id = _causes_of_waiting.task_id);
   settings rdq.queue;
+  is_behind_key boolean;
 begin
   if ticket.task_id is null then
     return;
   end if;
   settings := rdq._queue(ticket.queue);
+  is_behind_key := settings.dedupe_while = 'waiting' and rdq._running_with_key(ticket.task_id) is not null;
   return query
   select c.cause, c.until
   from (
@@ -317,9 +321,12 @@ begin
     end, b.until
     from rdq._lane_block(settings, ticket.lane_id) b
     union all
+    select 'key', null where is_behind_key
+    union all
     select case when h.first_no is null then 'scheduled' else 'backoff' end, ticket.due_at
     from rdq._tally(ticket.task_id, ticket.life, true) h
-    where ticket.due_at > clock_timestamp()
+    -- Claims put a task back for a moment while its key is in use.
+    where ticket.due_at > clock_timestamp() + case when is_behind_key then interval '1 second' else '0' end
   ) c (cause, until)
   where c.cause is not null;
   if not found then
@@ -329,6 +336,26 @@ end
 $$;
 
 comment on function rdq._causes_of_waiting(uuid) is 'Returns the causes of why_waiting(), those of the queue first.';
+
+create or replace function rdq._running_with_key(task_id uuid) returns uuid
+language sql stable
+as $$
+  select o.task_id
+  from rdq.task t
+  cross join lateral (
+    select h.task_id
+    from rdq._holders(t.queue, sha256(convert_to(t.dedupe_key, 'UTF8'))) h
+    where (select true from rdq.lease l where l.task_id = h.task_id)
+    union all
+    select s.task_id
+    from rdq.stopping s
+    where s.queue = t.queue and s.expires_at > clock_timestamp() and (select k.dedupe_key from rdq.task k where k.id = s.task_id) = t.dedupe_key
+  ) o
+  where t.id = _running_with_key.task_id
+  limit 1
+$$;
+
+comment on function rdq._running_with_key(uuid) is 'Returns a task that has the dedupe key of this one, and whose handler may be running.';
 
 create or replace function rdq._lane_block(
   settings rdq.queue,

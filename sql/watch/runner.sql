@@ -1,8 +1,8 @@
 -- Runners: the settings that a runner reads, and what it tells others about itself.
 --
--- Nothing depends on these entries: a runner without one claims and reports like any other. But people trust them. So
--- while a runner is alive, only the role that wrote its entry can change it, and the entry names only queues in which
--- that role may work.
+-- A runner without an entry claims and reports like any other, but is never slowed (engine/streak.sql). People trust the
+-- entries. So while a runner is alive, only the role that wrote its entry can change it, and the entry names only queues
+-- in which that role may work.
 
 create or replace function rdq.policies(queues text[])
 returns table (queue text, handler_timeout interval, on_version_mismatch text)
@@ -154,16 +154,54 @@ language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 set lock_timeout = '1s'
 as $$
+declare
+  gone rdq.runner;
 begin
-  delete from rdq.runner r where r.runner = runner_gone.runner collate "C" and rdq._may_change_runner(r);
+  delete from rdq.runner r where r.runner = runner_gone.runner collate "C" and rdq._may_change_runner(r) returning r.* into gone;
+  if found then
+    perform rdq._wake_others(gone.queues);
+  end if;
 exception when lock_not_available then
   perform rdq._refuse_busy(format('the entry of runner "%s"', left(runner, 60)));
 end
 $$;
 
 comment on function rdq.runner_gone(text) is
-'Removes a runner that has stopped from `rdq.runners`. The entry of another role is removed only if it has not been
-seen for 30 seconds. Errors: RD010.';
+'Removes a runner that has stopped from `rdq.runners`, and wakes the other workers of its queues. The entry of another
+role is removed only if it has not been seen for 30 seconds. Errors: RD010.';
+
+create or replace function rdq.wake_workers(queues text[]) returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  perform rdq._wake_others(queues collate "C");
+end
+$$;
+
+comment on function rdq.wake_workers(text[]) is
+'Wakes the idle workers of those of these queues in which tasks wait; null means all. A report announces neither a
+retry nor a free place in a lane, because its worker claims again. So call this after each report once you have stopped
+claiming. Queues that do not exist, or in which you may not work, are left out.';
+
+create or replace function rdq._wake_others(queues text[]) returns void
+language plpgsql
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  patterns constant text[] := rdq._queue_patterns('worker');
+begin
+  perform rdq._wake_workers(array(
+    select q.queue
+    from rdq.queue q
+    cross join lateral rdq._oldest(q.queue) o
+    where coalesce(q.queue = any (queues), true) and rdq._permitted(q.queue, patterns) and coalesce(o.due_at, o.turn_at) is not null
+  ));
+end
+$$;
+
+comment on function rdq._wake_others(text[]) is 'Does the work of wake_workers().';
 
 -- alive comes first, so that a new column of rdq.runner can be added at the end.
 create or replace view rdq._runner as

@@ -113,8 +113,8 @@ begin
       ) c
       union all
       select 'task', k.task_id::text, k.queue, 'dedupe_key'
-      from rdq.dedupe k
-      where k.queue = any (queues) and k.key_hash = sha256(convert_to(term, 'UTF8'))
+      from unnest(queues) q (queue)
+      cross join lateral rdq._holders(q.queue, sha256(convert_to(term, 'UTF8'))) k
       union all
       select 'task', t.id::text, t.queue, 'id' from rdq.task t where t.id between lowest and highest and t.queue = any (queues)
       limit max_rows

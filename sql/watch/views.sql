@@ -5,7 +5,12 @@
 
 create or replace view rdq.queues with (security_barrier) as
 select
-  q.*,
+  -- A released view gains no column, so later settings are only in rdq.queue_settings.
+  q.queue, q.max_attempts, q.ambiguous_attempts, q.vanish_limit, q.max_releases, q.backoff_base, q.backoff_factor, q.backoff_cap,
+  q.ladder, q.jitter, q.lease, q.handler_timeout, q.give_up_after, q.error_rules, q.keep_succeeded, q.keep_dead,
+  q.max_payload_bytes, q.notify, q.paused_at, q.pause_reason, q.created_at, q.on_version_mismatch, q.max_running, q.lane_by,
+  q.lane_max_running, q.lane_per_second, q.lane_burst, q.lane_quantum, q.lane_weight, q.lane_order, q.lane_on_dead, q.breaker,
+  q.redact,
   (select s.target from rdq.event_target s where s.queue = q.queue and s.setting = 'on_dead') as on_dead,
   (select s.target from rdq.event_target s where s.queue = q.queue and s.setting = 'on_event') as on_event
 from rdq.queue q
@@ -16,7 +21,16 @@ comment on view rdq.queues is
 'The queues and their settings. A null `ladder`, `handler_timeout` or `give_up_after` means none; a null
 `keep_succeeded` or `keep_dead` means for ever. A null `max_running`, `lane_max_running`, `lane_per_second` or
 `breaker` means no such limit; a null `lane_burst` is a tenth of the rate, rounded up. A null `on_dead` or `on_event`
-means no such events.';
+means no such events. `dedupe_while` is in `rdq.queue_settings`.';
+
+create or replace view rdq.queue_settings with (security_barrier) as
+select v.queue, (to_jsonb(q) || to_jsonb(v)) - '{queue,paused_at,pause_reason,created_at}'::text[] as settings
+from rdq.queues v
+join rdq.queue q on q.queue = v.queue;
+
+comment on view rdq.queue_settings is
+'All settings of each queue as one JSON object, whose keys are those of `rdq.alter_queue`. Nulls mean what they mean in
+`rdq.queues`.';
 
 create or replace view rdq.tasks with (security_barrier) as
 select

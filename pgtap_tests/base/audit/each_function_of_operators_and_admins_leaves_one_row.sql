@@ -104,7 +104,8 @@ insert into sample (name, prepare, act, idle) values
 -- These are no changes of an operator: whoever calls them does what any worker does.
 insert into sample (name, act, idle, rows) values
   ('reclaim', 'rdq.reclaim()', '{}', 0),
-  ('tick', 'rdq.tick()', '{}', 0);
+  ('tick', 'rdq.tick()', '{}', 0),
+  ('upkeep', 'rdq.upkeep()', '{}', 0);
 -- What these do is audited under the name of the function that they guard.
 insert into sample (name, act, idle, rows) values
   ('dlq_redrive', $$rdq.dlq_redrive('{"queue": "q"}', '{"dry_run": true, "seen_at": "infinity"}')$$, '{}', 0),

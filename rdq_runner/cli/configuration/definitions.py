@@ -11,6 +11,7 @@ from psycopg.types.json import Jsonb
 
 from rdq_runner.operations.limits import LANE_SETTINGS, NOT_SETTINGS
 from rdq_runner.operations.parsing import times
+from rdq_runner.operations.queries import SETTINGS
 from rdq_runner.schema import locks
 from rdq_runner.text.storable import Json
 
@@ -46,16 +47,9 @@ class Definitions:
             ) from error
 
     def setting_names(self) -> list[str]:
-        """Return the names of a queue's settings, in the order of the view ``rdq.queues``."""
-        rows = self._connection.execute(
-            """
-            select a.attname
-            from pg_attribute a
-            where a.attrelid = 'rdq.queues'::regclass and a.attnum > 0 and not a.attisdropped
-            order by a.attnum
-            """
-        )
-        return [name for (name,) in rows if name not in NOT_SETTINGS]
+        """Return the names of a queue's settings."""
+        columns = self._connection.execute(f"select * from {SETTINGS} limit 0").description
+        return [column.name for column in columns or () if column.name not in NOT_SETTINGS]
 
     def endpoint_names(self) -> list[str]:
         """Return the names of an endpoint's settings: the parameters of ``rdq.set_endpoint``."""
@@ -80,7 +74,7 @@ class Definitions:
     def queue(self, queue: str) -> Row | None:
         """Return the settings of a queue; None if it does not exist."""
         row = self._connection.execute(
-            "select to_json(q) from rdq.queues q where q.queue = %s", [queue]
+            f"select to_json(q) from {SETTINGS} where q.queue = %s", [queue]
         ).fetchone()
         return row and _without(row[0], NOT_SETTINGS)
 

@@ -42,6 +42,10 @@ _EXPLANATIONS: Final = {
         "Its lane has reached its rate of {per_second:g} per second.{ends} To allow more:",
         "lane set {lane} per_second=N",
     ),
+    "key": (
+        "Another task with its dedupe key is still running. To look at that one:",
+        "task show {running_task_id}",
+    ),
     "scheduled": ("It is scheduled to start {when}.",),
     "backoff": (
         "Its next attempt is due {when}. To see how the earlier ones ended:",
@@ -87,6 +91,7 @@ OBSTACLES: Final = {
     "order": "a lane's order",
     "max_running": "a full lane",
     "rate": "a lane's rate",
+    "key": "a running task with the same dedupe key",
 }
 # In a command, a placeholder stands for a longer name.
 LONGEST_NAME: Final = 200

@@ -1,6 +1,7 @@
 """A runner keeps lanes busy, although nothing announces that they have room again."""
 
 import json
+import threading
 import time
 from typing import Any
 from uuid import UUID
@@ -107,3 +108,32 @@ def test_a_lane_goes_on_after_a_success_that_is_stale(queue: Queue, start: Start
     start(handlers=registered(cancel_the_first), concurrency=2, **NEVER_LOOKS)
     queue.wait_for("SUCCEEDED", *tasks[1:])
     queue.wait_for("DEAD", tasks[0])
+
+
+@pytest.mark.parametrize("is_still_stopping", [False, True])
+def test_a_runner_that_stops_hands_its_strict_lane_to_an_idle_one(
+    queue: Queue, start: Start, is_still_stopping: bool
+) -> None:
+    queue.alter(lane_order="strict")
+    may_end = {"head": threading.Event(), "long": threading.Event(), "next": threading.Event()}
+    may_end["next"].set()
+    handlers = registered(lambda task: may_end[task.payload.decode()].wait(60))
+    head, following = (submit(queue.db, "q", "act", name, lane="a") for name in ("head", "next"))
+    running = [head, submit(queue.db, "q", "act", "long")] if is_still_stopping else [head]
+    leaving = start(handlers=handlers, name="leaving")
+    queue.wait_for("IN_FLIGHT", *running)
+    start(handlers=handlers, name="idle", **NEVER_LOOKS)
+    listeners = """
+        select count(*) = 2 from pg_stat_activity
+        where datname = current_database() and query ilike 'listen%'
+        """
+    wait_until(lambda: queue.db.execute(listeners).fetchall() == [(True,)])
+
+    stopper = threading.Thread(target=leaving.stop, args=[60])
+    stopper.start()
+    wait_until(leaving._claims.stopping.is_set)
+    time.sleep(0.3)  # lets the idle runner make its first claims, which would hide a lost wake-up
+    may_end["head"].set()
+    queue.wait_for("SUCCEEDED", following, seconds=30)
+    may_end["long"].set()
+    stopper.join()

@@ -97,6 +97,24 @@ def test_one_notice_reaches_all_who_may_claim_past_a_stranger_and_a_revoked_toke
     asyncio.run(story())
 
 
+def test_a_worker_that_is_slowed_does_not_use_up_the_wake_ups_of_the_others(
+    site: Site, token: str
+) -> None:
+    queue = site.queue()
+    site.value("insert into rdq.streak values (%s, 'sick', now(), 20, '1 h') returning 1", queue)
+
+    async def story() -> None:
+        async with never_polling(site, token) as (service, client):
+            sick = await asleep(service, client, queues=[queue], runner="sick")
+            well = await asleep(service, client, queues=[queue], runner="well")
+            site.value(SUBMIT, queue)
+            assert (await well).json()["tasks"]
+            service.wakeups.stop()
+            assert (await sick).json() == {"tasks": []}
+
+    asyncio.run(story())
+
+
 def test_due_times_resumed_queues_and_freed_lanes_need_no_polling(site: Site, token: str) -> None:
     queue = site.queue()
 

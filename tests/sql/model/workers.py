@@ -30,6 +30,13 @@ select
   status, next_attempt_at, dead_reason, stale
 from rdq.exchange(%s, %s, %s::jsonb[], %s, 'worker', %s)
 """
+# The model has no suspects, so each task is alone on a worker. See pgtap_tests/engine/suspect.
+ALONE = "update rdq.lease set runner = claim_token where runner = 'worker' returning true"
+UNSUSPECTED = """
+update rdq.attempt set detail = detail - 'suspects_per_worker'
+where detail ? 'suspects_per_worker'
+returning true
+"""
 FAIL = "select * from rdq.fail(%s, %s, 'Error', error_class => %s, retry_after => %s)"
 
 
@@ -62,6 +69,7 @@ class Workers(World):
         failures = [failure for _, failure in batch]
         # Only with null for all failures does an exchange hand lanes off.
         sent = documents(failures[: len(claims)])
+        self.database.rows(UNSUSPECTED)
         rows, now = self.database.timed(
             EXCHANGE, *arrays(claims), sent if any(sent) else None, queues, max_tasks
         )
@@ -78,6 +86,7 @@ class Workers(World):
         self.check_claimed(queues, max_tasks, [row[:5] for row in rows if row[1]], now)
 
     def claim(self, queues: list[str], max_tasks: int) -> list[Claim]:
+        self.database.rows(UNSUSPECTED)
         rows, now = self.database.timed(CLAIM, queues, max_tasks)
         return self.check_claimed(queues, max_tasks, rows, now)
 
@@ -114,6 +123,7 @@ class Workers(World):
             self.model.lanes[task.queue, task.lane].spend(now)
         claims = [Claim(row[0], row[1]) for row in rows]
         self.claims += claims
+        self.database.rows(ALONE)
         return claims
 
     def some_claims(self, picks: list[int]) -> list[Claim]:

@@ -21,6 +21,7 @@ from tests.sql.races.roles import WAYS, Client, Roles, gateway
 LOOKS: Mapping[str, tuple[str, ...]] = {
     "tasks": ("select * from rdq.tasks",),
     "queues": ("select * from rdq.queues",),
+    "queue_settings": ("select * from rdq.queue_settings",),
     "queue_stats": ("select * from rdq.queue_stats",),
     "recent_queue_stats": ("select * from rdq.recent_queue_stats()",),
     "dead_letters": ("select * from rdq.dead_letters", "select * from rdq.dead_letters()"),
@@ -174,6 +175,7 @@ ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
     "_held_up_by": (("RD003", "select rdq._held_up_by(%(running)s)"),),
     "reclaim": (("RD007", "select rdq.reclaim(10, array[%(queue)s])"),),
     "tick": (("RD007", "select rdq.tick(10, array[%(queue)s])"),),
+    "upkeep": (("RD007", "select rdq.upkeep(array[%(queue)s])"),),
 }
 """What names one: done where it is the operator's own, refused so where it is the other team's."""
 

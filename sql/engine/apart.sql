@@ -1,0 +1,87 @@
+-- Apart: a claim puts back a task that must not start beside one that runs. There are two such rules:
+--
+--   one task of a dedupe key at a time, if the queue's dedupe_while is "waiting"   here
+--   few suspects on one worker                                                     suspect.sql
+--
+-- The task gets a new ticket and is due again half a second later. That is no attempt, and needs nobody to wake it. These
+-- functions run with the settings of claim().
+
+create or replace function rdq._put_back(tickets rdq.due[], runner text, by_key boolean) returns uuid[]
+language plpgsql
+as $$
+declare
+  keyed constant uuid[] := case when by_key then rdq._beside_their_key(tickets) else '{}' end;
+  task_ids constant uuid[] := keyed || rdq._beside_suspects(array(select t from unnest(tickets) t where t.task_id <> all (keyed)), runner);
+begin
+  if task_ids <> '{}' then
+    -- The times differ, so that two claims which have each taken a task of one key do not meet again.
+    perform rdq._schedule(
+      array_agg(rdq._new_ticket(
+        t.task_id, t.queue, clock_timestamp() + rdq._jittered('500 ms', 0.5), t.life, t.give_up_at, t.lane_id, t.seq
+      )),
+      ahead => '0'
+    )
+    from unnest(tickets) t
+    where t.task_id = any (task_ids);
+  end if;
+  return task_ids;
+end
+$$;
+
+comment on function rdq._put_back(rdq.due[], text, boolean) is
+'Writes new tickets for those tasks of a claim that must not start now on this worker, and returns their ids. Each of
+them has vanished at its last attempt or, with by_key, has a dedupe key: the claim relies on that.';
+
+create or replace function rdq._beside_their_key(tickets rdq.due[]) returns uuid[]
+language plpgsql
+as $$
+declare
+  ours constant uuid[] := array(select t.task_id from unnest(tickets) t);
+  keyed record;
+  blocked uuid[] := '{}';
+  written bigint;
+begin
+  for keyed in
+    with keyed as materialized (
+      select d.task_id, d.queue, t.dedupe_key, row_number() over (partition by d.queue, t.dedupe_key order by d.due_at) > 1 as is_second
+      from unnest(tickets) d
+      cross join lateral (select from rdq.queue q where q.queue = d.queue and q.dedupe_while = 'waiting' limit 1) q
+      cross join lateral (select t.dedupe_key from rdq.task t where t.id = d.task_id and t.dedupe_key is not null limit 1) t
+    ),
+    -- The handler of a task that was cancelled or has timed out may still run.
+    stopping as materialized (
+      select s.queue, (select t.dedupe_key from rdq.task t where t.id = s.task_id)
+      from rdq.stopping s
+      where s.queue = any (array(select distinct k.queue from keyed k)) and s.expires_at > clock_timestamp()
+    ),
+    judged as materialized (
+      select
+        k.task_id, k.is_second or ((k.queue, k.dedupe_key) in (select s.* from stopping s)) is true as is_blocked,
+        array(
+          select h.task_id
+          from rdq._holders(k.queue, sha256(convert_to(k.dedupe_key, 'UTF8'))) h
+          where case when h.task_id <> k.task_id then h.task_id <> all (ours) and (
+            (select true from rdq.due d where d.task_id = h.task_id) or (select true from rdq.lease l where l.task_id = h.task_id)
+          ) end
+        ) as others
+      from keyed k
+    )
+    select j.* from judged j where j.is_blocked or j.others <> '{}'
+  loop
+    if not keyed.is_blocked then
+      -- All others must wait, and go on waiting until our lease can be seen. Writing their tickets makes a claim with an
+      -- older snapshot fail. A joiner's lock is not in the way.
+      update rdq.due d
+      set life = d.life
+      where d.ctid = any (array(select o.ctid from rdq.due o where o.task_id = any (keyed.others) for no key update skip locked));
+      get diagnostics written = row_count;
+      continue when written = cardinality(keyed.others);
+    end if;
+    blocked := blocked || keyed.task_id;
+  end loop;
+  return blocked;
+end
+$$;
+
+comment on function rdq._beside_their_key(rdq.due[]) is
+'Returns those tasks of a claim that could run beside another task with their dedupe key, in queues that forbid it.';
