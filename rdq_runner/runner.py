@@ -236,7 +236,9 @@ class Runner:
             free=lambda: concurrency - leases.running_count,
             # Without the heartbeat, each long task would lose its lease and an attempt.
             is_backlog_full=lambda: (
-                leases.finished_count >= max_unreported or database.lacks("heartbeat")
+                leases.finished_count >= max_unreported
+                or leases.outrun_reports
+                or database.lacks("heartbeat")
             ),
             least_pause_seconds=tuning.least_pause_seconds,
         )

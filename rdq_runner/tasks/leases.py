@@ -17,13 +17,15 @@ from typing import Final
 from uuid import UUID
 
 from rdq_runner.database.rows import Claim
-from rdq_runner.tasks.outcomes import Outcome
+from rdq_runner.tasks.outcomes import Failure, Outcome, Release
 from rdq_runner.tasks.task import Task
 
 _QUEUE_AND_HANDLER: Final = attrgetter("claim.queue", "claim.handler")
 
 # Even a long lease is renewed so often, because that is how a handler learns of a cancel.
 LONGEST_RENEWAL_SECONDS = 5.0
+# From so many failures in a row on, the database may slow a runner.
+STREAK: Final = 20
 
 
 @dataclass(eq=False, slots=True)
@@ -109,6 +111,8 @@ class Leases:
         self._lock = threading.RLock()
         self._changed = threading.Condition(self._lock)
         self._waiting = 0
+        self._failed_in_a_row = 0
+        self._ended_at = 0.0
 
     def take(self, claims: Iterable[Claim], asked_at: float) -> list[Lease]:
         """Add claimed tasks.
@@ -154,7 +158,9 @@ class Leases:
                 return False
             del place[lease]
             lease.outcome = outcome
-            lease.ended_at = now
+            lease.ended_at = self._ended_at = now
+            has_failed = isinstance(outcome, Failure | Release)
+            self._failed_in_a_row = self._failed_in_a_row + 1 if has_failed else 0
             self._finished[lease] = None
             self._notify()
             return True
@@ -182,6 +188,20 @@ class Leases:
     def finished_count(self) -> int:
         """The number of leases whose outcome is still to be reported."""
         return len(self._finished)
+
+    @property
+    def outrun_reports(self) -> bool:
+        """Whether the database has yet to hear of most of a streak of failures.
+
+        It slows a runner that fails where others succeed, but only once it knows. In a long streak
+        most failures are reported, so claims and reports overlap again.
+        """
+        unreported = min(self._failed_in_a_row, len(self._finished))
+        return (
+            unreported >= max(STREAK, self._failed_in_a_row / 2)
+            # The report may be waiting for a lock.
+            and time.monotonic() < self._ended_at + 1
+        )
 
     def running(self) -> list[Lease]:
         """Return the leases whose handler is running."""

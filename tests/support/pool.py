@@ -35,12 +35,15 @@ begin
   execute 'truncate ' || string_agg(oid::regclass::text, ', ')
   from pg_class
   where relnamespace = 'rdq'::regnamespace and relkind = 'r'
-    and (reltuples >= 0 or pg_relation_size(oid) > 0 or relname in ('turn', 'low_water'));
+    and (reltuples >= 0 or pg_relation_size(oid) > 0 or relname in ('turn', 'low_water', 'streak'));
 end
 $$;
 delete from pg_statistic
 where starelid in (select oid from pg_class where relnamespace = 'rdq'::regnamespace);
-""" + (schema_files.MIGRATIONS / "0011.root_pages.sql").read_text(encoding="utf-8")
+""" + "".join(
+    (schema_files.MIGRATIONS / name).read_text(encoding="utf-8")
+    for name in ("0011.root_pages.sql", "0036.streaks.sql")
+)
 
 
 class Pool:
