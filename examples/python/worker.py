@@ -94,6 +94,8 @@ class Worker:
             self.renew(db)  # first, because a tick or a claim takes back expired leases
             self.tick(db)
             found = self.exchange(db)
+            if self.stopping:  # we do not claim what our reports have made due
+                db.execute("select rdq.wake_workers(%s)", [QUEUES])
             if self.is_done():
                 return
             wake_at = min(self.renew_at(), self.tick_at)

@@ -185,6 +185,13 @@ class Queue:
     async def notify(self) -> None:
         await self._ask("select pg_notify('rdq_due', %s)", self.name)
 
+    async def listen(self) -> None:
+        await self.connection.execute("listen rdq_due")
+
+    async def was_announced(self) -> bool:
+        """Whether a notice has named the queue since `listen`."""
+        return self.name in [each.payload async for each in self.connection.notifies(timeout=0)]
+
     async def take_back(self, task: UUID) -> bool:
         """Let the lease of a task expire; return false if it has none, or if that is locked."""
         expire = """

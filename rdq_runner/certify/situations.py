@@ -162,3 +162,26 @@ async def until_idle(trial: Trial) -> None:
 
     while tasks:
         await trial.starting().until(let_one_succeed, "run all tasks of a redrive with slow start")
+
+
+@_scenario(
+    "wakes the other workers for its lanes when it stops",
+    "Once you have stopped claiming, call rdq.wake_workers after each report. Otherwise the next"
+    " task of a lane waits for another worker's poll.",
+    lane_order="strict",
+)
+async def hand_over(trial: Trial) -> None:
+    async with trial.queue.connection.transaction():
+        head, following, other = [await trial.submit(lane=lane) for lane in "aab"]
+    run = await trial.running(head)
+    await trial.running(other, "run tasks of two lanes at once")
+    trial.worker.process.terminate()
+    await trial.settle()
+    await trial.queue.listen()
+    run.end()
+
+    async def goes_on() -> bool:
+        # A worker that has not yet seen the signal runs the next task itself.
+        return bool(trial.site.runs[following]) or await trial.queue.was_announced()
+
+    await trial.until(goes_on, "wake the other workers after a report in its shutdown")

@@ -200,6 +200,11 @@ func (c *calls) runnerSeen(ctx context.Context, inFlight, unreported int) error 
 		c.config.Name, hostName(), "go "+Version, c.config.CodeVersion, c.config.Queues, c.config.Concurrency, inFlight, unreported)
 }
 
+// wakeWorkers lets others take the lanes and retries for which a stopping worker will not claim.
+func (c *calls) wakeWorkers(ctx context.Context) error {
+	return c.query(ctx, nil, "select rdq.wake_workers($1::text[])", c.queues)
+}
+
 func (c *calls) runnerGone(ctx context.Context) error {
 	return c.query(ctx, nil, "select rdq.runner_gone($1::text)", c.config.Name)
 }

@@ -25,4 +25,4 @@ package rdq
 const Version = "0.3.0"
 
 // The lowest rdq.revision() that has all that a worker calls. Every higher one serves it too.
-const neededRevision = 4
+const neededRevision = 7

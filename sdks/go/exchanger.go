@@ -134,11 +134,15 @@ func (x *exchanger) turn(ctx context.Context) error {
 			return err
 		}
 	}
+	room := x.room()
 	if x.stopping() && x.claimInDoubt {
 		// A claim whose answer was lost is still repeated, so that its tasks can be handed back.
-		return x.reportAndClaim(ctx, 1)
+		room = 1
 	}
-	return x.reportAndClaim(ctx, x.room())
+	if err := x.reportAndClaim(ctx, room); err != nil || !x.stopping() || x.running == 0 {
+		return err
+	}
+	return x.wakeWorkers(ctx)
 }
 
 // reportAndClaim reports what can share a call, and claims for so many slots if there is a reason

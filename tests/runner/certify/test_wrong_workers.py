@@ -41,6 +41,9 @@ WRONG: Final = {
     "claims while it drains": Wrong(
         "0 if self.stopping else ", "", "shutdown", "claimed a new task after SIGTERM", 20
     ),
+    "leaves without a word": Wrong(
+        "rdq.wake_workers(%s)", "%s::text[]", "hand-over", "did not wake the other workers", 3
+    ),
     "forgets a notice": Wrong(
         "# psycopg has kept the notices that arrived during our calls.",
         "list(db.notifies(timeout=0))",
@@ -162,9 +165,9 @@ def test_a_wrong_worker_fails_for_the_right_reason(
 
 def test_a_worker_need_not_be_able_to_run_until_idle(server_dsn: str) -> None:
     command = [sys.executable, str(ROOT / "examples/python/worker.py")]
-    scenarios = [SITUATIONS["until-idle"], SITUATIONS["upkeep"]]
+    scenarios = [SITUATIONS["until-idle"], SITUATIONS["upkeep"], SITUATIONS["hand-over"]]
     verdicts = asyncio.run(certify(server_dsn, command, scenarios, 60, print))
-    assert [verdict.mistake for verdict in verdicts] == ["", ""]
+    assert [verdict.mistake for verdict in verdicts] == ["", "", ""]
 
 
 def test_every_scenario_has_a_worker_that_fails_it() -> None:

@@ -12,7 +12,7 @@ import { LONGEST_TIMER_MS, type Settings } from "./settings.js";
 
 const VERSION = "ts 0.3.0";
 /** The lowest `rdq.revision()` that has all that a worker calls. Every higher one serves it too. */
-const NEEDED_REVISION = 4;
+const NEEDED_REVISION = 7;
 
 // A report must not wait for a lock, because claims would have to wait with it.
 const CLAIMS = "rdq.unless_locked($1::uuid[], $2::uuid[]), $2::uuid[]";
@@ -189,6 +189,11 @@ export class Calls {
       inFlight,
       unreported,
     ]);
+  }
+
+  /** Lets others take the lanes and retries for which a stopping worker will not claim. */
+  async wakeWorkers(): Promise<void> {
+    await this.session.query("select rdq.wake_workers($1::text[])", [[...this.queues]]);
   }
 
   async runnerGone(): Promise<void> {

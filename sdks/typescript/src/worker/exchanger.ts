@@ -190,6 +190,7 @@ export class Exchanger {
     if (now() >= this.#upkeepAt) await this.#upkeep();
     // In a shutdown, a claim whose answer was lost is still repeated, so that its tasks can be handed back.
     await this.#exchange(this.#phase !== "working" && this.#inDoubt.size > 0 ? 1 : this.#room());
+    if (this.#phase === "draining" && this.#held.size > 0) await this.#calls.wakeWorkers();
   }
 
   /** Reports what can share a call, and claims for so many slots if there is a reason to expect tasks. */

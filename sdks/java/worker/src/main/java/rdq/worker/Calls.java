@@ -28,7 +28,7 @@ final class Calls {
   private static final Logger LOG = LoggerFactory.getLogger(Worker.class);
   private static final String VERSION = "java " + Objects.toString(Calls.class.getPackage().getImplementationVersion(), "SDK");
   /** The lowest {@code rdq.revision()} that has all that a worker calls. Every higher one serves it too. */
-  private static final int NEEDED_REVISION = 4;
+  private static final int NEEDED_REVISION = 7;
 
   /** Takes ids, tokens, tokens. A report must not wait for a lock, because claims would have to wait with it. */
   private static final String CLAIMS = "rdq.unless_locked(?::text[]::uuid[], ?::text[]::uuid[]), ?::text[]::uuid[]";
@@ -161,6 +161,11 @@ final class Calls {
   void runnerSeen(long inFlight, long unreported) throws SQLException {
     session.execute("select rdq.runner_seen(?::text, ?::text, ?::text, ?::text, ?::text[], ?::integer, ?::integer, ?::integer)",
         settings.name(), host, VERSION, settings.codeVersion(), queues(), settings.concurrency(), inFlight, unreported);
+  }
+
+  /** Lets others take the lanes and retries for which a stopping worker will not claim. */
+  void wakeWorkers() throws SQLException {
+    session.execute("select rdq.wake_workers(?::text[])", (Object) queues());
   }
 
   void runnerGone() throws SQLException {

@@ -188,6 +188,9 @@ final class Exchanger implements Runnable {
     }
     // In a shutdown, a claim whose answer was lost is still repeated, so that its tasks can be handed back.
     exchange(isStopping() && claimInDoubt ? 1 : room());
+    if (isStopping() && !held.isEmpty()) {
+      calls.wakeWorkers();
+    }
   }
 
   /** Reports what can share a call, and claims for so many slots if there is a reason to expect tasks. */
