@@ -1,6 +1,7 @@
 """The meaning of each status, and the parts of a response that are kept."""
 
 import json
+import re
 
 import pytest
 
@@ -8,6 +9,7 @@ from rdq_runner.callbacks.verdicts import Exchange, Trouble, outcome, rules, ver
 from rdq_runner.tasks.outcomes import Failure, Success
 from rdq_runner.text.responses import BODY_BYTES
 from rdq_runner.text.storable import CUT, DETAIL_BYTES
+from tests.support.commands import ROOT
 
 
 def test_only_2xx_is_a_success_and_the_database_classes_the_rest() -> None:
@@ -107,3 +109,21 @@ def test_without_a_status_the_kind_of_trouble_decides() -> None:
     found = failure(Exchange(), Trouble("dns", "does not\0resolve", "TRANSIENT"))
     assert (found.type, found.message) == ("http.dns", "does not\N{REPLACEMENT CHARACTER}resolve")
     assert found.detail == {"seconds": 0.0, "sent": False}
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "rdq_runner/text/responses.py",
+        "sdks/go/class.go",
+        "sdks/java/client/src/main/java/rdq/HttpStatusException.java",
+        "sdks/typescript/src/errors.ts",
+    ],
+)
+def test_each_language_passes_on_the_headers_that_the_database_reads(source: str) -> None:
+    def wait_headers(path: str) -> str:
+        joined = re.sub(r"""["']\n +["']""", "", (ROOT / path).read_text(encoding="utf-8"))
+        [names] = re.findall(r"\(x-ms-\)[-\w|()?]+\?", joined)
+        return str(names)
+
+    assert wait_headers(source) == wait_headers("sql/base/answer.sql")

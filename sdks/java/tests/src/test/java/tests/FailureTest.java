@@ -94,7 +94,8 @@ class FailureTest extends DatabaseTest {
     assertEquals(Optional.of("the service has answered 422"), refused.message());
     assertFalse(refused.stack().orElseThrow().contains("secret"));
     Envelope throttled = tasks.get(1);
-    assertEquals(2, Duration.between(throttled.attempts().get(0).finishedAt(), throttled.nextAttemptAt().orElseThrow()).toHours());
+    Duration wait = Duration.between(throttled.attempts().get(0).finishedAt(), throttled.nextAttemptAt().orElseThrow());
+    assertEquals(2, wait.toHours());
   }
 
   @Test
