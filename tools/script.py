@@ -3,8 +3,9 @@
 python -m tools.script           writes it
 python -m tools.script --check   fails if it is not current
 
-The Go module and the TypeScript package each have a copy, so that either folder can be packed alone.
-Java's build reads Go's. A link would not do: Go embeds none, and on Windows git checks out its text.
+The Go module and the TypeScript package each have a copy, so that either can be packed alone.
+Java's build reads Go's. A link would not do: Go embeds none, and Git on Windows checks out its
+text.
 """
 
 import sys

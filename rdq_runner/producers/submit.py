@@ -55,7 +55,8 @@ class TaskOptions(TypedDict, total=False):
     - `give_up_at`: the deadline, after which the task becomes a dead letter. It needs a time zone.
     - `max_attempts`: overrides the setting of the queue.
     - `dedupe_key`: if a task with this key already waits or is running, no new task is created, and
-      the id of the existing one is returned.
+      the id of the existing one is returned. The queue's ``dedupe_while`` can leave out running
+      tasks.
     - `handler_version`: the version of the handler that the task is made for. The queue's
       ``on_version_mismatch`` decides whether another version may run it.
     - `error`: the failure because of which the application submits the task: an exception, or an

@@ -35,7 +35,8 @@ type SubmitOpts struct {
 	Lane string `json:"lane,omitzero"`
 	// ID is a UUID. A submit that repeats it changes nothing while the task is kept.
 	ID string `json:"task_id,omitzero"`
-	// DedupeKey makes the submit join a live task that has the same key.
+	// DedupeKey makes the submit join a live task that has the same key, or only a waiting one if
+	// the queue's dedupe_while says so.
 	DedupeKey string `json:"dedupe_key,omitzero"`
 	// Headers can be read by the handler, and by every viewer of the queue.
 	Headers map[string]string `json:"headers,omitempty"`

@@ -142,7 +142,9 @@ A task may run more than once, so its handler must be idempotent.
 - `run_at`: the earliest start; a time in the past means now
 - `give_up_at`: the deadline; by default the queue''s `give_up_after`, counted from the earliest start
 - `max_attempts`: the budget of this task; by default the queue''s
-- `dedupe_key`: while a live task of the queue has the same key, its id is returned and nothing is submitted
+- `dedupe_key`: while a live task of the queue has the same key, its id is returned and nothing is submitted.
+  If that task waits, it starts only after your transaction. If it runs, and the queue''s `dedupe_while` is `waiting`, the
+  submit stores another task, which runs afterwards
 - `handler_version`: the version of the handler that the task was made for
 - `error`: the failure that made you submit this work, as `{"type", "message", "stack", "class", "at", "detail",
   "retry_after"}`. It becomes attempt 1 and does not use up the budget.

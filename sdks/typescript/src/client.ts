@@ -16,7 +16,7 @@ export interface RdqOptions {
 export interface SubmitOptions {
   /** A UUID of your own, which makes the submit idempotent for as long as the task is kept. */
   id?: string | undefined;
-  /** Submits nothing while a live task of the queue has the same key. */
+  /** Submits nothing while a live task of the queue has the same key; or only a waiting one, by its `dedupe_while`. */
   dedupeKey?: string | undefined;
   /** The lane, such as a tenant, whose limits, breaker and order the task shares. */
   lane?: string | undefined;

@@ -31,7 +31,7 @@ public final class NewTask {
     return set("task_id", id);
   }
 
-  /** Submits nothing while a live task of the queue has the same key. */
+  /** Submits nothing while a live task of the queue has the same key; or only a waiting one, by its dedupe_while. */
   public NewTask dedupeKey(String key) {
     return set("dedupe_key", key);
   }
