@@ -29,11 +29,6 @@ COMMANDS: Final = {
 
 SCENE: Final = """
 select rdq.create_queue('mails'), rdq.create_queue('payments', '{"max_attempts": 1}');
-select
-  rdq.runner_seen('app-1:4242', 'app-1', rdq.version(), 'v42', '{mails,payments}', 8, 3),
-  rdq.runner_seen('app-2:1717', 'app-2', rdq.version(), 'v42', '{mails,payments}', 8, 0);
--- Within its first second, a time is shown as "now".
-update rdq.runner set started_at = started_at - interval '2 seconds';
 
 create function pg_temp.die(version text, number integer, error_type text, message text)
 returns void language sql
@@ -54,6 +49,13 @@ select rdq.submit('mails', 'welcome', '{}'::json) from generate_series(1, 12);
 select rdq.submit('mails', 'newsletter', '{}'::json, run_at => now() + interval '1 day')
 from generate_series(1, 60);
 select count(*) from rdq.claim('{mails}', 'app-1:4242', 3, lease => '1 hour');
+
+-- Last, because claims would slow a listed runner that fails so often.
+select
+  rdq.runner_seen('app-1:4242', 'app-1', rdq.version(), 'v42', '{mails,payments}', 8, 3),
+  rdq.runner_seen('app-2:1717', 'app-2', rdq.version(), 'v42', '{mails,payments}', 8, 0);
+-- Within its first second, a time is shown as "now".
+update rdq.runner set started_at = started_at - interval '2 seconds';
 """
 
 # Rich's own template loads a font from elsewhere.

@@ -80,7 +80,7 @@ from rdq.claim('{payments}', 'worker 1');
 -- not shown
 select task_id, claim_token from rdq.lease \gset
 
--- rdq.running_tasks
+-- view rdq.running_tasks
 select task_id, handler, runner, attempt_age from rdq.running_tasks order by claimed_at;
 
 -- rdq.heartbeat

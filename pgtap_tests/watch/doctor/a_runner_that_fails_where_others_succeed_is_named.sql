@@ -2,9 +2,10 @@ begin;
 \ir ../../helpers/common.psql
 \ir ../../helpers/time.psql
 \ir ../../helpers/doctor.psql
+\ir ../../helpers/roles.psql
 \ir ../../helpers/runners.psql
 \set broken '{"type": "FileNotFoundError", "message": "no certificate"}'
-select plan(24);
+select plan(25);
 
 create function pg_temp.named() returns text
 language sql
@@ -21,6 +22,8 @@ select matches(
     'the last one \\d+ seconds? ago: FileNotFoundError: no certificate',
   'the doctor says so');
 select is(f.fingerprints, (select c.fingerprints from rdq.causes('{}') c), 'with the cause') from rdq.failing_runners('q') f;
+select pg_temp.create_role('viewer', '{other}');
+select is(pg_temp.as_role('rdq_test_viewer', 'select count(*) from rdq.failing_runners()'), '0', 'only to those who see the queue');
 select pg_temp.pass('10 minutes');
 select pg_temp.run('a', 25);
 select matches(pg_temp.found('q'), '^info: runner sick fails', 'also after its tasks have succeeded elsewhere');

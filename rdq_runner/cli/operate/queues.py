@@ -28,7 +28,7 @@ COLUMNS: Final = (
 )
 _SCREEN_COLUMNS: Final = (
     *("queue", "paused", "due", "scheduled", "retrying", "in_flight", "hung", "expired", "dead"),
-    *("ok/min", "running_for", "oldest_due_age", "cancelled", "oldest_dead_age"),
+    *("ok/min", "oldest_due_age", "running_for", "cancelled", "oldest_dead_age"),
 )
 _RARE: Final = ("paused", "hung", "expired", "cancelled", "running_for")
 
@@ -181,8 +181,10 @@ def table(rows: Sequence[Row], output: Output) -> tuple[Sequence[Row], Sequence[
     ]
     unused = [name for name in _RARE if not any(row[name] for row in shown)]
     columns = [name for name in _SCREEN_COLUMNS if name not in unused]
-    if all((row["running_for"] or timedelta()) < timedelta(minutes=1) for row in shown):
-        columns.sort(key=lambda name: name == "running_for")  # the first to be left out
+    if any((row["running_for"] or timedelta()) > timedelta(minutes=1) for row in shown):
+        # A narrow screen has room for only the first age.
+        columns.remove("running_for")
+        columns.insert(columns.index("oldest_due_age"), "running_for")
     return shown, columns
 
 

@@ -34,4 +34,5 @@ def test_lists_and_top_show_the_age_of_attempts_and_the_cancels(rdq: Rdq, databa
     with Terminal(database, "top", "--once", columns=140, NO_COLOR="1") as terminal:
         terminal.expect("redrives")
     row = next(line for line in terminal.output.splitlines() if line.startswith("q "))
-    assert {"20", "50", "6h"} <= set(row.split()) and "70" not in row.split()
+    assert {"20", "50", "6h"} <= set(row.split())
+    assert "70" not in row.split()
