@@ -4,7 +4,8 @@
 -- Few services ask for a wait as RFC 9110 says. Shopify writes "Retry-After: 2.0", and Azure counts milliseconds. GitHub
 -- refuses with 403, and tells only when its quota is reset, which it tells in every other answer too.
 --
--- Strangers write these headers. What cannot be read is ignored, and nothing raises an error.
+-- Strangers write these headers. What cannot be read is ignored, nothing raises an error, and only twelve headers with four
+-- values each are read.
 
 create or replace function rdq._answer_class(answer jsonb) returns text
 language plpgsql stable
@@ -51,7 +52,8 @@ begin
     if remaining = 0 then
       asked := coalesce(reset, 0);
     elsif answer -> 'status' = '429' then
-      asked := coalesce(reset, asked);
+      -- If some remains, another limit has refused, whose end is unknown.
+      asked := coalesce(asked, case when reset > 60 and remaining > 0 then 60 else reset end);
     end if;
   end if;
   return rdq._parse_retry_after(to_jsonb(asked));
@@ -60,7 +62,7 @@ $$;
 
 comment on function rdq._answer_wait(jsonb, timestamptz) is
 'Returns how long an HTTP answer asks to wait, which may be zero; or null if it does not ask. Retry-After comes first. The
-reset of a quota counts only if nothing remains of it, or the status is 429.';
+reset of a quota counts only if nothing remains of it, or the status is 429; then for a minute at most if some remains.';
 
 create or replace function rdq._quotas(headers jsonb, moment timestamptz) returns table (remaining numeric, reset numeric)
 language sql stable
@@ -81,7 +83,7 @@ as $$
   select
     substring(i.item from '(?:^|[;,]) *(?:r|remaining)=([0-9]+)')::numeric,
     rdq._header_seconds('reset', substring(i.item from '(?:^|[;,]) *(?:t|reset)=([0-9.]+)'), moment)
-  from regexp_split_to_table(regexp_replace(headers ->> 'ratelimit', '"[^"]*"', '', 'g'), ',(?! *[a-z]+=)') i (item)
+  from unnest((regexp_split_to_array(regexp_replace(headers ->> 'ratelimit', '"[^"]*"', '', 'g'), ',(?! *[a-z]+=)'))[:4]) i (item)
 $$;
 
 comment on function rdq._quotas(jsonb, timestamptz) is
@@ -90,11 +92,11 @@ comment on function rdq._quotas(jsonb, timestamptz) is
 create or replace function rdq._header_items(content text) returns text[]
 language sql immutable
 -- The comma after the day of the week separates nothing.
-return regexp_split_to_array(
+return (regexp_split_to_array(
   regexp_replace(btrim(lower(content collate "C"), E' \t'), '(mon|tue|wed|thu|fri|sat|sun)[a-z]*,? +', '', 'g'), E'[ \t]*,[ \t]*'
-);
+))[:4];
 
-comment on function rdq._header_items(text) is 'Splits the joined values of a header, in lower case and without days of the week.';
+comment on function rdq._header_items(text) is 'Returns the first four values of a header, in lower case and without days of the week.';
 
 create or replace function rdq._header_seconds(name text, item text, moment timestamptz) returns numeric
 language plpgsql stable strict
@@ -151,9 +153,14 @@ as $$
 begin
   return (
     select coalesce(jsonb_object_agg(lower(h.name collate "C"), rdq._printable(h.content, 256)), '{}')
-    from jsonb_each_text(case when jsonb_typeof(answer -> 'headers') = 'object' then answer -> 'headers' end) h (name, content)
-    where lower(h.name collate "C") ~ ('^(content-type|date|location|server|(x-ms-)?retry-after(-ms)?|ratelimit'
-      '|(x-)?rate-?limit-(remaining|reset)(-after|-requests|-tokens)?)$')
+    from (
+      select h.*
+      from jsonb_each_text(case when jsonb_typeof(answer -> 'headers') = 'object' then answer -> 'headers' end) h (name, content)
+      where lower(h.name collate "C") ~ ('^(content-type|date|location|server|(x-ms-)?retry-after(-ms)?|ratelimit'
+        '|(x-)?rate-?limit-(remaining|reset)(-after|-requests|-tokens)?)$')
+      order by lower(h.name collate "C") like '%limit%', length(h.name), h.name collate "C"
+      limit 12
+    ) h
   );
 end
 $$;

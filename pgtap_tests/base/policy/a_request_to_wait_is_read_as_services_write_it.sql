@@ -1,6 +1,6 @@
 -- What an HTTP answer asks for: a table of values. The time is Friday, 6 November 2026, 08:49:37 UTC, or 1793954977.
 begin;
-select plan(49);
+select plan(54);
 
 select is(
   extract(epoch from rdq._answer_wait(jsonb_build_object('status', v.status, 'headers', v.headers::jsonb), '2026-11-06 08:49:37Z')),
@@ -39,7 +39,11 @@ from (values
   (503, '{"x-ratelimit-remaining": "10", "x-ratelimit-reset": "120"}', null),
   (429, '{"x-ratelimit-remaining": "0", "x-ratelimit-reset": "120", "retry-after": "60"}', 60),
   (429, '{"x-ratelimit-remaining": "0", "x-ratelimit-reset": "120", "retry-after": "0"}', 120),
-  (429, '{"x-ratelimit-remaining": "10", "x-ratelimit-reset": "120"}', 120),
+  (429, '{"x-ratelimit-remaining": "10", "x-ratelimit-reset": "120"}', 60),
+  (429, '{"x-ratelimit-remaining": "10", "x-ratelimit-reset": "30"}', 30),
+  (429, '{"x-ratelimit-remaining": "10", "x-ratelimit-reset": "120", "retry-after": "0"}', 0),
+  (429, '{"retry-after": "1,2,3,4,5"}', 4),
+  (429, '{"ratelimit": "a;r=1;t=1, b;r=1;t=2, c;r=1;t=3, d;r=1;t=4, e;r=0;t=5"}', 4),
   (429, '{"X-Rate-Limit-Reset": "1793955097000"}', 120),
   (429, '{"x-ratelimit-reset": "1793948520", "date": "Fri, 06 Nov 2026 07:00:00 GMT"}', 120),
   (429, '{"x-ratelimit-reset": "2026-11-06T08:52Z"}', 143),
@@ -61,6 +65,12 @@ from (values
   (429, '{"retry-after": null, "ratelimit": {"r": 0}, "x-ratelimit-reset": []}', null),
   (429, '"retry-after"', null)
 ) v (status, headers, seconds);
+
+select is((select count(*) from jsonb_object_keys(k.kept)) || ' ' || (k.kept ->> 'retry-after'), '12 1', 'of many headers twelve are read')
+from rdq._answer_headers(jsonb_build_object('headers', '{"retry-after": "1"}'::jsonb || (
+  select jsonb_object_agg(a || b || c, '1')
+  from unnest('{ratelimit-,x-ratelimit-,rate-limit-}'::text[]) a, unnest('{remaining,reset}'::text[]) b, unnest('{"",-after,-tokens}'::text[]) c
+))) k (kept);
 
 select * from finish();
 rollback;
