@@ -2,10 +2,10 @@ package rdq
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/binary"
 	"io"
 	"net"
-	"slices"
 	"strconv"
 	"sync"
 
@@ -13,7 +13,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-const cancelRequestCode = 80877102
+const (
+	cancelRequestCode = 80877102
+	sslRequestCode    = 80877103
+)
 
 // hangUp ends the transaction of a connection that another goroutine may be using. Closing rolls
 // back only once the statement has ended, so it cancels that first: a pooler passes a cancel on
@@ -26,10 +29,11 @@ func hangUp(conn *pgx.Conn) {
 	requests.Go(func() { own.CancelRequest(ctx) })
 	// pgx dials the address that the socket reports. With a tunnel or a proxy, that is not the
 	// address which was dialed. A server ignores a cancel whose key it does not know.
-	dialed, reported := addresses(ctx, config), own.Conn().RemoteAddr()
-	if !slices.Contains(dialed, address{reported.Network(), reported.String()}) {
-		for _, server := range dialed {
-			requests.Go(func() { sendCancel(ctx, own, config.DialFunc, server) })
+	_, isEncrypted := own.Conn().(*tls.Conn)
+	dialed, reported := addresses(ctx, config, isEncrypted), own.Conn().RemoteAddr()
+	if _, isDirect := dialed[address{reported.Network(), reported.String()}]; !isDirect {
+		for server, encryption := range dialed {
+			requests.Go(func() { sendCancel(ctx, own, config, server, encryption) })
 		}
 	}
 	requests.Wait()
@@ -38,9 +42,14 @@ func hangUp(conn *pgx.Conn) {
 
 type address struct{ network, name string }
 
-// addresses returns what pgx gives to the dialer of a configuration.
-func addresses(ctx context.Context, config *pgconn.Config) (all []address) {
-	for _, server := range append(config.Fallbacks, &pgconn.FallbackConfig{Host: config.Host, Port: config.Port}) {
+// addresses returns what pgx gives to the dialer of a configuration, each with its TLS. A cancel is
+// encrypted if its connection is, because it has that connection's key.
+func addresses(ctx context.Context, config *pgconn.Config, isEncrypted bool) map[address]*tls.Config {
+	all := map[address]*tls.Config{}
+	for _, server := range append(config.Fallbacks, &pgconn.FallbackConfig{Host: config.Host, Port: config.Port, TLSConfig: config.TLSConfig}) {
+		if isEncrypted != (server.TLSConfig != nil) {
+			continue
+		}
 		network, path := pgconn.NetworkAddress(server.Host, server.Port)
 		names := []string{path}
 		if network != "unix" {
@@ -50,25 +59,34 @@ func addresses(ctx context.Context, config *pgconn.Config) (all []address) {
 			if _, _, err := net.SplitHostPort(name); err != nil && network != "unix" {
 				name = net.JoinHostPort(name, strconv.Itoa(int(server.Port)))
 			}
-			if found := (address{network, name}); !slices.Contains(all, found) {
-				all = append(all, found)
-			}
+			all[address{network, name}] = server.TLSConfig
 		}
 	}
 	return all
 }
 
 // sendCancel sends PostgreSQL's CancelRequest, which the server answers by hanging up.
-func sendCancel(ctx context.Context, own *pgconn.PgConn, dial pgconn.DialFunc, server address) {
-	socket, err := dial(ctx, server.network, server.name)
+func sendCancel(ctx context.Context, own *pgconn.PgConn, config *pgconn.Config, server address, encryption *tls.Config) {
+	socket, err := config.DialFunc(ctx, server.network, server.name)
 	if err != nil {
 		return
 	}
 	// The sockets of an SSH tunnel have no deadlines.
 	context.AfterFunc(ctx, func() { socket.Close() })
+	channel := socket
+	if encryption != nil {
+		if config.SSLNegotiation != "direct" {
+			var answer [1]byte
+			binary.Write(socket, binary.BigEndian, []uint32{8, sslRequestCode})
+			if io.ReadFull(socket, answer[:]); answer[0] != 'S' {
+				return
+			}
+		}
+		channel = tls.Client(socket, encryption)
+	}
 	key := own.SecretKey()
 	request, _ := binary.Append(nil, binary.BigEndian, []uint32{uint32(12 + len(key)), cancelRequestCode, own.PID()})
-	if _, err := socket.Write(append(request, key...)); err == nil {
-		io.Copy(io.Discard, socket)
+	if _, err := channel.Write(append(request, key...)); err == nil {
+		io.Copy(io.Discard, channel)
 	}
 }

@@ -3,10 +3,13 @@ package rdq_test
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
+	"net/http/httptest"
 	"regexp"
 	"testing"
 	"time"
@@ -143,10 +146,40 @@ func tunnel(c *pgxpool.Config) {
 	}
 }
 
+// encryptedTunnel ends in a server that speaks only TLS.
+func encryptedTunnel(c *pgxpool.Config) {
+	tunnel(c)
+	issuer := httptest.NewTLSServer(nil)
+	issuer.Close()
+	config, dial := c.ConnConfig, c.ConnConfig.DialFunc
+	config.TLSConfig = &tls.Config{InsecureSkipVerify: true}
+	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+		server, err := dial(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		near, far := net.Pipe()
+		go func() {
+			defer far.Close()
+			defer server.Close()
+			io.ReadFull(far, make([]byte, 8))
+			far.Write([]byte("S"))
+			client := tls.Server(far, &tls.Config{Certificates: issuer.TLS.Certificates, SessionTicketsDisabled: true})
+			go func() { io.Copy(server, client); server.Close() }()
+			io.Copy(client, server)
+		}()
+		return tunneled{near}, nil
+	}
+}
+
 func TestACancelStopsTheStatementThroughATunnel(t *testing.T) {
-	for _, way := range []string{"ignores its context", "heeds its context", "gives up by itself"} {
+	for _, way := range []string{"ignores its context", "heeds its context", "gives up by itself", "uses TLS"} {
 		t.Run(way, func(t *testing.T) {
-			b := newBed(t, tunnel)
+			route := tunnel
+			if way == "uses TLS" {
+				route = encryptedTunnel
+			}
+			b := newBed(t, route)
 			slow := fmt.Sprintf("select pg_sleep(600), '%s'", b.queue)
 			runs := func() bool { return b.number("select count(*) from pg_stat_activity where query = $1", slow) > 0 }
 			own, giveUp := context.WithCancel(b.ctx)
