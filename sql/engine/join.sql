@@ -131,16 +131,16 @@ set plan_cache_mode = force_generic_plan
 set lock_timeout = '500ms'
 as $$
 declare
-  is_overdue boolean;
+  waiting record;
   waits_left integer := 3;
 begin
   loop
     -- Nobody has locked a row whose xmax is 0.
-    select d.xmax <> '0' and d.due_at < clock_timestamp() - interval '10 seconds' into is_overdue
+    select d as ticket, d.xmax <> '0' and d.due_at < clock_timestamp() - interval '10 seconds' as is_overdue into waiting
     from rdq.due d
     where d.task_id = _hold_until_commit.task_id;
-    -- Joiners whose transactions overlap would keep the task from ever starting.
-    if not found or waits_left = 0 or (is_overdue and rdq._is_ticket_locked(task_id)) then
+    -- One joiner after another would keep the task from ever starting. A task that others are ahead of just waits its turn.
+    if not found or waits_left = 0 or (waiting.is_overdue and rdq._is_next(waiting.ticket)) then
       return false;
     end if;
     -- Only a wait or an error needs a savepoint, which takes a transaction number.
@@ -163,24 +163,32 @@ $$;
 
 comment on function rdq._hold_until_commit(uuid) is
 'Keeps a waiting task from starting until this transaction has ended, and returns true. Returns false if the task does not
-wait, if somebody is taking its ticket, or if it has been due for ten seconds and another joiner holds it.';
+wait, if somebody is taking its ticket, or if joiners seem to have kept it from starting for ten seconds.';
 
-create or replace function rdq._is_ticket_locked(task_id uuid) returns boolean
-language plpgsql
--- Runs with the settings of _hold_until_commit().
+create or replace function rdq._is_next(ticket rdq.due) returns boolean
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
 as $$
-declare
-  is_locked boolean := true;
 begin
-  perform from rdq.due d where d.task_id = _is_ticket_locked.task_id for update skip locked;
-  is_locked := not found;
-  raise no_data_found;
-exception when no_data_found or serialization_failure then
-  return is_locked;
+  return coalesce((
+    select w.paused_at is null and case
+      when ticket.lane_id is null then ticket.due_at <= (
+        select d.due_at from rdq.due d where d.queue = w.queue and d.lane_id is null and d.due_at >= w.due_from order by d.due_at limit 1
+      )
+      when (w.settings).lane_order = 'strict' then
+        (select h.task_id = ticket.task_id from rdq._head_of(w.settings, ticket.lane_id) h)
+      else ticket.due_at <= (select d.due_at from rdq.due d where d.lane_id = ticket.lane_id and d.due_at >= w.laned_from order by d.due_at limit 1)
+    end
+    from rdq._low_water_marks(array[ticket.queue]) w
+  ), false);
 end
 $$;
 
-comment on function rdq._is_ticket_locked(uuid) is 'Tells whether another transaction has locked the ticket of a waiting task. Keeps no lock.';
+comment on function rdq._is_next(rdq.due) is 'Tells whether a ticket is the first that claims would take from its lane, or of those without a lane.';
 
 create or replace function rdq._numbered_key(key_hash bytea, number integer) returns bytea
 language sql immutable

@@ -61,30 +61,22 @@ def test_a_permanent_failure_that_joins_holds_the_task_too(first, second, dedupe
 
 
 @BOTH
-def test_a_task_in_a_backlog_waits_for_each_joiner(first, second, dedupe_while):
-    first.alter(dedupe_while=dedupe_while)
-    task = first.submit("key")
-    first.execute(OVERDUE)
-    for _ in range(2):
-        with first.transaction():
-            assert first.submit("key") == task
-            assert claimed(second) == []
-
-
-@BOTH
-def test_joiners_that_overlap_cannot_hold_a_task_for_ever(
-    first, second, open_session, dedupe_while
+@pytest.mark.parametrize("lane_order", [None, "free", "strict"])
+def test_joiners_hold_a_task_in_a_backlog_but_not_for_ever_once_it_is_next(
+    first, second, dedupe_while, lane_order
 ):
-    worker = open_session()
-    first.alter(dedupe_while=dedupe_while)
-    task = first.submit("key")
-    first.execute(OVERDUE)
-    with second.transaction():
-        with first.transaction():
-            first.submit("key")
-            late = second.submit("key")
-        assert claimed(worker) == [task]
-    assert (late == task) is (dedupe_while == "live")
+    first.alter(dedupe_while=dedupe_while, lane_order=lane_order)
+    ahead, task = first.submit(lane=lane_order), first.submit("key", lane=lane_order)
+    first.execute("update rdq.due set due_at = due_at - interval '1 minute'")
+    assert first.submit("key", lane=lane_order) == task
+    with first.transaction():
+        assert first.submit("key", lane=lane_order) == task
+        claim = second.claim_one()
+        assert claim.task_id == ahead
+        assert second.exchange([claim]) == []
+    with first.transaction():
+        assert (first.submit("key", lane=lane_order) == task) is (dedupe_while == "live")
+        assert [claim.task_id for claim in claimed_soon(second)] == [task]
 
 
 @LEVELS
@@ -162,7 +154,7 @@ def test_a_claim_with_an_old_snapshot_starts_no_second_task_of_a_key(first, seco
     with refused("40001"), first.transaction():
         first.execute("set transaction isolation level repeatable read")
         first.execute("select 1")
-        # A second task, as joiners that overlap make one, while the first ticket stays as it is.
+        # A second task, as a late joiner makes one, while the first ticket stays as it is.
         other = second.submit()
         second.execute("update rdq.task set dedupe_key = 'key' where id = %s", other)
         second.execute("select rdq._share_key('q', sha256('key'), %s)", other)
