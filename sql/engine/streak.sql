@@ -21,6 +21,7 @@ declare
   batch record;
   was rdq.streak;
   failures integer;
+  healthy_at timestamptz;
   pause interval;
 begin
   for batch in
@@ -38,11 +39,14 @@ begin
     -- These attempts began before the runner was slowed.
     continue when was.pause is not null and batch.last_at < was.at;
     failures := least(coalesce(was.failures, 0) + batch.size, longest);
-    pause := case
-      -- The others may not have woken yet, so a new streak gives way once without proof.
-      when failures = longest and rdq._has_healthy_peer(batch.queue, batch.runner, moment, needs_proof => coalesce(was.failures, 0) = longest)
-      then least(coalesce(2 * was.pause, '250 ms'), '30 seconds')
+    -- The others may not have woken yet, so a new streak gives way once without proof.
+    healthy_at := case when failures = longest then
+      rdq._peer_healthy_at(batch.queue, batch.runner, moment, needs_proof => coalesce(was.failures, 0) = longest)
     end;
+    -- While the others only hold long tasks, the failures may be those of bad tasks, with good ones waiting behind them.
+    pause := case when healthy_at is not null then least(
+      coalesce(2 * was.pause, '250 ms'), case when healthy_at > was.at then '30 seconds' else greatest(was.pause, '2 seconds') end
+    ) end;
     -- In an outage, one row a second is enough.
     continue when failures = was.failures and coalesce(pause, was.pause) is null and was.at > moment - interval '1 second';
     perform rdq._end_streak(was);
@@ -54,38 +58,39 @@ $$;
 comment on function rdq._count_failures(rdq.lease[]) is
 'Adds attempts that have failed to the streaks of their runners, and slows a runner that fails where another does not.';
 
-create or replace function rdq._has_healthy_peer(queue text, runner text, moment timestamptz, needs_proof boolean) returns boolean
+create or replace function rdq._peer_healthy_at(queue text, runner text, moment timestamptz, needs_proof boolean) returns timestamptz
 language plpgsql
 -- Runs with the settings of _count_failures().
 as $$
 declare
   recently constant timestamptz := moment - interval '1 minute';
 begin
-  return exists (
+  return (
     with peer as materialized (
-      select r.runner, (select s.at from rdq._streak(_has_healthy_peer.queue, r.runner, moment) s) as failed_at
+      select r.runner, (select s.at from rdq._streak(_peer_healthy_at.queue, r.runner, moment) s) as failed_at
       from rdq._runner r
-      where r.alive and r.runner <> _has_healthy_peer.runner and coalesce(_has_healthy_peer.queue = any (r.queues), true)
+      where r.alive and r.runner <> _peer_healthy_at.runner and coalesce(_peer_healthy_at.queue = any (r.queues), true)
     )
-    select from peer p where p.failed_at is null and not needs_proof
+    select '-infinity'::timestamptz from peer p where p.failed_at is null and not needs_proof
     union all
-    select
+    select a.finished_at
     from rdq._latest_successes(queue, (select min(greatest(p.failed_at, recently)) from peer p)) a
     where exists (select from peer p where p.runner = a.runner and a.finished_at > coalesce(p.failed_at, '-infinity'))
     union all
     -- The first success may take longer than a sick runner needs for the whole queue. Reads lease_by_expiry.
-    select
+    select '-infinity'
     from rdq.lease l
     where exists (select from peer p where p.failed_at is null)
-      and l.queue = _has_healthy_peer.queue and l.expires_at > moment and l.expires_at < rdq._sent_from() and l.claimed_at > recently
+      and l.queue = _peer_healthy_at.queue and l.expires_at > moment and l.expires_at < rdq._sent_from() and l.claimed_at > recently
       and l.runner in (select p.runner from peer p where p.failed_at is null)
+    limit 1
   );
 end
 $$;
 
-comment on function rdq._has_healthy_peer(text, text, timestamptz, boolean) is
-'Tells whether another live runner of a queue has no streak there. The proof that it works is a success within the last
-minute, or an attempt that began then and has not ended.';
+comment on function rdq._peer_healthy_at(text, text, timestamptz, boolean) is
+'Looks for another live runner of a queue that has no streak there, and returns null if there is none. The proof that it works
+is a success within the last minute, whose time it returns; or an attempt that began then and has not ended: -infinity.';
 
 create or replace function rdq._slowed(queues text[], runner text, out closed text[], out has_probe boolean)
 language plpgsql

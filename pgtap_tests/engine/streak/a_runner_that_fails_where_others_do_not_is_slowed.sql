@@ -1,7 +1,7 @@
 begin isolation level read committed;
 \ir ../../helpers/common.psql
 \ir ../../helpers/time.psql
-select plan(20);
+select plan(21);
 
 select rdq.create_queue(name, '{"ladder": ["1 day"], "lease": "1 day"}') from unnest('{q,r}'::text[]) name;
 select rdq.submit(name, 'h', 'x') from unnest('{q,r}'::text[]) name, generate_series(1, 1000);
@@ -44,12 +44,10 @@ select pg_temp.later('0'), pg_temp.work('well', null, 1), pg_temp.work('sick', '
 select is(pg_temp.pause(), null, 'nor are 19 failures enough');
 select pg_temp.work('sick', 'fail', 1);
 select is(pg_temp.pause(), '250 ms', 'with 20 it is, before the other runner has had time to succeed');
-select pg_temp.later('1 second'), pg_temp.work('sick', 'fail'), pg_temp.later('1 second'), pg_temp.work('well', 'succeed')
-from generate_series(1, 4);
-select pg_temp.later('10 seconds'), pg_temp.work('sick', 'fail');
-select pg_temp.later('10 seconds'), pg_temp.work('sick', 'fail');
-select pg_temp.later('20 seconds'), pg_temp.work('well', 'succeed'), pg_temp.work('sick', 'fail');
-select is(pg_temp.pause(), '30 seconds', 'the pause doubles up to half a minute');
+select pg_temp.later('2 seconds'), pg_temp.work('sick', 'fail') from generate_series(1, 6);
+select is(pg_temp.pause(), '2 seconds', 'the pause stays short while the other has not succeeded');
+select pg_temp.later('20 seconds'), pg_temp.work('well', 'succeed'), pg_temp.work('sick', 'fail') from generate_series(1, 4);
+select is(pg_temp.pause(), '30 seconds', 'and then doubles up to half a minute');
 select is(pg_temp.work('sick', 'fail'), 0::bigint, 'in which it gets nothing');
 select is(pg_temp.work('sick', 'succeed', queues => '{q,r}'), 25::bigint, 'except from its other queues');
 select is(pg_temp.work('well', 'succeed'), 25::bigint, 'the other runner goes on');
