@@ -3,8 +3,8 @@
 --   one task of a dedupe key at a time, if the queue's dedupe_while is "waiting"   here
 --   few suspects on one worker                                                     suspect.sql
 --
--- The task gets a new ticket and is due again half a second later. That is no attempt, and needs nobody to wake it. These
--- functions run with the settings of claim().
+-- The task gets a new ticket and is due again half a second later; one of many suspects waits longer. That is no attempt,
+-- and needs nobody to wake it. These functions run with the settings of claim().
 
 create or replace function rdq._put_back(tickets rdq.due[], runner text, by_key boolean) returns uuid[]
 language plpgsql
@@ -17,11 +17,13 @@ begin
     -- The times differ, so that two claims which have each taken a task of one key do not meet again.
     perform rdq._schedule(
       array_agg(rdq._new_ticket(
-        t.task_id, t.queue, clock_timestamp() + rdq._jittered('500 ms', 0.5), t.life, t.give_up_at, t.lane_id, t.seq
+        t.task_id, t.queue, clock_timestamp() + rdq._jittered(least(coalesce(v.most, 1), 60) * interval '500 ms', 0.5), t.life, t.give_up_at, t.lane_id, t.seq
       )),
       ahead => '0'
     )
     from unnest(tickets) t
+    -- So claims see about sixteen suspects of a crash in a second, however many there are.
+    left join lateral rdq._vanished_before(t.task_id, t.life, (select max(a.attempt_no) + 1 from rdq.attempt a where a.task_id = t.task_id)) v on true
     where t.task_id = any (task_ids);
   end if;
   return task_ids;
@@ -43,9 +45,11 @@ declare
 begin
   for keyed in
     with keyed as materialized (
-      select d.task_id, d.queue, t.dedupe_key, row_number() over (partition by d.queue, t.dedupe_key order by d.due_at) > 1 as is_second
+      select
+        d.task_id, d.queue, t.dedupe_key, sha256(convert_to(t.dedupe_key, 'UTF8')) as key_hash,
+        case q.lane_order when 'strict' then d.lane_id end as strict_lane, row_number() over (partition by d.queue, t.dedupe_key order by d.due_at) > 1 as is_second
       from unnest(tickets) d
-      cross join lateral (select from rdq.queue q where q.queue = d.queue and q.dedupe_while = 'waiting' limit 1) q
+      cross join lateral (select q.lane_order from rdq.queue q where q.queue = d.queue and q.dedupe_while = 'waiting' limit 1) q
       cross join lateral (select t.dedupe_key from rdq.task t where t.id = d.task_id and t.dedupe_key is not null limit 1) t
     ),
     -- The handler of a task that was cancelled or has timed out may still run.
@@ -59,9 +63,11 @@ begin
         k.task_id, k.is_second or ((k.queue, k.dedupe_key) in (select s.* from stopping s)) is true as is_blocked,
         array(
           select h.task_id
-          from rdq._holders(k.queue, sha256(convert_to(k.dedupe_key, 'UTF8'))) h
+          from (select * from rdq._holders(k.queue, k.key_hash) union all select * from rdq._lenders(k.queue, k.key_hash)) h
           where case when h.task_id <> k.task_id then h.task_id <> all (ours) and (
-            (select true from rdq.due d where d.task_id = h.task_id) or (select true from rdq.lease l where l.task_id = h.task_id)
+            -- A strict lane keeps its own tasks apart, and a redrive may have put thousands with one key there.
+            (select (d.lane_id = k.strict_lane) is not true from rdq.due d where d.task_id = h.task_id)
+            or (select true from rdq.lease l where l.task_id = h.task_id)
           ) end
         ) as others
       from keyed k

@@ -190,6 +190,8 @@ begin
     -- 6. Bury those that can never run. If no task got a lease, go on, because an empty answer would mean that nothing is due.
     if leased < cardinality(tickets) then
       perform rdq._bury_unfit(tickets, moment);
+      -- What was put back may soon be due again, so there are at most twenty such rounds.
+      looked_at := looked_at + coalesce((select 50 from rdq.due d where d.task_id = tickets[1].task_id), 0);
     end if;
     if request_id is not null and leased > 0 then
       perform rdq._remember_claim(rdq._request_key(runner, request_id), tickets);

@@ -1,15 +1,15 @@
 begin;
 \ir ../../helpers/crashes.psql
-select plan(6);
+select plan(8);
 
 -- A crash that no task has caused.
 create function pg_temp.power_cut() returns void
 language plpgsql
 as $$
 begin
-  perform rdq.claim(null, 'worker-1', 8);
+  perform rdq.claim(null, 'worker-1', 200);
   perform pg_temp.pass('1 hour');
-  perform rdq.reclaim();
+  perform rdq.reclaim(200);
   perform pg_temp.pass('1 hour');
 end
 $$;
@@ -36,6 +36,12 @@ select rdq.create_queue('r'), rdq.submit('q', 'h', 'x'), rdq.submit('r', 'h', 'x
 select pg_temp.power_cut(), pg_temp.power_cut();
 select rdq.claim('{q}', 'w');
 select is(count(*), 0::bigint, 'suspects of different queues are kept apart too') from rdq.claim('{r}', 'w');
+
+select rdq.cancel(task_id) from rdq.tasks where status in ('PENDING', 'IN_FLIGHT');
+select pg_temp.put('many', 160), pg_temp.power_cut(), pg_temp.power_cut();
+select is(count(*), 20::bigint, 'of 160 suspects a worker gets twenty') from rdq.claim('{q}', 'w', 20);
+select rdq.claim('{q}', 'w', 1);
+select is(count(*), 20::bigint, 'a claim puts back only a few of the others, and for longer') from rdq.due where due_at > now() + interval '4 seconds';
 
 select * from finish();
 rollback;
