@@ -22,7 +22,7 @@ from rdq_runner.cli.options import (
     task_id_argument,
 )
 from rdq_runner.cli.output.results import Output, counted
-from rdq_runner.cli.output.tables import broken
+from rdq_runner.cli.output.tables import broken, console, is_screen
 from rdq_runner.cli.output.times import relative
 from rdq_runner.cli.session import CommandSession, Row
 from rdq_runner.cli.sources import mention_sources, mention_way_back
@@ -82,8 +82,11 @@ def _list(
     else:
         raise click.UsageError("--lane needs the status PENDING; 'dlq list' has the dead letters")
     when = ("sent_at", "destination") if any(row["sent_at"] for row in rows) else (_TIMES[status],)
-    what = _RUNNING if when == ("lease_expires_at",) else (*when, "presumed", "attempts", "handler")
-    columns = ("task_id", *what, "lane", *_LAST_ERROR)
+    columns = ("task_id", *when, "presumed", "attempts", "handler", "lane", *_LAST_ERROR)
+    if when == ("lease_expires_at",):
+        # In a pipe, the columns keep their places.
+        on_screen = ("task_id", *_RUNNING, "lane", *_LAST_ERROR)
+        columns = on_screen if is_screen(console()) else (*columns, "attempt_age", "runner")
     if output.is_table:
         rows = [{**_for_people(row), "attempts": _attempts(row)} for row in rows]
     output.table(rows, columns, session.now)

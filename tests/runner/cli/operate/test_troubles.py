@@ -28,7 +28,8 @@ def test_lists_and_top_show_the_age_of_attempts_and_the_cancels(rdq: Rdq, databa
     tasks = json.loads(rdq("task", "list", "q", "IN_FLIGHT", "--json").stdout)
     assert [task["attempt_age"] // 3600 for task in tasks] == [6, 6]
     header, first, _ = rdq("task", "list", "q", "IN_FLIGHT").stdout.splitlines()
-    assert (header.split()[1], first.split()[1]) == ("attempt_age", "6h")
+    assert header.split()[1:4] == ["lease_expires_at", "attempts", "handler"]
+    assert (header.split()[-2], first.split()[-2]) == ("attempt_age", "6h")
     [counts] = json.loads(rdq("top", "--json").stdout)["queues"]
     assert [counts[name] for name in ("dead", "failed", "cancelled", "hung")] == [70, 20, 50, 2]
     with Terminal(database, "top", "--once", columns=140, NO_COLOR="1") as terminal:
