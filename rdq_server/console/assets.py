@@ -14,7 +14,7 @@ from rdq_runner.database import enumerations
 from rdq_runner.operations import limits, statements
 from rdq_runner.operations.show_sql import pasteable
 from rdq_runner.operations.wording import brokers, stacks
-from rdq_runner.operations.wording.answers import answer, error_title
+from rdq_runner.operations.wording.answers import answer, blame, error_title
 from rdq_runner.operations.wording.groups import MESSAGE_HINT, without_lane
 from rdq_runner.operations.wording.waiting import OBSTACLES
 from rdq_runner.tasks.outcomes import ErrorClass
@@ -64,6 +64,7 @@ TEMPLATES.globals.update(
     obstacles=OBSTACLES,
     stacks=stacks,
     answer=answer,
+    blame=blame,
     error_title=error_title,
     brokers=brokers,
     message_hint=MESSAGE_HINT,

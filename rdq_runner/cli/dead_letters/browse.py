@@ -24,7 +24,7 @@ from rdq_runner.cli.sources import mention_way_back
 from rdq_runner.cli.typed import Word, duration
 from rdq_runner.operations.statements import Arguments, filtered
 from rdq_runner.operations.wording import origins, stacks
-from rdq_runner.operations.wording.answers import answer
+from rdq_runner.operations.wording.answers import answer, blame
 from rdq_runner.text.terminal import visible
 
 LIST_COLUMNS: Final = (
@@ -231,7 +231,8 @@ def _history(session: CommandSession, output: Output, task_id: UUID) -> None:
     """
     rows = session.query("history", task_id=task_id)
     if output.is_table:
-        rows = [{**row, "message": row["message"] or _presumption(row)} for row in rows]
+        for row in rows:
+            row["message"] = blame(row["detail"]) or row["message"] or _presumption(row)
     output.table(rows, HISTORY_COLUMNS, session.now)
 
 
@@ -317,6 +318,8 @@ def _describe(envelope: Row, attempts: list[Row], output: Output, now: datetime)
     shown["message"] = shown["message"] or _presumption(last)
     if said := answer(last.get("detail")):
         shown["answer"] = said
+    if why := blame(last.get("detail")):
+        shown["blame"] = why
     shown["attempts"] = attempts[-1]["attempt_no"] if attempts else 0
     shown["payload"] = readable(payload_of(envelope)) if "payload" in envelope else _HIDDEN
     shown |= {n: datetime.fromisoformat(v) for n, v in shown.items() if v and n.endswith("_at")}

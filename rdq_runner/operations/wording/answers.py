@@ -1,4 +1,4 @@
-"""What a service has answered to a failed attempt."""
+"""What the detail of a failed attempt says: a service's answer, or the blame for a crash."""
 
 import re
 from typing import Final
@@ -20,4 +20,14 @@ def answer(detail: object) -> str | None:
     match detail:
         case {"status": int(status) | str(status), "body": str(body)} if body.strip():
             return f"{status}: {body.strip()}".replace("\r\n", "\n")
+    return None
+
+
+def blame(detail: object) -> str | None:
+    """Return why rdq takes a task for the culprit of a crash, or for a suspect, if it does."""
+    match detail:
+        case {"lease_expired_at": _, "culprit": str(why)}:
+            return f"It crashes its worker. {why}"
+        case {"lease_expired_at": _, "suspect": str(why)}:
+            return why
     return None

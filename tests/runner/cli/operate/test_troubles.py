@@ -29,7 +29,7 @@ def test_lists_and_top_show_the_age_of_attempts_and_the_cancels(rdq: Rdq, databa
     assert [task["attempt_age"] // 3600 for task in tasks] == [6, 6]
     header, first, _ = rdq("task", "list", "q", "IN_FLIGHT").stdout.splitlines()
     assert header.split()[1:4] == ["lease_expires_at", "attempts", "handler"]
-    assert (header.split()[-2], first.split()[-2]) == ("attempt_age", "6h")
+    assert first[header.index("attempt_age") :].startswith("6h")
     [counts] = json.loads(rdq("top", "--json").stdout)["queues"]
     assert [counts[name] for name in ("dead", "failed", "cancelled", "hung")] == [70, 20, 50, 2]
     with Terminal(database, "top", "--once", columns=140, NO_COLOR="1") as terminal:
@@ -37,3 +37,16 @@ def test_lists_and_top_show_the_age_of_attempts_and_the_cancels(rdq: Rdq, databa
     row = next(line for line in terminal.output.splitlines() if line.startswith("q "))
     assert {"20", "50", "6h"} <= set(row.split())
     assert "70" not in row.split()
+
+
+def test_a_dead_letter_and_its_history_say_why_it_is_blamed_for_a_crash(rdq: Rdq, db) -> None:
+    db.execute("""select rdq.create_queue('crash', '{"backoff_base": 0}')""")
+    [(task,)] = db.execute("select rdq.submit('crash', 'h', 'x')::text")
+    for _ in range(3):
+        db.execute("select rdq.claim('{crash}', 'doomed')")
+        db.execute("update rdq.lease set expires_at = now() where queue = 'crash'")
+        db.execute("select rdq.reclaim(queues => '{crash}')")
+    why = "It crashes its worker. It has vanished 3 times in a row, and this time nothing else ran"
+    assert why in rdq("dlq", "show", task).stdout
+    assert why in (history := rdq("dlq", "history", task).stdout)
+    assert "it is tried apart from other tasks" in history
