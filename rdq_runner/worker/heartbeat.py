@@ -81,7 +81,7 @@ class Heartbeat(Loop):
                 lease.plan_renewal(now)
                 if lease.claim.task_id in kept and self._leases.is_latest(lease):
                     lease.renewed_at = now
-                    lease.lost = lease.is_gone = False
+                    lease.is_gone = False
                 elif not (lease.is_gone or lease.is_committed):
                     lease.is_gone = True
                     self._cancel(lease, "lease lost")
