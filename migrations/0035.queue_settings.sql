@@ -1,3 +1,7 @@
--- The setting dedupe_while: see sql/engine/join.sql. It may be null, because earlier releases write null for a setting that
--- they do not know.
-alter table rdq.queue add column if not exists dedupe_while text collate "C" default 'live' check (dedupe_while in ('live', 'waiting'));
+-- Settings of a queue that have no column in rdq.queue: see sql/engine/settings.sql.
+create table if not exists rdq.queue_setting (
+  queue text collate "C" not null,
+  setting text collate "C" not null,
+  value jsonb not null,
+  primary key (queue, setting)
+);

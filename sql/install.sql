@@ -100,7 +100,7 @@ set local standard_conforming_strings = on;
 set local client_encoding = 'UTF8';
 
 -- One installation at a time, which yields to running work. The tables are those that the steps after 0015 change.
-set local rdq.upgrade_tables = '{attempt,dead,queue,redriven,source,trip}';
+set local rdq.upgrade_tables = '{attempt,dead,redriven,source,trip}';
 set local rdq.upgrade_functions = on;
 \ir upgrade/begin.sql
 
@@ -143,7 +143,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir ../migrations/0032.trip_positions.sql
 \ir ../migrations/0033.source_findings.sql
 \ir ../migrations/0034.trip_indexes.sql
-\ir ../migrations/0035.dedupe_while.sql
+\ir ../migrations/0035.queue_settings.sql
 \ir ../migrations/0036.streaks.sql
 \ir ../migrations/0037.attempt_by_expiry.sql
 

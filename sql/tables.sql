@@ -54,7 +54,6 @@ create table rdq.queue (
   lane_on_dead text collate "C" not null default 'block',
   breaker jsonb,
   redact text[] collate "C" not null default '{}',
-  dedupe_while text collate "C" default 'live',
   primary key (queue),
   check (queue ~ '^[a-z0-9][a-z0-9._-]*$' and length(queue) <= 240),
   check (max_attempts >= 1),
@@ -82,8 +81,15 @@ create table rdq.queue (
   check (lane_quantum >= 1),
   check (lane_weight >= 1),
   check (lane_order in ('free', 'strict')),
-  check (lane_on_dead in ('block', 'skip', 'park')),
-  check (dedupe_while in ('live', 'waiting'))
+  check (lane_on_dead in ('block', 'skip', 'park'))
+);
+
+-- A setting of a queue that has no column above, such as dedupe_while. Without a row it has its default.
+create table rdq.queue_setting (
+  queue text collate "C" not null,
+  setting text collate "C" not null,
+  value jsonb not null,
+  primary key (queue, setting)
 );
 
 -- What was submitted. The row changes only if a redrive edits it. Its state is the table that has its ticket: due, lease,

@@ -257,7 +257,7 @@ declare
   holder uuid := rdq._hold_key(queue, key_hash, task_id);
   number integer := 0;
 begin
-  while holder <> task_id and (rdq._queue(queue)).dedupe_while = 'waiting' loop
+  while holder <> task_id and rdq._dedupes_waiting(array[queue]) <> '{}' loop
     number := number + 1;
     holder := rdq._hold_key(queue, rdq._numbered_key(key_hash, number), task_id);
   end loop;

@@ -11,7 +11,7 @@ language sql stable
 set intervalstyle = 'postgres'
 set extra_float_digits = 1
 as $$
-  select 'queue', q.queue, null, to_jsonb(q) - '{created_at,paused_at,pause_reason}'::text[] || rdq._event_settings(q.queue)
+  select 'queue', q.queue, null, to_jsonb(q) - '{created_at,paused_at,pause_reason}'::text[] || rdq._other_settings(q.queue)
   from rdq.queue q
   union all
   select 'pause', q.queue, null, jsonb_build_object('reason', q.pause_reason) from rdq.queue q where q.paused_at is not null
@@ -49,7 +49,8 @@ begin
     select * from jsonb_populate_record(null::rdq.queue, content || jsonb_build_object('created_at', clock_timestamp()));
     insert into rdq.event_target (queue, setting, target)
     select _adopt.queue, s.key, s.value from jsonb_each(content) s where s.key in ('on_dead', 'on_event') and s.value <> 'null';
-    perform rdq._audit('create_queue', queue => queue, reason => why, after => to_jsonb(rdq._queue(queue)) || rdq._event_settings(queue));
+    perform rdq._set_other_settings(queue, content - '{on_dead,on_event}'::text[]);
+    perform rdq._audit('create_queue', queue => queue, reason => why, after => to_jsonb(rdq._queue(queue)) || rdq._other_settings(queue));
   elsif here.queue is null then
     return;
   elsif kind = 'pause' and rdq._own_pause(here) is null then

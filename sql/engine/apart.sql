@@ -6,11 +6,11 @@
 -- The task gets a new ticket and is due again half a second later; one of many suspects waits longer. That is no attempt,
 -- and needs nobody to wake it. These functions run with the settings of claim().
 
-create or replace function rdq._put_back(tickets rdq.due[], runner text, by_key boolean) returns uuid[]
+create or replace function rdq._put_back(tickets rdq.due[], runner text, keyed_queues text[]) returns uuid[]
 language plpgsql
 as $$
 declare
-  keyed constant uuid[] := case when by_key then rdq._beside_their_key(tickets) else '{}' end;
+  keyed constant uuid[] := case when keyed_queues <> '{}' then rdq._beside_their_key(tickets, keyed_queues) else '{}' end;
   task_ids constant uuid[] := keyed || rdq._beside_suspects(array(select t from unnest(tickets) t where t.task_id <> all (keyed)), runner);
 begin
   if task_ids <> '{}' then
@@ -30,11 +30,11 @@ begin
 end
 $$;
 
-comment on function rdq._put_back(rdq.due[], text, boolean) is
+comment on function rdq._put_back(rdq.due[], text, text[]) is
 'Writes new tickets for those tasks of a claim that must not start now on this worker, and returns their ids. Each of
-them has vanished at its last attempt or, with by_key, has a dedupe key: the claim relies on that.';
+them has vanished at its last attempt or has a dedupe key in one of keyed_queues: the claim relies on that.';
 
-create or replace function rdq._beside_their_key(tickets rdq.due[]) returns uuid[]
+create or replace function rdq._beside_their_key(tickets rdq.due[], queues text[]) returns uuid[]
 language plpgsql
 as $$
 declare
@@ -49,8 +49,9 @@ begin
         d.task_id, d.queue, t.dedupe_key, sha256(convert_to(t.dedupe_key, 'UTF8')) as key_hash,
         case q.lane_order when 'strict' then d.lane_id end as strict_lane, row_number() over (partition by d.queue, t.dedupe_key order by d.due_at) > 1 as is_second
       from unnest(tickets) d
-      cross join lateral (select q.lane_order from rdq.queue q where q.queue = d.queue and q.dedupe_while = 'waiting' limit 1) q
+      cross join lateral (select q.lane_order from rdq.queue q where q.queue = d.queue limit 1) q
       cross join lateral (select t.dedupe_key from rdq.task t where t.id = d.task_id and t.dedupe_key is not null limit 1) t
+      where d.queue = any (queues collate "C")
     ),
     -- The handler of a task that was cancelled or has timed out may still run.
     stopping as materialized (
@@ -89,5 +90,5 @@ begin
 end
 $$;
 
-comment on function rdq._beside_their_key(rdq.due[]) is
-'Returns those tasks of a claim that could run beside another task with their dedupe key, in queues that forbid it.';
+comment on function rdq._beside_their_key(rdq.due[], text[]) is
+'Returns those tasks of a claim that could run beside another task with their dedupe key, in these queues.';

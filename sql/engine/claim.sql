@@ -54,7 +54,6 @@ declare
   free_releases integer[];
   overdue boolean;
   has_turns_or_limit boolean;
-  keeps_keys_apart boolean;
   is_slowed boolean;
   slowed record;
   tickets rdq.due[];
@@ -100,9 +99,8 @@ begin
       order by l.expires_at
       limit 1
     ) is not null),
-    bool_or((w.settings).dedupe_while = 'waiting'),
     bool_or((select s.pause from rdq._streak(w.queue, claim.runner, moment) s) is not null)
-  into known, open_queues, due_froms, lease_spans, budgets, free_releases, has_turns_or_limit, overdue, keeps_keys_apart, is_slowed
+  into known, open_queues, due_froms, lease_spans, budgets, free_releases, has_turns_or_limit, overdue, is_slowed
   from rdq._low_water_marks(chosen) w
   where rdq._permitted(w.queue, patterns);
   if known < cardinality(chosen) then
@@ -167,8 +165,8 @@ begin
       where s.spent < coalesce(t.max_attempts, budgets[q.place])
         and (d.give_up_at is null or d.give_up_at > moment)
         -- One call for the whole batch, and none unless a task may have to stay apart from another.
-        and case when s.has_vanished or (keeps_keys_apart and t.dedupe_key is not null) then
-          d.task_id <> all ((select rdq._put_back(tickets, claim.runner, keeps_keys_apart))::uuid[])
+        and case when s.has_vanished or (t.dedupe_key is not null and (select rdq._dedupes_waiting(open_queues) <> '{}')) then
+          d.task_id <> all ((select rdq._put_back(tickets, claim.runner, rdq._dedupes_waiting(open_queues)))::uuid[])
         else true end
     ),
     written as (

@@ -22,7 +22,7 @@ as $$
 declare
   is_serializable constant boolean := rdq._is_serializable();
   known constant uuid[] := case when is_serializable then rdq._probe_ids(tasks) end;
-  only_waiting constant boolean := (rdq._queue(tasks[1].queue)).dedupe_while = 'waiting';
+  only_waiting constant boolean := rdq._dedupes_waiting(array[tasks[1].queue]) <> '{}';
   keyed record;
   holder uuid;
   last_hash bytea;

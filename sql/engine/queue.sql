@@ -46,7 +46,7 @@ declare
   before jsonb;
 begin
   perform rdq._require('admin', queue);
-  before := to_jsonb(rdq._queue(queue)) || rdq._event_settings(queue);
+  before := to_jsonb(rdq._queue(queue)) || rdq._other_settings(queue);
   if current_setting('transaction_isolation') not in ('read committed', 'read uncommitted') then
     raise sqlstate 'RD004' using
       message = format('queue "%s" cannot be dropped in a %s transaction', queue, current_setting('transaction_isolation')),
@@ -75,6 +75,7 @@ begin
     delete from rdq.death_count c where c.queue = drop_queue.queue collate "C";
   end loop;
   delete from rdq.event_target s where s.queue = drop_queue.queue collate "C";
+  delete from rdq.queue_setting s where s.queue = drop_queue.queue collate "C";
   delete from rdq.outbox o where o.queue = drop_queue.queue collate "C";
   delete from rdq.incident i where i.queue = drop_queue.queue collate "C";
   delete from rdq.incident_log l where l.queue = drop_queue.queue collate "C";
@@ -269,7 +270,7 @@ declare
   checked constant jsonb := rdq._checked_settings(settings);
   before rdq.queue;
   after rdq.queue := jsonb_populate_record(null::rdq.queue, rdq._default_settings() || checked);
-  events_before jsonb;
+  others_before jsonb;
 begin
   loop
     if action = 'create_queue' then
@@ -277,8 +278,8 @@ begin
       after.created_at := clock_timestamp();
       insert into rdq.queue select after.* on conflict do nothing;
       if found then
-        perform rdq._check_keep_dead(settings, null, after.keep_dead), rdq._check_together(after), rdq._set_event_targets(queue, checked);
-        perform rdq._audit(action, queue => queue, after => to_jsonb(after) || rdq._event_settings(queue));
+        perform rdq._check_keep_dead(settings, null, after.keep_dead), rdq._check_together(after), rdq._set_other_settings(queue, checked);
+        perform rdq._audit(action, queue => queue, after => to_jsonb(after) || rdq._other_settings(queue));
         return;
       end if;
     end if;
@@ -290,15 +291,14 @@ begin
     end if;
   end loop;
   after := jsonb_populate_record(before, checked);
-  events_before := rdq._event_settings(queue);
-  if not rdq._set_event_targets(queue, checked) and after is not distinct from before then
+  others_before := rdq._other_settings(queue);
+  if not rdq._set_other_settings(queue, checked) and after is not distinct from before then
     return;
   end if;
   perform rdq._check_keep_dead(settings, before.keep_dead, after.keep_dead), rdq._check_together(after);
   perform rdq._refuse_breaker(queue) where after.breaker is not null and rdq._returns(queue);
   execute format('update rdq.queue q set %s where q.queue = ($1).queue', (
-    -- Targets are stored in rdq.event_target.
-    select string_agg(format('%1$I = ($1).%1$I', r.key), ', ') from rdq._setting_rules() r where r.kind <> 'target'
+    select string_agg(format('%1$I = ($1).%1$I', r.key), ', ') from rdq._setting_rules() r where not others_before ? r.key
   )) using after;
   if rdq._waits_for_dead(before) and not rdq._waits_for_dead(after) then
     perform rdq._pass_dead(after.queue);
@@ -307,7 +307,7 @@ begin
     perform rdq._plan_sweep(after.queue), rdq._wake_workers(array[after.queue]);
   end if;
   perform rdq._audit(action, queue => queue,
-    before => to_jsonb(before) || events_before, after => to_jsonb(after) || rdq._event_settings(queue));
+    before => to_jsonb(before) || others_before, after => to_jsonb(after) || rdq._other_settings(queue));
 exception when lock_not_available then
   perform rdq._refuse_busy(format('queue "%s"', queue));
 end

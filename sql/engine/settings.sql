@@ -1,6 +1,8 @@
 -- Settings: what each setting of a queue may be.
 --
 -- A wrong setting is refused here, so that applying the settings to a failure cannot fail later.
+--
+-- A new setting is a row of rdq.queue_setting. A column in rdq.queue would make its upgrade wait for every open submit.
 
 create or replace function rdq._setting_rules()
 returns table (key text, kind text, initial jsonb, minimum double precision, maximum double precision)
@@ -217,3 +219,48 @@ $$;
 
 comment on function rdq._check_keep_dead(jsonb, interval, interval) is
 'Refuses (RD002) a keep_dead that is a small number without a unit: people mean days by 30, and no limit by 0.';
+
+create or replace function rdq._other_settings(queue text) returns jsonb
+language plpgsql stable
+as $$
+begin
+  return jsonb_build_object('dedupe_while', rdq._default_settings() -> 'dedupe_while') || rdq._event_settings(queue) || coalesce(
+    (select jsonb_object_agg(s.setting, s.value) from rdq.queue_setting s where s.queue = _other_settings.queue collate "C"), '{}'
+  );
+end
+$$;
+
+comment on function rdq._other_settings(text) is 'Returns the settings of a queue that have no column in rdq.queue, as an object.';
+
+create or replace function rdq._set_other_settings(queue text, settings jsonb) returns boolean
+language plpgsql
+as $$
+declare
+  has_new_targets constant boolean := rdq._set_event_targets(queue, settings);
+begin
+  insert into rdq.queue_setting (queue, setting, value)
+  select _set_other_settings.queue, was.key, settings -> was.key
+  from jsonb_each(rdq._other_settings(queue) - '{on_dead,on_event}'::text[]) was
+  where settings -> was.key <> was.value
+  on conflict on constraint queue_setting_pkey do update set value = excluded.value;
+  return found or has_new_targets;
+end
+$$;
+
+comment on function rdq._set_other_settings(text, jsonb) is
+'Stores those of the checked settings that _other_settings() returns, and tells whether one has changed. The caller has locked
+the queue.';
+
+create or replace function rdq._dedupes_waiting(queues text[]) returns text[]
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return array(
+    select s.queue from rdq.queue_setting s where s.queue = any (queues collate "C") and s.setting = 'dedupe_while' and s.value = '"waiting"'
+  );
+end
+$$;
+
+comment on function rdq._dedupes_waiting(text[]) is 'Returns those of some queues whose dedupe_while is "waiting".';

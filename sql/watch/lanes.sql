@@ -308,7 +308,7 @@ begin
     return;
   end if;
   settings := rdq._queue(ticket.queue);
-  is_behind_key := settings.dedupe_while = 'waiting' and rdq._running_with_key(ticket.task_id) is not null;
+  is_behind_key := rdq._dedupes_waiting(array[ticket.queue]) <> '{}' and rdq._running_with_key(ticket.task_id) is not null;
   return query
   select c.cause, c.until
   from (

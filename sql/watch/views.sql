@@ -5,12 +5,7 @@
 
 create or replace view rdq.queues with (security_barrier) as
 select
-  -- A released view gains no column, so later settings are only in rdq.queue_settings.
-  q.queue, q.max_attempts, q.ambiguous_attempts, q.vanish_limit, q.max_releases, q.backoff_base, q.backoff_factor, q.backoff_cap,
-  q.ladder, q.jitter, q.lease, q.handler_timeout, q.give_up_after, q.error_rules, q.keep_succeeded, q.keep_dead,
-  q.max_payload_bytes, q.notify, q.paused_at, q.pause_reason, q.created_at, q.on_version_mismatch, q.max_running, q.lane_by,
-  q.lane_max_running, q.lane_per_second, q.lane_burst, q.lane_quantum, q.lane_weight, q.lane_order, q.lane_on_dead, q.breaker,
-  q.redact,
+  q.*,
   (select s.target from rdq.event_target s where s.queue = q.queue and s.setting = 'on_dead') as on_dead,
   (select s.target from rdq.event_target s where s.queue = q.queue and s.setting = 'on_event') as on_event
 from rdq.queue q
@@ -24,9 +19,10 @@ comment on view rdq.queues is
 means no such events. `dedupe_while` is in `rdq.queue_settings`.';
 
 create or replace view rdq.queue_settings with (security_barrier) as
-select v.queue, (to_jsonb(q) || to_jsonb(v)) - '{queue,paused_at,pause_reason,created_at}'::text[] as settings
-from rdq.queues v
-join rdq.queue q on q.queue = v.queue;
+select q.queue, to_jsonb(q) - '{queue,paused_at,pause_reason,created_at}'::text[] || '{"dedupe_while": "live"}' || coalesce(
+  (select jsonb_object_agg(s.setting, s.value) from rdq.queue_setting s where s.queue = q.queue), '{}'
+) as settings
+from rdq.queues q;
 
 comment on view rdq.queue_settings is
 'All settings of each queue as one JSON object, whose keys are those of `rdq.alter_queue`. Nulls mean what they mean in

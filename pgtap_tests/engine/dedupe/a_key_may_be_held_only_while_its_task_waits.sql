@@ -1,6 +1,6 @@
 begin isolation level read committed;
 \ir ../../helpers/lanes.psql
-select plan(21);
+select plan(23);
 
 create function pg_temp.change(name text, key text default 'k') returns text
 language plpgsql
@@ -13,7 +13,11 @@ end
 $$;
 
 select is(settings ->> 'dedupe_while', 'live', 'by default a key is held while its task is live') from rdq.queue_settings where queue = 'q';
-select rdq.alter_queue('q', '{"dedupe_while": "waiting"}');
+select rdq.alter_queue('q', '{"dedupe_while": "waiting"}') from generate_series(1, 2);
+select is(array_agg(concat(before ->> 'dedupe_while', ' ', after ->> 'dedupe_while')), '{live waiting}', 'the audit has the change once')
+from rdq.audit where action = 'alter_queue';
+select rdq._adopt('queue', 'copy', null, settings || '{"queue": "copy"}') from rdq.queue_settings where queue = 'q';
+select is(settings ->> 'dedupe_while', 'waiting', 'a new node of a cluster gets it') from rdq.queue_settings where queue = 'copy';
 
 select pg_temp.change('a1');
 select is(pg_temp.change('a2'), 'a1', 'a submit joins a task that waits');
