@@ -81,7 +81,7 @@ from rdq.claim('{payments}', 'worker 1');
 select task_id, claim_token from rdq.lease \gset
 
 -- view rdq.running_tasks
-select task_id, handler, runner, attempt_age from rdq.running_tasks order by claimed_at;
+select task_id, handler, runner, attempt_age < '1 minute' as is_young from rdq.running_tasks order by claimed_at;
 
 -- rdq.heartbeat
 select rdq.heartbeat(array[:'task_id']::uuid[], array[:'claim_token']::uuid[],

@@ -5,6 +5,7 @@ import os
 import socket
 import threading
 import time
+from io import BytesIO
 from typing import Any
 from urllib.error import URLError
 
@@ -197,7 +198,7 @@ def test_a_look_up_without_a_free_thread_is_tried_again(
 @pytest.mark.parametrize("part", [b"x", b"a\n", b"a: b\r\n"])
 def test_headers_that_arrive_byte_by_byte_cost_little(part: bytes) -> None:
     exchange = Exchange()
-    post = _Post(exchange, "host")
+    post = _Post(exchange, "host", BytesIO(), 0)
     began = time.process_time()
     for byte in b"HTTP/1.1 200 OK\r\n":
         post.read_head(bytes([byte]))

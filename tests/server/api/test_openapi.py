@@ -16,6 +16,7 @@ from rdq_server.api import dead_letters, purges, queues, redrives, tasks, watch
 from rdq_server.api.contract import OPERATIONS
 from tests.support.scenes import ROUTES, Scene
 from tests.support.servers import Api, Site
+from tests.support.troubles import cause_trouble
 
 FULL = os.environ.get("RDQ_TEST_FULL") == "1"
 SOURCES: dict[type[msgspec.Struct], str] = {
@@ -33,7 +34,8 @@ SOURCES: dict[type[msgspec.Struct], str] = {
     purges.PurgeStart: "dlq_purge(null)",
     purges.Purge: "purges",
     queues.QueueStats: "queue_overview(), rdq.queue_health()",
-    queues.Queue: "queues, rdq.queue_overview(), rdq.queue_health(), (select null as source) s",
+    queues.Queue: "queues, rdq.queue_overview(), rdq.queue_health(),"
+    " (select null as source, null as dedupe_while) s",
     queues.Source: "sources",
     queues.Lane: "lanes, rdq.lane_health(null, null)",
     watch.Runner: "runners",
@@ -101,7 +103,12 @@ def test_a_success_of_every_operation_fits_the_document(api: Api, site: Site) ->
     ]
     for route, changes in requests:
         method, path = ROUTES[route].method, "/v1" + ROUTES[route].path
-        response = (full if method == "GET" else Scene(site.db)).ask(client, route, **changes)
+        scene = full if method == "GET" else Scene(site.db)
+        if route == "list_failing_runners":
+            scene = Scene(site.db)
+            scene["queue"] = site.queue()
+            cause_trouble(site.db, scene["queue"])
+        response = scene.ask(client, route, **changes)
         assert response.status_code in ROUTES[route].answers, response.text
         assert not response.text.startswith(('{"items":[]', '{"tasks":[]')), route
         schema[path][method].validate_response(response)
