@@ -145,7 +145,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir ../migrations/0034.trip_indexes.sql
 \ir ../migrations/0035.queue_settings.sql
 \ir ../migrations/0036.streaks.sql
-\ir ../migrations/0037.attempt_by_expiry.sql
+\ir ../migrations/0037.vanished_attempts.sql
 
 -- What everything else uses: callers and their rights, the audit, limits of texts, decisions about failures.
 \ir upgrade/reshape.sql

@@ -301,6 +301,8 @@ create index attempt_by_lane on rdq.attempt (lane_id, finished_at) where lane_id
 create index attempt_by_stack on rdq.attempt (stack collate "C") where octet_length(stack) = 23;
 -- The tasks that succeeded long enough ago to be purged.
 create index attempt_by_success on rdq.attempt (queue, finished_at) where outcome = 'SUCCEEDED';
+-- Whether any task has lately become a suspect.
+create index attempt_of_suspect on rdq.attempt (finished_at) where outcome = 'LEASE_EXPIRED' and detail ? 'suspect';
 
 -- A cache of the counts of a long history, up to attempt_no, so that only later attempts have to be read. The counts are
 -- those of one life.

@@ -133,6 +133,7 @@ as $$
 declare
   repeater record;
   held bigint;
+  accepted integer := 0;
   -- Null while no suspect is among them.
   most integer;
   blocked uuid[] := '{}';
@@ -143,16 +144,23 @@ begin
     cross join lateral rdq._tally(t.task_id, t.life, t.has_history) h
     where h.vanished > 0
   loop
-    if held is null then
+    -- After an ordinary crash there is no suspect, and the leases need not be read. Reads attempt_of_suspect.
+    if held is null and (repeater.most is not null or (
+      select a.finished_at
+      from rdq.attempt a
+      where a.outcome = 'LEASE_EXPIRED' and a.detail ? 'suspect' and a.finished_at > now() - interval '1 day'
+      order by a.finished_at desc
+      limit 1
+    ) is not null) then
       select count(*), min(v.most) into held, most
       from rdq._held_by(runner) l
       cross join lateral rdq._vanished_before(l.task_id, l.life, l.attempt_no) v
       where l.attempt_no > 1;
     end if;
-    if held >= least(most, repeater.most) then
+    if held + accepted >= least(most, repeater.most) then
       blocked := blocked || repeater.task_id;
     else
-      held := held + 1;
+      accepted := accepted + 1;
       most := least(most, repeater.most);
     end if;
   end loop;

@@ -14,6 +14,8 @@ PAGES_FOR_ANY_CALL = 100
 """The queue, and entries of indexes that nobody has cleaned up yet."""
 PAGES_FOR_A_ROW = 40
 """Ten descents, of at most four pages each: a row moves in ten indexes and tables at most."""
+PAGES_FOR_AN_EXPIRY = 48
+"""Two more, to see whether the task has become a suspect."""
 PAGES_FOR_A_TICK = 200
 """It has nine parts, and each looks into its own indexes even if it finds nothing to do."""
 
@@ -30,7 +32,8 @@ class Cost(NamedTuple):
         """How many pages it may touch, however full the tables are."""
         if self.call == "tick":
             return PAGES_FOR_A_TICK
-        return PAGES_FOR_ANY_CALL + PAGES_FOR_A_ROW * self.rows
+        each = PAGES_FOR_AN_EXPIRY if self.call == "reclaim" else PAGES_FOR_A_ROW
+        return PAGES_FOR_ANY_CALL + each * self.rows
 
 
 class Caller:
