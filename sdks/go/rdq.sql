@@ -23,9 +23,9 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.6', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.7', 'dev', '-1.') || '.0', '.')::integer[]
   then
-    set local rdq.upgrade_tables = '{redriven,dead,dead,attempt,trip,source,trip}';
+    set local rdq.upgrade_tables = '{redriven,dead,dead,attempt,trip,source,trip,attempt}';
     set local rdq.upgrade_functions = on;
     execute $rdq_files$-- Begin: what every way of installing does first. It waits for other installations, and takes all locks.
 --
@@ -1139,6 +1139,32 @@ alter table rdq.source
 create index if not exists trip_by_content on rdq.trip (digest, presumed, claimed_at) where letter_id is null;
 create index if not exists trip_unread on rdq.trip (queue, destination, sent_at) where sent_at is not null and locator is not null and read_at is null;
 
+-- Settings of a queue that have no column in rdq.queue: see sql/engine/settings.sql.
+create table if not exists rdq.queue_setting (
+  queue text collate "C" not null,
+  setting text collate "C" not null,
+  value jsonb not null,
+  primary key (queue, setting)
+);
+
+-- The failures in a row of a runner: see sql/engine/streak.sql.
+create table if not exists rdq.streak (
+  queue text collate "C" not null,
+  runner text collate "C" not null,
+  at timestamptz not null,
+  failures integer not null,
+  pause interval,
+  primary key (queue, runner, at)
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+
+-- Every claim looks into it, so its index gets a root page: see 0011.
+insert into rdq.streak (queue, runner, at, failures) values ('', '', 'infinity', 0);
+delete from rdq.streak where queue = '';
+
+-- The tasks that vanished together, and whether any is a suspect: see sql/engine/suspect.sql.
+create index if not exists attempt_by_expiry on rdq.attempt (runner, finished_at) where outcome = 'LEASE_EXPIRED';
+create index if not exists attempt_of_suspect on rdq.attempt (finished_at) where outcome = 'LEASE_EXPIRED' and detail ? 'suspect';
+
 -- Reshape: drops the functions of early schemas whose result is another today, since these cannot be replaced. The
 -- results of all later functions are on record in tests/surface and cannot change, so this list is final.
 --
@@ -1555,7 +1581,7 @@ comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq c
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.6';
+return '0.2.7';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is not the version of the package: the runners of 0.2.0 accept no
@@ -2534,8 +2560,217 @@ return flag collate "C" not in ('false', '0', '');
 comment on function rdq._is_set(text) is
 'Reads hold_lane or still_running; null for null. Both only make tasks wait, so whatever is not plainly false is true.';
 
+-- Answer: what an HTTP answer that is no success means for its task. Workers in every language report the answer as it
+-- came, as a link {"status", "headers", "body"} of a failure's chains, and only this file reads it.
+--
+-- Few services ask for a wait as RFC 9110 says. Shopify writes "Retry-After: 2.0", and Azure counts milliseconds. GitHub
+-- refuses with 403, and tells only when its quota is reset, which it tells in every other answer too.
+--
+-- Strangers write these headers. What cannot be read is ignored, nothing raises an error, and only twelve headers with four
+-- values each are read.
+
+create or replace function rdq._answer_class(answer jsonb) returns text
+language plpgsql stable
+as $$
+begin
+  return case
+    -- With these, the receiver says that it has not acted. After any other 5xx it may have, even after 502 and 504: the
+    -- gateway had passed the request on. A redirect that was not followed will come again.
+    when answer -> 'status' in ('408', '425', '429', '503') then 'TRANSIENT'
+    when answer -> 'status' = '403' and rdq._answer_wait(answer, now()) is not null then 'TRANSIENT'
+    when answer -> 'status' between '300' and '499' then 'PERMANENT'
+    else 'AMBIGUOUS'
+  end;
+end
+$$;
+
+comment on function rdq._answer_class(jsonb) is 'Decides the class of an HTTP answer that is no success.';
+
+create or replace function rdq._answer_wait(answer jsonb, moment timestamptz) returns interval
+language plpgsql stable
+as $$
+declare
+  headers constant jsonb := rdq._answer_headers(answer);
+  asked numeric;
+  remaining numeric;
+  reset numeric;
+begin
+  -- The service means times by its own clock. Reading that is slow, and most waits are plain seconds.
+  if (headers - 'date')::text ~ '[0-9]{10}|[0-9]:[0-9]' then
+    moment := coalesce(rdq._header_time((rdq._header_items(headers ->> 'date'))[1], moment), moment);
+  end if;
+
+  select max(rdq._header_seconds(h.name, i.item, moment)) into asked
+  from jsonb_each_text(headers) h (name, content)
+  cross join lateral unnest(rdq._header_items(h.content)) i (item)
+  where h.name like '%retry-after%';
+
+  if (asked > 0) is not true then
+    -- Of several quotas, the one with the least left has refused.
+    select q.remaining, q.reset into remaining, reset
+    from rdq._quotas(headers, moment) q
+    order by coalesce(q.remaining, 0.5), q.reset desc nulls last
+    limit 1;
+    if remaining = 0 then
+      asked := coalesce(reset, 0);
+    elsif answer -> 'status' = '429' then
+      -- If some remains, another limit has refused, whose end is unknown.
+      asked := coalesce(asked, case when reset > 60 and remaining > 0 then 60 else reset end);
+    end if;
+  end if;
+  return rdq._parse_retry_after(to_jsonb(asked));
+end
+$$;
+
+comment on function rdq._answer_wait(jsonb, timestamptz) is
+'Returns how long an HTTP answer asks to wait, which may be zero; or null if it does not ask. Retry-After comes first. The
+reset of a quota counts only if nothing remains of it, or the status is 429; then for a minute at most if some remains.';
+
+create or replace function rdq._quotas(headers jsonb, moment timestamptz) returns table (remaining numeric, reset numeric)
+language sql stable
+as $$
+  -- X-RateLimit-Remaining and -Reset belong together if they have the same suffix, and the same place in their lists.
+  select
+    min(substring(i.item from '^[0-9]+')::numeric) filter (where h.name like '%remaining%'),
+    coalesce(
+      max(rdq._header_seconds(h.name, i.item, moment)) filter (where h.name like '%reset-after'),
+      max(rdq._header_seconds(h.name, i.item, moment)) filter (where h.name like '%reset%')
+    )
+  from jsonb_each_text(headers) h (name, content)
+  cross join lateral unnest(rdq._header_items(h.content)) with ordinality i (item, place)
+  where h.name like '%limit-%'
+  group by substring(h.name from 'requests|tokens'), i.place
+  union all
+  -- The IETF's draft writes "day";r=0;t=30 for each quota. Its earlier form is limit=100, remaining=0, reset=30.
+  select
+    substring(i.item from '(?:^|[;,]) *(?:r|remaining)=([0-9]+)')::numeric,
+    rdq._header_seconds('reset', substring(i.item from '(?:^|[;,]) *(?:t|reset)=([0-9.]+)'), moment)
+  from unnest((regexp_split_to_array(regexp_replace(headers ->> 'ratelimit', '"[^"]*"', '', 'g'), ',(?! *[a-z]+=)'))[:4]) i (item)
+$$;
+
+comment on function rdq._quotas(jsonb, timestamptz) is
+'Returns a row for each quota that the headers tell of: what remains of it, and the seconds until it is reset. Either may be null.';
+
+create or replace function rdq._header_items(content text) returns text[]
+language sql immutable
+-- The comma after the day of the week separates nothing.
+return (regexp_split_to_array(
+  regexp_replace(btrim(lower(content collate "C"), E' \t'), '(mon|tue|wed|thu|fri|sat|sun)[a-z]*,? +', '', 'g'), E'[ \t]*,[ \t]*'
+))[:4];
+
+comment on function rdq._header_items(text) is 'Returns the first four values of a header, in lower case and without days of the week.';
+
+create or replace function rdq._header_seconds(name text, item text, moment timestamptz) returns numeric
+language plpgsql stable strict
+as $$
+declare
+  amount constant numeric := substring(item from '^[0-9]*[.]?[0-9]+$');
+  -- No window lasts 10^9 seconds, and 10^12 seconds from 1970 are no date. So these are times, in seconds or milliseconds.
+  until_then constant numeric := amount / case when amount >= 1e12 then 1000 else 1 end - extract(epoch from moment);
+begin
+  return case
+    when name like '%-ms' then amount / 1000
+    when amount >= 1e9 and (name like '%reset%' or abs(until_then) < 86400) then until_then
+    when amount is not null then amount
+    when item ~ '^([0-9.]+ ?[a-z]+ ?)+$' then extract(epoch from rdq._parse_retry_after(to_jsonb(item)))
+    else extract(epoch from rdq._header_time(item, moment) - moment)
+  end;
+end
+$$;
+
+comment on function rdq._header_seconds(text, text, timestamptz) is
+'Reads a value of a header as seconds from the moment: a number, a Unix time, a duration such as 6m0s, or a date. Returns
+null for anything else.';
+
+create or replace function rdq._header_time(item text, moment timestamptz) returns timestamptz
+language plpgsql stable strict
+as $$
+declare
+  -- RFC 9110, section 5.6.7, has "06 nov 1994 08:49:37 gmt", "06-nov-94 08:49:37 gmt" and "nov  6 08:49:37 1994".
+  part constant text[] := regexp_match(
+    regexp_replace(item, '^([a-z]{3}) +([0-9]+) ([0-9:]+) ([0-9]{4})$', E'\\2 \\1 \\4 \\3 gmt'),
+    '^([0-9]{1,2})[ -]([a-z]{3})[ -]([0-9]{2}|[0-9]{4}) ([0-9:]{8}) (?:gmt|utc|([-+][0-9]{4}))$'
+  );
+  -- A year of two digits is at most fifty years ahead.
+  latest constant integer := extract(year from moment) + 50;
+  year constant text := case when length(part[3]) = 2 then (latest - (latest - part[3]::integer) % 100)::text else part[3] end;
+begin
+  if part is not null then
+    return concat_ws(' ', part[2], part[1], year, part[4], coalesce(part[5], '+0000'))::timestamptz;
+  elsif item ~ '^[0-9]{4}-[0-9]{2}-[0-9]{2}[t ][0-9:.]+(z|[-+][0-9:]+)$' then
+    return item::timestamptz;
+  end if;
+  return null;
+exception when data_exception then
+  return null;
+end
+$$;
+
+comment on function rdq._header_time(text, timestamptz) is
+'Reads a date of HTTP or ISO 8601, as _header_items() returns it. Returns null for anything else.';
+
+create or replace function rdq._answer_headers(answer jsonb) returns jsonb
+language plpgsql immutable
+as $$
+begin
+  return (
+    select coalesce(jsonb_object_agg(lower(h.name collate "C"), rdq._printable(h.content, 256)), '{}')
+    from (
+      select h.*
+      from jsonb_each_text(case when jsonb_typeof(answer -> 'headers') = 'object' then answer -> 'headers' end) h (name, content)
+      where lower(h.name collate "C") ~ ('^(content-type|date|location|server|(x-ms-)?retry-after(-ms)?|ratelimit'
+        '|(x-)?rate-?limit-(remaining|reset)(-after|-requests|-tokens)?)$')
+      order by lower(h.name collate "C") like '%limit%', length(h.name), h.name collate "C"
+      limit 12
+    ) h
+  );
+end
+$$;
+
+comment on function rdq._answer_headers(jsonb) is
+'Returns the headers of an answer that are read or kept, by name in lower case. Any other may be a secret.';
+
+create or replace function rdq._answer_detail(chains jsonb) returns jsonb
+language plpgsql stable
+as $$
+begin
+  return (
+    select jsonb_strip_nulls(jsonb_build_object(
+      'status', a.answer -> 'status', 'headers', rdq._answer_headers(a.answer), 'body', rdq._printable(a.answer ->> 'body', 4096)
+    ))
+    from rdq._answers(chains) with ordinality a (answer, place)
+    order by array_position('{PERMANENT,AMBIGUOUS}', rdq._classify_chain(jsonb_build_array(a.answer), '[]')), a.place
+    limit 1
+  );
+end
+$$;
+
+comment on function rdq._answer_detail(jsonb) is
+'Returns the detail of a failure that has none of its own: the first of its strictest HTTP answers, or null. A body may quote
+the payload, and a detail is in no log, event or fingerprint.';
+
+create or replace function rdq._answers(chains jsonb) returns setof jsonb
+language sql immutable
+as $$
+  select jsonb_path_query(chains, '$[*][*] ? (@.status.type() == "number" && (exists(@.headers) || exists(@.body)))')
+$$;
+
+comment on function rdq._answers(jsonb) is 'Returns the links of chains that have more of an HTTP answer than its status.';
+
+create or replace function rdq._printable(content text, max_bytes integer) returns text
+language plpgsql immutable strict
+as $$
+begin
+  -- JSON needs six bytes for a control character, so many of them would exceed the limit of a detail.
+  content := regexp_replace(left(content, max_bytes + 1) collate "C", E'[\\x01-\\x08\\x0b\\x0c\\x0e-\\x1f\\x7f]', '?', 'g');
+  return rdq._clip(content, max_bytes);
+end
+$$;
+
+comment on function rdq._printable(text, integer) is 'Returns a text of an answer, cut and without control characters.';
+
 -- Policy: every decision about a failure. These functions decide its class, the wait before the next attempt, and
--- whether the task is dead.
+-- whether the task is dead. What an HTTP answer means is in answer.sql.
 --
 -- They depend on nothing but their arguments, so that pgTAP can test them with tables of values. None of them raises an
 -- error, because a failure must always be recorded.
@@ -2561,7 +2796,7 @@ comment on function rdq._classify(text, text, jsonb) is
 error_rules whose glob matches the error type, otherwise AMBIGUOUS.';
 
 create or replace function rdq._classify_chains(chains jsonb, rules jsonb) returns text
-language plpgsql immutable parallel safe
+language plpgsql stable
 as $$
 declare
   classes text[];
@@ -2579,7 +2814,7 @@ comment on function rdq._classify_chains(jsonb, jsonb) is
 'Decides the class of errors that came together: the strictest counts. Returns null if there are none.';
 
 create or replace function rdq._classify_chain(chain jsonb, rules jsonb) returns text
-language plpgsql immutable parallel safe
+language plpgsql stable
 as $$
 declare
   last constant integer := case when jsonb_typeof(chain) = 'array' then jsonb_array_length(chain) else 0 end - 1;
@@ -2590,12 +2825,7 @@ begin
     if rdq._is_class(coalesce(link ->> 'class', '')) then
       return link ->> 'class';
     elsif jsonb_typeof(link -> 'status') = 'number' then
-      -- With these four, the receiver says that it has not acted. After any other 5xx it may have.
-      return case
-        when link -> 'status' in ('408', '425', '429', '503') then 'TRANSIENT'
-        when link -> 'status' between '300' and '499' then 'PERMANENT'
-        else 'AMBIGUOUS'
-      end;
+      return rdq._answer_class(link);
     end if;
   end loop;
   for place in 0 .. jsonb_array_length(rules) - 1 loop
@@ -2679,24 +2909,52 @@ $$;
 comment on function rdq._parse_retry_after(jsonb) is
 'Reads the retry_after of a reported failure: a number of seconds, or an interval as text. Ignores anything else.';
 
+create or replace function rdq._may_wait(failure jsonb) returns boolean
+language sql immutable
+return failure ? 'retry_after'
+  or failure @? '$.chains[*][*].headers.keyvalue() ? (@.key like_regex "retry-after|rate-?limit" flag "i")';
+
+comment on function rdq._may_wait(jsonb) is 'Tells quickly whether _waits() may find anything in a failure.';
+
+create or replace function rdq._waits(failure jsonb) returns table (wait interval, holds_lane boolean)
+language sql stable
+-- These statuses speak of the service, and not of one task (RFC 6585, section 4; RFC 9110, section 15.6.4).
+as $$
+  select
+    rdq._parse_retry_after(failure -> 'retry_after'),
+    rdq._is_set(failure ->> 'hold_lane') or failure ->> 'type' in ('http.403', 'http.429', 'http.503')
+  union all
+  select rdq._answer_wait(a.answer, statement_timestamp()), a.answer -> 'status' in ('403', '429', '503')
+  from rdq._answers(failure -> 'chains') a (answer)
+$$;
+
+comment on function rdq._waits(jsonb) is
+'Returns the waits that a failure asks for, by its retry_after and by its HTTP answers, and whether each is for the whole lane.
+A wait may be null.';
+
 create or replace function rdq._asked_to_wait(
   failure jsonb,
   backoff_cap interval,
   jitter double precision,
   left_until_deadline interval
 ) returns interval
-language sql volatile parallel safe
--- An overloaded server gives the same time to everybody, and would be overloaded again if all came back at once. The
--- jitter does not move a task beyond its deadline if retry_after itself ends before it.
-return (
-  select least(w.wait * (1 + jitter * random()), greatest(w.wait, coalesce(left_until_deadline, interval '1000 years')))
-  from (select rdq._capped_retry_after(rdq._parse_retry_after(failure -> 'retry_after'), backoff_cap) as wait offset 0) w
-  where w.wait is not null
-);
+language plpgsql
+as $$
+declare
+  longest constant interval := (select max(w.wait) from rdq._waits(failure) w);
+  wait constant interval := rdq._capped_retry_after(longest, backoff_cap);
+begin
+  -- An overloaded server gives the same time to everybody, and would be overloaded again if all came back at once. The
+  -- jitter does not move a task beyond its deadline if the wait itself ends before it.
+  return case when wait is not null
+    then least(wait * (1 + jitter * random()), greatest(wait, coalesce(left_until_deadline, interval '1000 years')))
+  end;
+end
+$$;
 
 comment on function rdq._asked_to_wait(jsonb, interval, double precision, interval) is
-'Returns how long to wait because a failure has a retry_after, or null if it has none. Draws at random between
-retry_after and retry_after * (1 + jitter), but does not pass the deadline if retry_after itself ends before it.';
+'Returns how long to wait because a failure asks for it, or null if it does not. Draws at random between its longest wait
+and that times (1 + jitter), but does not pass the deadline if the wait itself ends before it.';
 
 create or replace function rdq._spent(runs bigint, releases bigint, max_releases integer) returns bigint
 language sql immutable parallel safe
@@ -3296,8 +3554,8 @@ end
 $$;
 
 comment on function rdq.create_queue(text, jsonb) is
-'Creates a queue with these settings, and the defaults of the others. The view `rdq.queues` has a column for each
-setting. If the queue exists, the call changes the settings that are given and keeps the others. The queue that
+'Creates a queue with these settings, and the defaults of the others. The view `rdq.queue_settings` shows them
+all. If the queue exists, the call changes the settings that are given and keeps the others. The queue that
 `on_dead` or `on_event` names must exist, and you need the right to submit to it.
 
 Errors: RD001, RD002, RD007, RD010.';
@@ -3327,7 +3585,7 @@ declare
   before jsonb;
 begin
   perform rdq._require('admin', queue);
-  before := to_jsonb(rdq._queue(queue)) || rdq._event_settings(queue);
+  before := to_jsonb(rdq._queue(queue)) || rdq._other_settings(queue);
   if current_setting('transaction_isolation') not in ('read committed', 'read uncommitted') then
     raise sqlstate 'RD004' using
       message = format('queue "%s" cannot be dropped in a %s transaction', queue, current_setting('transaction_isolation')),
@@ -3356,6 +3614,7 @@ begin
     delete from rdq.death_count c where c.queue = drop_queue.queue collate "C";
   end loop;
   delete from rdq.event_target s where s.queue = drop_queue.queue collate "C";
+  delete from rdq.queue_setting s where s.queue = drop_queue.queue collate "C";
   delete from rdq.outbox o where o.queue = drop_queue.queue collate "C";
   delete from rdq.incident i where i.queue = drop_queue.queue collate "C";
   delete from rdq.incident_log l where l.queue = drop_queue.queue collate "C";
@@ -3364,6 +3623,7 @@ begin
   delete from rdq.gate g where g.queue = drop_queue.queue collate "C";
   delete from rdq.stopping s where s.queue = drop_queue.queue collate "C";
   delete from rdq.spared s where s.queue = drop_queue.queue collate "C";
+  delete from rdq.streak s where s.queue = drop_queue.queue collate "C";
   delete from rdq.source s where s.queue = drop_queue.queue collate "C";
   -- A claim may still hold tasks of other queues.
   update rdq.claim_request r
@@ -3549,7 +3809,7 @@ declare
   checked constant jsonb := rdq._checked_settings(settings);
   before rdq.queue;
   after rdq.queue := jsonb_populate_record(null::rdq.queue, rdq._default_settings() || checked);
-  events_before jsonb;
+  others_before jsonb;
 begin
   loop
     if action = 'create_queue' then
@@ -3557,8 +3817,8 @@ begin
       after.created_at := clock_timestamp();
       insert into rdq.queue select after.* on conflict do nothing;
       if found then
-        perform rdq._check_keep_dead(settings, null, after.keep_dead), rdq._check_together(after), rdq._set_event_targets(queue, checked);
-        perform rdq._audit(action, queue => queue, after => to_jsonb(after) || rdq._event_settings(queue));
+        perform rdq._check_keep_dead(settings, null, after.keep_dead), rdq._check_together(after), rdq._set_other_settings(queue, checked);
+        perform rdq._audit(action, queue => queue, after => to_jsonb(after) || rdq._other_settings(queue));
         return;
       end if;
     end if;
@@ -3570,15 +3830,14 @@ begin
     end if;
   end loop;
   after := jsonb_populate_record(before, checked);
-  events_before := rdq._event_settings(queue);
-  if not rdq._set_event_targets(queue, checked) and after is not distinct from before then
+  others_before := rdq._other_settings(queue);
+  if not rdq._set_other_settings(queue, checked) and after is not distinct from before then
     return;
   end if;
   perform rdq._check_keep_dead(settings, before.keep_dead, after.keep_dead), rdq._check_together(after);
   perform rdq._refuse_breaker(queue) where after.breaker is not null and rdq._returns(queue);
   execute format('update rdq.queue q set %s where q.queue = ($1).queue', (
-    -- Targets are stored in rdq.event_target.
-    select string_agg(format('%1$I = ($1).%1$I', r.key), ', ') from rdq._setting_rules() r where r.kind <> 'target'
+    select string_agg(format('%1$I = ($1).%1$I', r.key), ', ') from rdq._setting_rules() r where not others_before ? r.key
   )) using after;
   if rdq._waits_for_dead(before) and not rdq._waits_for_dead(after) then
     perform rdq._pass_dead(after.queue);
@@ -3587,7 +3846,7 @@ begin
     perform rdq._plan_sweep(after.queue), rdq._wake_workers(array[after.queue]);
   end if;
   perform rdq._audit(action, queue => queue,
-    before => to_jsonb(before) || events_before, after => to_jsonb(after) || rdq._event_settings(queue));
+    before => to_jsonb(before) || others_before, after => to_jsonb(after) || rdq._other_settings(queue));
 exception when lock_not_available then
   perform rdq._refuse_busy(format('queue "%s"', queue));
 end
@@ -3608,6 +3867,8 @@ comment on function rdq._flow_settings(rdq.queue) is 'Returns the settings of a 
 -- Settings: what each setting of a queue may be.
 --
 -- A wrong setting is refused here, so that applying the settings to a failure cannot fail later.
+--
+-- A new setting is a row of rdq.queue_setting. A column in rdq.queue would make its upgrade wait for every open submit.
 
 create or replace function rdq._setting_rules()
 returns table (key text, kind text, initial jsonb, minimum double precision, maximum double precision)
@@ -3645,6 +3906,7 @@ as $$
     ('lane_on_dead', 'block|skip|park', '"block"', null, null),
     ('breaker', 'breaker', 'null', null, null),
     ('redact', 'paths', '[]', null, null),
+    ('dedupe_while', 'live|waiting', '"live"', null, null),
     ('on_dead', 'target', 'null', null, null),
     ('on_event', 'target', 'null', null, null)
 $$;
@@ -3823,6 +4085,51 @@ $$;
 
 comment on function rdq._check_keep_dead(jsonb, interval, interval) is
 'Refuses (RD002) a keep_dead that is a small number without a unit: people mean days by 30, and no limit by 0.';
+
+create or replace function rdq._other_settings(queue text) returns jsonb
+language plpgsql stable
+as $$
+begin
+  return jsonb_build_object('dedupe_while', rdq._default_settings() -> 'dedupe_while') || rdq._event_settings(queue) || coalesce(
+    (select jsonb_object_agg(s.setting, s.value) from rdq.queue_setting s where s.queue = _other_settings.queue collate "C"), '{}'
+  );
+end
+$$;
+
+comment on function rdq._other_settings(text) is 'Returns the settings of a queue that have no column in rdq.queue, as an object.';
+
+create or replace function rdq._set_other_settings(queue text, settings jsonb) returns boolean
+language plpgsql
+as $$
+declare
+  has_new_targets constant boolean := rdq._set_event_targets(queue, settings);
+begin
+  insert into rdq.queue_setting (queue, setting, value)
+  select _set_other_settings.queue, was.key, settings -> was.key
+  from jsonb_each(rdq._other_settings(queue) - '{on_dead,on_event}'::text[]) was
+  where settings -> was.key <> was.value
+  on conflict on constraint queue_setting_pkey do update set value = excluded.value;
+  return found or has_new_targets;
+end
+$$;
+
+comment on function rdq._set_other_settings(text, jsonb) is
+'Stores those of the checked settings that _other_settings() returns, and tells whether one has changed. The caller has locked
+the queue.';
+
+create or replace function rdq._dedupes_waiting(queues text[]) returns text[]
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return array(
+    select s.queue from rdq.queue_setting s where s.queue = any (queues collate "C") and s.setting = 'dedupe_while' and s.value = '"waiting"'
+  );
+end
+$$;
+
+comment on function rdq._dedupes_waiting(text[]) is 'Returns those of some queues whose dedupe_while is "waiting".';
 
 -- Task: what a new task may be, and the form in which rdq.task stores it.
 --
@@ -4185,12 +4492,15 @@ language plpgsql stable
 as $$
 begin
   return array(
-    select array[h.next_no, h.runs, h.releases] from unnest(tickets) d cross join lateral rdq._tally(d.task_id, d.life, d.has_history) h
+    select array[h.next_no, h.runs, h.releases, h.vanished]
+    from unnest(tickets) d
+    cross join lateral rdq._tally(d.task_id, d.life, d.has_history) h
   );
 end
 $$;
 
-comment on function rdq._tallies(rdq.due[]) is 'Returns a row of _tally() for each ticket: the next attempt number, the runs and the releases.';
+comment on function rdq._tallies(rdq.due[]) is
+'Returns a row of _tally() for each ticket: the next attempt number, the runs, the releases, and the expiries in a row.';
 
 create or replace function rdq._save_tallies(task_ids uuid[], lives integer[]) returns void
 language plpgsql
@@ -4457,7 +4767,7 @@ begin
   return rdq._event(
     kind, letter.queue,
     case kind when 'dead' then '/tasks/' || letter.task_id else format('/causes/%s?queue=%s', letter.fingerprint, letter.queue) end,
-    format('%s task of `%s` died in queue `%s`%s (%s).%s',
+    format(case letter.reason when 'CANCELLED' then '%s task of `%s` was cancelled in queue `%s`%s.' else '%s task of `%s` died in queue `%s`%s (%s).%s' end,
       case kind when 'dead' then 'A' when 'new_cause' then 'New cause: a' else 'A resolved cause has returned: a' end,
       letter.handler, letter.queue, ', lane ' || rdq._quoted_for_chat(lane), letter.reason,
       E'\n' || rdq._quoted_for_chat(nullif(concat_ws(': ', letter.error_type, letter.message), ''))),
@@ -4954,9 +5264,13 @@ as $$
     rdq._clip_type(failure ->> 'type'), rdq._clip_message(failure ->> 'message'), rdq._clip_stack(failure ->> 'stack'),
     case
       -- These are how some languages write "none". As a name, they would join unrelated failures.
-      when failure -> 'cause' not in ('false', '{}', '[]') then rdq._with_cause(nullif(failure -> 'detail', 'null'), failure ->> 'cause')
-      else rdq._clip_detail(nullif(failure -> 'detail', 'null'))
+      when failure -> 'cause' not in ('false', '{}', '[]') then rdq._with_cause(d.detail, failure ->> 'cause')
+      else rdq._clip_detail(d.detail)
     end
+  from (
+    select coalesce(nullif(failure -> 'detail', 'null'), case when failure ? 'chains' then rdq._answer_detail(failure -> 'chains') end)
+    offset 0
+  ) d (detail)
 $$;
 
 comment on function rdq._read_failure(jsonb, text) is
@@ -4978,7 +5292,7 @@ end
 $$;
 
 comment on function rdq._not_before(text, jsonb, timestamptz, timestamptz) is
-'Returns the earliest time of the next attempt that a failure asks for by its retry_after, or null.';
+'Returns the earliest time of the next attempt that a failure asks for, or null.';
 
 create or replace function rdq._failed_at(error jsonb, moment timestamptz) returns timestamptz
 language sql stable
@@ -5081,7 +5395,8 @@ begin
         ),
         coalesce(t.max_attempts, q.max_attempts),
         h.ambiguous + (c.error_class = 'AMBIGUOUS' and e.started_at is not null)::integer, q.ambiguous_attempts,
-        h.vanished + 1, q.vanish_limit,  -- these count only if the lease has expired
+        -- These count only if the lease has expired. Only its budget ends a task that may be innocent.
+        h.vanished + 1, case when e.detail ? 'suspect' then 2147483647 else q.vanish_limit end,
         n.next_at, e.give_up_at
       )) as verdict
     from unnest(endings, stored) e
@@ -5347,100 +5662,10 @@ a fingerprint also has its handler, lane and error, and no dedupe key; for the o
 keys, submits their events, and announces the deaths if the queue''s notify is on (NOTIFY rdq_dead, with queue, handler,
 reason, count and one task_id as JSON).';
 
--- Dedupe: at most one live task of a queue has a given key.
+-- Dedupe: which live task of a queue holds a key. join.sql says what a submit does that finds its key held.
 --
--- A submit with a key that is held returns the id of its holder. Concurrent submits with the same key wait for each other
--- in rdq.dedupe, and all of them return an id. A holder that can never run again is buried, so that no work joins it.
-
-create or replace function rdq._join_by_key(
-  tasks rdq._submission[],
-  errors jsonb[],
-  out ids uuid[],
-  out taken_keys uuid[]
-)
-language plpgsql
-as $$
-declare
-  is_serializable constant boolean := rdq._is_serializable();
-  known constant uuid[] := case when is_serializable then rdq._probe_ids(tasks) end;
-  keyed record;
-  holder uuid;
-begin
-  ids := array(select t.id from unnest(tasks) t);
-  -- In the order of the hashes, so that two bulk submits with the same keys wait for each other and do not deadlock.
-  for keyed in
-    select
-      t.id, t.queue, h.key_hash, t.ordinality,
-      t.error is not null and (select f.error_class from rdq._read_failure(t.error, t.queue) f) = 'PERMANENT' as dies_at_once
-    from unnest(errors, tasks) with ordinality as t (error)
-    cross join lateral (select sha256(convert_to(t.dedupe_key, 'UTF8')) as key_hash) h
-    where t.dedupe_key is not null
-      and case when is_serializable then t.id <> all (known) else (select k.id from rdq.task k where k.id = t.id) is null end
-    order by h.key_hash, t.ordinality
-  loop
-    if keyed.dies_at_once then
-      holder := case when not is_serializable or rdq._probe_key(keyed.queue, keyed.key_hash) then (
-        select d.task_id from rdq.dedupe d where d.queue = keyed.queue and d.key_hash = keyed.key_hash
-      ) end;
-      if holder is not null and rdq._bury_doomed(holder) then
-        holder := null;
-      end if;
-    else
-      holder := rdq._hold_key(keyed.queue, keyed.key_hash, keyed.id);
-      if holder is null then
-        taken_keys := taken_keys || keyed.id;
-      end if;
-    end if;
-    ids[keyed.ordinality] := coalesce(holder, keyed.id);
-  end loop;
-end
-$$;
-
-comment on function rdq._join_by_key(rdq._submission[], jsonb[]) is
-'Returns for each task the id of the live task that has its dedupe key, otherwise its own id. Takes the keys that
-are free, and returns the ids for which it did.';
-
--- A probe finds a row without a read that _is_serializable() warns of: it inserts with "on conflict", and takes that back.
-
-create or replace function rdq._probe_ids(tasks rdq._submission[]) returns uuid[]
-language plpgsql
-as $$
-declare
-  known uuid[];
-begin
-  with keyed as (
-    select t.id, t.queue, t.created_at from unnest(tasks) t where t.dedupe_key is not null
-  ),
-  free as (
-    insert into rdq.task (id, queue, handler, payload, created_at)
-    select k.id, k.queue, '', '', k.created_at from keyed k order by k.id
-    on conflict on constraint task_pkey do nothing
-    returning task.id
-  )
-  select array(select k.id from keyed k except select f.id from free f) into known;
-  raise no_data_found;
-exception when no_data_found then
-  return known;
-end
-$$;
-
-comment on function rdq._probe_ids(rdq._submission[]) is 'Returns the ids of those tasks with a dedupe key that are stored already.';
-
-create or replace function rdq._probe_key(queue text, key_hash bytea) returns boolean
-language plpgsql
-as $$
-declare
-  is_held boolean;
-begin
-  insert into rdq.dedupe (queue, key_hash, task_id) values (queue, key_hash, gen_random_uuid()) on conflict do nothing;
-  is_held := not found;
-  raise no_data_found;
-exception when no_data_found then
-  return is_held;
-end
-$$;
-
-comment on function rdq._probe_key(text, bytea) is 'Tells whether a live task has a dedupe key.';
+-- Concurrent submits with the same key wait for each other in rdq.dedupe, and all of them return an id. A holder that can
+-- never run again is buried, so that no work joins it.
 
 create or replace function rdq._hold_key(queue text, key_hash bytea, task_id uuid) returns uuid
 language plpgsql
@@ -5608,6 +5833,262 @@ $$;
 comment on function rdq._doomed_life(uuid, timestamptz) is
 'Returns the current life of a task if it can never run again: it waits, and its deadline has passed or its budget
 is used up; or its lease has expired, and its deadline has passed. Otherwise returns null.';
+
+-- Join: a submit whose dedupe key is held returns the holder, and that task does the work of both.
+--
+-- So the holder must not start before the joiner has committed, or it would miss what the joiner has written. The joiner
+-- locks the holder's ticket "for key share". Claims skip a locked ticket, and any number of joiners share the lock.
+--
+-- A holder that runs may have read its data already. The queue's dedupe_while says what happens then:
+--
+--   live      the submit joins it all the same
+--   waiting   the submit stores another task, which holds the key under the next number (_numbered_key()). A claim starts
+--             only one task of a key at a time: see apart.sql.
+--
+-- A submit never writes or locks a row of a task that runs, because that task's report would then wait for the producer.
+
+create or replace function rdq._join_by_key(
+  tasks rdq._submission[],
+  errors jsonb[],
+  out ids uuid[],
+  out taken_keys uuid[]
+)
+language plpgsql
+as $$
+declare
+  is_serializable constant boolean := rdq._is_serializable();
+  known constant uuid[] := case when is_serializable then rdq._probe_ids(tasks) end;
+  only_waiting constant boolean := rdq._dedupes_waiting(array[tasks[1].queue]) <> '{}';
+  keyed record;
+  holder uuid;
+  last_hash bytea;
+begin
+  ids := array(select t.id from unnest(tasks) t);
+  -- In the order of the hashes, so that two bulk submits with the same keys wait for each other and do not deadlock.
+  for keyed in
+    select
+      t.id, t.queue, h.key_hash, t.ordinality,
+      t.error is not null and (select f.error_class from rdq._read_failure(t.error, t.queue) f) = 'PERMANENT' as dies_at_once
+    from unnest(errors, tasks) with ordinality as t (error)
+    cross join lateral (select sha256(convert_to(t.dedupe_key, 'UTF8')) as key_hash) h
+    where t.dedupe_key is not null
+      and case when is_serializable then t.id <> all (known) else (select k.id from rdq.task k where k.id = t.id) is null end
+    order by h.key_hash, t.ordinality
+  loop
+    -- A key that comes again has the same holder, which may have no ticket yet.
+    if holder is null or keyed.key_hash <> last_hash then
+      holder := case
+        when only_waiting then rdq._join_waiting(keyed.queue, keyed.key_hash, case when not keyed.dies_at_once then keyed.id end)
+        else rdq._join_live(keyed.queue, keyed.key_hash, case when not keyed.dies_at_once then keyed.id end)
+      end;
+      if holder is null and not keyed.dies_at_once then
+        holder := keyed.id;
+        taken_keys := taken_keys || holder;
+      end if;
+    end if;
+    last_hash := keyed.key_hash;
+    ids[keyed.ordinality] := coalesce(holder, keyed.id);
+  end loop;
+end
+$$;
+
+comment on function rdq._join_by_key(rdq._submission[], jsonb[]) is
+'Returns for each task of one queue the id of the task that it joins, otherwise its own id. Takes the keys that are free, and
+returns the ids for which it did.';
+
+create or replace function rdq._join_live(queue text, key_hash bytea, taker uuid) returns uuid
+language plpgsql
+as $$
+declare
+  holder uuid;
+begin
+  if taker is not null then
+    holder := rdq._hold_key(queue, key_hash, taker);
+  elsif not rdq._is_serializable() or rdq._probe_key(queue, key_hash) then
+    select d.task_id into holder from rdq.dedupe d where d.queue = _join_live.queue collate "C" and d.key_hash = _join_live.key_hash;
+    if found and rdq._bury_doomed(holder) then
+      return null;
+    end if;
+  end if;
+  if holder is not null then
+    perform rdq._hold_until_commit(holder);
+  end if;
+  return holder;
+end
+$$;
+
+comment on function rdq._join_live(text, bytea, uuid) is
+'Joins the live task that has a key, and returns its id. Otherwise gives the key to taker, unless that is null, and returns null.';
+
+create or replace function rdq._join_waiting(queue text, key_hash bytea, taker uuid) returns uuid
+language plpgsql
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  passed uuid[] := '{}';
+  holder uuid;
+  number integer := 0;
+begin
+  -- A serializable submit avoids this read, and may so store a task that it could have joined.
+  if taker is null or not rdq._is_serializable() then
+    for holder in
+      select k.task_id
+      from rdq._holders(queue, key_hash) k
+      -- The one that starts first; but of several that are due, the last, so that the others can start.
+      left join lateral (select d.due_at from rdq.due d where d.task_id = k.task_id limit 1) d on true
+      order by d.due_at is null, greatest(d.due_at, (select clock_timestamp())), d.due_at desc
+    loop
+      if not rdq._bury_doomed(holder) and rdq._hold_until_commit(holder) then
+        return holder;
+      end if;
+      passed := passed || holder;
+    end loop;
+  end if;
+  while taker is not null loop
+    holder := rdq._hold_key(queue, rdq._numbered_key(key_hash, number), taker);
+    if holder is null or holder = taker or (holder <> all (passed) and rdq._hold_until_commit(holder)) then
+      return holder;
+    end if;
+    number := number + 1;
+  end loop;
+  return null;
+end
+$$;
+
+comment on function rdq._join_waiting(text, bytea, uuid) is
+'Does what _join_live() does, but joins only a task that will start after this transaction has ended.';
+
+create or replace function rdq._hold_until_commit(task_id uuid) returns boolean
+language plpgsql
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+-- Less than PostgreSQL waits before it looks for a deadlock.
+set lock_timeout = '500ms'
+as $$
+declare
+  waiting record;
+  waits_left integer := 3;
+begin
+  loop
+    -- Nobody has locked a row whose xmax is 0.
+    select d as ticket, d.xmax <> '0' and d.due_at < clock_timestamp() - interval '10 seconds' as is_overdue into waiting
+    from rdq.due d
+    where d.task_id = _hold_until_commit.task_id;
+    -- One joiner after another would keep the task from ever starting. A task that others are ahead of just waits its turn.
+    if not found or waits_left = 0 or (waiting.is_overdue and rdq._is_next(waiting.ticket)) then
+      return false;
+    end if;
+    -- Only a wait or an error needs a savepoint, which takes a transaction number.
+    if current_setting('transaction_isolation') = 'read committed' then
+      perform from rdq.due d where d.task_id = _hold_until_commit.task_id for key share skip locked;
+      exit when found;
+    end if;
+    begin
+      -- Usually a claim has the ticket. It may put the task back, under a new ticket that only the next round can see.
+      perform from rdq.due d where d.task_id = _hold_until_commit.task_id for key share;
+      exit when found;
+    exception when lock_not_available or serialization_failure then
+      return false;
+    end;
+    waits_left := waits_left - 1;
+  end loop;
+  return true;
+end
+$$;
+
+comment on function rdq._hold_until_commit(uuid) is
+'Keeps a waiting task from starting until this transaction has ended, and returns true. Returns false if the task does not
+wait, if somebody is taking its ticket, or if joiners seem to have kept it from starting for ten seconds.';
+
+create or replace function rdq._is_next(ticket rdq.due) returns boolean
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return coalesce((
+    select w.paused_at is null and case
+      when ticket.lane_id is null then ticket.due_at <= (
+        select d.due_at from rdq.due d where d.queue = w.queue and d.lane_id is null and d.due_at >= w.due_from order by d.due_at limit 1
+      )
+      when (w.settings).lane_order = 'strict' then
+        (select h.task_id = ticket.task_id from rdq._head_of(w.settings, ticket.lane_id) h)
+      else ticket.due_at <= (select d.due_at from rdq.due d where d.lane_id = ticket.lane_id and d.due_at >= w.laned_from order by d.due_at limit 1)
+    end
+    from rdq._low_water_marks(array[ticket.queue]) w
+  ), false);
+end
+$$;
+
+comment on function rdq._is_next(rdq.due) is 'Tells whether a ticket is the first that claims would take from its lane, or of those without a lane.';
+
+create or replace function rdq._numbered_key(key_hash bytea, number integer) returns bytea
+language sql immutable
+-- Sorts after the rows of those who have lent the key.
+return case number when 0 then key_hash else key_hash || decode(repeat('ff', 16), 'hex') || int4send(number) end;
+
+comment on function rdq._numbered_key(bytea, integer) is
+'Returns what the row of a task in rdq.dedupe has instead of the hash if other tasks hold its key under the lower numbers.';
+
+create or replace function rdq._holders(queue text, key_hash bytea) returns setof rdq.dedupe
+language sql stable
+-- Inlined into its callers. Reads dedupe_pkey twice.
+as $$
+  select d.* from rdq.dedupe d where d.queue = _holders.queue collate "C" and d.key_hash = _holders.key_hash
+  union all
+  select d.*
+  from rdq.dedupe d
+  where d.queue = _holders.queue collate "C"
+    and d.key_hash between rdq._numbered_key(_holders.key_hash, 1) and rdq._numbered_key(_holders.key_hash, 2147483647)
+$$;
+
+comment on function rdq._holders(text, bytea) is 'Returns the rows of the live tasks that hold a dedupe key, under any number.';
+
+-- A probe finds a row without a read that _is_serializable() warns of: it inserts with "on conflict", and takes that back.
+
+create or replace function rdq._probe_ids(tasks rdq._submission[]) returns uuid[]
+language plpgsql
+as $$
+declare
+  known uuid[];
+begin
+  with keyed as (
+    select t.id, t.queue, t.created_at from unnest(tasks) t where t.dedupe_key is not null
+  ),
+  free as (
+    insert into rdq.task (id, queue, handler, payload, created_at)
+    select k.id, k.queue, '', '', k.created_at from keyed k order by k.id
+    on conflict on constraint task_pkey do nothing
+    returning task.id
+  )
+  select array(select k.id from keyed k except select f.id from free f) into known;
+  raise no_data_found;
+exception when no_data_found then
+  return known;
+end
+$$;
+
+comment on function rdq._probe_ids(rdq._submission[]) is 'Returns the ids of those tasks with a dedupe key that are stored already.';
+
+create or replace function rdq._probe_key(queue text, key_hash bytea) returns boolean
+language plpgsql
+as $$
+declare
+  is_held boolean;
+begin
+  insert into rdq.dedupe (queue, key_hash, task_id) values (queue, key_hash, gen_random_uuid()) on conflict do nothing;
+  is_held := not found;
+  raise no_data_found;
+exception when no_data_found then
+  return is_held;
+end
+$$;
+
+comment on function rdq._probe_key(text, bytea) is 'Tells whether a live task has a dedupe key.';
 
 -- Admission: stores checked tasks, each with its first ticket.
 --
@@ -5802,7 +6283,7 @@ begin
   from (
     select t.*, greatest(
       t.due_at, moment + rdq._jittered(delay, settings.jitter),
-      case when errors[t.number] ? 'retry_after' then rdq._not_before(t.queue, errors[t.number], t.give_up_at, moment) end
+      case when rdq._may_wait(errors[t.number]) then rdq._not_before(t.queue, errors[t.number], t.give_up_at, moment) end
     ) as next_at
     from unnest(numbers, tickets, stored) t (number)
   ) t
@@ -6088,7 +6569,9 @@ A task may run more than once, so its handler must be idempotent.
 - `run_at`: the earliest start; a time in the past means now
 - `give_up_at`: the deadline; by default the queue''s `give_up_after`, counted from the earliest start
 - `max_attempts`: the budget of this task; by default the queue''s
-- `dedupe_key`: while a live task of the queue has the same key, its id is returned and nothing is submitted
+- `dedupe_key`: while a live task of the queue has the same key, its id is returned and nothing is submitted.
+  If that task waits, it starts only after your transaction. If it runs, and the queue''s `dedupe_while` is `waiting`, the
+  submit stores another task, which runs afterwards
 - `handler_version`: the version of the handler that the task was made for
 - `error`: the failure that made you submit this work, as `{"type", "message", "stack", "class", "at", "detail",
   "retry_after"}`. It becomes attempt 1 and does not use up the budget.
@@ -6858,6 +7341,8 @@ declare
   free_releases integer[];
   overdue boolean;
   has_turns_or_limit boolean;
+  is_slowed boolean;
+  slowed record;
   tickets rdq.due[];
   moment timestamptz;
   leased bigint;
@@ -6872,7 +7357,8 @@ begin
     end if;
   end if;
 
-  -- 2. Check the arguments, and look at the queues: their settings, whether a lane waits, whether a lease has expired.
+  -- 2. Check the arguments, and look at the queues: their settings, whether a lane waits, whether a lease has expired,
+  -- whether this worker keeps failing.
   moment := clock_timestamp();
   if not rdq._is_owner() then
     patterns := rdq._queue_patterns('worker');
@@ -6899,13 +7385,20 @@ begin
       where l.queue = w.queue and l.expires_at between w.expires_from and moment
       order by l.expires_at
       limit 1
-    ) is not null)
-  into known, open_queues, due_froms, lease_spans, budgets, free_releases, has_turns_or_limit, overdue
+    ) is not null),
+    bool_or((select s.pause from rdq._streak(w.queue, claim.runner, moment) s) is not null)
+  into known, open_queues, due_froms, lease_spans, budgets, free_releases, has_turns_or_limit, overdue, is_slowed
   from rdq._low_water_marks(chosen) w
   where rdq._permitted(w.queue, patterns);
   if known < cardinality(chosen) then
     -- Refuses the call, unless a name was given twice.
     perform rdq._chosen_queues(queues);
+  end if;
+  if is_slowed then
+    slowed := rdq._slowed(open_queues, runner);
+    -- A null keeps the other queues in their places, beside their settings.
+    open_queues := nullif(array(select case when q.queue <> all (slowed.closed) then q.queue end from unnest(open_queues) q (queue)), '{}');
+    max_tasks := case when slowed.has_probe then 1 else max_tasks end;
   end if;
 
   -- 3. Take back the tasks of workers that have vanished.
@@ -6925,7 +7418,7 @@ begin
     end if;
     exit when tickets = '{}';
 
-    -- 5. Write a lease for each task that may still run. Each has its own token, so that a mix-up is noticed.
+    -- 5. Write a lease for each task that may run now. Each has its own token, so that a mix-up is noticed.
     moment := clock_timestamp();
     return query
     with judged as materialized (
@@ -6950,13 +7443,18 @@ begin
         offset 0
       ) q
       cross join lateral (
-        -- A tally has the next attempt number, the runs and the releases.
+        -- A tally has the next attempt number, the runs, the releases, and the expiries in a row.
         select
+          q.tallies[d.ordinality][4] > 0 as has_vanished,
           coalesce(q.tallies[d.ordinality][1], 1)::integer as next_no,
           coalesce(rdq._spent(q.tallies[d.ordinality][2], q.tallies[d.ordinality][3], free_releases[q.place]), 0) as spent
       ) s
       where s.spent < coalesce(t.max_attempts, budgets[q.place])
         and (d.give_up_at is null or d.give_up_at > moment)
+        -- One call for the whole batch, and none unless a task may have to stay apart from another.
+        and case when s.has_vanished or (t.dedupe_key is not null and (select rdq._dedupes_waiting(open_queues) <> '{}')) then
+          d.task_id <> all ((select rdq._put_back(tickets, claim.runner, rdq._dedupes_waiting(open_queues)))::uuid[])
+        else true end
     ),
     written as (
       insert into rdq.lease (
@@ -6974,9 +7472,11 @@ begin
     from judged j;
     get diagnostics leased = row_count;
 
-    -- 6. Bury the others. If that was all of them, go on, because an empty answer would mean that nothing is due.
+    -- 6. Bury those that can never run. If no task got a lease, go on, because an empty answer would mean that nothing is due.
     if leased < cardinality(tickets) then
       perform rdq._bury_unfit(tickets, moment);
+      -- What was put back may soon be due again, so there are at most twenty such rounds.
+      looked_at := looked_at + coalesce((select 50 from rdq.due d where d.task_id = tickets[1].task_id), 0);
     end if;
     if request_id is not null and leased > 0 then
       perform rdq._remember_claim(rdq._request_key(runner, request_id), tickets);
@@ -6993,7 +7493,8 @@ leases last. It serves the queues evenly, so that none starves, and skips paused
 passed, or whose budget is used up, becomes a dead letter instead.
 
 - `queues`: null means every queue in which the caller may work, except those whose tasks go back to a broker
-- `runner`: the name of the worker, which the history shows
+- `runner`: the name of the worker, which the history shows. Give each process its own, because a claim also uses it to
+  keep tasks apart that may have crashed a worker, and to slow a worker that fails where others succeed.
 - `lease`: how long the claims last without a heartbeat; by default the queue''s `lease`
 - `code_version`: the version of the worker''s code, which the history shows
 - `not_after`: refuses a claim that arrives after this time, by the database''s clock, so that a delayed request
@@ -7103,20 +7604,20 @@ set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
-  perform rdq._bury(array(
-    select rdq._death(
-      d.task_id, d.queue, d.life, case when d.give_up_at <= moment then 'DEADLINE' else 'EXHAUSTED' end
-    )
-    from unnest(tickets) d
-    where (select l.task_id from rdq.lease l where l.task_id = d.task_id) is null
-  ));
+  perform rdq._bury(array_agg(
+    rdq._death(d.task_id, d.queue, d.life, case when d.give_up_at <= moment then 'DEADLINE' else 'EXHAUSTED' end)
+  ))
+  from unnest(tickets) d
+  where (select l.task_id from rdq.lease l where l.task_id = d.task_id) is null
+    and (select o.task_id from rdq.due o where o.task_id = d.task_id) is null
+  having count(*) > 0;
   -- The claim has counted them as running. _bury() cannot give a turn for a task that was deleted by hand.
   perform rdq._give_turns(array_agg(d.queue), array_agg(d.lane_id)) from unnest(tickets) d having count(d.lane_id) > 0;
 end
 $$;
 
 comment on function rdq._bury_unfit(rdq.due[], timestamptz) is
-'Buries the tasks of a claim that got no lease, because their deadline has passed or their budget is used up.';
+'Buries the tasks of a claim that got no lease and were not put back: their deadline has passed or their budget is used up.';
 
 create or replace function rdq._check_claim(
   queues text[],
@@ -7325,6 +7826,469 @@ $$;
 
 comment on function rdq._take_within(text[], integer, integer) is
 'Does what _take_fairly() does, but takes several tickets only if their payloads together have at most max_bytes.';
+
+-- Apart: a claim puts back a task that must not start beside one that runs. There are two such rules:
+--
+--   one task of a dedupe key at a time, if the queue's dedupe_while is "waiting"   here
+--   few suspects on one worker                                                     suspect.sql
+--
+-- The task gets a new ticket and is due again half a second later; one of many suspects waits longer. That is no attempt,
+-- and needs nobody to wake it. These functions run with the settings of claim().
+
+create or replace function rdq._put_back(tickets rdq.due[], runner text, keyed_queues text[]) returns uuid[]
+language plpgsql
+as $$
+declare
+  keyed constant uuid[] := case when keyed_queues <> '{}' then rdq._beside_their_key(tickets, keyed_queues) else '{}' end;
+  task_ids constant uuid[] := keyed || rdq._beside_suspects(array(select t from unnest(tickets) t where t.task_id <> all (keyed)), runner);
+begin
+  if task_ids <> '{}' then
+    -- The times differ, so that two claims which have each taken a task of one key do not meet again.
+    perform rdq._schedule(
+      array_agg(rdq._new_ticket(
+        t.task_id, t.queue, clock_timestamp() + rdq._jittered(least(coalesce(v.most, 1), 60) * interval '500 ms', 0.5), t.life, t.give_up_at, t.lane_id, t.seq
+      )),
+      ahead => '0'
+    )
+    from unnest(tickets) t
+    -- So claims see about sixteen suspects of a crash in a second, however many there are.
+    left join lateral rdq._vanished_before(t.task_id, t.life, (select max(a.attempt_no) + 1 from rdq.attempt a where a.task_id = t.task_id)) v on true
+    where t.task_id = any (task_ids);
+  end if;
+  return task_ids;
+end
+$$;
+
+comment on function rdq._put_back(rdq.due[], text, text[]) is
+'Writes new tickets for those tasks of a claim that must not start now on this worker, and returns their ids. Each of
+them has vanished at its last attempt or has a dedupe key in one of keyed_queues: the claim relies on that.';
+
+create or replace function rdq._beside_their_key(tickets rdq.due[], queues text[]) returns uuid[]
+language plpgsql
+as $$
+declare
+  ours constant uuid[] := array(select t.task_id from unnest(tickets) t);
+  keyed record;
+  blocked uuid[] := '{}';
+  written bigint;
+begin
+  for keyed in
+    with keyed as materialized (
+      select
+        d.task_id, d.queue, t.dedupe_key, sha256(convert_to(t.dedupe_key, 'UTF8')) as key_hash,
+        case q.lane_order when 'strict' then d.lane_id end as strict_lane, row_number() over (partition by d.queue, t.dedupe_key order by d.due_at) > 1 as is_second
+      from unnest(tickets) d
+      cross join lateral (select q.lane_order from rdq.queue q where q.queue = d.queue limit 1) q
+      cross join lateral (select t.dedupe_key from rdq.task t where t.id = d.task_id and t.dedupe_key is not null limit 1) t
+      where d.queue = any (queues collate "C")
+    ),
+    -- The handler of a task that was cancelled or has timed out may still run.
+    stopping as materialized (
+      select s.queue, (select t.dedupe_key from rdq.task t where t.id = s.task_id)
+      from rdq.stopping s
+      where s.queue = any (array(select distinct k.queue from keyed k)) and s.expires_at > clock_timestamp()
+    ),
+    judged as materialized (
+      select
+        k.task_id, k.is_second or ((k.queue, k.dedupe_key) in (select s.* from stopping s)) is true as is_blocked,
+        array(
+          select h.task_id
+          from (select * from rdq._holders(k.queue, k.key_hash) union all select * from rdq._lenders(k.queue, k.key_hash)) h
+          where case when h.task_id <> k.task_id then h.task_id <> all (ours) and (
+            -- A strict lane keeps its own tasks apart, and a redrive may have put thousands with one key there.
+            (select (d.lane_id = k.strict_lane) is not true from rdq.due d where d.task_id = h.task_id)
+            or (select true from rdq.lease l where l.task_id = h.task_id)
+          ) end
+        ) as others
+      from keyed k
+    )
+    select j.* from judged j where j.is_blocked or j.others <> '{}'
+  loop
+    if not keyed.is_blocked then
+      -- All others must wait, and go on waiting until our lease can be seen. Writing their tickets makes a claim with an
+      -- older snapshot fail. A joiner's lock is not in the way.
+      update rdq.due d
+      set life = d.life
+      where d.ctid = any (array(select o.ctid from rdq.due o where o.task_id = any (keyed.others) for no key update skip locked));
+      get diagnostics written = row_count;
+      continue when written = cardinality(keyed.others);
+    end if;
+    blocked := blocked || keyed.task_id;
+  end loop;
+  return blocked;
+end
+$$;
+
+comment on function rdq._beside_their_key(rdq.due[], text[]) is
+'Returns those tasks of a claim that could run beside another task with their dedupe key, in these queues.';
+
+-- Suspects: a task that kills its worker takes all other tasks of that worker with it. Only the culprit may die of that.
+--
+-- Most crashes are nobody's fault, so tasks that have vanished first come back as usual. A task becomes a suspect when its
+-- next expiry would be its last, by vanish_limit or by its budget. Suspects are tried apart: of those that vanished together,
+-- a worker gets an eighth at a time, and so one of up to eight. At the limit, a task dies only if
+--
+--   nothing else ran on its worker, or
+--   twice in a row, nothing else there had vanished before. Once is not enough, because a new task may be a culprit too.
+--
+-- A vanish_limit of 1 forbids every repeat, and no task outlasts its budget.
+--
+-- The findings are in the detail of the attempt, where people and the next claim read them. A worker is known by its name.
+-- Two claims under one name may each start a suspect; if these vanish, neither is blamed.
+
+create or replace function rdq._suspicions(leases rdq.lease[])
+returns table (task_id uuid, findings jsonb)
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return query
+  with suspect as materialized (
+    select l.task_id, l.runner, l.claimed_at, l.expires_at, h.vanished + 1 as vanished, q.vanish_limit, v.detail as before
+    from unnest(leases) l
+    cross join lateral (select q.* from rdq.queue q where q.queue = l.queue limit 1) q
+    cross join lateral (select coalesce(t.max_attempts, q.max_attempts) as max_attempts from rdq.task t where t.id = l.task_id limit 1) t
+    left join lateral rdq._vanished_before(l.task_id, l.life, l.attempt_no) v on true
+    cross join lateral (
+      -- After most crashes no task is near a limit, and its history need not be counted.
+      select h.*
+      from rdq._tally(l.task_id, l.life, true) h
+      where v.detail is not null or q.vanish_limit = 2 or l.attempt_no + 1 >= t.max_attempts
+      offset 0
+    ) h
+    cross join lateral (select t.max_attempts - rdq._spent(h.runs + 1, h.releases, q.max_releases)) b (attempts_left)
+    where q.vanish_limit > 1 and b.attempts_left > 0 and (h.vanished + 2 >= q.vanish_limit or b.attempts_left = 1)
+  ),
+  crash as materialized (
+    select s.runner, c.tasks, c.repeaters
+    from (select s.runner, min(s.claimed_at) as began_at, max(s.expires_at) as ended_at from suspect s group by s.runner) s
+    cross join lateral rdq._company(s.runner, s.began_at, s.ended_at, leases) c
+  )
+  select s.task_id, rdq._findings(s.vanished, s.vanish_limit, c.tasks - 1, c.repeaters - (s.vanished > 1)::integer, s.before)
+  from suspect s
+  join crash c on c.runner = s.runner;
+end
+$$;
+
+comment on function rdq._suspicions(rdq.lease[]) is
+'Returns the findings about those tasks whose expired lease makes them suspects, or ends them. The caller has taken the leases.';
+
+create or replace function rdq._findings(vanished bigint, vanish_limit integer, others bigint, other_repeaters bigint, before jsonb)
+returns jsonb
+language sql immutable parallel safe
+return case
+  when vanished >= vanish_limit and others = 0 then
+    jsonb_build_object('culprit', format('It has vanished %s times in a row, and this time nothing else ran on its worker.', vanished))
+  when vanished > vanish_limit and other_repeaters = 0 and before -> 'other_suspects' = '0' then
+    jsonb_build_object('culprit', format(
+      'It has vanished %s times in a row. The last two times, no other task on its worker had vanished before.', vanished
+    ))
+  else jsonb_build_object(
+    'suspect', 'It may have crashed its worker, so it is tried apart from other tasks that have vanished.',
+    'other_tasks', others, 'other_suspects', other_repeaters,
+    'suspects_per_worker', case when vanished > 1 then other_repeaters else others end / 8 + 1
+  )
+end;
+
+comment on function rdq._findings(bigint, integer, bigint, bigint, jsonb) is
+'Decides whether a task is the culprit or a suspect, and returns that for the detail of its attempt. vanished includes this
+attempt, and before is the detail of the one before it. other_repeaters are those of the others that had vanished before.';
+
+create or replace function rdq._company(runner text, began_at timestamptz, ended_at timestamptz, taken rdq.lease[])
+returns table (tasks bigint, repeaters bigint)
+language sql stable
+-- Inlined into its caller. The leases of one crash expire at different times, so some are recorded already (attempt_by_expiry),
+-- and some are still there.
+as $$
+  select count(distinct c.task_id), count(distinct c.task_id) filter (where exists (select from rdq._vanished_before(c.task_id, c.life, c.attempt_no)))
+  from (
+    select a.task_id, a.life, a.attempt_no, a.started_at
+    from rdq.attempt a
+    where a.runner = _company.runner collate "C" and a.outcome = 'LEASE_EXPIRED' and a.finished_at > began_at
+    union all
+    select l.task_id, l.life, l.attempt_no, l.claimed_at from unnest(taken) l where l.runner = _company.runner
+    union all
+    select l.task_id, l.life, l.attempt_no, l.claimed_at from rdq._held_by(_company.runner) l
+  ) c
+  where c.started_at <= ended_at
+$$;
+
+comment on function rdq._company(text, timestamptz, timestamptz, rdq.lease[]) is
+'Counts the tasks that a worker has held between two times and not reported, and those of them that had vanished before.';
+
+create or replace function rdq._held_by(runner text) returns setof rdq.lease
+language sql stable
+-- Inlined into its callers. Reads lease_by_expiry in each queue, without the messages that are at a broker.
+as $$
+  select l.*
+  from rdq._low_water_marks(array(select q.queue from rdq.queue q)) w
+  cross join lateral (
+    select l.*
+    from rdq.lease l
+    where l.queue = w.queue and l.expires_at >= w.expires_from and l.expires_at < rdq._sent_from() and l.runner = _held_by.runner collate "C"
+    offset 0
+  ) l
+$$;
+
+comment on function rdq._held_by(text) is 'Returns the leases of a worker, in all queues.';
+
+create or replace function rdq._vanished_before(task_id uuid, life integer, attempt_no integer) returns table (detail jsonb, most integer)
+language sql stable
+-- Inlined into its callers. An imported attempt may have any detail.
+as $$
+  select a.detail, substring(a.detail ->> 'suspects_per_worker' from '^[1-9][0-9]{0,8}$')::integer
+  from rdq.attempt a
+  where a.task_id = _vanished_before.task_id and a.attempt_no = _vanished_before.attempt_no - 1
+    and (a.life = _vanished_before.life and a.outcome = 'LEASE_EXPIRED') is true
+  limit 1
+$$;
+
+comment on function rdq._vanished_before(uuid, integer, integer) is
+'Returns a row if the attempt before this one, in the same life, ended with an expired lease. If that made the task a
+suspect, most says how many such tasks may share its worker.';
+
+create or replace function rdq._beside_suspects(tickets rdq.due[], runner text) returns uuid[]
+language plpgsql
+-- Runs with the settings of claim().
+as $$
+declare
+  repeater record;
+  held bigint;
+  accepted integer := 0;
+  -- Null while no suspect is among them.
+  most integer;
+  blocked uuid[] := '{}';
+begin
+  for repeater in
+    select t.task_id, (select v.most from rdq._vanished_before(t.task_id, t.life, h.next_no) v)
+    from unnest(tickets) t
+    cross join lateral rdq._tally(t.task_id, t.life, t.has_history) h
+    where h.vanished > 0
+  loop
+    -- After an ordinary crash there is no suspect, and the leases need not be read. Reads attempt_of_suspect.
+    if held is null and (repeater.most is not null or (
+      select a.finished_at
+      from rdq.attempt a
+      where a.outcome = 'LEASE_EXPIRED' and a.detail ? 'suspect' and a.finished_at > now() - interval '1 day'
+      order by a.finished_at desc
+      limit 1
+    ) is not null) then
+      select count(*), min(v.most) into held, most
+      from rdq._held_by(runner) l
+      cross join lateral rdq._vanished_before(l.task_id, l.life, l.attempt_no) v
+      where l.attempt_no > 1;
+    end if;
+    if held + accepted >= least(most, repeater.most) then
+      blocked := blocked || repeater.task_id;
+    else
+      accepted := accepted + 1;
+      most := least(most, repeater.most);
+    end if;
+  end loop;
+  return blocked;
+end
+$$;
+
+comment on function rdq._beside_suspects(rdq.due[], text) is
+'Returns those tasks of a claim with which the worker would have more tasks that have vanished than a suspect among them allows.';
+
+-- Streaks: a runner that fails where others do not is slowed. Failing is fast, so it would otherwise take most tasks.
+--
+-- Reports count the failures in a row of each runner in each queue. From the twentieth on, the runner is slowed if another
+-- one there is not failing. It then gets one task at a time, after a pause that doubles with each failure, until one
+-- succeeds. If all runners fail, as in an outage, none is slowed.
+--
+-- This concerns only runners that are alive in rdq.runner. A success writes nothing here: it is found in the history. Rows
+-- of rdq.streak are replaced and never updated, so that no report or claim waits for another.
+
+create or replace function rdq._count_failures(leases rdq.lease[]) returns void
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  longest constant integer := 20;
+  batch record;
+  was rdq.streak;
+  failures integer;
+  healthy_at timestamptz;
+  pause interval;
+begin
+  for batch in
+    select l.queue, l.runner, count(*) as size, min(l.claimed_at) as first_at, max(l.claimed_at) as last_at
+    from unnest(leases) l
+    where (select true from rdq._runner r where r.alive order by r.runner offset 1 limit 1)
+    group by l.queue, l.runner
+    having (select r.alive from rdq._runner r where r.runner = l.runner)
+  loop
+    select s.* into was from rdq._streak(batch.queue, batch.runner, moment) s;
+    if rdq._has_succeeded(batch.queue, batch.runner, coalesce(was.at, batch.first_at)) then
+      perform rdq._end_streak(was);
+      continue;
+    end if;
+    -- These attempts began before the runner was slowed.
+    continue when was.pause is not null and batch.last_at < was.at;
+    failures := least(coalesce(was.failures, 0) + batch.size, longest);
+    -- The others may not have woken yet, so a new streak gives way once without proof.
+    healthy_at := case when failures = longest then
+      rdq._peer_healthy_at(batch.queue, batch.runner, moment, needs_proof => coalesce(was.failures, 0) = longest)
+    end;
+    -- While the others only hold long tasks, the failures may be those of bad tasks, with good ones waiting behind them.
+    pause := case when healthy_at is not null then least(
+      coalesce(2 * was.pause, '250 ms'), case when healthy_at > was.at then '30 seconds' else greatest(was.pause, '2 seconds') end
+    ) end;
+    -- In an outage, one row a second is enough.
+    continue when failures = was.failures and coalesce(pause, was.pause) is null and was.at > moment - interval '1 second';
+    perform rdq._end_streak(was);
+    insert into rdq.streak (queue, runner, at, failures, pause) values (batch.queue, batch.runner, moment, failures, pause) on conflict do nothing;
+  end loop;
+end
+$$;
+
+comment on function rdq._count_failures(rdq.lease[]) is
+'Adds attempts that have failed to the streaks of their runners, and slows a runner that fails where another does not.';
+
+create or replace function rdq._peer_healthy_at(queue text, runner text, moment timestamptz, needs_proof boolean) returns timestamptz
+language plpgsql
+-- Runs with the settings of _count_failures().
+as $$
+declare
+  recently constant timestamptz := moment - interval '1 minute';
+begin
+  return (
+    with peer as materialized (
+      select r.runner, (select s.at from rdq._streak(_peer_healthy_at.queue, r.runner, moment) s) as failed_at
+      from rdq._runner r
+      where r.alive and r.runner <> _peer_healthy_at.runner and coalesce(_peer_healthy_at.queue = any (r.queues), true)
+    )
+    select '-infinity'::timestamptz from peer p where p.failed_at is null and not needs_proof
+    union all
+    select a.finished_at
+    from rdq._latest_successes(queue, (select min(greatest(p.failed_at, recently)) from peer p)) a
+    where exists (select from peer p where p.runner = a.runner and a.finished_at > coalesce(p.failed_at, '-infinity'))
+    union all
+    -- The first success may take longer than a sick runner needs for the whole queue. Reads lease_by_expiry.
+    select '-infinity'
+    from rdq.lease l
+    where exists (select from peer p where p.failed_at is null)
+      and l.queue = _peer_healthy_at.queue and l.expires_at > moment and l.expires_at < rdq._sent_from() and l.claimed_at > recently
+      and l.runner in (select p.runner from peer p where p.failed_at is null)
+    limit 1
+  );
+end
+$$;
+
+comment on function rdq._peer_healthy_at(text, text, timestamptz, boolean) is
+'Looks for another live runner of a queue that has no streak there, and returns null if there is none. The proof that it works
+is a success within the last minute, whose time it returns; or an attempt that began then and has not ended: -infinity.';
+
+create or replace function rdq._slowed(queues text[], runner text, out closed text[], out has_probe boolean)
+language plpgsql
+-- Runs with the settings of claim().
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  streak rdq.streak;
+begin
+  closed := '{}';
+  for streak in select s.* from unnest(queues) q (queue) cross join lateral rdq._streak(q.queue, runner, moment) s where s.pause is not null loop
+    if rdq._has_succeeded(streak.queue, runner, streak.at) then
+      perform rdq._end_streak(streak);
+    elsif moment >= streak.at + streak.pause
+      and (select least(o.due_at, o.turn_at) from rdq._oldest(streak.queue) o) <= moment
+      and not exists (select from rdq._held_by(runner) l where l.queue = streak.queue and l.claimed_at > streak.at)
+    then
+      has_probe := true;
+    else
+      closed := closed || streak.queue;
+    end if;
+  end loop;
+end
+$$;
+
+comment on function rdq._slowed(text[], text) is
+'Returns the queues in which a slowed runner gets no task now, and whether there is one in which it may try a single task.';
+
+create or replace function rdq._streak(queue text, runner text, moment timestamptz) returns setof rdq.streak
+language sql stable
+-- Inlined into its callers. Reads one entry of streak_pkey. The upper bound is for a clock that was set back.
+as $$
+  select s.*
+  from rdq.streak s
+  where s.queue = _streak.queue collate "C" and s.runner = _streak.runner collate "C"
+    and s.at between moment - interval '2 minutes' and moment + interval '1 second'
+  order by s.at desc
+  limit 1
+$$;
+
+comment on function rdq._streak(text, text, timestamptz) is
+'Returns the streak of a runner in a queue, unless its last failure was two minutes ago. It may have succeeded since.';
+
+create or replace function rdq._latest_successes(queue text, since timestamptz) returns table (runner text, finished_at timestamptz)
+language sql stable
+-- Inlined into its callers. Reads attempt_by_success from its upper end.
+as $$
+  select a.runner, a.finished_at
+  from rdq.attempt a
+  where a.queue = _latest_successes.queue collate "C" and a.outcome = 'SUCCEEDED' and a.finished_at > since
+  order by a.finished_at desc
+  limit 1000
+$$;
+
+comment on function rdq._latest_successes(text, timestamptz) is 'Returns the last successes of a queue since a time, at most 1,000.';
+
+create or replace function rdq._has_succeeded(queue text, runner text, since timestamptz) returns boolean
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return exists (select from rdq._latest_successes(queue, since) a where a.runner = _has_succeeded.runner collate "C");
+end
+$$;
+
+comment on function rdq._has_succeeded(text, text, timestamptz) is 'Tells whether one of _latest_successes() is that of a runner.';
+
+create or replace function rdq._end_streak(streak rdq.streak) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+begin
+  -- At a higher level, it is an error to lock a row that has gone since the snapshot. A tick deletes it then.
+  if streak.at is null or current_setting('transaction_isolation') <> 'read committed' then
+    return;
+  end if;
+  -- With the rows that concurrent reports have left.
+  delete from rdq.streak s
+  where s.ctid = any (array(
+    select o.ctid
+    from rdq.streak o
+    where o.queue = streak.queue and o.runner = streak.runner and o.at between streak.at - interval '1 second' and streak.at
+    for update skip locked
+  ));
+end
+$$;
+
+comment on function rdq._end_streak(rdq.streak) is 'Deletes the row of a streak.';
+
+create or replace function rdq._forget_streaks(queues text[]) returns void
+language plpgsql
+as $$
+begin
+  delete from rdq.streak s
+  where s.ctid = any (array(
+    select o.ctid from rdq.streak o where o.queue = any (queues) and o.at < clock_timestamp() - interval '2 minutes' for update skip locked
+  ));
+end
+$$;
+
+comment on function rdq._forget_streaks(text[]) is 'Deletes the streaks that no longer count.';
 
 -- Claim requests: a claim with a request_id can be repeated by a worker that did not get the answer.
 --
@@ -7576,8 +8540,8 @@ comment on function rdq.fail(uuid, uuid, text, text, text, jsonb, text, interval
 
 - `error_class`: `TRANSIENT`, `PERMANENT` or `AMBIGUOUS`; by default the queue''s `error_rules` decide
 - `retry_after`: wait at least this long before the next attempt. At most one day counts, or the queue''s
-  `backoff_cap` if that is longer. The queue''s jitter is added. If `error_type` is `http.429` or `http.503`, the whole
-  lane of the task waits.
+  `backoff_cap` if that is longer. The queue''s jitter is added. If `error_type` is `http.403`, `http.429` or
+  `http.503`, the whole lane of the task waits.
 - `message`, `stack` and `detail` are cut at 4, 64 and 16 KiB. A `detail` that is nested more than 64 deep is kept as
   text.
 - The key `rdq_cause` of `detail` names the cause, as `cause` does in `rdq.report`.
@@ -7622,7 +8586,9 @@ is stored as the key `rdq_cause` of the detail. To send a failure only once, giv
   you report or release the claim once more, or the lease ends.
 
 Without a `class`, `chains` may give the facts that decide it. It has an array for each error that came together, with the
-error and its causes, outermost first, each as `{"type", "class", "status", "unsent"}`.
+error and its causes, outermost first, each as `{"type", "class", "status", "unsent"}`. Beside an HTTP `status`, give the
+answer''s `headers`, as an object of texts, and its `body`. rdq reads from them how long to wait, with or without a `class`, and
+keeps them as the `detail`, unless you give one.
 
 In the result, `stale` is true if the caller had lost the claim: nothing changed, and `status` is the task''s
 current state. `error_class` is the class that the failure was given, by the worker or by the queue''s rules.
@@ -7635,6 +8601,28 @@ create or replace function rdq.release(
   reason text default null,
   delay interval default '0'
 ) returns setof uuid
+language sql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select h.task_id from rdq.hand_back(task_ids, claim_tokens, reason, delay) h
+$$;
+
+comment on function rdq.release(uuid[], uuid[], text, interval) is
+'Releases claimed tasks without a result, for example because the worker stops or has no such handler. Returns
+the ids of the tasks that the caller still held.
+
+The history shows the attempt as `RELEASED`. It does not use up the budget, unless the task was released more than
+`max_releases` times since the last redrive. The task is due again after `delay`, which is at most one day;
+beyond `max_releases`, it waits at least as long as after a failure.
+
+Errors: RD002, 55P03.';
+
+create or replace function rdq.hand_back(
+  task_ids uuid[],
+  claim_tokens uuid[],
+  reason text default null,
+  delay interval default '0'
+) returns table (task_id uuid, next_attempt_at timestamptz, dead_reason text)
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
@@ -7648,12 +8636,21 @@ declare
 begin
   perform rdq._check_claims(task_ids, claim_tokens);
   leases := rdq._take_leases(task_ids, claim_tokens);
-  perform rdq._conclude(
-    array_agg(rdq._end_of(l, 'RELEASED', moment, not_before => moment + rdq._capped_retry_after(coalesce(delay, '0'), '0'))),
+  return query
+  select l.task_id, c.next_attempt_at, c.dead_reason
+  from unnest(leases) with ordinality l
+  left join rdq._conclude(
+    (
+      select array_agg(rdq._end_of(e, 'RELEASED', moment, not_before => moment + rdq._capped_retry_after(coalesce(delay, '0'), '0')))
+      from unnest(leases) e
+    ),
     array[jsonb_build_object('message', rdq._clip_message(reason))]
-  )
-  from unnest(leases) l
-  having count(*) > 0;
+  ) c on c.task_id = l.task_id
+  order by l.ordinality;
+  -- With a delay, a worker says that it cannot run the task, as when it lacks the handler.
+  if delay > '0' then
+    perform rdq._count_failures(leases);
+  end if;
   if cardinality(leases) < cardinality(task_ids) then
     perform rdq._note_late(array_agg(g.task_id), array_agg(g.claim_token), array_agg('RELEASED'::text)),
       rdq._free_slots(array_agg(g.claim_token))
@@ -7661,17 +8658,12 @@ begin
     left join unnest(leases) l on l.task_id = g.task_id and l.claim_token = g.claim_token
     where l.task_id is null;
   end if;
-  return query select l.task_id from unnest(leases) l;
 end
 $$;
 
-comment on function rdq.release(uuid[], uuid[], text, interval) is
-'Releases claimed tasks without a result, for example because the worker stops or has no such handler. Returns
-the ids of the tasks that the caller still held.
-
-The history shows the attempt as `RELEASED`. It does not use up the budget, unless the task was released more than
-`max_releases` times since the last redrive. The task is due again after `delay`, which is at most one day;
-beyond `max_releases`, it waits at least as long as after a failure.
+comment on function rdq.hand_back(uuid[], uuid[], text, interval) is
+'Does an `rdq.release`, and says what has become of each task that the caller still held. It has a `dead_reason` if the
+release has spent its budget, or if its deadline comes before its next attempt.
 
 Errors: RD002, 55P03.';
 
@@ -7721,6 +8713,7 @@ declare
   numbers integer[];
   valid_ids uuid[] := task_ids;
   succeeded rdq.lease[];
+  failed rdq.lease[];
   endings rdq._ending[];
   still_running rdq.lease[];
   with_retry_after rdq.lease[];
@@ -7749,18 +8742,18 @@ begin
   -- 2. Tell successes from failures.
   numbers := rdq._failure_numbers(failures, are_submitted => false);
   select
-    array_agg(l::rdq.lease) filter (where g.number is null),
+    array_agg(l::rdq.lease) filter (where g.number is null), array_agg(l::rdq.lease) filter (where g.number is not null),
     array_agg(rdq._end_of(l, 'FAILED', moment, g.number, not_before => case
-      when failures[g.number] ? 'retry_after' then rdq._not_before(l.queue, failures[g.number], l.give_up_at, moment)
+      when rdq._may_wait(failures[g.number]) then rdq._not_before(l.queue, failures[g.number], l.give_up_at, moment)
     end)) filter (where g.number is not null),
     array_agg(l::rdq.lease) filter (where rdq._is_still_running(failures[g.number])),
-    array_agg(l::rdq.lease) filter (where l.lane_id is not null and failures[g.number] ? 'retry_after'),
-    array_agg(failures[g.number]) filter (where l.lane_id is not null and failures[g.number] ? 'retry_after')
-  into succeeded, endings, still_running, with_retry_after, their_failures
+    array_agg(l::rdq.lease) filter (where l.lane_id is not null and rdq._may_wait(failures[g.number])),
+    array_agg(failures[g.number]) filter (where l.lane_id is not null and rdq._may_wait(failures[g.number]))
+  into succeeded, failed, endings, still_running, with_retry_after, their_failures
   from unnest(valid_ids, numbers) as g (task_id, number)
   join unnest(leases) l on l.task_id = g.task_id;
 
-  -- 3. Record the successes, the stale reports, and what the failures mean for their lanes.
+  -- 3. Record the successes, the stale reports, and what the failures mean for their lanes and their runner.
   if succeeded is not null then
     perform rdq._record_successes(succeeded, moment);
   end if;
@@ -7778,6 +8771,9 @@ begin
   end if;
   if with_retry_after is not null then
     perform rdq._hold_lanes(with_retry_after, their_failures);
+  end if;
+  if failed is not null then
+    perform rdq._count_failures(failed);
   end if;
 
   -- 4. Retry or bury what has failed. A report is stale if its lease was lost, or if somebody has deleted the task by hand.
@@ -8066,7 +9062,7 @@ Errors: RD002, 40001, 55P03; without reports also RD001, RD007 and RD009.';
 --
 -- Each expired lease is recorded as an attempt (LEASE_EXPIRED), and the task is rescheduled or buried in the same
 -- transaction. Any worker does this. Locked leases are skipped, because somebody is ending them. Tasks whose leases
--- expired together are retried at different times, spread by the queue's jitter.
+-- expired together are retried at different times, spread by the queue's jitter. suspect.sql says which of them is blamed.
 --
 -- During a database outage, nobody can renew a lease or report a result, so a lease that expires then says nothing
 -- about its worker. Such leases are left alone for a while after a start of the server, and as long as a worker asks
@@ -8259,12 +9255,15 @@ language plpgsql
 as $$
 declare
   message constant text := 'The worker reported nothing before its lease ended. It may have crashed, hung, or lost the connection to the database.';
+  findings constant jsonb := (select jsonb_object_agg(s.task_id, s.findings) from rdq._suspicions(leases) s);
   endings rdq._ending[];
   failures jsonb[];
 begin
   select
     array_agg(rdq._end_of(leases[n], 'LEASE_EXPIRED', moment, n, claim_token => leases[n].claim_token)),
-    array_agg(jsonb_build_object('message', message, 'detail', jsonb_build_object('lease_expired_at', leases[n].expires_at)))
+    array_agg(jsonb_build_object(
+      'message', message, 'detail', jsonb_build_object('lease_expired_at', leases[n].expires_at) || coalesce(findings -> leases[n].task_id::text, '{}')
+    ))
   into endings, failures
   from generate_subscripts(leases, 1) n;
   return query select c.task_id, c.status from rdq._conclude(endings, failures) c;
@@ -9786,9 +10785,10 @@ declare
   gate rdq.gate;
 begin
   for lane in
-    select l.queue, l.lane_id, (array_agg(l.task_id))[1] as task_id, max(rdq._parse_retry_after(l.failure -> 'retry_after')) as wait
+    select l.queue, l.lane_id, (array_agg(l.task_id))[1] as task_id, max(w.wait) as wait
     from unnest(failures, leases) as l (failure)
-    where l.lane_id is not null and (rdq._is_set(l.failure ->> 'hold_lane') or l.failure ->> 'type' in ('http.429', 'http.503'))
+    cross join lateral rdq._waits(l.failure) w
+    where l.lane_id is not null and w.holds_lane
     group by l.queue, l.lane_id
   loop
     continue when (lane.wait > interval '0') is not true;
@@ -9807,8 +10807,7 @@ end
 $$;
 
 comment on function rdq._hold_lanes(rdq.lease[], jsonb[]) is
-'Stops a lane until the retry_after of a failure that speaks of the service and not of one task: one with hold_lane, or
-HTTP 429 or 503 (RFC 6585, section 4; RFC 9110, section 15.6.4).';
+'Stops a lane for the longest wait that its failures ask of the whole lane.';
 
 create or replace function rdq._close_breaker(queue text, lane text, reason text) returns void
 language plpgsql
@@ -11818,7 +12817,7 @@ comment on function rdq.dlq_groups(jsonb, integer, text) is
 of `rdq.dlq_list`.
 
 `share` is the group''s part of all matching dead letters, from 0 to 1. `growing` is true if one of the group died
-in the last five minutes. The sample is the one that died last.
+in the last five minutes, and not by a cancel. The sample is the one that died last.
 
 - `messages`: the five most frequent, each with `message`, `count` and one whole `example`. If there are more, words that
   vary are shown as `<*>`. `other_messages` counts the dead letters with any other.
@@ -11854,27 +12853,35 @@ declare
   visible constant jsonb := rdq._without_idle_bounds(rdq._visible_filter(filter));
   patterns constant text[] collate "C" := rdq._queue_patterns('viewer');
   key constant text collate "C" := group_by;
-  in_index constant boolean := rdq._counts_in_index(visible);
+  in_index constant boolean := key <> 'runner' and rdq._counts_in_index(visible);
   listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
-  if (key in ('error_type', 'handler', 'code_version', 'lane')) is not true then
+  if (key in ('error_type', 'handler', 'code_version', 'lane', 'runner')) is not true then
     raise sqlstate 'RD002' using
       message = format('group_by is unknown: %s', coalesce(left(group_by, 60), 'null')),
-      hint = 'Give error_type, handler, code_version or lane.';
+      hint = 'Give error_type, handler, code_version, lane or runner.';
   end if;
   return query
   with counted as materialized (
     select
       case key when 'lane' then d.lane_id end as lane_id, d.queue, d.fingerprint, d.code_version, d.handler, d.error_type,
-      count(*) as size
+      count(*) as size,
+      -- Of the attempt that _bury() has taken the error from.
+      case key when 'runner' then (
+        select a.runner
+        from rdq.attempt a
+        where a.task_id = d.task_id and (a.outcome <> 'RELEASED' or d.reason = 'UNROUTABLE')
+        order by a.attempt_no desc
+        limit 1
+      ) end as runner
     from rdq._dead_matching(visible, patterns) d
     where not in_index or key = 'lane' and d.lane_id is not null
-    group by 1, 2, 3, 4, 5, 6
+    group by 1, 2, 3, 4, 5, 6, 8
   ),
   -- dead_by_lane_cause has no entry for a dead letter without a lane. Those are what dead_by_cause has more.
   rest as (
-    select null::uuid, c.queue, c.fingerprint, c.code_version, c.handler, c.error_type, sum(c.size)::bigint
+    select null::uuid, c.queue, c.fingerprint, c.code_version, c.handler, c.error_type, sum(c.size)::bigint, null
     from (
       select c.queue, c.fingerprint, c.code_version, c.handler, c.error_type, c.size from rdq._causes_counted(visible, patterns) c
       union all
@@ -11886,7 +12893,8 @@ begin
   ),
   cause as materialized (
     select c.*, case key
-      when 'lane' then c.lane_id::text when 'handler' then c.handler when 'error_type' then c.error_type else c.code_version
+      when 'lane' then c.lane_id::text when 'handler' then c.handler when 'error_type' then c.error_type
+      when 'runner' then c.runner else c.code_version
     end collate "C" as value
     from (select * from counted union all select * from rest) c
   ),
@@ -11909,13 +12917,14 @@ end
 $$;
 
 comment on function rdq.dlq_totals(jsonb, text, integer) is
-'Counts the matching dead letters by `error_type`, `handler`, `code_version` or `lane`, with the largest count first. An
+'Counts the matching dead letters by `error_type`, `handler`, `code_version`, `lane` or `runner`, with the largest count first. An
 outage that hits ten handlers is ten groups in `rdq.dlq_groups`, and one error type here. The filter is that of
 `rdq.dlq_list`.
 
-`name` is the error type, handler, code version or lane; it is null for dead letters that have none. Lanes of the same
+`name` is the error type, handler, code version, lane or runner; it is null for dead letters that have none. Lanes of the same
 name in two queues are two rows. `causes` counts the fingerprints, and `share` is the part of all matching dead letters,
-from 0 to 1.
+from 0 to 1. The runner is that of the last failure. It is looked up for each dead letter, so narrow the filter if there are
+millions.
 
 Errors: RD001, RD002, RD003, RD007.';
 
@@ -11946,7 +12955,13 @@ begin
   return query
   select
     g.fingerprint, e.handler, e.error_type, g.size, e.first_at, e.last_at, g.queues, g.reasons, g.classes, g.versions,
-    e.task_id, e.message, g.share::double precision, rdq._is_growing(e.last_at), g.size || ' ' || g.fingerprint
+    e.task_id, e.message, g.share::double precision,
+    rdq._is_growing(e.last_at) and ('CANCELLED' <> all (g.reasons) or exists (
+      select
+      from rdq._newest_of_cause(g.fingerprint, e.last_at, 1000) d
+      where d.reason <> 'CANCELLED' and rdq._is_growing(d.dead_at) and rdq._matches(d, filter, patterns)
+    )),
+    g.size || ' ' || g.fingerprint
   from (
     select
       c.fingerprint, sum(c.size)::bigint as size, sum(c.size) / sum(sum(c.size)) over () as share,
@@ -12531,7 +13546,7 @@ as $$
   select t.*
   from rdq._trend_buckets(since, until, bucket) b
   cross join lateral rdq._dead_letter_trends(
-    rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, null, null)),
+    rdq._redrivable(rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, null, null))),
     rdq._pasted_fingerprints(fingerprints) collate "C", b.since_at, b.buckets, bucket, group_by collate "C", max_rows
   ) t
 $$;
@@ -12541,7 +13556,7 @@ comment on function rdq.dead_letter_trends(
 ) is
 'Counts deaths over time, with a row for each cause, queue or code version. Deaths count for 90 days, even if their dead
 letters are redriven or purged; a task that died twice counts twice. Growing rows come first, then the largest. The
-filter is that of `rdq.dead_letters`.
+filter is that of `rdq.dead_letters`. A cancel is no failure, so it counts only if `dead_reason` is `CANCELLED`.
 
 - `since` and `until` are widened to whole buckets, of which there may be 1,000. The defaults are those of
   `rdq.dead_letter_timeline`.
@@ -12635,7 +13650,7 @@ begin
       date_bin(bucket, c.last_at, since_at) as at, sum(c.deaths)::bigint as deaths,
       min(c.first_at) as first_at, max(c.last_at) as last_at,
       bool_or(case
-        when rdq._is_growing(c.last_at) then rdq._is_growing(rdq._last_still_dead(c.queue, c.fingerprint))
+        when rdq._is_growing(c.last_at) and c.reason <> 'CANCELLED' then rdq._is_growing(rdq._last_still_dead(c.queue, c.fingerprint))
       end) is true as growing,
       min(c.handler) filter (where group_by = 'fingerprint') as handler,
       min(c.error_type) filter (where group_by = 'fingerprint') as error_type
@@ -12676,20 +13691,20 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
-  -- If other queues have a hundred newer dead letters of the cause, the last of them stands in.
+  -- If a hundred newer dead letters of the cause are cancelled or of other queues, the last of them stands in.
   return (
     select d.dead_at
     from (
-      select d.queue, d.dead_at, row_number() over (rows current row) as place
+      select d.queue, d.reason, d.dead_at, row_number() over (rows current row) as place
       from rdq._newest_of_cause(fingerprint, 'infinity', 100) d
     ) d
-    where d.queue = _last_still_dead.queue or d.place = 100
+    where d.queue = _last_still_dead.queue and d.reason <> 'CANCELLED' or d.place = 100
     limit 1
   );
 end
 $$;
 
-comment on function rdq._last_still_dead(text, text) is 'Returns when the newest dead letter of a cause died in a queue, or null.';
+comment on function rdq._last_still_dead(text, text) is 'Returns when the newest dead letter of a cause died in a queue, or null. Cancels do not count.';
 
 create or replace function rdq._death_counts(filter jsonb, fingerprints text[], since_at timestamptz, before_at timestamptz)
 returns setof rdq.death_count
@@ -12941,7 +13956,7 @@ as $$
     left join lateral (
       select c.id, c.code_version
       from rdq._counts_of_cause(n.queue, n.fingerprint, n.resolved_at) c
-      where array_position(n.old_versions, c.code_version) is null
+      where array_position(n.old_versions, c.code_version) is null and c.reason <> 'CANCELLED'
       limit 1
     ) back on true
     order by n.noted_at desc
@@ -18149,14 +19164,9 @@ begin
     end if;
     perform rdq._import_state(envelope, true);
     stored := stored || id;
-    -- Both tasks with one key were acknowledged, so both run. The newcomer gets the key when the holder ends.
+    -- Both tasks with one key were acknowledged, so both run.
     if envelope ->> 'status' = 'PENDING' and envelope ->> 'dedupe_key' is not null then
-      insert into rdq.dedupe (queue, key_hash, task_id)
-      select k.queue, rdq._lent_key(k.hash, h.holder), id
-      from (values (envelope ->> 'queue', sha256(convert_to(envelope ->> 'dedupe_key', 'UTF8')))) k (queue, hash)
-      cross join rdq._hold_key(k.queue, k.hash, id) h (holder)
-      where h.holder is not null
-      on conflict do nothing;
+      perform rdq._share_key(envelope ->> 'queue', sha256(convert_to(envelope ->> 'dedupe_key', 'UTF8')), id);
     end if;
   end loop;
   for run in select o.* from rdq._overlapping(jsonb_build_object('task_ids', stored), null, '-infinity') o where stored <> '{}' loop
@@ -18206,6 +19216,26 @@ $$;
 
 comment on function rdq._receive_state(text, jsonb) is 'Stores a row of _queue_state(). What this node has stays, except that a stop wins.';
 
+create or replace function rdq._share_key(queue text, key_hash bytea, task_id uuid) returns void
+language plpgsql
+as $$
+declare
+  holder uuid := rdq._hold_key(queue, key_hash, task_id);
+  number integer := 0;
+begin
+  while holder <> task_id and rdq._dedupes_waiting(array[queue]) <> '{}' loop
+    number := number + 1;
+    holder := rdq._hold_key(queue, rdq._numbered_key(key_hash, number), task_id);
+  end loop;
+  if holder is not null then
+    insert into rdq.dedupe (queue, key_hash, task_id) values (queue, rdq._lent_key(key_hash, holder), task_id) on conflict do nothing;
+  end if;
+end
+$$;
+
+comment on function rdq._share_key(text, bytea, uuid) is
+'Gives a moved task its dedupe key. If another task has that, it gets the next number, or else the key when the holder ends.';
+
 -- State: what operators have set on one node, and how another node takes it over.
 --
 -- Citus may give a routing key to any node at any time, and tells rdq nothing. So every node needs all queues, endpoints,
@@ -18219,7 +19249,7 @@ language sql stable
 set intervalstyle = 'postgres'
 set extra_float_digits = 1
 as $$
-  select 'queue', q.queue, null, to_jsonb(q) - '{created_at,paused_at,pause_reason}'::text[] || rdq._event_settings(q.queue)
+  select 'queue', q.queue, null, to_jsonb(q) - '{created_at,paused_at,pause_reason}'::text[] || rdq._other_settings(q.queue)
   from rdq.queue q
   union all
   select 'pause', q.queue, null, jsonb_build_object('reason', q.pause_reason) from rdq.queue q where q.paused_at is not null
@@ -18257,7 +19287,8 @@ begin
     select * from jsonb_populate_record(null::rdq.queue, content || jsonb_build_object('created_at', clock_timestamp()));
     insert into rdq.event_target (queue, setting, target)
     select _adopt.queue, s.key, s.value from jsonb_each(content) s where s.key in ('on_dead', 'on_event') and s.value <> 'null';
-    perform rdq._audit('create_queue', queue => queue, reason => why, after => to_jsonb(rdq._queue(queue)) || rdq._event_settings(queue));
+    perform rdq._set_other_settings(queue, content - '{on_dead,on_event}'::text[]);
+    perform rdq._audit('create_queue', queue => queue, reason => why, after => to_jsonb(rdq._queue(queue)) || rdq._other_settings(queue));
   elsif here.queue is null then
     return;
   elsif kind = 'pause' and rdq._own_pause(here) is null then
@@ -21060,7 +22091,7 @@ comment on function rdq._totals(text[], bigint[]) is 'Adds up the answer of a ve
 
 -- Tick: one limited step of all periodic work.
 --
--- Runners call it every few seconds; psql or a scheduler can do so too. It can run in any number of sessions at once,
+-- Workers call it through rdq.upkeep; psql or a scheduler can do so too. It can run in any number of sessions at once,
 -- because each skips what another has locked, and it can be killed at any moment.
 
 create or replace function rdq.tick(
@@ -21089,7 +22120,7 @@ begin
         when 'redrives' then redriven := rdq._advance_redrives(max_tasks, rdq._queue_patterns('upkeep'));
         when 'leases' then
           reclaimed := (select count(*) from rdq._reclaim(max_tasks, chosen, spare));
-          perform rdq._forget_slots(max_tasks, chosen), rdq._forget_spared(chosen);
+          perform rdq._forget_slots(max_tasks, chosen), rdq._forget_spared(chosen), rdq._forget_streaks(chosen);
         when 'deadlines' then given_up := rdq._give_up(max_tasks, chosen);
         when 'retention' then purged := rdq._retain(max_tasks, chosen);
         -- These rows are cheap to delete, and may come as fast as claims do.
@@ -21113,7 +22144,7 @@ end
 $$;
 
 comment on function rdq.tick(integer, text[], interval) is
-'Does one step of the periodic work. Runners call it every few seconds. It
+'Does one step of the periodic work. Workers call it every few seconds, through `rdq.upkeep`. It
 
 - takes back tasks whose leases have expired,
 - makes dead letters of waiting tasks whose deadline has passed,
@@ -21183,7 +22214,10 @@ as $$
 declare
   was rdq.redrive_run;
   run rdq.redrive_run;
+  id uuid;
   repeated bigint;
+  handled bigint := 0;
+  tries_left integer := 10;
 begin
   -- First a redrive that is stopped, to count the tasks that have ended.
   select r.* into was
@@ -21198,36 +22232,34 @@ begin
   if found then
     perform rdq._advance_redrive(was, max_tasks);
   end if;
-  -- Then one that runs. Only one in a transaction: each locks its dead letters in the order of ids, and two of them
-  -- together would not.
-  select r.* into was
-  from (
-    -- Redrives of different queues have the same chance, however many of them each queue has.
-    select r.redrive_id, row_number() over (partition by r.queues, r.filter ->> 'queue' order by random()) as place
+  -- Then those that run, until one gets on. Only one may in a transaction: each locks its dead letters in the order of
+  -- ids, and two of them together would not.
+  foreach id in array array(
+    select r.redrive_id
     from rdq.redrive_run r
     where r.settled_at is null and r.state = 'RUNNING' and rdq._serves_redrive(r.queues, r.filter, patterns)
-  ) o
-  join rdq.redrive_run r on r.redrive_id = o.redrive_id
-  where r.settled_at is null and r.state = 'RUNNING'
-  order by o.place, random()
-  limit 1
-  for update of r skip locked;
-  if not found then
-    return 0;
-  end if;
-  repeated := (rdq._round(was.redrive_id)).repeated;
-  run := rdq._advance_redrive(was, max_tasks);
-  if run.state = 'DONE' then
-    perform rdq._audit('finish_redrive', queue => run.filter ->> 'queue', redrive_id => run.redrive_id,
-      affected => run.sent, after => rdq._redrive_counts(run));
-  end if;
-  return run.sent + run.key_held - was.sent - was.key_held + coalesce((rdq._round(run.redrive_id)).repeated - repeated, 0);
+    -- Redrives of different queues have the same chance, however many of them each queue has.
+    order by row_number() over (partition by r.queues, r.filter ->> 'queue' order by random()), random()
+  ) loop
+    select r.* into was from rdq.redrive_run r where r.redrive_id = id and r.state = 'RUNNING' for update skip locked;
+    continue when not found;
+    repeated := (rdq._round(id)).repeated;
+    run := rdq._advance_redrive(was, max_tasks);
+    if run.state = 'DONE' then
+      perform rdq._audit('finish_redrive', queue => run.filter ->> 'queue', redrive_id => id,
+        affected => run.sent, after => rdq._redrive_counts(run));
+    end if;
+    handled := run.sent + run.key_held - was.sent - was.key_held + coalesce((rdq._round(id)).repeated - repeated, 0);
+    tries_left := tries_left - 1;
+    exit when handled > 0 or run.cursor_id <> was.cursor_id or tries_left = 0;
+  end loop;
+  return handled;
 end
 $$;
 
 comment on function rdq._advance_redrives(integer, text[]) is
-'Does a step of one running bulk redrive, chosen at random among those that take from queues matching patterns.
-Also updates the counts of one that is stopped. Returns how many dead letters the step handled.';
+'Does a step of one running bulk redrive, chosen at random among those that take from queues matching patterns. If that
+one has to wait, it tries others. Also updates the counts of one that is stopped. Returns how many dead letters it handled.';
 
 create or replace function rdq._serves_redrive(queues text[], filter jsonb, patterns text[]) returns boolean
 language sql stable
@@ -21326,6 +22358,74 @@ comment on function rdq._retain(integer, text[]) is
 'Deletes ended tasks whose retention has passed, with a row of the audit for each batch of a queue. Succeeded tasks
 are deleted in batches, at most one hour late. Dead letters are deleted only if keep_dead is set, and not while an
 unfinished bulk redrive of their queue may still send them.';
+
+-- Upkeep: when a worker ticks, and when one that runs until idle may stop. So no worker needs rules of its own for these.
+
+create or replace function rdq.upkeep(queues text[] default null, spare interval default null)
+returns table (reclaimed bigint, given_up bigint, redriven bigint, purged bigint, problems text[], again_in interval)
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  batch constant integer := 1000;
+begin
+  return query
+  select t.*, case
+    when greatest(t.reclaimed, t.given_up, t.redriven, t.purged) >= batch then interval '0'
+    when t.redriven > 0 then interval '1 second'
+    -- Workers that have started together drift apart.
+    else rdq._jittered('5 seconds', 0.2)
+  end
+  from rdq.tick(batch, queues, spare) t;
+end
+$$;
+
+comment on function rdq.upkeep(text[], interval) is
+'Does an `rdq.tick`, and says in `again_in` when to call it next: at once while there is a backlog, in a second while a
+bulk redrive sends tasks, and otherwise in about five seconds. Go on claiming and reporting between the calls.
+
+Errors: RD001, RD002, RD007.';
+
+create or replace function rdq.is_idle(queues text[], spare interval default null) returns boolean
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '2s'
+as $$
+declare
+  -- Without it, a worker would be idle between any two tasks of a lane or a redrive that has a rate.
+  margin constant interval := '1 second';
+  patterns constant text[] := rdq._queue_patterns('upkeep');
+begin
+  if rdq.next_due_at(queues) <= clock_timestamp() + margin then
+    return false;
+  end if;
+  begin
+    -- A tick would skip a redrive that another session is continuing, and miss what that sends.
+    perform
+    from rdq.redrive_run r
+    where r.settled_at is null and r.state = 'RUNNING' and rdq._serves_redrive(r.queues, r.filter, patterns)
+    order by r.redrive_id
+    for update;
+  exception when lock_not_available then
+    null;  -- somebody has left a transaction open
+  end;
+  -- The tick comes first, because a redrive or an expired lease may bring more work.
+  if (select t.redriven from rdq.tick(queues => queues, spare => spare) t) > 0 then
+    return false;
+  end if;
+  return coalesce(rdq.next_due_at(queues) > clock_timestamp() + margin, true);
+end
+$$;
+
+comment on function rdq.is_idle(text[], interval) is
+'Tells a worker that runs until idle whether it may stop. Call it when you hold no task and a claim has found none, and
+go on claiming if it returns false.
+
+It does an `rdq.tick`, and returns true if no bulk redrive had a task to send, and no task of the queues can start
+within a second. So it does not wait for later retries, paused queues, stopped lanes, rates of one a second or less, or
+the tasks of other workers. `queues` and `spare` are those of `rdq.claim`.
+
+Errors: RD001, RD002, RD007.';
 
 -- Trips: an attempt that sends a message back to its broker. The task stays IN_FLIGHT until the trip has an outcome.
 --
@@ -23152,9 +24252,9 @@ comment on function rdq._source_warnings(rdq.redrive_run) is
 
 -- Runners: the settings that a runner reads, and what it tells others about itself.
 --
--- Nothing depends on these entries: a runner without one claims and reports like any other. But people trust them. So
--- while a runner is alive, only the role that wrote its entry can change it, and the entry names only queues in which
--- that role may work.
+-- A runner without an entry claims and reports like any other, but is never slowed (engine/streak.sql). People trust the
+-- entries. So while a runner is alive, only the role that wrote its entry can change it, and the entry names only queues
+-- in which that role may work.
 
 create or replace function rdq.policies(queues text[])
 returns table (queue text, handler_timeout interval, on_version_mismatch text)
@@ -23306,16 +24406,54 @@ language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 set lock_timeout = '1s'
 as $$
+declare
+  gone rdq.runner;
 begin
-  delete from rdq.runner r where r.runner = runner_gone.runner collate "C" and rdq._may_change_runner(r);
+  delete from rdq.runner r where r.runner = runner_gone.runner collate "C" and rdq._may_change_runner(r) returning r.* into gone;
+  if found then
+    perform rdq._wake_others(gone.queues);
+  end if;
 exception when lock_not_available then
   perform rdq._refuse_busy(format('the entry of runner "%s"', left(runner, 60)));
 end
 $$;
 
 comment on function rdq.runner_gone(text) is
-'Removes a runner that has stopped from `rdq.runners`. The entry of another role is removed only if it has not been
-seen for 30 seconds. Errors: RD010.';
+'Removes a runner that has stopped from `rdq.runners`, and wakes the other workers of its queues. The entry of another
+role is removed only if it has not been seen for 30 seconds. Errors: RD010.';
+
+create or replace function rdq.wake_workers(queues text[]) returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  perform rdq._wake_others(queues collate "C");
+end
+$$;
+
+comment on function rdq.wake_workers(text[]) is
+'Wakes the idle workers of those of these queues in which tasks wait; null means all. A report announces neither a
+retry nor a free place in a lane, because its worker claims again. So call this after each report once you have stopped
+claiming. Queues that do not exist, or in which you may not work, are left out.';
+
+create or replace function rdq._wake_others(queues text[]) returns void
+language plpgsql
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  patterns constant text[] := rdq._queue_patterns('worker');
+begin
+  perform rdq._wake_workers(array(
+    select q.queue
+    from rdq.queue q
+    cross join lateral rdq._oldest(q.queue) o
+    where coalesce(q.queue = any (queues), true) and rdq._permitted(q.queue, patterns) and coalesce(o.due_at, o.turn_at) is not null
+  ));
+end
+$$;
+
+comment on function rdq._wake_others(text[]) is 'Does the work of wake_workers().';
 
 -- alive comes first, so that a new column of rdq.runner can be added at the end.
 create or replace view rdq._runner as
@@ -23350,7 +24488,17 @@ comment on view rdq.queues is
 'The queues and their settings. A null `ladder`, `handler_timeout` or `give_up_after` means none; a null
 `keep_succeeded` or `keep_dead` means for ever. A null `max_running`, `lane_max_running`, `lane_per_second` or
 `breaker` means no such limit; a null `lane_burst` is a tenth of the rate, rounded up. A null `on_dead` or `on_event`
-means no such events.';
+means no such events. `dedupe_while` is in `rdq.queue_settings`.';
+
+create or replace view rdq.queue_settings with (security_barrier) as
+select q.queue, to_jsonb(q) - '{queue,paused_at,pause_reason,created_at}'::text[] || '{"dedupe_while": "live"}' || coalesce(
+  (select jsonb_object_agg(s.setting, s.value) from rdq.queue_setting s where s.queue = q.queue), '{}'
+) as settings
+from rdq.queues q;
+
+comment on view rdq.queue_settings is
+'All settings of each queue as one JSON object, whose keys are those of `rdq.alter_queue`. Nulls mean what they mean in
+`rdq.queues`.';
 
 create or replace view rdq.tasks with (security_barrier) as
 select
@@ -23985,8 +25133,8 @@ begin
       ) c
       union all
       select 'task', k.task_id::text, k.queue, 'dedupe_key'
-      from rdq.dedupe k
-      where k.queue = any (queues) and k.key_hash = sha256(convert_to(term, 'UTF8'))
+      from unnest(queues) q (queue)
+      cross join lateral rdq._holders(q.queue, sha256(convert_to(term, 'UTF8'))) k
       union all
       select 'task', t.id::text, t.queue, 'id' from rdq.task t where t.id between lowest and highest and t.queue = any (queues)
       limit max_rows
@@ -24266,6 +25414,7 @@ begin
     when w.cause = 'breaker' then jsonb_build_object('breaker', s.breaker, 'state', (select h.state from rdq.lane_health(task.queue, task.lane) h))
     when w.cause in ('dead_head', 'order') then jsonb_build_object('head_task_id', s.head_task_id)
     when w.cause = 'max_running' then jsonb_build_object('max_running', s.max_running, 'running', s.running)
+    when w.cause = 'key' then jsonb_build_object('running_task_id', rdq._running_with_key(task.id))
     when w.cause = 'rate' then jsonb_build_object('per_second', s.per_second, 'burst', s.burst)
     else '{}'
   end)
@@ -24279,6 +25428,7 @@ comment on function rdq.why_waiting(uuid) is
 'Says why a task is not running: a row for each cause, and none if the task is not `PENDING`. `until` is the time at
 which the cause ends by itself, if that is known. The causes are those of `blocked_by` in the view `rdq.lanes`, and:
 
+- `key`: another task with its dedupe key is running, in a queue whose `dedupe_while` is `waiting`
 - `scheduled`: its `run_at` has not come
 - `backoff`: it waits for its next attempt
 - `ready`: nothing holds it back, and it waits for a worker
@@ -24349,11 +25499,13 @@ as $$
 declare
   ticket constant rdq.due := (select d from rdq.due d where d.task_id = _causes_of_waiting.task_id);
   settings rdq.queue;
+  is_behind_key boolean;
 begin
   if ticket.task_id is null then
     return;
   end if;
   settings := rdq._queue(ticket.queue);
+  is_behind_key := rdq._dedupes_waiting(array[ticket.queue]) <> '{}' and rdq._running_with_key(ticket.task_id) is not null;
   return query
   select c.cause, c.until
   from (
@@ -24366,9 +25518,12 @@ begin
     end, b.until
     from rdq._lane_block(settings, ticket.lane_id) b
     union all
+    select 'key', null where is_behind_key
+    union all
     select case when h.first_no is null then 'scheduled' else 'backoff' end, ticket.due_at
     from rdq._tally(ticket.task_id, ticket.life, true) h
-    where ticket.due_at > clock_timestamp()
+    -- Claims put a task back for a moment while its key is in use.
+    where ticket.due_at > clock_timestamp() + case when is_behind_key then interval '1 second' else '0' end
   ) c (cause, until)
   where c.cause is not null;
   if not found then
@@ -24378,6 +25533,26 @@ end
 $$;
 
 comment on function rdq._causes_of_waiting(uuid) is 'Returns the causes of why_waiting(), those of the queue first.';
+
+create or replace function rdq._running_with_key(task_id uuid) returns uuid
+language sql stable
+as $$
+  select o.task_id
+  from rdq.task t
+  cross join lateral (
+    select h.task_id
+    from rdq._holders(t.queue, sha256(convert_to(t.dedupe_key, 'UTF8'))) h
+    where (select true from rdq.lease l where l.task_id = h.task_id)
+    union all
+    select s.task_id
+    from rdq.stopping s
+    where s.queue = t.queue and s.expires_at > clock_timestamp() and (select k.dedupe_key from rdq.task k where k.id = s.task_id) = t.dedupe_key
+  ) o
+  where t.id = _running_with_key.task_id
+  limit 1
+$$;
+
+comment on function rdq._running_with_key(uuid) is 'Returns a task that has the dedupe key of this one, and whose handler may be running.';
 
 create or replace function rdq._lane_block(
   settings rdq.queue,
@@ -24446,6 +25621,103 @@ end
 $$;
 
 comment on function rdq._lanes_with_dead(text, integer) is 'Returns lanes of a queue that have a dead letter that blocks.';
+
+-- Running: how long the attempts in flight have taken so far, and which of them seem to hang.
+--
+-- A worker renews the lease of a handler that hangs, so only its age gives such an attempt away. No one limit suits both a
+-- thumbnail and a backup, so an attempt is compared with the latest successes of its own handler.
+
+create or replace view rdq.running_tasks with (security_barrier) as
+select l.task_id, l.queue, t.handler, t.lane, l.runner, l.claimed_at, statement_timestamp() - l.claimed_at as attempt_age
+from rdq.lease l
+left join rdq.task t on t.id = l.task_id
+where l.expires_at < rdq._sent_from() and (
+  (select rdq._queue_patterns('viewer')) is null or l.queue like any ((select rdq._queue_patterns('viewer'))::text[])
+);
+
+comment on view rdq.running_tasks is
+'The tasks that workers hold: who holds each, since when, and for how long that is (`attempt_age`). A message that is back at
+its broker is `IN_FLIGHT` too, but is not here.';
+
+create or replace function rdq._renewed_leases(queue text) returns setof rdq.lease
+language sql stable
+-- Inlined into its callers. Reads lease_by_expiry.
+as $$
+  select l.*
+  from rdq.lease l
+  where l.queue = _renewed_leases.queue and l.expires_at > statement_timestamp() and l.expires_at < rdq._sent_from()
+$$;
+
+comment on function rdq._renewed_leases(text) is 'Returns the leases of a queue that have neither expired nor been sent to a broker.';
+
+create or replace function rdq._long_attempts(settings rdq.queue)
+returns table (task_id uuid, handler text, runner text, age interval, usual interval, is_hung boolean)
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  long_ago constant timestamptz := statement_timestamp() - interval '5 minutes';
+begin
+  -- An intake holds a task only to send it.
+  if not exists (select from rdq._renewed_leases(settings.queue) l where l.claimed_at < long_ago) or rdq._returns(settings.queue) then
+    return;
+  end if;
+  return query
+  with old as materialized (
+    select l.task_id, (select t.handler from rdq.task t where t.id = l.task_id) as handler, l.runner, l.claimed_at
+    from (select l.* from rdq._renewed_leases(settings.queue) l where l.claimed_at < long_ago order by l.claimed_at limit 1001) l
+  ),
+  -- The latest successes may all be of other handlers, so those from before the oldest attempt are read too.
+  history as materialized (
+    select s.handler, count(distinct s.task_id) as successes, max(s.finished_at - s.started_at) as longest
+    from (select unnest(array[min(o.claimed_at), 'infinity']) from old o) m (moment)
+    cross join lateral rdq._successes_around(settings.queue, m.moment, 500, 0) s
+    group by s.handler
+  )
+  select
+    o.task_id, o.handler, o.runner, a.age, case when h.successes >= 5 then h.longest end,
+    coalesce(h.successes, 0) >= 5 or a.age > greatest(interval '1 day', settings.handler_timeout)
+  from old o
+  left join history h on h.handler = o.handler
+  cross join lateral (select statement_timestamp() - o.claimed_at as age) a
+  where (a.age <= 10 * h.longest) is not true;
+end
+$$;
+
+comment on function rdq._long_attempts(rdq.queue) is
+'Returns those of the 1,001 oldest attempts of a queue that have run for five minutes, and ten times as long as any known success
+of their handler. usual is the longest of these successes, if there are five. Without it, an attempt counts as hung only after a
+day, or after the handler_timeout if that is longer.';
+
+create or replace function rdq._successes_around(queue text, moment timestamptz, earlier integer, later integer)
+returns table (task_id uuid, handler text, runner text, started_at timestamptz, finished_at timestamptz)
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  -- Reads attempt_by_success in both directions.
+  return query
+  with success as not materialized (
+    select a.* from rdq.attempt a where a.queue = _successes_around.queue collate "C" and a.outcome = 'SUCCEEDED'
+  )
+  select a.task_id, (select t.handler from rdq.task t where t.id = a.task_id), a.runner, a.started_at, a.finished_at
+  from (
+    (select s.* from success s where s.finished_at <= moment order by s.finished_at desc limit earlier)
+    union all
+    (select s.* from success s where s.finished_at > moment order by s.finished_at limit later)
+  ) a;
+end
+$$;
+
+comment on function rdq._successes_around(text, timestamptz, integer, integer) is
+'Returns so many successes of a queue that ended until a moment, and so many that ended after it: the nearest of each.';
 
 -- Recent stats: the numbers of rdq.queue_stats, for callers that ask often.
 --
@@ -24596,6 +25868,82 @@ comment on function rdq.queue_overview() is
 'Returns what `rdq.recent_queue_stats` does, and the last four columns of the view `rdq.queue_stats`: retrying tasks and
 recent successes. These too are of the time `counted_at`.';
 
+create or replace function rdq.queue_health(exact boolean default false)
+returns table (queue text, failed bigint, cancelled bigint, oldest_failed_age interval, oldest_attempt_age interval, hung bigint)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := statement_timestamp();
+  stored constant rdq.queue_count := case when exact is not true then rdq._stored_count() end;
+  patterns constant text[] := rdq._queue_patterns('viewer');
+begin
+  return query
+  select
+    q.queue, d.failed, d.cancelled, moment - d.oldest_failed_at, moment - l.claimed_at,
+    (select count(*) from rdq._long_attempts(q) a where a.is_hung)
+  from rdq.queue q
+  left join jsonb_array_elements(stored.counts) s (counts) on s.counts ->> 'queue' = q.queue
+  -- A count that an earlier version has stored lacks these numbers.
+  cross join lateral jsonb_to_record(case when s.counts ? 'failed' then s.counts else to_jsonb(rdq._count_dead(q.queue)) end)
+    d (failed bigint, cancelled bigint, oldest_failed_at timestamptz)
+  cross join lateral (select min(l.claimed_at) as claimed_at from rdq._renewed_leases(q.queue) l) l
+  where rdq._permitted(q.queue, patterns);
+end
+$$;
+
+comment on function rdq.queue_health(boolean) is
+'Returns for each queue the numbers that say whether it needs a person.
+
+- `failed`, `cancelled`: its dead letters, told apart. `oldest_failed_age` is the age of the oldest that was not cancelled.
+  Unless you ask for `exact` ones, these three are as recent as the counts of `rdq.recent_queue_stats`.
+- `oldest_attempt_age`: how long the oldest of `rdq.running_tasks` has run. Expired leases do not count.
+- `hung`: attempts that have run for five minutes, and ten times as long as any recent success of their handler; counted up to
+  1,001. It compares with up to 1,000 successes of the queue. If fewer than five are of that handler, an attempt must also have
+  run for a day, and for the queue''s `handler_timeout`.';
+
+create or replace function rdq._count_dead(queue text, out failed bigint, out cancelled bigint, out oldest_failed_at timestamptz)
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  -- Reads only dead_by_cause, because no other index has this order.
+  select count(*) filter (where d.reason <> 'CANCELLED'), count(*) filter (where d.reason = 'CANCELLED')
+  into failed, cancelled
+  from (select d.reason from rdq.dead d where d.queue = _count_dead.queue collate "C" order by d.fingerprint, d.reason) d;
+  oldest_failed_at := (select d.dead_at from rdq._failed_since(queue, '-infinity', null) d where failed > 0 limit 1);
+end
+$$;
+
+comment on function rdq._count_dead(text) is 'Counts the dead letters of a queue that were cancelled and the others, and finds the oldest of these.';
+
+create or replace function rdq._failed_since(queue text, since timestamptz, looks integer) returns table (dead_at timestamptz)
+language sql stable
+-- Inlined. Reads dead_by_queue. The condition on the queue is not an equality, because dead_by_time would have the order too.
+as $$
+  select d.dead_at
+  from (
+    select d.dead_at, d.reason
+    from rdq.dead d
+    where d.queue = any (array[_failed_since.queue collate "C"]) and d.dead_at > since
+    order by d.queue, d.dead_at
+    limit looks
+  ) d
+  where d.reason <> 'CANCELLED'
+$$;
+
+comment on function rdq._failed_since(text, timestamptz, integer) is
+'Looks at so many dead letters of a queue from a time on, the oldest first, and returns those that were not cancelled.';
+
 create or replace function rdq.refresh_queue_stats() returns void
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
@@ -24622,9 +25970,12 @@ begin
   -- Locks before it starts the clock, so that waiting for a lock does not count.
   lock table rdq.queue, rdq.due, rdq.dead, rdq.attempt in access share mode;
   -- Nor does planning, which in a new session takes longer than counting a small queue.
-  perform rdq._activity('');
+  perform rdq._activity(''), rdq._count_dead('');
   began_at := clock_timestamp();
-  counts := (select coalesce(jsonb_agg(to_jsonb(c) || to_jsonb(rdq._activity(c.queue))), '[]') from rdq._queue_counts c);
+  counts := (
+    select coalesce(jsonb_agg(to_jsonb(c) || to_jsonb(rdq._activity(c.queue)) || to_jsonb(rdq._count_dead(c.queue))), '[]')
+    from rdq._queue_counts c
+  );
   took := clock_timestamp() - began_at;
   delete from rdq.queue_count;
   if took >= rdq._slow_count() then
@@ -24660,6 +26011,189 @@ return interval '20 milliseconds';
 comment on function rdq._slow_count() is
 'Returns from which duration on counting the tasks is so slow that the result is stored.';
 
+-- Failing runners: finds a worker that fails where others succeed, as one does that lacks a certificate or a handler.
+--
+-- Nothing is stored for this. Failed attempts have no index by time, so they are found through the latest tasks in each
+-- state. Each handler is judged by itself, in two steps:
+--
+--   suspects    Going back from a runner's latest attempt, a failure scores 1 and a success -3. It is a suspect if the
+--               score reaches 10 before it falls to -9. So three successes in a row clear it.
+--   witnesses   The other runners must have succeeded meanwhile, and seldom have failed. That rules out an outage. One
+--               that came only after the suspect's last failure is no witness, because an outage may have ended by then.
+
+create or replace function rdq.failing_runners(queue text default null)
+returns table (
+  queue text, handler text, runner text, attempts bigint, failures bigint, other_attempts bigint, other_failures bigint,
+  first_failed_at timestamptz, last_failed_at timestamptz, sample_task_id uuid, fingerprints text[], summary text
+)
+language sql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+  select q.queue, f.*
+  from rdq._visible(jsonb_strip_nulls(jsonb_build_object('queue', queue))) v (filter)
+  cross join unnest(coalesce(rdq._queues_within(v.filter, rdq._queue_patterns('viewer')), array(select q.queue from rdq.queue q))) q (queue)
+  cross join lateral rdq._failing_runners(q.queue collate "C", statement_timestamp() - interval '1 day') f
+  order by q.queue collate "C", f.failures desc, f.runner collate "C", f.handler collate "C"
+$$;
+
+comment on function rdq.failing_runners(text) is
+'Returns the runners that have failed in the last day where others succeeded: a row for each queue, handler and runner, and at
+most twenty for a queue. A runner is listed from about ten failed tasks in a row, until it has succeeded three times in a row.
+Releases and expired leases count as failures, unless they came all at once, as at a shutdown or a crash.
+
+- `attempts`, `failures`: its own, since it began to fail
+- `other_attempts`, `other_failures`: those of healthy runners for the same handler, at about the time of its last failure
+- `fingerprints`: the causes of its last twenty failures
+- `summary`: all this in a sentence, with the last error
+
+The counts come from a sample: some 500 tasks in each state, and the retried ones among the latest 5,000 successes. So in a busy
+queue a runner leaves the list soon after its tasks have succeeded elsewhere, and a queue that keeps no successes has no rows.
+
+Errors: RD001, RD007.';
+
+create or replace function rdq._failing_runners(queue text, since timestamptz)
+returns table (
+  handler text, runner text, attempts bigint, failures bigint, other_attempts bigint, other_failures bigint,
+  first_failed_at timestamptz, last_failed_at timestamptz, sample_task_id uuid, fingerprints text[], summary text
+)
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  -- Without a success there is no witness. What goes back to a broker is failed by its consumer, not by the intake.
+  if rdq._returns(queue)
+    or not exists (select from rdq._successes_around(queue, 'infinity', 1, 0) s where s.finished_at > since and s.runner is not null)
+  then
+    return;
+  end if;
+  return query
+  with failure as materialized (
+    select f.task_id, f.handler collate "C", f.runner collate "C", f.started_at, f.finished_at, f.outcome, f.attempt_no
+    from rdq._latest_failures(queue, since) f
+  ),
+  seen as materialized (
+    select f.* from failure f
+    union all
+    select s.*, 'SUCCEEDED', null
+    from rdq._successes_around(queue, 'infinity', 1000, 0) s
+    where exists (select from failure f group by f.handler, f.runner having count(*) >= 10)
+  ),
+  scored as (
+    select s.*, min(s.score) over (partition by s.handler, s.runner order by s.place) as lowest
+    from (
+      select s.*, row_number() over back as place, sum(case s.outcome when 'SUCCEEDED' then -3 else 1 end) over back as score
+      from seen s
+      window back as (partition by s.handler, s.runner order by s.finished_at desc, s.task_id rows unbounded preceding)
+    ) s
+  ),
+  suspect as materialized (
+    select
+      s.handler, s.runner, s.peak as attempts, count(*) as failures, min(s.finished_at) as first_at, max(s.finished_at) as last_at,
+      (array_agg(s.task_id order by s.place))[:20] as ids, (array_agg(s.attempt_no order by s.place))[:20] as numbers
+    from (
+      select s.*, first_value(s.place) over (partition by s.handler, s.runner order by s.score desc, s.place) as peak
+      from scored s
+      where s.lowest > -9
+    ) s
+    where s.place <= s.peak and s.outcome <> 'SUCCEEDED'
+    group by s.handler, s.runner, s.peak
+    having max(s.score) >= 10 and count(distinct s.task_id) >= 10 and (
+      count(*) filter (where s.outcome = 'FAILED') >= 10
+      -- A runner that stops or dies lets go of many tasks too, but claims no more afterwards.
+      or max(s.started_at) > min(s.finished_at) filter (where s.outcome <> 'FAILED')
+    )
+  )
+  select
+    s.handler, s.runner, s.attempts, s.failures, w.attempts, w.failures, s.first_at, s.last_at, s.ids[1], e.prints,
+    format('runner %s fails where others succeed: %s of its last %s attempts of handler %s, against %s of %s on other runners; the last one %s ago%s',
+      rdq._one_line(s.runner), s.failures, s.attempts, s.handler, w.failures, w.attempts,
+      rdq._in_words(statement_timestamp() - s.last_at), ': ' || nullif(rdq._one_line(e.error), ''))
+  from (select s.* from suspect s order by s.last_at desc limit 20) s
+  cross join lateral (
+    select count(*) as attempts, count(*) filter (where w.outcome <> 'SUCCEEDED') as failures,
+      count(*) filter (where w.outcome = 'SUCCEEDED' and w.finished_at >= s.first_at) as successes
+    from (
+      select
+        w.outcome, w.finished_at,
+        row_number() over (partition by w.finished_at > s.last_at order by greatest(w.finished_at - s.last_at, s.last_at - w.finished_at)) as place
+      from (
+        select
+          w.*, min(w.started_at) over (partition by w.runner) as came_at,
+          bool_or(w.handler = s.handler and w.outcome = 'SUCCEEDED') over (partition by w.runner) as can_succeed
+        from (select a.* from seen a union select a.*, 'SUCCEEDED', null from rdq._successes_around(queue, s.last_at, 100, 100) a) w
+      ) w
+      where w.handler = s.handler and w.outcome <> 'RELEASED' and w.can_succeed
+        and w.runner not in (select o.runner from suspect o where o.handler = s.handler)
+        and least(w.came_at, (select r.started_at from rdq.runner r where r.runner = w.runner)) <= s.last_at
+    ) w
+    -- The ten nearest before and after the last failure, and up to a hundred from while the suspect was failing.
+    where w.place <= case when w.finished_at between s.first_at and s.last_at then 100 else 10 end
+  ) w
+  cross join lateral (
+    select
+      array_agg(distinct rdq._cause_of(s.handler, a, null)) as prints,
+      min(concat_ws(': ', coalesce(a.error_type, nullif(a.outcome, 'FAILED')), left(a.message, 200))) filter (where f.place = 1) as error
+    from unnest(s.ids, s.numbers) with ordinality f (task_id, attempt_no, place)
+    join rdq.attempt a on (a.task_id, a.attempt_no) = (f.task_id, f.attempt_no)
+  ) e
+  where w.successes >= 5 and 4 * w.failures <= w.attempts
+    and rdq._is_more_frequent(s.failures, s.attempts::integer, w.failures, w.attempts::integer);
+end
+$$;
+
+comment on function rdq._failing_runners(text, timestamptz) is 'Does the work of failing_runners() for one queue, and the failures since a time.';
+
+create or replace function rdq._latest_failures(queue text, since timestamptz)
+returns table (
+  task_id uuid, handler text, runner text, started_at timestamptz, finished_at timestamptz, outcome text, attempt_no integer
+)
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+#variable_conflict use_variable
+begin
+  return query
+  with success as (
+    select a.task_id, a.attempt_no
+    from rdq.attempt a
+    where a.queue = queue collate "C" and a.outcome = 'SUCCEEDED' and a.finished_at > since
+    order by a.finished_at desc
+    limit 5000
+  )
+  select k.task_id, t.handler, a.runner, a.started_at, a.finished_at, a.outcome, a.attempt_no
+  from (
+    (select s.task_id from success s where s.attempt_no > 1 limit 500)
+    union all
+    select d.task_id from rdq._tried_tasks(queue collate "C", statement_timestamp(), 500) d
+    union all
+    select l.task_id from (select l.* from rdq._renewed_leases(queue collate "C") l limit 500) l where l.attempt_no > 1
+    union all (
+      -- Only dead_by_queue has this order.
+      select d.task_id
+      from rdq.dead d
+      where d.queue = any (array[queue collate "C"]) and d.dead_at > since
+      order by d.queue desc, d.dead_at desc
+      limit 500
+    )
+  ) k
+  cross join lateral (select t.handler from rdq.task t where t.id = k.task_id limit 1) t
+  cross join lateral (select a.* from rdq.attempt a where a.task_id = k.task_id order by a.attempt_no desc limit 5) a
+  where a.queue = queue collate "C" and a.finished_at > since and a.started_at is not null and a.outcome <> 'SUCCEEDED'
+    -- A release with a token is a cancel.
+    and (a.outcome <> 'RELEASED' or a.claim_token is null);
+end
+$$;
+
+comment on function rdq._latest_failures(text, timestamptz) is
+'Returns a sample of the attempts in a queue that have ended without success since a time.';
+
 -- Doctor: finds what is wrong with this installation, and says what to do.
 --
 -- Each finding has a subject, and advice that can be pasted: a statement, or a shell command, with a remark after "--"
@@ -24667,7 +26201,7 @@ comment on function rdq._slow_count() is
 --
 -- A viewer is told about the queues that it may see, and about the server. Only those who may see every queue are told
 -- about roles. The doctor reads no whole table, unless it is asked to. It searches the tables of rdq by index, and
--- counts nothing beyond a thousand.
+-- counts nothing beyond a thousand. A cancel is no failure, so it does not speak of cancelled tasks unless they are in the way.
 
 create or replace function rdq.doctor(deep boolean default false)
 returns table (severity text, subject text, finding text, advice text)
@@ -24707,6 +26241,9 @@ as $$
   cross join lateral (
     select * from rdq._doctor_waiting(v.patterns)
     union all select * from rdq._doctor_retrying(v.patterns)
+    union all select * from rdq._doctor_hung(v.patterns)
+    union all select * from rdq._doctor_failing_runners(v.patterns)
+    union all select * from rdq._doctor_schedules(v.patterns)
     union all select * from rdq._doctor_lanes(v.patterns, deep)
     union all select * from rdq._doctor_clock(v.patterns, deep)
     union all select * from rdq._doctor_upkeep(v.patterns)
@@ -24797,6 +26334,11 @@ as $$
     from rdq.queue q
     cross join lateral (select o.due_at, o.laned_at, o.expires_at from rdq._oldest(q.queue) o offset 0) o
     where rdq._permitted(q.queue, patterns)
+  ),
+  held as materialized (
+    select h.*
+    from (select array_agg(q.queue) from queue q where q.due_for > interval '5 minutes' having count(*) > 0) w (queues)
+    cross join lateral rdq._held_slots(w.queues, patterns) h
   )
   select
     'warning', q.queue,
@@ -24804,15 +26346,17 @@ as $$
       when q.unlaned_for
         then format('%s due, the oldest for %s, %s', rdq._due_tasks(q.queue, false), rdq._in_words(ready.span), w.finding)
       else format('a lane has been waiting for a worker for %s, %s', rdq._in_words(ready.span), w.finding)
-    end,
-    case when w.alive > 0
-      then format('select * from rdq.runners where queues is null or %L = any (queues);  -- if all are busy, start another or raise its --concurrency', q.queue)
+    end || coalesce(h.finding, ''),
+    case
+      when h.advice is not null then h.advice
+      when w.alive > 0 then format('select * from rdq.runners where queues is null or %L = any (queues);  -- if all are busy, start another or raise its --concurrency', q.queue)
       else format('select * from rdq.runners where alive;'
         '  -- then, in a shell: rdq-runner run --queue %s --handlers myapp.handlers  # the module with your handlers', q.queue)
     end
   from queue q
   cross join lateral rdq._workers_of(q.queue) w
   cross join lateral (select greatest(q.unlaned_for, q.lanes_for) as span) ready
+  left join held h on h.queue = q.queue
   where q.blocked_by is null and ready.span > interval '1 minute'
     -- _doctor_sources() reports those that wait for an intake.
     and not rdq._returns(q.queue)
@@ -24820,10 +26364,12 @@ as $$
   union all
   select
     'info', q.queue,
-    format('%s due, the oldest for %s, while the queue has reached its max_running of %s',
-      rdq._due_tasks(q.queue, true), rdq._in_words(q.due_for), q.max_running),
-    format('select rdq.alter_queue(%L, ''{"max_running": %s}'');  -- only if what the tasks call can take more', q.queue, 2 * q.max_running)
+    format('%s due, the oldest for %s, while the queue has reached its max_running of %s%s',
+      rdq._due_tasks(q.queue, true), rdq._in_words(q.due_for), q.max_running, h.finding),
+    coalesce(h.advice,
+      format('select rdq.alter_queue(%L, ''{"max_running": %s}'');  -- only if what the tasks call can take more', q.queue, 2 * q.max_running))
   from queue q
+  left join held h on h.queue = q.queue
   where q.blocked_by = 'queue_max_running' and q.due_for > interval '5 minutes'
   union all
   select
@@ -25037,13 +26583,17 @@ as $$
   )
   select
     'info', q.queue,
-    format('%s, the oldest for %s%s', rdq._counted(rdq._dead_letters_since(q.queue, '-infinity'), 'dead letter', 'dead letters'),
-      rdq._in_words(q.dead_for),
-      '; growing: ' || rdq._counted(nullif(fresh, 0), 'died', 'died') || ' in the last five minutes'),
+    -- The times are among those of cancelled tasks, so the search for them may give up.
+    concat(rdq._counted(failed, 'dead letter', 'dead letters'),
+      ', the oldest for ' || (select rdq._in_words(statement_timestamp() - d.dead_at) from rdq._failed_since(q.queue, '-infinity', 5000) d limit 1),
+      '; growing: ' || (
+        select rdq._counted(nullif(count(*), 0), 'died', 'died')
+        from (select from rdq._failed_since(q.queue, statement_timestamp() - interval '5 minutes', 5000) limit 1001) d
+      ) || ' in the last five minutes'),
     format('select * from rdq.causes where queue = %L;', q.queue)
   from queue q
-  cross join lateral rdq._dead_letters_since(q.queue, statement_timestamp() - interval '5 minutes') fresh
-  where q.dead_for is not null
+  cross join lateral rdq._failed_letters(q.queue) failed
+  where q.dead_for is not null and failed > 0
   union all
   select
     'info', q.queue, 'dead letters or notes have fingerprints of an earlier version, so one fault can look like two causes',
@@ -25067,23 +26617,39 @@ $$;
 comment on function rdq._doctor_ended(text[]) is
 'Finds queues that have dead letters, old fingerprints, or ended tasks that should have been deleted by now.';
 
-create or replace function rdq._dead_letters_since(queue text, since timestamptz) returns bigint
-language sql stable
--- Runs with the settings of _doctor_ended(), and reads dead_by_queue as that does.
+create or replace function rdq._failed_letters(queue text) returns bigint
+language plpgsql stable
+-- Runs with the settings of _doctor_ended().
 as $$
-  select count(*)
-  from (
-    select
-    from rdq.dead d
-    where (d.queue, d.dead_at) > (_dead_letters_since.queue, since)
-      and (d.queue, d.dead_at) <= (_dead_letters_since.queue, 'infinity'::timestamptz)
-    order by d.queue, d.dead_at
-    limit 1001
-  ) d
+declare
+  failed bigint := 0;
+  after text collate "C" := '';
+  letter record;
+begin
+  -- Reads dead_by_cause, in which the cancelled tasks of a fingerprint lie together, and jumps over them.
+  <<jumps>>
+  for jump in 1 .. 1000 loop
+    for letter in
+      select d.fingerprint, d.reason
+      from rdq.dead d
+      where (d.queue, d.fingerprint, d.reason) > (_failed_letters.queue collate "C", after, 'CANCELLED')
+        and d.queue <= _failed_letters.queue collate "C"
+      order by d.queue, d.fingerprint, d.reason
+      limit 1001
+    loop
+      after := letter.fingerprint;
+      continue jumps when letter.reason = 'CANCELLED';
+      failed := failed + 1;
+      exit when failed > 1000;
+    end loop;
+    exit;
+  end loop;
+  return failed;
+end
 $$;
 
-comment on function rdq._dead_letters_since(text, timestamptz) is
-'Counts the dead letters of a queue that died since a time; 1001 means more than a thousand.';
+comment on function rdq._failed_letters(text) is
+'Counts the dead letters of a queue that were not cancelled; 1001 means more than a thousand.';
 
 create or replace function rdq._doctor_redrives(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
@@ -25202,10 +26768,10 @@ as $$
       rdq._in_words(statement_timestamp() - max(n.finished_at)), rdq._one_line((array_agg(n.message order by n.finished_at desc))[1])),
     'select * from rdq.runners where alive;  -- start a runner that has the handler; or redrive the tasks with to_handler once they are dead'
   from (
-    select q.queue, t.handler, r.message, r.finished_at
+    -- Only the few that were handed back cost a look at their task.
+    select q.queue, (select t.handler from rdq.task t where t.id = d.task_id) as handler, r.message, r.finished_at
     from rdq.queue q
     cross join lateral rdq._tried_tasks(q.queue, statement_timestamp() - interval '1 minute', 50) d
-    cross join lateral (select t.handler from rdq.task t where t.id = d.task_id limit 1) t
     cross join lateral (
       select (array_agg(a.message order by a.attempt_no desc))[1] as message, max(a.finished_at) as finished_at
       from (
@@ -25415,6 +26981,131 @@ $$;
 
 comment on function rdq._doctor_tickets(text[]) is
 'Finds tickets without a task, tasks without a ticket, and tasks with two. It reads every task.';
+
+-- Doctor, the attempts: finds those that hang, runners that fail them, and schedules that allow fewer than they seem to.
+
+create or replace function rdq._doctor_hung(patterns text[])
+returns table (severity text, subject text, finding text, advice text)
+language sql stable
+as $$
+  select
+    'warning', q.queue,
+    format('%s of handler %s %s to hang: task %s has run for %s on %s, %s', rdq._counted(a.attempts, 'attempt', 'attempts'), a.handler,
+      case a.attempts when 1 then 'seems' else 'seem' end, a.task_id, rdq._in_words(a.age), rdq._one_line(a.runner),
+      coalesce('while recent successes took at most ' || rdq._in_words(a.usual + interval '1 second'),
+        'and too few have succeeded to say what is usual')),
+    rdq._advice_if_hung(q.queue)
+  from rdq.queue q
+  cross join lateral (
+    select distinct on (attempts, a.handler) a.*, count(*) over (partition by a.handler) as attempts
+    from rdq._long_attempts(q) a
+    where a.is_hung
+    order by attempts desc, a.handler, a.age desc, a.task_id
+    limit 3
+  ) a
+  where rdq._permitted(q.queue, patterns)
+$$;
+
+comment on function rdq._doctor_hung(text[]) is 'Finds handlers whose attempts hang: the three with the most in each queue.';
+
+create or replace function rdq._advice_if_hung(queue text) returns text
+language sql stable
+return format('select * from rdq.running_tasks where queue = %L order by claimed_at;'
+  '  -- if they hang, restart their runners, which hands the tasks back, and give the queue a handler_timeout', queue);
+
+comment on function rdq._advice_if_hung(text) is 'Says what to do about the long attempts of a queue.';
+
+create or replace function rdq._held_slots(queues text[], patterns text[]) returns table (queue text, finding text, advice text)
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return query
+  with attempt as materialized (
+    select q.queue, a.*
+    from rdq.queue q
+    cross join lateral rdq._long_attempts(q) a
+    where rdq._permitted(q.queue, patterns)
+  ),
+  running as materialized (
+    select q.queue, l.runner, count(*) as attempts
+    from rdq.queue q
+    cross join lateral (select l.runner from rdq._renewed_leases(q.queue) l limit 1001) l
+    where rdq._permitted(q.queue, patterns)
+    group by 1, 2
+  )
+  select
+    w.queue, format('; %s of %s running attempts %s, such as task %s of handler %s%s', a.long, r.attempts,
+      case when a.is_hung then 'seem to hang' else 'have run for over five minutes, and may hang' end, a.task_id, a.handler, ' in queue ' || nullif(a.queue, w.queue)),
+    rdq._advice_if_hung(a.queue)
+  from (select unnest(queues) collate "C") w (queue)
+  -- A runner shares its slots between its queues, so what hangs in one holds up the others.
+  cross join lateral (select array(select r.runner from rdq._runner r where r.alive and (r.queues is null or w.queue = any (r.queues))) offset 0) s (runners)
+  cross join lateral (
+    select a.*, count(*) over () as long
+    from attempt a
+    where a.queue = w.queue or a.runner = any (s.runners)
+    order by a.is_hung desc, a.age desc, a.task_id
+    limit 1
+  ) a
+  cross join lateral (select sum(r.attempts) as attempts from running r where r.queue = w.queue or r.runner = any (s.runners)) r
+  where 2 * a.long >= r.attempts;
+end
+$$;
+
+comment on function rdq._held_slots(text[], text[]) is
+'Returns those of some queues whose workers spend half or more of their attempts on some that hang, or that have run for five
+minutes without a precedent. More slots may not help them for long. finding continues a sentence about the tasks that wait.';
+
+create or replace function rdq._doctor_failing_runners(patterns text[])
+returns table (severity text, subject text, finding text, advice text)
+language sql stable
+as $$
+  select
+    -- It may have been replaced.
+    case when f.last_failed_at > statement_timestamp() - interval '5 minutes' or (select r.alive from rdq._runner r where r.runner = f.runner collate "C")
+      then 'warning' else 'info'
+    end,
+    q.queue, f.summary,
+    format('select * from rdq.history(%L);  -- shows one failure; stop that runner if it still runs, and compare its code, files and network with those of the others', f.sample_task_id)
+  from rdq.queue q
+  cross join lateral rdq._failing_runners(q.queue, statement_timestamp() - interval '1 hour') f
+  where rdq._permitted(q.queue, patterns)
+$$;
+
+comment on function rdq._doctor_failing_runners(text[]) is 'Finds runners that have failed in the last hour where others succeeded.';
+
+create or replace function rdq._doctor_schedules(patterns text[])
+returns table (severity text, subject text, finding text, advice text)
+language sql stable
+as $$
+  select
+    'warning', q.queue,
+    format('its schedule has %s attempts in %s, but a 502, a 504, a timeout or any unclassified error ends a task after %s attempts in %s, '
+      'because of ambiguous_attempts', q.max_attempts, rdq._in_words(s.whole), q.ambiguous_attempts, rdq._in_words(s.reached)),
+    format('select rdq.alter_queue(%L, ''{"ambiguous_attempts": %s}'');'
+      '  -- only if a repeat does no harm, since such an attempt may have done its work', q.queue, q.max_attempts)
+  from rdq.queue q
+  cross join jsonb_to_record(rdq._default_settings()) usual (max_attempts integer, ambiguous_attempts integer)
+  cross join lateral (
+    select sum(d.delay) as whole, sum(d.delay) filter (where n.failure < q.ambiguous_attempts) as reached
+    from generate_series(1, q.max_attempts - 1) n (failure)
+    cross join rdq._delay(n.failure, q.backoff_base, q.backoff_factor, q.backoff_cap, q.ladder) d (delay)
+  ) s
+  where rdq._permitted(q.queue, patterns) and q.ambiguous_attempts < q.max_attempts
+    and (q.max_attempts <> usual.max_attempts or cardinality(q.ladder) >= q.ambiguous_attempts)
+    -- Whoever lowers the limit wants it.
+    and q.ambiguous_attempts >= usual.ambiguous_attempts
+    and (q.give_up_after <= s.reached) is not true
+    -- A rule for every error leaves none unclassified. The answers of callbacks are classified without the rules.
+    and (rdq._classify(null, null, q.error_rules) = 'AMBIGUOUS' or exists (select from rdq.endpoint e where e.queue = q.queue))
+$$;
+
+comment on function rdq._doctor_schedules(text[]) is
+'Finds queues with their own max_attempts or ladder, whose end a task with AMBIGUOUS failures never reaches.';
 
 -- Doctor, the lanes: finds lanes that have stopped, or that lack a breaker or a rate.
 --
@@ -26656,14 +28347,14 @@ as $$
     ('producer', '{producer}'::text[], '{version, revision, my_access, uuid_v7, submit, submit_many, hand_over, hand_over_many, max_payload_bytes}'::text[]),
     ('worker', '{worker, upkeep}',
       '{version, revision, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
-        unless_locked, refused_queues,
+        upkeep, is_idle, wake_workers, unless_locked, refused_queues, hand_back,
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
         sent_to, source_findings, hold_back, unread, unread_behind, sighted, settle_read}'),
     ('viewer', '{viewer}',
-      '{version, revision, my_access, tasks, queues, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
+      '{version, revision, my_access, tasks, queues, queue_settings, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes, redrive_progress, redrive_outlook, redrive_slow_start, cause_name, fix_evidence,
         dlq_list, dlq_groups, dlq_recent, dlq_totals, dlq_timeline, archived_groups, archived_letters,
-        retry_groups, retry_list, attempt_limit, queue_overview,
+        retry_groups, retry_list, attempt_limit, queue_overview, queue_health, running_tasks, failing_runners,
         dead_letter_timeline, history, envelope, dlq_export, fingerprint, redrive_status, redrives, purges, audit_log, endpoints, runners, doctor,
         lanes, lane_status, lane_health, lane_stats, why_waiting, dead_letter_totals, full_id, search, grants,
         _lane_names, _lane_states, _held_up_by, _doctor, _queue_patterns, _spent, _may_see_redrive, _payload_fields, _visible_activity,
@@ -26677,11 +28368,11 @@ as $$
         dlq_redrive, dlq_purge, dlq_purge_batch, alter_redrive, start_purge, cancel_purge,
         archive, restore, dlq_archive, dlq_restore, regroup, retry_now, retry_now_batch, correct_times,
         resume_redrive_as_seen, resume_queue_as_seen, resume_lane_as_seen, pause_lane_as_seen,
-        pause_queue, resume_queue, pause_lane, resume_lane, skip, redrive_lane, note_cause, settle_task, reclaim, tick}'),
+        pause_queue, resume_queue, pause_lane, resume_lane, skip, redrive_lane, note_cause, settle_task, reclaim, tick, upkeep}'),
     ('admin', '{admin, operator, inspector, viewer, worker, producer, upkeep}',
       '{create_queue, alter_queue, drop_queue, set_lane, set_endpoint, drop_endpoint, grant_access, revoke_access,
         import_tasks, purge_audit, create_token, revoke_token, tokens}'),
-    ('server', '{server, upkeep}', '{version, revision, my_access, authenticate, next_due_at, tick, refresh_queue_stats,
+    ('server', '{server, upkeep}', '{version, revision, my_access, authenticate, next_due_at, tick, upkeep, refresh_queue_stats,
       end_session, session_has_ended, known_tasks, known_redrive}')
 $$;
 
