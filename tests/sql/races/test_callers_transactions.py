@@ -23,12 +23,12 @@ SUBMITS = [
     "select rdq.submit_many('q', '{h,h}'::text[], '{x,y}'::text[])",
     MANY.format(f"{ITEM}, 'lane', {OWN}, 'dedupe_key', {OWN}"),
 ]
-# A submit reads only what no submit writes: the queue, its events and the rights.
+# A submit reads only what no submit writes: the queue, its settings and the rights.
 READS = """
     select distinct coalesce(i.indrelid, l.relation)::regclass::text
     from pg_locks l left join pg_index i on i.indexrelid = l.relation
     where l.pid = pg_backend_pid() and l.mode = 'SIReadLock'
-    except select unnest('{rdq.queue,rdq.event_target,rdq.access}'::text[])
+    except select unnest('{rdq.queue,rdq.queue_setting,rdq.event_target,rdq.access}'::text[])
     """
 
 
