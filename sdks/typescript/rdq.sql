@@ -27028,7 +27028,7 @@ begin
     select q.queue, a.*
     from rdq.queue q
     cross join lateral rdq._long_attempts(q) a
-    where rdq._permitted(q.queue, patterns)
+    where rdq._permitted(q.queue, patterns) and (a.is_hung or a.age > interval '1 hour')
   ),
   running as materialized (
     select q.queue, l.runner, count(*) as attempts
@@ -27039,7 +27039,7 @@ begin
   )
   select
     w.queue, format('; %s of %s running attempts %s, such as task %s of handler %s%s', a.long, r.attempts,
-      case when a.is_hung then 'seem to hang' else 'have run for over five minutes, and may hang' end, a.task_id, a.handler, ' in queue ' || nullif(a.queue, w.queue)),
+      case when a.is_hung then 'seem to hang' else 'have run for over an hour' end, a.task_id, a.handler, ' in queue ' || nullif(a.queue, w.queue)),
     rdq._advice_if_hung(a.queue)
   from (select unnest(queues) collate "C") w (queue)
   -- A runner shares its slots between its queues, so what hangs in one holds up the others.
@@ -27057,8 +27057,8 @@ end
 $$;
 
 comment on function rdq._held_slots(text[], text[]) is
-'Returns those of some queues whose workers spend half or more of their attempts on some that hang, or that have run for five
-minutes without a precedent. More slots may not help them for long. finding continues a sentence about the tasks that wait.';
+'Returns those of some queues whose workers spend half or more of their attempts on some that hang, or that have run for an hour
+without a precedent. More slots would not help them for long. finding continues a sentence about the tasks that wait.';
 
 create or replace function rdq._doctor_failing_runners(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
@@ -27070,7 +27070,7 @@ as $$
       then 'warning' else 'info'
     end,
     q.queue, f.summary,
-    format('select * from rdq.history(%L);  -- shows one failure; stop that runner if it still runs, and compare its code, files and network with those of the others', f.sample_task_id)
+    format('select * from rdq.history(%L);  -- shows one failure; stop that runner, and compare its code, files and network with those of the others', f.sample_task_id)
   from rdq.queue q
   cross join lateral rdq._failing_runners(q.queue, statement_timestamp() - interval '1 hour') f
   where rdq._permitted(q.queue, patterns)
