@@ -14,7 +14,6 @@ from bench import document, figures, plot, tables
 from bench.case import Case, Cases, Miscounted, Options
 from bench.contender import Contender
 from bench.contenders.bare_sql import BareSql
-from bench.contenders.earlier import Earlier
 from bench.contenders.pgmq import Pgmq
 from bench.contenders.rdq import Rdq
 from bench.contenders.same_writes import SameWrites
@@ -43,7 +42,7 @@ from bench.workloads import (
     wakeup,
 )
 
-CONTENDERS: Sequence[Contender] = (BareSql(), SameWrites(), Earlier(), Rdq(), Pgmq(), *PEERS)
+CONTENDERS: Sequence[Contender] = (BareSql(), SameWrites(), Rdq(), Pgmq(), *PEERS)
 WORKLOADS: Mapping[str, Cases] = {
     "drain-sql": drain_sql.cases,
     "drain-runner": drain_runner.cases,

@@ -7,7 +7,6 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from bench.contender import ATTEMPTS, Contender, Submits, Work, Works
-from bench.contenders.earlier import Earlier
 from bench.figures import Figures
 from bench.payloads import batches, payloads
 from bench.peer import Peer
@@ -56,9 +55,7 @@ class Case:
         """Tell whether a contender takes part, where these were named on the command line."""
         if not isinstance(contender, self.requires) or (named and contender.name not in named):
             return False
-        if isinstance(contender, Earlier) or (
-            isinstance(contender, Peer) and contender.only_drains
-        ):
+        if isinstance(contender, Peer) and contender.only_drains:
             return contender.name in (self.peers or ())
         return (
             bool(named)

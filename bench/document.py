@@ -5,7 +5,6 @@ from pathlib import Path
 from typing import Final
 
 from bench import tables
-from bench.contenders.earlier import Earlier
 from bench.contenders.pgmq import Pgmq
 from bench.figures import Sample, Spread
 from bench.peers import PEERS
@@ -93,7 +92,6 @@ def _contenders(samples: Sequence[Sample]) -> Iterable[str]:
     known[FLOOR] = ("bare_sql.py", "the stacks of failures")
     known[OWN_FLOOR] = ("same_writes.py", "what rdq keeps of a task that succeeds")
     known[tables.OURS] = ("rdq.py", "every attempt, with the message and the stack of each failure")
-    known[Earlier.name] = ("earlier.py", "what rdq keeps")
     known[Pgmq.name] = ("pgmq.py", "how often a message was read; one that is done is deleted")
     for name, version in versions.items():
         source, keeps = known[name]

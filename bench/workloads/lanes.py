@@ -8,7 +8,6 @@ from typing import Final
 
 from bench.case import LOAD_BATCH, READY_SECONDS, Case, Options, check_executions, run_peer
 from bench.contender import Groups
-from bench.contenders.earlier import Earlier
 from bench.contenders.rdq import Rdq
 from bench.figures import Figures
 from bench.meter import resident_bytes
@@ -72,7 +71,7 @@ def _with_policy(variant: str, settings: Mapping[str, object], lanes: int, tasks
                 rdq.open_breaker(connection, STOPPED_TASKS)
         return _drain(rdq, stage, lanes, tasks)
 
-    return Case("lanes, SQL", variant, (Rdq,), run, (Earlier.name,))
+    return Case("lanes, SQL", variant, (Rdq,), run)
 
 
 def _one_at_a_time(variant: str, lanes: int, tasks: int) -> list[Case]:
@@ -87,7 +86,7 @@ def _one_at_a_time(variant: str, lanes: int, tasks: int) -> list[Case]:
         return _run_in_order(contender, stage, lanes, tasks)[0]
 
     return [
-        Case("lanes, SQL", variant, (Groups,), by_sql, (Earlier.name,)),
+        Case("lanes, SQL", variant, (Groups,), by_sql),
         # Graphile Worker takes minutes for one lane, so it runs only if it and lanes are named.
         Case("lanes, worker", variant, (Rdq, Peer), by_worker, ("pg-boss",)),
     ]
