@@ -403,8 +403,8 @@ class Runner:
         :param until_idle: also stop when the runner has reported all its tasks, and no other task
             of its queues can start within a second. It does not wait for later retries, for paused
             queues, or for lanes that are stopped.
-        :raises SchemaError: rdq is not installed in the database, or in a version that this package
-            does not know.
+        :raises SchemaError: rdq is not installed in the database, or its revision is older than
+            this package needs.
         :raises TooManyOverdue: too many handlers run on after their timeout, or one keeps blocking
             the event loop. Start a new process.
         :raises psycopg.Error: the first claim failed with an error that waiting cannot mend, such

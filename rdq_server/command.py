@@ -10,6 +10,7 @@ import psycopg
 import rdq_server
 from rdq_runner.cli.repeats import Unambiguous
 from rdq_runner.cli.typed import Seconds, Word
+from rdq_runner.cli.version import version_option
 from rdq_runner.database import conninfo
 from rdq_runner.text import logs
 from rdq_server.settings import Settings
@@ -119,7 +120,7 @@ _option = partial(click.option, show_envvar=True, show_default=True)
     default="info",
     help="With info, every request is logged.",
 )
-@click.version_option(package_name="rdq-runner")
+@version_option
 def main(
     password_command: str | None,
     listen: str,

@@ -52,8 +52,8 @@ select count(*) from rdq.claim('{mails}', 'app-1:4242', 3, lease => '1 hour');
 
 -- Last, because claims would slow a listed runner that fails so often.
 select
-  rdq.runner_seen('app-1:4242', 'app-1', rdq.version(), 'v42', '{mails,payments}', 8, 3),
-  rdq.runner_seen('app-2:1717', 'app-2', rdq.version(), 'v42', '{mails,payments}', 8, 0);
+  rdq.runner_seen('app-1:4242', 'app-1', null, 'v42', '{mails,payments}', 8, 3),
+  rdq.runner_seen('app-2:1717', 'app-2', null, 'v42', '{mails,payments}', 8, 0);
 -- Within its first second, a time is shown as "now".
 update rdq.runner set started_at = started_at - interval '2 seconds';
 """

@@ -462,7 +462,7 @@ select queue, due, scheduled, in_flight, dead, recount_due from rdq.recent_queue
 select rdq.refresh_queue_stats();
 
 -- rdq.runner_seen
-select rdq.runner_seen('worker 1', 'host 7', '0.2.0',
+select rdq.runner_seen('worker 1', 'host 7', 'my worker 1.0',
   code_version => 'v41', queues => '{payments}', concurrency => 8);
 
 -- view rdq.runners

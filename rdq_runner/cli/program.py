@@ -10,6 +10,7 @@ from rdq_runner.cli.configuration.options import warn_of_misspelt_variables
 from rdq_runner.cli.on_demand import OnDemand
 from rdq_runner.cli.output.streams import Program
 from rdq_runner.cli.repeats import Unambiguous
+from rdq_runner.cli.version import version_option
 
 COMMANDS = OnDemand(
     run="rdq_runner.cli.run:run",
@@ -52,7 +53,7 @@ class _Program(Unambiguous, Program):
 
 
 @click.group(cls=_Program, commands=COMMANDS)
-@click.version_option(package_name="rdq-runner")
+@version_option
 def main() -> None:
     """Durable retries and dead letters in PostgreSQL.
 

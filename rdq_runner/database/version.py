@@ -1,5 +1,10 @@
-"""Checks that the schema in the database has everything that this package calls."""
+"""The numbers of this release, and the check that a schema has all that this package calls.
 
+People are shown the package's version and the schema's revision. The text of ``rdq.version()`` is
+neither: released programs compare it, and `named` puts it into words.
+"""
+
+import importlib.metadata
 import re
 from typing import Final
 
@@ -20,7 +25,7 @@ FRONT: Final = "this is the front of a cluster, which only takes submits in SQL:
 
 
 class SchemaError(Exception):
-    """rdq is not installed in the database, or in a version that is older than this package.
+    """rdq is not installed in the database, or its revision is older than this package needs.
 
     The message says what to do.
     """
@@ -30,8 +35,16 @@ class FrontError(SchemaError):
     """The database is the coordinator of a Citus cluster whose tasks are on the workers."""
 
 
+def package_version() -> str:
+    """Return the version of this package."""
+    try:
+        return importlib.metadata.version("rdq-runner")
+    except importlib.metadata.PackageNotFoundError:
+        return "unknown"
+
+
 def check_schema(rdq: Functions, *, only_submits: bool = False) -> None:
-    """Check that rdq is installed, in the version of this package or a newer one.
+    """Check that rdq is installed, at the revision of this package or a higher one.
 
     :param only_submits: the front of a cluster will do.
     :raises SchemaError: it is not.

@@ -3,7 +3,6 @@
 No decision about a task depends on this row.
 """
 
-import importlib.metadata
 import logging
 import random
 import socket
@@ -17,20 +16,13 @@ import psycopg
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.session_loop import Loop
 from rdq_runner.database.sessions import Session, is_outage
+from rdq_runner.database.version import package_version
 from rdq_runner.tasks.leases import Leases
 from rdq_runner.text import storable
 from rdq_runner.text.logs import say
 
 SEEN_SECONDS: Final = 5.0
 _HOST_BYTES: Final = 240
-
-
-def package_version() -> str:
-    """Return the version of this package."""
-    try:
-        return importlib.metadata.version("rdq-runner")
-    except importlib.metadata.PackageNotFoundError:
-        return "unknown"
 
 
 @dataclass(frozen=True, kw_only=True)

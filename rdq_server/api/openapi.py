@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from rdq_runner.database.version import KNOWN_SCHEMA
+from rdq_runner.database.version import package_version
 from rdq_server.api.calls import PREFIX
 from rdq_server.api.contract import OPERATIONS, Operation
 from rdq_server.api.encoding import JSON
@@ -40,7 +40,7 @@ def document() -> Object:
         place.update(schema)
     return {
         "openapi": "3.1.0",
-        "info": {"title": "rdq", "version": KNOWN_SCHEMA},
+        "info": {"title": "rdq", "version": package_version()},
         "servers": [{"url": "/"}],
         "security": [{"token": []}],
         "paths": paths,

@@ -182,7 +182,7 @@ class Database:
         try:
             require_schema(state["version"])
         except SchemaError as error:
-            hint = "Run rdq-runner migrate, or install the package of the schema's version."
+            hint = "Run rdq-runner migrate, or install the package that has the schema's revision."
             raise errors.Unavailable(str(error), hint, code="not_ready") from error
         if not state["is_server"]:
             raise _not_ready()

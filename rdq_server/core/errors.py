@@ -83,7 +83,7 @@ def from_database(code: str, message: str, hint: str) -> Error:
     """Translate the error of a statement. Messages that may name roles or sessions are replaced."""
     kind = _KINDS.get(code) or _KINDS.get(code[:2])
     if code in ("3F000", "42883", "42P01"):
-        detail = "there is no rdq in this database, or not the version that this server needs"
+        detail = "there is no rdq in this database, or not the revision that this server needs"
         return Unavailable(detail, "Run rdq-runner migrate.", code="not_ready")
     if kind is None:
         say(logging.ERROR, "a statement failed", sqlstate=code)

@@ -18,6 +18,7 @@ import psycopg
 from psycopg.types.json import Jsonb
 
 from rdq_runner import Task
+from rdq_runner.database.version import package_version
 from tools.demo import shop
 
 ROOT: Final = Path(__file__).parents[2]
@@ -72,8 +73,8 @@ def show_runners(db: Connection) -> None:
     """Let the shop's runners count as alive for a while."""
     for runner in RUNNERS:
         db.execute(
-            "select rdq.runner_seen(%s, %s, rdq.version(), %s, %s, 16)",
-            [runner, f"{runner}.internal", shop.NEW, list(SETTINGS)],
+            "select rdq.runner_seen(%s, %s, %s, %s, %s, 16)",
+            [runner, f"{runner}.internal", package_version(), shop.NEW, list(SETTINGS)],
         )
 
 
