@@ -41,6 +41,23 @@ test("as many handlers run at once as there are slots, and the worker is listed 
   assert.deepEqual([started, await listed()], [7, []]);
 });
 
+for (const [tasks, calls] of [
+  [100, 1],
+  [200, 2],
+] as const) {
+  test(`${tasks} tasks that end together are reported in ${calls === 1 ? "one call" : "two calls"}`, async () => {
+    const type = await newType();
+    await rdq.submitMany(type, Array(tasks).fill({ payload: 0 }) as { payload: 0 }[]);
+    const { opened, open } = gate();
+    let started = 0;
+    await newWorker({ concurrency: tasks })
+      .handle(type, () => (++started === tasks ? open() : opened))
+      .runUntilIdle();
+    const ends = "select count(*)::integer, count(distinct finished_at)::integer from rdq.attempt where queue = $1";
+    assert.deepEqual(await rows(ends, type.queue), [[tasks, calls]]);
+  });
+}
+
 test("middleware wraps the handler, the first outermost, and sees its errors", async () => {
   const type = await newType<string>();
   const { id } = await rdq.submit(type, "x");

@@ -22,8 +22,11 @@ const BUSY_POLL_MS = 100;
 const SPARING_MS = 20_000;
 /** How many handlers may run on after their timeouts, beside the slots, before the worker claims less. */
 const MOST_HUNG = 64;
-/** An exchange of so many tasks is split between two connections, so that the database gives it two cores. */
-const LEAST_TO_SPLIT = 64;
+/**
+ * An exchange of so many tasks is split between two connections, so that the database gives it two cores. A call has a
+ * price of its own, so a smaller one stays whole: in halves, a hundred tasks cost the database half as much again.
+ */
+const LEAST_TO_SPLIT = 200;
 /** If the second connection fails, perhaps because the database has none to spare, one has to do for so long. */
 const SPLIT_PAUSE_MS = 60_000;
 

@@ -11,7 +11,7 @@ const STOP_SIGNALS = ["SIGINT", "SIGTERM"] as const;
 
 /**
  * Claims the tasks of its handlers' queues, runs them, and reports the results. While it runs, it has three connections
- * of its own, or four once 64 tasks end together, and it outlasts any outage of the database.
+ * of its own, or four once 200 tasks end together, and it outlasts any outage of the database.
  *
  * Handlers share the event loop with the renewal of their leases, so move long computations to a worker thread.
  *
