@@ -4,21 +4,22 @@ import struct
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 from uuid import uuid4
 
 import confluent_kafka
 import pika
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import AdminClient
+from confluent_kafka.cimpl import NewTopic
 
 from bench.case import Miscounted
-from bench.contenders.rdq import STACK
-from bench.payloads import payloads
+from bench.payloads import FRAMES, message, payloads
 from rdq_brokers.adapter import BATCH_LETTERS
 from tools.brokers.kafka import Kafka
 from tools.brokers.rabbitmq import RabbitMQ
 
 SILENCE_SECONDS: Final = 60.0
+EXCEPTION: Final = "java.lang.IllegalStateException"
 
 
 class Backlogs(Protocol):
@@ -41,7 +42,7 @@ class KafkaBacklogs:
 
     def __init__(self, broker: Kafka) -> None:
         self.url = broker.address
-        self._client = {"bootstrap.servers": self.url, "log_level": 3}
+        self._client: dict[str, Any] = {"bootstrap.servers": self.url, "log_level": 3}
 
     @contextmanager
     def backlog(self, count: int, values: Sequence[bytes] = ()) -> Iterator[str]:
@@ -50,17 +51,19 @@ class KafkaBacklogs:
         producer = confluent_kafka.Producer(
             self._client | {"enable.idempotence": True, "queue.buffering.max.messages": count}
         )
-        failure = [
-            ("kafka_dlt-exception-fqcn", b"java.lang.IllegalStateException"),
-            ("kafka_dlt-exception-message", b"no price"),
-            ("kafka_dlt-exception-stacktrace", STACK.encode()),
+        shared = [
+            ("kafka_dlt-exception-fqcn", EXCEPTION.encode()),
             ("kafka_dlt-original-topic", b"orders"),
             ("kafka_dlt-original-partition", struct.pack(">i", 0)),
             ("kafka_dlt-original-consumer-group", b"billing"),
         ]
-        for number, text in enumerate(values or payloads(count)):
-            offset = ("kafka_dlt-original-offset", struct.pack(">q", number))
-            producer.produce(topic, text, str(number), headers=[*failure, offset])
+        for number, text in enumerate(values or [text.encode() for text in payloads(count)]):
+            own = [
+                ("kafka_dlt-exception-message", message(number).encode()),
+                ("kafka_dlt-exception-stacktrace", _stack(number).encode()),
+                ("kafka_dlt-original-offset", struct.pack(">q", number)),
+            ]
+            producer.produce(topic, text, str(number), headers=[*shared, *own])
         producer.flush()
         yield topic
         admin.delete_topics([topic])[topic].result()
@@ -90,18 +93,18 @@ class RabbitBacklogs:
     @contextmanager
     def backlog(self, count: int) -> Iterator[str]:
         queue = uuid4().hex
-        failure = {
-            "x-exception-message": "no price",
-            "x-exception-stacktrace": f"java.lang.IllegalStateException: no price\n{STACK}",
-            "x-original-exchange": "",
-            "x-original-routingKey": "orders",
-        }
         with self._channel() as channel:
             channel.queue_declare(queue, durable=True)
             for number, text in enumerate(payloads(count)):
+                failure = {
+                    "x-exception-message": message(number),
+                    "x-exception-stacktrace": _stack(number),
+                    "x-original-exchange": "",
+                    "x-original-routingKey": "orders",
+                }
                 own = pika.BasicProperties(headers=failure, delivery_mode=2, message_id=str(number))
                 channel.basic_publish("", queue, text, own)
-            while channel.queue_declare(queue, passive=True).method.message_count < count:
+            while (channel.queue_declare(queue, passive=True).method.message_count or 0) < count:
                 time.sleep(0.05)
         yield queue
         with self._channel() as channel:
@@ -124,3 +127,7 @@ class RabbitBacklogs:
     def _channel(self) -> Iterator["pika.adapters.blocking_connection.BlockingChannel"]:
         with pika.BlockingConnection(pika.URLParameters(self.url)) as connection:
             yield connection.channel()
+
+
+def _stack(order: int) -> str:
+    return f"{EXCEPTION}: {message(order)}\n{FRAMES}"

@@ -14,6 +14,9 @@ from bench.work import FAILURES
 
 Connection = psycopg.Connection[Any]
 
+Failure = Mapping[str, str]
+"""Its type, message and stack, by these names."""
+
 Work = Literal[
     "no-op", "no-op async", "storm", "storm async", "doom", "stamp", "mostly", "sleep", "callback"
 ]
@@ -67,9 +70,9 @@ class TakesFailures(Submits, Protocol):
         connection: Connection,
         ids: Sequence[UUID],
         payloads: Sequence[str],
-        failures: Sequence[Mapping[str, str]],
+        failures: Sequence[Failure],
     ) -> None:
-        """Submit tasks under their ids, each with the type, message and stack of its failure.
+        """Submit tasks under their ids, each with its failure.
 
         :param failures: one for each task, or a single one that all have.
         """
@@ -142,9 +145,9 @@ class Loops(Works, Protocol):
         """Claim up to `batch` tasks."""
 
     def settle(
-        self, connection: Connection, done: Sequence[Held], failed: Sequence[tuple[Held, str]]
+        self, connection: Connection, done: Sequence[Held], failed: Sequence[tuple[Held, Failure]]
     ) -> None:
-        """Store how tasks ended, in one transaction; of those that failed with their stacks."""
+        """Store how tasks ended, in one transaction."""
 
 
 @runtime_checkable

@@ -21,19 +21,19 @@ async def no_op_async(task: Task) -> None:
 @handlers.handler("storm")
 def storm(task: Task) -> None:
     """Fail three times."""
-    work.storm(task.attempt_count)
+    work.storm(task.attempt_count, task.payload)
 
 
 @handlers.handler("storm-async")
 async def storm_async(task: Task) -> None:
     """Fail three times."""
-    work.storm(task.attempt_count)
+    work.storm(task.attempt_count, task.payload)
 
 
 @handlers.handler("doom")
 def doom(task: Task) -> None:
     """Fail, however often."""
-    work.fail()
+    work.fail(task.payload)
 
 
 @handlers.handler("sleep")
@@ -51,4 +51,4 @@ def stamp(task: Task) -> None:
 @handlers.handler("mostly")
 def mostly(task: Task) -> None:
     """Fail at the first attempt of each twentieth task."""
-    work.mostly(task.attempt_count, int(task.payload[:12]))
+    work.mostly(task.attempt_count, task.payload)

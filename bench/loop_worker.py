@@ -13,7 +13,7 @@ from typing import Any, Final
 import psycopg
 
 from bench import work
-from bench.contender import Held, Loops
+from bench.contender import Failure, Held, Loops
 from bench.contenders.bare_sql import BareSql
 from bench.contenders.rdq import Rdq
 
@@ -36,12 +36,13 @@ def main(dsn: str, batch: int, contender: Loops) -> None:
 def settle(contender: Loops, connection: psycopg.Connection[Any], held: list[Held]) -> None:
     """Run a batch, and store how each task ended."""
     done: list[Held] = []
-    failed: list[tuple[Held, str]] = []
+    failed: list[tuple[Held, Failure]] = []
     for one in held:
         try:
             run(one)
-        except Exception:
-            failed.append((one, traceback.format_exc()))
+        except Exception as error:
+            kind, stack = type(error).__name__, traceback.format_exc()
+            failed.append((one, {"type": kind, "message": str(error), "stack": stack}))
         else:
             done.append(one)
     contender.settle(connection, done, failed)
@@ -50,13 +51,13 @@ def settle(contender: Loops, connection: psycopg.Connection[Any], held: list[Hel
 def run(held: Held) -> None:
     """Do the work of a task."""
     if held.work.startswith("storm"):
-        work.storm(held.attempt)
+        work.storm(held.attempt, held.payload)
     elif held.work == "doom":
-        work.fail()
+        work.fail(held.payload)
     elif held.work == "stamp":
         work.stamp(held.payload.encode())
     elif held.work == "mostly":
-        work.mostly(held.attempt, int(held.payload[:12]))
+        work.mostly(held.attempt, held.payload)
 
 
 if __name__ == "__main__":

@@ -28,14 +28,14 @@ const executions = { count: 0, first: 0 };
 /** Do a task; `attempt` is from 1 on. */
 export async function execute(work, payload, attempt) {
   if (executions.count++ === 0) executions.first = now();
-  if (work === "storm-async" && attempt <= FAILURES) down(FRAMES);
+  if (work === "storm-async" && attempt <= FAILURES) down(FRAMES, parseInt(payload, 10));
   if (work === "stamp") stamp(payload);
   if (work === "sleep") await sleep(Number(payload.split(" ")[1]));
 }
 
-function down(frames) {
-  if (frames === 0) throw new Error("the service that this task calls does not answer: 503");
-  down(frames - 1);
+function down(frames, order) {
+  if (frames === 0) throw new Error(`the service does not answer for order ${order}: 503`);
+  down(frames - 1, order);
 }
 
 let pipe;

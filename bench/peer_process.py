@@ -61,7 +61,7 @@ async def execute(work: str, payload: str, attempt: int) -> None:
     """
     Executions.note()
     if work == "storm-async":
-        works.storm(attempt)
+        works.storm(attempt, payload)
     elif work == "stamp":
         works.stamp(payload.encode())
     elif work == "sleep":

@@ -4,6 +4,8 @@ import os
 import time
 from typing import Final
 
+from bench.payloads import message, number_of
+
 FAILURES: Final = 3
 """A task of the storm fails so many times, and succeeds then."""
 FRAMES: Final = 9
@@ -16,24 +18,24 @@ class Unavailable(Exception):
     """The failure of a storm."""
 
 
-def storm(attempt: int) -> None:
+def storm(attempt: int, payload: str | bytes) -> None:
     """Fail for the first attempts.
 
     :param attempt: from 1 on.
     """
     if attempt <= FAILURES:
-        _down(FRAMES)
+        _down(FRAMES, number_of(payload))
 
 
-def mostly(attempt: int, number: int) -> None:
+def mostly(attempt: int, payload: str | bytes) -> None:
     """Fail at the first attempt of each twentieth task."""
-    if attempt == 1 and number % 20 == 0:
-        _down(FRAMES)
+    if attempt == 1 and number_of(payload) % 20 == 0:
+        _down(FRAMES, number_of(payload))
 
 
-def fail() -> None:
+def fail(payload: str | bytes) -> None:
     """Fail, at every attempt."""
-    _down(FRAMES)
+    _down(FRAMES, number_of(payload))
 
 
 def stamp(payload: bytes) -> None:
@@ -47,13 +49,13 @@ def stamp(payload: bytes) -> None:
 
 
 # Two functions in turn: a traceback folds lines that repeat.
-def _down(frames: int) -> None:
+def _down(frames: int, order: int) -> None:
     if frames == 0:
-        raise Unavailable("the service that this task calls does not answer: 503")
-    _further_down(frames - 1)
+        raise Unavailable(message(order))
+    _further_down(frames - 1, order)
 
 
-def _further_down(frames: int) -> None:
+def _further_down(frames: int, order: int) -> None:
     if frames == 0:
-        raise Unavailable("the service that this task calls does not answer: 503")
-    _down(frames - 1)
+        raise Unavailable(message(order))
+    _down(frames - 1, order)

@@ -13,7 +13,7 @@ from typing import Final
 import psycopg
 
 from bench import loops
-from bench.contender import ATTEMPTS, Connection, Held, Work
+from bench.contender import ATTEMPTS, Connection, Failure, Held, Work
 from bench.stage import Stage
 
 SCHEMA: Final = """
@@ -116,13 +116,13 @@ class BareSql:
         return [Held((number,), work, text, attempt) for number, work, text, attempt in rows]
 
     def settle(
-        self, connection: Connection, done: Sequence[Held], failed: Sequence[tuple[Held, str]]
+        self, connection: Connection, done: Sequence[Held], failed: Sequence[tuple[Held, Failure]]
     ) -> None:
         with connection.transaction():
             if done:
                 connection.execute(COMPLETE, [[held.key[0] for held in done]])
             if failed:
-                stacks = [stack for _, stack in failed]
+                stacks = [failure["stack"] for _, failure in failed]
                 connection.execute(FAIL, [[held.key[0] for held, _ in failed], stacks])
 
     def ready(self, workers: int) -> str:

@@ -3,7 +3,7 @@
 import json
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from importlib.metadata import version
 from itertools import zip_longest
@@ -15,8 +15,8 @@ import orjson
 from psycopg.types.json import Jsonb
 
 from bench import copies
-from bench.contender import ATTEMPTS, Connection, Held, Pile, Work
-from bench.payloads import payloads
+from bench.contender import ATTEMPTS, Connection, Failure, Held, Pile, Work
+from bench.payloads import FRAMES, failure_for, number_of, payloads
 from bench.processes import running
 from bench.stage import Stage
 from rdq_runner.database.functions import LANE_STATS, OPEN_REDRIVES, QUEUE_STATS
@@ -26,7 +26,6 @@ QUEUE = "bench"
 SETTINGS = {"ladder": ["0 seconds"], "jitter": 0, "ambiguous_attempts": 8}
 FEW = 1_000
 """So many of a pile come to be through the functions; they are multiplied then."""
-STACK = "\n".join(f"  line {number} of a stack" for number in range(20))
 
 
 class Rdq:
@@ -82,11 +81,11 @@ class Rdq:
         connection: Connection,
         ids: Sequence[UUID],
         payloads: Sequence[str],
-        failures: Sequence[Mapping[str, str]],
+        failures: Sequence[Failure],
     ) -> None:
         options = [
-            Jsonb({"task_id": task_id, "error": failure}, dumps=orjson.dumps)
-            for task_id, failure in zip_longest(ids, failures, fillvalue=1)
+            Jsonb({"task_id": task_id, "error": error}, dumps=orjson.dumps)
+            for task_id, error in zip_longest(ids, failures, fillvalue=1)
         ]
         connection.execute(
             "select count(*) from rdq.hand_over_many(%s, %b::text[], %b::bytea[], null, %b)",
@@ -139,7 +138,9 @@ class Rdq:
         """Fill a lane, and let its tasks fail until its breaker opens."""
         self.submit_to_lanes(connection, payloads(tasks), ["down"] * tasks)
         while held := self.hold(connection, 10):
-            self.settle(connection, [], [(one, STACK) for one in held])
+            self.settle(
+                connection, [], [(one, failure_for(number_of(one.payload))) for one in held]
+            )
 
     def hold(self, connection: Connection, batch: int) -> list[Held]:
         rows = connection.execute(
@@ -153,16 +154,15 @@ class Rdq:
         return [Held((task_id, token), *rest) for task_id, token, *rest in rows]
 
     def settle(
-        self, connection: Connection, done: Sequence[Held], failed: Sequence[tuple[Held, str]]
+        self, connection: Connection, done: Sequence[Held], failed: Sequence[tuple[Held, Failure]]
     ) -> None:
         keys = [held.key for held in done] + [held.key for held, _ in failed]
-        failures = [{"type": "Unavailable", "stack": stack} for _, stack in failed]
         connection.execute(
             "select count(*) from rdq.report(%b::uuid[], %b::uuid[], %b::jsonb[])",
             [
                 [task_id for task_id, _ in keys],
                 [token for _, token in keys],
-                [*(None for _ in done), *map(Jsonb, failures)],
+                [*(None for _ in done), *(Jsonb(error) for _, error in failed)],
             ],
         )
 
@@ -198,13 +198,13 @@ class Rdq:
         connection.execute("select rdq.set_endpoint(%s, 'callback', %s)", [QUEUE, url])
 
     def bury(self, connection: Connection, count: int) -> None:
-        error = {"type": "builtins.ValueError", "message": "no such order", "class": "PERMANENT"}
+        error = {"type": "builtins.ValueError", "class": "PERMANENT"}
         connection.execute(
             """
             select count(*) from rdq.submit_many(%s, (
               select jsonb_agg(jsonb_build_object('handler', 'no-op', 'payload', repeat('x', 200),
-                'error', %s::jsonb))
-              from generate_series(1, %s)
+                'error', %s::jsonb || jsonb_build_object('message', 'no such order: ' || n)))
+              from generate_series(1, %s) n
             ))
             """,
             [QUEUE, Jsonb(error), count],
@@ -261,13 +261,18 @@ class Rdq:
         return f"select * from rdq.claim(array[{names}], 'bench', {batch})"
 
     def report_query(self, failed: bool) -> str:
-        failure = {"type": "builtins.ValueError", "message": "no such order", "stack": STACK}
-        outcome = f"'{json.dumps(failure)}'::jsonb" if failed else "null::jsonb"
+        error = f"""
+            jsonb_build_object(
+              'type', 'builtins.ValueError', 'message', 'no such order: ' || task_id,
+              'stack', 'ValueError: no such order: ' || task_id || '\n{FRAMES}'
+            )
+            """
+        outcome = error if failed else "null::jsonb"
         return f"""
             select * from rdq.report(
               array(select task_id from rdq.lease order by task_id),
               array(select claim_token from rdq.lease order by task_id),
-              array(select {outcome} from rdq.lease)
+              array(select {outcome} from rdq.lease order by task_id)
             )
             """
 

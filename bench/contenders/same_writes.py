@@ -12,12 +12,12 @@ silent where runners are busy. A bulk submit or hand-over is arrays of texts, no
 redrive there is no record of its own, and nobody may cancel it or submit beside it.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Final
 from uuid import UUID, uuid4
 from weakref import WeakSet
 
-from bench.contender import Connection, Work
+from bench.contender import Connection, Failure, Work
 from bench.contenders.rdq import QUEUE, Rdq
 
 SUBMIT: Final = """
@@ -40,10 +40,14 @@ ANNOUNCE_ONE: Final = SUBMIT.format(
 )
 SUBMIT_MANY: Final = SUBMIT.format(payloads="unnest(%(payloads)b::text[])", answer="count(*)")
 HAND_OVER: Final = """
-    with failures as materialized (
-      select f.*, '#' || left(encode(sha256(convert_to(f.stack, 'UTF8')), 'base64'), 22) as key
+    with marked as materialized (
+      select f.type, f.message, f.number, replace(f.stack collate "C", f.message, chr(26)) as stack
       from unnest(%(type)b::text[], %(message)b::text[], %(stack)b::text[])
         with ordinality f (type, message, stack, number)
+    ),
+    failures as materialized (
+      select m.*, '#*' || left(encode(sha256(convert_to(m.stack, 'UTF8')), 'base64'), 21) as key
+      from marked m
     ),
     given as (
       select g.id, g.payload, f.type, f.message, f.key
@@ -58,7 +62,7 @@ HAND_OVER: Final = """
     stacks as (
       insert into rdq.stack (key, queue, content)
       select key, %(queue)s, any_stack
-      from (select key, min(stack collate "C") as any_stack from failures group by key) g
+      from (select key, min(stack) as any_stack from failures group by key) g
       where not exists (select from rdq.stack s where s.key = g.key)
     ),
     attempts as (
@@ -70,6 +74,7 @@ HAND_OVER: Final = """
     )
     insert into rdq.due (task_id, queue, due_at, life) select id, %(queue)s, now(), 0 from given
     """
+"""As in rdq, a stored stack has a mark in place of its message, so failures can share it."""
 SETTINGS: Final = """
     set enable_seqscan = off; set enable_bitmapscan = off; set enable_sort = off; set jit = off;
     set plan_cache_mode = force_generic_plan
@@ -167,7 +172,7 @@ class SameWrites:
         connection: Connection,
         ids: Sequence[UUID],
         payloads: Sequence[str],
-        failures: Sequence[Mapping[str, str]],
+        failures: Sequence[Failure],
     ) -> None:
         texts = {key: [one[key] for one in failures] for key in ("type", "message", "stack")}
         connection.execute(

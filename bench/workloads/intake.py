@@ -18,10 +18,10 @@ from typing import TYPE_CHECKING, Final
 
 from bench.case import Case, Miscounted, Options
 from bench.contender import Connection
-from bench.contenders.rdq import QUEUE, STACK, Rdq
+from bench.contenders.rdq import QUEUE, Rdq
 from bench.explained import explain, summary
 from bench.figures import Figures
-from bench.payloads import payloads
+from bench.payloads import failure_for, number_of, payloads
 from bench.processes import WorkerFailed, running
 from bench.stage import DRAIN_SECONDS, LOOK_SECONDS, Stage, TooSlow
 from rdq_brokers import parcels
@@ -59,14 +59,17 @@ def cases(options: Options) -> Sequence[Case]:
 @cache
 def _broker(name: str) -> "Backlogs":
     """Start a broker, for the rest of the benchmark."""
-    from bench import backlogs  # only this workload needs the brokers' clients
+    # Only this workload needs the brokers' clients.
+    from bench import backlogs
+    from tools.brokers.kafka import Kafka
+    from tools.brokers.rabbitmq import RabbitMQ
 
     stack = ExitStack()
     atexit.register(stack.close)
     try:
         if name == "Kafka":
-            return backlogs.KafkaBacklogs(stack.enter_context(backlogs.Kafka()))
-        return backlogs.RabbitBacklogs(stack.enter_context(backlogs.RabbitMQ()))
+            return backlogs.KafkaBacklogs(stack.enter_context(Kafka()))
+        return backlogs.RabbitBacklogs(stack.enter_context(RabbitMQ()))
     except (OSError, ServerError) as error:
         raise WorkerFailed(f"{name} cannot be started: {error}") from error
 
@@ -167,12 +170,15 @@ def _direct_rate(broker: "Backlogs", stage: Stage, count: int) -> float:
     """Call the function with what the intake would give it, all of which is prepared before."""
     adapter = adapter_of(broker.name)
     defaults = {name: option.default for name, option in adapter.OPTIONS.items()}
-    with broker.backlog(1) as name:
+    letters: list[Letter] = []
+    with broker.backlog(count) as name:
         source = Source(QUEUE, broker.name, broker.url, name, options=defaults)
         with closing(adapter(source)) as reader:
-            while not (letters := reader.receive(1)):
-                pass
-    first, *batches = _parcels(source, letters[0], count, BATCH_LETTERS)
+            while len(letters) < count:
+                if received := reader.receive(1):
+                    reader.acknowledge(received)
+                    letters += received
+    first, *batches = _parcels(source, letters, BATCH_LETTERS)
     with stage.session() as connection:
         _announce(connection, source)
         _take_in(connection, first)
@@ -213,8 +219,7 @@ def _send(contender: Rdq, connection: Connection, count: int) -> None:
     source = Source(QUEUE, "kafka", "", "orders-dlt", {"orders": "orders"})
     _announce(connection, source)
     contender.set_policy(connection, error_rules=[{"match": "Unavailable", "class": "TRANSIENT"}])
-    letter = Letter(Message(b""), "", failure=Failure("Unavailable", "no price", STACK))
-    for parcel in _parcels(source, letter, count, SEND_BATCH):
+    for parcel in _parcels(source, [*map(_letter, payloads(count))], SEND_BATCH):
         _take_in(connection, parcel)
         [claims] = connection.execute(
             "select array_agg(task_id), array_agg(claim_token) from rdq.claim(%s, 'bench', %s)",
@@ -228,14 +233,15 @@ def _send(contender: Rdq, connection: Connection, count: int) -> None:
         raise Miscounted(f"{sent} of {count} leases are sent")
 
 
-def _parcels(source: Source, like: Letter, count: int, size: int) -> Iterator[parcels.Parcel]:
-    texts = payloads(count)
-    for begin in range(0, count, size):
-        letters = [
-            replace(like, position=text[:12], message=replace(like.message, body=text.encode()))
-            for text in texts[begin : begin + size]
-        ]
-        yield parcels.packed(source, letters)
+def _letter(text: str) -> Letter:
+    error = failure_for(number_of(text))
+    said = Failure(error["type"], error["message"], error["stack"])
+    return Letter(Message(text.encode()), text[:12], failure=said)
+
+
+def _parcels(source: Source, letters: Sequence[Letter], size: int) -> Iterator[parcels.Parcel]:
+    for begin in range(0, len(letters), size):
+        yield parcels.packed(source, letters[begin : begin + size])
 
 
 def _announce(connection: Connection, source: Source) -> None:

@@ -18,7 +18,7 @@ from psycopg.sql import quote
 
 from bench.contenders.rdq import QUEUE, Rdq
 from bench.contenders.same_writes import CLAIM, SameWrites
-from bench.payloads import payloads
+from bench.payloads import failure_for, payloads
 from bench.workloads.failures import FAILURE
 from rdq_runner import Handlers, Runner, Task
 from tests.support.waiting import wait_until
@@ -174,6 +174,18 @@ def test_a_runner_asks_for_no_idempotency_key_when_it_retries_a_function(counted
 def test_the_second_floor_writes_the_rows_that_rdq_writes(db: psycopg.Connection[Any]) -> None:
     SameWrites().prepare(db.info.dsn)
     assert _rows(db, SameWrites()) == _rows(db, Rdq())
+
+
+def test_the_second_floor_shares_a_stack_between_messages(db: psycopg.Connection[Any]) -> None:
+    floor, failures = SameWrites(), [failure_for(order) for order in range(3)]
+    floor.prepare(db.info.dsn)
+    floor.hand_over(db, [UUID(int=n) for n in range(3)], payloads(3), failures)
+    stored = """
+        select count(distinct a.stack), count(distinct a.message), (select count(*) from rdq.stack)
+        from rdq.attempt a
+        join rdq.stack s on s.key = a.stack collate "C"
+    """
+    assert db.execute(stored).fetchone() == (1, 3, 1)
 
 
 def test_the_second_floor_claims_by_the_index_that_rdq_uses(db: psycopg.Connection[Any]) -> None:
