@@ -2,22 +2,28 @@
 
 Before the steady part and after it comes a burst, with the snapshot held already and still. Some
 tasks are held throughout, so that their leases are renewed.
+
+Strict lanes slow down with each task that has passed through them, and need not keep a steady rate.
+So they are drained in waves instead, in turn with the same lanes in a database without a snapshot.
 """
 
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from bench.case import READY_SECONDS, Case, Miscounted, Options, kind, load
 from bench.contender import Grows
+from bench.contenders.rdq import Rdq
 from bench.figures import Figures
 from bench.pacer import SESSIONS, pacing
 from bench.payloads import payloads
 from bench.peer import Peer
 from bench.stage import Stage, wait_for
 from bench.stamps import Stamps, quantiles
+from bench.workloads import lanes
 
 SECONDS: Final = 60.0
 RATE: Final = 500.0
@@ -29,10 +35,12 @@ PROBE_SECONDS: Final = 0.05
 CONCURRENCY: Final = 150
 PARTS: Final = 5
 PEERS: Final = ("pgqueuer",)
+LANES: Final = 50
+WAVES: Final = 4
 
 
 def cases(options: Options) -> Sequence[Case]:
-    """At 500 tasks a second."""
+    """At 500 tasks a second without lanes, and at full speed in strict lanes."""
     seconds = options.seconds or SECONDS
 
     def run(contender: Grows | Peer, stage: Stage) -> Figures:
@@ -42,13 +50,44 @@ def cases(options: Options) -> Sequence[Case]:
                 if isinstance(contender, Peer)
                 else _flow(contender, stage)
             )
-            snapshot = stack.enter_context(stage.session(autocommit=False))
-            snapshot.execute("set transaction isolation level repeatable read")
-            snapshot.execute("select count(*) from pg_class")
+            stack.enter_context(_snapshot(stage))
             return _measure(flow, contender.claims, stage, stamps, seconds)
 
     variant = f"held for {seconds:g} s at {RATE:g} tasks/s"
-    return [Case("growth, snapshot", variant, (Grows, Peer), run, PEERS)]
+    steady = Case("growth, snapshot", variant, (Grows, Peer), run, PEERS, once=True)
+    return [steady, _in_strict_lanes(options.tasks or lanes.TASKS)]
+
+
+def _in_strict_lanes(tasks: int) -> Case:
+    def run(rdq: Rdq, stage: Stage) -> Figures:
+        extra: dict[str, float] = {}
+        with stage.another() as free, _snapshot(stage):
+            for one in (free, stage):
+                with one.session() as connection:
+                    rdq.keep_order(connection)
+            for wave in range(1, WAVES + 1):
+                without, pages_without = lanes.drain(rdq, free, LANES, tasks), free.meter.pages()
+                held, pages_held = lanes.drain(rdq, stage, LANES, tasks), stage.meter.pages()
+                extra |= {
+                    f"wave {wave} without it, tasks/s": without.rate,
+                    f"wave {wave} under it, tasks/s": held.rate,
+                    f"wave {wave}, tasks/s under it ÷ without": held.rate / without.rate,
+                    f"wave {wave} without it, pages a task": pages_without / tasks,
+                    f"wave {wave} under it, pages a task": pages_held / tasks,
+                }
+        return replace(held, extra=extra)
+
+    variant = f"{LANES} strict lanes, {WAVES} waves of {tasks:,} tasks"
+    return Case("growth, snapshot", variant, (Rdq,), run)
+
+
+@contextmanager
+def _snapshot(stage: Stage) -> Iterator[None]:
+    """Hold a snapshot during the block. It keeps the dead rows of this database only."""
+    with stage.session(autocommit=False) as session:
+        session.execute("set transaction isolation level repeatable read")
+        session.execute("select count(*) from pg_class")
+        yield
 
 
 class _Flow(NamedTuple):

@@ -69,7 +69,7 @@ def _with_policy(variant: str, settings: Mapping[str, object], lanes: int, tasks
             rdq.set_policy(connection, **settings)
             if variant.endswith(OPEN_BREAKER):
                 rdq.open_breaker(connection, STOPPED_TASKS)
-        return _drain(rdq, stage, lanes, tasks)
+        return drain(rdq, stage, lanes, tasks)
 
     return Case("lanes, SQL", variant, (Rdq,), run)
 
@@ -78,7 +78,7 @@ def _one_at_a_time(variant: str, lanes: int, tasks: int) -> list[Case]:
     def by_sql(contender: Groups, stage: Stage) -> Figures:
         with stage.session() as connection:
             contender.keep_order(connection)
-        return _drain(contender, stage, lanes, tasks)
+        return drain(contender, stage, lanes, tasks)
 
     def by_worker(contender: Rdq | Peer, stage: Stage) -> Figures:
         if isinstance(contender, Peer):
@@ -114,7 +114,8 @@ def _names(lanes: int, tasks: int) -> list[str]:
     return [f"lane-{number % lanes}" if lanes else "" for number in range(tasks)]
 
 
-def _drain(contender: Groups, stage: Stage, lanes: int, tasks: int) -> Figures:
+def drain(contender: Groups, stage: Stage, lanes: int, tasks: int) -> Figures:
+    """Spread tasks over so many lanes, and measure two sessions that claim and complete them."""
     done = [0] * SESSIONS
 
     def work(session: int) -> None:
