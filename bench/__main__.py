@@ -11,14 +11,13 @@ from pathlib import Path
 import psycopg
 
 from bench import document, figures, plot, tables
-from bench.case import Case, Cases, Miscounted, Options
+from bench.case import RIVAL, RIVAL_ROUNDS, ROUNDS, Case, Cases, Miscounted, Options
 from bench.contender import Contender
 from bench.contenders.bare_sql import BareSql
 from bench.contenders.pgmq import Pgmq
 from bench.contenders.rdq import Rdq
 from bench.contenders.same_writes import SameWrites
 from bench.figures import Sample
-from bench.peer import Peer
 from bench.peers import PEERS
 from bench.processes import WorkerFailed
 from bench.stage import Theatre, TooSlow, server
@@ -86,9 +85,6 @@ UNUSUAL: Mapping[str, tuple[str, ...]] = {
     SameWrites.name: ("drain, worker", "submit", "retry storm", "wake-up"),
 }
 """The workloads and variants that a contender sits out then, since no page shows it there."""
-PEER_ROUNDS = 3
-"""The most for another project's library in the usual run, except for the closest rival."""
-RIVAL = "graphile-worker"
 
 
 def main() -> int:
@@ -116,7 +112,12 @@ def main() -> int:
 def options_of(arguments: Sequence[str]) -> argparse.Namespace:
     """Return the options of a command line; a wrong one ends the program."""
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
-    parser.add_argument("--repeats", type=int, default=5, help="pairs of each case (default: 5)")
+    parser.add_argument(
+        "--repeats",
+        type=int,
+        help=f"rounds of each case (default: {ROUNDS}, and {RIVAL_ROUNDS} where a drain or a storm"
+        f" compares with {RIVAL})",
+    )
     parser.add_argument(
         "--only",
         action="extend",
@@ -178,7 +179,7 @@ def _samples(options: argparse.Namespace) -> Iterator[Sample | None]:
         contenders = list(_prepared(theatre, cases, options.contender))
         figures.write(options.results, theatre.conditions(), [])
         for case in cases:
-            for pair in range(1 if case.once else options.repeats):
+            for pair in range(case.rounds_of(tables.OURS, options.repeats)):
                 # Each goes first in every other round.
                 for contender in contenders if pair % 2 == 0 else contenders[::-1]:
                     if _runs(case, contender, pair, options):
@@ -193,8 +194,8 @@ def _runs(case: Case, contender: Contender, pair: int, options: argparse.Namespa
     is_usual = case.takes(contender, ()) and not any(
         word in f"{case.workload}, {case.variant}" for word in UNUSUAL.get(contender.name, ())
     )
-    if isinstance(contender, Peer) and contender.name != RIVAL and pair >= PEER_ROUNDS:
-        is_usual = False
+    if pair >= case.rounds_of(contender.name, options.repeats):
+        return False
     return (is_usual or bool(options.only)) and case.takes(contender, options.contender)
 
 

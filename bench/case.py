@@ -11,9 +11,14 @@ from bench.figures import Figures
 from bench.payloads import batches, payloads
 from bench.peer import Peer
 from bench.stage import Stage, wait_for
+from bench.tables import is_ours
 
 LOAD_BATCH: Final = 1000
 READY_SECONDS: Final = 30.0
+ROUNDS: Final = 3
+RIVAL: Final = "graphile-worker"
+RIVAL_ROUNDS: Final = 5
+"""A drain or a storm against the closest rival is decided by less than a round's noise."""
 
 
 class Miscounted(Exception):
@@ -42,6 +47,7 @@ class Case:
     :param run: measures one of them, on a fresh database.
     :param peers: only these of other projects take part, unless some are named. None: all.
     :param once: it has one round, since it takes long and compares within itself.
+    :param rounds: of rdq and its closest rival; no other contender has more than `ROUNDS`.
     """
 
     workload: str
@@ -50,6 +56,15 @@ class Case:
     run: Callable[[Any, Stage], Figures]
     peers: tuple[str, ...] | None = None
     once: bool = False
+    rounds: int = ROUNDS
+
+    def rounds_of(self, name: str, repeats: int | None) -> int:
+        """Return how often a contender runs, where the command line has asked for so many."""
+        if self.once:
+            return 1
+        if repeats is not None:
+            return repeats
+        return self.rounds if is_ours(name) or name == RIVAL else min(self.rounds, ROUNDS)
 
     def takes(self, contender: Contender, named: Sequence[str]) -> bool:
         """Tell whether a contender takes part, where these were named on the command line."""

@@ -6,7 +6,7 @@ from typing import Final
 
 from bench import tables
 from bench.contenders.pgmq import Pgmq
-from bench.figures import Sample, Spread
+from bench.figures import Sample, Spread, by_case
 from bench.peers import PEERS
 from bench.tables import FLOOR, OWN_FLOOR
 
@@ -46,9 +46,9 @@ CONTENDERS: Final = """\
 
 Retries come at once. Where a library has a delay that cannot be set, a function or a trigger in its
 schema is put in its place, and its module says so. Where one does few tasks a second it gets fewer
-than the others: procrastinate a twentieth, oban a tenth, chancy and awa a fifth, 500 at least.
-Of submits, these four get a quarter. Unless workloads are named, all libraries but graphile-worker
-run three rounds at most.
+than the others: procrastinate a twentieth, oban a tenth, chancy and awa a fifth, pgqueuer half, and
+500 at least. Of submits, each gets a quarter at least. Without `--repeats` there are three rounds,
+and five of rdq and graphile-worker where they meet in a drain or a storm.
 """
 
 
@@ -78,8 +78,7 @@ def write(path: Path, conditions: Sequence[dict[str, str]], samples: Sequence[Sa
 
 
 def _repeats(samples: Sequence[Sample]) -> str:
-    workloads = {sample.workload for sample in samples}
-    repeats = Spread.of([len({s.pair for s in samples if s.workload == w}) for w in workloads])
+    repeats = Spread.of(len(runs) for *_, found in by_case(samples) for runs in found.values())
     if repeats.least == repeats.most:
         return f"{repeats.most:g}"
     return f"{repeats.least:g} to {repeats.most:g}"

@@ -36,6 +36,7 @@ PEERS: Final[Sequence[Peer]] = (
         module="pgqueuer",
         installation=Python(("pgqueuer==1.6.0", "asyncpg==0.32.0")),
         drained="/* bench */ select not exists (select from pgqueuer)",
+        share=0.5,
         keeps="a log of every state of a job, with tracebacks; the job is deleted",
         claims="skip locked",
     ),

@@ -31,10 +31,10 @@ def comparisons(samples: Sequence[Sample], markdown: bool = False) -> str:
     cases = [
         (workload, variant, ours, contenders)
         for workload, variant, contenders in by_case(samples)
-        for ours in filter(_is_ours, contenders)
+        for ours in filter(is_ours, contenders)
         if len(contenders) > 1 and not workload.startswith(GROWTH)
     ]
-    others = list(dict.fromkeys(n for *_, found in cases for n in found if not _is_ours(n)))
+    others = list(dict.fromkeys(n for *_, found in cases for n in found if not is_ours(n)))
     rows = [
         [
             workload,
@@ -61,7 +61,7 @@ def growth(samples: Sequence[Sample], markdown: bool = False) -> str:
     return "\n".join(_aligned([header, *rows], 4, markdown)) if rows else ""
 
 
-def _is_ours(name: str) -> bool:
+def is_ours(name: str) -> bool:
     """Whether a contender is rdq, or one of its SDKs."""
     return name.partition("-")[0] == OURS
 

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
-from bench.case import Case, Options, run_workers
+from bench.case import RIVAL, RIVAL_ROUNDS, ROUNDS, Case, Options, run_workers
 from bench.contender import Work, Works
 from bench.contenders.rdq import Rdq
 from bench.figures import Figures
@@ -30,7 +30,8 @@ def cases(options: Options) -> Sequence[Case]:
         def run(contender: Works | Peer, stage: Stage) -> Figures:
             return run_workers(contender, stage, work, concurrency, tasks, workers)
 
-        return Case("drain, worker", variant, requires, run, peers)
+        rounds = RIVAL_ROUNDS if Peer in requires else ROUNDS
+        return Case("drain, worker", variant, requires, run, peers, rounds=rounds)
 
     return [
         case("8 threads", "no-op", 8),
@@ -38,12 +39,5 @@ def cases(options: Options) -> Sequence[Case]:
         case("100 coroutines", "no-op async", 100),
         case("2 processes, 100 coroutines each", "no-op async", 100, 2, (Works, Peer)),
         # Graphile Worker holds 500 jobs at once, whatever its concurrency.
-        case(
-            "2 processes, 500 coroutines each",
-            "no-op async",
-            500,
-            2,
-            (Rdq, Peer),
-            ("graphile-worker",),
-        ),
+        case("2 processes, 500 coroutines each", "no-op async", 500, 2, (Rdq, Peer), (RIVAL,)),
     ]

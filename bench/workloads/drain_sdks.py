@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from bench.case import Case, Options, run_peer
+from bench.case import RIVAL, RIVAL_ROUNDS, ROUNDS, Case, Options, run_peer
 from bench.figures import Figures
 from bench.peer import Peer
 from bench.stage import Stage
@@ -15,7 +15,9 @@ def cases(options: Options) -> Sequence[Case]:
         def run(peer: Peer, stage: Stage) -> Figures:
             return run_peer(peer, stage, "no-op async", concurrency, options.tasks or tasks, 1)
 
-        return Case("drain, SDK", f"{language}, {concurrency:,} at once", (Peer,), run, peers)
+        variant = f"{language}, {concurrency:,} at once"
+        rounds = RIVAL_ROUNDS if RIVAL in peers else ROUNDS
+        return Case("drain, SDK", variant, (Peer,), run, peers, rounds=rounds)
 
     return [
         # River's guide has 100 workers, and its own benchmark 2,000.
@@ -23,6 +25,6 @@ def cases(options: Options) -> Sequence[Case]:
         case("Go", ("rdq-go", "river"), 2_000, 50_000),
         # Graphile Worker claims 500 jobs at a time whatever its concurrency. The SDK claims only
         # what it can start, so the second case gives both the same batches.
-        case("TypeScript", ("rdq-ts", "graphile-worker"), 100, 25_000),
-        case("TypeScript", ("rdq-ts", "graphile-worker"), 500, 50_000),
+        case("TypeScript", ("rdq-ts", RIVAL), 100, 25_000),
+        case("TypeScript", ("rdq-ts", RIVAL), 500, 50_000),
     ]

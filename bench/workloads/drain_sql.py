@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
 from bench.case import Case, Miscounted, Options, check_executions, load
 from bench.contender import Drains
@@ -47,13 +48,16 @@ def drain_all(contender: Drains, stage: Stage, batch: int, sessions: int, tasks:
 
 
 def _drain(contender: Drains, stage: Stage, batch: int, texts: Sequence[str]) -> Figures:
-    extra: dict[str, float] = {}
-    with stage.meter.wal(extra, "WAL of the submit, bytes"):
+    wal: dict[str, float] = {}
+    with stage.meter.wal(wal, "submit"):
         load(contender, stage, "no-op", texts)
     stage.meter.begin(stage.name)
     drain_all(contender, stage, batch, SESSIONS, len(texts))
-    extra = {name: value / len(texts) for name, value in extra.items()}
-    figures = stage.meter.end(len(texts), **extra)
+    figures = stage.meter.end(len(texts))
     with stage.session() as connection:
         check_executions(contender.executions(connection), "no-op", len(texts))
-    return figures
+    extra = {
+        "WAL of the submit, bytes": wal["submit"] / len(texts),
+        "WAL of submit and drain, bytes": (wal["submit"] + figures.wal) / len(texts),
+    }
+    return replace(figures, extra=extra)

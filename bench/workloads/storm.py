@@ -1,10 +1,13 @@
-"""A retry storm: each task fails with a stack of some twenty lines, and is retried at once."""
+"""A retry storm: each task fails with a stack of some twenty lines, and is retried at once.
+
+Each message names its task's order, so no two tasks have the same stack.
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from bench.case import Case, Options, run_worker, run_workers
+from bench.case import RIVAL, RIVAL_ROUNDS, ROUNDS, Case, Options, run_worker, run_workers
 from bench.contender import Work, Works
 from bench.contenders.rdq import Rdq
 from bench.figures import Figures
@@ -22,16 +25,25 @@ def cases(options: Options) -> Sequence[Case]:
     """Three failures and a success, with threads and with coroutines; four, and then it is dead."""
     tasks = options.tasks or TASKS
 
-    def case(variant: str, work: Work, *requires: type[Any]) -> Case:
+    def case(
+        variant: str,
+        work: Work,
+        concurrency: int = CONCURRENCY,
+        requires: tuple[type[Any], ...] = (Works,),
+        peers: tuple[str, ...] | None = None,
+    ) -> Case:
         def run(contender: Works | Peer, stage: Stage) -> Figures:
-            return run_workers(contender, stage, work, CONCURRENCY, tasks, 1)
+            return run_workers(contender, stage, work, concurrency, tasks, 1)
 
-        return Case("retry storm", variant, requires, run)
+        rounds = RIVAL_ROUNDS if Peer in requires else ROUNDS
+        return Case("retry storm", variant, requires, run, peers, rounds=rounds)
 
     return [
-        case(f"to success, {CONCURRENCY} threads", "storm", Works),
-        case(f"to success, {CONCURRENCY} coroutines", "storm async", Works, Peer),
-        case(f"to death, {CONCURRENCY} threads", "doom", Works),
+        case(f"to success, {CONCURRENCY} threads", "storm"),
+        case(f"to success, {CONCURRENCY} coroutines", "storm async", CONCURRENCY, (Works, Peer)),
+        # Graphile Worker holds 500 jobs at once, whatever its concurrency.
+        case("to success, 500 coroutines", "storm async", 500, (Rdq, Peer), (RIVAL,)),
+        case(f"to death, {CONCURRENCY} threads", "doom"),
     ]
 
 

@@ -19,7 +19,7 @@ from bench.peer import Peer
 from bench.stage import Stage, wait_for
 from bench.stamps import Stamps, quantiles
 
-TASKS = 300
+TASKS = 200
 CALIBRATION_TASKS = 2_000
 PAUSE_SECONDS = (0.01, 0.03)
 SESSIONS = 4

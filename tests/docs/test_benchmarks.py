@@ -10,6 +10,9 @@ import pytest
 
 from bench import figures, plot
 from bench.__main__ import USUAL, WORKLOADS, Options, main, options_of
+from bench.case import RIVAL
+from bench.contenders.rdq import Rdq
+from bench.peers import PEERS
 from tests.support.commands import ROOT
 from tests.support.documents import blocks
 
@@ -48,6 +51,21 @@ def test_a_command_measures_its_workloads(line: str, tmp_path: Path) -> None:
         case for name in names for case in WORKLOADS[name](Options(tasks=200, seconds=4, rows=1000))
     )
     assert run_small(line, tmp_path) == {case.workload for case in cases}
+
+
+@pytest.mark.parametrize("workload", ["drain-runner", "storm"])
+@pytest.mark.parametrize("handlers", [100, 500])
+def test_rdq_meets_its_closest_rival_in_five_rounds(workload: str, handlers: int) -> None:
+    [rival] = (peer for peer in PEERS if peer.name == RIVAL)
+    [case] = (
+        case
+        for case in WORKLOADS[workload](Options())
+        if f" {handlers} coroutines" in case.variant and case.takes(rival, ())
+    )
+    assert case.takes(Rdq(), ())
+    assert any(word in case.variant for word in USUAL[workload])
+    assert [case.rounds_of(name, None) for name in ("rdq", RIVAL, "pg-boss")] == [5, 5, 3]
+    assert case.rounds_of(RIVAL, 2) == 2
 
 
 def test_the_report_has_the_raw_figures(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
