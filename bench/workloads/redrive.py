@@ -10,7 +10,8 @@ from psycopg.types.json import Jsonb
 
 from bench.case import Case, Miscounted, Options
 from bench.contender import Connection, Redrives
-from bench.contenders.rdq import QUEUE, Rdq
+from bench.contenders.rdq import FEW, QUEUE, Rdq
+from bench.contenders.same_writes import SameWrites
 from bench.figures import Figures
 from bench.stage import Stage
 from bench.tenfold import tenfold
@@ -30,7 +31,7 @@ def cases(options: Options) -> Sequence[Case]:
     def case(batch: int) -> Case:
         def run(contender: Redrives, stage: Stage) -> Figures:
             with stage.session() as connection:
-                contender.bury(connection, count)
+                _bury(contender, connection, count)
                 return _redrive_all(contender, stage, connection, count, batch)
 
         return Case("redrive, bulk", f"{count:,} dead letters, {batch:,} a call", (Redrives,), run)
@@ -66,6 +67,14 @@ def growth(options: Options) -> Sequence[Case]:
 
     variant = f"{tasks:,} dead letters, then {10 * tasks:,}"
     return [tenfold("growth, redrive", variant, measure)]
+
+
+def _bury(contender: Redrives, connection: Connection, count: int) -> None:
+    """Have so many dead letters. In rdq's tables most are copies: dying outlasts the redrive."""
+    if isinstance(contender, Rdq | SameWrites) and count % FEW == 0:
+        Rdq().pile_up(connection, ["dead"], count)
+    else:
+        contender.bury(connection, count)
 
 
 def _redrive_all(
