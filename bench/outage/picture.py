@@ -6,7 +6,7 @@ import re
 import sys
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 from xml.sax.saxutils import escape
 
 from bench.outage.story import Result, duration, percent
@@ -16,7 +16,7 @@ QUIET: Final = "#64748b"
 OURS: Final = "#2563eb"
 ON_DARK: Final = {TEXT: "#e5e7eb", QUIET: "#94a3b8", OURS: "#60a5fa"}
 """For each colour, the one that takes its place on a dark page."""
-STYLE: Final = {
+STYLE: Final[dict[Any, Any]] = {
     "svg.hashsalt": "rdq",
     "svg.fonttype": "none",
     "font.size": 10,

@@ -79,7 +79,7 @@ def live_through(
     """
     # Nothing here is a rate, so no commit needs to wait for the disk.
     connection.execute("set synchronous_commit = off")
-    connection.execute("select setseed(0), rdq.create_queue(%s, %s)", [QUEUE, Jsonb(settings)])
+    connection.execute("select rdq.create_queue(%s, %s)", [QUEUE, Jsonb(settings)])
     clock, handlers = Clock(connection), Handlers()
     service = Service(outage, status, clock)
     handlers.handler(HANDLER, http_errors=True)(service.post)

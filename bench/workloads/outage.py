@@ -78,8 +78,9 @@ def cases(options: Options) -> Sequence[Case]:
 
 def _measure(stage: Stage, variant: Variant, outage: Outage) -> Figures:
     clock.install(stage.dsn)
-    stage.meter.begin(stage.name)
     with stage.session() as connection:
+        stage.meter.begin(stage.name)
         fates = live_through(connection, outage, variant.status, SETTINGS[variant.setting])
-    known = {name: value for name, value in asdict(Result.of(fates)).items() if value is not None}
-    return stage.meter.end(outage.tasks, **known)
+        result = asdict(Result.of(fates))
+        known = {name: value for name, value in result.items() if value is not None}
+        return stage.meter.end(outage.tasks, **known)
