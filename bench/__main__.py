@@ -18,6 +18,7 @@ from bench.contenders.pgmq import Pgmq
 from bench.contenders.rdq import Rdq
 from bench.contenders.same_writes import SameWrites
 from bench.figures import Sample
+from bench.outage import report as outage_report
 from bench.peers import PEERS
 from bench.processes import WorkerFailed
 from bench.stage import Theatre, TooSlow, server
@@ -35,6 +36,7 @@ from bench.workloads import (
     intake,
     lanes,
     memory,
+    outage,
     redrive,
     storm,
     submit,
@@ -57,6 +59,7 @@ WORKLOADS: Mapping[str, Cases] = {
     "intake": intake.cases,
     "citus": citus.cases,
     "memory": memory.cases,
+    "outage": outage.cases,
     "growth-tables": growth_claims.tables,
     "growth-queues": growth_claims.queues,
     "growth-history": growth_claims.history,
@@ -106,6 +109,7 @@ def main() -> int:
         document.write(options.document, conditions, samples)
         plot.write(options.document.with_suffix(".svg"), samples)
         print(options.document)
+        outage_report.write(options.document.parent, samples)
     return int(failed)
 
 
