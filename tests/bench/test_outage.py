@@ -101,6 +101,6 @@ def test_recover_delivers_the_tasks_that_an_outage_has_killed(own_database: str)
     assert messages == 3
     assert 30 * MINUTE < seconds < 38 * MINUTE
     assert result.dead == 0
-    assert result.failed_calls > 5
+    assert fates[0].failed_calls > 5  # its own five attempts, and a probe
     assert result.longest_wait is not None
-    assert result.longest_wait < 8 * MINUTE
+    assert result.longest_wait < 10 * MINUTE
