@@ -191,6 +191,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir base/answer.sql
 \ir base/policy.sql
 \ir base/stack.sql
+\ir base/frames.sql
 \ir base/fingerprint.sql
 
 -- The life of a task, from submit to its end.

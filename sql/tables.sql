@@ -331,9 +331,9 @@ create table rdq.tally (
   primary key (task_id)
 );
 
--- The text of a stack, which all attempts of a queue that have it share.
+-- The text of a stack, or its template without the message, which all attempts of a queue that have it share.
 create table rdq.stack (
-  -- A hash of queue and text.
+  -- A hash of queue and text. That of a template begins with #*.
   key text collate "C" not null,
   -- Lets two transactions store the same stack without waiting for each other.
   copy uuid not null default gen_random_uuid(),

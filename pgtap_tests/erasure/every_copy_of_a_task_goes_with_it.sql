@@ -12,6 +12,7 @@ select pg_temp.refuse();
 select rdq.start_run('redrive', task_ids => array[:'patched']::uuid[], options => '{"patch": {"cc": "kim@shop.example"}}');
 select pg_temp.refuse();
 select pg_temp.hear();
+select rdq.submit('q', 'h', 'kim@shop.example', error => jsonb_build_object('class', 'PERMANENT', 'stack', repeat('kim@shop.example ', 9)));
 select pg_temp.order_of('kim@shop.example') as archived \gset
 select pg_temp.refuse(), rdq.archive(:'archived'), pg_temp.order_of('kim@shop.example');
 select rdq.complete(c.task_id, c.claim_token) from rdq.claim('{q}', 'w') c;
@@ -24,20 +25,20 @@ select alike(pg_temp.copies(), '%attempt audit dead run stack task told_cause', 
 select to_jsonb(e) as preview from rdq.erase_many(:'ids', dry_run => true) e \gset
 select is(pg_temp.stored(), :'stored', 'a dry run changes nothing');
 select is(to_jsonb(e), :'preview', 'and has said what the erasure does') from rdq.erase_many(:'ids', reason => 'ticket 7') e;
-select is((:'preview'::jsonb -> 'erased')::integer, 6, 'which takes tasks of every status');
+select is((:'preview'::jsonb -> 'erased')::integer, 7, 'which takes tasks of every status');
 select is(pg_temp.copies(), '', 'no copy is left, without any term');
 select is(rdq.envelope(:'other'), :'envelope', 'the task of another customer is whole');
 select is(array_agg(e.body ->> 'task_id'), array[:'other'], 'and so is its event') from event e where e.handler = 'dead';
 select is(a.status, null, 'a late report finds no task')
 from rdq.fail(:'running', :'claim_token', 'Late', 'kim@shop.example', repeat('kim@shop.example ', 20)) a;
 select is(pg_temp.hear() || pg_temp.copies(), '', 'and stores nothing, nor does a tick');
-select is(format('%s %s %s %s', l.queue, l.affected, jsonb_array_length(l.filter -> 'task_ids'), l.reason), 'q 6 6 ticket 7', 'the audit has who, which and why')
+select is(format('%s %s %s %s', l.queue, l.affected, jsonb_array_length(l.filter -> 'task_ids'), l.reason), 'q 7 7 ticket 7', 'the audit has who, which and why')
 from rdq.audit_log l where rdq.audit_verb(l.action) = 'erase';
 select is(count(*), 2::bigint, 'and still shows the edits') from rdq.audit_log l where l.task_id = :'patched' and l.after @> '{"payload": null, "erased": true}';
 select throws_ok($$ update rdq.audit set reason = 'x' $$, 'RD007', null, 'it refuses another change');
 select is(count(*), 0::bigint, 'the doctor misses no row') from rdq.doctor(deep => true) d where d.severity = 'ERROR';
 select pg_temp.stored() as stored \gset
-select is(e.unknown || ' ' || (pg_temp.stored() = :'stored'), '6 true', 'a repeated erasure does nothing') from rdq.erase_many(:'ids') e;
+select is(e.unknown || ' ' || (pg_temp.stored() = :'stored'), '7 true', 'a repeated erasure does nothing') from rdq.erase_many(:'ids') e;
 
 rollback to empty;
 select pg_temp.order_of('kim@shop.example') as purged \gset

@@ -4,7 +4,7 @@
 --
 --   the message, without its data          _gist
 --   the root cause of a chain, likewise    _root_cause
---   the application's frames               _frames
+--   the application's frames               _frames, in frames.sql
 --
 -- To mix two causes is worse than to split one: a purge or redrive of one would take the other along. So a word counts
 -- as data only if its shape or its place says so. A name looks like any other word, and is left to causes/fold.sql.
@@ -26,19 +26,30 @@ comment on function rdq.fingerprint(text, text, text) is
 'Returns the 16 hexadecimal digits of a failure that has no stack and does not name its cause. They are computed from the
 handler, the error type, and the message, in which data is masked and codes are kept.';
 
-create or replace function rdq._fingerprint(handler text, error_type text, message text, stack text, cause text) returns text
+create or replace function rdq._fingerprint(handler text, error_type text, message text, stack text, cause text, shared_frames text)
+returns text
 language plpgsql stable parallel safe
 as $$
 begin
   if cause is not null then
     return rdq._fingerprint_hash(handler, error_type, E'\n\n' || cause, null);
   end if;
-  return rdq._fingerprint_hash(handler, error_type, rdq._wording(message, stack), rdq._frames(stack));
+  return rdq._fingerprint_hash(handler, error_type, rdq._wording(message, stack), case
+    when shared_frames is not null and rdq._adds_no_frame(message, stack) then nullif(shared_frames, '')
+    else rdq._frames(stack)
+  end);
 end
 $$;
 
-comment on function rdq._fingerprint(text, text, text, text, text) is
-'Returns the fingerprint of a failure. cause is the name that the failure gave to its cause, if any.';
+comment on function rdq._fingerprint(text, text, text, text, text, text) is
+'Returns the fingerprint of a failure. cause is the name that the failure gave to its cause, if any. The _shared_frames() of
+its template save time, and never change the result.';
+
+create or replace function rdq._fingerprint(handler text, error_type text, message text, stack text, cause text) returns text
+language sql stable parallel safe
+return rdq._fingerprint(handler, error_type, message, stack, cause, null);
+
+comment on function rdq._fingerprint(text, text, text, text, text) is 'Returns the fingerprint of a single failure.';
 
 create or replace function rdq._fingerprint_hash(handler text, error_type text, wording text, frames text) returns text
 language sql stable parallel safe
@@ -64,16 +75,22 @@ $$;
 
 comment on function rdq._wording(text, text) is 'Returns what a failure and its root cause say, without their data.';
 
-create or replace function rdq._cause_of(handler text, attempt rdq.attempt, reason text) returns text
+create or replace function rdq._cause_of(handler text, attempt rdq.attempt, reason text, shared_frames text) returns text
 language sql stable parallel safe
 return rdq._fingerprint(
   handler, coalesce(attempt.error_type, nullif(attempt.outcome, 'FAILED'), reason), attempt.message, rdq._stack(attempt),
-  nullif(attempt.detail ->> 'rdq_cause', '')
+  nullif(attempt.detail ->> 'rdq_cause', ''), shared_frames
 );
 
-comment on function rdq._cause_of(text, rdq.attempt, text) is
+comment on function rdq._cause_of(text, rdq.attempt, text, text) is
 'Returns the fingerprint that a task gets if it dies of this attempt. The dead reason stands in for a missing error type;
 the attempt is null if the task never ran.';
+
+create or replace function rdq._cause_of(handler text, attempt rdq.attempt, reason text) returns text
+language sql stable parallel safe
+return rdq._cause_of(handler, attempt, reason, null);
+
+comment on function rdq._cause_of(text, rdq.attempt, text) is 'Returns the fingerprint of a single attempt.';
 
 create or replace function rdq._word_characters() returns text
 language sql immutable parallel safe
@@ -280,61 +297,3 @@ $$;
 
 comment on function rdq._root_cause(text) is
 'Returns the type and message of the error with which a chain of errors began; null if the stack shows no chain.';
-
-create or replace function rdq._frames(stack text) returns text
-language plpgsql immutable strict parallel safe
-as $$
-declare
-  whole constant text collate "C" := stack;
-  frames text[] collate "C";
-  frame text collate "C";
-  own text[] collate "C" := '{}';
-begin
-  if strpos(whole, '  File "') > 0 then
-    frames := (string_to_array(whole, '  File "'))[2:501];
-    -- An application that is installed as a package looks like a library. If there are only such frames, they all count.
-    for pass in 1 .. 2 loop
-      foreach frame in array frames loop
-        continue when split_part(frame, '"', 1) like any (case pass
-          when 1 then '{%-packages_%,%/lib/python%,%/lib64/python%,%Python%Lib%,<%,%rdq_runner%}'::text[]
-          else '{%rdq_runner%}'
-        end);
-        frame := concat_ws(' ',
-          split_part(replace(split_part(frame, '"', 1), E'\\', '/'), '/', -1),
-          split_part(split_part(frame, E'\n', 1), ' ', -1),
-          case when ltrim(split_part(frame, E'\n', 2), '|') like '  %' then ltrim(split_part(frame, E'\n', 2), ' |') end
-        );
-        own := case when frame = any (own) then own else own || frame end;
-      end loop;
-      exit when own <> '{}';
-    end loop;
-  else
-    -- Java, Node.js and Go, which has a frame on two lines.
-    frames := (string_to_array(replace(whole, E'\n\t/', ' go /'), E'\n'))[:500];
-    foreach frame in array frames loop
-      if frame like E'\tat %' then
-        frame := split_part(split_part(split_part(substr(frame, 5), '(', 1), '/0x', 1), '/', -1);
-        continue when split_part(frame, '.', 1) = any (
-          '{java,javax,jakarta,jdk,sun,kotlin,kotlinx,scala,okhttp3,okio,retrofit2,feign,reactor,redis,software,oracle}'
-        ) or split_part(frame, '.', 1) in ('com', 'org', 'io') and split_part(frame, '.', 2) = any (
-          '{sun,google,fasterxml,zaxxer,mysql,mongodb,amazonaws,apache,springframework,hibernate,postgresql,eclipse,h2,netty,grpc}'
-        ) or strpos(frame, '$' || '$') > 0 or strpos(frame, '$Proxy') > 0;
-      elsif frame like '  %at %' and ltrim(frame) like 'at %' or strpos(frame, ' go /') > 0 then
-        continue when frame like any (
-          '{%node_modules%,%node:%,%<anonymous>)%,"%(index %","%Object.<anonymous>%",%/pkg/mod/%,%/go/src/runtime/%,"created by %"}'
-        );
-        frame := regexp_replace(frame, E'^ *at (?:async )?|\\([^()]*\\) go|[^ ]*[/\\\\]|:[0-9].*|:line .*', '', 'g');
-      else
-        continue;
-      end if;
-      frame := translate(frame, '0123456789', '');
-      own := case when frame = any (own) then own else own || frame end;
-    end loop;
-  end if;
-  return nullif(array_to_string(own, E'\n'), '');
-end
-$$;
-
-comment on function rdq._frames(text) is
-'Returns the frames of the application in a stack, each once, and without what a deploy changes: folders and line
-numbers. Returns null if there are none.';

@@ -3,6 +3,9 @@
 -- The column stack of rdq.attempt holds a short stack itself, and of any other the key: 23 characters of a hash of queue
 -- and text. Earlier versions stored every stack itself. So always write it with _store_stack(), and read it with _stack().
 --
+-- Most stacks repeat the message of their attempt, which names an order or a user. So what they share is a template: the stack
+-- with a mark wherever that message stood. Its key begins with #*. A stack that has the mark already is stored whole.
+--
 -- Whoever deletes attempts also collects the garbage: the stacks that no attempt has any more. That must not hit a stack
 -- which a failure is about to use, and neither side may wait. So the keys share 32 advisory locks, which are only tried:
 --
@@ -20,6 +23,50 @@ return octet_length(stack) = 23;
 
 comment on function rdq._is_stack_key(text) is 'Tells whether the column stack of an attempt has the form of a key.';
 
+create or replace function rdq._is_template_key(stack text) returns boolean
+language sql immutable parallel safe
+return rdq._is_stack_key(stack) and starts_with(stack collate "C", '#*');
+
+comment on function rdq._is_template_key(text) is 'Tells whether the column stack of an attempt has the form of the key of a template.';
+
+create or replace function rdq._message_mark() returns text
+language sql immutable parallel safe
+return E'\x1a';
+
+comment on function rdq._message_mark() is 'Returns the character that stands for the message in a template.';
+
+create or replace function rdq._template(stack text, message text) returns text
+language sql immutable parallel safe
+return case when octet_length(stack) > 100 and strpos(stack collate "C", rdq._message_mark()) = 0 then
+  nullif(replace(stack collate "C", message, rdq._message_mark()), stack)
+end;
+
+comment on function rdq._template(text, text) is 'Returns a long stack with a mark in place of its message, or null if it is to be stored whole.';
+
+create or replace function rdq._filled(template text, message text) returns text
+language sql immutable parallel safe
+return replace(template collate "C", rdq._message_mark(), message);
+
+comment on function rdq._filled(text, text) is 'Returns the stack that _template() was given.';
+
+create or replace function rdq._shared_stack(queue text, key text) returns setof text
+language sql stable parallel safe
+-- Inlined.
+as $$
+  select s.content
+  from rdq.stack s
+  where rdq._is_stack_key(_shared_stack.key) and s.key = _shared_stack.key collate "C" and s.queue = _shared_stack.queue collate "C"
+  limit 1
+$$;
+
+comment on function rdq._shared_stack(text, text) is 'Returns the stack or template that a key names, if any.';
+
+create or replace function rdq._restored(stack text, content text, message text) returns text
+language sql immutable parallel safe
+return coalesce(case when rdq._is_template_key(stack) then rdq._filled(content, message) end, content collate "C", stack);
+
+comment on function rdq._restored(text, text, text) is 'Returns the stack of an attempt, from two of its columns and its _shared_stack().';
+
 create or replace function rdq._stack(attempt rdq.attempt) returns text
 language plpgsql stable parallel safe
 set enable_seqscan = off
@@ -28,7 +75,8 @@ as $$
 begin
   if rdq._is_stack_key(attempt.stack) then
     return coalesce(
-      (select s.content from rdq.stack s where s.key = attempt.stack collate "C" and s.queue = attempt.queue limit 1), attempt.stack
+      (select rdq._restored(attempt.stack, s.content, attempt.message) from rdq._shared_stack(attempt.queue, attempt.stack) s (content)),
+      attempt.stack
     );
   end if;
   return attempt.stack;
@@ -37,56 +85,59 @@ $$;
 
 comment on function rdq._stack(rdq.attempt) is 'Returns the stack of a stored attempt.';
 
-create or replace function rdq._stack_key(queue text, content text) returns text
+create or replace function rdq._stack_key(queue text, stack text, template text) returns text
 language sql stable
 -- A key and its index entry take as much room as a short stack. One that looks like a key gets a key too.
-return case when octet_length(content) > 100 or rdq._is_stack_key(content) then
-  '#' || left(encode(sha256(convert_to(queue || E'\n' || content, 'UTF8')), 'base64'), 22)
-end;
+return case when octet_length(stack) > 100 or rdq._is_stack_key(stack) then left(
+  case when template is null then '#' else '#*' end || encode(sha256(convert_to(queue || E'\n' || coalesce(template, stack), 'UTF8')), 'base64'), 23
+) end;
 
-comment on function rdq._stack_key(text, text) is 'Returns the key of a stack, or null if an attempt holds the stack itself.';
+comment on function rdq._stack_key(text, text, text) is
+'Returns the key of a stack''s template, or of the stack if it has none, or null if an attempt holds the stack itself.';
 
-create or replace function rdq._copy_stack(queue text, content text) returns text
-language plpgsql strict
+create or replace function rdq._copy_stack(queue text, stack text, message text) returns text
+language plpgsql
 as $$
 declare
-  its_key constant text := rdq._stack_key(queue, content);
+  template constant text := rdq._template(stack, message);
+  its_key constant text := rdq._stack_key(queue, stack, template);
 begin
   if its_key is not null then
-    insert into rdq.stack (key, queue, content) values (its_key, queue, content);
+    insert into rdq.stack (key, queue, content) values (its_key, queue, coalesce(template, stack));
     insert into rdq.loose_stack (id, key) values (rdq.uuid_v7(), its_key);
   end if;
-  return coalesce(its_key, content);
+  return coalesce(its_key, stack);
 end
 $$;
 
-comment on function rdq._copy_stack(text, text) is
+comment on function rdq._copy_stack(text, text, text) is
 'Does what _store_stack() does without reading, for a serializable submit. A tick deletes the copy if it is not needed.';
 
-create or replace function rdq._store_stack(queue text, content text) returns text
-language plpgsql strict
+create or replace function rdq._store_stack(queue text, stack text, message text) returns text
+language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  its_key constant text collate "C" := rdq._stack_key(queue, content);
+  template constant text := rdq._template(stack, message);
+  its_key constant text collate "C" := rdq._stack_key(queue, stack, template);
 begin
   if its_key is null then
-    return content;
+    return stack;
   end if;
   if pg_try_advisory_xact_lock_shared(rdq._stack_lock(its_key)) then
     -- xmax shows a deletion even to a snapshot that is older, as under repeatable read.
     perform from rdq.stack s where s.key = its_key and s.xmax = '0' limit 1;
   end if;
   if not found then
-    insert into rdq.stack (key, queue, content) values (its_key, queue, content);
+    insert into rdq.stack (key, queue, content) values (its_key, queue, coalesce(template, stack));
   end if;
   return its_key;
 end
 $$;
 
-comment on function rdq._store_stack(text, text) is
-'Returns what an attempt holds for a stack. The caller inserts that attempt in the same transaction.';
+comment on function rdq._store_stack(text, text, text) is
+'Returns what an attempt holds for a stack. The caller inserts that attempt, with this very message, in the same transaction.';
 
 create or replace function rdq._stack_lock(key text) returns bigint
 language sql immutable

@@ -256,7 +256,7 @@ begin
   ),
   recorded as (
     insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at)
-    select j.id, 1, 0, source.queue, 'FAILED', j.class, a.error_type, a.message, rdq._store_stack(source.queue, a.stack), a.detail, j.failed_at
+    select j.id, 1, 0, source.queue, 'FAILED', j.class, a.error_type, a.message, rdq._store_stack(source.queue, a.stack, a.message), a.detail, j.failed_at
     from judged j
     cross join lateral rdq._read_failure(j.failure, source.queue) a
     where not j.is_retried

@@ -205,11 +205,18 @@ begin
     with dying as (
       select t.* from unnest(verdicts, numbers, handlers, tickets, stored) with ordinality t (verdict, number, handler) where t.verdict is not null
     ),
+    shared as materialized (
+      select jsonb_object_agg(k.key, rdq._shared_frames(rdq._template(f.stack, f.message))) as frames
+      from (
+        select d.stack collate "C" as key, min(d.number) as number from dying d where rdq._is_template_key(d.stack) group by 1 having min(d.number) < max(d.number)
+      ) k
+      cross join lateral rdq._read_failure(errors[k.number], settings.queue) f
+    ),
     cause as materialized (
       select c.*, rdq._fingerprint(
-        c.handler, coalesce(f.error_type, c.verdict), f.message, f.stack, nullif(f.detail ->> 'rdq_cause', '')
+        c.handler, coalesce(f.error_type, c.verdict), f.message, f.stack, nullif(f.detail ->> 'rdq_cause', ''), (select s.frames from shared s) ->> c.key
       ) as fingerprint
-      from (select distinct d.number, d.handler, d.verdict from dying d) c
+      from (select distinct d.number, d.handler, d.verdict, d.stack collate "C" as key from dying d) c
       cross join lateral rdq._read_failure(errors[c.number], settings.queue) f
     )
     select array_agg(jsonb_populate_record(rdq._death(d.task_id, d.queue, 0, d.verdict), jsonb_build_object(

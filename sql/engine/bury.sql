@@ -35,20 +35,13 @@ declare
   has_events boolean;
   has_redriven boolean;
 begin
-  with judged as (
-    select
-      d.task_id, d.queue, d.life, d.dead_at, d.reason, t.handler, rdq._lane_id(d.queue, t.lane) as lane_id, t.seq, a.error_class,
-      a.code_version, left(a.message, 200) as message,
-      coalesce(a.error_type, nullif(a.outcome, 'FAILED')) as error_type,
-      -- A fingerprint takes longer than all the rest, so only the first of equal failures gets one here.
-      rank() over alike as kind, case when row_number() over alike = rank() over alike then
-        rdq._cause_of(t.handler, a::rdq.attempt, d.reason)
-      end collate "C" as fingerprint
+  with dying as materialized (
+    select d.task_id, d.queue, d.life, d.dead_at, d.reason, t.handler, t.lane, t.seq, a.attempt, a.stack
     from unnest(deaths) d
     cross join lateral (select t.handler, t.lane, t.seq from rdq.task t where t.id = d.task_id limit 1) t
     -- The last attempt that says something about the cause. A release counts only if releases were the cause.
     left join lateral (
-      select a.*
+      select a as attempt, a.stack
       from rdq.attempt a
       where a.task_id = d.task_id
         and (a.outcome <> 'RELEASED' or d.reason = 'UNROUTABLE')
@@ -56,9 +49,20 @@ begin
       limit 1
     ) a on true
     where d.fingerprint is null
+  ),
+  judged as (
+    select
+      d.task_id, d.queue, d.life, d.dead_at, d.reason, d.handler, rdq._lane_id(d.queue, d.lane) as lane_id, d.seq, (d.attempt).error_class,
+      (d.attempt).code_version, left((d.attempt).message, 200) as message,
+      coalesce((d.attempt).error_type, nullif((d.attempt).outcome, 'FAILED')) as error_type,
+      -- A fingerprint takes longer than all the rest, so only the first of equal failures gets one here.
+      rank() over alike as kind, case when row_number() over alike = rank() over alike then rdq._cause_of(d.handler, d.attempt, d.reason, (
+        select rdq._frames_by_key(array_agg(k.queue), array_agg(k.stack)) from dying k where rdq._is_template_key(k.stack) having count(*) > 1
+      ) ->> d.stack) end collate "C" as fingerprint
+    from dying d
     window alike as (
-      order by a.stack collate "C", a.message collate "C", a.error_type, a.outcome, a.detail ->> 'rdq_cause' collate "C",
-        t.handler, d.queue, d.reason
+      order by d.stack collate "C", (d.attempt).message collate "C", (d.attempt).error_type, (d.attempt).outcome,
+        (d.attempt).detail ->> 'rdq_cause' collate "C", d.handler, d.queue, d.reason
     )
     union all
     select

@@ -14,21 +14,23 @@ declare
   stack text;
   place integer;
 begin
-  -- Equal stacks come together, so a failure whose stack is not new has that of the failure before it.
+  -- Stacks that are stored as one come together, so a failure whose stack is not new has that of the failure before it.
   for given in
-    select g.queue, g.number, g.places, f.*, row_number() over (partition by g.queue, f.stack collate "C") = 1 as has_new_stack
+    select g.queue, g.number, g.places, f.*, row_number() over alike = 1 as has_new_stack
     from (
       select g.queue collate "C", g.number, failures[g.number] as failure, array_agg(g.place) as places
       from unnest(queues, numbers) with ordinality g (queue, number, place)
       group by 1, 2
     ) g
     cross join lateral rdq._read_failure(g.failure, g.queue) f
-    order by g.queue, f.stack collate "C", has_new_stack desc
+    cross join lateral (select rdq._template(f.stack, f.message) offset 0) t (template)
+    window alike as (partition by g.queue, t.template is null, coalesce(t.template, f.stack) collate "C")
+    order by g.queue, t.template is null, coalesce(t.template, f.stack) collate "C", has_new_stack desc
   loop
     if given.has_new_stack then
       stack := case
-        when are_submitted and rdq._is_serializable() then rdq._copy_stack(given.queue, given.stack)
-        else rdq._store_stack(given.queue, given.stack)
+        when are_submitted and rdq._is_serializable() then rdq._copy_stack(given.queue, given.stack, given.message)
+        else rdq._store_stack(given.queue, given.stack, given.message)
       end;
     end if;
     failure := row(

@@ -79,6 +79,26 @@ $$;
 comment on function rdq._lanes_named_after(text[], uuid[]) is
 'Returns the lanes of these tasks that are the person''s, although they look like a longer address: customer-kim@shop.example.';
 
+create or replace function rdq._stack_masked_whole(attempt rdq.attempt, sieves bytea[], pattern text) returns setof text
+language sql stable
+-- Inlined.
+as $$
+  select rdq._masked(s.stack, pattern)
+  from (
+    select s.template, rdq._filled(s.template, attempt.message) as stack
+    from rdq._shared_stack(attempt.queue, attempt.stack) s (template)
+    where rdq._is_template_key(attempt.stack)
+    offset 0
+  ) s
+  where case when rdq._has(s.stack, sieves, pattern) then
+    rdq._masked(s.stack, pattern) collate "C" <> rdq._filled(rdq._masked(s.template, pattern), rdq._masked(attempt.message, pattern))
+  end
+$$;
+
+comment on function rdq._stack_masked_whole(rdq.attempt, bytea[], text) is
+'Returns the masked stack of an attempt, but only if masking its template and its message does not give that. A term may begin
+in the one and end in the other.';
+
 create or replace function rdq._tasks_quoting(sieves bytea[], pattern text, patterns text[]) returns uuid[]
 language plpgsql stable
 set enable_nestloop = on
@@ -93,6 +113,7 @@ begin
       rdq._has(a.error_type, sieves, pattern) or rdq._has(a.message, sieves, pattern) or rdq._has(a.detail::text, sieves, pattern)
       -- Masking can shorten a stack to the length of a key.
       or not (rdq._is_stack_key(a.stack) and starts_with(a.stack, '#')) and rdq._has(a.stack, sieves, pattern)
+      or rdq._is_template_key(a.stack) and exists (select from rdq._stack_masked_whole(a, sieves, pattern))
     )
   );
 end
@@ -108,15 +129,24 @@ set plan_cache_mode = force_custom_plan
 as $$
 declare
   counts jsonb[];
+  left_templates text[];
 begin
   if pattern is null then
     return '{}';
   end if;
-  with attempts as (
+  with quoted as (
+    select a.task_id, a.attempt_no, a.stack as key, w.stack
+    from rdq.attempt a
+    left join lateral rdq._stack_masked_whole(a, sieves, pattern) w (stack) on true
+    where a.task_id = any (quoting) and rdq._permitted(a.queue, patterns)
+      and (w.stack is not null or concat_ws(E'\n', a.error_type, a.message, a.detail, a.stack) collate "C" ~ pattern)
+  ),
+  attempts as (
     update rdq.attempt a
     set error_type = rdq._masked(a.error_type, pattern), message = rdq._masked(a.message, pattern), detail = rdq._masked(a.detail, pattern),
-      stack = case when rdq._is_stack_key(a.stack) and starts_with(a.stack, '#') then a.stack else rdq._masked(a.stack, pattern) end
-    where a.task_id = any (quoting) and rdq._permitted(a.queue, patterns) and concat_ws(E'\n', a.error_type, a.message, a.detail, a.stack) collate "C" ~ pattern
+      stack = coalesce(q.stack, case when rdq._is_stack_key(a.stack) and starts_with(a.stack, '#') then a.stack else rdq._masked(a.stack, pattern) end)
+    from quoted q
+    where (a.task_id, a.attempt_no) = (q.task_id, q.attempt_no)
     returning 1
   ),
   sent as (
@@ -125,7 +155,11 @@ begin
     where rdq._permitted((o.letter).queue, patterns) and rdq._has(concat_ws(E'\n', (o.letter).error_type, (o.letter).message), sieves, pattern)
     returning 1
   )
-  select array[jsonb_build_object('attempt', (select count(*) from attempts), 'redriven', (select count(*) from sent))] into counts;
+  select
+    array[jsonb_build_object('attempt', (select count(*) from attempts), 'redriven', (select count(*) from sent))],
+    array(select q.key from quoted q where q.stack is not null)
+  into counts, left_templates;
+  perform rdq._collect_stacks(left_templates);
   return rdq._added(counts || array[
     rdq._mask_columns('dead', '{error_type, message}', sieves, pattern, patterns),
     rdq._mask_columns('archived', '{error_type, message}', sieves, pattern, patterns),

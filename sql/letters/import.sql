@@ -321,7 +321,7 @@ begin
   )
   select
     id, a.attempt_no, a.life, settings.queue, a.outcome, a.error_class, rdq._clip_type(a.error_type), rdq._clip_message(a.message),
-    rdq._store_stack(settings.queue, rdq._clip_stack(a.stack)), rdq._clip_detail(a.detail), rdq._clip(a.runner, 960),
+    rdq._store_stack(settings.queue, rdq._clip_stack(a.stack), rdq._clip_message(a.message)), rdq._clip_detail(a.detail), rdq._clip(a.runner, 960),
     rdq._clip(a.code_version, 960), a.started_at, a.finished_at, a.late_outcome, a.late_at,
     case when a.detail ->> 'rdq_recovery' in ('probe', 'run') then a.detail ->> 'rdq_recovery' end
   from jsonb_to_recordset(envelope -> 'attempts') a (

@@ -41,7 +41,10 @@ as $$
       when rdq._has(a.error_type, sieves, pattern) then 'error_type'
       when rdq._has(a.message, sieves, pattern) then 'message'
       when a.stack is not null and coalesce(
-        (select rdq._has(s.content, sieves, pattern) from rdq.stack s where s.key = a.stack collate "C" and rdq._is_stack_key(a.stack) limit 1),
+        (
+          select rdq._has(r.stack, sieves, pattern)
+          from (select rdq._restored(a.stack, s.content, a.message) from rdq._shared_stack(a.queue, a.stack) s (content) offset 0) r (stack)
+        ),
         rdq._has(a.stack, sieves, pattern)
       ) then 'stack'
       when rdq._has(a.detail::text, sieves, pattern) then 'detail'

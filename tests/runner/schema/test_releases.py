@@ -17,6 +17,7 @@ from rdq_runner.schema.bookkeeping import sha256
 from tests.runner.producers.stacks.projects import Project
 from tests.runner.schema.releases import FIRST, LATEST, OLDER, PREVIOUS, SECOND, VERSIONS
 from tests.runner.schema.ways import WAYS, _binary, as_superuser, dump, execute, without_retired
+from tests.support import stacks
 from tests.support.commands import ROOT
 from tests.support.traces import traces
 from tests.support.waiting import wait_until
@@ -251,6 +252,21 @@ def test_what_a_release_has_stored_of_a_customer_is_erased(release_of, bare):
         assert db.execute(erased, {"term": address}).fetchall() == [(11, [])]
         assert traces(db, address) == []
         assert db.execute("select from rdq.tasks where queue = 'q'").rowcount == 12
+
+
+@pytest.mark.parametrize("commit", [PREVIOUS, LATEST])
+def test_the_stacks_of_a_release_read_back_and_no_fingerprint_changes(old, commit):
+    given = stacks.failures(commit, shapes=60)
+    with psycopg.connect(old, autocommit=True, prepare_threshold=None) as db:
+        db.execute("select rdq.create_queue('q')")
+        ids = stacks.report(db, given)
+        before = stacks.stored(db, ids)
+        assert [stack for stack, _ in before] == [failure["stack"] for failure in given]
+        migrate(old)
+        again = stacks.stored(db, stacks.report(db, given))
+        assert stacks.stored(db, ids) == before
+        # 0.2.1 had another rule for fingerprints.
+        assert again == before or commit == PREVIOUS
 
 
 @each_release

@@ -9,7 +9,7 @@ LENGTHEN = """
       task_id, attempt_no, life, queue, outcome, error_class, stack, started_at, finished_at
     )
     select t.id, n, 0, t.queue, 'FAILED', 'TRANSIENT', s.key, now(), now()
-    from rdq.task t, rdq._store_stack(t.queue, repeat('a frame ', 8192)) s (key),
+    from rdq.task t, rdq._store_stack(t.queue, repeat('a frame ', 8192), null) s (key),
       generate_series(2, 4200) n
     where t.id = %s
     """
