@@ -1,16 +1,16 @@
 -- Revision: the number that orders schemas. It rises with every change of sql/ or migrations/ that reaches main.
 --
--- People install from a checkout, so every state of main is a release. The revision is the last number of rdq.version(),
--- because released installers and clients compare that text: so they too know a newer schema when they see one.
--- "make release" raises it.
+-- People install from a checkout, so every state of main counts as released. The revision is the last number of
+-- rdq.version(), because released installers and clients compare that text: so they too know a newer schema when they
+-- see one. "make release" raises it.
 
 create or replace function rdq.version() returns text
 language sql immutable
 return '0.2.8';
 
 comment on function rdq.version() is
-'Returns `0.2.` and the revision of this schema. It is not the version of the package: the runners of 0.2.0 accept no
-other beginning.';
+'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
+other beginning. It is not the version of rdq. To see which schema you have, call `rdq.revision`.';
 
 create or replace function rdq.revision() returns integer
 language sql stable

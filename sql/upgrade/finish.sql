@@ -17,7 +17,8 @@ begin
   if string_to_array(replace(version_before, 'dev', '-1.') || '.0', '.')::integer[]
     > string_to_array(replace(rdq.version(), 'dev', '-1.') || '.0', '.')::integer[]
   then
-    raise 'the schema rdq has version %, these files only %', version_before, rdq.version();
+    raise 'the schema rdq has %, these files only revision %',
+      case when starts_with(version_before, '0.2.') then 'revision ' || substr(version_before, 5) else 'version ' || version_before end, rdq.revision();
   end if;
 
   -- The owner's default privileges for all schemas are meant for its own tables. Here they would show payloads that
