@@ -11,7 +11,7 @@ create function pg_temp.method() returns text return (
 select rdq.create_queue('q', '{"max_attempts": 1}');
 select rdq.submit('q', 'h', repeat('long ', 2000), headers => jsonb_build_object('k', repeat('long ', 1500))) as task_id \gset
 select claim_token from rdq.claim('{q}', 'tester') \gset
-select rdq.fail(:'task_id', :'claim_token', 'Error', repeat('long ', 800), repeat('long ', 9000),
+select rdq.fail(:'task_id', :'claim_token', 'Error', repeat('long ', 800), repeat('frame ', 9000),
   jsonb_build_object('k', repeat('long ', 3000)));
 
 select is(pg_column_compression(t.payload), pg_temp.method(), 'a payload') from rdq.task t;
