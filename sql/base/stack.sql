@@ -4,7 +4,7 @@
 -- and text. Earlier versions stored every stack itself. So always write it with _store_stack(), and read it with _stack().
 --
 -- Most stacks repeat the message of their attempt, which names an order or a user. So what they share is a template: the stack
--- with a mark wherever that message stood. Its key begins with #*. A stack that has the mark already is stored whole.
+-- with a mark where that message stood. Its key begins with #*. A stack that has the mark already is stored whole.
 --
 -- Whoever deletes attempts also collects the garbage: the stacks that no attempt has any more. That must not hit a stack
 -- which a failure is about to use, and neither side may wait. So the keys share 32 advisory locks, which are only tried:
@@ -31,15 +31,28 @@ comment on function rdq._is_template_key(text) is 'Tells whether the column stac
 
 create or replace function rdq._message_mark() returns text
 language sql immutable parallel safe
-return E'\x1a';
+-- A dump has it as it is, so it must not be Ctrl-Z, which ends a file on Windows.
+return E'\x10';
 
 comment on function rdq._message_mark() is 'Returns the character that stands for the message in a template.';
 
 create or replace function rdq._template(stack text, message text) returns text
-language sql immutable parallel safe
-return case when octet_length(stack) > 100 and strpos(stack collate "C", rdq._message_mark()) = 0 then
-  nullif(replace(stack collate "C", message, rdq._message_mark()), stack)
-end;
+language plpgsql immutable strict parallel safe
+as $$
+declare
+  mark constant text := rdq._message_mark();
+  -- Only a message between white space is taken out. So no word is cut in two, which an erasure could take for a term.
+  template text collate "C" := ' ' || stack || E'\n';
+begin
+  if octet_length(stack) <= 100 or message = '' or strpos(template, mark) > 0 then
+    return null;
+  end if;
+  template := replace(replace(replace(
+    template, ' ' || message || E'\n', ' ' || mark || E'\n'), ' ' || message || E'\r', ' ' || mark || E'\r'), ' ' || message || ' ', ' ' || mark || ' '
+  );
+  return case when strpos(template, mark) > 0 then left(substr(template, 2), -1) end;
+end
+$$;
 
 comment on function rdq._template(text, text) is 'Returns a long stack with a mark in place of its message, or null if it is to be stored whole.';
 

@@ -113,7 +113,8 @@ begin
       rdq._has(a.error_type, sieves, pattern) or rdq._has(a.message, sieves, pattern) or rdq._has(a.detail::text, sieves, pattern)
       -- Masking can shorten a stack to the length of a key.
       or not (rdq._is_stack_key(a.stack) and starts_with(a.stack, '#')) and rdq._has(a.stack, sieves, pattern)
-      or rdq._is_template_key(a.stack) and exists (select from rdq._stack_masked_whole(a, sieves, pattern))
+      -- Only a term of several words can reach from a template into its message.
+      or pattern collate "C" ~ E'[ \r\n]' and rdq._is_template_key(a.stack) and exists (select from rdq._stack_masked_whole(a, sieves, pattern))
     )
   );
 end

@@ -3,7 +3,7 @@
 import json
 from random import Random
 
-MARK = "\x1a"
+MARK = "\x10"
 # {} is the message. Whatever rdq looks for in a stack is in one of these, whole or in part.
 LINES = (
     *("Traceback (most recent call last):", '  File "/srv/shop.py", line 12, in pay', "    pay()"),
