@@ -58,7 +58,7 @@ def break_even(excesses: Mapping[float, float]) -> float | None:
 
 
 def _computed(outage: Outage) -> dict[str, Result]:
-    return {f"{ladder.name} (computed)": ladder.result(outage) for ladder in LADDERS}
+    return {f"{ladder.name} (defaults, computed)": ladder.result(outage) for ladder in LADDERS}
 
 
 def _title(outage: Outage, answer: int | None = None) -> str:
