@@ -1,5 +1,6 @@
 """The command ``rdq-server``. It loads without the extra, so that it can say what to install."""
 
+import gc
 import os
 from functools import partial
 from typing import Any
@@ -154,8 +155,13 @@ def main(
     logs.configure(log_format, log_level)
     try:
         rdq_server.require("server")
-        application = rdq_server.app(**settings)
-        from rdq_server.http.serving import serve
+        gc.disable()  # the imports make many objects, and hardly any garbage
+        try:
+            application = rdq_server.app(**settings)
+            from rdq_server.http.serving import serve
+        finally:
+            gc.freeze()
+            gc.enable()
 
         service, grpc = application.service, None
         if grpc_listen:

@@ -1,5 +1,6 @@
 """Puts the commands of ``rdq-runner`` together."""
 
+import gc
 from collections.abc import Iterator, Sequence
 from typing import Any
 
@@ -49,6 +50,8 @@ class _Program(Unambiguous, Program):
     def main(self, args: Sequence[str] | None = None, *more: Any, **options: Any) -> Any:
         """Run a command. It owns the process if its arguments are those of the process."""
         options.setdefault("obj", Caller(owns_process=args is None))
+        if args is None:
+            gc.freeze()  # or the collector looks through all modules, several times at the exit
         return super().main(args, *more, **options)
 
 

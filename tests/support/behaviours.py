@@ -60,7 +60,8 @@ def raise_error(task: Task) -> None:
 @handlers.handler("tell-about-garbage")
 def tell_about_garbage(task: Task) -> None:
     """Report the garbage collector's threshold, and whether the loaded modules are frozen."""
-    raise Permanent(f"after {gc.get_threshold()[0]}, kept: {gc.get_freeze_count() > 10_000}")
+    is_kept = gc.get_freeze_count() > 10_000 and all(o is not handlers for o in gc.get_objects())
+    raise Permanent(f"after {gc.get_threshold()[0]}, kept: {is_kept}")
 
 
 @handlers.handler("raise-huge")

@@ -91,6 +91,7 @@ def queue_and_bound(text: str) -> tuple[str, int | None]:
 def warn_of_misspelt_variables(commands: Iterable[click.Command]) -> None:
     """Warn of environment variables whose names are similar to those of rdq's options."""
     ours = {name for name in os.environ if name.startswith("RDQ_")}
+    ours -= {name for name in ours if name.startswith("RDQ_TEST_")}  # those of rdq_runner.testing
     known: set[str] = set()
     for command in commands:
         known |= {str(parameter.envvar) for parameter in command.params if parameter.envvar}

@@ -20,7 +20,8 @@ print(*sys.modules)
 
 def test_a_command_starts_without_the_libraries_and_commands_that_it_does_not_need() -> None:
     command = [sys.executable, "-c", CODE]
-    done = subprocess.run(command, env={}, capture_output=True, text=True, check=True)
+    env = {"RDQ_TEST_DSN": "dbname=tests"}  # which no command has as an option
+    done = subprocess.run(command, env=env, capture_output=True, text=True, check=True)
     assert (HEAVY | OTHERS).isdisjoint(done.stdout.split())
 
 
