@@ -8,7 +8,7 @@ import psycopg
 import pytest
 
 from rdq_runner.cluster.nodes import Node, listed
-from tests.support.commands import rdq_runner
+from tests.support.in_process import in_process
 from tools.postgres import Server
 from tools.template import clone, drop, ensure_template
 from tools.testbed import chosen_binaries
@@ -27,7 +27,7 @@ class Pair:
         return ["--node", str(self.a.dsn), "--node", str(self.b.dsn)]
 
     def command(self, *words):
-        return rdq_runner(*words, "--all-nodes", *self.options)
+        return in_process(*words, "--all-nodes", *self.options)
 
     def json(self, *words):
         return json.loads(self.command(*words, "--json").stdout)

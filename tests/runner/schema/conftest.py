@@ -5,8 +5,8 @@ from uuid import uuid4
 import pytest
 
 from rdq_runner.schema import schema_files
-from rdq_runner.schema.migrate import migrate
 from tests.runner.schema.releases import Release
+from tools.template import TEMPLATE
 
 
 @pytest.fixture(scope="session")
@@ -15,10 +15,9 @@ def release_of(tmp_path_factory):
 
 
 @pytest.fixture
-def installed(bare):
+def installed(new_database):
     """The owner's DSN of a database in which this version was installed."""
-    migrate(bare)
-    return bare
+    return new_database(TEMPLATE)
 
 
 @pytest.fixture

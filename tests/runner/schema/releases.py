@@ -54,9 +54,11 @@ class Release:
         return done.stdout
 
     def attempt(self, dsn, *words):
+        # For a variable that it does not know, a release imports all its commands.
+        inherited = {name: v for name, v in os.environ.items() if not name.startswith("RDQ_TEST_")}
         return subprocess.run(
             [sys.executable, "-m", "rdq_runner", *words],
-            env={**os.environ, **self.environment, "RDQ_DSN": dsn},
+            env={**inherited, **self.environment, "RDQ_DSN": dsn},
             capture_output=True,
             text=True,
         )

@@ -7,7 +7,7 @@ from typing import Any, Protocol
 import psycopg
 import pytest
 
-from tests.support.commands import rdq_runner
+from tests.support.in_process import in_process
 
 Result = subprocess.CompletedProcess[str]
 
@@ -27,7 +27,7 @@ def file(tmp_path: Path) -> Path:
 def apply(database: str, file: Path) -> Apply:
     def run(text: str, *options: str, exits: int = 0) -> Result:
         file.write_text(text, encoding="utf-8")
-        done = rdq_runner("apply", "--config", file, *options, RDQ_DSN=database)
+        done = in_process("apply", "--config", file, *options, RDQ_DSN=database)
         assert done.returncode == exits, done.stdout + done.stderr
         assert "Traceback" not in done.stderr
         return done
