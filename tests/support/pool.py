@@ -30,6 +30,7 @@ select row(d.datdba, d.datacl, d.datconnlimit, d.datallowconn, d.datistemplate, 
 from pg_database d left join pg_db_role_setting s on s.setdatabase = d.oid where d.datname = %s"""
 EMPTY = """
 set session_replication_role = replica;  -- or the audit would refuse
+set max_parallel_maintenance_workers = 0;  -- or the build of each empty index is planned
 do $$
 begin
   execute 'truncate ' || string_agg(oid::regclass::text, ', ')
