@@ -32,7 +32,7 @@ MINIMUM := build/minimum
 NEWEST := build/newest
 NEWEST_VERSION := 3.14
 
-.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-all test-thorough test-minimum release lint lint-go lint-java lint-typescript lock bench chaos etcd docs reference tables rabbitmq grpcurl kubernetes proto clean
+.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-tools test-all test-thorough test-minimum release lint lint-python lint-go lint-java lint-typescript lock bench chaos etcd docs reference tables rabbitmq grpcurl kubernetes proto clean
 
 demo: .venv/demo
 	$(BIN)/python -m tools.demo $(ARGS)
@@ -50,10 +50,12 @@ demo-console: .venv/demo .venv/server
 	$(BIN)/python -m tools.demo.console $(ARGS)
 
 test: export RDQ_TEST_NEWEST_PYTHON := $(CURDIR)/$(NEWEST)/bin/python
-test: $(if $(filter core,$(SUITE)),.venv/test,.venv/contributing $(NEWEST)/installed build/confluent/installed rabbitmq grpcurl)
+test: $(if $(filter core,$(SUITE)),.venv/test,test-tools)
 test: $(if $(filter thorough all,$(SUITE)),.venv/bench kubernetes)
 test: $(if $(filter docker,$(PG)),.venv/docker)
 	$(BIN)/python -m tools.test --suite=$(SUITE) --no-skips $(ARGS)
+
+test-tools: .venv/contributing $(NEWEST)/installed build/confluent/installed rabbitmq grpcurl
 
 test-all:
 	$(MAKE) test SUITE=all
@@ -69,7 +71,9 @@ release: .venv/contributing
 	$(BIN)/python -m tools.script
 	$(BIN)/python -m tests.surface
 
-lint: .venv/contributing lint-go lint-java lint-typescript
+lint: lint-python lint-go lint-java lint-typescript
+
+lint-python: .venv/contributing
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
