@@ -15,11 +15,14 @@ from tests.sql.model.workers import Workers
 
 @pytest.mark.slow
 @pytest.mark.timeout(600 + ASKED)  # hypothesis makes a failing sequence shorter for minutes
-def test_any_calls_in_any_order_do_what_the_model_says(db: psycopg.Connection[Any]) -> None:
+@pytest.mark.parametrize("examples", [20, 80])
+def test_any_calls_in_any_order_do_what_the_model_says(
+    db: psycopg.Connection[Any], examples: int
+) -> None:
     class Tasks(Producers, Workers, Operators):
         connection = db
 
-    run_state_machine_as_test(Tasks, settings=run(80, steps=60))
+    run_state_machine_as_test(Tasks, settings=run(examples, steps=60))
 
 
 @pytest.mark.slow
