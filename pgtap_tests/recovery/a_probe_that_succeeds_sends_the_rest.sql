@@ -1,4 +1,4 @@
-begin;
+begin isolation level read committed;
 \ir ../helpers/recovery.psql
 select plan(14);
 
