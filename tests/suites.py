@@ -175,6 +175,7 @@ THOROUGH = (
     "runner/schema/test_releases.py::test_[!n]*[[]*2315e8f]",
     "runner/schema/test_releases.py::test_[!n]*[[]*4ff38f1]",
     "runner/schema/test_releases.py::test_[!n]*[[]*6a971a7]",
+    "runner/schema/test_releases.py::test_[!n]*[[]*f4a9cc74]",
     "runner/schema/test_releases.py::test_every_*[[]with_[yt]*]",
     "runner/schema/test_releases.py::test_every_row_*[[]with_[!r]*-[!0]*]",
     "runner/schema/test_releases.py::test_no_installer_*[[][!04]*]",
