@@ -3,7 +3,7 @@ set local standard_conforming_strings = on;
 \ir ../helpers/events.psql
 \ir ../helpers/erasure.psql
 \ir ../helpers/roles.psql
-select plan(22);
+select plan(24);
 savepoint empty;
 
 select pg_temp.order_of('kim@shop.example', lane => 'to-kim@shop.example') as own, pg_temp.order_of('lee@shop.example') as other \gset
@@ -21,6 +21,8 @@ select rdq.erase_many(array[:'namesake']::uuid[]);
 select is(pg_temp.copies() || pg_temp.copies('kim%40'), '', 'the term is nowhere else');
 select is(h.message, 'bad [erased] in /to/[erased]', 'another task keeps the rest of its error') from rdq.history(:'other') h;
 select alike(h.stack, '%mail.py%Refused: bad [erased] in%', 'and of its stack') from rdq.history(:'other') h;
+select is_empty($$ select from rdq.doctor() d where d::text like '%regroup%' $$, 'the doctor does not take it for one of an earlier version');
+select is(r.regrouped, 0::bigint, 'and it keeps its cause') from rdq.regroup('q') r;
 select is(n.note, 'wrote to [erased]', 'a note is masked') from rdq.cause_notes() n;
 select is(l.filter ->> 'where' || ', ' || l.reason, 'email="[erased]", [erased] has left', 'so are a filter and a reason') from rdq.audit_log l where l.action = 'start_archive';
 

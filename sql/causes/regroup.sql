@@ -58,7 +58,7 @@ $$;
 comment on function rdq.regroup(text, text, integer, text) is
 'Gives dead letters of a queue the fingerprints that they would get if they died today. One call examines up to
 `max_rows`, oldest first. Call it again in a new transaction, with `page` as `after`, until `page` is null. It is safe
-to repeat. Dead letters that another transaction has locked are `skipped`.
+to repeat. Dead letters that another transaction has locked are `skipped`. One whose error an erasure has masked keeps its fingerprint.
 
 Their deaths move to the new causes in the trends. A new cause that has no note gets a copy of the old one''s, also if
 only dead letters of the new cause are left. Each call that changes something adds a row to the audit, with the old and new
@@ -145,7 +145,12 @@ create or replace function rdq._cause_today(letter rdq.dead) returns table (new 
 language sql stable
 -- Inlined.
 as $$
-  select rdq._cause_of(letter.handler, a.attempt, letter.reason), case when exists (select from rdq.cause_note n where n.queue = letter.queue) then (
+  select case
+    -- The text from which it was computed is gone, and the masked one would make a cause of its own.
+    when strpos(concat((a.attempt).error_type, (a.attempt).message, (a.attempt).detail ->> 'rdq_cause', rdq._stack(a.attempt)) collate "C", rdq._erasure_mark()) > 0
+    then letter.fingerprint
+    else rdq._cause_of(letter.handler, a.attempt, letter.reason)
+  end, case when exists (select from rdq.cause_note n where n.queue = letter.queue) then (
     select n.fingerprint
     from rdq._fingerprint_0_2(letter.handler, coalesce(letter.error_type, letter.reason), (a.attempt).message) f (old)
     join rdq.cause_note n on n.queue = letter.queue and n.fingerprint = f.old
