@@ -75,7 +75,7 @@ begin
     healed_at timestamptz, healed_under text collate "C", failed_again_at timestamptz,
     -- The last of these that was sent again and failed under a new version, and how many have run and failed under that.
     fix_failed_at timestamptz, fix_version text collate "C", fix_was_probed boolean, fix_tried bigint, fix_failed bigint,
-    -- The handler's last success in the lane, and whether it had failed there without exception before.
+    -- The handler's last success in the lane, and whether it had been failing every task there before.
     worked_at timestamptz, worked_under text collate "C", was_down boolean,
     -- The versions that have it, and how many runners have one of them.
     failed_versions text[] collate "C", old_runners bigint,

@@ -1,7 +1,7 @@
 -- Standing: whether a cause goes on in a lane, is probably over, or has survived a fix. The evidence, strongest first:
 --
 --   1  A task that had failed of it has run again, and succeeded or failed.
---   2  The handler had failed without exception in that lane, and succeeds there. A few bad payloads never look like that.
+--   2  The handler had been failing every task in that lane, and succeeds there. A few bad payloads never look like that.
 --   3  A new code version runs. That is a reason to try, and no proof.
 --
 -- evidence.sql gathers it, _finding() decides, and _standing() words the finding. The tasks of a cause that have no lane count
@@ -66,7 +66,7 @@ left. `summary` is a sentence for people, made from `finding`, which is the firs
 | `fix_failed` | `FIX_FAILED` | `task_failed` | a redrive or recovery has sent one of its tasks, which failed of any cause under a new version |
 | `old_code_runs` | `UNKNOWN` | `new_version` | a new version runs, but so does one that has the cause |
 | `task_succeeded` | `OVER` | `task_succeeded` | one of its tasks has succeeded since its last failure |
-| `lane_works` | `OVER` | `lane_works` | the handler had failed without exception in the lane, and has succeeded there since |
+| `lane_works` | `OVER` | `lane_works` | the handler had been failing every task in the lane, and has succeeded there since |
 | `version_untried` | `UNKNOWN` | `new_version` | runners have a new version, which has not run the handler |
 | `version_fails` | `UNKNOWN` | `new_version` | it has run the handler, but never with success |
 | `version_unproven` | `UNKNOWN` | `new_version` | it has succeeded, but not in this lane |
@@ -140,7 +140,7 @@ as $$
       ('task_succeeded', 'OVER', 'task_succeeded', known.healed_at, known.healed_under,
         'probably over: a task that had failed of it succeeded %2$s ago'),
       ('lane_works', 'OVER', 'lane_works', known.worked_at, known.worked_under,
-        'probably over: the handler had failed without exception, and succeeded %2$s ago'),
+        'probably over: the handler had been failing every task, and succeeded %2$s ago'),
       ('version_untried', 'UNKNOWN', 'new_version', known.new_at, known.new_version,
         'not known: runners have %1$s, but nothing shows yet that it is the fix'),
       ('version_fails', 'UNKNOWN', 'new_version', known.new_at, known.new_version,

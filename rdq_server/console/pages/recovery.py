@@ -22,7 +22,8 @@ async def outlook(page: Page, filters: Row, since: datetime | None = None) -> Ro
     """
     which = {name: filters.get(name) for name in recovery.FILTERS}
     standing = await _counted(page, recovery.standing(which, MOST_JUDGED))
-    recoveries = await _counted(page, recovery.listed(which, MOST_LISTED))
+    listed = await unless_slow(page.counted(recovery.listed(which, MOST_LISTED)))
+    recoveries = listed.rows if listed else []
     is_open = {(row["queue"], row["lane"]) for row in recoveries if row["began_at"]}
     week = page.moment("7d")
     ended = await _counted(page, _ended(which, max(since or week, week)))
@@ -37,6 +38,7 @@ async def outlook(page: Page, filters: Row, since: datetime | None = None) -> Ro
     return {
         "standing": standing,
         "recoveries": recoveries,
+        "recoveries_at": listed and listed.at,
         "is_cut": len(recoveries) == MOST_LISTED or any(row["is_cut"] for row in ended),
         "ended": ended,
         "by_lane": [*lanes.values()],

@@ -19,6 +19,7 @@ def test_a_cause_shows_each_lane_while_it_is_down_recovering_and_over(console: A
     down = shown(console, outage.cause)
     assert "Tasks still fail in 2 lanes." in down
     assert re.search(r"Recovering in 2 lanes; next probe in \d+ s \. 0 delivered, 42 to go", down)
+    assert re.search(r"42 to go, counted at \d\d:\d\d:\d\d", down)
     assert re.search(r"acme: recovering; next probe in \d+ sec", shown(console, outage.causes))
 
     outage.down.remove("acme")
