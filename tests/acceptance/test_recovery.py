@@ -234,6 +234,8 @@ def test_ten_hopeless_letters_hold_up_nothing_and_are_left_alone_after_three_day
         select count(*) from rdq.task
         where queue = 'alerts' and convert_from(payload, 'UTF8')::jsonb ->> 'kind' = %s"""
     assert shop.ask(given_up, "recovery_gave_up") == 1
+    # The others have succeeded more than a day ago, so retention has deleted their attempts.
+    shop.calls = [call for call in shop.calls if call[1] == "hopeless"]
 
 
 def test_a_wrong_fix_meets_only_probes_and_the_right_one_gets_all_tasks(shop):
