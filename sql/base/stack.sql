@@ -36,23 +36,30 @@ return E'\x10';
 
 comment on function rdq._message_mark() is 'Returns the character that stands for the message in a template.';
 
-create or replace function rdq._template(stack text, message text) returns text
+create or replace function rdq._marked(stack text, message text) returns text
 language plpgsql immutable strict parallel safe
 as $$
 declare
   mark constant text := rdq._message_mark();
-  -- Only a message between white space is taken out. So no word is cut in two, which an erasure could take for a term.
-  template text collate "C" := ' ' || stack || E'\n';
+  padded constant text collate "C" := ' ' || stack || E'\n';
+  marked text collate "C";
 begin
-  if octet_length(stack) <= 100 or message = '' or strpos(template, mark) > 0 then
+  if octet_length(stack) <= 100 or message = '' or strpos(padded, mark) > 0 then
     return null;
   end if;
-  template := replace(replace(replace(
-    template, ' ' || message || E'\n', ' ' || mark || E'\n'), ' ' || message || E'\r', ' ' || mark || E'\r'), ' ' || message || ' ', ' ' || mark || ' '
-  );
-  return case when strpos(template, mark) > 0 then left(substr(template, 2), -1) end;
+  -- Only a message between white space is taken out. So no word is cut in two, which an erasure could take for a term.
+  marked := replace(padded, ' ' || message || E'\n', ' ' || mark || E'\n');
+  marked := replace(replace(marked, ' ' || message || E'\r', ' ' || mark || E'\r'), ' ' || message || ' ', ' ' || mark || ' ');
+  return nullif(marked, padded);
 end
 $$;
+
+comment on function rdq._marked(text, text) is
+'Returns the _template() between a space and a line break. That is enough to compare templates, and counts no characters, which is slow.';
+
+create or replace function rdq._template(stack text, message text) returns text
+language sql immutable parallel safe
+return left(substr(rdq._marked(stack, message), 2), -1);
 
 comment on function rdq._template(text, text) is 'Returns a long stack with a mark in place of its message, or null if it is to be stored whole.';
 

@@ -11,26 +11,33 @@ declare
   stored rdq._failure[] := array_fill(null::rdq._failure, array[cardinality(numbers)]);
   given record;
   failure rdq._failure;
+  last_queue text collate "C";
+  was_marked boolean;
+  last_shared text collate "C";
   stack text;
   place integer;
 begin
   -- Stacks that are stored as one come together, so a failure whose stack is not new has that of the failure before it.
   for given in
-    select g.queue, g.number, g.places, f.*, row_number() over alike = 1 as has_new_stack
+    select g.queue, g.number, g.places, f.error_class, f.error_type, f.message, f.detail, m.stack is not null as is_marked,
+      coalesce(m.stack, f.stack) collate "C" as shared
     from (
       select g.queue collate "C", g.number, failures[g.number] as failure, array_agg(g.place) as places
       from unnest(queues, numbers) with ordinality g (queue, number, place)
       group by 1, 2
     ) g
-    cross join lateral rdq._read_failure(g.failure, g.queue) f
-    cross join lateral (select rdq._template(f.stack, f.message) offset 0) t (template)
-    window alike as (partition by g.queue, t.template is null, coalesce(t.template, f.stack) collate "C")
-    order by g.queue, t.template is null, coalesce(t.template, f.stack) collate "C", has_new_stack desc
+    cross join lateral (select f.* from rdq._read_failure(g.failure, g.queue) f offset 0) f
+    cross join lateral (select rdq._marked(f.stack, f.message) offset 0) m (stack)
+    order by g.queue, is_marked, shared
   loop
-    if given.has_new_stack then
+    if (given.queue = last_queue and given.is_marked = was_marked and given.shared = last_shared) is not true then
+      last_queue := given.queue;
+      was_marked := given.is_marked;
+      last_shared := given.shared;
+      stack := rdq._clip_stack(failures[given.number] ->> 'stack');
       stack := case
-        when are_submitted and rdq._is_serializable() then rdq._copy_stack(given.queue, given.stack, given.message)
-        else rdq._store_stack(given.queue, given.stack, given.message)
+        when are_submitted and rdq._is_serializable() then rdq._copy_stack(given.queue, stack, given.message)
+        else rdq._store_stack(given.queue, stack, given.message)
       end;
     end if;
     failure := row(
