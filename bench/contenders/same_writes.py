@@ -41,7 +41,8 @@ ANNOUNCE_ONE: Final = SUBMIT.format(
 SUBMIT_MANY: Final = SUBMIT.format(payloads="unnest(%(payloads)b::text[])", answer="count(*)")
 HAND_OVER: Final = """
     with marked as materialized (
-      select f.type, f.message, f.number, replace(f.stack collate "C", f.message, rdq._message_mark()) as stack
+      select f.type, f.message, f.number,
+        replace(f.stack collate "C", f.message, rdq._message_mark()) as stack
       from unnest(%(type)b::text[], %(message)b::text[], %(stack)b::text[])
         with ordinality f (type, message, stack, number)
     ),

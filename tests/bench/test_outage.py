@@ -83,7 +83,7 @@ def test_the_report_marks_what_is_computed(tmp_path, monkeypatch) -> None:
     text = (tmp_path / "outage.md").read_text(encoding="utf-8")
     assert "down for 48 hours, and a task arrives every 5 minutes" in text
     assert "| rdq with recover, 503 | 0.2 % | 30 s | 1.5 min | 9.0 |" in text
-    assert text.count("(computed) | 0 % |") == 3
+    assert text.count("(defaults, computed) | 0 % |") == 3
 
 
 def test_recover_delivers_the_tasks_that_an_outage_has_killed(own_database: str) -> None:
