@@ -25,7 +25,7 @@ from rdq_runner.schema import schema_files
 @click.option("--reload", is_flag=True, help="Load the functions even if they are up to date.")
 @click.option("--print-sql", is_flag=True, help="Only print the SQL, as a script for psql.")
 def migrate(dsn: str, lock_timeout: float, reload: bool, print_sql: bool) -> None:
-    """Install the schema rdq, or upgrade it to the revision of this package.
+    """Install the schema rdq, or upgrade it to this revision.
 
     Runners, servers and producers of earlier releases go on working, during it and afterwards. A
     newer schema is left as it is.
