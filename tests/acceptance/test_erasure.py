@@ -150,5 +150,6 @@ def test_one_command_erases_a_customer_and_nobody_else(database, db):
         return shop.values("select state from rdq.run_status(%s)", run) == ["DONE"]
 
     wait_until(is_done)
+    delivered.extend(shop.work("payments"))  # what the last tick has sent
     assert sorted(delivered) == sorted(redriven)
     assert_conserved(db)

@@ -139,6 +139,8 @@ def die(
     db: psycopg.Connection[Any], count: int, fingerprint: str, redrive_id: object = None
 ) -> None:
     """Write dead letters of one cause straight into the table."""
+    # The pages that a vacuum touches meanwhile would count as those of a look.
+    db.execute("alter table rdq.dead set (autovacuum_enabled = off)")
     db.execute(
         "insert into rdq.dead"
         " (task_id, queue, handler, life, dead_at, reason, fingerprint, redrive_id)"
