@@ -1,14 +1,14 @@
 """A person finds one version and one revision for a release."""
 
+import os
 import re
+import subprocess
+import sys
 import tomllib
 
 import pytest
-from click.testing import CliRunner
 
-from rdq_runner.cli.program import main as runner
 from rdq_runner.database.version import REVISION
-from rdq_server.command import main as server
 from tests.support.commands import ROOT
 
 VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
@@ -33,7 +33,11 @@ def test_the_sdks_and_the_manual_have_the_version_of_the_package(files):
     assert found == [{VERSION}] * len(found)
 
 
-@pytest.mark.parametrize(("name", "command"), [("rdq-runner", runner), ("rdq-server", server)])
-def test_a_command_tells_the_version_and_the_revision(name, command):
-    result = CliRunner().invoke(command, ["--version"], prog_name=name)
-    assert result.output == f"{name}, version {VERSION} (revision {REVISION})\n"
+@pytest.mark.parametrize("package", ["rdq_runner", "rdq_server"])
+def test_a_terminal_gets_the_revision_too_and_a_script_only_the_version(package):
+    command = [sys.executable, "-m", package, "--version"]
+    assert subprocess.check_output(command, text=True).endswith(f", version {VERSION}\n")
+    primary, secondary = os.openpty()
+    with os.fdopen(primary, "rb", buffering=0) as screen, os.fdopen(secondary, "wb") as terminal:
+        subprocess.run(command, stdout=terminal, check=True)
+        assert screen.readline().endswith(f" {VERSION} (revision {REVISION})\r\n".encode())

@@ -1,5 +1,6 @@
 """The option ``--version`` of both commands."""
 
+import os
 from collections.abc import Callable
 from typing import Any
 
@@ -9,9 +10,10 @@ from rdq_runner.database.version import REVISION
 
 
 def version_option(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the option. Scripts may read the version as the third word, so the revision is last."""
+    """Add the option. Only a terminal gets the revision, because scripts read the last word."""
+    revision = f" (revision {REVISION})" if os.isatty(1) else ""
     return click.version_option(
         package_name="rdq-runner",
-        message=f"%(prog)s, version %(version)s (revision {REVISION})",
+        message=f"%(prog)s, version %(version)s{revision}",
         help="Show the version of rdq and the revision of its schema, and exit.",
     )(command)
