@@ -19,6 +19,8 @@ from tools.template import clone, drop
 
 ROOT = Path(__file__).parents[2]
 PSQL = ("--no-psqlrc", "--no-align", "--tuples-only", "--quiet", "--set=ON_ERROR_STOP=1")
+# Jitter and the order of queues are drawn. With a seed, a file judges the same draws every time.
+SEED = "--command=select setseed(0)"
 BLOATED = """
 select oid::regclass::text from pg_class
 where relnamespace = 'rdq'::regnamespace and relkind = 'r' and pg_total_relation_size(oid) > 500000
@@ -68,7 +70,7 @@ def hostile_database(server, server_dsn):
 def prove(dsn, file):
     """Fail unless psql succeeds, and prints one plan and as many good results as it announces."""
     done = subprocess.run(
-        [embedded_binaries() / "psql", *PSQL, f"--dbname={dsn}", f"--file={file}"],
+        [embedded_binaries() / "psql", *PSQL, SEED, f"--dbname={dsn}", f"--file={file}"],
         cwd=ROOT,
         env={**os.environ, "PGOPTIONS": "-c search_path=tap,pg_catalog,public"},
         stdin=subprocess.DEVNULL,

@@ -4,13 +4,13 @@ begin;
 select plan(7);
 
 select rdq.create_queue('q', '{"backoff_base": "1 second", "jitter": 0.5}');
-select count(rdq.submit('q', 'h', 'x')) from generate_series(1, 400);
+select count(rdq.submit('q', 'h', 'x')) from generate_series(1, 1000);
 select r.status, count(*)
 from (
-  select array_agg(c.task_id) as ids, array_agg(c.claim_token) as tokens from rdq.claim('{q}', 'tester', 400) c
+  select array_agg(c.task_id) as ids, array_agg(c.claim_token) as tokens from rdq.claim('{q}', 'tester', 1000) c
 ) c
 cross join lateral rdq.report(
-  c.ids, c.tokens, array_fill('{"class": "TRANSIENT", "retry_after": 60}'::jsonb, array[400])
+  c.ids, c.tokens, array_fill('{"class": "TRANSIENT", "retry_after": 60}'::jsonb, array[1000])
 ) r
 group by r.status;
 
@@ -21,8 +21,10 @@ join rdq.attempt a on a.task_id = d.task_id;
 select cmp_ok(min(w.seconds), '>=', 60::numeric, 'none comes earlier') from wait w;
 select cmp_ok(max(w.seconds), '<=', 90::numeric, 'none later than the jitter says') from wait w;
 select cmp_ok(max(w.seconds) - min(w.seconds), '>', 20::numeric, 'they are spread out') from wait w;
-select cmp_ok(max(c.count), '<', 60::bigint, 'evenly')
-from (select count(*) from wait w group by floor(w.seconds / 3)) c;
+-- A third of 1,000 is 333 ± 15.
+select is(count(*), 3::bigint, 'evenly')
+from (select count(*) as size from wait w group by floor(w.seconds / 10)) third
+where third.size between 233 and 433;
 
 select rdq.alter_queue('q', '{"jitter": 0}');
 select rdq.submit('q', 'h', 'x', error => '{"class": "TRANSIENT", "retry_after": 60}') as id \gset
