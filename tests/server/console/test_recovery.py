@@ -43,6 +43,13 @@ def test_a_cause_shows_each_lane_while_it_is_down_recovering_and_over(console: A
     assert link(audit, outage.fingerprint) == outage.cause
 
 
+def test_a_cause_that_has_recovered_names_its_only_lane(console: Api) -> None:
+    outage = Outage(console.site, {"globex": 3})
+    outage.down.clear()
+    outage.until(lambda: not outage.states())
+    assert "3 delivered in lane globex." in shown(console, outage.cause)
+
+
 def test_a_cause_of_which_no_task_has_died_says_that_it_is_over_too(console: Api) -> None:
     outage = Outage(console.site, {})
     slow = '{"max_attempts": 5, "backoff_base": "1 day", "backoff_cap": "1 day", "jitter": 0}'
@@ -60,7 +67,10 @@ def test_a_cause_of_which_no_task_has_died_says_that_it_is_over_too(console: Api
 def test_an_operator_stops_a_recovery_and_resumes_it(console: Api) -> None:
     outage, ada = Outage(console.site, {None: 3}), visitor(console, "operator")
     assert "Stop recovery" not in shown(console, outage.cause)
-    stopped = send(ada, ada.get(outage.cause), "Stop this recovery", reason="sent by hand")
+    recovering = ada.get(outage.cause)
+    stopped = send(ada, recovering, "Stop this recovery", reason="sent by hand")
+    pages = recovering, stopped
+    assert ['<a class="button primary"' in page.text for page in pages] == [False, True]
     assert outage.states() == ["STOPPED"]
     assert "Recovery was stopped by ada. That was just now : sent by hand." in words(stopped)
     assert "recovery was stopped by ada" in words(ada.get(outage.causes))
