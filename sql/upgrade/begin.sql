@@ -95,6 +95,9 @@ begin
       case
         -- The steps up to 0015, which creates this table, change all the others.
         when c.relkind = 'r' and (c.relname = any (tables) or to_regclass('rdq.cause_note') is null) then 'access exclusive'
+        -- A call of 0.2.0 would fail if it waited for us inside a function that step 0039 corrects. It takes a ticket before that.
+        when c.relname in ('due', 'lease') and loads_functions and 'redriven' = any (tables)
+          and current_setting('rdq.version_before') like '0.2.0%' then 'exclusive'
         when c.relname = 'access' then 'share update exclusive'  -- the mutex of grants, which change the same catalogue rows
         when c.relname in ('redrive_run', 'purge_run') and loads_functions then 'exclusive'  -- adopt.sql moves their rows
         when c.relkind = 'v' and loads_functions then 'view'
