@@ -213,9 +213,10 @@ declare
       (select t.id, t.created_at as at, t.queue, t.dedupe_key, t.lane, t.headers, t.payload, t.first_payload_hash from rdq.task t
         where reads_all and t.id < below order by t.id desc)
       union all
-      select t.id, k.at, t.queue, t.dedupe_key, t.lane, t.headers, t.payload, t.first_payload_hash
+      -- A task that was deleted by hand counts as read, or its page would seem to be the last.
+      select k.task_id, k.at, coalesce(t.queue, queue), t.dedupe_key, t.lane, t.headers, t.payload, t.first_payload_hash
       from rdq._task_keys(queue, status, most_tasks, after) k
-      cross join lateral (select t.* from rdq.task t where t.id = k.task_id limit 1) t
+      left join lateral (select t.* from rdq.task t where t.id = k.task_id limit 1) t on true
       where not reads_all
     ) k
     left join lateral (
