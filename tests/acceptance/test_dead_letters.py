@@ -364,8 +364,10 @@ def edit_some_and_purge_the_others(tonight: Night, group: Row) -> None:
     gone = tonight.ada.row("dlq", "purge", *which, "--yes", "--reason", "sent again by the shop")
     assert (gone["purged"], gone["remaining"]) == (others, 0)
     purged = tonight.evidence.value(
-        "select sum(affected) from rdq.audit_log where action = 'purge_where'"
-        " and actor = 'ada' and filter ->> 'fingerprint' = %s",
+        "select sum(b.affected) from rdq.audit_log s"
+        " join rdq.audit_log b on b.filter -> 'purge_id' = s.filter -> 'purge_id'"
+        " where (s.action, b.action, b.actor) = ('start_purge', 'purge_batch', 'ada')"
+        " and s.filter ->> 'fingerprint' = %s",
         group["fingerprint"],
     )
     assert purged == others
@@ -378,7 +380,7 @@ def look_back(tonight: Night) -> None:
     assert tonight.ada.rows("dlq", "groups", "--queue", "payments") == []
     assert {finding["severity"] for finding in tonight.ada.document("doctor")} <= {"info"}
     audited = tonight.ada.rows("audit", "--queue", "payments", "--since", "8h")
-    assert [row["action"] for row in reversed(audited)] == [
+    assert [row["action"] for row in reversed(audited) if row["action"] != "purge_batch"] == [
         "create_queue",
         "pause_queue",
         "resume_queue",
@@ -391,7 +393,7 @@ def look_back(tonight: Night) -> None:
         "redrive_where",
         "finish_redrive",
         *["redrive"] * EDITED,
-        *["purge_where"] * -(-(CUT_OFF - EDITED) // 10000),
+        "start_purge",
     ]
     states = tonight.db.execute("select status, count(*) from rdq.tasks group by status").fetchall()
     came = tonight.evidence.value("select count(distinct task_id) from rdq.attempt")

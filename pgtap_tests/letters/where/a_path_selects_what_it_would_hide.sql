@@ -1,4 +1,5 @@
 begin;
+set local client_encoding = 'UTF8';
 \ir ../../helpers/common.psql
 \ir ../../helpers/orders.psql
 select no_plan();

@@ -1,4 +1,5 @@
-begin;
+-- At a higher level, an empty lane keeps its turn until the next transaction.
+begin isolation level read committed;
 \ir ../../helpers/recovery.psql
 select plan(5);
 
