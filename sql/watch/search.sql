@@ -225,6 +225,7 @@ declare
         octet_length(s.payload) as size, case when not reads_all then coalesce(octet_length(k.headers::text), 0) end as more_bytes,
         -- The console shows the end of an id, because ids of the same minute begin alike.
         case
+          when k.payload is null then null  -- deleted by hand
           when id_end is not null and right(k.id::text, 8) = id_end then 'id'
           when c.part = 'payload' and k.headers ? 'rdq.event' then 'event'
           when c.part = 'dedupe_key' or reads_all and c.part is not null then c.part
