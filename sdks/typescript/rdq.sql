@@ -23,7 +23,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.8', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.9', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{redriven,dead,dead,attempt,trip,source,trip,attempt,redriven,attempt,redriven,gate,trip,source,trip}';
     set local rdq.upgrade_functions = on;
@@ -124,6 +124,9 @@ begin
       case
         -- The steps up to 0015, which creates this table, change all the others.
         when c.relkind = 'r' and (c.relname = any (tables) or to_regclass('rdq.cause_note') is null) then 'access exclusive'
+        -- A call of 0.2.0 would fail if it waited for us inside a function that step 0039 corrects. It takes a ticket before that.
+        when c.relname in ('due', 'lease') and loads_functions and 'redriven' = any (tables)
+          and current_setting('rdq.version_before') like '0.2.0%' then 'exclusive'
         when c.relname = 'access' then 'share update exclusive'  -- the mutex of grants, which change the same catalogue rows
         when c.relname in ('redrive_run', 'purge_run') and loads_functions then 'exclusive'  -- adopt.sql moves their rows
         when c.relkind = 'v' and loads_functions then 'view'
@@ -1519,7 +1522,7 @@ begin
     healed_at timestamptz, healed_under text collate "C", failed_again_at timestamptz,
     -- The last of these that was sent again and failed under a new version, and how many have run and failed under that.
     fix_failed_at timestamptz, fix_version text collate "C", fix_was_probed boolean, fix_tried bigint, fix_failed bigint,
-    -- The handler's last success in the lane, and whether it had failed there without exception before.
+    -- The handler's last success in the lane, and whether it had been failing every task there before.
     worked_at timestamptz, worked_under text collate "C", was_down boolean,
     -- The versions that have it, and how many runners have one of them.
     failed_versions text[] collate "C", old_runners bigint,
@@ -1890,17 +1893,17 @@ comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq c
 
 -- Revision: the number that orders schemas. It rises with every change of sql/ or migrations/ that reaches main.
 --
--- People install from a checkout, so every state of main is a release. The revision is the last number of rdq.version(),
--- because released installers and clients compare that text: so they too know a newer schema when they see one.
--- "make release" raises it.
+-- People install from a checkout, so every state of main counts as released. The revision is the last number of
+-- rdq.version(), because released installers and clients compare that text: so they too know a newer schema when they
+-- see one. "make release" raises it.
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.8';
+return '0.2.9';
 
 comment on function rdq.version() is
-'Returns `0.2.` and the revision of this schema. It is not the version of the package: the runners of 0.2.0 accept no
-other beginning.';
+'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
+other beginning. It is not the version of rdq. To see which schema you have, call `rdq.revision`.';
 
 create or replace function rdq.revision() returns integer
 language sql stable
@@ -3439,6 +3442,9 @@ end as its last one did. The counts include that attempt.';
 -- The column stack of rdq.attempt holds a short stack itself, and of any other the key: 23 characters of a hash of queue
 -- and text. Earlier versions stored every stack itself. So always write it with _store_stack(), and read it with _stack().
 --
+-- Most stacks repeat the message of their attempt, which names an order or a user. So what they share is a template: the stack
+-- with a mark where that message stood. Its key begins with #*. A stack that has the mark already is stored whole.
+--
 -- Whoever deletes attempts also collects the garbage: the stacks that no attempt has any more. That must not hit a stack
 -- which a failure is about to use, and neither side may wait. So the keys share 32 advisory locks, which are only tried:
 --
@@ -3456,6 +3462,70 @@ return octet_length(stack) = 23;
 
 comment on function rdq._is_stack_key(text) is 'Tells whether the column stack of an attempt has the form of a key.';
 
+create or replace function rdq._is_template_key(stack text) returns boolean
+language sql immutable parallel safe
+return rdq._is_stack_key(stack) and starts_with(stack collate "C", '#*');
+
+comment on function rdq._is_template_key(text) is 'Tells whether the column stack of an attempt has the form of the key of a template.';
+
+create or replace function rdq._message_mark() returns text
+language sql immutable parallel safe
+-- A dump has it as it is, so it must not be Ctrl-Z, which ends a file on Windows.
+return E'\x10';
+
+comment on function rdq._message_mark() is 'Returns the character that stands for the message in a template.';
+
+create or replace function rdq._marked(stack text, message text) returns text
+language plpgsql immutable strict parallel safe
+as $$
+declare
+  mark constant text := rdq._message_mark();
+  padded constant text collate "C" := ' ' || stack || E'\n';
+  marked text collate "C";
+begin
+  if octet_length(stack) <= 100 or message = '' or strpos(padded, mark) > 0 then
+    return null;
+  end if;
+  -- Only a message between white space is taken out. So no word is cut in two, which an erasure could take for a term.
+  marked := replace(padded, ' ' || message || E'\n', ' ' || mark || E'\n');
+  marked := replace(replace(marked, ' ' || message || E'\r', ' ' || mark || E'\r'), ' ' || message || ' ', ' ' || mark || ' ');
+  return nullif(marked, padded);
+end
+$$;
+
+comment on function rdq._marked(text, text) is
+'Returns the _template() between a space and a line break. That is enough to compare templates, and counts no characters, which is slow.';
+
+create or replace function rdq._template(stack text, message text) returns text
+language sql immutable parallel safe
+return left(substr(rdq._marked(stack, message), 2), -1);
+
+comment on function rdq._template(text, text) is 'Returns a long stack with a mark in place of its message, or null if it is to be stored whole.';
+
+create or replace function rdq._filled(template text, message text) returns text
+language sql immutable parallel safe
+return replace(template collate "C", rdq._message_mark(), message);
+
+comment on function rdq._filled(text, text) is 'Returns the stack that _template() was given.';
+
+create or replace function rdq._shared_stack(queue text, key text) returns setof text
+language sql stable parallel safe
+-- Inlined.
+as $$
+  select s.content
+  from rdq.stack s
+  where rdq._is_stack_key(_shared_stack.key) and s.key = _shared_stack.key collate "C" and s.queue = _shared_stack.queue collate "C"
+  limit 1
+$$;
+
+comment on function rdq._shared_stack(text, text) is 'Returns the stack or template that a key names, if any.';
+
+create or replace function rdq._restored(stack text, content text, message text) returns text
+language sql immutable parallel safe
+return coalesce(case when rdq._is_template_key(stack) then rdq._filled(content, message) end, content collate "C", stack);
+
+comment on function rdq._restored(text, text, text) is 'Returns the stack of an attempt, from two of its columns and its _shared_stack().';
+
 create or replace function rdq._stack(attempt rdq.attempt) returns text
 language plpgsql stable parallel safe
 set enable_seqscan = off
@@ -3464,7 +3534,8 @@ as $$
 begin
   if rdq._is_stack_key(attempt.stack) then
     return coalesce(
-      (select s.content from rdq.stack s where s.key = attempt.stack collate "C" and s.queue = attempt.queue limit 1), attempt.stack
+      (select rdq._restored(attempt.stack, s.content, attempt.message) from rdq._shared_stack(attempt.queue, attempt.stack) s (content)),
+      attempt.stack
     );
   end if;
   return attempt.stack;
@@ -3473,56 +3544,59 @@ $$;
 
 comment on function rdq._stack(rdq.attempt) is 'Returns the stack of a stored attempt.';
 
-create or replace function rdq._stack_key(queue text, content text) returns text
+create or replace function rdq._stack_key(queue text, stack text, template text) returns text
 language sql stable
 -- A key and its index entry take as much room as a short stack. One that looks like a key gets a key too.
-return case when octet_length(content) > 100 or rdq._is_stack_key(content) then
-  '#' || left(encode(sha256(convert_to(queue || E'\n' || content, 'UTF8')), 'base64'), 22)
-end;
+return case when octet_length(stack) > 100 or rdq._is_stack_key(stack) then left(
+  case when template is null then '#' else '#*' end || encode(sha256(convert_to(queue || E'\n' || coalesce(template, stack), 'UTF8')), 'base64'), 23
+) end;
 
-comment on function rdq._stack_key(text, text) is 'Returns the key of a stack, or null if an attempt holds the stack itself.';
+comment on function rdq._stack_key(text, text, text) is
+'Returns the key of a stack''s template, or of the stack if it has none, or null if an attempt holds the stack itself.';
 
-create or replace function rdq._copy_stack(queue text, content text) returns text
-language plpgsql strict
+create or replace function rdq._copy_stack(queue text, stack text, message text) returns text
+language plpgsql
 as $$
 declare
-  its_key constant text := rdq._stack_key(queue, content);
+  template constant text := rdq._template(stack, message);
+  its_key constant text := rdq._stack_key(queue, stack, template);
 begin
   if its_key is not null then
-    insert into rdq.stack (key, queue, content) values (its_key, queue, content);
+    insert into rdq.stack (key, queue, content) values (its_key, queue, coalesce(template, stack));
     insert into rdq.loose_stack (id, key) values (rdq.uuid_v7(), its_key);
   end if;
-  return coalesce(its_key, content);
+  return coalesce(its_key, stack);
 end
 $$;
 
-comment on function rdq._copy_stack(text, text) is
+comment on function rdq._copy_stack(text, text, text) is
 'Does what _store_stack() does without reading, for a serializable submit. A tick deletes the copy if it is not needed.';
 
-create or replace function rdq._store_stack(queue text, content text) returns text
-language plpgsql strict
+create or replace function rdq._store_stack(queue text, stack text, message text) returns text
+language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  its_key constant text collate "C" := rdq._stack_key(queue, content);
+  template constant text := rdq._template(stack, message);
+  its_key constant text collate "C" := rdq._stack_key(queue, stack, template);
 begin
   if its_key is null then
-    return content;
+    return stack;
   end if;
   if pg_try_advisory_xact_lock_shared(rdq._stack_lock(its_key)) then
     -- xmax shows a deletion even to a snapshot that is older, as under repeatable read.
     perform from rdq.stack s where s.key = its_key and s.xmax = '0' limit 1;
   end if;
   if not found then
-    insert into rdq.stack (key, queue, content) values (its_key, queue, content);
+    insert into rdq.stack (key, queue, content) values (its_key, queue, coalesce(template, stack));
   end if;
   return its_key;
 end
 $$;
 
-comment on function rdq._store_stack(text, text) is
-'Returns what an attempt holds for a stack. The caller inserts that attempt in the same transaction.';
+comment on function rdq._store_stack(text, text, text) is
+'Returns what an attempt holds for a stack. The caller inserts that attempt, with this very message, in the same transaction.';
 
 create or replace function rdq._stack_lock(key text) returns bigint
 language sql immutable
@@ -3603,13 +3677,123 @@ $$;
 
 comment on function rdq._collect_loose_stacks(integer) is 'Collects the stacks that have been left to a tick, oldest first.';
 
+-- Frames: the places in the application that a stack names, which are part of a fingerprint.
+--
+-- To read them takes longer than all else in a death. So a batch reads them once for each template (see stack.sql). That is
+-- only right where the message cannot change them, so what _frames() looks for must be known to the two functions after it.
+
+create or replace function rdq._frames(stack text) returns text
+language plpgsql immutable strict parallel safe
+as $$
+declare
+  whole constant text collate "C" := stack;
+  frames text[] collate "C";
+  frame text collate "C";
+  own text[] collate "C" := '{}';
+begin
+  if strpos(whole, '  File "') > 0 then
+    frames := (string_to_array(whole, '  File "'))[2:501];
+    -- An application that is installed as a package looks like a library. If there are only such frames, they all count.
+    for pass in 1 .. 2 loop
+      foreach frame in array frames loop
+        continue when split_part(frame, '"', 1) like any (case pass
+          when 1 then '{%-packages_%,%/lib/python%,%/lib64/python%,%Python%Lib%,<%,%rdq_runner%}'::text[]
+          else '{%rdq_runner%}'
+        end);
+        frame := concat_ws(' ',
+          split_part(replace(split_part(frame, '"', 1), E'\\', '/'), '/', -1),
+          split_part(split_part(frame, E'\n', 1), ' ', -1),
+          case when ltrim(split_part(frame, E'\n', 2), '|') like '  %' then ltrim(split_part(frame, E'\n', 2), ' |') end
+        );
+        own := case when frame = any (own) then own else own || frame end;
+      end loop;
+      exit when own <> '{}';
+    end loop;
+  else
+    -- Java, Node.js and Go, which has a frame on two lines.
+    frames := (string_to_array(replace(whole, E'\n\t/', ' go /'), E'\n'))[:500];
+    foreach frame in array frames loop
+      if frame like E'\tat %' then
+        frame := split_part(split_part(split_part(substr(frame, 5), '(', 1), '/0x', 1), '/', -1);
+        continue when split_part(frame, '.', 1) = any (
+          '{java,javax,jakarta,jdk,sun,kotlin,kotlinx,scala,okhttp3,okio,retrofit2,feign,reactor,redis,software,oracle}'
+        ) or split_part(frame, '.', 1) in ('com', 'org', 'io') and split_part(frame, '.', 2) = any (
+          '{sun,google,fasterxml,zaxxer,mysql,mongodb,amazonaws,apache,springframework,hibernate,postgresql,eclipse,h2,netty,grpc}'
+        ) or strpos(frame, '$' || '$') > 0 or strpos(frame, '$Proxy') > 0;
+      elsif frame like '  %at %' and ltrim(frame) like 'at %' or strpos(frame, ' go /') > 0 then
+        continue when frame like any (
+          '{%node_modules%,%node:%,%<anonymous>)%,"%(index %","%Object.<anonymous>%",%/pkg/mod/%,%/go/src/runtime/%,"created by %"}'
+        );
+        frame := regexp_replace(frame, E'^ *at (?:async )?|\\([^()]*\\) go|[^ ]*[/\\\\]|:[0-9].*|:line .*', '', 'g');
+      else
+        continue;
+      end if;
+      frame := translate(frame, '0123456789', '');
+      own := case when frame = any (own) then own else own || frame end;
+    end loop;
+  end if;
+  return nullif(array_to_string(own, E'\n'), '');
+end
+$$;
+
+comment on function rdq._frames(text) is
+'Returns the frames of the application in a stack, each once, and without what a deploy changes: folders and line
+numbers. Returns null if there are none.';
+
+create or replace function rdq._shared_frames(template text) returns text
+language plpgsql immutable strict parallel safe
+as $$
+declare
+  whole constant text collate "C" := template;
+  mark constant text := rdq._message_mark();
+begin
+  -- Each message must end a line that is not indented, and is neither inside the name of a file nor before one of Go's.
+  if strpos(regexp_replace(whole, E'^(?:[A-Za-z][^"/' || mark || E']*: )?' || mark || E'\r?$(?!\n\t/)', '', 'gn'), mark) > 0
+    or whole ~ ('  File "[^"]*' || mark)
+  then
+    return null;
+  end if;
+  return coalesce(rdq._frames(whole), '');
+end
+$$;
+
+comment on function rdq._shared_frames(text) is
+'Returns the frames of all stacks of a template whose message _adds_no_frame(): empty if they have none, and null if they may differ.';
+
+create or replace function rdq._adds_no_frame(message text, stack text) returns boolean
+language sql immutable parallel safe
+-- The lines of a message could also push frames beyond the 500 lines that are read.
+return E'\n ' || message collate "C" not like all (array[E'\n  %', E'\n \t%', E'\n |%', '%  File "%', '% go /%'])
+  and (strpos(message collate "C", E'\n') = 0 or message collate "C" !~ E'\n[ \t|]' and cardinality(string_to_array(stack collate "C", E'\n')) <= 500);
+
+comment on function rdq._adds_no_frame(text, text) is 'Tells whether nothing in a message can be taken for a frame of its stack, or hide one.';
+
+create or replace function rdq._frames_by_key(queues text[], stacks text[]) returns jsonb
+language plpgsql stable parallel safe
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return (
+    select jsonb_object_agg(k.key, rdq._shared_frames(s.template))
+    from (
+      select k.queue collate "C", k.key collate "C" from unnest(queues, stacks) k (queue, key) where rdq._is_template_key(k.key) group by 1, 2 having count(*) > 1
+    ) k
+    cross join lateral rdq._shared_stack(k.queue, k.key) s (template)
+  );
+end
+$$;
+
+comment on function rdq._frames_by_key(text[], text[]) is
+'Takes the columns queue and stack of attempts, and returns the _shared_frames() of each template that several of them have.';
+
 -- Fingerprint: which failures have the same cause. docs/reference/causes.md explains the rule with examples.
 --
 -- A fingerprint is a hash of the handler, the error type, and either the name that the failure gives to its cause, or:
 --
 --   the message, without its data          _gist
 --   the root cause of a chain, likewise    _root_cause
---   the application's frames               _frames
+--   the application's frames               _frames, in frames.sql
 --
 -- To mix two causes is worse than to split one: a purge or redrive of one would take the other along. So a word counts
 -- as data only if its shape or its place says so. A name looks like any other word, and is left to causes/fold.sql.
@@ -3631,19 +3815,30 @@ comment on function rdq.fingerprint(text, text, text) is
 'Returns the 16 hexadecimal digits of a failure that has no stack and does not name its cause. They are computed from the
 handler, the error type, and the message, in which data is masked and codes are kept.';
 
-create or replace function rdq._fingerprint(handler text, error_type text, message text, stack text, cause text) returns text
+create or replace function rdq._fingerprint(handler text, error_type text, message text, stack text, cause text, shared_frames text)
+returns text
 language plpgsql stable parallel safe
 as $$
 begin
   if cause is not null then
     return rdq._fingerprint_hash(handler, error_type, E'\n\n' || cause, null);
   end if;
-  return rdq._fingerprint_hash(handler, error_type, rdq._wording(message, stack), rdq._frames(stack));
+  return rdq._fingerprint_hash(handler, error_type, rdq._wording(message, stack), case
+    when shared_frames is not null and rdq._adds_no_frame(message, stack) then nullif(shared_frames, '')
+    else rdq._frames(stack)
+  end);
 end
 $$;
 
-comment on function rdq._fingerprint(text, text, text, text, text) is
-'Returns the fingerprint of a failure. cause is the name that the failure gave to its cause, if any.';
+comment on function rdq._fingerprint(text, text, text, text, text, text) is
+'Returns the fingerprint of a failure. cause is the name that the failure gave to its cause, if any. The _shared_frames() of
+its template save time, and never change the result.';
+
+create or replace function rdq._fingerprint(handler text, error_type text, message text, stack text, cause text) returns text
+language sql stable parallel safe
+return rdq._fingerprint(handler, error_type, message, stack, cause, null);
+
+comment on function rdq._fingerprint(text, text, text, text, text) is 'Returns the fingerprint of a single failure.';
 
 create or replace function rdq._fingerprint_hash(handler text, error_type text, wording text, frames text) returns text
 language sql stable parallel safe
@@ -3669,16 +3864,22 @@ $$;
 
 comment on function rdq._wording(text, text) is 'Returns what a failure and its root cause say, without their data.';
 
-create or replace function rdq._cause_of(handler text, attempt rdq.attempt, reason text) returns text
+create or replace function rdq._cause_of(handler text, attempt rdq.attempt, reason text, shared_frames text) returns text
 language sql stable parallel safe
 return rdq._fingerprint(
   handler, coalesce(attempt.error_type, nullif(attempt.outcome, 'FAILED'), reason), attempt.message, rdq._stack(attempt),
-  nullif(attempt.detail ->> 'rdq_cause', '')
+  nullif(attempt.detail ->> 'rdq_cause', ''), shared_frames
 );
 
-comment on function rdq._cause_of(text, rdq.attempt, text) is
+comment on function rdq._cause_of(text, rdq.attempt, text, text) is
 'Returns the fingerprint that a task gets if it dies of this attempt. The dead reason stands in for a missing error type;
 the attempt is null if the task never ran.';
+
+create or replace function rdq._cause_of(handler text, attempt rdq.attempt, reason text) returns text
+language sql stable parallel safe
+return rdq._cause_of(handler, attempt, reason, null);
+
+comment on function rdq._cause_of(text, rdq.attempt, text) is 'Returns the fingerprint of a single attempt.';
 
 create or replace function rdq._word_characters() returns text
 language sql immutable parallel safe
@@ -3885,64 +4086,6 @@ $$;
 
 comment on function rdq._root_cause(text) is
 'Returns the type and message of the error with which a chain of errors began; null if the stack shows no chain.';
-
-create or replace function rdq._frames(stack text) returns text
-language plpgsql immutable strict parallel safe
-as $$
-declare
-  whole constant text collate "C" := stack;
-  frames text[] collate "C";
-  frame text collate "C";
-  own text[] collate "C" := '{}';
-begin
-  if strpos(whole, '  File "') > 0 then
-    frames := (string_to_array(whole, '  File "'))[2:501];
-    -- An application that is installed as a package looks like a library. If there are only such frames, they all count.
-    for pass in 1 .. 2 loop
-      foreach frame in array frames loop
-        continue when split_part(frame, '"', 1) like any (case pass
-          when 1 then '{%-packages_%,%/lib/python%,%/lib64/python%,%Python%Lib%,<%,%rdq_runner%}'::text[]
-          else '{%rdq_runner%}'
-        end);
-        frame := concat_ws(' ',
-          split_part(replace(split_part(frame, '"', 1), E'\\', '/'), '/', -1),
-          split_part(split_part(frame, E'\n', 1), ' ', -1),
-          case when ltrim(split_part(frame, E'\n', 2), '|') like '  %' then ltrim(split_part(frame, E'\n', 2), ' |') end
-        );
-        own := case when frame = any (own) then own else own || frame end;
-      end loop;
-      exit when own <> '{}';
-    end loop;
-  else
-    -- Java, Node.js and Go, which has a frame on two lines.
-    frames := (string_to_array(replace(whole, E'\n\t/', ' go /'), E'\n'))[:500];
-    foreach frame in array frames loop
-      if frame like E'\tat %' then
-        frame := split_part(split_part(split_part(substr(frame, 5), '(', 1), '/0x', 1), '/', -1);
-        continue when split_part(frame, '.', 1) = any (
-          '{java,javax,jakarta,jdk,sun,kotlin,kotlinx,scala,okhttp3,okio,retrofit2,feign,reactor,redis,software,oracle}'
-        ) or split_part(frame, '.', 1) in ('com', 'org', 'io') and split_part(frame, '.', 2) = any (
-          '{sun,google,fasterxml,zaxxer,mysql,mongodb,amazonaws,apache,springframework,hibernate,postgresql,eclipse,h2,netty,grpc}'
-        ) or strpos(frame, '$' || '$') > 0 or strpos(frame, '$Proxy') > 0;
-      elsif frame like '  %at %' and ltrim(frame) like 'at %' or strpos(frame, ' go /') > 0 then
-        continue when frame like any (
-          '{%node_modules%,%node:%,%<anonymous>)%,"%(index %","%Object.<anonymous>%",%/pkg/mod/%,%/go/src/runtime/%,"created by %"}'
-        );
-        frame := regexp_replace(frame, E'^ *at (?:async )?|\\([^()]*\\) go|[^ ]*[/\\\\]|:[0-9].*|:line .*', '', 'g');
-      else
-        continue;
-      end if;
-      frame := translate(frame, '0123456789', '');
-      own := case when frame = any (own) then own else own || frame end;
-    end loop;
-  end if;
-  return nullif(array_to_string(own, E'\n'), '');
-end
-$$;
-
-comment on function rdq._frames(text) is
-'Returns the frames of the application in a stack, each once, and without what a deploy changes: folders and line
-numbers. Returns null if there are none.';
 
 -- Queues: named sets of settings.
 --
@@ -5857,24 +6000,33 @@ declare
   stored rdq._failure[] := array_fill(null::rdq._failure, array[cardinality(numbers)]);
   given record;
   failure rdq._failure;
+  last_queue text collate "C";
+  was_marked boolean;
+  last_shared text collate "C";
   stack text;
   place integer;
 begin
-  -- Equal stacks come together, so a failure whose stack is not new has that of the failure before it.
+  -- Stacks that are stored as one come together, so a failure whose stack is not new has that of the failure before it.
   for given in
-    select g.queue, g.number, g.places, f.*, row_number() over (partition by g.queue, f.stack collate "C") = 1 as has_new_stack
+    select g.queue, g.number, g.places, f.error_class, f.error_type, f.message, f.detail, m.stack is not null as is_marked,
+      coalesce(m.stack, f.stack) collate "C" as shared
     from (
       select g.queue collate "C", g.number, failures[g.number] as failure, array_agg(g.place) as places
       from unnest(queues, numbers) with ordinality g (queue, number, place)
       group by 1, 2
     ) g
-    cross join lateral rdq._read_failure(g.failure, g.queue) f
-    order by g.queue, f.stack collate "C", has_new_stack desc
+    cross join lateral (select f.* from rdq._read_failure(g.failure, g.queue) f offset 0) f
+    cross join lateral (select rdq._marked(f.stack, f.message) offset 0) m (stack)
+    order by g.queue, is_marked, shared
   loop
-    if given.has_new_stack then
+    if (given.queue = last_queue and given.is_marked = was_marked and given.shared = last_shared) is not true then
+      last_queue := given.queue;
+      was_marked := given.is_marked;
+      last_shared := given.shared;
+      stack := rdq._clip_stack(failures[given.number] ->> 'stack');
       stack := case
-        when are_submitted and rdq._is_serializable() then rdq._copy_stack(given.queue, given.stack)
-        else rdq._store_stack(given.queue, given.stack)
+        when are_submitted and rdq._is_serializable() then rdq._copy_stack(given.queue, stack, given.message)
+        else rdq._store_stack(given.queue, stack, given.message)
       end;
     end if;
     failure := row(
@@ -6217,20 +6369,13 @@ declare
   has_events boolean;
   has_redriven boolean;
 begin
-  with judged as (
-    select
-      d.task_id, d.queue, d.life, d.dead_at, d.reason, t.handler, rdq._lane_id(d.queue, t.lane) as lane_id, t.seq, a.error_class,
-      a.code_version, left(a.message, 200) as message,
-      coalesce(a.error_type, nullif(a.outcome, 'FAILED')) as error_type,
-      -- A fingerprint takes longer than all the rest, so only the first of equal failures gets one here.
-      rank() over alike as kind, case when row_number() over alike = rank() over alike then
-        rdq._cause_of(t.handler, a::rdq.attempt, d.reason)
-      end collate "C" as fingerprint
+  with dying as materialized (
+    select d.task_id, d.queue, d.life, d.dead_at, d.reason, t.handler, t.lane, t.seq, a.attempt, a.stack
     from unnest(deaths) d
     cross join lateral (select t.handler, t.lane, t.seq from rdq.task t where t.id = d.task_id limit 1) t
     -- The last attempt that says something about the cause. A release counts only if releases were the cause.
     left join lateral (
-      select a.*
+      select a as attempt, a.stack
       from rdq.attempt a
       where a.task_id = d.task_id
         and (a.outcome <> 'RELEASED' or d.reason = 'UNROUTABLE')
@@ -6238,9 +6383,20 @@ begin
       limit 1
     ) a on true
     where d.fingerprint is null
+  ),
+  judged as (
+    select
+      d.task_id, d.queue, d.life, d.dead_at, d.reason, d.handler, rdq._lane_id(d.queue, d.lane) as lane_id, d.seq, (d.attempt).error_class,
+      (d.attempt).code_version, left((d.attempt).message, 200) as message,
+      coalesce((d.attempt).error_type, nullif((d.attempt).outcome, 'FAILED')) as error_type,
+      -- A fingerprint takes longer than all the rest, so only the first of equal failures gets one here.
+      rank() over alike as kind, case when row_number() over alike = rank() over alike then rdq._cause_of(d.handler, d.attempt, d.reason, (
+        select rdq._frames_by_key(array_agg(k.queue), array_agg(k.stack)) from dying k where rdq._is_template_key(k.stack) having count(*) > 1
+      ) ->> d.stack) end collate "C" as fingerprint
+    from dying d
     window alike as (
-      order by a.stack collate "C", a.message collate "C", a.error_type, a.outcome, a.detail ->> 'rdq_cause' collate "C",
-        t.handler, d.queue, d.reason
+      order by d.stack collate "C", (d.attempt).message collate "C", (d.attempt).error_type, (d.attempt).outcome,
+        (d.attempt).detail ->> 'rdq_cause' collate "C", d.handler, d.queue, d.reason
     )
     union all
     select
@@ -7307,11 +7463,18 @@ begin
     with dying as (
       select t.* from unnest(verdicts, numbers, handlers, tickets, stored) with ordinality t (verdict, number, handler) where t.verdict is not null
     ),
+    shared as materialized (
+      select jsonb_object_agg(k.key, rdq._shared_frames(rdq._template(f.stack, f.message))) as frames
+      from (
+        select d.stack collate "C" as key, min(d.number) as number from dying d where rdq._is_template_key(d.stack) group by 1 having min(d.number) < max(d.number)
+      ) k
+      cross join lateral rdq._read_failure(errors[k.number], settings.queue) f
+    ),
     cause as materialized (
       select c.*, rdq._fingerprint(
-        c.handler, coalesce(f.error_type, c.verdict), f.message, f.stack, nullif(f.detail ->> 'rdq_cause', '')
+        c.handler, coalesce(f.error_type, c.verdict), f.message, f.stack, nullif(f.detail ->> 'rdq_cause', ''), (select s.frames from shared s) ->> c.key
       ) as fingerprint
-      from (select distinct d.number, d.handler, d.verdict from dying d) c
+      from (select distinct d.number, d.handler, d.verdict, d.stack collate "C" as key from dying d) c
       cross join lateral rdq._read_failure(errors[c.number], settings.queue) f
     )
     select array_agg(jsonb_populate_record(rdq._death(d.task_id, d.queue, 0, d.verdict), jsonb_build_object(
@@ -15435,7 +15598,7 @@ begin
   )
   select
     id, a.attempt_no, a.life, settings.queue, a.outcome, a.error_class, rdq._clip_type(a.error_type), rdq._clip_message(a.message),
-    rdq._store_stack(settings.queue, rdq._clip_stack(a.stack)), rdq._clip_detail(a.detail), rdq._clip(a.runner, 960),
+    rdq._store_stack(settings.queue, rdq._clip_stack(a.stack), rdq._clip_message(a.message)), rdq._clip_detail(a.detail), rdq._clip(a.runner, 960),
     rdq._clip(a.code_version, 960), a.started_at, a.finished_at, a.late_outcome, a.late_at,
     case when a.detail ->> 'rdq_recovery' in ('probe', 'run') then a.detail ->> 'rdq_recovery' end
   from jsonb_to_recordset(envelope -> 'attempts') a (
@@ -16959,7 +17122,7 @@ $$;
 comment on function rdq.regroup(text, text, integer, text) is
 'Gives dead letters of a queue the fingerprints that they would get if they died today. One call examines up to
 `max_rows`, oldest first. Call it again in a new transaction, with `page` as `after`, until `page` is null. It is safe
-to repeat. Dead letters that another transaction has locked are `skipped`.
+to repeat. Dead letters that another transaction has locked are `skipped`. One whose error an erasure has masked keeps its fingerprint.
 
 Their deaths move to the new causes in the trends. A new cause that has no note gets a copy of the old one''s, also if
 only dead letters of the new cause are left. Each call that changes something adds a row to the audit, with the old and new
@@ -17046,7 +17209,12 @@ create or replace function rdq._cause_today(letter rdq.dead) returns table (new 
 language sql stable
 -- Inlined.
 as $$
-  select rdq._cause_of(letter.handler, a.attempt, letter.reason), case when exists (select from rdq.cause_note n where n.queue = letter.queue) then (
+  select case
+    -- The text from which it was computed is gone, and the masked one would make a cause of its own.
+    when strpos(concat((a.attempt).error_type, (a.attempt).message, (a.attempt).detail ->> 'rdq_cause', rdq._stack(a.attempt)) collate "C", rdq._erasure_mark()) > 0
+    then letter.fingerprint
+    else rdq._cause_of(letter.handler, a.attempt, letter.reason)
+  end, case when exists (select from rdq.cause_note n where n.queue = letter.queue) then (
     select n.fingerprint
     from rdq._fingerprint_0_2(letter.handler, coalesce(letter.error_type, letter.reason), (a.attempt).message) f (old)
     join rdq.cause_note n on n.queue = letter.queue and n.fingerprint = f.old
@@ -19194,7 +19362,7 @@ index of successes: it returns the first of the whole queue, or those of the las
 -- Standing: whether a cause goes on in a lane, is probably over, or has survived a fix. The evidence, strongest first:
 --
 --   1  A task that had failed of it has run again, and succeeded or failed.
---   2  The handler had failed without exception in that lane, and succeeds there. A few bad payloads never look like that.
+--   2  The handler had been failing every task in that lane, and succeeds there. A few bad payloads never look like that.
 --   3  A new code version runs. That is a reason to try, and no proof.
 --
 -- evidence.sql gathers it, _finding() decides, and _standing() words the finding. The tasks of a cause that have no lane count
@@ -19259,7 +19427,7 @@ left. `summary` is a sentence for people, made from `finding`, which is the firs
 | `fix_failed` | `FIX_FAILED` | `task_failed` | a redrive or recovery has sent one of its tasks, which failed of any cause under a new version |
 | `old_code_runs` | `UNKNOWN` | `new_version` | a new version runs, but so does one that has the cause |
 | `task_succeeded` | `OVER` | `task_succeeded` | one of its tasks has succeeded since its last failure |
-| `lane_works` | `OVER` | `lane_works` | the handler had failed without exception in the lane, and has succeeded there since |
+| `lane_works` | `OVER` | `lane_works` | the handler had been failing every task in the lane, and has succeeded there since |
 | `version_untried` | `UNKNOWN` | `new_version` | runners have a new version, which has not run the handler |
 | `version_fails` | `UNKNOWN` | `new_version` | it has run the handler, but never with success |
 | `version_unproven` | `UNKNOWN` | `new_version` | it has succeeded, but not in this lane |
@@ -19333,7 +19501,7 @@ as $$
       ('task_succeeded', 'OVER', 'task_succeeded', known.healed_at, known.healed_under,
         'probably over: a task that had failed of it succeeded %2$s ago'),
       ('lane_works', 'OVER', 'lane_works', known.worked_at, known.worked_under,
-        'probably over: the handler had failed without exception, and succeeded %2$s ago'),
+        'probably over: the handler had been failing every task, and succeeded %2$s ago'),
       ('version_untried', 'UNKNOWN', 'new_version', known.new_at, known.new_version,
         'not known: runners have %1$s, but nothing shows yet that it is the fix'),
       ('version_fails', 'UNKNOWN', 'new_version', known.new_at, known.new_version,
@@ -21375,7 +21543,7 @@ begin
   ),
   recorded as (
     insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at)
-    select j.id, 1, 0, source.queue, 'FAILED', j.class, a.error_type, a.message, rdq._store_stack(source.queue, a.stack), a.detail, j.failed_at
+    select j.id, 1, 0, source.queue, 'FAILED', j.class, a.error_type, a.message, rdq._store_stack(source.queue, a.stack, a.message), a.detail, j.failed_at
     from judged j
     cross join lateral rdq._read_failure(j.failure, source.queue) a
     where not j.is_retried
@@ -29745,7 +29913,10 @@ as $$
       when rdq._has(a.error_type, sieves, pattern) then 'error_type'
       when rdq._has(a.message, sieves, pattern) then 'message'
       when a.stack is not null and coalesce(
-        (select rdq._has(s.content, sieves, pattern) from rdq.stack s where s.key = a.stack collate "C" and rdq._is_stack_key(a.stack) limit 1),
+        (
+          select rdq._has(r.stack, sieves, pattern)
+          from (select rdq._restored(a.stack, s.content, a.message) from rdq._shared_stack(a.queue, a.stack) s (content) offset 0) r (stack)
+        ),
         rdq._has(a.stack, sieves, pattern)
       ) then 'stack'
       when rdq._has(a.detail::text, sieves, pattern) then 'detail'
@@ -30041,9 +30212,10 @@ declare
       (select t.id, t.created_at as at, t.queue, t.dedupe_key, t.lane, t.headers, t.payload, t.first_payload_hash from rdq.task t
         where reads_all and t.id < below order by t.id desc)
       union all
-      select t.id, k.at, t.queue, t.dedupe_key, t.lane, t.headers, t.payload, t.first_payload_hash
+      -- A task that was deleted by hand counts as read, or its page would seem to be the last.
+      select k.task_id, k.at, coalesce(t.queue, queue), t.dedupe_key, t.lane, t.headers, t.payload, t.first_payload_hash
       from rdq._task_keys(queue, status, most_tasks, after) k
-      cross join lateral (select t.* from rdq.task t where t.id = k.task_id limit 1) t
+      left join lateral (select t.* from rdq.task t where t.id = k.task_id limit 1) t on true
       where not reads_all
     ) k
     left join lateral (
@@ -30052,6 +30224,7 @@ declare
         octet_length(s.payload) as size, case when not reads_all then coalesce(octet_length(k.headers::text), 0) end as more_bytes,
         -- The console shows the end of an id, because ids of the same minute begin alike.
         case
+          when k.payload is null then null  -- deleted by hand
           when id_end is not null and right(k.id::text, 8) = id_end then 'id'
           when c.part = 'payload' and k.headers ? 'rdq.event' then 'event'
           when c.part = 'dedupe_key' or reads_all and c.part is not null then c.part
@@ -32775,6 +32948,26 @@ $$;
 comment on function rdq._lanes_named_after(text[], uuid[]) is
 'Returns the lanes of these tasks that are the person''s, although they look like a longer address: customer-kim@shop.example.';
 
+create or replace function rdq._stack_masked_whole(attempt rdq.attempt, sieves bytea[], pattern text) returns setof text
+language sql stable
+-- Inlined.
+as $$
+  select rdq._masked(s.stack, pattern)
+  from (
+    select s.template, rdq._filled(s.template, attempt.message) as stack
+    from rdq._shared_stack(attempt.queue, attempt.stack) s (template)
+    where rdq._is_template_key(attempt.stack)
+    offset 0
+  ) s
+  where case when rdq._has(s.stack, sieves, pattern) then
+    rdq._masked(s.stack, pattern) collate "C" <> rdq._filled(rdq._masked(s.template, pattern), rdq._masked(attempt.message, pattern))
+  end
+$$;
+
+comment on function rdq._stack_masked_whole(rdq.attempt, bytea[], text) is
+'Returns the masked stack of an attempt, but only if masking its template and its message does not give that. A term may begin
+in the one and end in the other.';
+
 create or replace function rdq._tasks_quoting(sieves bytea[], pattern text, patterns text[]) returns uuid[]
 language plpgsql stable
 set enable_nestloop = on
@@ -32789,6 +32982,8 @@ begin
       rdq._has(a.error_type, sieves, pattern) or rdq._has(a.message, sieves, pattern) or rdq._has(a.detail::text, sieves, pattern)
       -- Masking can shorten a stack to the length of a key.
       or not (rdq._is_stack_key(a.stack) and starts_with(a.stack, '#')) and rdq._has(a.stack, sieves, pattern)
+      -- Only a term of several words can reach from a template into its message.
+      or pattern collate "C" ~ E'[ \r\n]' and rdq._is_template_key(a.stack) and exists (select from rdq._stack_masked_whole(a, sieves, pattern))
     )
   );
 end
@@ -32804,15 +32999,24 @@ set plan_cache_mode = force_custom_plan
 as $$
 declare
   counts jsonb[];
+  left_templates text[];
 begin
   if pattern is null then
     return '{}';
   end if;
-  with attempts as (
+  with quoted as (
+    select a.task_id, a.attempt_no, a.stack as key, w.stack
+    from rdq.attempt a
+    left join lateral rdq._stack_masked_whole(a, sieves, pattern) w (stack) on true
+    where a.task_id = any (quoting) and rdq._permitted(a.queue, patterns)
+      and (w.stack is not null or concat_ws(E'\n', a.error_type, a.message, a.detail, a.stack) collate "C" ~ pattern)
+  ),
+  attempts as (
     update rdq.attempt a
     set error_type = rdq._masked(a.error_type, pattern), message = rdq._masked(a.message, pattern), detail = rdq._masked(a.detail, pattern),
-      stack = case when rdq._is_stack_key(a.stack) and starts_with(a.stack, '#') then a.stack else rdq._masked(a.stack, pattern) end
-    where a.task_id = any (quoting) and rdq._permitted(a.queue, patterns) and concat_ws(E'\n', a.error_type, a.message, a.detail, a.stack) collate "C" ~ pattern
+      stack = coalesce(q.stack, case when rdq._is_stack_key(a.stack) and starts_with(a.stack, '#') then a.stack else rdq._masked(a.stack, pattern) end)
+    from quoted q
+    where (a.task_id, a.attempt_no) = (q.task_id, q.attempt_no)
     returning 1
   ),
   sent as (
@@ -32821,7 +33025,11 @@ begin
     where rdq._permitted((o.letter).queue, patterns) and rdq._has(concat_ws(E'\n', (o.letter).error_type, (o.letter).message), sieves, pattern)
     returning 1
   )
-  select array[jsonb_build_object('attempt', (select count(*) from attempts), 'redriven', (select count(*) from sent))] into counts;
+  select
+    array[jsonb_build_object('attempt', (select count(*) from attempts), 'redriven', (select count(*) from sent))],
+    array(select q.key from quoted q where q.stack is not null)
+  into counts, left_templates;
+  perform rdq._collect_stacks(left_templates);
   return rdq._added(counts || array[
     rdq._mask_columns('dead', '{error_type, message}', sieves, pattern, patterns),
     rdq._mask_columns('archived', '{error_type, message}', sieves, pattern, patterns),
@@ -35429,7 +35637,8 @@ begin
   if string_to_array(replace(version_before, 'dev', '-1.') || '.0', '.')::integer[]
     > string_to_array(replace(rdq.version(), 'dev', '-1.') || '.0', '.')::integer[]
   then
-    raise 'the schema rdq has version %, these files only %', version_before, rdq.version();
+    raise 'the schema rdq has %, these files only revision %',
+      case when starts_with(version_before, '0.2.') then 'revision ' || substr(version_before, 5) else 'version ' || version_before end, rdq.revision();
   end if;
 
   -- The owner's default privileges for all schemas are meant for its own tables. Here they would show payloads that
