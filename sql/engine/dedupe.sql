@@ -174,13 +174,13 @@ work that joined it would get no other. Otherwise returns null.';
 
 create or replace function rdq._blocked_by_key(task_ids uuid[], to_queue text default null) returns uuid[]
 language plpgsql
--- Takes the keys in the order of their hashes, as submit_many() does, so that the two do not deadlock. A producer that
--- submits one by one in a transaction may still deadlock with this; so it gives up early, long before PostgreSQL would
--- cancel one of the two.
+-- Takes the keys in the order of their hashes, as submit_many() does. But a step calls this many times, and a producer may submit
+-- one by one, so the two can wait for each other. This gives up early, before PostgreSQL would roll back the producer.
 set lock_timeout = '200ms'
 as $$
 declare
   step constant integer := 500;
+  this_statement constant text := extract(epoch from statement_timestamp());
   keys rdq.dedupe[];
   batch rdq.dedupe[];
   keyed rdq.dedupe;
@@ -189,6 +189,9 @@ declare
   holder uuid;
   blocked uuid[] := '{}';
 begin
+  if current_setting('rdq.waited_for_key_in', true) = this_statement then
+    perform set_config('lock_timeout', '1ms', true);
+  end if;
   keys := array(
     select jsonb_populate_record(null::rdq.dedupe, jsonb_build_object('queue', k.queue, 'key_hash', k.key_hash, 'task_id', k.id))
     from (
@@ -235,8 +238,8 @@ begin
         end if;
       exception when lock_not_available or deadlock_detected then
         blocked := blocked || keyed.task_id;
-        -- Having waited once is enough: the same producer probably holds the next key too.
-        perform set_config('lock_timeout', '1ms', true);
+        -- Once in a statement is enough: the same producer probably holds the next key too, and may be waiting for one of ours.
+        perform set_config('lock_timeout', '1ms', true), set_config('rdq.waited_for_key_in', this_statement, true);
       end;
     end loop;
   end loop;

@@ -284,6 +284,8 @@ create or replace function rdq._follow_key(wanted rdq.dedupe, ahead uuid) return
 language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
+-- Its caller may have stopped waiting for keys, but this also waits while the table is extended.
+set lock_timeout = '200ms'
 as $$
 declare
   its_seq constant bigint := (select t.seq from rdq.task t where t.id = wanted.task_id);
