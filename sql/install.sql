@@ -74,6 +74,7 @@
 --
 -- Lock order. Whoever moves a task locks its ticket first and its dedupe key afterwards. Leases and dead letters are
 -- locked in the order of their task ids, and keys in the order of their hashes, so that two bulk calls do not deadlock.
+-- Where the order of keys cannot be kept, a run gives up early (_blocked_by_key()), and a bulk submit begins again (_admit_batch()).
 -- A run is locked before its tickets, and before its queue's row in rdq.recovery_queue; a tick waits for neither. Periodic and bulk
 -- work skips tickets that another transaction has locked. Turns and gates of lanes are skipped too, so they need no order.
 -- An intake locks its source before any lease, and a trip after its lease; it waits for no run. An import
