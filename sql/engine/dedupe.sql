@@ -175,7 +175,8 @@ work that joined it would get no other. Otherwise returns null.';
 create or replace function rdq._blocked_by_key(task_ids uuid[], to_queue text default null) returns uuid[]
 language plpgsql
 -- Takes the keys in the order of their hashes, as submit_many() does. But a step calls this many times, and a producer may submit
--- one by one, so the two can wait for each other. This gives up early, before PostgreSQL would roll back the producer.
+-- one by one, so the two can wait for each other. This gives up early, to end before PostgreSQL looks for a deadlock and rolls back
+-- the producer. Each locked key still costs a millisecond, so that fails if one step meets about a thousand.
 set lock_timeout = '200ms'
 as $$
 declare
