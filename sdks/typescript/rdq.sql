@@ -23,7 +23,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.9', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.10', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{redriven,dead,dead,attempt,trip,source,trip,attempt,redriven,attempt,redriven,gate,trip,source,trip}';
     set local rdq.upgrade_functions = on;
@@ -1899,7 +1899,7 @@ comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq c
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.9';
+return '0.2.10';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -6926,13 +6926,14 @@ work that joined it would get no other. Otherwise returns null.';
 
 create or replace function rdq._blocked_by_key(task_ids uuid[], to_queue text default null) returns uuid[]
 language plpgsql
--- Takes the keys in the order of their hashes, as submit_many() does, so that the two do not deadlock. A producer that
--- submits one by one in a transaction may still deadlock with this; so it gives up early, long before PostgreSQL would
--- cancel one of the two.
+-- Takes the keys in the order of their hashes, as submit_many() does. But a step calls this many times, and a producer may submit
+-- one by one, so the two can wait for each other. This gives up early, to end before PostgreSQL looks for a deadlock and rolls back
+-- the producer. Each locked key still costs a millisecond, so that fails if one step meets about a thousand.
 set lock_timeout = '200ms'
 as $$
 declare
   step constant integer := 500;
+  this_statement constant text := extract(epoch from statement_timestamp());
   keys rdq.dedupe[];
   batch rdq.dedupe[];
   keyed rdq.dedupe;
@@ -6941,6 +6942,9 @@ declare
   holder uuid;
   blocked uuid[] := '{}';
 begin
+  if current_setting('rdq.waited_for_key_in', true) = this_statement then
+    perform set_config('lock_timeout', '1ms', true);
+  end if;
   keys := array(
     select jsonb_populate_record(null::rdq.dedupe, jsonb_build_object('queue', k.queue, 'key_hash', k.key_hash, 'task_id', k.id))
     from (
@@ -6987,8 +6991,8 @@ begin
         end if;
       exception when lock_not_available or deadlock_detected then
         blocked := blocked || keyed.task_id;
-        -- Having waited once is enough: the same producer probably holds the next key too.
-        perform set_config('lock_timeout', '1ms', true);
+        -- Once in a statement is enough: the same producer probably holds the next key too, and may be waiting for one of ours.
+        perform set_config('lock_timeout', '1ms', true), set_config('rdq.waited_for_key_in', this_statement, true);
       end;
     end loop;
   end loop;
@@ -7029,6 +7033,7 @@ declare
   holder uuid;
   last_hash bytea;
 begin
+  perform set_config('rdq.has_submitted_keys', 'on', true);  -- for _admit_batch()
   ids := array(select t.id from unnest(tasks) t);
   -- In the order of the hashes, so that two bulk submits with the same keys wait for each other and do not deadlock.
   for keyed in
@@ -7312,6 +7317,36 @@ $$;
 
 comment on function rdq._insert_new(rdq._submission[], boolean) is
 'Stores tasks of one queue whose ids are new, and that have neither a dedupe key nor a failure. Returns their ids in order.';
+
+create or replace function rdq._admit_batch(tasks rdq._submission[], run_ats timestamptz[], errors jsonb[])
+returns table (task_id uuid, outcome text)
+language plpgsql
+as $$
+declare
+  admitted record;
+begin
+  -- Only this call's keys can be given back. So a transaction also gets one savepoint at most, which takes a transaction number.
+  if cardinality(tasks) > 1 and current_setting('rdq.has_submitted_keys', true) is distinct from 'on' then
+    if (select count(t.dedupe_key) > 1 from unnest(tasks) t) then
+      for try in 1 .. 3 loop
+        begin
+          admitted := rdq._admit(tasks, run_ats, errors, is_batch => true);
+          return query select unnest(admitted.answers), unnest(admitted.outcomes);
+          return;
+        exception when deadlock_detected then
+          -- Lets the others take the keys that have just become free.
+          perform pg_sleep(0.05);
+        end;
+      end loop;
+    end if;
+  end if;
+  return query select unnest(a.answers), unnest(a.outcomes) from rdq._admit(tasks, run_ats, errors, is_batch => true) a;
+end
+$$;
+
+comment on function rdq._admit_batch(rdq._submission[], timestamptz[], jsonb[]) is
+'Admits a batch. One that takes the first dedupe keys of its transaction begins again if PostgreSQL finds it in a deadlock. Two things
+break the order of keys: a run, and a submit that goes back to a key whose holder has died during the call.';
 
 create or replace function rdq._admit(
   tasks rdq._submission[],
@@ -8109,7 +8144,7 @@ begin
     raise;
   end;
   if not are_new then
-    return query select unnest(a.answers), unnest(a.outcomes) from rdq._admit(tasks, run_ats, errors, is_batch => true) a;
+    return query select a.* from rdq._admit_batch(tasks, run_ats, errors) a;
   else
     return query select unnest(rdq._insert_new(tasks, settings.notify)), 'new';
   end if;
@@ -12767,6 +12802,8 @@ create or replace function rdq._follow_key(wanted rdq.dedupe, ahead uuid) return
 language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
+-- Its caller may have stopped waiting for keys, but this also waits while the table is extended.
+set lock_timeout = '200ms'
 as $$
 declare
   its_seq constant bigint := (select t.seq from rdq.task t where t.id = wanted.task_id);

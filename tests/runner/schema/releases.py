@@ -23,6 +23,7 @@ VERSIONS = {
     LATEST: "0.2.6",
     "f4a9cc74": "0.2.7",
     "8a9f64ca": "0.2.8",
+    "a344cfd8": "0.2.9",
 }
 # The checkout has the revision of the latest release until `make release` raises it.
 OLDER = [commit for commit, version in VERSIONS.items() if version != NEEDED_SCHEMA]

@@ -105,7 +105,7 @@ def acting_as(role, dsn, query):
 
 
 # No migration follows revision 8, and rows.sql has no rows for the tables that it added.
-@pytest.mark.parametrize("commit", [commit for commit in VERSIONS if VERSIONS[commit] != "0.2.8"])
+@pytest.mark.parametrize("commit", [c for c in VERSIONS if VERSIONS[c] not in ("0.2.8", "0.2.9")])
 @pytest.mark.parametrize("upgrade", WAYS)
 def test_every_row_is_there_as_it_was_in_the_schema_of_an_installation(
     old, worker, upgrade, installation
