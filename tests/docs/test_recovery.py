@@ -20,7 +20,7 @@ TOLD = "select payload ->> 'text' from rdq.tasks join rdq.payloads using (task_i
 def test_the_guide_shows_what_an_outage_does(database: str, db: Connection, tmp_path: Path) -> None:
     def work(statement: str) -> None:
         for _ in range(12):
-            let_pass(db, timedelta(minutes=5))
+            let_pass(db, timedelta(minutes=6))  # longer than any rest, so a new one begins
             db.execute(f"select rdq.tick(); {statement}; select rdq.tick()".encode())
 
     reader = Reader(tmp_path, database)

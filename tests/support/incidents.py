@@ -86,8 +86,8 @@ class Incident:
 class Outage(Incident):
     """A queue that recovers, in which tasks of some lanes have died of one cause."""
 
-    def __init__(self, site: Site, lanes: Mapping[str | None, int]) -> None:
-        super().__init__(site, 0, recover=True, max_attempts=1)
+    def __init__(self, site: Site, lanes: Mapping[str | None, int], recover: object = True) -> None:
+        super().__init__(site, 0, recover=recover, max_attempts=1)
         site.db.execute((ROOT / "pgtap_tests/helpers/time.psql").read_bytes().replace(*_AGAIN))
         self.down = set(lanes)
         submit = "select rdq.submit(%s, 'deliver', 'x', lane => %s) from generate_series(1, %s)"

@@ -15,22 +15,23 @@ def shown(console: Api, path: str) -> str:
 
 
 def test_a_cause_shows_each_lane_while_it_is_down_recovering_and_over(console: Api) -> None:
-    outage = Outage(console.site, {"globex": 30, "acme": 12})
+    # With these rests and steps, the next probe is always minutes away when a page is read.
+    outage = Outage(console.site, {"globex": 30, "acme": 12}, recover={"every": "1 hour"})
     down = shown(console, outage.cause)
     assert "Tasks still fail in 2 lanes." in down
-    assert re.search(r"Recovering in 2 lanes; next probe in \d+ s \. 0 delivered, 42 to go", down)
+    assert re.search(r"Recovering in 2 lanes; next probe in \d+ min \. 0 delivered, 42 to go", down)
     assert re.search(r"42 to go, counted at \d\d:\d\d:\d\d", down)
-    assert re.search(r"acme: recovering; next probe in \d+ sec", shown(console, outage.causes))
+    assert re.search(r"acme: recovering; next probe in \d+ min", shown(console, outage.causes))
 
     outage.down.remove("acme")
-    outage.until(lambda: outage.states() == ["RESTING"])
+    outage.until(lambda: outage.states() == ["RESTING"], "12 minutes")
     half = shown(console, outage.cause)
     assert "12 delivered, 30 to go" in half
     assert re.search(r"globex It goes on: .* Recovering; next probe in \d+ \w+\. 0 30 0", half)
     assert re.search(r"acme Probably over: .* Recovery ended .* 0 0 12", half)
 
     outage.down.clear()
-    outage.until(lambda: not outage.states())
+    outage.until(lambda: not outage.states(), "12 minutes")
     over = visitor(console, "operator").get(outage.cause).raise_for_status()
     assert 'class="notice good" id="verdict"' in over.text
     assert "It is probably over in 2 lanes. No task of it is dead or failing." in words(over)
