@@ -5,18 +5,27 @@ when somebody has waited for a second, and rolls back that one, however soon ano
 """
 
 from hashlib import sha256
+from itertools import groupby
 
 from tests.sql.races.sessions import refused
 
 KEYS = sorted((f"key {number}" for number in range(60)), key=lambda k: sha256(k.encode()).digest())
 LOW, MIDDLE, HIGH = KEYS[:3]
+TELL_PATIENCE = """
+create function tell() returns trigger language plpgsql as $$
+begin
+  raise notice using message = current_setting('lock_timeout');
+  return null;
+end
+$$;
+create trigger tell before insert on rdq.dedupe for each statement execute function tell()"""
 
 
 def keyed(*keys):
     return [{"dedupe_key": key} for key in keys]
 
 
-def test_a_step_waits_once_for_a_producer_and_so_lets_it_commit(first, second):
+def test_a_step_waits_only_once_for_a_producer(first, second):
     letters = first.submit_many(keyed(*KEYS))
     for claim in sorted(first.claim(len(KEYS)), key=lambda claim: letters.index(claim.task_id)):
         first.fail(claim, "PERMANENT")
@@ -24,12 +33,14 @@ def test_a_step_waits_once_for_a_producer_and_so_lets_it_commit(first, second):
     first.alter(lane_order="strict", lane_max_running=1)
     first.submit_many(keyed(*KEYS[1:10]))
     start = "select done from rdq.start_run('redrive', %s, max_tasks => 10000)"
+    first.execute(TELL_PATIENCE)
+    told = []
+    first.connection.add_notice_handler(lambda notice: told.append(notice.message_primary))
     with second.transaction():
         second.submit_many(keyed(*KEYS[10:]))
-        step = first.start(first.value, start, '{"queue": "q"}')
-        step.wait_until_blocked_by(second)
+        assert first.value(start, '{"queue": "q"}') == 1
         assert second.submit(LOW) == letters[0]
-    assert step.result() == 1
+    assert [patience for patience, _ in groupby(told)] == ["200ms", "1ms"]
 
 
 def test_a_bulk_submit_that_is_found_in_a_circle_begins_again(first, second, open_session):
@@ -42,11 +53,13 @@ def test_a_bulk_submit_that_is_found_in_a_circle_begins_again(first, second, ope
             middle = slow.submit(MIDDLE)
             bulk = second.start(second.submit_many, keyed(LOW, MIDDLE, HIGH, KEYS[3]))
             bulk.wait_until_blocked_by(slow)
-            low = first.start(first.submit, LOW)
-            low.wait_until_blocked_by(second)
-        low.result()
+            # PostgreSQL hands over the lock of a table; for a key, the two would race.
+            lock = first.start(first.execute, "lock table rdq.dedupe in share mode")
+            lock.wait_until_blocked_by(second)
+        lock.result()
+        low = first.submit(LOW)
     *joined, own = bulk.result()
-    assert joined == [low.result(), middle, high]
+    assert joined == [low, middle, high]
     holders = first.rows("select task_id from rdq.dedupe order by key_hash")
     assert holders == [(task_id,) for task_id in (*joined, own)]
 
