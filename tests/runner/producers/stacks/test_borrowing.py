@@ -123,10 +123,11 @@ def test_an_async_connection_of_psycopg_goes_back_as_it_came(
 
 
 def test_a_connection_of_asyncpg_goes_back_as_it_came(db: Connection, loop: Any) -> None:
-    async def no_reset(connection: Any) -> None: ...
+    class Unreset(asyncpg.Connection):
+        async def reset(self, *, timeout: float | None = None) -> None: ...
 
     async def prepared() -> Any:
-        pool = asyncpg.create_pool(min_size=1, max_size=1, reset=no_reset)
+        pool = asyncpg.create_pool(min_size=1, max_size=1, connection_class=Unreset)
         await (await stack.enter_async_context(pool)).execute(SET)
         return pool
 
