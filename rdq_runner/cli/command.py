@@ -195,7 +195,8 @@ def option_group(
         decorated: Action = call
         for add in reversed(options):
             decorated = add(decorated)
-        names = [name for name in _parameters(decorated) if name not in others]
+        # Not "for name": from Python 3.12 on, that would unbind the name that call() reads.
+        names = [key for key in _parameters(decorated) if key not in others]
         return decorated
 
     return decorate
