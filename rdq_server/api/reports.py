@@ -7,7 +7,15 @@ from msgspec import Raw, Struct, field
 from rdq_server.api.calls import Call
 from rdq_server.api.contract import route
 from rdq_server.core import reports
-from rdq_server.core.reports import ErrorClass, Failure, Held, Report, Reported, unless_stale
+from rdq_server.core.reports import (
+    ErrorClass,
+    Failure,
+    Held,
+    Report,
+    Reported,
+    ReportList,
+    unless_stale,
+)
 from rdq_server.core.shapes import Input, Seconds
 
 
@@ -39,7 +47,7 @@ class Release(Completion):
 class Reports(Input):
     """Attempts that have ended."""
 
-    reports: reports.ReportList
+    reports: ReportList
 
 
 class AllReported(Struct):
