@@ -169,7 +169,9 @@ def grpc_outcome(exchange: Exchange, status: GrpcStatus, rules: Sequence[Rule]) 
             means = "PERMANENT"
         else:
             wait = status.pushback / 1000
-            means = "TRANSIENT" if status.code in _THROTTLES and not status.made_up else means
+            # As with a 4xx and Retry-After, a refusal that names a wait is not final.
+            if means == "PERMANENT" or (status.code in _THROTTLES and not status.made_up):
+                means = "TRANSIENT"
     means = next((rule.verdict for rule in rules if rule.status == status.code), means)
     if means == "SUCCEEDED":
         return Success()

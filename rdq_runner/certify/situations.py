@@ -36,6 +36,8 @@ TABLE: Final = (
     Row("502", "AMBIGUOUS"),
     Row("403", "PERMANENT"),
     Row("403 with X-RateLimit-Remaining: 9 and X-RateLimit-Reset: 3600", "PERMANENT"),
+    Row("423 with Retry-After: 3600", "TRANSIENT", task_waits=True),
+    Row("409 with Retry-After: 0", "TRANSIENT"),
     Row("500 with x-ms-retry-after-ms: 3600000", "AMBIGUOUS", task_waits=True),
     *(
         Row(throttle, "TRANSIENT", task_waits=True, lane_waits=True)

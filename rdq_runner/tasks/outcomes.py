@@ -71,7 +71,7 @@ class HandlerError(Exception):
 
     :param message: for people; recorded with the attempt, up to 4 KiB.
     :param retry_after: the shortest time until the next attempt, in seconds or as a timedelta. The
-        database limits it to one day and adds the queue's jitter.
+        database limits it to one day and adds the queue's jitter, of at most five minutes.
     :param detail: any further data, recorded as JSON with the attempt, up to 16 KiB.
     :param cause: names the cause, in up to 255 bytes. Failures of one handler and exception type
         with the same name are grouped together, whatever their messages and stacks.

@@ -15,7 +15,9 @@ begin
     -- With these, the receiver says that it has not acted. After any other 5xx it may have, even after 502 and 504: the
     -- gateway had passed the request on. A redirect that was not followed will come again.
     when answer -> 'status' in ('408', '425', '429', '503') then 'TRANSIENT'
-    when answer -> 'status' = '403' and rdq._answer_wait(answer, now()) is not null then 'TRANSIENT'
+    when answer -> 'status' between '400' and '499' and (answer ->> 'headers') collate "C" ~* 'retry-after|limit' and (
+      select w.asked is not null or answer -> 'status' = '403' and w.inferred is not null from rdq._answer_waits(answer, now()) w
+    ) then 'TRANSIENT'
     when answer -> 'status' between '300' and '499' then 'PERMANENT'
     else 'AMBIGUOUS'
   end;
@@ -24,45 +26,38 @@ $$;
 
 comment on function rdq._answer_class(jsonb) is 'Decides the class of an HTTP answer that is no success.';
 
-create or replace function rdq._answer_wait(answer jsonb, moment timestamptz) returns interval
+create or replace function rdq._answer_waits(answer jsonb, moment timestamptz, out asked interval, out inferred interval)
 language plpgsql stable
 as $$
 declare
   headers constant jsonb := rdq._answer_headers(answer);
-  asked numeric;
-  remaining numeric;
-  reset numeric;
 begin
   -- The service means times by its own clock. Reading that is slow, and most waits are plain seconds.
   if (headers - 'date')::text ~ '[0-9]{10}|[0-9]:[0-9]' then
     moment := coalesce(rdq._header_time((rdq._header_items(headers ->> 'date'))[1], moment), moment);
   end if;
 
-  select max(rdq._header_seconds(h.name, i.item, moment)) into asked
+  select rdq._parse_retry_after(to_jsonb(max(rdq._header_seconds(h.name, i.item, moment)))) into asked
   from jsonb_each_text(headers) h (name, content)
   cross join lateral unnest(rdq._header_items(h.content)) i (item)
   where h.name like '%retry-after%';
 
-  if (asked > 0) is not true then
-    -- Of several quotas, the one with the least left has refused.
-    select q.remaining, q.reset into remaining, reset
+  if (asked > '0') is not true then
+    -- Of several quotas, the one with the least left has refused. If some remains, another limit has, whose end is unknown.
+    select rdq._parse_retry_after(to_jsonb(case
+      when q.remaining = 0 then coalesce(q.reset, 0)
+      when answer -> 'status' = '429' and asked is null then case when q.reset > 60 and q.remaining > 0 then 60 else q.reset end
+    end)) into inferred
     from rdq._quotas(headers, moment) q
     order by coalesce(q.remaining, 0.5), q.reset desc nulls last
     limit 1;
-    if remaining = 0 then
-      asked := coalesce(reset, 0);
-    elsif answer -> 'status' = '429' then
-      -- If some remains, another limit has refused, whose end is unknown.
-      asked := coalesce(asked, case when reset > 60 and remaining > 0 then 60 else reset end);
-    end if;
   end if;
-  return rdq._parse_retry_after(to_jsonb(asked));
 end
 $$;
 
-comment on function rdq._answer_wait(jsonb, timestamptz) is
-'Returns how long an HTTP answer asks to wait, which may be zero; or null if it does not ask. Retry-After comes first. The
-reset of a quota counts only if nothing remains of it, or the status is 429; then for a minute at most if some remains.';
+comment on function rdq._answer_waits(jsonb, timestamptz) is
+'Returns the wait that an HTTP answer has asked for with Retry-After, or else the one inferred from the reset of a quota. Each may be
+zero or null. A reset counts only if nothing remains, or the status is 429; then for a minute at most if some remains.';
 
 create or replace function rdq._quotas(headers jsonb, moment timestamptz) returns table (remaining numeric, reset numeric)
 language sql stable

@@ -143,23 +143,29 @@ language sql immutable
 return failure ? 'retry_after'
   or failure @? '$.chains[*][*].headers.keyvalue() ? (@.key like_regex "retry-after|rate-?limit" flag "i")';
 
-comment on function rdq._may_wait(jsonb) is 'Tells quickly whether _waits() may find anything in a failure.';
+comment on function rdq._may_wait(jsonb) is 'Tells quickly whether _failure_waits() may find anything in a failure.';
 
-create or replace function rdq._waits(failure jsonb) returns table (wait interval, holds_lane boolean)
+create or replace function rdq._failure_waits(failure jsonb) returns table (asked interval, inferred interval, holds_lane boolean)
 language sql stable
 -- These statuses speak of the service, and not of one task (RFC 6585, section 4; RFC 9110, section 15.6.4).
 as $$
   select
-    rdq._parse_retry_after(failure -> 'retry_after'),
+    rdq._parse_retry_after(failure -> 'retry_after'), null::interval,
     rdq._is_set(failure ->> 'hold_lane') or failure ->> 'type' in ('http.403', 'http.429', 'http.503')
   union all
-  select rdq._answer_wait(a.answer, statement_timestamp()), a.answer -> 'status' in ('403', '429', '503')
-  from rdq._answers(failure -> 'chains') a (answer)
+  select w.asked, w.inferred, a.answer -> 'status' in ('403', '429', '503')
+  from rdq._answers(failure -> 'chains') a (answer), rdq._answer_waits(a.answer, statement_timestamp()) w
 $$;
 
-comment on function rdq._waits(jsonb) is
-'Returns the waits that a failure asks for, by its retry_after and by its HTTP answers, and whether each is for the whole lane.
-A wait may be null.';
+comment on function rdq._failure_waits(jsonb) is
+'Returns the waits of a failure, by its retry_after and by _answer_waits(), and whether each is for the whole lane.';
+
+create or replace function rdq._capped_wait(asked interval, inferred interval, backoff_cap interval) returns interval
+language sql immutable parallel safe
+return greatest(rdq._capped_retry_after(asked, backoff_cap), case when inferred > backoff_cap then backoff_cap else inferred end);
+
+comment on function rdq._capped_wait(interval, interval, interval) is
+'Returns the wait that counts, or null. An inferred one is at most backoff_cap, because its quota may not be the one that has refused.';
 
 create or replace function rdq._asked_to_wait(
   failure jsonb,
@@ -169,21 +175,23 @@ create or replace function rdq._asked_to_wait(
 ) returns interval
 language plpgsql
 as $$
-declare
-  longest constant interval := (select max(w.wait) from rdq._waits(failure) w);
-  wait constant interval := rdq._capped_retry_after(longest, backoff_cap);
 begin
-  -- An overloaded server gives the same time to everybody, and would be overloaded again if all came back at once. The
-  -- jitter does not move a task beyond its deadline if the wait itself ends before it.
-  return case when wait is not null
-    then least(wait * (1 + jitter * random()), greatest(wait, coalesce(left_until_deadline, interval '1000 years')))
-  end;
+  -- An overloaded server gives the same time to everybody, and would be overloaded again if all came back at once.
+  return (
+    select least(
+      c.wait + least(c.wait * jitter, interval '5 minutes') * random(),
+      case when (w.asked >= c.wait) is not true then backoff_cap end,
+      greatest(c.wait, coalesce(left_until_deadline, interval '1000 years'))
+    )
+    from (select max(w.asked) as asked, max(w.inferred) as inferred from rdq._failure_waits(failure) w) w
+    join rdq._capped_wait(w.asked, w.inferred, backoff_cap) c (wait) on c.wait is not null
+  );
 end
 $$;
 
 comment on function rdq._asked_to_wait(jsonb, interval, double precision, interval) is
-'Returns how long to wait because a failure asks for it, or null if it does not. Draws at random between its longest wait
-and that times (1 + jitter), but does not pass the deadline if the wait itself ends before it.';
+'Returns how long to wait because a failure asks for it, or null if it does not. Jitter adds up to five minutes, but takes no wait
+past the deadline, and no inferred one past backoff_cap.';
 
 create or replace function rdq._spent(runs bigint, releases bigint, max_releases integer) returns bigint
 language sql immutable parallel safe

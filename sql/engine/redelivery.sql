@@ -16,13 +16,14 @@ as $$
 declare
   patterns constant text[] := case when not rdq._is_owner() then rdq._queue_patterns('worker') end;
 begin
-  -- Reads at most 20 rows of attempt_pkey. A 409 that was retried carries the doubt on from attempts before those.
+  -- Reads at most 20 rows of attempt_pkey. A 409 that was retried without having asked for it carries on an earlier doubt.
   return query
   select coalesce((select e.idempotency_key from rdq.edited e where e.task_id = l.task_id), l.task_id), (
     select true
     from rdq.attempt a
     where a.task_id = l.task_id and a.attempt_no >= l.attempt_no - 20
-      and (a.outcome = 'LEASE_EXPIRED' or a.error_class = 'AMBIGUOUS' or (a.error_class, a.error_type) = ('TRANSIENT', 'http.409'))
+      and (a.outcome = 'LEASE_EXPIRED' or a.error_class = 'AMBIGUOUS'
+        or (a.error_class, a.error_type) = ('TRANSIENT', 'http.409') and (rdq._answer_waits(a.detail, now())).asked is null)
     limit 1
   ) is not null
   from rdq.lease l

@@ -62,7 +62,7 @@ comment on function rdq.fail(uuid, uuid, text, text, text, jsonb, text, interval
 
 - `error_class`: `TRANSIENT`, `PERMANENT` or `AMBIGUOUS`; by default the queue''s `error_rules` decide
 - `retry_after`: wait at least this long before the next attempt. At most one day counts, or the queue''s
-  `backoff_cap` if that is longer. The queue''s jitter is added. If `error_type` is `http.403`, `http.429` or
+  `backoff_cap` if that is longer. The queue''s jitter adds up to five minutes. If `error_type` is `http.403`, `http.429` or
   `http.503`, the whole lane of the task waits.
 - `message`, `stack` and `detail` are cut at 4, 64 and 16 KiB. A `detail` that is nested more than 64 deep is kept as
   text.

@@ -348,15 +348,15 @@ declare
   gate rdq.gate;
 begin
   for lane in
-    select l.queue, l.lane_id, (array_agg(l.task_id))[1] as task_id, max(w.wait) as wait
+    select l.queue, l.lane_id, (array_agg(l.task_id))[1] as task_id, max(w.asked) as asked, max(w.inferred) as inferred
     from unnest(failures, leases) as l (failure)
-    cross join lateral rdq._waits(l.failure) w
+    cross join lateral rdq._failure_waits(l.failure) w
     where l.lane_id is not null and w.holds_lane
     group by l.queue, l.lane_id
   loop
-    continue when (lane.wait > interval '0') is not true;
     settings := rdq._queue(lane.queue);
-    hold_until := moment + rdq._capped_retry_after(lane.wait, settings.backoff_cap);
+    hold_until := moment + rdq._capped_wait(lane.asked, lane.inferred, settings.backoff_cap);
+    continue when (hold_until > moment) is not true;
     gate := rdq._lock_gate(lane.lane_id, create_in => lane.queue);
     if gate.lane_id is null then
       insert into rdq.turn (lane_id, at, queue, hold_until) values (lane.lane_id, clock_timestamp(), lane.queue, hold_until);

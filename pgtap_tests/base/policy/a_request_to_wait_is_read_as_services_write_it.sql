@@ -2,10 +2,7 @@
 begin;
 select plan(54);
 
-select is(
-  extract(epoch from rdq._answer_wait(jsonb_build_object('status', v.status, 'headers', v.headers::jsonb), '2026-11-06 08:49:37Z')),
-  v.seconds, format('%s %s', v.status, v.headers)
-)
+select is(extract(epoch from greatest(w.asked, w.inferred)), v.seconds, format('%s %s', v.status, v.headers))
 from (values
   (503, '{"Retry-After": " 00120 "}', 120::numeric),
   (429, '{"retry-after": 120}', 120),
@@ -64,7 +61,8 @@ from (values
   (429, '{"retry-after": ",-5, 1e3, 0x10, 1.2.3, NaN, infinity, tomorrow, 5 apples, ١٢"}', null),
   (429, '{"retry-after": null, "ratelimit": {"r": 0}, "x-ratelimit-reset": []}', null),
   (429, '"retry-after"', null)
-) v (status, headers, seconds);
+) v (status, headers, seconds)
+cross join rdq._answer_waits(jsonb_build_object('status', v.status, 'headers', v.headers::jsonb), '2026-11-06 08:49:37Z') w;
 
 select is((select count(*) from jsonb_object_keys(k.kept)) || ' ' || (k.kept ->> 'retry-after'), '12 1', 'of many headers twelve are read')
 from rdq._answer_headers(jsonb_build_object('headers', '{"retry-after": "1"}'::jsonb || (

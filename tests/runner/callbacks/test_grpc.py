@@ -148,7 +148,7 @@ def test_the_request_is_the_payload_with_signed_metadata(queue, start, service, 
 def test_a_pushback_is_the_delay_and_a_negative_one_ends_the_retries(queue, start, service):
     queue.alter(max_attempts=5, backoff_cap="2 hours")
     start()
-    for answer in ("UNAVAILABLE", "ABORTED", "PERMISSION_DENIED"):
+    for answer in ("UNAVAILABLE", "ABORTED", "PERMISSION_DENIED", "FAILED_PRECONDITION"):
         task_id = queue.send(f"{answer} 3600000")
         attempt = first(queue, task_id)
         assert kind(attempt) == (f"grpc.{answer}", "TRANSIENT")

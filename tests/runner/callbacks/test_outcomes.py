@@ -87,12 +87,16 @@ def test_each_status_is_recorded_with_its_class(
     assert len(receiver.requests) == len(tasks)
 
 
-def test_a_403_that_asks_to_wait_is_transient_unless_a_rule_says_otherwise(
-    queue: Callbacks, start: Start, receive: Receive
+@pytest.mark.parametrize(
+    ("status", "header"), [(403, "RateLimit: remaining=0, reset=7200"), (423, "Retry-After: 7200")]
+)
+def test_a_4xx_that_asks_to_wait_is_transient_unless_a_rule_says_otherwise(
+    queue: Callbacks, start: Start, receive: Receive, status: int, header: str
 ) -> None:
-    url = receive(answer(403, "X-RateLimit-Remaining: 0", "X-RateLimit-Reset: 7200")).url
+    url = receive(answer(status, header)).url
+    queue.alter(backoff_cap="3 hours")
     queue.set_endpoint(url)
-    queue.set_endpoint(url, "strict", rules=[{"status": "403", "class": "PERMANENT"}])
+    queue.set_endpoint(url, "strict", rules=[{"status": "4xx", "class": "PERMANENT"}])
     start()
     task = queue.send()
     queue.wait_for("DEAD", queue.send(handler="strict"))

@@ -129,7 +129,9 @@ def test_a_request_to_wait_is_obeyed_and_a_throttle_holds_the_lane(partner, fail
     for path, expected in {
         "429?Retry-After=1&Retry-After=7200.0&Retry-After=2": ("TRANSIENT", True, True),
         f"503?{dates}": ("TRANSIENT", True, True),
-        "403?X-RateLimit-Remaining=0&X-RateLimit-Reset=7200": ("TRANSIENT", True, True),
+        "403?X-RateLimit-Remaining=0&X-RateLimit-Reset=7200": ("TRANSIENT", False, True),
+        f"423?{dates}": ("TRANSIENT", True, False),
+        "409?Retry-After=0": ("TRANSIENT", False, False),
         "403?X-RateLimit-Remaining=9&X-RateLimit-Reset=7200": ("PERMANENT", False, False),
         "500?retry-after-ms=7200000": ("AMBIGUOUS", True, False),
         "429?Retry-After=soon": ("TRANSIENT", False, False),

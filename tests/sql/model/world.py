@@ -195,7 +195,7 @@ def asked_for(failure: Mapping[str, Any], now: Window, settings: Settings) -> Wi
     if not isinstance(seconds, int):
         return None
     wait = min(timedelta(seconds=min(seconds, 10**9)), RETRY_AFTER_CAP)
-    return now.widened(wait, wait * (1 + settings.jitter))
+    return now.widened(wait, wait + min(wait * settings.jitter, 5 * MINUTE))
 
 
 def chosen(preferred: Sequence[Item], others: Sequence[Item], pick: int) -> Item:
