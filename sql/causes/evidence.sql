@@ -98,7 +98,11 @@ begin
     select array_agg(l.letter) filter (where (l.letter).queue = name and (l.letter).reason <> 'CANCELLED'), coalesce(max(l.place) = share, false)
     into letters, is_cut
     from unnest(fingerprints) f (print)
-    cross join lateral (select d as letter, row_number() over () as place from rdq._newest_of_cause(f.print, 'infinity', share) d) l;
+    -- The walk passes the letters of every queue, so dead_by_cause first tells whether this one has any.
+    cross join lateral (
+      select d.fingerprint from rdq.dead d where d.queue = name and d.fingerprint = f.print collate "C" order by d.reason limit 1
+    ) k
+    cross join lateral (select d as letter, row_number() over () as place from rdq._newest_of_cause(k.fingerprint, 'infinity', share) d) l;
   end if;
   -- A flood in one lane, or in another queue, would hide the rest. These read dead_by_lane_cause and dead_by_cause.
   if is_cut and only_lane is null then

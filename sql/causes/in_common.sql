@@ -70,9 +70,10 @@ begin
   return query
   select c.*
   from rdq.in_common(array(
-    select d.task_id from rdq._newest_dead(rdq._redrivable(visible), patterns, 2500) d
+    with oldest (task_id) as (select rdq._oldest_dead(rdq._redrivable(visible), patterns, 2500))
+    select o.task_id from oldest o
     union all
-    select rdq._oldest_dead(rdq._redrivable(visible), patterns, 2500)
+    select d.task_id from rdq._newest_dead(rdq._redrivable(visible), patterns, 2500) d where (select count(*) from oldest) = 2500
     union all
     select r.task_id from rdq._retrying(visible) r where not visible ?| '{dead_reason,redrive_id,task_ids}'
   )) c;

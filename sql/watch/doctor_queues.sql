@@ -159,10 +159,10 @@ as $$
   cross join lateral (
     select t.handler, coalesce(a.error_type, a.outcome) as error_type, count(*) as tasks
     from rdq._tried_tasks(q.queue, statement_timestamp(), 500) d
-    cross join lateral (select a.error_type, a.outcome from rdq._last_failure(d.task_id, d.life) a) a
+    cross join lateral rdq._last_failure(d.task_id, d.life) a
     cross join lateral (select t.handler from rdq.task t where t.id = d.task_id limit 1) t
     -- What recovery has sent waits for no retry.
-    where not rdq._is_extra(d.task_id, d.life)
+    where not rdq._is_extra(a.task_id, a.life)
     group by 1, 2
     having count(*) >= 10
     order by 3 desc, 1, 2

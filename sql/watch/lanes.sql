@@ -194,8 +194,10 @@ set enable_sort = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
+declare
+  lanes constant uuid[] := rdq._lanes_with_letters(settings.queue, 500);
 begin
-  -- The latest deaths come from dead_by_queue. A flood in one lane would hide the others there, so it looks at some of those too.
+  -- If these may not be all, it adds the lanes of the latest deaths, from dead_by_queue.
   return array(
     select l.lane_id
     from (
@@ -206,7 +208,8 @@ begin
         order by d.queue desc, d.dead_at desc
         limit 1000
       ) d
-      union select unnest(rdq._lanes_with_letters(settings.queue, 500))
+      where cardinality(lanes) = 500
+      union select unnest(lanes)
     ) l
     cross join lateral rdq._last_attempts(settings, l.lane_id) a
     where rdq._is_failing(settings.queue, a.attempts, a.failed)
