@@ -124,9 +124,7 @@ def test_the_sql_functions_of_a_retry_are_inlined(db, lane):
         assert db.execute(for_each_task, [BATCH]).fetchall() == []
 
 
-def test_the_calls_of_a_batch_do_not_grow_with_each_task(
-    counted: str, db: psycopg.Connection[Any]
-) -> None:
+def test_a_batch_makes_few_calls_for_each_task(counted: str, db: psycopg.Connection[Any]) -> None:
     rdq = Rdq()
     with psycopg.connect(counted, autocommit=True) as session:
         for _ in range(BATCHES):

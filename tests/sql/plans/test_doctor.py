@@ -1,10 +1,9 @@
 """What the doctor costs does not grow with successes, dead letters or cancelled tasks."""
 
-from typing import Any
-
-import psycopg
-
+from tests.conftest import Connection
+from tests.sql.plans.growth import Costs, assert_no_growth
 from tests.support import pages
+from tests.support.pool import Pool
 from tests.support.troubles import cause_trouble
 
 # Copies of a success, a failure and a cancel, from before the trouble.
@@ -37,17 +36,23 @@ drop table copy;
 
 
 def test_the_doctor_finds_the_troubles_of_workers_in_a_fixed_number_of_pages(
-    db: psycopg.Connection[Any],
+    database_pool: Pool,
 ) -> None:
+    assert_no_growth(database_pool, _doctor, 3_000, 12_000)
+
+
+def _doctor(db: Connection, size: int) -> Costs:
+    costs: Costs = {}
     db.execute("select rdq.create_queue('q')")
     cause_trouble(db, "q")
-    db.execute(_PAST.format(each=20_000).encode())
-    for _ in ("without statistics", "with them"):
+    db.execute(_PAST.format(each=size).encode())
+    for state in ("without statistics", "with them"):
         db.execute("select from rdq.doctor()")
         before = pages.so_far(db)
         said = str(db.execute("select finding from rdq.doctor() where subject = 'q'").fetchall())
-        touched = pages.so_far(db) - before
+        costs[state] = pages.so_far(db) - before
         for finding in ("runner pod-sick fails", "seem to hang", "more than 1000 dead letters"):
             assert finding in said
-        assert touched < 20_000
+        assert costs[state] < 20_000
         db.execute("analyze rdq.task, rdq.attempt, rdq.dead")
+    return costs

@@ -9,10 +9,13 @@ from statistics import median
 
 import pytest
 
+from tests.conftest import Connection
+from tests.sql.plans.growth import Costs, assert_no_growth
 from tests.support import pages
+from tests.support.pool import Pool
 from tests.support.waiting import FULL
 
-LANES, LETTERS = (10_000, 1_000_000) if FULL else (1_000, 4_000)
+LANES, LETTERS = (10_000, 1_000_000) if FULL else (1_600, 6_400)
 _OUTAGE = """
 with task as (
   insert into rdq.task (id, queue, handler, payload, created_at, lane, seq)
@@ -73,21 +76,29 @@ def ticks(db, name):
 
 
 @pytest.mark.timeout(900)
-def test_a_tick_costs_no_more_with_more_lanes_and_letters(db):
+def test_a_tick_costs_no_more_with_more_lanes_and_letters(database_pool: Pool) -> None:
+    assert_no_growth(database_pool, _ticks, LANES // 2, LANES)
+
+
+def _ticks(db: Connection, size: int) -> Costs:
+    costs: Costs = {}
     db.execute("select rdq.create_queue('alerts')")
     db.execute("""select rdq.create_queue('q', '{"recover": true, "max_attempts": 1,
                   "on_event": {"queue": "alerts", "handler": "chat"}}')""")
     db.execute("analyze")
-    db.execute(_OUTAGE, {"lanes": LANES, "letters": LETTERS})
+    db.execute(_OUTAGE, {"lanes": size, "letters": size * LETTERS // LANES})
 
-    assert ticks(db, "while the deaths are read") < 14_000
+    costs["deaths"] = ticks(db, "while the deaths are read")
+    assert costs["deaths"] < 14_000
     while db.execute("select exists (select from rdq.recovery_inbox)").fetchone()[0]:
         db.execute("select rdq.tick(10000)")
-    assert db.execute("select count(*) from rdq.recovery").fetchone() == (LANES,)
+    assert db.execute("select count(*) from rdq.recovery").fetchone() == (size,)
     db.execute(_SOON)
     # The full size has deeper indexes, and a hundred letters in each lane instead of four.
-    assert ticks(db, "with all lanes due") < (10_000 if FULL else 4_000)
+    costs["probes"] = ticks(db, "with all lanes due")
+    assert costs["probes"] < (10_000 if FULL else 4_000)
     assert db.execute("select sum(probes) > 0 from rdq.recovery").fetchone() == (True,)
+    return costs
 
 
 def test_reports_make_as_many_statements_with_recovery_as_without(db):

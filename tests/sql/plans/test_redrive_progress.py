@@ -6,21 +6,23 @@ import time
 import pytest
 
 from tests.conftest import Connection
+from tests.sql.plans.growth import Costs, assert_no_growth
 from tests.support import pages
+from tests.support.pool import Pool
 
-EACH = 1_000_000 if os.environ.get("RDQ_TEST_FULL") else 30_000
+EACH = 1_000_000 if os.environ.get("RDQ_TEST_FULL") else 20_000
 
 # One redrive has sent them all. The odd ones have died again, and the even ones are retrying.
-FILL = f"""
+FILL = """
 select rdq.create_queue('q');
 select rdq.redrive_where('q', fingerprint => 'cafecafecafecafe');
 update rdq.run
-set matched = {2 * EACH}, done = {2 * EACH}, died = {EACH}, settled_at = null;
+set matched = {sent}, done = {sent}, died = {died}, settled_at = null;
 
 create temporary view sent as
 select n, ('01890000-0000-7000-8000-' || lpad(to_hex(n), 12, '0'))::uuid as id,
   'lane ' || n % 998 as lane, r.run_id as redrive_id
-from generate_series(1, {2 * EACH}) n, rdq.run r;
+from generate_series(1, {sent}) n, rdq.run r;
 
 insert into rdq.task (id, queue, handler, payload, created_at, lane, seq)
 select id, 'q', 'h', 'x', now(), lane, n from sent;
@@ -47,27 +49,35 @@ select id, 1, redrive_id from sent where n % 2 = 0;
 """
 LOOKS = {
     "select p.summary from rdq.run r, rdq.redrive_progress(r.run_id) p": (
-        f"at least {EACH + 1000} of {2 * EACH} failed again, and {EACH} of them died:"
+        "at least {failed} of {sent} failed again, and {died} of them died:"
         " E, the same cause, judging by 200 of them",
         12_000,
     ),
     "select rdq.cause_name(filter) from rdq.run": ("E in h", 50),
-    "select count(*) from rdq.run, rdq.fix_evidence(filter, 'v2')": (499, 80_000),
+    "select count(*) from rdq.run, rdq.fix_evidence(filter, 'v2')": ("499", 80_000),
 }
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-def test_the_progress_and_the_evidence_read_a_bounded_part(db: Connection) -> None:
+def test_the_progress_and_the_evidence_read_a_bounded_part(database_pool: Pool) -> None:
+    assert_no_growth(database_pool, _looks, EACH // 2, EACH)
+
+
+def _looks(db: Connection, size: int) -> Costs:
+    costs: Costs = {}
     for table in ("task", "attempt", "dead", "due", "redriven"):
         db.execute(f"alter table rdq.{table} set (autovacuum_enabled = off)")
-    db.execute(FILL.encode())
-    for _ in ("without statistics", "with them"):
+    counts = {"sent": 2 * size, "died": size, "failed": size + 1000}
+    db.execute(FILL.format(**counts).encode())
+    for state in ("without statistics", "with them"):
         for query, (expected, most_pages) in LOOKS.items():
             before, began = pages.so_far(db), time.monotonic()
             [(answer,)] = db.execute(query.encode())
             seconds, touched = time.monotonic() - began, pages.so_far(db) - before
             print(f"{touched} pages, {seconds:.3f} s: {query}")
-            assert answer == expected
+            assert str(answer) == expected.format(**counts)
             assert touched <= most_pages
+            costs[f"{query} {state}"] = touched
         db.execute("analyze")
+    return costs

@@ -5,12 +5,13 @@ With RDQ_TEST_FULL=1 there are a million, and times are printed (``pytest -s``).
 
 import os
 import time
-from typing import Any
 
-import psycopg
 import pytest
 
+from tests.conftest import Connection
+from tests.sql.plans.growth import Costs, assert_no_growth
 from tests.support import pages
+from tests.support.pool import Pool
 
 TASKS = 1_000_000 if os.environ.get("RDQ_TEST_FULL") else 25_000
 TICKETS_IN_A_PAGE = 50
@@ -58,45 +59,57 @@ join (
 
 
 @pytest.mark.slow
-def test_a_look_at_a_storm_reads_a_sample_and_finds_the_small_causes(
-    db: psycopg.Connection[Any],
-) -> None:
+def test_a_look_at_a_storm_reads_a_sample_and_finds_the_small_causes(database_pool: Pool) -> None:
+    assert_no_growth(database_pool, _looks, TASKS // 2, TASKS)
+
+
+def _looks(db: Connection, size: int) -> Costs:
+    costs: Costs = {}
     db.execute("select rdq.create_queue('q'), rdq.create_queue('small')")
-    db.execute(_FILL.format(tasks=TASKS).encode())
+    db.execute(_FILL.format(tasks=size).encode())
     db.execute("vacuum analyze rdq.due, rdq.task, rdq.attempt")
     groups = db.execute("select error_type, count from rdq.retry_groups()").fetchall()
     assert [error_type for error_type, _ in groups] == ["ConnectError", "Rejected", "KeyError"]
-    assert [count for _, count in groups] == [pytest.approx(TASKS, rel=0.05), 30, 2]
+    assert [count for _, count in groups] == [pytest.approx(size, rel=0.05), 30, 2]
     for query, most in PAGES.items():
         before, began_at = pages.so_far(db), time.perf_counter()
         db.execute(query.encode())
         seconds, touched = time.perf_counter() - began_at, pages.so_far(db) - before
         print(f"{seconds:6.3f} s, {touched:7} pages  {query}")
-        assert touched <= most + 2 * TASKS / TICKETS_IN_A_PAGE, query
+        costs[query] = max(touched - 2 * size / TICKETS_IN_A_PAGE, 0)
+        assert costs[query] <= most, query
     # A lane in which nothing waits is not searched for among the others.
     idle = "select rdq._lane_name(rdq._lane_id('q', 'idle')), rdq.lane_status('q', 'idle')"
     db.execute(idle)
     before = pages.so_far(db)
     db.execute(idle)
     assert pages.so_far(db) - before < 200
+    return costs
 
 
 @pytest.mark.slow
 def test_a_tick_finds_a_small_cause_beside_a_storm_in_a_fixed_number_of_pages(
-    db: psycopg.Connection[Any],
+    database_pool: Pool,
 ) -> None:
+    assert_no_growth(database_pool, _ticks, TASKS // 5, TASKS)
+
+
+def _ticks(db: Connection, size: int) -> Costs:
+    costs: Costs = {}
     db.execute("""select rdq.create_queue('small'),
         rdq.create_queue('q', '{"on_event": {"queue": "small", "handler": "chat"}}')""")
-    db.execute(_FILL.format(tasks=TASKS).encode())
+    db.execute(_FILL.format(tasks=size).encode())
     db.execute("analyze rdq.due, rdq.task, rdq.attempt")
     db.execute("begin; select rdq.tick(); rollback")
     for most in (20_000, 500):  # the second does not look
-        begin = time.monotonic()
+        before, begin = pages.so_far(db), time.monotonic()
         query = "explain (analyze, buffers, format json) select rdq.tick()"
         [([explained],)] = db.execute(query).fetchall()
         read = explained["Plan"]["Shared Hit Blocks"] + explained["Plan"]["Shared Read Blocks"]
         print(f"a tick: {read} pages, {time.monotonic() - begin:.3f} s")
         assert read < most
+        costs[f"below {most}"] = pages.so_far(db) - before
     told = db.execute("""select convert_from(payload, 'UTF8')::jsonb ->> 'error_type'
         from rdq.task where handler = 'chat' order by 1""")
     assert told.fetchall() == [("ConnectError",), ("Rejected",)]
+    return costs

@@ -5,13 +5,15 @@ import time
 import pytest
 
 from tests.conftest import Connection
+from tests.sql.plans.growth import Costs, assert_no_growth
 from tests.sql.plans.visits import FULL
 from tests.support import pages
+from tests.support.pool import Pool
 
 SIZE = 1_000_000 if FULL else 30_000
 
 # A third has no lane, a third one lane, and the rest are spread over 10,000 lanes.
-FILL = f"""
+FILL = """
 select rdq.create_queue('alerts');
 select rdq.create_queue('q', '{{"on_event": {{"queue": "alerts", "handler": "chat"}}}}');
 create temporary view letter as
@@ -19,7 +21,7 @@ select n, ('01890000-0000-7000-8000-' || lpad(to_hex(n), 12, '0'))::uuid as id,
   case n % 3 when 1 then 'big' when 2 then 'lane' || n % 10000 end as lane,
   now() - interval '2 hours' + n * interval '1 ms' as at,
   (select rdq.fingerprint('h', 'E', 'order 1')) as print
-from generate_series(1, {SIZE}) n;
+from generate_series(1, {size}) n;
 
 insert into rdq.task (id, queue, handler, payload, created_at, lane, seq)
 select id, 'q', 'h', 'x', at, lane, n from letter;
@@ -36,7 +38,7 @@ select id, 'q', 'h', 0, at, 'EXHAUSTED', 'E', print, rdq._lane_id('q', lane), n 
 insert into rdq.told_cause (queue, fingerprint, lane_id, lane, cause, handler, task_id, failed_at)
 select distinct on (lane) 'q', print, rdq._lane_id('q', coalesce(lane, '')), lane, print, 'h', id,
   case when lane like 'lane%' then at else now() - interval '1 hour' end
-from letter where n > {SIZE} - 2990;
+from letter where n > {size} - 2990;
 
 select rdq.submit('q', 'h', 'good', lane => l) from unnest(array['big', null]) l;
 select rdq.complete(task_id, claim_token) from rdq.claim('{{q}}', 'w', 2);
@@ -60,11 +62,16 @@ LOOKS = {
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-def test_a_tick_and_a_look_read_a_bounded_part(db: Connection) -> None:
+def test_a_tick_and_a_look_read_a_bounded_part(database_pool: Pool) -> None:
+    assert_no_growth(database_pool, _looks, SIZE // 2, SIZE)
+
+
+def _looks(db: Connection, size: int) -> Costs:
+    costs: Costs = {}
     for table in ("task", "attempt", "dead"):
         db.execute(f"alter table rdq.{table} set (autovacuum_enabled = off)")
-    db.execute(FILL.encode())
-    for _ in ("without statistics", "with them"):
+    db.execute(FILL.format(size=size).encode())
+    for state in ("without statistics", "with them"):
         db.execute(AGAIN)
         for query, (expected, most_pages) in LOOKS.items():
             before, began = pages.so_far(db), time.monotonic()
@@ -73,6 +80,8 @@ def test_a_tick_and_a_look_read_a_bounded_part(db: Connection) -> None:
             print(f"{touched} pages, {seconds:.3f} s: {query}")
             assert answer == expected
             assert touched <= most_pages
+            costs[f"{query} {state}"] = touched
         db.execute("analyze")
     told = "select count(*) from rdq.task where headers ->> 'rdq.event' = 'cause_over'"
     assert db.execute(told).fetchone() == (2,)
+    return costs
