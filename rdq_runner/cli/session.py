@@ -57,6 +57,7 @@ class CommandSession:
         self._show_sql = show_sql
         self._clock: tuple[datetime, float] | None = None
         self._shown: set[str] = set()
+        self.warnings: set[str] = set()
         self._connection.add_notice_handler(self._warn_of_argument)
         if show_sql and actor is not None:
             self._show(pasteable(Statement("set rdq.actor = %(actor)s", {"actor": actor})))
@@ -197,6 +198,7 @@ class CommandSession:
     def _warn_of_argument(self, notice: psycopg.errors.Diagnostic) -> None:
         """Pass on a doubt about what was typed, such as a field that no payload has."""
         if notice.sqlstate == "RD002":
+            self.warnings.add(notice.message_primary or "")
             self._show(f"warning: {visible(notice.message_primary or '')}")
 
     def _show(self, text: str) -> None:

@@ -19,6 +19,7 @@ class Counted(NamedTuple):
 
     rows: list[Row]
     at: datetime
+    warnings: frozenset[str] = frozenset()
 
 
 @dataclass

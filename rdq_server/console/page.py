@@ -76,6 +76,7 @@ class Page:
         self.access: dict[str, list[str]] = {}
         self.now, self.read_only = datetime.now(UTC), False
         self.ran: list[Statement] = []
+        self.warnings: set[str] = set()
 
     async def begin(self) -> None:
         """Ask the database for its time and for the visitor's rights."""
@@ -185,7 +186,7 @@ class Page:
     async def read(self, *batch: Statement) -> list[list[Row]]:
         """Run statements in one read-only transaction, and list them at the foot of the page."""
         self.ran += batch
-        return (await self._run(statements.ONLY_READ, *batch))[1:]
+        return (await self._run(statements.ONLY_READ, *batch, warnings=self.warnings))[1:]
 
     async def rows(self, statement: Statement) -> list[Row]:
         """`read` one statement."""
@@ -200,15 +201,19 @@ class Page:
         """`read` a slow statement, unless somebody with the same role and rights just has."""
 
         async def count() -> Counted:
-            _, [clock], rows = await self._run(statements.ONLY_READ, statements.NOW, statement)
-            return Counted(rows, clock["now"])
+            warnings: set[str] = set()
+            batch = (statements.ONLY_READ, statements.NOW, statement)
+            _, [clock], rows = await self._run(*batch, warnings=warnings)
+            return Counted(rows, clock["now"], frozenset(warnings))
 
         self.ran.append(statement)
         rights = (self.person and self.person.role, repr(self.access))
         last_action = self.request.cookies.get(ACTION_COOKIE)
         # The repr of a Jsonb leaves out all but its beginning.
         values = {n: v.obj if isinstance(v, Jsonb) else v for n, v in statement.arguments.items()}
-        return await self._counts.get((rights, statement.text, repr(values), last_action), count)
+        counted = await self._counts.get((rights, statement.text, repr(values), last_action), count)
+        self.warnings |= counted.warnings
+        return counted
 
     async def rehearse(self, statement: Statement) -> list[Row]:
         """Run a dry run that cannot be `read`, because it writes and then rolls back."""
@@ -245,10 +250,10 @@ class Page:
             for glob in self.access.get(capability, ())
         )
 
-    async def _run(self, *batch: Statement) -> list[list[Row]]:
+    async def _run(self, *batch: Statement, warnings: set[str] | None = None) -> list[list[Row]]:
         if self.person is None:
             raise Unauthenticated()
-        return await self.service.database.run(self.person, *batch)
+        return await self.service.database.run(self.person, *batch, warnings=warnings)
 
 
 def paged(rows: list[Row], key: str = "page", size: int = ROWS) -> Row:

@@ -85,6 +85,12 @@ class _Pooled(Pipeline):
     primary: float | None
     losses_at_opening: int
     losses_at_check: int
+    warnings: set[str] | None = None
+
+    def keep_warning(self, notice: psycopg.errors.Diagnostic) -> None:
+        """Add a notice about an argument to the `warnings` of the current transaction."""
+        if notice.sqlstate == "RD002" and self.warnings is not None:
+            self.warnings.add(notice.message_primary or "")
 
     async def ask_for_primary(self, seconds: float) -> float | None:
         """Return what tells its server from any other, or None if that cannot write."""
@@ -132,7 +138,11 @@ class Database:
         return (await self.run(caller, statement, timeout=timeout))[0]
 
     async def run(
-        self, caller: Caller, *batch: Statement, timeout: float | None = None
+        self,
+        caller: Caller,
+        *batch: Statement,
+        timeout: float | None = None,
+        warnings: set[str] | None = None,
     ) -> list[list[Row]]:
         """Run statements in one transaction, and return the rows of each.
 
@@ -140,6 +150,7 @@ class Database:
         cancellation or a lost connection, the transaction may have committed.
 
         :param timeout: seconds for each statement, instead of the setting.
+        :param warnings: gets the doubts about an argument, such as a field that no payload has.
         """
         seconds = timeout or self._settings.statement_timeout
         if any(statement.is_bulk for statement in batch):
@@ -152,14 +163,15 @@ class Database:
         except TimeoutError:
             raise _no_connection() from None
         try:
-            return await self._run(caller, batch, seconds)
+            return await self._run(caller, batch, seconds, warnings)
         finally:
             share.release()
 
     async def _run(
-        self, caller: Caller, batch: Sequence[Statement], seconds: float
+        self, caller: Caller, batch: Sequence[Statement], seconds: float, warnings: set[str] | None
     ) -> list[list[Row]]:
         connection = await self._connection()
+        connection.warnings = warnings
         try:
             return await self._transact(connection, caller, batch, seconds)
         except (psycopg.DataError, UnicodeError, RecursionError) as error:
@@ -190,6 +202,7 @@ class Database:
 
     async def _configure(self, connection: _Pooled) -> None:
         connection.losses_at_opening = connection.losses_at_check = self._losses
+        connection.add_notice_handler(connection.keep_warning)
         await connection.take_over()
         connection.primary = await connection.ask_for_primary(5)
         self._primary = connection.primary or self._primary

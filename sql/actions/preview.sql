@@ -92,7 +92,7 @@ begin
       where exists (select from rdq.queue q where rdq._waits_for_dead(q) and q.queue = coalesce(criteria ->> 'queue', q.queue)) and d.blocks
       having count(*) > 0
     )
-  end;
+  end || array(select w.warning from rdq._field_warnings(run.filter) w);
 end
 $$;
 

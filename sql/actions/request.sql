@@ -74,6 +74,7 @@ as $$
 declare
   criteria constant jsonb := rdq._read_filter(case jsonb_typeof(filter) when 'object' then filter - 'states' else filter end);
   run rdq.run;
+  warning text;
 begin
   perform rdq._run((criteria ->> 'redrive_id')::uuid, 'viewer', 'redrive') where criteria ? 'redrive_id';
   perform rdq._check_ids(task_ids) where task_ids is not null;
@@ -89,7 +90,16 @@ begin
       hint = 'Give 1 to 240 bytes, such as a random UUID.';
   end if;
   run.request_hash := rdq._request_hash(options ->> 'request_id');
-  if run.verb <> 'redrive' then
+  -- As a text, a patch keeps numbers that the caller's language would round.
+  run.patch := coalesce(rdq._as_jsonb(convert_to(options ->> 'patch', 'UTF8')), nullif(options -> 'patch', 'null'));
+  -- With a misspelt field, these would delete, stop or overwrite every task.
+  select w.warning into warning from rdq._field_warnings(criteria) w
+  where criteria ? 'where' and (run.verb in ('purge', 'cancel') or run.patch is not null)
+    and not jsonb_build_object('$', run.patch) @? rdq._values_at(w.absent_path)::jsonpath;
+  if found then
+    raise sqlstate 'RD002' using message = warning, hint = 'A purge, a cancel, or a patch that does not add this field is refused. '
+      'Check its spelling, also upper and lower case. If you mean all, leave the condition out.';
+  elsif run.verb <> 'redrive' then
     return run;
   end if;
   run.per_second := options ->> 'per_second';
@@ -97,8 +107,6 @@ begin
   run.to_handler := options ->> 'to_handler';
   run.to_handler_version := options ->> 'to_handler_version';
   run.out_of_order := (options ->> 'out_of_order')::boolean is true;
-  -- As a text, a patch keeps numbers that the caller's language would round.
-  run.patch := coalesce(rdq._as_jsonb(convert_to(options ->> 'patch', 'UTF8')), nullif(options -> 'patch', 'null'));
   run.edit := case when run.patch is not null then 'patch' end;
   perform rdq._check_rate((options ->> 'spread')::interval, run.per_second), rdq._check_target(run.to_queue, run.to_handler, run.to_handler_version);
   return case when (options ->> 'slow_start')::boolean is not false then rdq._with_slow_start(run) else run end;

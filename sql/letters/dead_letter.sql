@@ -64,8 +64,9 @@ the last row as `after`. Each dead letter is returned once, even if new ones arr
 - `message`: a part of the last error''s message, within the first 200 characters, which are all that a dead letter keeps.
   It is literal text, in which upper and lower case differ.
 - `where`, with `queue`: `FIELD=VALUE` as `rdq.in_common` writes them, such as `currency=NOR and customer.email=(absent)`. The `$.`
-  may be left out. A value in quotes is a text, and `42` is the number or the text. Redacted fields never match. `(absent)` is refused
-  for a field that no task has. It needs the capability `inspector`, and reads the payloads of all that match the other conditions.
+  may be left out. A value in quotes is a text, and `42` is the number or the text. Redacted fields never match. If no task has a field,
+  `(absent)` warns, and is refused for a purge, a cancel or a patch that does not add it. It needs the capability `inspector`,
+  and reads the payloads of all that match the other conditions.
 - `since` and `until` limit the time of death; `until` itself is excluded
 - `redrive_id`: only tasks that this bulk redrive sent, that died again, and that have not been redriven since
 - `task_ids`: only these tasks, at most 1,000

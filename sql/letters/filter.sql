@@ -17,6 +17,7 @@ language plpgsql stable
 as $$
 declare
   f record;
+  warning text;
 begin
   -- A key that was ignored would select more than was meant.
   filter := rdq._read_object('filter', filter, rdq._filter_kinds());
@@ -50,7 +51,9 @@ begin
       'lane', f.lane, 'message', f.message, 'redrive_id', f.redrive_id, 'where', filter -> 'where',
       'task_ids', (select array_agg(distinct t.id order by t.id) from unnest(f.task_ids) t (id))
     ));
-  perform rdq._check_fields(filter) where filter ? 'where';
+  for warning in select w.warning from rdq._field_warnings(filter) w where filter ? 'where' loop
+    raise notice '%', warning using errcode = 'RD002';
+  end loop;
   return filter;
 end
 $$;

@@ -3,8 +3,8 @@
 -- It sees a payload without what its queue redacts, whoever asks: a filter ends up in links, in the audit and in chats. A value
 -- may be personal, so no error repeats one.
 --
--- What is typed is understood, or refused by name. _conditions() refuses what it can tell from the text. _check_fields() refuses
--- what only the payloads show, above all a misspelt field, which is absent from every task.
+-- What is typed is understood, or refused by name. _conditions() refuses what it can tell from the text, and _field_warnings() what
+-- only the payloads show. A field that no task has may be misspelt or really missing, so it stops only a run that destroys.
 
 create or replace function rdq._where_path(conditions text) returns jsonpath
 language plpgsql immutable strict
@@ -194,7 +194,7 @@ $$;
 comment on function rdq._field_test(jsonb, text, jsonb) is
 'Returns a condition as a jsonpath predicate. Nothing is known of a redacted value: not its type, and not that a field is absent from it.';
 
-create or replace function rdq._check_fields(filter jsonb) returns void
+create or replace function rdq._field_warnings(filter jsonb) returns table (warning text, absent_path jsonb)
 language plpgsql stable
 as $$
 declare
@@ -216,16 +216,18 @@ begin
       )
     end);
     if seen.finding = 'redacted' then
-      raise notice 'where: % is redacted in some tasks, or lies too deep in arrays, and these do not match', field using errcode = 'RD002';
+      return query select format('where: %s is redacted in some tasks, or lies too deep in arrays, and these do not match', field),
+        null::jsonb;
     elsif seen.finding = 'found' or seen.tasks = 0 then
       continue;
     elsif c.shape = 'absent' then
-      raise sqlstate 'RD002' using
-        message = format('where: no task has the field %s, so (absent) would select them all', field),
-        hint = format(
-          'rdq has read %s tasks of the queue. Compare the spelling with a payload; upper and lower case differ. If you mean all, leave the condition out.',
-          seen.tasks
-        );
+      perform rdq._refuse_where(format('no task has the field %s, and its path passes an array without [*]', field))
+      from generate_series(2, jsonb_array_length(c.path) - 1) s (place)
+      cross join rdq._values_at(jsonb_path_query_array(c.path, format('$[0 to %s]', s.place - 1)::jsonpath)) p (parent)
+      where c.path -> s.place <> 'null'
+      having (rdq._look_for(filter, c.path, string_agg(p.parent || '.type() == "array"', ' || '))).finding = 'found';
+      return query select format('where: no task has the field %s, of %s that rdq has read, so (absent) selects all', field, seen.tasks),
+        c.path;
     elsif is_odd then
       raise sqlstate 'RD002' using
         message = format('where: all that follows %s= is read as one text, and no task has that', field),
@@ -240,7 +242,8 @@ begin
           else 'Write a number as 1999.5, and a boolean as true or false, without quotes.'
         end;
     else
-      raise notice 'where: none of the % tasks that rdq has looked at has such a value in the field %', seen.tasks, field using errcode = 'RD002';
+      return query select format('where: none of the %s tasks that rdq has looked at has such a value in the field %s', seen.tasks, field),
+        null::jsonb;
       -- The conditions that are left can only narrow the selection.
       exit;
     end if;
@@ -248,11 +251,11 @@ begin
 end
 $$;
 
-comment on function rdq._check_fields(jsonb) is
-'Refuses (RD002) a "where" that the payloads of its queue show to be a mistake. A value or field that may only be rare gets a notice with that code.';
+comment on function rdq._field_warnings(jsonb) is
+'Refuses (RD002) a "where" that its queue''s payloads show to be a mistake, and warns if it may be one. No task has absent_path.';
 
 create or replace function rdq._look_for(filter jsonb, path jsonb, test text, out finding text, out type text, out tasks integer, out is_all boolean)
-language plpgsql stable
+language plpgsql stable strict
 as $$
 declare
   wanted constant jsonpath := test;

@@ -45,9 +45,7 @@ from (
 select alike(pg_temp.selected(c.typed), 'where%' || c.refusal || '%', left(c.typed, 60))
 from (
   values
-    ('curency=(absent)', 'no task has the field curency'), ('itmes.sku=(absent)', 'no task has the field itmes.sku'),
-    ('Currency=(absent)', 'no task has the field Currency'), ('items.0.sku=(absent)', 'no task has the field'),
-    ('headers.tenant=(absent)', 'no task has the field'), ('rare=1 and curency=(absent)', 'no task has the field curency'),
+    ('items.0.sku=(absent)', 'passes an array without [*]'), ('items.unit=(absent)', 'passes an array without [*]'),
     ('items[0].sku=a', 'by its position'), ('@type=a', 'needs straight double quotes'), ('“currency”=NOR', 'is no field'),
     ('items..sku=a', 'is no field'), ('=NOR', 'no field before'), ('', 'no = after'), ('currency', 'no = after'),
     ('currency is null', 'no = after'), ('not currency=NOR', 'no = after'), ('currency=NOR and', 'no = after'),
@@ -66,14 +64,15 @@ from unnest('{a!=secret,a=secret;,amount=secret,a secret,a=“secret”}'::text[
 
 select throws_ok($$select rdq.dlq_purge('{"queue": "q", "where": "curency=(absent)"}')$$, 'RD002', null, 'a typo purges nothing');
 select rdq.submit('q', 'charge', '{"iban": "x"}'::jsonb);
-select is(pg_temp.selected('iban=(absent)'), 'NOK NOR SEK', 'a waiting task shows that a field exists');
+prepare purge as select from rdq.preview_run('purge', '{"queue": "q", "where": "iban=(absent)"}');
+select lives_ok('purge', 'a waiting task shows that a field exists');
 select rdq.complete(c.task_id, c.claim_token) from pg_temp.claim_one('q') c;
-select is(pg_temp.selected('iban=(absent)'), 'NOK NOR SEK', 'and so does a success');
+select lives_ok('purge', 'and so does a success');
 
 select rdq.submit('q', 'ship', '{"currency": "DKK", "amount": "many", "rare": 1}'::jsonb, error => '{"type": "Old", "class": "PERMANENT"}');
 select pg_temp.write_dead('q', 1000);
 select is(pg_temp.selected('amount=many'), 'DKK', 'a rare value is found behind what the check reads');
-select is((select count(*) from rdq.dlq_list('{"queue": "q", "handler": "ship", "where": "rare=(absent)"}')), 0::bigint,
+select is((select matched from rdq.preview_run('purge', '{"queue": "q", "handler": "ship", "where": "rare=(absent)"}')), 0::bigint,
   'and the other conditions lead it to old letters');
 
 select * from finish();

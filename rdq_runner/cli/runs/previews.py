@@ -48,7 +48,8 @@ def show_preview(
             click.echo(f"and {counted(others, noun)} of other causes{rest}", err=err)
     _show_left_out(session, request, preview)
     for warning in preview["warnings"]:
-        warn(warning, err=err)
+        if warning not in session.warnings:
+            warn(warning, err=err)
 
 
 def question(request: Request, preview: Row) -> str:

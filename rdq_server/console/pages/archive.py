@@ -11,7 +11,7 @@ async def browse(page: Page) -> View:
     filters = page.filters()
 
     async def later() -> dict[str, Any]:
-        groups, at = await page.counted(filtered("archived_groups", filters, max_rows=26))
+        groups, at, _ = await page.counted(filtered("archived_groups", filters, max_rows=26))
         letters = await page.listed("archived_letters", filters)
         return {"groups": groups[:25], "cut": groups[25:], "counted_at": at, **letters}
 

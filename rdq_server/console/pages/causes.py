@@ -147,8 +147,8 @@ async def _to_blame(page: Page, members: Row, queues: list[str]) -> list[Row]:
 
 async def _failing(page: Page, filters: Row) -> Row:
     """Describe the tasks of a cause that wait for a retry."""
-    groups, _ = await page.counted(filtered("retry_groups", filters, max_rows=1))
-    tasks, _ = await page.counted(filtered("retry_list", filters, max_rows=PAGE))
+    groups, *_ = await page.counted(filtered("retry_groups", filters, max_rows=1))
+    tasks, *_ = await page.counted(filtered("retry_list", filters, max_rows=PAGE))
     return {"retrying": next(iter(groups), None), "tasks": tasks}
 
 

@@ -20,7 +20,7 @@ async def overview(page: Page) -> View:
 
     async def later() -> dict[str, Any]:
         queues = (await page.counted(queries.queue_overview())).rows
-        by_queue, _ = await page.counted(
+        by_queue, *_ = await page.counted(
             query("dead_letter_trends", group_by="queue", max_rows=1000)
         )
         causes = await _unless_slow(page, filtered("causes", {}))

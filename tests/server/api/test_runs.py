@@ -166,6 +166,19 @@ def test_a_redrive_starts_slowly_is_steered_and_taken_back(
     assert len({each["task_id"] for page in pages for each in page.json()["items"]}) == 30
 
 
+def test_a_field_that_no_task_has_stops_only_what_destroys(
+    site: Site, client: httpx.Client
+) -> None:
+    fail(site, queue := site.queue(), 2, '{"n": 1}', "PERMANENT")
+    which = {"queue": queue, "where": "country=(absent)"}
+    assert len(client.get("/v1/dead-letters", params=which).json()["items"]) == 2
+    refused = client.post("/v1/runs", json={"verb": "purge", **which}).json()
+    assert "no task has the field country" in refused["detail"]
+    repair = {"verb": "redrive", "patch": {"country": "NO"}, **which}
+    assert refused["detail"] in client.post("/v1/runs/preview", json=repair).json()["warnings"]
+    assert client.post("/v1/runs", json=repair).json()["matched"] == 2
+
+
 def test_where_narrows_the_lists_and_the_released_actions(
     api: Api, site: Site, client: httpx.Client
 ) -> None:

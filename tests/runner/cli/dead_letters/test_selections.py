@@ -74,3 +74,11 @@ def test_a_misspelt_field_is_named(rdq, dead, ids):
     refused = rdq("dlq", "purge", *where, "curency=(absent)", "--yes", exits=1)
     assert "no task has the field curency" in refused.stderr
     assert dead.count() == 50
+
+
+def test_a_field_that_every_task_lacks_is_listed_and_added_with_one_warning(rdq, dead, ids):
+    where = ("--queue", "payments", "--where", "country=(absent)")
+    for verb in (["list"], ["export"], ["redrive", "--patch", '{"country": "NO"}', "--yes"]):
+        done = rdq("dlq", *verb, *where)
+        assert (done.stdout + done.stderr).count("no task has the field country") == 1
+    assert dead.count() < 50
