@@ -149,23 +149,26 @@ def of_result(session: CommandSession, request: Request, form: Form, preview: Ro
     if form == "redrive" or request.background:
         return status(session, run)
     going_on = {"run_id": run["run_id"]} if run["remaining"] else {}
+    # A run that waits for its pace or a pause sends the rest without its command.
+    to_send = 0 if run["is_over"] else run["remaining"]
+    taken = run["done"] + to_send
     match form:
         case "ids":
             return _of_ids(request, preview, run) | going_on
         case "retries":
-            paced = timedelta(seconds=(run["done"] - 1) / run["options"].get("per_second", inf))
+            paced = timedelta(seconds=(taken - 1) / run["options"].get("per_second", inf))
             holds = (run["held_up_by"] or {}).items()
             return {
-                "retried": run["done"],
+                "retried": taken,
                 "skipped": run["skipped"],
                 "held": {hold: tasks for hold, tasks in holds if hold in RELEASES},
-                "last_due_at": max(run["began_at"] + paced, session.now) if run["done"] else None,
+                "last_due_at": max(run["began_at"] + paced, session.now) if taken else None,
                 **going_on,
             }
         case "lane":
             dead = session.row(queries.lane(request.filters["queue"], request.filters["lane"]))
-            remaining = max(dead["dead"] - run["still_dead"], 0)
-            return {"redriven": run["done"], "remaining": remaining, **going_on}
+            remaining = max(dead["dead"] - run["still_dead"] - to_send, 0)
+            return {"redriven": taken, "remaining": remaining, **going_on}
     return {PAST[request.verb]: run["done"], "remaining": run["remaining"], **going_on}
 
 

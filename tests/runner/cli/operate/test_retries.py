@@ -115,3 +115,22 @@ def test_a_cause_is_listed_once_and_selected_whole(db: Connection, rdq: Rdq) -> 
     assert "sync tenant <*>" in rdq("causes").stdout
     rdq("retry-now", "--queue", "hooks", "--cause", row["cause"], "--yes")
     assert due(db) == 6
+
+
+@pytest.mark.parametrize("is_paused", [True, False])
+def test_a_run_that_waits_reports_all_that_it_has_taken_on(
+    rdq: Rdq, db: Connection, is_paused: bool
+) -> None:
+    fail(db, "slow", "Timeout", "slow", 30)
+    db.execute(
+        "select rdq.submit('hooks', 'notify', 'x', lane => 'dead', error => %s)"
+        " from generate_series(1, 30)",
+        ['{"class": "PERMANENT"}'],
+    )
+    db.execute("select rdq.pause_queue('hooks') where %s", [is_paused])
+    options = ["--yes", "--json", *([] if is_paused else ["--per-second", "0.01"])]
+    done = json.loads(rdq("retry-now", "--lane", "slow", *options).stdout)
+    assert (done["retried"], done["held"]) == (30, {"queue_paused": 30} if is_paused else {})
+    assert done["last_due_at"]
+    done = json.loads(rdq("lane", "redrive", "hooks", "dead", *options).stdout)
+    assert (done["redriven"], done["remaining"]) == (30, 0)
