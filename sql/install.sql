@@ -304,6 +304,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir actions/record.sql
 \ir actions/window.sql
 \ir actions/holds.sql
+\ir actions/parked.sql
 \ir actions/judge.sql
 \ir actions/step.sql
 \ir actions/run.sql

@@ -642,7 +642,7 @@ create table rdq.batch (
   batch_id uuid not null,
   -- Pending batches are taken in this order.
   place bigint not null,
-  -- The state in which they were selected, or "again" for tasks that a resume takes along.
+  -- The state in which they were selected; "again" for tasks that a resume takes along, "parked" for those that follow their head.
   state text collate "C" not null,
   -- Null while they are pending; then "done", or why they were skipped.
   fate text collate "C",

@@ -1,6 +1,6 @@
 -- Batches: the ids of a run's tasks, about a thousand in a row. A row for each task would be written three times.
 --
--- A run's start stores all its ids, so no task joins it later. A batch is pending until it has a fate. A step takes the first
+-- A run's start stores all its ids, and only parked letters join later. A batch is pending until it has a fate. A step takes the first
 -- pending ones apart, and writes their ids back: with their fate, as still pending, or put off until a lane can take them.
 -- Only whoever has locked the row of the run changes its batches.
 

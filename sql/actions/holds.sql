@@ -5,7 +5,8 @@
 -- been due for two seconds, it sends no more to its lane, or to its whole queue if only workers are lacking.
 --
 -- So that new tasks never wait long behind it, a window also limits the backlog: the tasks that are due and wait for a worker. That
--- limit grows to twice what the workers have taken between two steps, and falls back when a task is overdue.
+-- limit grows to twice what the workers have taken between two steps, and falls back when a task is overdue. A lane with a
+-- limit of its own gets only what it can start in five seconds, so its tasks are not overdue while they wait for that limit.
 
 create or replace function rdq._pressure(run rdq.run, out backlog bigint, out held bigint, out behind_dead bigint, out holds jsonb)
 language plpgsql
@@ -33,18 +34,26 @@ begin
     select l.queue, l.lane_id, l.tasks, h.task_id as head, case
       when h.task_id is not null then 'dead_head'
       when l.due_at > moment - interval '2 seconds' then null
-      when (select (rdq._lane_block(q, l.lane_id)).blocked_by from rdq.queue q where q.queue = l.queue) is not null then 'lanes'
-      else 'workers'
+      else (
+        select case
+          when l.lane_id is not null and q.lane_order <> 'strict' and (b.blocked_by in ('rate', 'max_running')
+            or l.due_at + rdq._periods(l.tasks::integer, s.per_second) > moment - interval '2 seconds') then 'limit'
+          when b.blocked_by is not null then 'lanes'
+          else 'workers'
+        end
+        from rdq.queue q, rdq._lane_block(q, l.lane_id) b, rdq._lane_settings(q, l.lane_id) s
+        where q.queue = l.queue
+      )
     end as hold
     from lane l
     left join lateral (select x.task_id, x.seq from rdq.dead x where x.lane_id = l.lane_id and x.blocks order by x.seq limit 1) h on h.seq < l.seq
   )
   select
     coalesce(sum(j.tasks) filter (where j.hold is null or j.hold = 'workers'), 0),
-    coalesce(sum(j.tasks) filter (where j.hold in ('lanes', 'dead_head')), 0), coalesce(sum(j.tasks) filter (where j.hold = 'dead_head'), 0),
+    coalesce(sum(j.tasks) filter (where j.hold <> 'workers'), 0), coalesce(sum(j.tasks) filter (where j.hold = 'dead_head'), 0),
     coalesce(jsonb_object_agg(case j.hold when 'workers' then j.queue else j.lane_id::text end, j.hold) filter (
       -- The lane of a dead letter that the run has yet to send must stay open for it.
-      where j.hold is not null and (j.head is null or j.head not in (
+      where j.hold <> 'limit' and (j.head is null or j.head not in (
         select p.task_id from rdq._pending(run.run_id) p where (p.task_id in (select h.head from judged h)) is true
       ))
     ), '{}')
@@ -93,6 +102,45 @@ comment on function rdq._hold_of(rdq.run, text, uuid, jsonb) is
 'Returns one row: why a run sends nothing to a lane now, which is queue_paused, workers, lanes or dead_head. Null lets it send, and
 changed lets it skip the tasks.';
 
+create or replace function rdq._room_in_lane(run rdq.run, queue text, lane_id uuid) returns bigint
+language plpgsql stable strict
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  horizon constant timestamptz := greatest(run.next_due_at, clock_timestamp()) + interval '1 second';
+  -- Reads attempt_by_lane. In a strict lane, new tasks wait for the dead letters anyway.
+  most constant bigint := (
+    select ceil(least(5 * s.per_second, s.max_running * (
+      select greatest(5 / (extract(epoch from avg(greatest(a.took, '0'))) + 0.001), 1)
+      from (
+        select a.finished_at - a.started_at as took from rdq.attempt a
+        where s.max_running is not null and a.lane_id = _room_in_lane.lane_id and a.finished_at > run.began_at
+        order by a.finished_at desc limit 20
+      ) a
+    )))
+    from rdq.queue q, rdq._lane_settings(q, _room_in_lane.lane_id) s
+    where q.queue = _room_in_lane.queue and q.lane_order <> 'strict' and coalesce(run.window_growth, run.per_second) is not null
+  );
+begin
+  -- Reads due_by_lane. All runs share the room. A lane is filled when it is half empty, so that a step need not visit every lane.
+  return case when most is not null then (
+    select case when count(*) <= most / 2 then most - count(*) else 0 end
+    from (
+      select d.task_id from rdq.due d
+      where d.lane_id = _room_in_lane.lane_id and d.due_at <= horizon order by d.due_at desc limit least(most + 1000, 20000)
+    ) d
+    where (select true from rdq.redriven o where o.task_id = d.task_id and (o.outcome is null) is true limit 1)
+  ) end;
+end
+$$;
+
+comment on function rdq._room_in_lane(rdq.run, text, uuid) is
+'Returns how many tasks a slow start or a pace may send to a lane that has a rate or max_running now; otherwise null.';
+
 create or replace function rdq._closed(run rdq.run, holds jsonb, out closed uuid[], out hold text)
 language plpgsql stable
 set enable_seqscan = off
@@ -102,10 +150,10 @@ set plan_cache_mode = force_generic_plan
 as $$
 begin
   -- Reads batch_put_off. A dead head is named last, because only that wait does not end by itself.
-  select array_agg(coalesce(b.lane_id, rdq._lane_id(b.queue, ''))), max(h.hold) into closed, hold
+  select array_agg(coalesce(b.lane_id, rdq._lane_id(b.queue, ''))), max(coalesce(h.hold, 'lanes')) into closed, hold
   from (select distinct b.queue, b.lane_id from rdq.batch b where b.run_id = run.run_id and b.waits_for is not null and b.queue is not null) b
   cross join lateral rdq._hold_of(run, b.queue, b.lane_id, holds) h (hold)
-  where h.hold <> 'changed';
+  where coalesce(h.hold <> 'changed', rdq._room_in_lane(run, b.queue, b.lane_id) = 0);
 end
 $$;
 
@@ -121,7 +169,7 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  is_moved constant boolean := state <> 'again' and num_nonnulls(run.to_queue, run.to_handler) > 0;
+  is_moved constant boolean := state not in ('again', 'parked') and num_nonnulls(run.to_queue, run.to_handler) > 0;
 begin
   if run.verb <> 'redrive' or run.is_open and run.per_second is null and not exists (select from rdq.queue q where q.paused_at is not null) then
     return query select null::text, null::text, null::uuid, task_ids;
@@ -139,7 +187,8 @@ begin
     end as lane_id
     from unnest(task_ids) with ordinality g (id, ordinality)
     left join lateral (
-      select d.queue, d.lane_id from rdq._all_dead d where state <> 'retrying' and d.task_id = g.id and (state = 'again' or d.dead_at <= run.began_at) is true
+      select d.queue, d.lane_id from rdq._all_dead d
+      where state <> 'retrying' and d.task_id = g.id and (state in ('again', 'parked') or d.dead_at <= run.began_at) is true
       union all
       select d.queue, d.lane_id from rdq.due d where state in ('retrying', 'again', 'recoverable') and d.task_id = g.id
       union all
@@ -149,14 +198,17 @@ begin
   ),
   lane as materialized (
     select case when t.queue is null then 'changed' else (select h.hold from rdq._hold_of(run, t.queue, t.lane_id, holds) h (hold)) end as hold, t.queue, t.lane_id,
-      array_agg(t.id) as ids, array_agg(t.ordinality) as places
+      array_agg(t.id order by t.ordinality) as ids, array_agg(t.ordinality order by t.ordinality) as places,
+      rdq._room_in_lane(run, t.queue, t.lane_id) as room
     from task t
     group by t.queue, t.lane_id
   )
   select
-    l.hold, case when l.hold is not null then l.queue end, case when l.hold in ('lanes', 'dead_head') then l.lane_id end, array_agg(t.id order by t.place)
+    h.hold, case when h.hold is not null then l.queue end, case when h.hold in ('lanes', 'dead_head') then l.lane_id end,
+    array_agg(t.id order by t.place)
   from lane l
-  cross join unnest(l.ids, l.places) t (id, place)
+  cross join unnest(l.ids, l.places) with ordinality t (id, place, number)
+  cross join coalesce(l.hold, case when t.number > l.room then 'lanes' end) h (hold)
   group by 1, 2, 3;
 end
 $$;

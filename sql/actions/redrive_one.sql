@@ -31,7 +31,7 @@ $$;
 
 comment on function rdq.redrive(uuid, text, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer) is
 'Puts one dead letter, archived or not, back into its queue with a new budget. Its id and its history stay. It also
-takes a broker''s letter whose success was only presumed.
+takes a broker''s letter whose success was only presumed. Letters that are parked behind it follow, in a run of their own.
 
 - `payload`, `content_type`, `headers`: replace those of the task. What you leave out stays the same, so give the
   content type too if the new payload has another one. The audit keeps the old and the new values.
@@ -197,6 +197,7 @@ begin
   change := rdq._edit(task, payload, content_type, headers);
   perform rdq._audit('redrive', queue => task.queue, task_id => task.id, reason => reason,
     before => change.before, after => change.after);
+  perform rdq._start_parked(rdq._task(task.id), reason) where task.lane is not null;
   return query select 'PENDING', answer.due_at, answer.life;
 end
 $$;

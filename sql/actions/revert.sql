@@ -110,7 +110,8 @@ declare
 begin
   perform rdq._recall(task_ids) where not run.is_recovery;
   for task in
-    select g.id, o.sent, coalesce(d.queue, x.queue) as queue, x.task_id is not null as is_dead, a.finished_at as failed_at, d.ticket
+    select g.id, o.sent, coalesce(d.queue, x.queue) as queue, x.task_id is not null as is_dead, a.finished_at as failed_at, d.ticket,
+      g.id in (select unnest(b.task_ids) from rdq.batch b where b.run_id = run.run_id and b.state = 'parked') as was_parked
     from unnest(task_ids) g (id)
     left join lateral (select o as sent from rdq.redriven o where o.task_id = g.id and (o.redrive_id = run.run_id and o.outcome is null) is true limit 1) o on true
     left join lateral (select d.queue, d as ticket from rdq.due d where d.task_id = g.id and d.life = (o.sent).life for update skip locked) d on true
@@ -121,7 +122,7 @@ begin
       when task.queue is null or run.is_recovery then case when (task.sent).task_id is not null then 'running' end
       when not rdq._permitted(task.queue, patterns) then 'changed'
       when task.failed_at >= (task.sent).sent_at and (task.sent).letter.task_id is null then 'retrying'
-      when run.edit is not null then rdq._undo_edit(run, task.id, reason)
+      when run.edit is not null and not task.was_parked then rdq._undo_edit(run, task.id, reason)
       when not task.is_dead then 'done'
     end;
     continue when verdict is null;

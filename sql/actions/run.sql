@@ -65,6 +65,7 @@ A redrive also takes:
 
 With an edit or a target, retrying tasks are not taken. A redrive waits for paused queues. It skips a letter if a live task has its
 dedupe key, or if it was submitted after its own deadline. Every run returns to tasks that another transaction has locked.
+Letters that are parked behind one that it has sent join a redrive, without its edit and target, and count as `matched`.
 `NOTIFY rdq_redrive` announces each change of a redrive''s state, and `rdq_run` those of other runs.
 
 Errors: RD001, RD002, RD003, RD004 (the precondition fails, or a task would run out of order), RD006, RD007, RD010, RD011
@@ -142,6 +143,7 @@ language plpgsql
 as $$
 declare
   known constant rdq.run := rdq._run((select r.run_id from rdq.run r where r.request_hash = run.request_hash), 'operator');
+  parked constant bigint := (select coalesce(sum(b.size), 0) from rdq.batch b where b.run_id = known.run_id and b.state = 'parked');
 begin
   -- The times of a filter are written in the zone of its session, and a cause loses fingerprints as it is redriven.
   if (
@@ -152,8 +154,9 @@ begin
         - case r.verb when 'purge' then 'where' else '' end
     ))
     from unnest(array[known, run]) r
-  ) > 1 or run.is_listed and (cardinality(task_ids) <> known.matched + rdq._sum(known.left_out) or exists (
-    select unnest(b.task_ids) from rdq.batch b where b.run_id = known.run_id except select unnest(task_ids)
+  ) > 1 or run.is_listed and (cardinality(task_ids) + parked <> known.matched + rdq._sum(known.left_out) or exists (
+    select unnest(b.task_ids) from rdq.batch b where b.run_id = known.run_id and b.state not in ('parked', 'again')
+    except select unnest(task_ids)
   )) then
     raise sqlstate 'RD011' using
       message = format('this request_id has started %s %s, with another filter or target; nothing was changed', known.verb, known.run_id),

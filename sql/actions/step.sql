@@ -103,6 +103,7 @@ declare
   part record;
   taken integer;
   locked jsonb := '{}';
+  sent uuid[];
 begin
   if not rdq._has_pending(run.run_id) then
     run.state_code := 'outcomes';
@@ -132,8 +133,9 @@ begin
     if bytes_left is not null then
       select w.tasks, bytes_left - w.bytes into taken, bytes_left from rdq._within_bytes(ready[:taken], bytes_left, run.run_id) w;
     end if;
-    perform rdq._add_batch(run.run_id, next.first_place, next.state, ready[taken + 1:]);
+    perform rdq._add_batch(run.run_id, next.first_place - 1, next.state, ready[taken + 1:]);
     run.next_due_at := greatest(run.next_due_at, clock_timestamp());
+    sent := sent || case when run.verb = 'redrive' and next.state in ('dead', 'parked', 'again') then ready[:taken] end;
     if next.state = 'again' then
       run := rdq._send_again(run, ready[:taken]);
       wanted := wanted - taken;
@@ -157,7 +159,8 @@ begin
   perform rdq._add_batch(run.run_id, rdq._end_place(run.run_id, false), l.key, array(select jsonb_array_elements_text(l.value)::uuid), null, 'locks')
   from jsonb_each(locked) l;
   run.state_code := coalesce(run.state_code, case when wanted = 0 then room.limit_by when locked <> '{}' and wanted = room.tasks then 'locks' end);
-  return run;
+  return case when sent is not null and exists (select from rdq.queue q where rdq._waits_for_dead(q))
+    then rdq._with_parked(run, sent) else run end;
 end
 $$;
 
@@ -243,12 +246,12 @@ begin
   set (
     state, state_code, state_reason, stepped_at, sent_at, stopped_at, finished_at, settled_at, done, skipped_why, succeeded, died,
     cancelled, reverted, per_second, next_due_at, window_growth, is_open, in_order, round_began_at, round_first, round_sent,
-    round_succeeded, round_died, round_cancelled, backlog, max_backlog
+    round_succeeded, round_died, round_cancelled, backlog, max_backlog, matched
   ) = (
     run.state, run.state_code, run.state_reason, run.stepped_at, run.sent_at, run.stopped_at, run.finished_at, run.settled_at, run.done,
     run.skipped_why, run.succeeded, run.died, run.cancelled, run.reverted, run.per_second, run.next_due_at, run.window_growth, run.is_open,
     run.in_order, run.round_began_at, run.round_first, run.round_sent, run.round_succeeded, run.round_died, run.round_cancelled,
-    run.backlog, run.max_backlog
+    run.backlog, run.max_backlog, run.matched
   )
   where r.run_id = run.run_id;
   return run;

@@ -46,6 +46,11 @@ begin
     restored := array(select a.task_id from rdq._restore(task_ids) a);
     movable := restored;
     perform rdq._analyze_flooded() where cardinality(restored) >= 100;
+  elsif state = 'parked' then
+    movable := array(
+      select g.id from unnest(task_ids) g (id) where (select d.reason = 'BEHIND' and d.blocks from rdq.dead d where d.task_id = g.id)
+    );
+    run := rdq._unedited(run);
   elsif state = 'dead' and run.run_id is not null and (run.is_listed or run.edit is not null or run.filter ? 'where') then
     movable := rdq._unreverted(task_ids, run.began_at);
   end if;
@@ -160,6 +165,16 @@ end
 $$;
 
 comment on function rdq._send_letters(rdq.run, uuid[]) is 'Redrives dead letters as a run says: at its pace, to its target and with its edit.';
+
+create or replace function rdq._unedited(run rdq.run) returns rdq.run
+language sql stable
+as $$
+  select jsonb_populate_record(
+    run, '{"began_at": "infinity", "edit": null, "to_queue": null, "to_handler": null, "to_handler_version": null}'
+  )
+$$;
+
+comment on function rdq._unedited(rdq.run) is 'Makes a run send letters as they are, whenever they died: to send them again, or if parked.';
 
 create or replace function rdq._end_backoffs(run rdq.run, task_ids uuid[]) returns table (task_id uuid, queue text)
 language plpgsql

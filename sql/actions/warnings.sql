@@ -66,9 +66,12 @@ begin
       where d.reason = 'CANCELLED' and not run.filter ? 'dead_reason'
     ) o
     cross join (
-      select count(*) as passed
+      select count(*) filter (where not d.blocks) as passed, count(*) filter (where d.blocks and d.reason <> 'BEHIND' and (
+        select x.reason = 'BEHIND' from rdq.dead x where x.lane_id = d.lane_id and x.blocks and x.seq > d.seq order by x.seq limit 1
+      )) as followed
       from rdq._letters_of(run, selection, task_ids) d
-      where waiting_queues <> '{}' and d.queue = any (waiting_queues) and not d.blocks
+      where waiting_queues <> '{}' and d.queue = any (waiting_queues)
+        and (not d.blocks or d.queue = any (array(select q.queue from rdq.queue q where q.lane_on_dead = 'park')))
     ) p
     cross join lateral (
       values
@@ -81,6 +84,7 @@ begin
         (p.passed - coalesce((run.left_out -> 'out_of_order')::bigint, 0), null, '{was|were} skipped, or passed by {its|their} strict lane: {it|they} would run after later tasks'),
         ((run.left_out -> 'out_of_order')::bigint, null,
           '{is|are} left out, because {its|their} strict lane has gone on: to send {it|them} anyway, allow a redrive out of order'),
+        (case when run.to_queue is null then p.followed end, null, '{has|have} parked letters behind {it|them}, which will all follow'),
         (c.permanent, null,
           'failed as PERMANENT: {it|they} will die again unless the code, the service that it calls or the payload has changed'),
         (c.ambiguous, null, 'failed as AMBIGUOUS: {its|their} work may have been done already, and a redrive may do it again'),

@@ -245,8 +245,6 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  -- They have been edited and moved already.
-  again constant rdq.run := jsonb_populate_record(run, '{"began_at": "infinity", "edit": null, "to_queue": null, "to_handler": null, "to_handler_version": null}');
   letters constant rdq.dead[] := array(
     select d.letter
     from unnest(task_ids) g (id)
@@ -257,7 +255,7 @@ declare
     from unnest(task_ids) g (id)
     where (select true from rdq.redriven o where o.task_id = g.id and (o.redrive_id = run.run_id and o.outcome is null) is true limit 1)
   );
-  sent constant record := rdq._send_letters(again, array(select d.task_id from unnest(letters) d));
+  sent constant record := rdq._send_letters(rdq._unedited(run), array(select d.task_id from unnest(letters) d));
   revived constant integer := coalesce(cardinality(sent.moved), 0);
   hurried constant integer := cardinality(rdq._bring_forward(
     failing, run.per_second, greatest(run.next_due_at, clock_timestamp()) + coalesce(rdq._periods(revived, run.per_second), '0')

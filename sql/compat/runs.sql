@@ -186,7 +186,7 @@ begin
   if dry_run is not false then
     raise notice 'this is a dry run: nothing was changed';
   elsif redriving > 0 then
-    select r.run_id, r.matched into redrive_id, redriving from rdq._start(run, given, task_ids, edits, 10000) r;
+    select r.run_id, least(r.matched, redriving) into redrive_id, redriving from rdq._start(run, given, task_ids, edits, 10000) r;
   else
     perform rdq._check_editable(run, '{}', null) where patch is not null;
   end if;

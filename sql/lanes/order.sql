@@ -153,11 +153,11 @@ begin
       perform rdq._give_turns(array[queue], array[lane]);
       continue;
     end if;
-    -- Parks nothing if somebody may be about to send the head back. Tasks that are not parked wait, as with "block".
+    -- Parks nothing if somebody may be about to send the head back, as any run may if that is parked. Tasks then wait, as with "block".
     select x.* into head
     from rdq.dead x
     where x.task_id = (select h.task_id from rdq._head_of(rdq._queue(_park.queue), lane) h)
-      and (x.blocks and x.dead_at > rdq._redriving_until(x.queue)) is true
+      and (x.blocks and case x.reason when 'BEHIND' then 'epoch' else x.dead_at end > rdq._redriving_until(x.queue)) is true
     for update skip locked;
     with parked as (
       delete from rdq.due d
@@ -184,7 +184,7 @@ language plpgsql stable
 as $$
 begin
   return (
-    select coalesce(max(r.began_at), '-infinity')
+    select coalesce(max(greatest(r.began_at, r.round_began_at)), '-infinity')
     from rdq.run r
     where r.settled_at is null and r.verb = 'redrive' and r.state in ('RUNNING', 'PAUSED', 'HALTED')
       and coalesce(r.filter ->> 'queue' = queue, rdq._permitted(queue, r.queues))

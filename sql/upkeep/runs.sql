@@ -42,6 +42,7 @@ begin
     again_in := least(again_in, case
       when (step.run).state = 'RUNNING' and (step.run).state_code is null then interval '0'
       when handled > 0 or (step.run).state_code in ('window', 'workers', 'outcomes') and (step.run).backlog > 0 then interval '1 second'
+      when (step.run).state_code = 'lanes' and (step.run).sent_at > clock_timestamp() - interval '10 seconds' then interval '1 second'
     end);
     tries_left := tries_left - 1;
     exit when handled > 0 or again_in = '0' or tries_left = 0;

@@ -352,6 +352,16 @@ class Model:
             return True
         return self.head(task) is task and not self.stopping(task.queue, task.lane)
 
+    def parked_behind(self, sent: list[Task]) -> dict[UUID, int]:
+        """Return the parked letters in the lanes of redriven tasks, with their lives."""
+        letters = (t for s in sent for t in self.in_lane(s.queue, s.lane) if self.blocks(t))
+        return {t.id: t.life for t in letters if t.dead_reason == "BEHIND"}
+
+    def may_be_sent(self, letter: Task) -> bool:
+        """Whether a run has selected a letter, or may have taken it along as a parked one."""
+        is_parked = letter.dead_reason == "BEHIND" and self.blocks(letter)
+        return any(is_parked or rest.get(letter.id) == letter.life for rest in self.redrives)
+
     def to_be_parked(self, task: Task, now: Window) -> bool:
         parks = self.settings(task).lane_on_dead == "park"
         paused = self.lanes[task.queue, task.lane].paused(now)

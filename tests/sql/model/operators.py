@@ -109,6 +109,13 @@ class Operators(World):
             self.live_again(task, now, give_up, to_queue)
             assert (status, life) == ("PENDING", task.life)
             assert now.low <= due_at <= now.high
+            self.take_along([task])
+
+    def take_along(self, sent: list[Task]) -> int:
+        """Note the parked letters that may follow redriven tasks, and count them."""
+        if parked := self.model.parked_behind(sent):
+            self.model.redrives.append(parked)
+        return len(parked)
 
     def purge(self, task_id: UUID) -> None:
         task = self.model.tasks.get(task_id)
@@ -171,10 +178,11 @@ class Operators(World):
             # If no task can get a deadline there is no canary, and the first is skipped at once.
             hopeless = bool(matching) and all(task.without_span for task in matching)
             skipped = int(hopeless and not self.model.queues[queue].paused)
-            assert counts == (len(matching), len(sent), skipped)
         else:
             sent = self.send_back(matching, target, now)
-            assert counts == (len(matching), len(sent), len(matching) - len(sent))
+            skipped = len(matching) - len(sent)
+        assert counts[1:] == (len(sent), skipped)
+        assert 0 <= counts[0] - len(matching) <= self.take_along(sent)
 
     def pending(self, tasks: list[Task]) -> list[Task]:
         seen = self.database.seen()

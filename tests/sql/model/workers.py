@@ -281,7 +281,7 @@ class Workers(World):
             if task.id in seen and seen[task.id].redrive_count == task.life + 1
         ]
         for task in redriven:
-            assert any(rest.get(task.id) == task.life for rest in self.model.redrives)
+            assert self.model.may_be_sent(task)
             self.model.free(task.queue, task.key, now)
             assert not self.model.lacks_key(task, task.queue)
         for task in redriven:
@@ -295,8 +295,7 @@ class Workers(World):
         held = [
             task
             for task in self.model.with_status("DEAD", QUEUES)
-            if any(rest.get(task.id) == task.life for rest in self.model.redrives)
-            and self.model.holder(task.queue, task.key)
+            if self.model.may_be_sent(task) and self.model.holder(task.queue, task.key)
         ]
         assert len(redriven) <= counts[2] <= len(redriven) + len(held)
         assert counts[:4] == (len(reclaimed), len(given_up), counts[2], len(purged))

@@ -356,6 +356,25 @@ def test_a_redrive_of_a_lane_includes_what_a_claim_is_parking(
     assert ids(claim_all(first)) == tasks[:1]
 
 
+@pytest.mark.parametrize("claim_is_first", [True, False])
+def test_tasks_follow_a_head_that_a_run_and_a_parking_claim_race_for(first, second, claim_is_first):
+    first.alter(lane_order="strict", lane_on_dead="park")
+    tasks = submit(first, 3)
+    first.fail(first.claim_one(), "PERMANENT")
+    calls = [
+        "select rdq.claim('{q}', 'w')",
+        """select rdq.start_run('redrive', '{"queue": "q"}')""",
+    ]
+    with first.transaction():
+        first.execute(calls[not claim_is_first])
+        second.execute(calls[claim_is_first])
+    for task in tasks:
+        first.tick()
+        claims = claim_all(first)
+        assert ids(claims) == [task]
+        first.complete(*claims)
+
+
 def test_a_task_that_an_exchange_has_missed_waits_and_comes_next(first, second):
     first.alter(lane_order="strict")
     claim_all(first)
