@@ -355,6 +355,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir erasure/terms.sql
 \ir erasure/copies.sql
 \ir erasure/audit.sql
+\ir erasure/kept.sql
 \ir erasure/erase.sql
 
 -- Several servers: moving tasks and settings to another node.

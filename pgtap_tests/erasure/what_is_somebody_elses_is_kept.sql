@@ -3,16 +3,16 @@ set local standard_conforming_strings = on;
 set local client_encoding = 'UTF8';
 \ir ../helpers/events.psql
 \ir ../helpers/erasure.psql
-select plan(39);
+select plan(41);
 savepoint empty;
 
 select is(
-  rdq._has(c.content, rdq._sieves(array[c.term]), rdq._term_pattern(array[c.term], is_whole => true)), c.is_whole,
+  rdq._has(c.content, rdq._sieves(array[c.term]), rdq._term_regex(array[c.term], 'whole')), c.is_whole,
   format('%s %s %s', c.content, case when c.is_whole then 'names' else 'does not name' end, c.term)
 )
 from (
   values
-    ('Иван', 'Иванов', false), ('Иван', 'это Иван.', true), ('Иван', '\u0418\u0432\u0430\u043d\u043e\u0432', false), ('Nguy', 'Nguyễn', false),
+    ('Иван', 'Иванов', false), ('Иван', 'это: Иван.', true), ('Иван', '\u0418\u0432\u0430\u043d\u043e\u0432', false), ('Nguy', 'Nguyễn', false),
     ('Lind', 'Lind\u00e9n', false), ('Lind', 'Lind%C3%A9n', false), ('Lind', '\u201eLind\u201c', true), ('Lind', 'to\nLind\u2019s', true),
     ('王小伟', '王小伟明', false), ('王小伟', '"王小伟"', true), ('王小伟', '\u5927\u738b\u5c0f\u4f1f', false), ('王小伟', '"\u738b\u5c0f\u4f1f"', true),
     ('kim@shop.example', '客户kim@shop.example的', true), ('kim@shop.example', 'ann%2Bkim%40shop.example', false),
@@ -20,9 +20,10 @@ from (
     ('kim@shop.example', 'b''kim@shop.example''', true), ('kim@shop.example', 'to%3Dkim%40shop.example', true),
     ('kim@shop.example', 'kim@shop.example.org', false), ('kim@shop.example', 'to kim@shop.example.', true),
     ('kim@shop.example', 'Kim@SHOP.example', true), ('Kim', 'kim', false), ('kim@shop.example', E'\x1b[31mkim@shop.example', true),
-    ('kim@shop.example', 'kim@shop.example-4711', true), ('kim@shop.example', 'kim@shop.example-eu.org', false),
+    ('kim@shop.example', 'kim@shop.example-4711', false), ('kim@shop.example', 'kim@shop.example-eu.org', false),
     ('kim@shop.example', rdq._quoted_for_chat('lee.kim@shop.example kim@shop.example.org'), false), ('kim@shop.example', 'kim%2540shop.example', true),
-    ('Kim Berg', 'name=Kim+Berg', true), ('björn', 'bj%c3%b6rn', true), ('4711', 'order-4711', true), ('4711', '47110', false)
+    ('kim@shop.example', '\u6237kim@shop.example', true), ('4711', '%7B%22id%22%3A4711%7D', true),
+    ('Kim Berg', 'name=Kim+Berg', true), ('björn', 'bj%c3%b6rn', true), ('4711', 'order-4711', false), ('4711', '47110', false)
 ) c (term, content, is_whole);
 
 select pg_temp.order_of('kim@shop.example') as own, pg_temp.order_of('lee@shop.example') as other \gset

@@ -39,7 +39,7 @@ MEANINGS: Final = {
     Exit.DIED_AGAIN: "the watched redrive is done, and some of its tasks died again;"
     " or the handler of dlq run failed",
     Exit.FOUND: "doctor or intake --check found a problem, a check of certify or"
-    " certify-worker failed, or erase had to leave a term somewhere",
+    " certify-worker failed, or erase had to leave a term or could not read everything",
     Exit.INTERRUPTED: "interrupted with Ctrl-C; a run that has begun continues",
 }
 

@@ -3,7 +3,7 @@
 from typing import Annotated, Literal
 from uuid import UUID
 
-from msgspec import Meta, Struct, field
+from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from rdq_runner.operations import statements
 from rdq_server.api.calls import Call
@@ -22,12 +22,17 @@ class NewErasure(Reason, kw_only=True):
 
 
 class Kept(Struct):
-    """Something that still has a term, because erasing it would change what it does."""
+    """Something that still has a term, or may have it.
 
-    kind: Literal["task", "redrive", "lane", "queue", "endpoint"]
+    A `doubtful` task has it joined to more, as in `order-4711`. `unread` are the `queues` of which
+    you are no admin, or `tasks` tasks of a queue, such as `id`, whose `payload` is no text.
+    """
+
+    kind: Literal["task", "redrive", "lane", "queue", "endpoint", "audit", "doubtful", "unread"]
     id: str
     queue: str | None
     found_in: str
+    tasks: int | UnsetType = UNSET
 
 
 class Erasure(Struct):
@@ -45,6 +50,7 @@ async def erase(call: Call, body: NewErasure) -> Erasure:
     """Delete tasks of any status with every copy that rdq has made, and mask terms elsewhere.
 
     It needs the capability `admin`, and an id in another queue counts as `unknown`. It does not
-    search: `POST /v1/search` with the status `ALL` finds the ids. It is safe to repeat.
+    search: `POST /v1/search` with the status `ALL` finds the ids. It is safe to repeat, and
+    complete only if `kept` is empty.
     """
     return shaped(Erasure, await call.row(statements.query("erase_many", **arguments(body))))

@@ -86,12 +86,20 @@ class Finding(Struct):
     advice: str
 
 
+class Match(Struct):
+    """A place where a task was submitted with the term, which is `[term]` in `excerpt`."""
+
+    found_in: str
+    field: str | None
+    excerpt: str
+
+
 class Hit(Struct):
     """What a search has found, and in which part of it.
 
     Only a task has the fields from `status` on. `summary` says in a line how it stands. `carries`
     is true if it was submitted with the term, and false if only an error quotes the term, or if
-    that is a part of a longer word, number or address.
+    that is a part of a longer word, number, name or address. Only an admin gets `matches`.
     """
 
     kind: Literal["task", "redrive", "run", "cause"]
@@ -103,6 +111,7 @@ class Hit(Struct):
     created_at: Time | UnsetType = UNSET
     summary: str | UnsetType = UNSET
     carries: bool | UnsetType = UNSET
+    matches: list[Match] | UnsetType = UNSET
 
 
 class Search(Page[Hit]):

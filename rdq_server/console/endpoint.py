@@ -105,7 +105,7 @@ class Endpoint:
 def _refuse_repeats(page: Page) -> None:
     """`Page.get` takes one value of the form or the query, and would ignore the others."""
     given = [*page.form.multi_items(), *page.query.multi_items()]
-    for name in conflicts(pair for pair in given if pair[0] not in LISTS):
+    for name in conflicts(pair for pair in given if pair[0] not in (*LISTS, "keep")):
         raise Problem(
             400, f'"{clip(name, 30)}" is repeated with another value', "Give it only once."
         )

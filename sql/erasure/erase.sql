@@ -4,6 +4,7 @@
 --   copies.sql   removes what can be traced to these tasks by their ids
 --   terms.sql    masks the terms in what is left
 --   audit.sql    does both in the audit, and records the erasure
+--   kept.sql     lists what is left, and what was not read
 --
 -- It is one transaction, and no run, because a run would have to store the terms. It waits for the tickets of all tasks that it will
 -- change, in the order of their ids, and then for the event settings of their queues. From then on nobody can copy anything from these
@@ -40,13 +41,19 @@ in redrives, in stacks, in events, and from a broker. A live task is cancelled f
 of a purged task too, to erase what is left of it. `rdq.search` finds the ids.
 
 `terms` are up to 10 texts of 3 to 240 characters, such as an address. Each is replaced by `[erased]` in reasons, notes, filters, events,
-and the errors of other tasks, unless it is part of a longer word, number or address. An earlier payload in the audit that has one is
+and the errors of other tasks, unless it is part of a longer word, number, name or address. An earlier payload in the audit that has one is
 removed, so that edit cannot be reverted. All of this concerns only the queues of which you are an admin.
 
 It returns how many tasks it has `erased`, how many `events` about them, and how many ids were `unknown`. `masked` counts the other rows
-that it has changed, by their table. `kept` lists up to 100 things that still have a term, because it would change what they do: objects
-with `kind` (`task`, `redrive`, `lane`, `queue` or `endpoint`), `id`, `queue` and `found_in`. With `dry_run` it returns the same, and changes
-nothing. The audit keeps who erased which ids, when and why, and not the terms.
+that it has changed, by their table. With `dry_run` it returns the same, and changes nothing. The audit keeps who erased which ids,
+when and why, and not the terms.
+
+The erasure is complete only if `kept` is empty. That lists up to 100 objects with `id`, `queue`, `found_in` and one of these as `kind`:
+
+- `unread`: there are `queues` of which you are no admin; or `tasks` tasks of a queue, such as `id`, have a `payload` that is no text
+- `task`: it carries a term, but you did not give its id
+- `doubtful`: a task in which a sign joins a term to more, as in `order-4711`, `52.4711` or `Mary Ann Lee`
+- `redrive`, `lane`, `queue`, `endpoint` or `audit`: it has a term in that way, or masking would change what it does
 
 A call reads all tasks, and with terms all attempts and the audit. Run it in a read committed transaction.
 
@@ -98,8 +105,9 @@ declare
       (select a.queue from rdq.audit a where a.task_id = g.id order by a.at desc limit 1), ''
     ), patterns)
   );
-  sieves bytea[] := rdq._sieves(terms);
-  pattern text := rdq._term_pattern(terms, is_whole => true);
+  sieves constant bytea[] := rdq._sieves(terms);
+  word constant text := rdq._term_regex(terms, 'word');
+  pattern text := rdq._term_regex(terms, 'whole');
   quoting uuid[];
   ids uuid[];
   queues text[];
@@ -109,11 +117,9 @@ declare
   entries bigint[];
 begin
   -- These read every payload and every error, so they come before any lock.
-  kept := rdq._tasks_carrying(sieves, pattern, traced, patterns);
-  terms := terms || rdq._lanes_named_after(terms, traced);
-  sieves := rdq._sieves(terms);
-  pattern := rdq._term_pattern(terms, is_whole => true);
-  quoting := rdq._tasks_quoting(sieves, pattern, patterns);
+  kept := rdq._kept_tasks(sieves, word, pattern, traced, patterns);
+  pattern := rdq._term_regex(terms || rdq._lanes_named_after(terms, traced), 'whole');
+  quoting := rdq._tasks_quoting(sieves, word, patterns);
   told := rdq._events_about(traced);
   perform rdq._adopt_runs();
   -- A task that only quotes a term is locked too, or it could take its error along to another table while that is masked.
@@ -137,12 +143,12 @@ begin
     rdq._mask_events(quotes, concerned, sieves, pattern, patterns), rdq._erase_patches(traced), rdq._mask_state(sieves, pattern, patterns),
     rdq._erase_copies(traced), rdq._mask_history(quoting, sieves, pattern, patterns), jsonb_build_object('audit', cardinality(entries))
   ]);
-  kept := jsonb_path_query_array(rdq._settings_carrying(sieves, pattern, patterns) || kept, '$[0 to 99]');
   select cardinality(ids), cardinality(told), cardinality(listed) - cardinality(ids) into erased, events, unknown;
   if erased + events > 0 or masked <> '{}' then
     perform rdq._audit_erasure(ids, queues, entries, traced, rdq._masked(reason, pattern), jsonb_build_object('events', events, 'masked', masked));
     perform rdq._erase_entries(entries, traced, pattern, patterns);
   end if;
+  kept := rdq._kept(kept, quoting, sieves, word, patterns);
 end
 $$;
 

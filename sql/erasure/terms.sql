@@ -7,7 +7,7 @@ create or replace function rdq._masked(content text, pattern text) returns text
 language sql immutable
 return coalesce(regexp_replace(content collate "C", pattern, rdq._erasure_mark(), 'g'), content);
 
-comment on function rdq._masked(text, text) is 'Returns a text without the terms of a _term_pattern().';
+comment on function rdq._masked(text, text) is 'Returns a text without the terms of a _term_regex().';
 
 create or replace function rdq._masked(value jsonb, pattern text) returns jsonb
 language plpgsql stable
@@ -68,16 +68,19 @@ set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
 declare
-  addresses constant text[] := array(select t.term from unnest(terms) t (term) where strpos(t.term collate "C", '@') > 0);
-  whole constant text := rdq._term_pattern(addresses, is_whole => true);
-  joined constant text := '(?:^|[._+-])(?:' || rdq._term_pattern(addresses, is_whole => false) || ')(?:$|[_+-])';
+  word constant text := rdq._term_regex(terms, 'word');
+  whole constant text := rdq._term_regex(terms, 'whole');
+  lanes constant text[] := array(select distinct t.lane from rdq.task t where t.id = any (task_ids) and t.lane ~ word and t.lane !~ whole);
 begin
-  return array(select distinct left(t.lane, 240) from rdq.task t where t.id = any (task_ids) and t.lane ~ joined and t.lane !~ whole limit 10);
+  return array(
+    select left(t.lane, 240) from rdq.task t where lanes <> '{}' and t.lane = any (lanes)
+    group by t.lane having every(t.id = any (task_ids)) limit 10
+  );
 end
 $$;
 
 comment on function rdq._lanes_named_after(text[], uuid[]) is
-'Returns the lanes of these tasks that are the person''s, although they look like a longer address: customer-kim@shop.example.';
+'Returns the lanes with a doubtful name, such as customer-4711, that are the person''s because they have only these tasks.';
 
 create or replace function rdq._stack_masked_whole(attempt rdq.attempt, sieves bytea[], pattern text) returns setof text
 language sql stable
@@ -233,47 +236,3 @@ end
 $$;
 
 comment on function rdq._mask_state(bytea[], text, text[]) is 'Masks the terms in runs, notes and reasons. Forgets the settings of an empty lane that is named after one.';
-
-create or replace function rdq._tasks_carrying(sieves bytea[], pattern text, but_for uuid[], patterns text[]) returns jsonb
-language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
-as $$
-begin
-  return (
-    select coalesce(jsonb_agg(k), '[]')
-    from (
-      select 'task' as kind, t.id, t.queue, c.part as found_in
-      from rdq.task t
-      cross join lateral (select c.part from rdq._carried_in(t.id, t.dedupe_key, t.lane, t.headers, t.payload, null, '[]', sieves, pattern) c (part) offset 0) c
-      where pattern is not null and rdq._permitted(t.queue, patterns) and (t.headers ? 'rdq.event') is not true and c.part is not null
-        and t.id not in (select unnest(but_for))
-      limit 100
-    ) k
-  );
-end
-$$;
-
-comment on function rdq._tasks_carrying(bytea[], text, uuid[], text[]) is 'Lists the other tasks that were submitted with a term, as rdq.erase_many reports them.';
-
-create or replace function rdq._settings_carrying(sieves bytea[], pattern text, patterns text[]) returns jsonb
-language sql stable
-as $$
-  select coalesce(jsonb_agg(to_jsonb(k) - 'content'), '[]')
-  from (
-    select 'redrive' as kind, r.run_id::text collate "C" as id, r.filter ->> 'queue' collate "C" as queue, 'patch' as found_in, r.patch::text collate "C" as content
-    from rdq.run r
-    union all
-    select 'redrive', e.run_id::text, r.filter ->> 'queue', 'edit', e.edit::text from rdq.run_edit e join rdq.run r on r.run_id = e.run_id
-    union all
-    select 'lane', l.lane_id::text, l.queue, 'lane', l.lane from rdq.lane l
-    union all
-    select 'queue', q.queue, q.queue, 'error_rules', q.error_rules::text from rdq.queue q
-    union all
-    select 'endpoint', e.handler, e.queue, 'settings', concat_ws(E'\n', e.url, e.headers, e.response_rules) from rdq.endpoint e
-  ) k
-  where pattern is not null and rdq._permitted(coalesce(k.queue, ''), patterns) and rdq._has(k.content, sieves, pattern)
-$$;
-
-comment on function rdq._settings_carrying(bytea[], text, text[]) is 'Lists the unfinished redrives and the settings that still have a term.';

@@ -1,5 +1,9 @@
 -- Terms: how a search and an erasure find somebody's text. A term is text, never a pattern. Upper and lower case differ, except
--- for the letters A to Z in an address, which is a term with an @.
+-- in an address, which is a term with an @. A match has one of three extents:
+--
+--   part    any match, as in 47110. A search finds it.
+--   word    no letter or digit touches it, as in 52.4711 or order-4711. That is doubtful: an erasure keeps it, and lists it.
+--   whole   nor does a sign join it to more of a word, a number or a name. Only this is erased.
 --
 -- It is also found as programs write it: escaped in JSON, encoded in a URL, quoted for a chat, or in the origin of a broker's letter.
 -- A regular expression knows all these spellings, but is slow. So _has() first looks for the term's letters and digits with LIKE.
@@ -68,65 +72,107 @@ $$;
 comment on function rdq._sieves(text[]) is
 'Returns patterns for LIKE, one of which matches whatever contains one of the terms. If the first is empty, they are for lower case.';
 
-create or replace function rdq._term_pattern(terms text[], is_whole boolean) returns text
-language sql stable
-as $$
-  select string_agg(concat(
-    case when is_whole then rdq._word_edge(left(t.term, 1), t.is_address, is_end => false) end,
-    (
-      select string_agg(
-        case when t.is_address and c.sign ~ '[A-Za-z]' then format('[%s%s]', lower(c.sign), upper(c.sign)) else rdq._sign_pattern(c.sign) end, '' order by c.place
-      )
-      from string_to_table(t.term, null) with ordinality c (sign, place)
-    ),
-    case when is_whole then rdq._word_edge(right(t.term, 1), t.is_address, is_end => true) end
-  ), '|')
-  from (select t.term collate "C" as term, strpos(t.term collate "C", '@') > 0 as is_address from unnest(terms) t (term)) t
-$$;
-
-comment on function rdq._term_pattern(text[], boolean) is
-'Returns a regular expression that finds the terms; with is_whole, only where they are not part of a longer word, number or address.';
-
-create or replace function rdq._word_edge(sign text, is_address boolean, is_end boolean) returns text
-language plpgsql immutable
+create or replace function rdq._both_cases(sign text) returns text
+language plpgsql stable
 as $$
 declare
+  -- The database's own collation may know only A to Z, or have the Turkish i.
+  rules constant regcollation := case when ascii(sign) < 128 then to_regcollation('"C"') else
+    coalesce(to_regcollation('pg_c_utf8'), to_regcollation('"C.utf8"'), to_regcollation('"und-x-icu"'), to_regcollation('"default"'))
+  end;
+  cases text;
+begin
+  execute format('select upper($1 collate %1$s) || lower($1 collate %1$s)', rules) into cases using sign;
+  return concat(sign, case when length(cases) = 2 then cases end);
+end
+$$;
+
+comment on function rdq._both_cases(text) is 'Returns a character, followed by its upper and lower case.';
+
+create or replace function rdq._term_regex(terms text[], extent text) returns text
+language sql stable
+as $$
+  -- The look ahead spares the test of the edge wherever the term does not follow.
+  select string_agg(concat(
+    '(?=' || s.signs || ')' || rdq._term_edge(t.term, extent, is_end => false), s.signs, rdq._term_edge(t.term, extent, is_end => true)
+  ), '|')
+  from unnest(terms collate "C") t (term)
+  cross join lateral (
+    select string_agg(rdq._sign_pattern(case when t.term ~ '@' then rdq._both_cases(c.sign) else c.sign end), '' order by c.place)
+    from string_to_table(t.term, null) with ordinality c (sign, place)
+  ) s (signs)
+$$;
+
+comment on function rdq._term_regex(text[], text) is 'Returns a regular expression for the matches that have at least this extent.';
+
+create or replace function rdq._term_edge(term text, extent text, is_end boolean) returns text
+language plpgsql stable
+as $$
+declare
+  sign constant text collate "C" := case when is_end then right(term, 1) else left(term, 1) end;
   -- Scripts that have spaces between words, and those that have none: a Chinese sentence may touch an address, but not a Chinese name.
   spaced constant text := E'[0-9A-Za-z\\u00c0-\\u0dff\\u10a0-\\u177f\\u1e00-\\u1fff]';
   unspaced constant text := E'[\\u0e00-\\u109f\\u1780-\\u17ff\\u3040-\\u9fff\\uac00-\\ud7af]';
-  letter constant text := case when sign collate "C" ~ spaced then spaced when sign collate "C" ~ unspaced then unspaced end;
-  escaped_letter constant text := case letter
-    when spaced then E'\\\\+u(?:00[c-fC-F]|0[1-9a-dA-D]|1[0-6efEF])|%(?:[cC][3-9a-fA-F]|[dD].|[eE][01])'
-    else E'\\\\+u(?:0[eE]|1[07]|30[4-9a-fA-F]|3[1-9a-fA-F]|[4-9a-cA-C]|[dD][0-7])|%[eE][0134-9a-dA-D]'
-  end;
-  -- ann.kim@shop.example is not the address kim@shop.example, but order-4711 is the order 4711.
-  joiner constant text := case when is_address then E'(?:[._+-]|(?:%|\\\\+u00)(?:2[bdeBDE]|5[fF]))\\u200b?' end;
-  more_domain constant text := case when is_address then E'(?:(?:-[0-9A-Za-z-]*)?\\.\\u200b?)?' end;
+  letter constant text := '(?:' || case
+    when sign ~ spaced then spaced || E'|\\\\+u(?:00[c-fC-F]|0[1-9a-dA-D]|1[0-6efEF])|%(?:[cC][3-9a-fA-F]|[89abdABD].|[eE][01])'
+    when sign ~ unspaced then
+      unspaced || E'|(?:\\\\+u(?:0[eE]|1[07]|30[4-9a-fA-F]|3[1-9a-fA-F]|[4-9a-cA-C]|[dD][0-7])|%[eE][0134-9a-dA-D])[0-9A-Fa-f%]*'
+  end || ')';
   -- An escape may end in a letter or digit, and yet stand for a line break, a bracket or a colour.
-  after_escape constant text := E'(?<=\\\\(?:[bfnrt]|u00[0-7].|u20..|x[01].|[0-3][0-7][0-7])|%[0-7][0-9A-Fa-f]|\\[[0-9;]*m)';
+  escaped constant text := E'\\\\(?:[bfnrt]|u00[0-9abAB].|u20..|x[01].|[0-3][0-7][0-7])|%[0-7][0-9A-Fa-f]|\\[[0-9;]*m'
+    || case when sign ~ spaced then E'|\\\\u[2-9a-fA-F]...' else '' end;
+  -- So what stands before a term is read from the start of its word. A constraint inside a look behind would be far slower.
+  word_start constant text := format(E'(?:^|[^0-9A-Za-z%%\\\\]|\\\\[^bfnrtu]|\\\\u....|%s)%s*', escaped, letter);
+  edge text := format(case when is_end then '(?!%s)' else '(?:(?<!%s)|(?<=%s))' end, letter, escaped);
+  comma constant text := rdq._sign_pattern(',');
+  blank constant text := format(E'(?:%s|[\\u00a0\\u202f]|\\\\+u(?:00[aA]0|202[fF]))', rdq._sign_pattern(' '));
+  joiner constant text := format(E'(?:%s|[\\u2010-\\u2013]|\\\\+u201[0-3])', rdq._sign_pattern('-._'));
+  -- Beside the joiners, each kind of term has its own way to go on: across a link, to a neighbour.
+  link text;
+  neighbour text := letter;
+  prefix text := format(E'[DdOo](?:%s|\\u2019|\\\\+u2019)', rdq._sign_pattern(''''));  -- an apostrophe is a quote, except in O'Neil
 begin
-  return case
-    when letter is null then null
-    when is_end then format('(?!%s(?:%s|%s))', more_domain, letter, escaped_letter)
-    when letter = unspaced then format('(?<!%s|(?:%s)[0-9A-Fa-f%%]*)', letter, escaped_letter)
-    -- An apostrophe is a quote, except in names such as O'Neil.
-    else format(E'(?:(?<!%s)|%s)(?<!\\m[DdOo]''%s)', letter, after_escape, '|' || letter || joiner)
+  if extent = 'part' or letter is null then
+    return null;
+  elsif extent = 'word' then
+    return edge;
+  elsif term ~ '@' then
+    link := case when not is_end then rdq._sign_pattern('+') end;
+  elsif term ~ '^[ -?]+$' then
+    -- A number: 12:4711, (202) 4711, -4711 and 4711,95. But a comma separates what goes on like an array of JSON.
+    link := format('%1$s?(?:%1$s|%2$s|%3$s+)%1$s?', rdq._sign_pattern('()'), blank, rdq._sign_pattern(':/'));
+    edge := edge || format(
+      E'(?:%1$s|(?=(?:%2$s%3$s){5}|(?:%2$s%3$s)*%2$s(?:\\s*%4$s|%3$s(?:%5$s|null|true|false))))',
+      case when is_end then format('(?!%s[0-9])', comma) else format('(?<!%s[0-9]%s)', word_start, comma) end,
+      '[-+.0-9eE]*', comma, rdq._sign_pattern(']'), rdq._sign_pattern('"[{')
+    );
+    neighbour := '[0-9]';
+    prefix := joiner;
+  elsif term !~ '[0-9_]|^[a-z][^ ]*$' then
+    -- A name: Mary Ann Lee, and Ann Lee van Dijk. If it has a capital, a word in lower case is no part of it.
+    link := format('%2$s%1$s+(?:(?:v[ao]n|d[aeiou][lnrs]?|l[ae]|bin|y)%1$s)*', blank, case when not is_end then '[.]?' end);
+    neighbour := case when term ~ '[A-Z]' then replace(letter, 'a-z', '') || '[a-z]*' else letter end;
+    neighbour := concat(case when is_end then '(?![0-9])' end, neighbour);
+  end if;
+  return edge || case
+    when is_end then format('(?!%s%s%s)', joiner, letter, '|' || link || neighbour)
+    else format('(?<!%s|%s(?:%s%s%s))', prefix, word_start, letter, joiner, '|' || neighbour || link)
   end;
 end
 $$;
 
-comment on function rdq._word_edge(text, boolean, boolean) is
-'Returns the constraint that no word goes on before a term''s first character, or after its last. Null if that is no letter or digit.';
+comment on function rdq._term_edge(text, text, boolean) is
+'Returns the constraint that nothing goes on before a term''s first character, or after its last. Null if that is no letter or digit.';
 
 create or replace function rdq._sign_pattern(sign text) returns text
 language sql stable
 as $$
-  select case when sign collate "C" ~ '[0-9A-Za-z]' then sign else (
+  select case when sign collate "C" ~ '^[0-9A-Za-z]+$' then '[' || sign || ']' else (
     -- JSON inside of JSON has more backslashes.
     select format('(?:%s)', string_agg(distinct regexp_replace(
       regexp_replace(s.spelling collate "C", E'[][(){}.*+?^$|\\\\]', E'\\\\\\&', 'g'), E'\\\\\\\\(?=.)', E'\\\\\\\\+', 'g'
     ), '|'))
-    from unnest(rdq._spellings(sign) || array[
+    from string_to_table(_sign_pattern.sign, null) c (sign), unnest(rdq._spellings(sign) || array[
       btrim(to_json(sign)::text, '"'), case when strpos('/''"', sign) > 0 then E'\\' || sign end,
       case when strpos('<>&@:.', sign) > 0 then left(substr(rdq._quoted_for_chat(sign || case sign when ':' then '//' else 'xx' end), 2), -3) end,
       case when ascii(sign) < 128 then '%25' || upper(to_hex(ascii(sign)) collate "C") end, case when ascii(sign) < 128 then format('&#%s;', ascii(sign)) end,
@@ -137,7 +183,7 @@ as $$
   ) end
 $$;
 
-comment on function rdq._sign_pattern(text) is 'Returns a regular expression for all spellings of one character.';
+comment on function rdq._sign_pattern(text) is 'Returns a regular expression for any one of these characters, in any spelling.';
 
 create or replace function rdq._readable(content bytea) returns text
 language plpgsql immutable strict
@@ -158,14 +204,11 @@ return case
   else false
 end;
 
-comment on function rdq._has(bytea, bytea[], text) is 'Tells whether bytes contain a term, given its _sieves() and its _term_pattern().';
+comment on function rdq._has(bytea, bytea[], text) is 'Tells whether bytes contain a term, given its _sieves() and its _term_regex().';
 
 create or replace function rdq._has(content text, sieves bytea[], pattern text) returns boolean
 language sql stable
 -- Inlined.
-return case
-  when convert_to(case sieves[1] when '' then lower(content collate "C") else content end, 'UTF8') like any (sieves) then content collate "C" ~ pattern
-  else false
-end;
+return rdq._has(convert_to(content, 'UTF8'), sieves, pattern);
 
 comment on function rdq._has(text, bytea[], text) is 'Tells whether a text contains a term.';

@@ -1,34 +1,57 @@
 -- Hit: in which part of a task a search finds a term, and what it says of that task.
 
-create or replace function rdq._carried_in(
-  task_id uuid, dedupe_key text, lane text, headers jsonb, payload bytea, first_payload_hash bytea, hidden jsonb, sieves bytea[], pattern text
-) returns setof text
+create or replace function rdq._parts_with(
+  task_id uuid, dedupe_key text, lane text, headers jsonb, payload bytea, is_edited boolean, hidden jsonb, sieves bytea[], pattern text
+) returns table (part text, content text)
 language sql stable
 -- Inlined.
 as $$
-  select case
-    when rdq._has(dedupe_key, sieves, pattern) then 'dedupe_key'
-    when case when convert_to(headers::text, 'UTF8') like any (sieves) then
-      exists (select from jsonb_each_text(headers) h where (h.key || '=' || h.value) collate "C" ~ pattern)
-    end then 'header'
-    when payload like any (sieves) and rdq._readable(payload) collate "C" ~ pattern then 'payload'
-    when rdq._has(lane, sieves, pattern) then 'lane'
-    when hidden is distinct from '[]' then null
-    -- One look spares an installation without brokers one for each task.
-    when (select exists (select from rdq.origin))
-      and (select rdq._has(o.content, sieves, pattern) from rdq.origin o where o.task_id = _carried_in.task_id) then 'header'
-    when first_payload_hash is not null and (
-      select true
-      from rdq.audit a
-      where a.task_id = _carried_in.task_id and rdq._has(decode(a.before ->> 'payload', 'base64'), sieves, pattern)
-        and rdq._hidden_by_queue() -> a.queue = '[]'
-      limit 1
-    ) then 'edit'
-  end
+  select 'dedupe_key', dedupe_key collate "C" where rdq._has(dedupe_key, sieves, pattern)
+  union all
+  select 'header', h.key || '=' || h.value
+  from jsonb_each_text(headers) h
+  where rdq._has(headers::text, sieves, '') and rdq._has(h.key || '=' || h.value, sieves, pattern)
+  union all
+  select 'payload', rdq._readable(payload) where rdq._has(payload, sieves, pattern)
+  union all
+  select 'lane', lane where rdq._has(lane, sieves, pattern)
+  union all
+  select 'header', rdq._readable(o.content)
+  from rdq.origin o
+  -- One look spares an installation without brokers one for each task.
+  where (select exists (select from rdq.origin)) and hidden = '[]' and o.task_id = _parts_with.task_id
+    and rdq._has(o.content, sieves, pattern)
+  union all
+  select 'edit', rdq._readable(decode(a.before ->> 'payload', 'base64'))
+  from rdq.audit a
+  where is_edited and hidden = '[]' and a.task_id = _parts_with.task_id
+    and rdq._has(decode(a.before ->> 'payload', 'base64'), sieves, pattern) and rdq._hidden_by_queue() -> a.queue = '[]'
 $$;
 
-comment on function rdq._carried_in(uuid, text, text, jsonb, bytea, bytea, jsonb, bytea[], text) is
-'Returns one row: the part of what was submitted that has a term, or null. An origin and an earlier payload count only if nothing is hidden.';
+comment on function rdq._parts_with(uuid, text, text, jsonb, bytea, boolean, jsonb, bytea[], text) is
+'Returns the parts of what was submitted that have a term. An origin and an earlier payload count only if nothing is hidden.';
+
+create or replace function rdq._excerpts(task_id uuid, sieves bytea[], pattern text) returns jsonb
+language plpgsql stable
+-- Runs with the settings of _read_tasks().
+as $$
+begin
+  return to_jsonb(array(
+    select jsonb_build_object(
+      'found_in', p.part, 'excerpt', rdq._one_line(right(s.pieces[n], 30) || '[term]' || left(s.pieces[n + 1], 20)),
+      'field', substring(right(s.pieces[n], 200) from E'(?:^|["?& ])([A-Za-z_][\\w.-]*)(?:\\\\*":(?:(?!":)[^{}])*|=[^=&"]*)$')
+    )
+    from rdq.task t
+    cross join rdq._parts_with(t.id, t.dedupe_key, t.lane, t.headers, t.payload, t.first_payload_hash is not null, '[]', sieves, pattern) p
+    cross join regexp_split_to_array(p.content collate "C", pattern) s (pieces)
+    cross join generate_series(1, cardinality(s.pieces) - 1) n
+    where t.id = task_id
+    limit 10
+  ));
+end
+$$;
+
+comment on function rdq._excerpts(uuid, bytea[], text) is 'Returns the "matches" of a hit. They are not redacted, so only for an admin.';
 
 create or replace function rdq._quoted_in(task_id uuid, sieves bytea[], pattern text) returns setof text
 language sql stable

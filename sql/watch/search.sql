@@ -51,8 +51,10 @@ the archive. It returns one row, whose `hits` are objects with `kind` (`task`, `
 `queue` and `found_in`. Tasks come newest first, and also have:
 
 - `status`, `handler`, `created_at`, and `summary`: when it was delivered, when its next attempt is, or of what it has died
-- `carries`: whether the term is its id, or stands in what was submitted and is no part of a longer word, number or address. It is
-  false if only an error or an event quotes the term.
+- `carries`: whether the term is its id, or stands whole in what was submitted: as no part of a longer word, number, name or address.
+  It is false if only an error or an event quotes the term.
+- `matches`, if the task was read and you are its admin: up to 10 places in what was submitted, and only whole ones if there are any.
+  Each has `found_in`, the name of the `field` or null, and an `excerpt` in which `[term]` stands for the term.
 
 It looks up `term` as an `id` (8 digits or more), a `fingerprint` (4 or more), and the `dedupe_key` of a live task. If that finds
 nothing, it looks for a `run`, and takes 8 to 12 digits for the end of an id, as `rdq.full_id` does.
@@ -60,7 +62,7 @@ nothing, it looks for a `run`, and takes 8 to 12 digits for the end of an id, as
 Then it reads tasks. It finds the last 8 digits of an `id`, and the term in a `dedupe_key`, a `lane`, the `name=value` of a `header`, the
 `payload` as `rdq.payload` shows it to you, that of an `event`, or the payload before an `edit`; and in the `error_type`, `message`, `stack`
 or `detail` of any attempt. The term is text, and is also found where JSON or a URL has escaped it. Upper and lower case differ, except in
-ids, fingerprints, and the letters A to Z of a term that has an `@`.
+ids, fingerprints, and a term that has an `@`.
 
 A call stops at `max_rows` hits, or after a second. To go on, give `page` as `after`; it is null when all were read. `read_until` is the
 time of the last task read. `payloads_read` is less than `tasks_read` where you are not an inspector.
@@ -199,15 +201,16 @@ declare
   max_bytes constant integer := case when not reads_all then 65536 end;
   deadline constant timestamptz := clock_timestamp() + interval '1 second';
   visible constant text[] := rdq._queue_patterns('viewer');
+  administered constant text[] := rdq._queue_patterns('admin');
   hidden constant jsonb := rdq._hidden_by_queue();
   sieves constant bytea[] := rdq._sieves(array[term]);
-  pattern constant text := rdq._term_pattern(array[term], is_whole => false);
-  whole constant text := rdq._term_pattern(array[term], is_whole => true);
+  pattern constant text := rdq._term_regex(array[term], 'part');
+  whole constant text := rdq._term_regex(array[term], 'whole');
   id_end constant text := case when length(rdq._pasted(term)) = 8 then rdq._pasted(term) end;
   below constant uuid := coalesce((rdq._page_end(after)).task_id, uuid 'ffffffff-ffff-ffff-ffff-ffffffffffff');
   -- A cursor, because a loop over a query would read fifty tasks before it looks at the time.
   tasks no scroll cursor for
-    select k.id, k.at, m.*
+    select k.id, k.at, k.queue, m.*
     from (
       -- The primary key is the one index in which a task keeps its place while its status changes.
       (select t.id, t.created_at as at, t.queue, t.dedupe_key, t.lane, t.headers, t.payload, t.first_payload_hash from rdq.task t
@@ -228,22 +231,30 @@ declare
           when k.payload is null then null  -- deleted by hand
           when id_end is not null and right(k.id::text, 8) = id_end then 'id'
           when c.part = 'payload' and k.headers ? 'rdq.event' then 'event'
-          when c.part = 'dedupe_key' or reads_all and c.part is not null then c.part
-          else coalesce(q.part, c.part)
+          when c.part = 'dedupe_key' or reads_all and c.part is not null then coalesce(w.part, c.part)
+          else coalesce(q.part, w.part, c.part)
         end as found_in,
-        -- An event only quotes the task that it is about, which may be somebody else's.
-        case when c.part is not null and (k.headers ? 'rdq.event') is not true then (
-          select w.part from rdq._carried_in(k.id, k.dedupe_key, k.lane, k.headers, s.payload, k.first_payload_hash, hidden -> k.queue, sieves, whole) w (part)
-        ) end is not null as carries
+        w.part is not null as carries
       from (select case when hidden -> k.queue = '[]' then k.payload else rdq._shown_payload(k.payload, hidden -> k.queue) end as payload offset 0) s
-      cross join lateral (
+      left join lateral (
         select c.part
-        from rdq._carried_in(
-          k.id, k.dedupe_key, k.lane, k.headers, case when reads_all then s.payload else substr(s.payload, 1, max_bytes) end, k.first_payload_hash,
-          hidden -> k.queue, sieves, pattern
-        ) c (part)
+        from rdq._parts_with(
+          k.id, k.dedupe_key, k.lane, k.headers, case when reads_all then s.payload else substr(s.payload, 1, max_bytes) end,
+          k.first_payload_hash is not null, hidden -> k.queue, sieves, pattern
+        ) c
+        limit 1
+      ) c on true
+      cross join lateral (
+        -- An event only quotes the task that it is about, which may be somebody else's.
+        select case when c.part is not null and (k.headers ? 'rdq.event') is not true then (
+          select w.part
+          from rdq._parts_with(
+            k.id, k.dedupe_key, k.lane, k.headers, s.payload, k.first_payload_hash is not null, hidden -> k.queue, sieves, whole
+          ) w
+          limit 1
+        ) end
         offset 0
-      ) c
+      ) w (part)
       left join lateral rdq._quoted_in(k.id, sieves, pattern) q (part) on true
       where k.queue = coalesce(queue, k.queue) and rdq._permitted(k.queue, visible)
       offset 0
@@ -272,7 +283,12 @@ begin
       bytes_left := bytes_left - least(coalesce(task.size, 0), max_bytes) - task.more_bytes;
     end if;
     if task.found_in is not null and task.id <> all (known) then
-      found_hits := found_hits || jsonb_build_object('kind', 'task', 'id', task.id, 'found_in', task.found_in, 'carries', task.carries);
+      found_hits := found_hits || jsonb_build_object(
+        'kind', 'task', 'id', task.id, 'found_in', task.found_in, 'carries', task.carries, 'matches', case
+          when rdq._permitted(task.queue, administered) and hidden -> task.queue = '[]'
+          then rdq._excerpts(task.id, sieves, case when task.carries then whole else pattern end) else '[]'
+        end
+      );
     end if;
   end loop;
   close tasks;

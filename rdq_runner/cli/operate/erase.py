@@ -1,7 +1,8 @@
 """``rdq-runner erase``: searches for a person's terms, shows what it has found, asks, and erases.
 
 The terms are personal data, and a command's output ends up in mails and logs. So they and the
-reason are sent as a `Secret`, no message repeats them, and only a terminal gets to see errors.
+reason are sent as a `Secret`, no message repeats them, and only a terminal gets to see errors
+and excerpts of payloads.
 """
 
 import re
@@ -19,7 +20,7 @@ from rdq_runner.cli.command import command, on_terminal
 from rdq_runner.cli.exits import Exit
 from rdq_runner.cli.operate.search import Search, masked
 from rdq_runner.cli.options import Confirmation, confirmation_options
-from rdq_runner.cli.output.results import Output, counted, say, warn, wrapped
+from rdq_runner.cli.output.results import Output, counted, say, wrapped
 from rdq_runner.cli.output.tables import console, is_screen
 from rdq_runner.cli.session import CommandSession, Row
 from rdq_runner.cli.typed import whole_id
@@ -28,18 +29,22 @@ from rdq_runner.operations.parsing import files
 from rdq_runner.operations.statements import NO_TIME_LIMIT, Secret, query
 
 _MOST_SHOWN: Final = 10
+_MOST_KEPT: Final = 100
 _MOST_BYTES: Final = 2**20
 _TABLE: Final = re.compile(r"""^["']|[,;]""")
 _HEADING: Final = re.compile(r"(?i)((customer|user)[ _]?)?(e?-?mail|address|name|id|term|)(e?s)?$")
 _OTHERS: Final = (
-    "may be somebody else's: only an error quotes a term, or it is part of a longer word, number or"
-    " address. Quotes of a term in errors are masked. To erase such a task too, add --id ID."
+    "may be somebody else's: only an error quotes a term, or it is part of a longer word, number,"
+    " name or address. Whole terms in errors are masked. To erase such a task too, add --id ID."
 )
 _KEPT: Final = (
-    "these still have a term, because to erase it would change what they do. Cancel or change them,"
-    " and erase again:"
+    "these still have a term: it may be somebody else's, or to erase it would change what they do."
+    " Look at each. Then change it, or erase again with --id or with the longer text as a term:"
 )
-_BEYOND: Final = "rdq cannot erase WAL, backups, exports, or what was already sent."
+_BEYOND: Final = (
+    "rdq cannot erase WAL, backups, exports, or what was already sent, and does not look into"
+    " base64 or encrypted values."
+)
 
 
 @dataclass(frozen=True)
@@ -103,12 +108,20 @@ def _from_stdin() -> list[str]:
     metavar="ID",
     help="Erase this task too, also if it was purged. Repeatable.",
 )
+@click.option(
+    "--keep",
+    type=whole_id,
+    multiple=True,
+    metavar="ID",
+    help="Leave this task out, because it is somebody else's. Repeatable.",
+)
 @confirmation_options("Show what would be erased, and change nothing.")
 def erase(
     session: CommandSession,
     output: Output,
     terms: list[str],
     task_ids: Sequence[UUID],
+    keep: Sequence[UUID],
     confirmation: Confirmation,
 ) -> Exit | None:
     """Erase a person's tasks, and every copy of them.
@@ -117,8 +130,9 @@ def erase(
     one, and asks for confirmation. It deletes them whatever their status, with the events about
     them, and masks the terms in errors, notes, reasons and the audit. It needs an admin.
 
-    In an address, upper and lower case are the same. If a term has to stay somewhere, as in a
-    setting, the command says where, and exits with 8.
+    In an address, upper and lower case are the same. A doubtful match, such as 4711 in 52.4711 or
+    order-4711, is kept. If a term stays somewhere, or a queue or payload could not be read, the
+    command says so, and exits with 8.
 
     The TERM - reads terms from stdin, one a line, which keeps them out of the shell's history and
     the list of processes. From a pipe or a file, that needs --yes.
@@ -129,8 +143,10 @@ def erase(
     """
     if not terms and not task_ids:
         raise click.UsageError("give a TERM or --id")
+    if set(keep) & set(task_ids):
+        raise click.UsageError("--id and --keep name the same task")
     _unhurried(session, "erase_many", task_ids=[], dry_run=True)  # refuses who is no admin
-    found = _find(session, terms, task_ids)
+    found = _find(session, terms, task_ids, {str(task_id) for task_id in keep})
     ids = [UUID(task["id"]) for task in found.tasks]
     result = _erase(session, ids, terms, confirmation.reason, dry_run=True)
     dry_run = confirmation.dry_run
@@ -148,8 +164,9 @@ def erase(
         "others": _without_errors(found.others),
     }
     if is_done:
-        output.answer(record, session.now, *_counts(result, "erased", "masked"))
-        _show_kept(session, output, result, err=True)
+        caveat = ["may be incomplete: something was kept or not read"] if result["kept"] else []
+        output.answer(record, session.now, *_counts(result, "erased", "masked"), *caveat)
+        _show_kept(session, output, result["kept"], err=True)
         say(_BEYOND)
         return Exit.FOUND if result["kept"] else None
     if not output.is_table:
@@ -164,18 +181,20 @@ def _unhurried(session: CommandSession, function: str, /, **arguments: object) -
         return session.row(query(function, **arguments))
 
 
-def _find(session: CommandSession, terms: Sequence[str], task_ids: Sequence[UUID]) -> _Found:
+def _find(
+    session: CommandSession, terms: Sequence[str], task_ids: Sequence[UUID], keep: set[str]
+) -> _Found:
     hits: list[Row] = []
-    gaps: list[str] = []
     per_term = []
     for term in terms:
         search = Search()
         search.read(partial(_unhurried, session, "search", term=Secret(term), status="ALL"))
         hits += [hit for hit in search.hits if hit["kind"] == "task"]
         per_term.append(sum(bool(hit.get("carries")) for hit in search.hits))
-        gaps = [*search.gaps()]
-    for gap in gaps:
-        warn(gap)
+    # With a mistyped id, the task that was meant would be erased.
+    if unknown := keep - {hit["id"] for hit in hits}:
+        raise click.UsageError(f"--keep {min(unknown)} is none of the tasks that have a term")
+    hits = _merged([hit for hit in hits if hit["id"] not in keep])
     named = session.rows(queries.statuses(task_ids)) if task_ids else []
     tasks = {row["id"]: row | {"found_in": "--id"} for row in named}
     tasks |= {hit["id"]: hit for hit in hits if hit["carries"] and hit["id"] not in tasks}
@@ -183,6 +202,16 @@ def _find(session: CommandSession, terms: Sequence[str], task_ids: Sequence[UUID
     # An event is erased with the task that it is about, or else masked.
     others = {key: hit for key, hit in others.items() if hit["found_in"] != "event"}
     return _Found(_safe([*tasks.values()], terms), _safe([*others.values()], terms), per_term)
+
+
+def _merged(hits: list[Row]) -> list[Row]:
+    """Return one hit for each task, with the matches of all the terms that decide about it."""
+    merged: dict[str, Row] = {}
+    for hit in sorted(hits, key=lambda hit: not hit["carries"]):
+        first = merged.setdefault(hit["id"], hit | {"matches": []})
+        if first["carries"] == hit["carries"]:
+            first["matches"] += hit.get("matches", [])
+    return [*merged.values()]
 
 
 def _erase(
@@ -204,7 +233,7 @@ def _erase(
         masks.update(row["masked"])
     # In a dry run, each call also lists the tasks of the other calls.
     gone = {str(task_id) for task_id in ids}
-    kept = [each for each in row["kept"] if each["id"] not in gone]
+    kept = [each for each in row["kept"] if each["kind"] == "unread" or each["id"] not in gone]
     return {**counts, "masked": dict(masks), "kept": _safe(kept, terms)}
 
 
@@ -222,11 +251,14 @@ def _preview(
 
     def show(rows: list[Row], *columns: str) -> None:
         shown = rows[:_MOST_SHOWN]
+        lines = [row | match for row in shown for match in row.get("matches") or [{"field": None}]]
+        if any(line["field"] for line in lines):
+            columns += ("field",)
         if is_screen(console(err=err)):
-            shown = [row | {"summary": masked(row.get("summary") or "", terms)} for row in shown]
-        else:
-            shown = _without_errors(shown)
-        output.show(shown, ("id", "queue", *columns), session.now, err=err)
+            columns += ("excerpt",)
+            for line in lines:
+                line["excerpt"] = masked(line.get("excerpt") or line.get("summary") or "", terms)
+        output.show(lines, ("id", "queue", *columns), session.now, err=err)
         if more := len(rows) - len(shown):
             tell(f"and {more} more; --dry-run --json lists all")
         tell("")
@@ -235,26 +267,50 @@ def _preview(
         tell("; ".join(f"term {n}: {counted(c, 'task')}" for n, c in enumerate(found.per_term, 1)))
     if found.tasks:
         tell(f"{counted(len(found.tasks), 'task')} to erase:")
-        groups = Counter((task["queue"] or "", task["status"] or "") for task in found.tasks)
-        rows = [{"queue": q, "status": s, "tasks": n} for (q, s), n in sorted(groups.items())]
-        output.show(rows, ("queue", "status", "tasks"), session.now, err=err)
+        groups = Counter(
+            (task["queue"] or "", task["status"] or "", ", ".join(_fields(task)))
+            for task in found.tasks
+        )
+        names = ("queue", "status", "tasks", "fields")
+        rows = [
+            dict(zip(names, (queue, status, count, fields), strict=True))
+            for (queue, status, fields), count in sorted(groups.items())
+        ]
+        output.show(rows, names, session.now, err=err)
         tell("")
         show(found.tasks, "status", "found_in")
+        if terms:
+            tell("To leave a task out, add --keep ID.")
+            tell("")
     else:
         tell("no task to erase")
     if found.others:
         tell(f"{counted(len(found.others), 'task')} kept that {_OTHERS}")
-        show(found.others, "found_in", "summary")
+        show(found.others, "found_in")
     for line in _counts(result, "to erase", "to mask"):
         tell(line)
-    _show_kept(session, output, result, err=err)
+    listed = {task["id"] for task in found.others[:_MOST_SHOWN]}
+    rest = [k for k in result["kept"] if k["kind"] != "doubtful" or k["id"] not in listed]
+    _show_kept(session, output, rest, err=err)
 
 
-def _show_kept(session: CommandSession, output: Output, result: Row, *, err: bool) -> None:
-    if result["kept"]:
+def _show_kept(session: CommandSession, output: Output, kept: list[Row], *, err: bool) -> None:
+    for gap in kept:
+        if gap["kind"] == "unread":
+            click.echo(wrapped(f"not read: {_unread(gap)}", 0, err=err), err=err)
+    if things := [each for each in kept if each["kind"] != "unread"]:
         click.echo(f"\n{wrapped(_KEPT, 0, err=err)}", err=err)
-        output.show(result["kept"], ("kind", "id", "queue", "found_in"), session.now, err=err)
-        click.echo(err=err)
+        output.show(things, ("kind", "id", "queue", "found_in"), session.now, err=err)
+        click.echo("and perhaps more\n" if len(kept) >= _MOST_KEPT else "", err=err)
+
+
+def _unread(gap: Row) -> str:
+    if gap["found_in"] == "queues":
+        return "the queues of which you are no admin. Ask an admin of all queues to erase too."
+    return (
+        f"{counted(gap['tasks'], 'payload')} in {gap['queue']}, such as that of {gap['id']}. A term"
+        " can hide in what is compressed or not UTF-8. To erase such a task, add --id ID."
+    )
 
 
 def _counts(result: Row, erased: str, masked: str) -> list[str]:
@@ -279,10 +335,24 @@ def _question(result: Row) -> str:
 
 
 def _safe(rows: list[Row], terms: Sequence[str]) -> list[Row]:
-    """Mask the terms in names: a queue or a handler may be named after a customer."""
-    names = ("queue", "handler")
-    return [row | {n: masked(row[n], terms) for n in names if row.get(n)} for row in rows]
+    """Mask the terms in names: a queue, a handler or a field may be named after a customer."""
+    return [
+        row
+        | {
+            name: masked(row[name], terms)
+            for name in ("queue", "handler", "field")
+            if row.get(name)
+        }
+        | ({"matches": _safe(row["matches"], terms)} if "matches" in row else {})
+        for row in rows
+    ]
+
+
+def _fields(task: Row) -> list[str]:
+    """Name each field that has a match, or else the part of the task."""
+    return sorted({each.get("field") or each["found_in"] for each in task.get("matches") or [task]})
 
 
 def _without_errors(rows: list[Row]) -> list[Row]:
-    return [{name: row[name] for name in ("id", "queue", "status", "found_in")} for row in rows]
+    names = ("id", "queue", "status", "found_in")
+    return [{name: row[name] for name in names} | {"fields": _fields(row)} for row in rows]

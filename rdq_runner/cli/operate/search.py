@@ -135,6 +135,8 @@ def search(
         else hit | {"summary": masked(hit["summary"], [term])}
         for hit in found.hits
     ]
+    # Output ends up in logs, so it has no excerpts of payloads.
+    hits = [{name: hit[name] for name in hit if name != "matches"} for hit in hits]
     if output.is_table:
         # In a pipe, the released columns keep their places.
         is_plain = on_screen and not output.node and all(hit["kind"] == "task" for hit in hits)

@@ -51,7 +51,7 @@ CELL_CHARACTERS: Final = 200
 # left out, because half a number reads as a wrong number.
 _FREE_TEXT: Final = frozenset(
     {"message", "sample_message", "last_message", "reason", "state_reason", "note", "cause"}
-    | {"answer", "summary"}
+    | {"answer", "summary", "excerpt"}
 )
 _FREE_TEXT_WIDTH: Final = 30
 _ERROR_TYPES: Final = frozenset({"error_type", "error_types", "last_error_type"})

@@ -38,6 +38,10 @@ async def erase(page: Page) -> View:
         task_ids = page.parse("task_ids", lambda listed: [*map(UUID, listed.split())]) or []
         if "preview" not in page.query:
             _check_typed(page, len(task_ids))
+        left_out = set(page.form.getlist("keep"))
+        if left_out - {str(task_id) for task_id in task_ids}:
+            raise Problem(400, "a task to keep is not in the preview", "Nothing was erased.")
+        task_ids = [task_id for task_id in task_ids if str(task_id) not in left_out]
         rows = await unless_slow(page.do(_erasure(task_ids, term, reason=page.get("reason"))))
         if not rows:
             raise _too_much()
@@ -45,7 +49,8 @@ async def erase(page: Page) -> View:
         problem = explained(error)
         title = "Erase a person's data"
         return View("erase.html", title, http_status=problem.status, term=term, problem=problem)
-    return View("erased.html", "The erasure is done", outcome=rows[0])
+    title = "The erasure may be incomplete" if decoded(rows[0]["kept"]) else "The erasure is done"
+    return View("erased.html", title, outcome=rows[0])
 
 
 def _term(page: Page) -> str:

@@ -41,6 +41,18 @@ def test_a_search_of_all_finds_what_an_erasure_takes(api: Api, site: Site) -> No
     assert (row["verb"], row["reason"]) == ("erase", "[erased] asked")
 
 
+def test_it_answers_with_matches_doubts_and_gaps(api: Api, site: Site) -> None:
+    queue, admin = site.queue(), api.client("admin")
+    place, packed = (letter(site, queue, each) for each in (b'{"lat": 52.4711}', b"\x1f\x8b"))
+    asked = {"term": "4711", "queue": queue}
+    match = {"found_in": "payload", "field": "lat", "excerpt": '{"lat": 52.[term]}'}
+    for client, matches in ((admin, [match]), (api.client("inspector"), [])):
+        assert client.post("/v1/search", json=asked).json()["items"][0]["matches"] == matches
+    kept = admin.post("/v1/erase", json={"task_ids": [], "terms": ["4711"]}).json()["kept"]
+    own = [(each["kind"], each["id"], each.get("tasks")) for each in kept if each["queue"] == queue]
+    assert own == [("unread", packed, 1), ("doubtful", place, None)]
+
+
 def test_no_error_log_or_metric_repeats_a_term(api: Api, site: Site) -> None:
     admin, task = api.client("admin"), letter(site, site.queue())
     for terms in (TERM, [f" {TERM}"], [TERM * 20], [TERM] * 11, [f"{TERM}\0"], [{TERM: 1}]):

@@ -43,6 +43,24 @@ def test_an_admin_erases_the_tasks_that_were_shown_and_no_others(console: Api, s
     assert "<b>" not in found.text + preview.text + done.text
 
 
+def test_it_shows_matches_keeps_a_ticked_task_and_names_its_gaps(console: Api, site: Site) -> None:
+    queue, _ = site.queue(), site.queue()
+    ada = visitor(console, "admin", queues=[queue])
+    payloads = (b'{"customer": 4711}', b'{"order": 4711}', b"<i>52.4711", b"\x1f\x8b")
+    _, order, *others = (letter(site, queue, payload) for payload in payloads)
+    second = letter(site, queue, payloads[1])
+    preview = ada.post("/erase", data={"term": "4711"})
+    assert re.search("order: .* customer: .* not read .* no admin.* 1 payload in", words(preview))
+    assert "&lt;i&gt;52.<mark" in preview.text
+    typed = {"number": "3", "reason": "asked"}
+    assert "Nothing was erased" in words(send(ada, preview, "confirm", keep="x", **typed))
+    form = {**fields(preview, "confirm"), **typed, "keep": [order, second]}
+    done = ada.post("/erase/confirm", data=form)
+    assert re.search("may be incomplete .* not read .* Doubtful task", words(done))
+    left = site.value("select array_agg(id::text) from rdq.task where queue = %s", queue)
+    assert {*left} == {order, second, *others}
+
+
 def test_an_empty_search_says_how_long_tasks_are_kept(console: Api, site: Site) -> None:
     queue = site.queue(keep_succeeded="3 days")
     page = visitor(console, "operator", queues=[queue]).get("/search", params={"term": address()})

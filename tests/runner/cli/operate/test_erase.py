@@ -1,7 +1,9 @@
 """``erase`` takes what it has shown, leaves what may be somebody else's, and repeats no term."""
 
+import gzip
 import json
 from contextlib import ExitStack
+from uuid import uuid4
 
 import psycopg
 import pytest
@@ -53,6 +55,28 @@ def test_it_masks_without_a_task_and_names_what_it_cannot_change(
     assert "kim" not in done.output
 
 
+def test_it_names_fields_leaves_a_task_out_and_lists_doubts(rdq: Rdq, dead: Dead) -> None:
+    dead.letters(payload=json.dumps({"customer": 4711, "to": KIM, "card": "secret"}))
+    [order] = dead.letters(payload='{"order": 4711}')
+    [place] = dead.letters(payload='{"latitude": 52.4711}')
+    shown = rdq("erase", "4711", KIM, "--dry-run", exits=3).stdout
+    assert all(field in shown for field in ("customer, to", "order", "latitude"))
+    assert "secret" not in shown + rdq("task", "search", KIM, "--json").output
+    rdq("erase", "4711", "--keep", uuid4(), "--yes", exits=2)
+    rdq("erase", "4711", "--keep", order, "--id", order, "--yes", exits=2)
+    done = rdq("erase", "4711", "--keep", order, "--yes", "--json", exits=8)
+    kept = [(each["kind"], each["id"]) for each in json.loads(done.stdout)["kept"]]
+    assert (kept, dead.count()) == ([("task", str(order)), ("doubtful", str(place))], 2)
+
+
+def test_it_says_which_payloads_it_could_not_read(rdq: Rdq, dead: Dead, db: Connection) -> None:
+    for payload in (gzip.compress(KIM.encode()), KIM.encode("utf-16-le")):
+        db.execute("select rdq.submit('mails', 'h', %s::bytea)", [payload])
+    assert "not read: 2 payloads in mails" in rdq("erase", KIM, "--yes", exits=8).stderr
+    dead.letters(payload=KIM)
+    assert "may be incomplete" in rdq("erase", KIM, "--yes", exits=8).stdout
+
+
 def test_terms_come_from_stdin_as_any_editor_saves_them(rdq: Rdq, dead: Dead) -> None:
     for payload in (KIM, "Zoë Berg", "lee"):
         dead.letters(payload=payload)
@@ -62,13 +86,14 @@ def test_terms_come_from_stdin_as_any_editor_saves_them(rdq: Rdq, dead: Dead) ->
 
 
 def test_at_a_terminal_it_reads_terms_and_then_asks(database: str, dead: Dead) -> None:
-    dead.letters(payload=KIM)
+    dead.letters(payload=f"to={KIM}&n=1")
     dead.letters(message=f"the same as {KIM}")
     with Terminal(database, "erase", "-") as terminal:
         terminal.expect("Ctrl-D")
         terminal.type(f"{KIM}\n\x04y")
         assert terminal.ended() == 0
     assert "Erase 1 task for good?" in terminal.output
+    assert "to=[term]&n=1" in terminal.output
     assert "the same as [term]" in terminal.output
     assert dead.count() == 1
 
@@ -110,7 +135,8 @@ def test_a_role_is_told_what_it_lacks(rdq: Rdq, dead: Dead, db: Connection, data
         finally:
             db.execute(f"grant temporary on database {db.info.dbname} to public")
         assert "may not create temporary tables" in refused
-        done = rdq("erase", KIM, "--yes", "--dsn", dsn)
+        done = rdq("erase", KIM, "--yes", "--dsn", dsn, exits=8)
+    assert "not read: the queues of which you are no admin" in done.stderr
     assert "skipped: 1 task" in done.stdout
     assert (dead.count(), dead.count("mails")) == (0, 1)
 

@@ -1,0 +1,72 @@
+-- Kept: what an erasure has not read, and what still has a term or may have it. An erasure is complete only if this list is empty.
+
+create or replace function rdq._kept_tasks(sieves bytea[], word text, whole text, but_for uuid[], patterns text[]) returns jsonb
+language plpgsql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+begin
+  return to_jsonb(array(
+    with task as not materialized (
+      select t.* from rdq.task t
+      where word is not null and rdq._permitted(t.queue, patterns) and (t.headers ? 'rdq.event') is not true
+        and t.id not in (select unnest(but_for))
+    )
+    select jsonb_build_object('kind', 'unread', 'id', '*', 'queue', null, 'found_in', 'queues')
+    where word is not null and exists (select from rdq.queue q where not rdq._permitted(q.queue, patterns))
+    union all
+    select jsonb_build_object('kind', 'unread', 'id', max(t.id::text), 'queue', t.queue, 'found_in', 'payload', 'tasks', count(*))
+    from task t where rdq._as_text(t.payload) is null group by t.queue
+    union all (
+      select jsonb_build_object('kind', p.kind, 'id', t.id, 'queue', t.queue, 'found_in', p.part)
+      from task t
+      cross join lateral (
+        select case when p.content collate "C" ~ whole then 'task' else 'doubtful' end as kind, p.part
+        from rdq._parts_with(t.id, t.dedupe_key, t.lane, t.headers, t.payload, false, '[]', sieves, word) p
+        order by 1 desc limit 1
+      ) p
+      order by p.kind desc, t.id limit 100
+    )
+  ));
+end
+$$;
+
+comment on function rdq._kept_tasks(bytea[], text, text, uuid[], text[]) is
+'Lists the queues and payloads that cannot be read, and the other tasks that were submitted with a term.';
+
+create or replace function rdq._kept(tasks jsonb, quoting uuid[], sieves bytea[], word text, patterns text[]) returns jsonb
+language sql stable
+as $$
+  select to_jsonb(array(
+    select k.thing
+    from (
+      select to_jsonb(k) - 'content'
+      from (
+        select 'redrive', r.run_id::text collate "C", r.filter ->> 'queue' collate "C", 'patch', r.patch::text collate "C" from rdq.run r
+        union all
+        select 'redrive', e.run_id::text, r.filter ->> 'queue', 'edit', e.edit::text from rdq.run_edit e join rdq.run r using (run_id)
+        union all select 'lane', l.lane_id::text, l.queue, 'lane', l.lane from rdq.lane l
+        union all select 'queue', q.queue, q.queue, 'error_rules', q.error_rules::text from rdq.queue q
+        union all
+        select 'endpoint', e.handler, e.queue, 'settings', concat_ws(E'\n', e.url, e.headers, e.response_rules) from rdq.endpoint e
+        union all select 'queue', s.queue, s.queue, 'stacks', s.content from rdq.stack s
+      ) k (kind, id, queue, found_in, content)
+      where word is not null and rdq._permitted(coalesce(k.queue, ''), patterns) and rdq._has(k.content, sieves, word)
+      union
+      select jsonb_array_elements(tasks)
+      union
+      select jsonb_build_object('kind', 'doubtful', 'id', t.id, 'queue', t.queue, 'found_in', q.part)
+      from rdq.task t, rdq._quoted_in(t.id, sieves, word) q (part)
+      where t.id = any (quoting) and not tasks @> jsonb_build_array(jsonb_build_object('id', t.id))
+      union
+      -- The audit has a copy of each note, reason and filter.
+      select jsonb_build_object('kind', 'audit', 'id', a.id::text, 'queue', a.queue, 'found_in', a.action)
+      from unnest(rdq._entries_to_erase('{}', sieves, word, patterns)) e (id) join rdq.audit a using (id)
+    ) k (thing)
+    order by array_position('{unread, redrive, lane, queue, endpoint, task, doubtful}', k.thing ->> 'kind'), k.thing ->> 'id' collate "C"
+    limit 100
+  ))
+$$;
+
+comment on function rdq._kept(jsonb, uuid[], bytea[], text, text[]) is 'Adds to _kept_tasks() what masking has left, with doubts last.';
