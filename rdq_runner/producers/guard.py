@@ -22,7 +22,8 @@ from typing import Any, Final, ParamSpec, TypeVar, Unpack, cast
 from uuid import UUID
 
 from rdq_runner.producers.connections import async_sender, sender
-from rdq_runner.producers.submit import NewCall, Payload, Submission, TaskOptions, check_names
+from rdq_runner.producers.guarded_work import GuardedWork, check_route
+from rdq_runner.producers.submit import NewCall, Payload, TaskOptions, check_names
 from rdq_runner.tasks.http_errors import with_responses
 from rdq_runner.tasks.outcomes import ErrorClass, Failure, describe, strictest
 from rdq_runner.text.logs import say
@@ -73,6 +74,9 @@ def guard(
     After ``with guard(…) as state``, ``state.handed`` is None or a `Handed`. ``KeyboardInterrupt``,
     ``SystemExit`` and ``CancelledError`` pass through, and submit nothing.
 
+    A handler may call the same guarded code. If a running task stands for the same work, the
+    exception passes through, so that its attempt fails.
+
     :param connection: as for `submit`. With a connection or session, the task becomes part of its
         open transaction. With a pool, it is committed at once.
     :param payload: the payload of the task; it is encoded before the block can change it.
@@ -80,19 +84,21 @@ def guard(
     :param http_errors: as for a handler, let an HTTP error's status decide its class, obey its
         request to wait, and keep its body.
     :param options: options of the task, as for `submit`; its `error` is the exception.
-    :raises TypeError, ValueError: as `submit`, before the block runs.
+    :raises TypeError, ValueError: as `submit`, or for an invalid name; before the block runs.
     :raises Exception: if the task could not be submitted. The exception of the block is its
         ``__context__``.
     """
     sender(connection)  # refuses a wrong one before anything has failed
-    submission = Submission(queue, handler, payload, options)
+    submission = GuardedWork(queue, handler, payload, options)
     state = Guard()
     try:
         yield state
     except Exception as error:
+        if submission.belongs_to_attempt():
+            raise
         failure = _described(error, http_errors)
         state.handed = _submit_failed(connection, submission, error, failure)
-        if reraise:
+        if reraise or not state.handed:
             raise
 
 
@@ -109,14 +115,16 @@ async def guard_async(
 ) -> AsyncIterator[Guard]:
     """Guard an ``async with`` block like `guard`, on an asynchronous connection."""
     async_sender(connection)
-    submission = Submission(queue, handler, payload, options)
+    submission = GuardedWork(queue, handler, payload, options)
     state = Guard()
     try:
         yield state
     except Exception as error:
+        if submission.belongs_to_attempt():
+            raise
         failure = _described(error, http_errors)
         state.handed = await _submit_failed_async(connection, submission, error, failure)
-        if reraise:
+        if reraise or not state.handed:
             raise
 
 
@@ -147,6 +155,8 @@ def guarded(
     It also calls again after an AMBIGUOUS failure, whatever the queue's ``ambiguous_attempts``. Use
     ``attempts=1`` or `guard` for work that must not be repeated.
 
+    In the handler of the same work, the first exception passes through, and the queue retries.
+
     :param connection: as for `submit`. With a connection or session, the task becomes part of its
         open transaction. With a pool, it is committed at once.
     :param task: is called with the arguments of the call, and returns a dictionary with the
@@ -158,11 +168,12 @@ def guarded(
         `Handed`.
     :param http_errors: as for `guard`. After such an error the task is submitted without further
         calls, because the service may have asked to wait.
-    :raises ValueError: if `attempts` or `delay` is out of range.
+    :raises ValueError: if `attempts` or `delay` is out of range, or a name is invalid.
     :raises Exception: if the task could not be submitted. The exception of the function is its
         ``__context__``.
     """
     sender(connection)  # refuses a wrong one before anything has failed
+    check_route(queue, handler)
     _Retries(attempts, delay)
 
     def decorate(function: Callable[P, R]) -> Callable[P, R | Handed]:
@@ -177,11 +188,13 @@ def guarded(
                 try:
                     return function(*args, **kwargs)
                 except Exception as error:
+                    if submission.belongs_to_attempt():
+                        raise
                     failure = retries.weighed(_described(error, http_errors))
                     pause = retries.pause_after(failure)
                     if pause is None:
                         handed = _submit_failed(connection, submission, error, failure)
-                        if reraise:
+                        if reraise or not handed:
                             raise
                         return handed
                 time.sleep(pause)
@@ -204,6 +217,7 @@ def guarded_async(
 ) -> Callable[[Callable[P, Awaitable[R]]], Callable[P, Coroutine[Any, Any, R | Handed]]]:
     """Decorate a coroutine function like `guarded`, with an asynchronous connection."""
     async_sender(connection)
+    check_route(queue, handler)
     _Retries(attempts, delay)
 
     def decorate(
@@ -220,11 +234,13 @@ def guarded_async(
                 try:
                     return await function(*args, **kwargs)
                 except Exception as error:
+                    if submission.belongs_to_attempt():
+                        raise
                     failure = retries.weighed(_described(error, http_errors))
                     pause = retries.pause_after(failure)
                     if pause is None:
                         handed = await _submit_failed_async(connection, submission, error, failure)
-                        if reraise:
+                        if reraise or not handed:
                             raise
                         return handed
                 await asyncio.sleep(pause)
@@ -272,26 +288,26 @@ def _described(error: Exception, http_errors: bool) -> Failure:
     return with_responses(failure, error, {}, {}) if http_errors else failure
 
 
-def _submission(queue: str, handler: str, call: NewCall) -> Submission:
+def _submission(queue: str, handler: str, call: NewCall) -> GuardedWork:
     check_names(call, NewCall)
     options = {name: value for name, value in call.items() if name != "payload"}
-    return Submission(queue, handler, call["payload"], cast(TaskOptions, options))
+    return GuardedWork(queue, handler, call["payload"], cast(TaskOptions, options))
 
 
 def _submit_failed(
-    connection: object, submission: Submission, error: Exception, failure: Failure
-) -> Handed:
-    submission.brought_by(failure)
+    connection: object, submission: GuardedWork, error: Exception, failure: Failure
+) -> Handed | None:
     with _explained():
-        return _logged(submission, failure, Handed(submission.send(connection), error))
+        task_id = submission.hand_over(connection, failure)
+    return _logged(submission, failure, Handed(task_id, error)) if task_id else None
 
 
 async def _submit_failed_async(
-    connection: object, submission: Submission, error: Exception, failure: Failure
-) -> Handed:
-    submission.brought_by(failure)
+    connection: object, submission: GuardedWork, error: Exception, failure: Failure
+) -> Handed | None:
     with _explained():
-        return _logged(submission, failure, Handed(await submission.send_async(connection), error))
+        task_id = await submission.hand_over_async(connection, failure)
+    return _logged(submission, failure, Handed(task_id, error)) if task_id else None
 
 
 @contextmanager
@@ -310,7 +326,7 @@ def _explained() -> Iterator[None]:
         raise
 
 
-def _logged(submission: Submission, failure: Failure, handed: Handed) -> Handed:
+def _logged(submission: GuardedWork, failure: Failure, handed: Handed) -> Handed:
     say(
         logging.WARNING,
         "failure handed over",  # released: log filters match it

@@ -23,7 +23,7 @@ from rdq_runner.database.functions import SUBMIT, SUBMIT_MANY, SUBMIT_PLAIN
 from rdq_runner.producers import tracing
 from rdq_runner.producers.connections import Rows, Statement, send, send_async
 from rdq_runner.tasks import payload_types
-from rdq_runner.tasks.outcomes import Failure, describe
+from rdq_runner.tasks.outcomes import describe
 from rdq_runner.text import storable
 
 
@@ -185,7 +185,7 @@ class Submission:
     """
 
     def __init__(self, queue: str, handler: str, payload: Payload, options: TaskOptions) -> None:
-        self.queue = queue = _text("queue", queue)
+        self.queue = queue = as_text("queue", queue)
         self.handler = handler
         check_names(options, TaskOptions)
         self._fields = fields = _fields(handler=handler, payload=payload, **options)
@@ -196,21 +196,23 @@ class Submission:
             "error": _written(fields["error"]),
         }
 
-    def brought_by(self, failure: Failure) -> None:
-        """Set the failure that becomes attempt 1."""
-        self._parameters["error"] = _written(failure.document())
-
     def send(self, connection: object) -> UUID:
         """Submit in the connection's transaction; return the task's id."""
-        with tracing.sending(self.queue, [self._fields]) as ids:
-            ids += _ids(send(connection, self._statement()))
-        return ids[0]
+        return self._send(connection)[0]
 
     async def send_async(self, connection: object) -> UUID:
         """Submit in the connection's transaction; return the task's id."""
+        return (await self._send_async(connection))[0]
+
+    def _send(self, connection: object) -> list[UUID]:
+        with tracing.sending(self.queue, [self._fields]) as ids:
+            ids += _ids(send(connection, self._statement()))
+        return ids
+
+    async def _send_async(self, connection: object) -> list[UUID]:
         with tracing.sending(self.queue, [self._fields]) as ids:
             ids += _ids(await send_async(connection, self._statement()))
-        return ids[0]
+        return ids
 
     def _statement(self) -> Statement:
         # The headers are written again, because tracing may have added some.
@@ -234,7 +236,7 @@ def check_names(given: object, shape: Any) -> None:
 
 
 def _ids(rows: Rows) -> list[UUID]:
-    return [UUID(bytes=bytes(task_id)) for (task_id,) in rows]
+    return [UUID(bytes=bytes(task_id)) for (task_id,) in rows if task_id is not None]
 
 
 def _items(tasks: Iterable[NewTask]) -> list[dict[str, Any]]:
@@ -263,7 +265,7 @@ def _items(tasks: Iterable[NewTask]) -> list[dict[str, Any]]:
 
 def _many(queue: str, items: list[dict[str, Any]]) -> Statement:
     """Return a statement that submits tasks."""
-    queue = _text("queue", queue)
+    queue = as_text("queue", queue)
     if all(map(_is_plain, items)):
         names = {"handlers": "handler", "payloads": "payload", "content_types": "content_type"}
         arrays = {array: [item[name] for item in items] for array, name in names.items()}
@@ -305,18 +307,18 @@ def _fields(
     """
     content, natural_type = encoded(payload)
     return {
-        "handler": _text("handler", handler),
+        "handler": as_text("handler", handler),
         "payload": content,
         "content_type": natural_type if content_type is None else content_type,
         "headers": None if headers is None else _headers(headers),
         "run_at": _time("run_at", run_at if delay is None else _after(delay, run_at)),
         "give_up_at": _time("give_up_at", give_up_at),
         "max_attempts": max_attempts,
-        "dedupe_key": _text("dedupe_key", dedupe_key),
-        "handler_version": _text("handler_version", handler_version),
+        "dedupe_key": as_text("dedupe_key", dedupe_key),
+        "handler_version": as_text("handler_version", handler_version),
         "error": _failure(error),
         "task_id": None if task_id is None else str(task_id),
-        "lane": _text("lane", lane),
+        "lane": as_text("lane", lane),
     }
 
 
@@ -359,7 +361,7 @@ def _for_json(value: object) -> object:
     )
 
 
-def _text(name: str, value: object) -> Any:
+def as_text(name: str, value: object) -> Any:
     """Return a `Name` as text, and None as it is. Drivers would send it with a type of its own."""
     match value:
         case None | str():
@@ -378,7 +380,7 @@ def _headers(headers: Mapping[str, Name]) -> dict[str, str]:
         given = dict(headers)
     except (TypeError, ValueError):
         raise TypeError(f"headers is of type {type(headers).__name__}; give a dict") from None
-    return {name: _text(f"headers[{name!r}]", value) for name, value in given.items()}
+    return {name: as_text(f"headers[{name!r}]", value) for name, value in given.items()}
 
 
 def _after(delay: object, run_at: datetime | None) -> datetime:

@@ -10,6 +10,8 @@ from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial, update_wrapper
 
+from rdq_runner.tasks.running import Running
+from rdq_runner.tasks.task import Task
 from rdq_runner.text.logs import say
 
 # How many forks have led to this process. Asking for its id would be two system calls an attempt.
@@ -39,26 +41,26 @@ class Fence:
             _end_fork(error)
 
 
-def call(function: Callable[..., object], *arguments: object) -> None:
+def call(function: Callable[..., object], task: Task, *arguments: object) -> None:
     """Call a plain function, and wait for a future that it returns.
 
     :raises TypeError: it returned work that cannot be run here, such as a coroutine.
     """
-    with Fence():
-        answer = function(*arguments)
-    while isinstance(answer, Future):
-        answer = answer.result()
+    with Fence(), Running(task):
+        answer = function(task, *arguments)
+        while isinstance(answer, Future):
+            answer = answer.result()
     if answer is not None and (inspect.isawaitable(answer) or _is_generator(answer)):
         raise _not_run(answer)
 
 
-async def call_async(function: Callable[..., object], *arguments: object) -> None:
+async def call_async(function: Callable[..., object], task: Task, *arguments: object) -> None:
     """Call an async function, and wait for any awaitable or future that it returns.
 
     :raises TypeError: it returned a generator.
     """
-    with Fence():
-        answer = function(*arguments)
+    with Fence(), Running(task):
+        answer = function(task, *arguments)
         while answer is not None and (isinstance(answer, Future) or inspect.isawaitable(answer)):
             awaited = asyncio.wrap_future(answer) if isinstance(answer, Future) else answer
             answer = await awaited

@@ -2,7 +2,6 @@
 
 import importlib
 import inspect
-import re
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
@@ -24,6 +23,7 @@ from rdq_runner.producers.methods import Producer, QueuedHandler, without_queue
 from rdq_runner.producers.submit import Payload
 from rdq_runner.tasks.events import DeadEvent, Event, as_handler
 from rdq_runner.tasks.hooks import Hook, name_of
+from rdq_runner.tasks.names import NAME, check_name
 from rdq_runner.tasks.outcomes import ErrorClass
 from rdq_runner.tasks.payload_types import with_payload
 from rdq_runner.tasks.task import Task
@@ -41,7 +41,6 @@ P = ParamSpec("P")
 R = TypeVar("R")
 T = TypeVar("T")
 
-_NAME: Final = re.compile(r"[a-z0-9][a-z0-9._-]{0,239}")
 # Ten years, as in SQL. Python limits how long a thread can wait for a lock.
 _LONGEST_TIMEOUT_SECONDS: Final = 315_576_000
 
@@ -233,12 +232,8 @@ class Handlers(Mapping[str, Handler]):
         """
         if callable(name):
             raise TypeError('a handler needs a name: write @handlers.handler("name")')
-        if not _NAME.fullmatch(name):
-            raise ValueError(
-                f"{name!r} is not the name of a handler: 1 to 240 of a-z, 0-9, dot, underscore and"
-                " hyphen, beginning with a letter or a digit"
-            )
-        if queue is not None and not (isinstance(queue, str) and _NAME.fullmatch(queue)):
+        check_name("handler", name)
+        if queue is not None and not (isinstance(queue, str) and NAME.fullmatch(queue)):
             raise ValueError(f"handler {name!r}: {queue!r} is not the name of a queue")
         if not isinstance(http_errors, bool | Mapping):
             raise TypeError(f"handler {name!r}: http_errors must be True, False or a dict")

@@ -103,7 +103,11 @@ func (c *claim) run(handle handler, timeout time.Duration, tell func(event)) {
 		tell(e)
 	}()
 	task := c.task
-	err = catching(ctx, func(ctx context.Context) error { return handle(ctx, &task) })
+	err = catching(ctx, func(ctx context.Context) error {
+		ctx, end := markRunning(ctx, &task)
+		defer end()
+		return handle(ctx, &task)
+	})
 }
 
 // untimed returns a context that has the values of ctx, and ends with it, unless for the timeout.

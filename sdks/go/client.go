@@ -14,7 +14,7 @@ import (
 )
 
 const submitSQL = `
-	select h.task_id::text, h.outcome
+	select coalesce(h.task_id::text, ''), h.outcome
 	from jsonb_to_record(coalesce($5::text::jsonb, '{}')) as o (
 	  headers jsonb, run_at timestamptz, delay float8, give_up_at timestamptz, max_attempts integer, dedupe_key text,
 	  handler_version text, task_id uuid, lane text, error jsonb
@@ -92,10 +92,13 @@ func (c *Client[Tx]) SubmitManyTx(ctx context.Context, tx Tx, tasks []Submission
 // Without an error, the work is done or stored, and a consumer may acknowledge its message. Derive
 // [SubmitOpts.ID] from the message, so that a redelivery makes no second task. If ctx has ended,
 // nothing is submitted.
+//
+// A handler may call the same guarded code, with its context. If a running task stands for the same
+// work, Guard returns the error of the work, so that the attempt fails.
 func (c *Client[Tx]) Guard(
 	ctx context.Context, payload Payload, opts *SubmitOpts, work func(context.Context) error,
 ) (*Submitted, error) {
-	task, err := c.config.encode(ctx, payload, opts)
+	task, err := c.config.encodeGuarded(ctx, payload, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +110,7 @@ func (c *Client[Tx]) Guard(
 func (c *Client[Tx]) GuardTx(
 	ctx context.Context, tx Tx, payload Payload, opts *SubmitOpts, work func(context.Context) error,
 ) (*Submitted, error) {
-	task, err := c.config.encode(ctx, payload, opts)
+	task, err := c.config.encodeGuarded(ctx, payload, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -141,13 +144,19 @@ func (c *Client[Tx]) Envelope(ctx context.Context, id string) (*Envelope, error)
 }
 
 func (c *Client[Tx]) handOver(ctx context.Context, db query, task encoded, failed error) (*Submitted, error) {
-	if failed == nil {
-		return nil, nil
+	if failed == nil || task.belongsToAttempt(ctx) {
+		return nil, failed
 	}
 	failure := describe(failed)
+	failure.UnlessRunning = true
 	submitted, err := task.submit(ctx, db, failure.encode())
 	if err != nil {
 		return nil, errors.Join(err, failed)
+	}
+	// A dedupe key may have joined the work to the caller's own task.
+	if submitted.Outcome == "running" ||
+		submitted.Outcome == OutcomeJoined && mayWorkFor(ctx, func(r *runningTask) bool { return r.ID == submitted.ID }) {
+		return nil, failed
 	}
 	// Only the type, because a message may quote the payload.
 	cmp.Or(c.config.Logger, slog.Default()).WarnContext(ctx, "rdq: handed a failure over",

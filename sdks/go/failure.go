@@ -61,9 +61,10 @@ func Describe(err error) Failure { return describe(err).Failure }
 // described is a failure as rdq.report takes it.
 type described struct {
 	Failure
-	Chains       [][]link `json:"chains,omitzero"`
-	Seconds      float64  `json:"retry_after,omitzero"`
-	StillRunning bool     `json:"still_running"`
+	Chains        [][]link `json:"chains,omitzero"`
+	Seconds       float64  `json:"retry_after,omitzero"`
+	StillRunning  bool     `json:"still_running"`
+	UnlessRunning bool     `json:"unless_running,omitzero"`
 }
 
 func describe(err error) (failure described) {

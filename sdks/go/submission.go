@@ -79,12 +79,31 @@ const (
 // encoded is a task as the database takes it.
 type encoded struct {
 	queue, handler, contentType string
+	id, lane                    string // as in the options
 	payload                     []byte
 	options                     *string // JSON; without it, the database takes a faster path
 }
 
 func (c *Config) encode(ctx context.Context, payload Payload, given *SubmitOpts) (encoded, error) {
 	return c.encodeAt(ctx, payload, given, repeats{}, 0)
+}
+
+// encodeGuarded also refuses names that the database would refuse only at the first failure.
+func (c *Config) encodeGuarded(ctx context.Context, payload Payload, given *SubmitOpts) (encoded, error) {
+	opts := *cmp.Or(given, &SubmitOpts{})
+	if r := currentTask(ctx); r != nil {
+		opts.Headers = maps.Collect(maps.All(opts.Headers))
+		opts.Headers[handedByHeader] = r.lineage()
+	}
+	task, err := c.encode(ctx, payload, &opts)
+	return task, cmp.Or(err, checkName("queue", task.queue), checkName("kind", task.handler))
+}
+
+func checkName(what, name string) error {
+	if !validName.MatchString(name) {
+		return invalid("no task can have the %s %q: use up to 240 of a-z 0-9 . _ -, first a letter or digit", what, name)
+	}
+	return nil
 }
 
 // encodeAt encodes the task at an index of a batch.
@@ -112,7 +131,7 @@ func (c *Config) encodeAt(ctx context.Context, payload Payload, given *SubmitOpt
 			return task, fmt.Errorf("rdq: encode the payload: %w", err)
 		}
 	}
-	task.handler = payload.Kind()
+	task.handler, task.id, task.lane = payload.Kind(), opts.ID, opts.Lane
 	if c.InjectHeaders != nil {
 		headers := map[string]string{}
 		c.InjectHeaders(ctx, headers)

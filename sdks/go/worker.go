@@ -92,8 +92,8 @@ func NewWorker(pool *pgxpool.Pool, config *WorkerConfig) (*Worker, error) {
 
 	handlers := map[string]handler{}
 	for kind, handle := range c.Handlers.byKind {
-		if !validName.MatchString(kind) {
-			return nil, invalid("no task can have the kind %q: use up to 240 of a-z 0-9 . _ -, first a letter or digit", kind)
+		if err := checkName("kind", kind); err != nil {
+			return nil, err
 		}
 		for _, around := range slices.Backward(c.Middleware) {
 			inner := handle

@@ -115,7 +115,7 @@ begin
     end)
     from (
       select k.key, rdq._clip_stack(c.content) as clipped
-      from unnest('{type,message,stack,cause,class,at,retry_after,hold_lane,still_running,detail,chains}'::text[]) k (key)
+      from unnest('{type,message,stack,cause,class,at,retry_after,hold_lane,still_running,unless_running,detail,chains}'::text[]) k (key)
       cross join lateral (select case when k.key not in ('detail', 'chains') then failure ->> k.key end as content offset 0) c
       where failure ? k.key
     ) f

@@ -1,6 +1,8 @@
 import { call, codeOf, isPool, type Queryable, survivePoolErrors } from "./database.js";
 import { type Envelope, parseEnvelope } from "./envelope.js";
 import { describeFailure, once } from "./failure.js";
+import { checkName } from "./names.js";
+import { belongsToAttempt, isRunning, lineage } from "./running.js";
 import type { TaskType } from "./task.js";
 
 /** The options of a client. */
@@ -137,6 +139,9 @@ export class Rdq {
    * In a transaction, the work runs in a savepoint, so a failure undoes its writes and leaves the transaction usable. Run
    * one guard at a time there, and acknowledge after your commit.
    *
+   * A handler may call the same guarded code. If a running task stands for the same work, this rejects with the error of
+   * the work, so that the attempt fails.
+   *
    * @returns the task, or undefined if the work has succeeded
    */
   async guard<T>(
@@ -145,20 +150,28 @@ export class Rdq {
     work: (payload: T) => unknown,
     options: Omit<SubmitOptions, "error"> = {},
   ): Promise<Submitted | undefined> {
+    checkName("queue", type.queue);
+    checkName("handler", type.handler);
     // First, because the work may change the payload.
-    const task = this.#encode(type, payload, options);
+    const task = this.#encode(type, payload, { ...options, headers: { ...options.headers, ...lineage() } });
     const hasSavepoint = await this.#savepoint();
     let failure;
     try {
       await work(payload);
     } catch (error) {
-      failure = describeFailure(error);
+      failure = { error };
     }
     if (hasSavepoint) {
       if (failure) await this.#db.query("rollback to savepoint rdq_guard", []);
       await this.#db.query("release savepoint rdq_guard", []);
     }
-    return failure && this.#submit(type, { ...task, options: { ...task.options, error: failure } });
+    if (!failure) return undefined;
+    if (belongsToAttempt(type, Buffer.from(task.payload, "base64"), options)) throw failure.error;
+    task.options.error = { ...describeFailure(failure.error), unless_running: true };
+    const submitted = await this.#submit(type, task);
+    // There is no id if the work runs elsewhere. And a dedupe key may have joined it to the caller's own task.
+    if (!submitted.id || (submitted.outcome === "joined" && isRunning(submitted.id))) throw failure.error;
+    return submitted;
   }
 
   /** Returns a task with its history. This needs the capability `viewer`, and the payload needs `inspector`. */

@@ -387,3 +387,15 @@ def test_a_refusal_does_not_hide_that_an_earlier_call_may_have_had_its_effect(
 
     [attempt] = tasks.history(charge().task_id)
     assert attempt.error_class == error_class
+
+
+@pytest.mark.parametrize("names", [("q", "Charge"), ("my queue", "h"), ("q", "h\n"), ("q", None)])
+def test_a_wrong_name_is_refused_at_once_without_a_connection(names: tuple[Any, Any]) -> None:
+    def opener() -> None:
+        pytest.fail("it has connected")
+
+    with pytest.raises(ValueError, match="is not the name of a"), guard(opener, *names, "x"):
+        pytest.fail("the block has run")
+    for decorator in (guarded, guarded_async):
+        with pytest.raises(ValueError, match="is not the name of a"):
+            decorator(opener, *names, task=payload)

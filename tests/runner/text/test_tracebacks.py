@@ -9,6 +9,7 @@ import pytest
 
 from rdq_runner.tasks.calls import call
 from rdq_runner.tasks.outcomes import describe
+from rdq_runner.testing import make_task
 from rdq_runner.text import storable, tracebacks
 
 
@@ -85,7 +86,7 @@ def misspelt_module() -> None:
     from collections import OrderedDictt  # type: ignore[attr-defined]  # noqa: F401
 
 
-def without_message() -> None:
+def without_message(*_: object) -> None:
     raise ValueError
 
 
@@ -170,7 +171,7 @@ def test_an_exception_that_was_never_raised_has_no_frames() -> None:
 
 
 def test_the_frame_that_calls_a_handler_is_left_out() -> None:
-    stack = tracebacks.stack(caught(partial(call, without_message)))
+    stack = tracebacks.stack(caught(partial(call, without_message, make_task(""))))
     assert re.findall(r", in (\w+)", stack) == ["caught", "without_message"]
 
 

@@ -2,6 +2,7 @@ import { setImmediate } from "node:timers/promises";
 import { call, isPool, type Queryable } from "../database.js";
 import { CancelledError } from "../errors.js";
 import { causes, describeFailure, type Failure } from "../failure.js";
+import { whileRunning } from "../running.js";
 import type { Task, TaskContext } from "../task.js";
 import { now } from "./alarm.js";
 import type { Settings } from "./settings.js";
@@ -111,7 +112,7 @@ export class Attempt {
       this.#startClock();
     }
     try {
-      await body(this.task, new Context(this), this);
+      await whileRunning(this.task, () => body(this.task, new Context(this), this));
       this.#checkClock();
       // Many handlers answer an abort by returning, with their work half done.
       this.end(this.#completing ? undefined : this.#wasInterrupted() ? CANCELLED : SUCCEEDED);

@@ -1,6 +1,7 @@
 import type pg from "pg";
 import { survivePoolErrors } from "../database.js";
 import { PermanentError } from "../errors.js";
+import { checkName } from "../names.js";
 import type { Handler, Middleware, Task, TaskType, TransactionalHandler } from "../task.js";
 import type { Body } from "./attempt.js";
 import { Exchanger } from "./exchanger.js";
@@ -101,11 +102,7 @@ export class Worker {
   #register({ queue, handler: name }: { queue: string; handler: string }, handler: unknown, body: Body): this {
     this.#requireIdle();
     const bodies = this.#bodies.get(queue) ?? new Map<string, Body>();
-    if (!/^[a-z0-9][a-z0-9._-]{0,239}$/.test(name)) {
-      throw new RangeError(
-        `no task can name the handler "${name}": use up to 240 of a-z 0-9 . _ -, first a letter or digit`,
-      );
-    }
+    checkName("handler", name);
     if (typeof handler !== "function") throw new TypeError(`the handler ${name} is no function`);
     if (bodies.has(name)) throw new Error(`the queue ${queue} has a handler ${name} already`);
     this.#bodies.set(queue, bodies.set(name, body));

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from sqlalchemy import text
 from sqlalchemy.orm import Session
 
-from rdq_runner import Handlers
+from rdq_runner import Handlers, guard
 
 handlers = Handlers()
 
@@ -50,3 +50,9 @@ async def book_async(task, connection):
 def enter(task, session):
     session.execute(text(task.text))
     session.commit()
+
+
+@handlers.handler("guarded", transactional=True)
+def guarded(task, connection):
+    with guard(connection, "q", "guarded", task.text, task_id=task.id):
+        raise ConnectionRefusedError

@@ -112,3 +112,8 @@ def test_a_payload_that_the_role_cannot_see_whole_is_refused(
     dsn = make_conninfo(database, options="-c role=pg_monitor")
     done = rdq("dlq", "run", task_id, *HANDLERS, "--dsn", dsn, exits=1)
     assert (said in done.stderr, done.stdout) == (True, "")
+
+
+def test_a_guard_does_not_hide_the_failure(rdq, bury):
+    said = rdq("dlq", "run", bury("guarded", "x"), *HANDLERS, exits=7).stderr
+    assert "ConnectionRefusedError" in said

@@ -101,9 +101,9 @@ public final class NewTask {
     boolean raw = type.payloadType() == byte[].class;
     String contentType = Objects.toString(all.remove("content_type"), raw ? null : "application/json");
     return new Encoded(type, raw ? ((byte[]) payload).clone() : codec.encode(payload), contentType,
-        all.isEmpty() ? null : Json.write(all));
+        all.isEmpty() ? null : Json.write(all), (UUID) all.get("task_id"), (String) all.get("lane"));
   }
 
-  /** A task as the database takes it. The content type and the JSON of the options may be null. */
-  record Encoded(TaskType<?> type, byte[] payload, String contentType, String options) {}
+  /** A task as the database takes it. The options are JSON. All but the type and the payload may be null. */
+  record Encoded(TaskType<?> type, byte[] payload, String contentType, String options, UUID id, String lane) {}
 }

@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.lang.reflect.UndeclaredThrowableException;
 import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
@@ -15,6 +16,7 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.UUID;
 import java.util.function.Consumer;
+import java.util.function.Function;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
 import org.slf4j.Logger;
@@ -23,7 +25,9 @@ import rdq.NewTask.Encoded;
 import rdq.internal.Borrowed;
 import rdq.internal.Failure;
 import rdq.internal.Json;
+import rdq.internal.Names;
 import rdq.internal.Repeats;
+import rdq.internal.Running;
 import rdq.internal.Sql;
 
 /**
@@ -144,7 +148,7 @@ public final class Rdq {
    * because the error may doom the current transaction.
    */
   public Submitted handOver(NewTask task, Throwable error) {
-    return alone(handingOver(encode(task), error));
+    return alone(handingOver(encode(task), Failure.of(error)));
   }
 
   /**
@@ -152,12 +156,15 @@ public final class Rdq {
    * stored, and a consumer may acknowledge its message. Derive the task's {@linkplain NewTask#id id} from the message,
    * so that a redelivery makes no second task.
    *
+   * <p>A handler may call the same guarded code. If a running task stands for the same work, this throws the exception of
+   * the work, so that the attempt fails. A checked one is the cause of an {@link UndeclaredThrowableException}.
+   *
    * @return the task, or nothing if the work has succeeded
    * @throws InterruptedException if the work was interrupted; like an {@link Error}, that submits nothing
    */
   public Optional<Submitted> guard(NewTask task, Work work) throws InterruptedException {
-    Encoded encoded = encode(task);
-    return failureOf(work).map(error -> alone(handingOver(encoded, error)));
+    Encoded encoded = encodeGuarded(task);
+    return failureOf(work).map(error -> handOverOrThrow(encoded, error, this::alone));
   }
 
   /**
@@ -168,7 +175,7 @@ public final class Rdq {
    * @throws InterruptedException if the work was interrupted; like an {@link Error}, that submits nothing
    */
   public Optional<Submitted> guard(Connection connection, NewTask task, Work work) throws InterruptedException {
-    Encoded encoded = encode(task);
+    Encoded encoded = encodeGuarded(task);
     Savepoint savepoint = on(connection, c -> c.getAutoCommit() ? null : c.setSavepoint());
     Optional<Exception> failure = failureOf(work);
     if (savepoint != null) {
@@ -180,7 +187,7 @@ public final class Rdq {
         return null;
       });
     }
-    return failure.map(error -> on(connection, handingOver(encoded, error)));
+    return failure.map(error -> handOverOrThrow(encoded, error, call -> on(connection, call)));
   }
 
   /** Returns a task with its history. This needs the capability {@code viewer}, and the payload {@code inspector}. */
@@ -191,6 +198,25 @@ public final class Rdq {
 
   private Encoded encode(NewTask task) {
     return task.encode(codec, tracing, new Repeats());
+  }
+
+  private Encoded encodeGuarded(NewTask task) {
+    Encoded encoded = encode(Running.lineage().map(routes -> task.header(Running.HANDED_BY, routes)).orElse(task));
+    Names.check(encoded.type());
+    return encoded;
+  }
+
+  private Submitted handOverOrThrow(Encoded task, Exception error, Function<Sql.Call<Connection, Submitted>, Submitted> send) {
+    if (!Running.owns(task.type(), task.id(), task.lane(), task.payload(), codec)) {
+      Map<String, Object> failure = Failure.of(error);
+      failure.put("unless_running", true);
+      Submitted submitted = send.apply(handingOver(task, failure));
+      // A dedupe key may have joined the work to the caller's own task.
+      if (submitted != null && !(submitted.outcome() == Submitted.Outcome.JOINED && Running.has(submitted.id()))) {
+        return submitted;
+      }
+    }
+    throw error instanceof RuntimeException unchecked ? unchecked : new UndeclaredThrowableException(error);
   }
 
   private static Optional<Exception> failureOf(Work work) throws InterruptedException {
@@ -204,12 +230,13 @@ public final class Rdq {
     }
   }
 
-  private static Sql.Call<Connection, Submitted> handingOver(Encoded task, Throwable error) {
-    Map<String, Object> failure = Failure.of(error);
+  private static Sql.Call<Connection, Submitted> handingOver(Encoded task, Map<String, Object> failure) {
     return connection -> {
       Submitted submitted = submitting(task, Json.write(failure)).apply(connection);
-      // Only the type, because a message may quote the payload.
-      LOG.warn("Handed a {} over to task {} in {}", failure.get("type"), submitted.id(), task.type().queue());
+      if (submitted != null) {
+        // Only the type, because a message may quote the payload.
+        LOG.warn("Handed a {} over to task {} in {}", failure.get("type"), submitted.id(), task.type().queue());
+      }
       return submitted;
     };
   }
@@ -236,9 +263,11 @@ public final class Rdq {
         plain ? null : all.stream().map(Encoded::options).toArray(String[]::new));
   }
 
+  /** Returns null if a guard's work is running. */
   private static Submitted submitted(ResultSet row) throws SQLException {
     String outcome = row.getString("outcome").toUpperCase(Locale.ROOT);
-    return new Submitted(row.getObject("task_id", UUID.class), Submitted.Outcome.valueOf(outcome));
+    UUID id = row.getObject("task_id", UUID.class);
+    return id == null ? null : new Submitted(id, Submitted.Outcome.valueOf(outcome));
   }
 
   private <T> T joined(Sql.Call<Connection, T> call) {

@@ -24,6 +24,7 @@ import rdq.Rdq;
 import rdq.RdqException;
 import rdq.TaskType;
 import rdq.internal.Json;
+import rdq.internal.Names;
 
 /**
  * Hands a Kafka record whose listener has failed over to rdq, in place of a retry topic. The listener moves on, and the
@@ -53,7 +54,7 @@ public final class RdqRecoverer implements ConsumerRecordRecoverer {
   /** Makes every failed record a task of this type. */
   public RdqRecoverer(Rdq rdq, TaskType<?> type) {
     this(rdq, record -> type);
-    Objects.requireNonNull(type, "type");
+    Names.check(Objects.requireNonNull(type, "type"));
   }
 
   /** Lets a function choose the type of each record, for example by its topic. */

@@ -8,6 +8,7 @@ import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import rdq.Rdq;
+import rdq.internal.Running;
 
 /** Gives each attempt a thread and a timeout. It never uses the database, so timeouts also work in an outage. */
 final class Dispatcher implements AutoCloseable {
@@ -50,8 +51,11 @@ final class Dispatcher implements AutoCloseable {
   }
 
   private void run(Attempt attempt, Settings.Body body, Duration timeout) {
+    Task<byte[]> task = attempt.task();
+    var running = new Running(task.id(), task.queue(), task.handler(), task.lane().orElse(null), task.payload(),
+        task.redriveCount() > 0, task.headers().getOrDefault(Running.HANDED_BY, ""));
     try {
-      attempt.run(from(0, attempt, body), () -> timeout == null ? null : timer.schedule(() -> {
+      attempt.run(() -> running.during(from(0, attempt, body)), () -> timeout == null ? null : timer.schedule(() -> {
         attempt.timeOut(timeout);
         changed.run();
       }, timeout.toMillis(), TimeUnit.MILLISECONDS));

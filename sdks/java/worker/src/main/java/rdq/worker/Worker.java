@@ -15,6 +15,7 @@ import org.slf4j.LoggerFactory;
 import rdq.JsonCodec;
 import rdq.PermanentException;
 import rdq.TaskType;
+import rdq.internal.Names;
 
 /**
  * Claims the tasks of its handlers' queues, runs them, and reports the results. It is thread-safe.
@@ -280,8 +281,7 @@ public final class Worker implements AutoCloseable {
     }
 
     private Builder register(TaskType<?> type, Settings.Body body) {
-      require(type.handler().matches("[a-z0-9][a-z0-9._-]{0,239}"),
-          "no task can name the handler '" + type.handler() + "': use up to 240 of a-z 0-9 . _ -, first a letter or digit");
+      Names.check("handler", type.handler());
       require(bodies.putIfAbsent(new Settings.Route(type.queue(), type.handler()), body) == null,
           "the queue " + type.queue() + " has a handler " + type.handler() + " already");
       return this;

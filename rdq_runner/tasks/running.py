@@ -1,0 +1,46 @@
+"""Knows the tasks whose handlers run in this process, for the guards that they call."""
+
+import threading
+from contextvars import ContextVar
+from typing import Final
+
+from rdq_runner.tasks.task import Task
+
+_tasks: Final[dict[object, Task]] = {}
+_current: Final[ContextVar[object]] = ContextVar("rdq_attempt", default=None)
+
+
+class Running:
+    """The block in which a task's handler runs."""
+
+    def __init__(self, task: Task) -> None:
+        self._key = object()
+        self._task = task
+
+    def __enter__(self) -> None:
+        _tasks[self._key] = self._task
+        self._outer = _current.get()
+        _current.set(self._key)
+
+    def __exit__(self, *_: object) -> None:
+        del _tasks[self._key]
+        # The collector may close an abandoned coroutine in any context.
+        if _current.get() is self._key:
+            _current.set(self._outer)
+
+
+def current_task() -> Task | None:
+    """Return the task of the caller's context, unless its handler has ended."""
+    return _tasks.get(_current.get())
+
+
+def possible_tasks() -> list[Task]:
+    """Return the tasks for which the caller may be working.
+
+    The thread of a pool has no context that tells, so it may work for any.
+    """
+    if task := current_task():
+        return [task]
+    return (
+        [] if threading.current_thread() is threading.main_thread() else [*_tasks.copy().values()]
+    )

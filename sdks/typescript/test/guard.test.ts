@@ -1,0 +1,46 @@
+import assert from "node:assert/strict";
+import { AsyncResource } from "node:async_hooks";
+import { test } from "node:test";
+import { defineTask, type Task, type TaskType } from "rdq";
+import { newType, newWorker, rdq, rows } from "./support.js";
+
+const fail = () => Promise.reject(new Error("down"));
+const outside = new AsyncResource("pool");
+
+const WAYS: [string, (type: TaskType<number>, task: Task<number>) => unknown, string][] = [
+  ["the same payload", (type, task) => rdq.guard(type, task.payload, fail), "DEAD"],
+  ["another context", (type, task) => outside.runInAsyncScope(() => rdq.guard(type, task.payload, fail)), "DEAD"],
+  ["the same id", (type, { id }) => rdq.guard(type, 2, fail, { id }), "DEAD"],
+  ["the same key", (type) => rdq.guard(type, 2, fail, { dedupeKey: "k" }), "DEAD"],
+  ["a changing payload", (type, task) => rdq.guard(type, task.payload + 1, fail), "SUCCEEDED,DEAD"],
+  ["other work", (type, task) => task.payload === 1 && rdq.guard(type, 2, fail), "SUCCEEDED,SUCCEEDED"],
+];
+
+for (const [name, handler, statuses] of WAYS) {
+  test(`a guard in a handler hides no failure, with ${name}`, async () => {
+    const type = await newType<number>({ backoff_base: 0, max_attempts: 1 });
+    await rows("select rdq.submit($1, 'work', ' 1.0'::json, dedupe_key => 'k')", type.queue);
+    await newWorker()
+      .handle(type, (task) => handler(type, task))
+      .runUntilIdle();
+    const found = await rows("select status from rdq.tasks where queue = $1 order by created_at", type.queue);
+    assert.equal(found.flat().map(String).join(), statuses);
+  });
+}
+
+test("a guard rejects while its task runs elsewhere", async () => {
+  const type = await newType();
+  const { id } = await rdq.submit(type, 1);
+  await rdq.guard(type, 1, fail, { id });
+  await rows("select from rdq.claim(array[$1], 'elsewhere')", type.queue);
+  await assert.rejects(rdq.guard(type, 1, fail, { id }), /down/);
+});
+
+test("a guard refuses a wrong name before the work", async () => {
+  for (const type of [defineTask("q", "Charge"), defineTask("my queue", "h")]) {
+    await assert.rejects(
+      rdq.guard(type, 1, () => 0),
+      RangeError,
+    );
+  }
+});
