@@ -29,7 +29,7 @@ _REWRITES: Final = {
     r"call rdq\.dead_letter_timeline": "use 'rdq-runner dlq timeline'",
     r"(with|see) rdq\.(create|alter|pause|resume)_queue\b": r"\1 'rdq-runner queue \2'",
     r"with rdq\.(cancel\b|start_run\('cancel', \.\.\.\))": "with 'rdq-runner task cancel'",
-    r"rdq\.start_run\('(purge|restore)', \.\.\.\)": r"'rdq-runner dlq \1'",
+    r"rdq\.start_run\('(archive|purge|redrive|restore)', \.\.\.\)": r"'rdq-runner dlq \1'",
     r"(with|after) rdq\.(restore|skip)\b": r"\1 'rdq-runner dlq \2'",
     r"with rdq\.history\b": "with 'rdq-runner dlq history'",
     r"see rdq\.audit_log\b": "see 'rdq-runner audit'",

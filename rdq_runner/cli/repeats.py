@@ -7,6 +7,7 @@ from typing import Final
 
 import click
 
+from rdq_runner.cli.signposts import point_the_way
 from rdq_runner.operations.parsing.pairs import conflicts
 
 # These say how a command works, not on what, and nobody can mean both values. So the last one
@@ -53,6 +54,8 @@ def _check(context: click.Context, words: list[str]) -> None:
                 context.fail(f"{flag} {name!r} can be given only once")
         elif _takes_one(context, parameter) and len(set(values or ())) > 1:
             context.fail(f"{flag} can be given only once: all values but the last would be ignored")
+    if isinstance(command, click.Group):
+        point_the_way(context, command, words)
     if isinstance(command, click.Group) and found.args:
         name, *rest = found.args
         if inner := command.get_command(context, name):

@@ -101,7 +101,9 @@ begin
   if from_states is null then
     raise sqlstate 'RD004' using
       message = format('the verb of run %s is %s, not redrive; nothing was changed', run_id, kind),
-      hint = format('To %s a run, it must be a redrive.', control);
+      hint = format('To %s a run, it must be a redrive.', control) || coalesce(' Undo this one with rdq.start_run(''' || case
+        when control = 'revert' then '{"archive": "restore", "restore": "archive", "cancel": "redrive"}'::jsonb ->> kind
+      end || ''', ...).', '');
   end if;
   select r.* into run from rdq.run r where r.run_id = _lock_run.run_id for update;
   if run.state <> all (from_states) then
