@@ -11,6 +11,7 @@ from rdq_brokers import credentials, handwritten
 from rdq_brokers.adapter import Adapter, Option, Source
 from rdq_runner.cli.configuration.config_file import Configuration, ConfigurationError, unknown_key
 from rdq_runner.operations.parsing import times
+from rdq_runner.text.extras import install_command
 
 BROKERS: Final = ("kafka", "nats", "rabbitmq", "redis", "sqs")
 
@@ -84,7 +85,7 @@ def _source(
     try:
         own = adapter_of(broker).OPTIONS
     except ModuleNotFoundError as error:
-        advice = f"this broker needs an extra: pip install '.[{broker}]' in rdq's checkout"
+        advice = f"this broker needs an extra: {install_command(broker)}"
         problems.append(_Problem(f"{error.name} is not installed; {advice}", "broker"))
         return None
     # boto3 knows the address of SQS.
@@ -194,7 +195,7 @@ def _registry(table: dict[str, Any]) -> dict[str, Any]:
     try:
         importlib.import_module("rdq_brokers.schemas.records")
     except ModuleNotFoundError as error:
-        advice = "a registry needs an extra: pip install '.[schemas]' in rdq's checkout"
+        advice = f"a registry needs an extra: {install_command('schemas')}"
         raise _Problem(f"{error.name} is not installed; {advice}", "registry") from None
     return table
 

@@ -9,14 +9,14 @@ from contextlib import contextmanager
 from typing import Any, Final
 from uuid import UUID
 
+from rdq_runner.text.extras import install_command
+
 try:
     from opentelemetry import context, trace
     from opentelemetry.trace import Link, Span, SpanKind, StatusCode
     from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
-except ModuleNotFoundError as error:
-    raise ImportError(
-        "tracing needs OpenTelemetry: pip install '.[otel]' in rdq's checkout"
-    ) from error
+except ImportError as error:  # the namespace may exist without the API
+    raise ImportError(f"tracing needs OpenTelemetry: {install_command('otel')}") from error
 
 from rdq_runner.producers import tracing
 from rdq_runner.tasks.attempts import stopped_when_cancelled

@@ -8,6 +8,8 @@ from collections.abc import Callable
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
+from rdq_runner.text.extras import install_command
+
 if TYPE_CHECKING:
     from rdq_server.application import Application
 
@@ -52,6 +54,4 @@ def app(dsn: str | Callable[[], str] = "", **settings: Any) -> "Application":
 def require(extra: str) -> None:
     """Raise an ImportError that says what to install, unless the packages of an extra are there."""
     if missing := [name for name in _EXTRAS[extra] if find_spec(name) is None]:
-        raise ImportError(
-            f"the server needs {', '.join(missing)}: run pip install '.[{extra}]' in rdq's checkout"
-        )
+        raise ImportError(f"the server needs {', '.join(missing)}: run {install_command(extra)}")

@@ -138,7 +138,10 @@ class Callbacks:
             if grpc_calls.is_grpc(endpoint.url) and not grpc_calls.is_installed():
                 labels = {"queue": endpoint.queue, "handler": endpoint.handler}
                 say(
-                    logging.WARNING, "endpoint is out of reach", **labels, reason=grpc_calls.MISSING
+                    logging.WARNING,
+                    "endpoint is out of reach",
+                    **labels,
+                    reason=grpc_calls.missing(),
                 )
                 continue
             try:

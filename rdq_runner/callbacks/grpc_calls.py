@@ -28,8 +28,8 @@ from rdq_runner.callbacks.requests import spelled
 from rdq_runner.callbacks.verdicts import Exchange, GrpcStatus, Trouble, TroubleKind
 from rdq_runner.database.rows import Endpoint
 from rdq_runner.tasks import shortages
+from rdq_runner.text.extras import install_command
 
-MISSING: Final = "a gRPC endpoint needs the extra grpc: pip install '.[grpc]' in rdq's checkout"
 MOST_CHANNELS: Final = 100
 """So many are kept. Any other is closed when its calls have ended."""
 
@@ -80,6 +80,11 @@ class _Channel:
 def is_grpc(url: str) -> bool:
     """Tell whether the URL of an endpoint is one of gRPC."""
     return url.startswith(("grpc://", "grpcs://"))
+
+
+def missing() -> str:
+    """Say what to install."""
+    return f"a gRPC endpoint needs the extra grpc: {install_command('grpc')}"
 
 
 def is_installed() -> bool:
@@ -181,7 +186,7 @@ def _grpc() -> Any:
     try:
         return import_module("grpc")
     except ImportError as error:
-        raise CannotSend(MISSING) from error
+        raise CannotSend(missing()) from error
 
 
 def _address_list(addresses: list[str], port: int) -> str:

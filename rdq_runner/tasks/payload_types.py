@@ -13,6 +13,7 @@ from rdq_runner.tasks.calls import named_after
 from rdq_runner.tasks.differences import Comparison, Path, Private
 from rdq_runner.tasks.outcomes import MalformedPayload
 from rdq_runner.tasks.task import Task
+from rdq_runner.text.extras import install_command
 
 if TYPE_CHECKING:
     from pydantic import TypeAdapter
@@ -80,9 +81,7 @@ def _adapter(kind: Any) -> "TypeAdapter[Any]":
     try:
         from pydantic import PydanticUserError, TypeAdapter
     except ImportError as error:
-        raise ImportError(
-            "payload= needs an extra: pip install '.[pydantic]' in rdq's checkout"
-        ) from error
+        raise ImportError(f"payload= needs an extra: {install_command('pydantic')}") from error
     try:
         return TypeAdapter(kind)
     except PydanticUserError as error:

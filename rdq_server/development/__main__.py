@@ -1,8 +1,10 @@
 """``python -m rdq_server.development``."""
 
+from rdq_runner.text.extras import install_command
+
 try:
     from rdq_server.development.console import main
 
     main()
 except ImportError:
-    print("To get the web console here too, pip install '.[server]' in rdq's checkout", flush=True)
+    print(f"To get the web console here too, {install_command('server')}", flush=True)

@@ -3,6 +3,7 @@
 from importlib.util import find_spec
 from typing import Final
 
+from rdq_runner.text.extras import install_command
 from rdq_server.settings import Settings
 
 SHORTEST_SECRET: Final = 32
@@ -35,8 +36,8 @@ def check(settings: Settings) -> None:
         raise ValueError("--proxy-groups-separator is empty")
     if settings.oidc_issuer and not find_spec("joserfc"):
         raise ImportError(
-            "OpenID Connect needs an extra: run pip install '.[oidc]' in rdq's checkout,"
-            " or '.[mount-oidc]' if you mount the server"
+            f"OpenID Connect needs an extra: run {install_command('oidc')},"
+            " or take the extra mount-oidc if you mount the server"
         )
 
 

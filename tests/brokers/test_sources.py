@@ -133,7 +133,7 @@ def test_a_password_in_the_file_is_refused_and_not_repeated(read, line):
 def test_a_missing_extra_is_named(read, monkeypatch):
     monkeypatch.delitem(sys.modules, "rdq_brokers.adapters.kafka", raising=False)
     monkeypatch.setitem(sys.modules, "confluent_kafka", None)
-    with pytest.raises(ConfigurationError, match=r"pip install '\.\[kafka\]' in rdq's checkout"):
+    with pytest.raises(ConfigurationError, match=r"pip install .+\[kafka\]"):
         read(KAFKA)
 
 

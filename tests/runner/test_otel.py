@@ -17,6 +17,7 @@ from opentelemetry.trace import SpanKind, StatusCode
 
 from rdq_runner import Task, guard, otel, submit, submit_async, submit_many, submit_many_async
 from rdq_runner.producers import tracing
+from rdq_runner.text.extras import install_command
 from tests.runner.callbacks.receivers import Receiver, answer
 from tests.runner.ordeals import registered
 from tests.support.documents import blocks
@@ -207,4 +208,4 @@ def test_only_tracing_needs_opentelemetry_and_says_how_to_get_it() -> None:
         "import rdq_runner.runner; from rdq_runner import otel"
     )
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
-    assert result.stderr.endswith("pip install '.[otel]' in rdq's checkout\n")
+    assert result.stderr.endswith(f"{install_command('otel')}\n")

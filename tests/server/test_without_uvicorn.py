@@ -3,6 +3,7 @@
 import subprocess
 import sys
 
+from rdq_runner.text.extras import install_command
 from tests.support.servers import Site
 
 HIDE = "import sys; sys.modules.update(uvicorn=None, httptools=None, uvloop=None)\n"
@@ -34,11 +35,9 @@ def test_the_api_and_the_console_can_be_mounted_without_uvicorn(site: Site) -> N
 def test_the_command_names_the_extra_that_has_uvicorn() -> None:
     ended = run("import rdq_server.__main__")
     assert ended.returncode == 1
-    assert ended.stderr.endswith(
-        "httptools, uvicorn: run pip install '.[server]' in rdq's checkout\n"
-    )
+    assert ended.stderr.endswith(f"httptools, uvicorn: run {install_command('server')}\n")
 
 
 def test_a_mount_names_its_own_extra() -> None:
     ended = run("sys.modules['msgspec'] = None; import rdq_server; rdq_server.app()")
-    assert ended.stderr.endswith("needs msgspec: run pip install '.[mount]' in rdq's checkout\n")
+    assert ended.stderr.endswith(f"needs msgspec: run {install_command('mount')}\n")

@@ -22,6 +22,7 @@ from rdq_runner.cli.exits import refusal
 from rdq_runner.database import conninfo
 from rdq_runner.database.version import SchemaError
 from rdq_runner.execution import signals
+from rdq_runner.text.extras import install_command
 
 LOOK_MILLISECONDS: Final = 200
 """How often to check whether the runner has ended by itself."""
@@ -73,9 +74,7 @@ def dev(dsn: str, handlers: str | None, names: tuple[str, ...], console: bool) -
     schema, but never upgrades one.
     """
     if not importlib.util.find_spec("watchfiles"):
-        raise click.ClickException(
-            "this command needs an extra: pip install '.[dev]' in rdq's checkout"
-        )
+        raise click.ClickException(f"this command needs an extra: {install_command('dev')}")
     from rdq_runner.cli.development.database import prepared
     from rdq_runner.schema.migrate import MigrationError
     from rdq_runner.testing.private_server import ServerError

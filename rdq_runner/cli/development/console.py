@@ -10,6 +10,7 @@ from rdq_runner.cli.exits import refusal
 from rdq_runner.database import conninfo, mistakes
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.version import SchemaError, check_schema
+from rdq_runner.text.extras import install_command
 
 
 @click.command()
@@ -34,7 +35,7 @@ def console(dsn: str, port: int, read_only: bool, actor: str | None) -> None:
         # By name, because this package does not depend on the server.
         serve = resolve_name("rdq_server.development.console:serve_privately")
     except ImportError as error:
-        message = "this command needs an extra: pip install '.[server]' in rdq's checkout"
+        message = f"this command needs an extra: {install_command('server')}"
         raise click.ClickException(message) from error
     try:
         _check_access(dsn)

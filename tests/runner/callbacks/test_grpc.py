@@ -359,9 +359,9 @@ def test_a_runner_without_the_extra_releases_and_names_it(queue, service, databa
     (tmp_path / "sitecustomize.py").write_text("import sys; sys.modules['grpc'] = None")
     with RunnerProcess(database, tmp_path, path=tmp_path) as runner:
         attempt = first(queue, queue.send())
-        assert (attempt.outcome, attempt.message) == ("RELEASED", grpc_calls.MISSING)
+        assert (attempt.outcome, attempt.message) == ("RELEASED", grpc_calls.missing())
         runner.wait_for("endpoint is out of reach")
-        assert ".[grpc]" in runner.line("endpoint is out of reach")["reason"]
+        assert "[grpc]" in runner.line("endpoint is out of reach")["reason"]
 
 
 def test_a_runner_of_0_2_0_releases_the_task(queue, service, database, tmp_path):

@@ -238,5 +238,5 @@ def test_a_mistake_in_a_registration_is_named(monkeypatch):
     with pytest.raises(TypeError, match="a handler needs a name"):
         Handlers().handler(print)
     monkeypatch.setitem(sys.modules, "pydantic", None)
-    with pytest.raises(ImportError, match=r"pip install '\.\[pydantic\]' in rdq's checkout"):
+    with pytest.raises(ImportError, match=r"pip install .+\[pydantic\]"):
         register(payload=Line)

@@ -17,6 +17,7 @@ from google.protobuf.message_factory import GetMessageClass
 from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 from grpc_health.v1.health_pb2_grpc import HealthStub
 
+from rdq_runner.text.extras import install_command
 from rdq_server.core import causes, dead_letters, released, runs, tasks
 from rdq_server.grpc.messages import SERVICE
 from tests.sdks.support import run
@@ -335,7 +336,7 @@ def test_the_command_explains_a_taken_port_a_bad_address_and_a_missing_extra(api
     for before, address, message in (
         ("", api.address, "Address already in use"),
         ("", "9090", "--grpc-listen takes an address like"),
-        ("sys.modules['grpc'] = None;", "127.0.0.1:0", "pip install '.[grpc]'"),
+        ("sys.modules['grpc'] = None;", "127.0.0.1:0", install_command("grpc")),
     ):
         code = f"import sys; {before} from rdq_server.command import main; main()"
         options = ["--dsn", api.site.login_dsn, "--listen", "127.0.0.1:0", "--grpc-listen", address]

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 import trustme
 
+from rdq_runner.text.extras import install_command
 from tests.support.servers import Api, Site, problem
 from tests.support.waiting import wait_until
 
@@ -153,7 +154,7 @@ def test_without_the_extra_the_command_says_what_to_install() -> None:
     )
     ended = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
     assert ended.returncode == 1
-    assert ended.stderr.endswith("starlette: run pip install '.[server]' in rdq's checkout\n")
+    assert ended.stderr.endswith(f"starlette: run {install_command('server')}\n")
 
 
 def test_an_offer_of_http_2_is_ignored_and_the_body_stays_a_body(site: Site, api: Api) -> None:

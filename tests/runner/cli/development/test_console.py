@@ -13,6 +13,7 @@ from click.testing import CliRunner
 from psycopg.conninfo import make_conninfo
 
 from rdq_runner.cli.program import main
+from rdq_runner.text.extras import install_command
 from tests.support.commands import rdq_runner
 from tests.support.projects import environment
 from tests.support.waiting import LONGEST_SECONDS
@@ -86,4 +87,4 @@ def test_what_keeps_it_from_serving_is_said_at_the_start(bare, database, role_wi
         said = rdq_runner("console", "--port", port, RDQ_DSN=database).stderr
         assert f"cannot serve on port {port}: Address already in use" in said
     monkeypatch.setitem(sys.modules, "rdq_server.development.console", None)
-    assert "pip install '.[server]' in rdq's checkout" in refusal(database)
+    assert install_command("server") in refusal(database)
