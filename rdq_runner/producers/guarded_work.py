@@ -3,7 +3,7 @@
 A handler often calls the same guarded code as the application. If the guard swallowed the error
 there, the task would succeed although its work has failed. So a guard hands nothing over
 
-- if a running task stands for the same work. The database knows the tasks of other processes.
+- if a running task stands for the same work. If that is a callback, only the database knows it.
 - to a handler that has already handed this work on. A payload that changes with each call looks
   like other work, and would otherwise go round for ever.
 

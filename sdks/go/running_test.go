@@ -46,11 +46,12 @@ func TestAGuardInAHandlerHidesNoFailure(t *testing.T) {
 	}
 }
 
-func TestAGuardFailsWhileItsTaskRunsElsewhere(t *testing.T) {
+func TestAGuardFailsWhileItsCallbackRuns(t *testing.T) {
 	b := newBed(t)
 	opts := &rdq.SubmitOpts{ID: b.submit(Charge{1}, nil)}
-	b.ok(b.guardFailure(b.ctx, Charge{1}, opts))
 	b.exec("select from rdq.claim(array[$1], 'elsewhere')", b.queue)
+	b.ok(b.guardFailure(b.ctx, Charge{1}, opts))
+	b.exec("select rdq.set_endpoint($1, 'charge', 'https://shop.example')", b.queue)
 	equal(t, b.guardFailure(b.ctx, Charge{1}, opts), errDeclined)
 }
 

@@ -66,7 +66,7 @@ begin
     );
     error := rdq._clip_failure(error);
     perform rdq._check_task(given, run_at, error, max_bytes);
-    if error ->> 'unless_running' = 'true' and rdq._is_work_running(given) then
+    if error ->> 'unless_running' = 'true' and rdq._is_callback_running(given) then
       task_id := null;
       outcome := 'running';
       return;
@@ -114,29 +114,29 @@ comment on function rdq.hand_over(text, text, bytea, jsonb, timestamptz, timesta
 - `new`: this call has stored the task. Of concurrent calls with one id or one dedupe key, exactly one is told so.
 - `known`: a task with this `task_id` was submitted before, and nothing has changed
 - `joined`: a live task has this `dedupe_key`; the id is that of this task, and nothing has changed
-- `running`: only if `error` has `"unless_running": true`, as that of a guard does. The task with this `task_id` is running, or a
-  callback of this handler with this payload or `dedupe_key`. The id is null, and nothing has changed. The caller may be that very
-  attempt, so it must fail.
+- `running`: only if `error` has `"unless_running": true`, as that of a guard does. The handler is a callback, and a task of it
+  with this `task_id`, payload or `dedupe_key` is running. The id is null, and nothing has changed. The caller may be the receiver
+  of that very callback, so it must fail.
 
 Errors: as for `rdq.submit`.';
 
-create or replace function rdq._is_work_running(work rdq._submission) returns boolean
+create or replace function rdq._is_callback_running(work rdq._submission) returns boolean
 language plpgsql
 -- Runs with the settings of hand_over().
 as $$
 begin
-  -- A worker knows its own attempts, but the receiver of a callback does not. Only for that one does this walk lease_by_expiry.
-  return (select l.queue from rdq.lease l where l.task_id = work.id) is not distinct from work.queue collate "C"
-    or exists (select from rdq.endpoint e where e.queue = work.queue collate "C" and e.handler = work.handler collate "C") and exists (
-      select from rdq.lease l cross join lateral (select t.* from rdq.task t where t.id = l.task_id limit 1) t
-      where l.queue = work.queue collate "C" and t.handler = work.handler collate "C" and (
-        t.dedupe_key = work.dedupe_key collate "C" or t.payload = work.payload and (work.lane is null or t.lane = work.lane collate "C")
-      )
-    );
+  -- A worker knows its own attempts, but the receiver of a callback does not. Reads the running tasks of the queue.
+  return exists (select from rdq.endpoint e where e.queue = work.queue collate "C" and e.handler = work.handler collate "C") and exists (
+    select from rdq.lease l cross join lateral (select t.* from rdq.task t where t.id = l.task_id limit 1) t
+    where l.queue = work.queue collate "C" and t.handler = work.handler collate "C" and (
+      t.id = work.id or t.dedupe_key = work.dedupe_key collate "C"
+      or t.payload = work.payload and (work.lane is null or t.lane = work.lane collate "C")
+    )
+  );
 end
 $$;
 
-comment on function rdq._is_work_running(rdq._submission) is 'Tells whether the outcome of a guard''s hand_over() is `running`.';
+comment on function rdq._is_callback_running(rdq._submission) is 'Tells whether the outcome of a guard''s hand_over() is `running`.';
 
 create or replace function rdq.submit(
   queue text,

@@ -169,7 +169,7 @@ export class Rdq {
     if (belongsToAttempt(type, Buffer.from(task.payload, "base64"), options)) throw failure.error;
     task.options.error = { ...describeFailure(failure.error), unless_running: true };
     const submitted = await this.#submit(type, task);
-    // There is no id if the work runs elsewhere. And a dedupe key may have joined it to the caller's own task.
+    // There is no id if the work runs as a callback. And a dedupe key may have joined it to the caller's own task.
     if (!submitted.id || (submitted.outcome === "joined" && isRunning(submitted.id))) throw failure.error;
     return submitted;
   }

@@ -28,11 +28,12 @@ for (const [name, handler, statuses] of WAYS) {
   });
 }
 
-test("a guard rejects while its task runs elsewhere", async () => {
+test("a guard rejects while its callback runs", async () => {
   const type = await newType();
   const { id } = await rdq.submit(type, 1);
-  await rdq.guard(type, 1, fail, { id });
   await rows("select from rdq.claim(array[$1], 'elsewhere')", type.queue);
+  await rdq.guard(type, 1, fail, { id });
+  await rows("select rdq.set_endpoint($1, $2, 'https://shop.example')", type.queue, type.handler);
   await assert.rejects(rdq.guard(type, 1, fail, { id }), /down/);
 });
 

@@ -152,11 +152,12 @@ def test_the_main_thread_works_for_no_handler(database: str, finish: Finish, tas
     assert len(tasks.all()) == 2
 
 
-def test_a_guard_raises_while_its_task_runs_in_another_process(
+def test_a_task_that_runs_in_another_process_matters_only_to_the_receiver_of_a_callback(
     database: str, finish: Finish, tasks: Tasks
 ) -> None:
     task_id = submit(tasks.db, "q", "a", 1)
-    fail(database, 1, task_id=task_id)
     tasks.rows("select task_id from rdq.claim('{q}', 'elsewhere')")
+    fail(database, 1, task_id=task_id)
+    tasks.rows("select rdq.set_endpoint('q', 'a', 'https://shop.example/a')")
     with pytest.raises(ConnectionRefusedError):
         fail(database, 1, task_id=task_id)

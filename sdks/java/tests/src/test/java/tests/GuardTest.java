@@ -57,10 +57,11 @@ class GuardTest extends DatabaseTest {
   }
 
   @Test
-  void aGuardThrowsWhileItsTaskRunsElsewhere() throws Exception {
+  void aGuardThrowsWhileItsCallbackRuns() throws Exception {
     UUID id = submit(1);
-    rdq.guard(charge.with(new Charge(1)).id(id), FAIL);
     db.queryForList("select task_id from rdq.claim(array[?::text], 'elsewhere')", queue);
+    rdq.guard(charge.with(new Charge(1)).id(id), FAIL);
+    db.queryForList("select rdq.set_endpoint(?, ?, 'https://shop.example')", queue, charge.handler());
     assertThrows(UndeclaredThrowableException.class, () -> rdq.guard(charge.with(new Charge(1)).id(id), FAIL));
   }
 
