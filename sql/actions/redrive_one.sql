@@ -32,6 +32,7 @@ $$;
 comment on function rdq.redrive(uuid, text, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer) is
 'Puts one dead letter, archived or not, back into its queue with a new budget. Its id and its history stay. It also
 takes a broker''s letter whose success was only presumed. Letters that are parked behind it follow, in a run of their own.
+To redrive one that has followed is no error; but to change one, redrive it before its head.
 
 - `payload`, `content_type`, `headers`: replace those of the task. What you leave out stays the same, so give the
   content type too if the new payload has another one. The audit keeps the old and the new values.
@@ -169,7 +170,11 @@ begin
     from rdq.dead d
     where d.task_id = task.id and (if_life is null or d.life = if_life)
   ), task.id) then
-    perform rdq._refuse_to_redrive(task.id);
+    -- Whoever redrives a lane letter by letter races with the ticks that send its parked letters.
+    return query select f.* from rdq._followed(task) f
+    where num_nonnulls(payload, run_at, give_up_at, content_type, headers, to_queue, to_handler, to_handler_version, patch) = 0;
+    perform rdq._refuse_to_redrive(task.id) where not found;
+    return;
   end if;
   task := rdq._task(task.id, 'operator');
   perform rdq._check_move(task.queue, to_queue collate "C");

@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/runs.psql
-select plan(20);
+select plan(23);
 
 -- Ticks and works for a while, and returns what has run.
 create function pg_temp.go() returns text
@@ -41,6 +41,9 @@ select is(pg_temp.go(), '', 'a cancel leaves them parked');
 rollback to parked;
 select rdq.redrive(pg_temp.id('a1'));
 select is(pg_temp.go(), 'a1, a2, a3, a4', 'they follow a head that was redriven by its id');
+select is(r.status || ' ' || r.redrive_count, 'SUCCEEDED 1', 'a script may come to one later') from rdq.redrive(pg_temp.id('a2')) r;
+select throws_ok($$ select rdq.redrive(pg_temp.id('a2'), 'edited') $$, 'RD004', null, 'but not with an edit');
+select throws_ok($$ select rdq.redrive(pg_temp.id('a1')) $$, 'RD004', null, 'and not to the head again');
 
 rollback to parked;
 select rdq.redrive(pg_temp.id('a2'));
