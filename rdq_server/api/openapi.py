@@ -18,6 +18,8 @@ Object = dict[str, Any]
 Describe = Callable[[Any], Object]
 
 _HEADERS = {"201": "Location", "202": "Location", "429": "Retry-After", "503": "Retry-After"}
+# Python 3.13 has renamed these, and the document must not depend on the version.
+_PHRASES = {413: "Request Entity Too Large", 422: "Unprocessable Entity"}
 
 
 @cache
@@ -80,7 +82,10 @@ def _operation(operation: Operation, describe: Describe) -> Object:
         found["requestBody"] = {"required": needed, **_content(operation.reads, describe)}
     answers = {**{status: {PROBLEM_JSON: ProblemDetails} for status in errors}, **operation.answers}
     found["responses"] = {
-        str(status): {"description": HTTPStatus(status).phrase, **_content(shapes, describe)}
+        str(status): {
+            "description": _PHRASES.get(status, HTTPStatus(status).phrase),
+            **_content(shapes, describe),
+        }
         for status, shapes in sorted(answers.items())
     }
     for status, response in found["responses"].items():

@@ -9,7 +9,6 @@ import os
 import re
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -132,11 +131,11 @@ def heed(task: Task) -> None:
 
 
 def overflow(task: Task) -> None:
-    """Overflow the native stack, which Python cannot detect."""
-    sys.setrecursionlimit(10**9)
-    calls: list[Any] = []
-    calls.append(ctypes.CFUNCTYPE(None)(lambda: calls[0]()))
-    calls[0]()
+    """Overflow the native stack. The hash of a tuple recurses without a check in any Python."""
+    nested: tuple[Any, ...] = ()
+    for _ in range(1_000_000):
+        nested = (nested,)
+    hash(nested)
 
 
 ORDEALS: Final[dict[str, Callable[[Task], object]]] = {

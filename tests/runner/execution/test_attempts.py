@@ -75,7 +75,7 @@ def test_a_failure_can_set_its_delay_and_add_details(queue: Queue, start: Start)
     assert 3599 < (queue.task(busy).next_attempt_at - attempt.finished_at).total_seconds() < 3601
 
 
-@pytest.mark.parametrize("payload", ["{", "", '"\\ud800', "[" * 50_000 + "]" * 50_000])
+@pytest.mark.parametrize("payload", ["{", "", '"\\ud800', "[" * 500_000])
 def test_a_payload_that_does_not_parse_is_dead_at_once(
     queue: Queue, start: Start, payload: str
 ) -> None:

@@ -1,6 +1,5 @@
 """Annotations of handlers and hooks are never evaluated: their names may not exist at run time."""
 
-import os
 import subprocess
 import sys
 
@@ -28,9 +27,8 @@ print(*handlers)
 
 
 def test_annotations_may_name_what_is_imported_only_for_type_checkers():
-    newest = os.environ.get("RDQ_TEST_NEWEST_PYTHON")
     # Since Python 3.14 annotations are lazy by themselves.
-    lazy = "" if newest or sys.version_info >= (3, 14) else "from __future__ import annotations"
-    command = [newest or sys.executable, "-c", lazy + MODULE]
+    lazy = "" if sys.version_info >= (3, 14) else "from __future__ import annotations"
+    command = [sys.executable, "-c", lazy + MODULE]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert (done.stdout, done.stderr) == ("work object\n", "")

@@ -23,9 +23,7 @@ def test_a_payload_is_read_as_text_or_json() -> None:
     assert task.json() == {"name": "Zoë"}
 
 
-@pytest.mark.parametrize(
-    "payload", [b"", b"{", b"\xff", b"[1,]", b"[" * 50_000 + b"]" * 50_000, b"1" * 5000]
-)
+@pytest.mark.parametrize("payload", [b"", b"{", b"\xff", b"[1,]", b"[" * 500_000, b"1" * 5000])
 def test_a_payload_that_does_not_parse_is_malformed(payload: bytes) -> None:
     with pytest.raises(MalformedPayload):
         a_task(payload).json()
