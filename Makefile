@@ -7,10 +7,11 @@
 #   make demo-console    the web console, on a shop that has had a bad day
 #   make test            the core suite; ARGS="tests/runner/schema -k lock" for some of it
 #                        PG=18, PG=embedded or PG=docker chooses the PostgreSQL
-#   make test SUITE=ci   what CI runs: adds the command line, brokers, SDKs, browsers and upgrades
-#   make test-thorough   what CI leaves out: the longest tests, pgTAP under hostile defaults, and test-minimum
+#   make test-extended   what CI runs besides: the command line, brokers, SDKs, browsers, guides and upgrades
+#   make test-thorough   what CI leaves out: large sizes, long waits and repeats; and test-minimum
 #   make test-minimum    the quick tests of Python, on the oldest versions that pyproject.toml allows
 #   make test-all        every test, once
+#   make test-full       every assertion: all tests at full size, with their times; hours on an idle machine
 #   make release         raises the schema's revision if need be, and records what is public; the last step of a change
 #   make rabbitmq        RabbitMQ 4 in build/, unless it is on PATH; what needs it does this by itself
 #   make grpcurl         the same for grpcurl
@@ -29,10 +30,11 @@ SUITE := core
 BIN := .venv/bin
 UV := $(BIN)/uv --quiet
 MINIMUM := build/minimum
-NEWEST := build/newest
-NEWEST_VERSION := 3.14
+# What rdq supports, oldest first. The tests and .ci/run read this line too.
+PYTHONS := 3.11 3.12 3.13 3.14
+OLDEST := build/pythons/$(firstword $(PYTHONS))
 
-.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-tools test-all test-thorough test-minimum release lint lint-python lint-go lint-java lint-typescript lock bench chaos etcd docs reference tables rabbitmq grpcurl kubernetes proto clean
+.PHONY: demo demo-server demo-partners demo-brokers demo-console test test-tools test-extended test-all test-full test-thorough test-minimum release lint lint-python lint-go lint-java lint-typescript lock bench chaos etcd docs reference tables rabbitmq grpcurl kubernetes proto clean
 
 demo: .venv/demo
 	$(BIN)/python -m tools.demo $(ARGS)
@@ -49,16 +51,21 @@ demo-brokers: .venv/demo .venv/rabbitmq rabbitmq
 demo-console: .venv/demo .venv/server
 	$(BIN)/python -m tools.demo.console $(ARGS)
 
-test: export RDQ_TEST_NEWEST_PYTHON := $(CURDIR)/$(NEWEST)/bin/python
 test: $(if $(filter core,$(SUITE)),.venv/test,test-tools)
 test: $(if $(filter thorough all,$(SUITE)),.venv/bench kubernetes)
 test: $(if $(filter docker,$(PG)),.venv/docker)
 	$(BIN)/python -m tools.test --suite=$(SUITE) --no-skips $(ARGS)
 
-test-tools: .venv/contributing $(NEWEST)/installed build/confluent/installed rabbitmq grpcurl
+test-tools: .venv/contributing $(PYTHONS:%=build/pythons/%/installed) build/confluent/installed rabbitmq grpcurl
+
+test-extended:
+	$(MAKE) test SUITE=extended
 
 test-all:
 	$(MAKE) test SUITE=all
+
+test-full:
+	RDQ_TEST_FULL=1 $(MAKE) test SUITE=all
 
 test-thorough:
 	$(MAKE) --keep-going test test-minimum SUITE=thorough
@@ -164,8 +171,8 @@ $(addprefix .venv/,bench contributing demo docker docs rabbitmq server test): .v
 	$(UV) pip install --python $(BIN)/python --constraints requirements.lock --editable '.[$*]'
 	touch $@
 
-$(MINIMUM)/installed: pyproject.toml | $(BIN)/uv
-	$(UV) venv --clear --python $(BIN)/python $(MINIMUM)
+$(MINIMUM)/installed: $(OLDEST)/installed
+	$(UV) venv --clear --python $(OLDEST)/bin/python $(MINIMUM)
 	$(UV) pip install --python $(MINIMUM) --resolution lowest-direct --editable '.[test]'
 	touch $@
 
@@ -175,12 +182,12 @@ build/confluent/installed: requirements.lock | $(BIN)/uv
 	$(UV) pip install --compile-bytecode --python $(@D) "$$(sed -n 's/^confluent-kafka==/confluent-kafka[avro,json,protobuf]==/p' $<)"
 	touch $@
 
-# The newest Python: the system's, or conda-forge's. Without micromamba, uv downloads one.
-$(NEWEST)/installed: pyproject.toml requirements.lock | $(BIN)/uv
-	$(UV) python find $(NEWEST_VERSION) >/dev/null 2>&1 || ! command -v micromamba >/dev/null || \
-	  micromamba create --yes --quiet --prefix $(CURDIR)/build/python --channel conda-forge python=$(NEWEST_VERSION)
-	PATH="$$PATH:$(CURDIR)/build/python/bin" $(UV) venv --clear --python $(NEWEST_VERSION) $(NEWEST)
-	$(UV) pip install --python $(NEWEST) --constraints requirements.lock --editable .
+# Each supported Python: conda-forge's. Without micromamba, uv finds or downloads one.
+build/pythons/%/installed: pyproject.toml requirements.lock | $(BIN)/uv
+	test -x build/conda/$*/bin/python || ! command -v micromamba >/dev/null || \
+	  micromamba create --yes --quiet --prefix $(CURDIR)/build/conda/$* --channel conda-forge python=$*
+	PATH="$(CURDIR)/build/conda/$*/bin:$$PATH" $(UV) venv --clear --python $* $(@D)
+	$(UV) pip install --python $(@D) --constraints requirements.lock --editable '.[server]'
 	touch $@
 
 $(BIN)/uv:

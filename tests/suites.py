@@ -19,7 +19,7 @@ FIXTURES = {"chromium", "release_of", "start_pooler"}
 # Each list has folders, files or file::test below tests/. The core does not import such folders and
 # files, so they may use packages outside the extra `test`.
 HEAVY = (
-    # They need a browser, a proxy, another program, or the newest Python.
+    # They need a browser, a proxy, another program, or another Python.
     "brokers",
     "cluster/citus",
     "deploy",
@@ -33,7 +33,6 @@ HEAVY = (
     "runner/database/test_pgbouncer.py",
     "runner/database/test_pooler_modes.py",
     "runner/schema/test_pooler.py",
-    "runner/tasks/test_lazy_annotations.py",
     "runner/tasks/test_types.py",
     "sdks",
     "server/api/test_openapi.py",

@@ -11,6 +11,7 @@ from rdq_runner import Runner
 from tests.docs import test_dead_letters
 from tests.docs.test_dead_letters import Scene, handlers, run_shown
 from tests.docs.test_shell import Shell
+from tests.support.command_tree import EVERYTHING, RUNNING
 from tests.support.documents import blocks
 from tests.support.night_page import ID
 
@@ -61,6 +62,11 @@ def test_an_example_succeeds(line, db, database, tmp_path, monkeypatch):
             run_shown(line)
     else:
         run_shown(line)
+
+
+def test_every_command_is_typed_here_unless_it_has_tests_of_its_own():
+    typed = {tuple(line.split()[1:end]) for line in LINES for end in (2, 3)}
+    assert [path for path in EVERYTHING if path not in typed and path[0] not in RUNNING] == []
 
 
 def test_the_examples_of_certifying_are_those_that_the_tests_of_their_pages_run():

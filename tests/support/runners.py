@@ -37,10 +37,11 @@ class RunnerProcess:
         checkout: Path = ROOT,
         path: Path | None = None,
         exporter: bool = False,
+        python: str = sys.executable,
     ) -> None:
         self._log = folder / f"runner-{uuid4().hex}.log"
         words = ["exporter"] if exporter else ["run", "--queue", queue]
-        command = [sys.executable, "-m", "rdq_runner", *words, "--dsn", dsn]
+        command = [python, "-m", "rdq_runner", *words, "--dsn", dsn]
         if not exporter and "--handlers" not in options:
             command += ["--handlers", "tests.support.behaviours"]
         environment = {**os.environ, "PYTHONPATH": str(path)} if path else None

@@ -62,17 +62,24 @@ class Site:
 
     @contextmanager
     def serve(
-        self, *options: str, dsn: str | None = None, env: Mapping[str, str] | None = None
+        self,
+        *options: str,
+        dsn: str | None = None,
+        env: Mapping[str, str] | None = None,
+        python: str = sys.executable,
     ) -> Iterator["Api"]:
         """Run a server for the block. It does no upkeep, unless ``--upkeep`` is given."""
         with ExitStack() as stack:
             api = Api(self, options, {"RDQ_DSN": dsn or self.login_dsn, **(env or {})}, stack)
+            api.python = python
             api.start()
             yield api
 
 
 class Api:
     """A process of the server. `url` has no ``/v1``."""
+
+    python = sys.executable
 
     def __init__(
         self, site: Site, options: Sequence[str], env: Mapping[str, str], stack: ExitStack
@@ -87,7 +94,7 @@ class Api:
         usual += ["--statement-timeout", "15"]  # a busy machine may need more than the default
         with self._log.open("a") as log:
             self.process = subprocess.Popen(
-                [sys.executable, "-m", "rdq_server", *usual, *self._options],
+                [self.python, "-m", "rdq_server", *usual, *self._options],
                 env={**os.environ, **self._env},
                 stdout=subprocess.PIPE,
                 stderr=log,

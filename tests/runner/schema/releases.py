@@ -3,27 +3,28 @@
 import io
 import os
 import subprocess
-import sys
 import tarfile
 from dataclasses import dataclass
 from pathlib import Path
 
 from rdq_runner.database.version import NEEDED_SCHEMA
+from tests.support import pythons
 from tests.support.commands import ROOT
 
-FIRST, SECOND, PREVIOUS, LATEST = "67e302d", "da8fc4f", "470d2e7", "0a98dbb9"
+FIRST, SECOND, THIRD, FOURTH, LATEST = "67e302d", "da8fc4f", "470d2e7", "0a98dbb9", "85c99adc"
 # With what their rdq.version() returns. Before revisions, several schemas had one version.
 VERSIONS = {
     FIRST: "0.1.0",
     SECOND: "0.2.0.dev0",
     "2315e8f": "0.2.1",
     "6a971a7": "0.2.1",
-    PREVIOUS: "0.2.1",
+    THIRD: "0.2.1",
     "4ff38f1": "0.2.3",
-    LATEST: "0.2.6",
+    FOURTH: "0.2.6",
     "f4a9cc74": "0.2.7",
     "8a9f64ca": "0.2.8",
     "a344cfd8": "0.2.9",
+    LATEST: "0.2.10",
 }
 # The checkout has the revision of the latest release until `make release` raises it.
 OLDER = [commit for commit, version in VERSIONS.items() if version != NEEDED_SCHEMA]
@@ -44,6 +45,11 @@ class Release:
         return cls(folder)
 
     @property
+    def python(self):
+        """The oldest, because many commands of 0.4.0 fail on any other."""
+        return str(pythons.python(pythons.VERSIONS[0]))
+
+    @property
     def environment(self):
         """Makes Python import the packages of the release instead of those of the checkout."""
         return {"PYTHONPATH": str(self.folder), "PYTHONSAFEPATH": "1"}
@@ -58,7 +64,7 @@ class Release:
         # For a variable that it does not know, a release imports all its commands.
         inherited = {name: v for name, v in os.environ.items() if not name.startswith("RDQ_TEST_")}
         return subprocess.run(
-            [sys.executable, "-m", "rdq_runner", *words],
+            [self.python, "-m", "rdq_runner", *words],
             env={**inherited, **self.environment, "RDQ_DSN": dsn},
             capture_output=True,
             text=True,

@@ -1,5 +1,5 @@
 -- Every kind of row that a database of a release can have. It needs the psql variables worker and gone, two roles.
-select rdq.version() like '0.2.%' as since_0_2 \gset
+select rdq.version() like '0.2.%' as since_0_2, to_regclass('rdq.run') is not null as has_runs \gset
 select rdq.create_queue('plain');
 select rdq.create_queue('every.setting', '{"max_attempts": 2, "ambiguous_attempts": 1, "vanish_limit": 1, "max_releases": 0,
   "backoff_base": "1 second", "backoff_factor": 3, "backoff_cap": "1 minute", "ladder": ["1 second", "1 hour"], "jitter": 0,
@@ -42,9 +42,15 @@ select rdq.redrive_where('a.b', dead_reason => 'EXHAUSTED');
 select rdq.pause_redrive(r.redrive_id, 'why') from rdq.redrive_where('a.b', handler => 'dies', per_second => 0.001) r;
 select rdq.cancel_redrive(r.redrive_id) from rdq.redrive_where('a.b', handler => 'dies', per_second => 0.001) r;
 select rdq.redrive_where('a.b', handler => 'dies', per_second => 0.001, canary => 1);
+\if :has_runs
+insert into rdq.run
+select (jsonb_populate_record(r, '{"run_id": "00000000-0000-7000-8000-000000000001", "state": "HALTED", "state_reason": "1 of 1"}')).*
+from rdq.run r limit 1;
+\else
 insert into rdq.redrive_run
 select (jsonb_populate_record(r, '{"redrive_id": "00000000-0000-7000-8000-000000000001", "state": "HALTED", "state_reason": "1 of 1"}')).*
 from rdq.redrive_run r limit 1;
+\endif
 select rdq.redrive(md5('CANCELLED')::uuid, 'edited', reason => 'why');
 
 select rdq.set_endpoint('plain', 'hook', 'https://example.org/hook', headers => '{"authorization": "x"}', secret => 'env:SECRET',
@@ -157,4 +163,19 @@ select to_regclass('rdq.streak') is not null as since_revision_7 \gset
 \if :since_revision_7
 select rdq.create_queue('joined', '{"dedupe_while": "waiting"}');
 insert into rdq.streak values ('joined', 'w', now(), 1, null) on conflict do nothing;
+\endif
+
+\if :has_runs
+-- A run that has yet to apply its edits, and a retraction that waits for its run.
+select rdq.create_queue('edits'), rdq.pause_queue('edits');
+select rdq.submit('edits', 'h', '{}'::json, error => '{"type": "E", "class": "PERMANENT"}') as id \gset
+select run_id from rdq.start_run('redrive', task_ids => array[:'id'::uuid], payloads => array['{"a": 1}'::jsonb]) \gset
+insert into rdq.retraction values ('billing', :'run_id', gen_random_uuid(), now(), :'id', 0);
+
+-- An outage that recovery follows, and a death that it has yet to see.
+select rdq.create_queue('outage', '{"recover": true, "max_attempts": 1}');
+select rdq.submit('outage', 'h', 'x') from generate_series(1, 3);
+select rdq.fail(task_id, claim_token, 'http.503', error_class => 'TRANSIENT') from rdq.claim('{outage}', 'w', 2);
+select rdq._recover(100, '{outage}');
+select rdq.fail(task_id, claim_token, 'http.503', error_class => 'TRANSIENT') from rdq.claim('{outage}', 'w');
 \endif

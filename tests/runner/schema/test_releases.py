@@ -15,7 +15,7 @@ from rdq_runner.database.version import NEEDED_SCHEMA, REVISION
 from rdq_runner.schema import schema_files
 from rdq_runner.schema.bookkeeping import sha256
 from tests.runner.producers.stacks.projects import Project
-from tests.runner.schema.releases import FIRST, LATEST, OLDER, PREVIOUS, SECOND, VERSIONS
+from tests.runner.schema.releases import FIRST, FOURTH, LATEST, OLDER, SECOND, THIRD, VERSIONS
 from tests.runner.schema.ways import WAYS, _binary, as_superuser, dump, execute, without_retired
 from tests.support import stacks
 from tests.support.commands import ROOT
@@ -104,14 +104,15 @@ def acting_as(role, dsn, query):
         return db.execute(query).fetchall()
 
 
-# No migration follows revision 8, and rows.sql has no rows for the tables that it added.
+# Revisions 8 and 9 have the tables of 10, and did not yet fill them all.
 @pytest.mark.parametrize("commit", [c for c in VERSIONS if VERSIONS[c] not in ("0.2.8", "0.2.9")])
 @pytest.mark.parametrize("upgrade", WAYS)
 def test_every_row_is_there_as_it_was_in_the_schema_of_an_installation(
     old, worker, upgrade, installation
 ):
     before = rows(old)
-    assert [table for table in before if not before[table]] == [], "a row of every kind"
+    empty = {table for table in before if not before[table]}
+    assert empty == ({*ADOPTED} if "run" in before else set()), "a row of every kind"
     upgrade(old)
     after = rows(old)
     runs = {row["run_id"]: row for row in after["run"]}
@@ -120,7 +121,7 @@ def test_every_row_is_there_as_it_was_in_the_schema_of_an_installation(
         assert {name: run[name] for name in RUN_COLUMNS} == {
             name: row[name] for name in RUN_COLUMNS
         }
-    assert not runs
+    assert runs.keys() == {row["run_id"] for row in before.get("run", [])}
     assert [table for table in ADOPTED if after[table]] == []
     before = {table: stored for table, stored in before.items() if table not in ADOPTED}
     # Only the grant of a role that is gone may go.
@@ -148,7 +149,7 @@ def test_work_goes_on_after_an_upgrade(old, commit, worker):
     assert execute(old, "select count(rdq.envelope(id)) = count(*) from rdq.task") == [(True,)]
 
 
-@pytest.mark.parametrize("commit", [LATEST])
+@pytest.mark.parametrize("commit", [FOURTH, LATEST])
 def test_keys_trips_and_incidents_go_on_after_an_upgrade(old):
     migrate(old)
     holders = "select dedupe_key, id from rdq.task where queue = 'keyed' order by 1"
@@ -182,8 +183,9 @@ select rdq.submit('purged', 'h', 'later', error => '{"type": "E", "class": "PERM
 """
 
 
-def test_the_runs_that_a_release_began_look_the_same_and_finish(release_of, bare):
-    release_of(LATEST).run(bare, "migrate")
+@pytest.mark.parametrize("commit", [FOURTH, LATEST])
+def test_the_runs_that_a_release_began_look_the_same_and_finish(commit, release_of, bare):
+    release_of(commit).run(bare, "migrate")
     for statement in UNFINISHED.split(";"):
         execute(bare, statement)
     shown = """
@@ -237,13 +239,15 @@ from rdq.dead_letters join rdq.payloads using (task_id)
 )
 
 
-def test_what_a_release_has_stored_of_a_customer_is_erased(release_of, bare):
-    release_of(LATEST).run(bare, "migrate")
+@pytest.mark.parametrize("commit", [FOURTH, LATEST])
+def test_what_a_release_has_stored_of_a_customer_is_erased(commit, release_of, bare):
+    release_of(commit).run(bare, "migrate")
     for statement in CUSTOMER.split(";"):
         execute(bare, statement)
     address = "kim@shop.example"
     with psycopg.connect(bare, autocommit=True) as db:
-        assert {"audit", "cause_note", "purge_run", "stack", "task"} <= {*traces(db, address)}
+        runs = "purge_run" if commit == FOURTH else "run"
+        assert {"audit", "cause_note", runs, "stack", "task"} <= {*traces(db, address)}
         migrate(bare)
         erased = """
             select erased, kept from rdq.erase_many(array(
@@ -255,7 +259,7 @@ def test_what_a_release_has_stored_of_a_customer_is_erased(release_of, bare):
         assert db.execute("select from rdq.tasks where queue = 'q'").rowcount == 12
 
 
-@pytest.mark.parametrize("commit", [PREVIOUS, LATEST])
+@pytest.mark.parametrize("commit", [THIRD, FOURTH, LATEST])
 def test_the_stacks_of_a_release_read_back_and_no_fingerprint_changes(old, commit):
     given = stacks.failures(commit, shapes=60)
     with psycopg.connect(old, autocommit=True, prepare_threshold=None) as db:
@@ -267,7 +271,7 @@ def test_the_stacks_of_a_release_read_back_and_no_fingerprint_changes(old, commi
         again = stacks.stored(db, stacks.report(db, given))
         assert stacks.stored(db, ids) == before
         # 0.2.1 had another rule for fingerprints.
-        assert again == before or commit == PREVIOUS
+        assert again == before or commit == THIRD
 
 
 @each_release
@@ -320,7 +324,7 @@ def test_direct_grants_of_0_1_0_are_granted_again(new_role, old):
     assert execute(old, held) == [(True, True)]
 
 
-@pytest.mark.parametrize("commit", [SECOND, PREVIOUS, LATEST])
+@pytest.mark.parametrize("commit", [SECOND, THIRD, FOURTH, LATEST])
 @pytest.mark.parametrize("upgrade", WAYS)
 def test_every_function_and_view_of_a_release_is_replaced_in_place(old, upgrade):
     # So what depends on it stays, and a call that is under way finds it.
@@ -332,7 +336,7 @@ def test_every_function_and_view_of_a_release_is_replaced_in_place(old, upgrade)
     assert before - set(execute(old, objects)) == set()
 
 
-@pytest.mark.parametrize("commit", [SECOND, PREVIOUS, LATEST])
+@pytest.mark.parametrize("commit", [SECOND, THIRD, FOURTH, LATEST])
 def test_the_commands_of_a_release_work_on_this_schema(old, commit, release_of):
     execute(as_superuser(old), "create publication everything for all tables")
     migrate(old)
@@ -366,7 +370,7 @@ def test_no_released_step_was_edited_without_saying_what_it_corrects(commit, rel
         assert text == ours[path.stem] or f"Corrects {sha256(text)}" in ours[path.stem]
 
 
-@pytest.mark.parametrize("commit", [PREVIOUS, LATEST])
+@pytest.mark.parametrize("commit", [THIRD, FOURTH, LATEST])
 def test_every_task_has_the_envelope_that_it_had(old):
     envelopes = "select id, rdq.envelope(id) from rdq.task"
     before = dict(execute(old, envelopes))

@@ -17,7 +17,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from rdq_runner.database.version import NEEDED_SCHEMA
-from tests.runner.schema.releases import LATEST, PREVIOUS, SECOND
+from tests.runner.schema.releases import FOURTH, LATEST, SECOND, THIRD
 from tests.runner.schema.ways import execute, with_psql, with_the_statement
 from tests.support.invariants import assert_conserved
 from tests.support.runners import RunnerProcess
@@ -163,7 +163,7 @@ def with_the_command(dsn):
     subprocess.run(command, check=True)
 
 
-@pytest.fixture(scope="module", params=[LATEST, PREVIOUS, SECOND])
+@pytest.fixture(scope="module", params=[LATEST, FOURTH, THIRD, SECOND])
 def commit(request):
     return request.param
 
@@ -203,7 +203,7 @@ def test_no_client_of_the_release_notices_an_upgrade(
     granted, problems = execute(site.dsn, DIRECT_GRANTS), []
 
     held, behind = work_in_order(site.db, "that waits for the upgrade", stop_after=3)
-    assert site.value("select tat = '-infinity' from rdq.gate") or commit != PREVIOUS
+    assert site.value("select tat = '-infinity' from rdq.gate") or commit != THIRD
 
     def dsn_of(*capabilities):
         return make_conninfo(site.dsn, user=site.role(*capabilities), password=PASSWORD)
@@ -226,10 +226,13 @@ def test_no_client_of_the_release_notices_an_upgrade(
                 *("--handlers", "shop"),
                 queue="runner",
                 checkout=release.folder,
+                python=release.python,
                 path=tmp_path,
             )
         )
-        api = stack.enter_context(site.serve("--upkeep", env=release.environment))
+        api = stack.enter_context(
+            site.serve("--upkeep", env=release.environment, python=release.python)
+        )
         clients = [Client(over_http, api.client("producer", "worker"))]
         if commit != SECOND:  # whose server has prepared "select *" from a view that grew later
             clients.append(Client(look_over_http, api.client("operator")))
