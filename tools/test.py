@@ -20,7 +20,9 @@ def main(arguments: Sequence[str]) -> None:
         options += [*(f"--pgtap={given}" for given in pgtap), "tests/sql/test_pgtap.py"]
     # One file gains nothing from workers. Many tests wait, so a core can serve more than two.
     paths = [given for given in arguments if given.startswith(("tests", "pgtap_tests"))]
-    if len(paths) != 1 or Path(paths[0]).is_dir():
+    if os.environ.get("RDQ_TEST_FULL"):  # it checks times, so one test runs at once
+        options = ["--timeout=3600", *options]
+    elif len(paths) != 1 or Path(paths[0]).is_dir():
         workers = min(2 * (os.cpu_count() or 1) + 1, 8)
         options = ["-n", str(workers), *options]
     # Images of containers often set this. Each worker would compile pytest's plugins again.

@@ -4,16 +4,15 @@ With RDQ_TEST_FULL=1, 10,000 tasks die.
 """
 
 import json
-import os
 from collections import Counter
 from contextlib import ExitStack
 
 from rdq_runner import Handlers, Permanent, Task
 from tests.support.invariants import assert_conserved
 from tests.support.runners import RunnerProcess
-from tests.support.waiting import wait_until
+from tests.support.waiting import FULL, wait_until
 
-DEATHS, KILLS = (10_000, 20) if os.environ.get("RDQ_TEST_FULL") else (600, 2)
+DEATHS, KILLS = (10_000, 20) if FULL else (600, 2)
 OPTIONS = ("--handlers", "tests.acceptance.test_events", "--poll-interval", "0.2")
 SETTINGS = {
     "lease": 1,

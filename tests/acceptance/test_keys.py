@@ -3,16 +3,14 @@
 With ``RDQ_TEST_FULL=1`` the producers edit for a minute. ``pytest -s`` shows the figures.
 """
 
-import os
 import random
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 from rdq_runner import submit
 from tests.support.invariants import assert_conserved
-from tests.support.waiting import wait_until
+from tests.support.waiting import FULL, wait_until
 
-FULL = os.environ.get("RDQ_TEST_FULL") == "1"
 ROWS, SECONDS, LONGEST_TRANSACTION = (150, 60, 1.0) if FULL else (20, 4, 0.2)
 STALE = """
 select count(*) from product p

@@ -4,7 +4,6 @@ By default the tests are small, and check only counts and order. With ``RDQ_TEST
 minutes and also check times, so the machine should be idle. ``pytest -s`` shows their figures.
 """
 
-import os
 import socket
 import threading
 import time
@@ -23,9 +22,8 @@ from tests.runner.callbacks.receivers import Receiver, Request, answer
 from tests.support.invariants import assert_conserved
 from tests.support.queues import Queue
 from tests.support.runners import Run, RunnerProcess
-from tests.support.waiting import wait_until
+from tests.support.waiting import FULL, wait_until
 
-FULL = os.environ.get("RDQ_TEST_FULL") == "1"
 PATIENCE_SECONDS = 1200 if FULL else 300
 SURVIVES_CRASHES = {"lease": "1 second", "max_attempts": 100, "vanish_limit": 100}
 

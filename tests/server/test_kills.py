@@ -26,10 +26,9 @@ from rdq_runner.testing.private_server import Server, embedded_binaries
 from tests.support.invariants import assert_conserved
 from tests.support.servers import Api, Site
 from tests.support.traffic import Line, request, until
-from tests.support.waiting import wait_until
+from tests.support.waiting import FULL, wait_until
 from tools.postgres import system_binaries
 
-FULL = os.environ.get("RDQ_TEST_FULL") == "1"
 ROUNDS = 100 if FULL else 3
 LEASE_SECONDS = 1
 

@@ -5,7 +5,6 @@ Add ``-s`` to see the figures.
 """
 
 import asyncio
-import os
 import resource
 import time
 from collections import Counter
@@ -16,8 +15,8 @@ import pytest
 from tests.support.invariants import assert_conserved
 from tests.support.servers import Api, Site
 from tests.support.traffic import Line, request, until
+from tests.support.waiting import FULL
 
-FULL = os.environ.get("RDQ_TEST_FULL") == "1"
 POLLS, PRODUCERS, SUBMITS, LIARS = (1000, 200, 100_000, 10) if FULL else (200, 40, 2000, 2)
 
 

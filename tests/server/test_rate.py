@@ -4,7 +4,6 @@ With RDQ_TEST_FULL=1 it runs at full size and checks the ratio. Do that on an id
 """
 
 import math
-import os
 import selectors
 import statistics
 import time
@@ -17,8 +16,8 @@ from psycopg.conninfo import make_conninfo
 
 from rdq_server.core.database import SHARE_OF_A_CALLER
 from tests.support.servers import Api, Site
+from tests.support.waiting import FULL
 
-FULL = os.environ.get("RDQ_TEST_FULL") == "1"
 ROUNDS, EACH = (7, 400) if FULL else (1, 10)
 CONNECTIONS = 10
 TASKS = CONNECTIONS * EACH

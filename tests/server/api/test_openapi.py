@@ -18,8 +18,8 @@ from rdq_server.core import causes, recovery, runs
 from tests.support.scenes import ROUTES, Scene
 from tests.support.servers import Api, Site
 from tests.support.troubles import cause_trouble
+from tests.support.waiting import FULL
 
-FULL = os.environ.get("RDQ_TEST_FULL") == "1"
 SOURCES: dict[type[msgspec.Struct], str] = {
     tasks.Task: "tasks, rdq.attempt_limit(null), rdq.running_tasks",
     tasks.Attempt: "history(null)",

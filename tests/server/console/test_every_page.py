@@ -1,6 +1,5 @@
 """Each page and each designed state in Chromium. ``pytest -s`` prints what the browser measured."""
 
-import os
 import re
 from collections.abc import Iterator
 from typing import Any
@@ -17,7 +16,7 @@ from tests.support.incidents import Incident, Outage
 from tests.support.inspection import barriers, cost, fetch_axe, overflow, shifts
 from tests.support.letters import letter
 from tests.support.servers import Api, Site
-from tests.support.waiting import wait_until
+from tests.support.waiting import FULL, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -130,7 +129,7 @@ def test_empty_pages_and_refusals_are_as_good(
 ) -> None:
     page = tabs.open(console, console.site.role("operator", queues=["none"]))
     addresses = ["/", "/runs/redrive/new", "/nowhere"]
-    if os.environ.get("RDQ_TEST_FULL"):  # these are made of the same parts
+    if FULL:  # these are made of the same parts
         addresses += ["/causes", "/dead-letters", "/queues", "/lanes", "/runs", "/audit"]
         addresses += ["/search", "/runs/purge/new", "/retries", "/archive", "/runs/archive/new"]
     for address in addresses:

@@ -1,7 +1,5 @@
 """An update shows a new state at once, and moves nothing."""
 
-import os
-
 import pytest
 from playwright.sync_api import Page, expect
 
@@ -9,6 +7,7 @@ from tests.support.browsers import Tabs
 from tests.support.incidents import Incident
 from tests.support.inspection import shifts
 from tests.support.servers import Api
+from tests.support.waiting import FULL
 
 
 @pytest.fixture
@@ -16,7 +15,7 @@ def incident(console: Api) -> Incident:
     return Incident(console.site, 0, lane_by="handler")
 
 
-@pytest.fixture(params=[320, 1400] if os.environ.get("RDQ_TEST_FULL") else [320])
+@pytest.fixture(params=[320, 1400] if FULL else [320])
 def page(console: Api, tabs: Tabs, incident: Incident, request: pytest.FixtureRequest) -> Page:
     """A window that is high enough for the whole page, because only visible shifts count."""
     role = console.site.role("operator", queues=[incident.queue])

@@ -3,13 +3,14 @@
 With RDQ_TEST_FULL=1, there are a million of each.
 """
 
-import os
 from typing import Any
 
 import psycopg
 
+from tests.support.waiting import FULL
+
 TABLES = ("task", "due", "lease", "dead", "attempt", "dedupe", "run", "queue")
-EACH = 1_000_000 if os.environ.get("RDQ_TEST_FULL") else 200_000
+EACH = 1_000_000 if FULL else 200_000
 
 _QUEUE = """
 select rdq.create_queue('q', '{"backoff_base": 0, "jitter": 0, "max_attempts": 1000,

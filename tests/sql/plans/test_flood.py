@@ -8,10 +8,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from tests.sql.plans import graves
-from tests.sql.plans.visits import FULL, so_far
+from tests.sql.plans.visits import so_far
 from tests.support.browsers import ENVIRONMENT, visitor, words
 from tests.support.incidents import link, send
 from tests.support.servers import Api, Site
+from tests.support.waiting import FULL
 
 SIZE = 1_000_000 if FULL else 30_000
 CAUSE = "/causes/0123456789abcdef"

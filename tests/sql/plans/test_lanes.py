@@ -3,7 +3,6 @@
 With RDQ_TEST_FULL=1 there are a million tasks and 100,000 lanes, and times are checked too.
 """
 
-import os
 import statistics
 
 import pytest
@@ -11,9 +10,8 @@ from psycopg.types.json import Jsonb
 
 from bench.explained import Cost, explain
 from tests.conftest import Connect, Connection
-from tests.support.waiting import wait_until
+from tests.support.waiting import FULL, wait_until
 
-FULL = bool(os.environ.get("RDQ_TEST_FULL"))
 TASKS, LANES = (1_000_000, 100_000) if FULL else (20_000, 2_000)
 
 pytestmark = pytest.mark.timeout(1800)

@@ -1,6 +1,5 @@
 """What a redrive says of its failures costs the same, however many tasks it has sent."""
 
-import os
 import time
 
 import pytest
@@ -9,8 +8,9 @@ from tests.conftest import Connection
 from tests.sql.plans.growth import Costs, assert_no_growth
 from tests.support import pages
 from tests.support.pool import Pool
+from tests.support.waiting import FULL
 
-EACH = 1_000_000 if os.environ.get("RDQ_TEST_FULL") else 20_000
+EACH = 1_000_000 if FULL else 20_000
 
 # One redrive has sent them all. The odd ones have died again, and the even ones are retrying.
 FILL = """

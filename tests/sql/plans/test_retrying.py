@@ -3,7 +3,6 @@
 With RDQ_TEST_FULL=1 there are a million, and times are printed (``pytest -s``).
 """
 
-import os
 import time
 
 import pytest
@@ -12,8 +11,9 @@ from tests.conftest import Connection
 from tests.sql.plans.growth import Costs, assert_no_growth
 from tests.support import pages
 from tests.support.pool import Pool
+from tests.support.waiting import FULL
 
-TASKS = 1_000_000 if os.environ.get("RDQ_TEST_FULL") else 25_000
+TASKS = 1_000_000 if FULL else 25_000
 TICKETS_IN_A_PAGE = 50
 # Besides two passes over the tickets.
 PAGES = {

@@ -6,9 +6,9 @@ import pytest
 
 from tests.conftest import Connection
 from tests.sql.plans.growth import Costs, assert_no_growth
-from tests.sql.plans.visits import FULL
 from tests.support import pages
 from tests.support.pool import Pool
+from tests.support.waiting import FULL
 
 SIZE = 1_000_000 if FULL else 30_000
 

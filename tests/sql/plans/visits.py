@@ -3,7 +3,6 @@
 With RDQ_TEST_FULL=1, times are checked and printed too (``pytest -s``), and the export is larger.
 """
 
-import os
 import re
 import time
 
@@ -12,9 +11,8 @@ import httpx
 from tests.support import pages, tours
 from tests.support.browsers import ENVIRONMENT, visitor
 from tests.support.servers import Api, Site
-from tests.support.waiting import wait_until
+from tests.support.waiting import FULL, wait_until
 
-FULL = bool(os.environ.get("RDQ_TEST_FULL"))
 FIRST_BYTE_SECONDS = 0.1
 BUFFERS = {
     # Both count the dead letters in the index of causes, and fold their 500 fingerprints.
