@@ -22,7 +22,7 @@ PLACES = {
     "docs/sdks/java.md": IN_MAVEN,
     "docs/sdks/typescript.md": r"rdq-(.+)\.tgz",
     "docs/operate/upgrade.md": r"(?s)\A.*?\n## From \S+ to (\S+)",
-    "CHANGELOG.md": r"(?s)\A.*?\n## (\S+)",
+    "CHANGELOG.md": r"(?s)\A.*?\n## (\d\S+)",
 }
 
 

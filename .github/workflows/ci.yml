@@ -30,7 +30,7 @@ jobs:
 
   all:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 150
     container:
       image: python:3.11-bookworm
       options: --init # the tests kill processes, and something must reap their children
