@@ -1,7 +1,13 @@
--- Parked letters follow their redriven head, whenever they were parked and whatever was selected.
+-- Parked letters follow their redriven head, whenever they were parked.
 --
 -- They join the run that has sent the letter before them, so its pace, window, cancel and revert apply to them. Its edit and its
 -- target do not. A claim parks only while it has locked the head, so whoever has sent the head sees all that was parked behind it.
+
+create or replace function rdq._takes_parked(run rdq.run) returns boolean
+language sql immutable
+return not (run.is_listed and num_nonnulls(run.edit, run.to_queue, run.to_handler) > 0);
+
+comment on function rdq._takes_parked(rdq.run) is 'False if a run changes letters by their ids: its caller may change the next ones too.';
 
 create or replace function rdq._with_parked(run rdq.run, sent uuid[]) returns rdq.run
 language plpgsql
@@ -21,7 +27,7 @@ declare
   parked uuid[];
   again uuid[];
 begin
-  if heads = '{}' then
+  if heads = '{}' or not rdq._takes_parked(run) then
     return run;
   end if;
   -- What a run has yet to get to is left to it, and what this one has skipped stays dead.

@@ -32,7 +32,7 @@ $$;
 comment on function rdq.redrive(uuid, text, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer) is
 'Puts one dead letter, archived or not, back into its queue with a new budget. Its id and its history stay. It also
 takes a broker''s letter whose success was only presumed. Letters that are parked behind it follow, in a run of their own.
-To redrive one that has followed is no error; but to change one, redrive it before its head.
+To redrive one that has followed is no error. They stay if you change the task or its times, because they may need that change too.
 
 - `payload`, `content_type`, `headers`: replace those of the task. What you leave out stays the same, so give the
   content type too if the new payload has another one. The audit keeps the old and the new values.
@@ -156,6 +156,9 @@ language plpgsql
 as $$
 declare
   task rdq.task := rdq._task(task_id, 'operator');
+  is_plain constant boolean :=
+    num_nonnulls(payload, run_at, give_up_at, content_type, headers, to_queue, to_handler, to_handler_version, patch) = 0;
+  is_head constant boolean := (select d.blocks and d.reason <> 'BEHIND' from rdq.dead d where d.task_id = task.id);
   answer record;
   change record;
 begin
@@ -171,8 +174,7 @@ begin
     where d.task_id = task.id and (if_life is null or d.life = if_life)
   ), task.id) then
     -- Whoever redrives a lane letter by letter races with the ticks that send its parked letters.
-    return query select f.* from rdq._followed(task) f
-    where num_nonnulls(payload, run_at, give_up_at, content_type, headers, to_queue, to_handler, to_handler_version, patch) = 0;
+    return query select f.* from rdq._followed(task) f where is_plain;
     perform rdq._refuse_to_redrive(task.id) where not found;
     return;
   end if;
@@ -202,7 +204,7 @@ begin
   change := rdq._edit(task, payload, content_type, headers);
   perform rdq._audit('redrive', queue => task.queue, task_id => task.id, reason => reason,
     before => change.before, after => change.after);
-  perform rdq._start_parked(rdq._task(task.id), reason) where task.lane is not null;
+  perform rdq._start_parked(task, reason) where is_plain and is_head;
   return query select 'PENDING', answer.due_at, answer.life;
 end
 $$;

@@ -66,6 +66,7 @@ A redrive also takes:
 With an edit or a target, retrying tasks are not taken. A redrive waits for paused queues. It skips a letter if a live task has its
 dedupe key, or if it was submitted after its own deadline. Every run returns to tasks that another transaction has locked.
 Letters that are parked behind one that it has sent join a redrive, without its edit and target, and count as `matched`.
+They stay if it edits or moves `task_ids`.
 `NOTIFY rdq_redrive` announces each change of a redrive''s state, and `rdq_run` those of other runs.
 
 Errors: RD001, RD002, RD003, RD004 (the precondition fails, or a task would run out of order), RD006, RD007, RD010, RD011

@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/runs.psql
-select plan(23);
+select plan(25);
 
 -- Ticks and works for a while, and returns what has run.
 create function pg_temp.go() returns text
@@ -76,7 +76,16 @@ select pg_temp.run('redrive', '{"dead_reason": "PERMANENT"}', '{"to_handler": "o
 select is(count(*), 3::bigint, 'they keep their handler') from rdq.tasks t where t.status = 'SUCCEEDED' and t.handler = 'h';
 
 rollback to parked;
-select run_id as id from rdq.start_run('redrive', task_ids => :'head', payloads => array['{}'::jsonb]) \gset
+select rdq.redrive(pg_temp.id('a1'), to_handler => 'other');
+select is(pg_temp.go(), 'a1', 'they wait for whoever changes a letter by its id');
+
+rollback to parked;
+select rdq.start_run('redrive', task_ids => :'head', payloads => array['{}'::jsonb]), pg_temp.go();
+select is(pg_temp.dead(), 'a2 BEHIND, a3 BEHIND, a4 BEHIND', 'also in a run');
+
+rollback to parked;
+update rdq.task set payload = '{}' where id = any (:'head');
+select pg_temp.run('redrive', '{"dead_reason": "PERMANENT"}', '{"patch": {"a": 1}}') as id \gset
 select rdq.tick();
 select is(r.reverted, 4::bigint, 'a revert takes them back, although they were not edited') from rdq.revert_run(:'id') r;
 select is(pg_temp.go(), '', 'and they stay');
