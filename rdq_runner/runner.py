@@ -83,6 +83,7 @@ from rdq_runner.tasks.executors import Routes
 from rdq_runner.tasks.handlers import Handlers
 from rdq_runner.tasks.leases import Lease, Leases
 from rdq_runner.tasks.outcomes import Failure, Outcome, Release
+from rdq_runner.tasks.running import tell_children
 from rdq_runner.text import storable
 from rdq_runner.text.logs import Rarely, on_node, say
 from rdq_runner.tuning import DEFAULTS, Tuning
@@ -338,6 +339,7 @@ class Runner:
         """
         if self._threads or self._stopped.is_set():
             raise RuntimeError("a runner starts once")
+        tell_children()
         self._monitor.start(self.health, *self._metrics_at)
         say(logging.INFO, "runner starts", runner=self.name)
         for executor in self._executors:

@@ -3,7 +3,7 @@
 A handler often calls the same guarded code as the application. If the guard swallowed the error
 there, the task would succeed although its work has failed. So a guard hands nothing over
 
-- if a running task stands for the same work. If that is a callback, only the database knows it.
+- if a running task stands for the same work. In a callback or a child, the database tells.
 - to a handler that has already handed this work on. A payload that changes with each call looks
   like other work, and would otherwise go round for ever.
 
@@ -17,7 +17,7 @@ from uuid import UUID
 from rdq_runner.producers.submit import Payload, Submission, TaskOptions, as_text
 from rdq_runner.tasks.names import check_name
 from rdq_runner.tasks.outcomes import Failure
-from rdq_runner.tasks.running import current_task, possible_tasks
+from rdq_runner.tasks.running import current_task, is_child_of_runner, possible_tasks
 from rdq_runner.tasks.task import Task
 
 HANDED_BY: Final = "rdq-handed-by"
@@ -53,7 +53,8 @@ class GuardedWork(Submission):
         return _unless_running(possible_tasks(), await self._send_async(connection))
 
     def _prepare(self, failure: Failure) -> None:
-        self._parameters["error"] = json.dumps({**failure.document(), "unless_running": True})
+        where = "anywhere" if is_child_of_runner() else True
+        self._parameters["error"] = json.dumps({**failure.document(), "unless_running": where})
         if task := current_task():
             routes = " ".join([*_handed_by(task), f"{task.queue}/{task.handler}"])
             self._fields["headers"] = {**(self._fields["headers"] or {}), HANDED_BY: routes}

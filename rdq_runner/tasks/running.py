@@ -1,11 +1,13 @@
 """Knows the tasks whose handlers run in this process, for the guards that they call."""
 
+import os
 import threading
 from contextvars import ContextVar
 from typing import Final
 
 from rdq_runner.tasks.task import Task
 
+_RUNNER_PID: Final = "_RDQ_RUNNER_PID"
 _tasks: Final[dict[object, Task]] = {}
 _current: Final[ContextVar[object]] = ContextVar("rdq_attempt", default=None)
 
@@ -44,3 +46,13 @@ def possible_tasks() -> list[Task]:
     return (
         [] if threading.current_thread() is threading.main_thread() else [*_tasks.copy().values()]
     )
+
+
+def tell_children() -> None:
+    """Let the processes that handlers will start know that a runner is above them."""
+    os.environ[_RUNNER_PID] = str(os.getpid())
+
+
+def is_child_of_runner() -> bool:
+    """Whether this process may work for a task that only the database can name."""
+    return os.environ.get(_RUNNER_PID) not in (None, str(os.getpid()))

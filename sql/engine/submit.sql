@@ -66,7 +66,7 @@ begin
     );
     error := rdq._clip_failure(error);
     perform rdq._check_task(given, run_at, error, max_bytes);
-    if error ->> 'unless_running' = 'true' and rdq._is_callback_running(given) then
+    if error ->> 'unless_running' in ('true', 'anywhere') and rdq._is_work_running(given, error ->> 'unless_running' = 'anywhere') then
       task_id := null;
       outcome := 'running';
       return;
@@ -116,17 +116,19 @@ comment on function rdq.hand_over(text, text, bytea, jsonb, timestamptz, timesta
 - `joined`: a live task has this `dedupe_key`; the id is that of this task, and nothing has changed
 - `running`: only if `error` has `"unless_running": true`, as that of a guard does. The handler is a callback, and a task of it
   with this `task_id`, payload or `dedupe_key` is running. The id is null, and nothing has changed. The caller may be the receiver
-  of that very callback, so it must fail.
+  of that very callback, so it must fail. A child process of a worker gives `"anywhere"` for `true`, and then any handler counts.
 
 Errors: as for `rdq.submit`.';
 
-create or replace function rdq._is_callback_running(work rdq._submission) returns boolean
+create or replace function rdq._is_work_running(work rdq._submission, anywhere boolean) returns boolean
 language plpgsql
 -- Runs with the settings of hand_over().
 as $$
 begin
-  -- A worker knows its own attempts, but the receiver of a callback does not. Reads the running tasks of the queue.
-  return exists (select from rdq.endpoint e where e.queue = work.queue collate "C" and e.handler = work.handler collate "C") and exists (
+  -- A worker knows its own attempts, but its child or the receiver of a callback does not. Reads the running tasks of the queue.
+  return (
+    anywhere or exists (select from rdq.endpoint e where e.queue = work.queue collate "C" and e.handler = work.handler collate "C")
+  ) and exists (
     select from rdq.lease l cross join lateral (select t.* from rdq.task t where t.id = l.task_id limit 1) t
     where l.queue = work.queue collate "C" and t.handler = work.handler collate "C" and (
       t.id = work.id or t.dedupe_key = work.dedupe_key collate "C"
@@ -136,7 +138,7 @@ begin
 end
 $$;
 
-comment on function rdq._is_callback_running(rdq._submission) is 'Tells whether the outcome of a guard''s hand_over() is `running`.';
+comment on function rdq._is_work_running(rdq._submission, boolean) is 'Tells whether the outcome of a guard''s hand_over() is `running`.';
 
 create or replace function rdq.submit(
   queue text,

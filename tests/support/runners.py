@@ -162,3 +162,9 @@ def start(database: str, queue: Queue) -> Iterator[Start]:
             return runner
 
         yield start_runner
+
+
+@pytest.fixture(autouse=True)
+def _no_runner_above() -> None:
+    """A process that a test starts is no child of the runner of an earlier test."""
+    os.environ.pop("_RDQ_RUNNER_PID", None)

@@ -1,9 +1,10 @@
 """Work that never succeeds ends as a dead letter, also if its handler calls the guarded code."""
 
 import json
+import multiprocessing
 import threading
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from functools import partial
 from typing import Any
 from uuid import uuid4
@@ -59,6 +60,11 @@ def in_pool(dsn: str, task: Task) -> None:
         pool.submit(again, dsn, task).result()
 
 
+def in_process_pool(dsn: str, task: Task) -> None:
+    with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
+        pool.submit(fail, dsn, task.payload).result()
+
+
 def decorated(dsn: str, task: Task) -> None:
     errors = [ValueError("the queue retries, not the guard"), ConnectionRefusedError()]
 
@@ -85,6 +91,7 @@ WAYS: dict[str, tuple[Any, dict[str, Any]]] = {
     "process": (again, {"isolation": "process"}),
     "transaction": (again, {"transactional": True}),
     "pool": (in_pool, {}),
+    "process pool": (in_process_pool, {}),
     "decorator": (decorated, {}),
     "loop": (on_loop, {}),
     "new id": (lambda dsn, task: fail(dsn, task.json(), task_id=uuid4()), {}),
