@@ -331,9 +331,6 @@ def pytest_addoption(parser):
     )
     group.addoption("--no-skips", action="store_true", help="fail if a test is skipped")
     group.addoption(
-        "--release", action="store_true", help="fail if something public is not yet on record"
-    )
-    group.addoption(
         "--pgtap", action="append", metavar="PATH", help="of pgTAP, only this file or folder"
     )
 

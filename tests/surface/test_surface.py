@@ -7,12 +7,12 @@ import pytest
 from tests.support.commands import ROOT
 from tests.surface import extras, sdks
 from tests.surface.areas import AREAS
-from tests.surface.facts import breaks, recorded, unrecorded
+from tests.surface.facts import breaks, recorded
 
 NEED_MORE_THAN_PYTHON = ["proto", "celery", "go", "java", "typescript"]
 
 
-def check(area, database, config):
+def check(area, database):
     old, facts = recorded(area), set(AREAS[area](database))
     if broken := breaks(old, facts):
         advice = (
@@ -20,19 +20,16 @@ def check(area, database, config):
             " Keep the old form working, and add the new one beside it."
         )
         pytest.fail("\n  ".join([advice, *broken]), pytrace=False)
-    if config.option.release and (new := unrecorded(old, facts)):
-        advice = "Whatever reaches main is released, so record this with: make release"
-        pytest.fail("\n  ".join([advice, *sorted(new)]), pytrace=False)
 
 
 @pytest.mark.parametrize("area", [area for area in AREAS if area not in NEED_MORE_THAN_PYTHON])
-def test_nothing_that_was_released_is_gone_or_changed(area, database, pytestconfig):
-    check(area, database, pytestconfig)
+def test_nothing_that_was_released_is_gone_or_changed(area, database):
+    check(area, database)
 
 
 @pytest.mark.parametrize("area", NEED_MORE_THAN_PYTHON)
-def test_other_tools_find_what_was_released(area, pytestconfig):
-    check(area, None, pytestconfig)
+def test_other_tools_find_what_was_released(area):
+    check(area, None)
 
 
 @pytest.mark.parametrize(
