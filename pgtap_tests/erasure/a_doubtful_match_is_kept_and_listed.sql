@@ -2,7 +2,7 @@ begin isolation level read committed;
 \ir ../helpers/events.psql
 \ir ../helpers/erasure.psql
 \ir ../helpers/roles.psql
-select plan(8);
+select plan(13);
 
 create function pg_temp.kept(variadic terms text[]) returns text
 return (
@@ -11,6 +11,15 @@ return (
 );
 savepoint empty;
 
+select pg_temp.order_of('lee'), pg_temp.refuse(message => 'Customer Ann Lee not found');
+select is(pg_temp.kept('Ann Lee'), null, 'a name amid the words of an error is no doubt');
+select is(pg_temp.copies('Ann Lee'), '', 'because it is masked');
+select rdq.erase_many(array[pg_temp.order_of('Bo Chen')], '{Bo Chen}', 'GDPR-Bo Chen');
+select is(pg_temp.copies('Bo Chen'), '', 'the reason of the erasure has no doubt either');
+select rdq.submit('q', 'h', E'\n\x10kim@shop.example2\x03abc'::text);
+select is(pg_temp.kept('kim@shop.example'), 'unread payload', 'Protobuf is binary, also where it is valid UTF-8');
+
+rollback to empty;
 select pg_temp.order_of('47110'), pg_temp.refuse(message => 'no order-4711'), rdq.pause_queue('q', 'for order-4711');
 select is(pg_temp.kept('4711'), 'doubtful message, audit pause_queue', 'doubts in errors and reasons are listed');
 select is(pg_temp.kept('4711', 'order-4711'), null, 'until the longer text is a term');
@@ -33,6 +42,7 @@ select is(
   '["unread", "task", "doubtful"]', 'many doubts hide neither a gap nor a task of the person'
 );
 select is(pg_temp.as_role('rdq_test_admin', $$ select kept from rdq.erase_many('{}') $$), '[]', 'without terms, nothing has to be read');
+select throws_ok($$ select rdq.erase_many('{}', array_fill(repeat(chr(228), 201), '{2}')) $$, 'RD002', null, 'too many spellings');
 select lives_ok(
   $$ select rdq.erase_many('{}', array(select repeat('A. b-', 47) || chr(64 + n) from generate_series(0, 9) n)) $$,
   'the most and longest terms make a pattern that PostgreSQL accepts'

@@ -7,12 +7,12 @@ select plan(41);
 savepoint empty;
 
 select is(
-  rdq._has(c.content, rdq._sieves(array[c.term]), rdq._term_regex(array[c.term], 'whole')), c.is_whole,
+  rdq._has(c.content, rdq._term_sieves(array[c.term], c.term ~ '@'), rdq._term_regex(array[c.term], 'whole')), c.is_whole,
   format('%s %s %s', c.content, case when c.is_whole then 'names' else 'does not name' end, c.term)
 )
 from (
   values
-    ('Иван', 'Иванов', false), ('Иван', 'это: Иван.', true), ('Иван', '\u0418\u0432\u0430\u043d\u043e\u0432', false), ('Nguy', 'Nguyễn', false),
+    ('Иван', 'Иванов', false), ('Иван', 'это Иван.', true), ('Иван', '\u0418\u0432\u0430\u043d\u043e\u0432', false), ('Nguy', 'Nguyễn', false),
     ('Lind', 'Lind\u00e9n', false), ('Lind', 'Lind%C3%A9n', false), ('Lind', '\u201eLind\u201c', true), ('Lind', 'to\nLind\u2019s', true),
     ('王小伟', '王小伟明', false), ('王小伟', '"王小伟"', true), ('王小伟', '\u5927\u738b\u5c0f\u4f1f', false), ('王小伟', '"\u738b\u5c0f\u4f1f"', true),
     ('kim@shop.example', '客户kim@shop.example的', true), ('kim@shop.example', 'ann%2Bkim%40shop.example', false),

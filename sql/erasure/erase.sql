@@ -40,8 +40,9 @@ comment on function rdq.erase_many(uuid[], text[], text, boolean) is
 in redrives, in stacks, in events, and from a broker. A live task is cancelled first, and a late report of it stores nothing. Give the id
 of a purged task too, to erase what is left of it. `rdq.search` finds the ids.
 
-`terms` are up to 10 texts of 3 to 240 characters, such as an address. Each is replaced by `[erased]` in reasons, notes, filters, events,
-and the errors of other tasks, unless it is part of a longer word, number, name or address. An earlier payload in the audit that has one is
+`terms` are up to 10 texts of 3 to 240 characters, such as an address; together, at most 400 may be beyond ASCII.
+Each is replaced by `[erased]` in reasons, notes, filters, events,
+and the errors of other tasks, unless it is part of a longer word, number or address. An earlier payload in the audit that has one is
 removed, so that edit cannot be reverted. All of this concerns only the queues of which you are an admin.
 
 It returns how many tasks it has `erased`, how many `events` about them, and how many ids were `unknown`. `masked` counts the other rows
@@ -52,7 +53,7 @@ The erasure is complete only if `kept` is empty. That lists up to 100 objects wi
 
 - `unread`: there are `queues` of which you are no admin; or `tasks` tasks of a queue, such as `id`, have a `payload` that is no text
 - `task`: it carries a term, but you did not give its id
-- `doubtful`: a task in which a sign joins a term to more, as in `order-4711`, `52.4711` or `Mary Ann Lee`
+- `doubtful`: a task that has a term in another case, or as part of more: `order-4711`, `52.4711`, `Mary Ann Lee`
 - `redrive`, `lane`, `queue`, `endpoint` or `audit`: it has a term in that way, or masking would change what it does
 
 A call reads all tasks, and with terms all attempts and the audit. Run it in a read committed transaction.
@@ -75,6 +76,8 @@ begin
     raise sqlstate 'RD002' using
       message = 'there are more than 10 terms, or one is null, has fewer than 3 or more than 240 characters, or begins or ends with a space',
       hint = 'Give texts that name only this person, such as an address.';
+  elsif regexp_count(array_to_string(terms, '') collate "C", '[^ -~]') > 400 then
+    raise sqlstate 'RD002' using message = 'the terms have more than 400 characters beyond ASCII', hint = 'Erase with fewer terms at a time.';
   elsif current_setting('transaction_isolation') <> 'read committed' then
     raise sqlstate 'RD004' using
       message = format('tasks cannot be erased in a %s transaction', current_setting('transaction_isolation')),
@@ -105,9 +108,9 @@ declare
       (select a.queue from rdq.audit a where a.task_id = g.id order by a.at desc limit 1), ''
     ), patterns)
   );
-  sieves constant bytea[] := rdq._sieves(terms);
+  sieves constant bytea[] := rdq._term_sieves(terms, is_folded => true);
   word constant text := rdq._term_regex(terms, 'word');
-  pattern text := rdq._term_regex(terms, 'whole');
+  pattern text;
   quoting uuid[];
   ids uuid[];
   queues text[];
@@ -117,7 +120,7 @@ declare
   entries bigint[];
 begin
   -- These read every payload and every error, so they come before any lock.
-  kept := rdq._kept_tasks(sieves, word, pattern, traced, patterns);
+  kept := rdq._kept_tasks(sieves, word, rdq._term_regex(terms, 'value'), traced, patterns);
   pattern := rdq._term_regex(terms || rdq._lanes_named_after(terms, traced), 'whole');
   quoting := rdq._tasks_quoting(sieves, word, patterns);
   told := rdq._events_about(traced);
@@ -145,7 +148,7 @@ begin
   ]);
   select cardinality(ids), cardinality(told), cardinality(listed) - cardinality(ids) into erased, events, unknown;
   if erased + events > 0 or masked <> '{}' then
-    perform rdq._audit_erasure(ids, queues, entries, traced, rdq._masked(reason, pattern), jsonb_build_object('events', events, 'masked', masked));
+    perform rdq._audit_erasure(ids, queues, entries, traced, rdq._masked(reason, word), jsonb_build_object('events', events, 'masked', masked));
     perform rdq._erase_entries(entries, traced, pattern, patterns);
   end if;
   kept := rdq._kept(kept, quoting, sieves, word, patterns);

@@ -17,7 +17,8 @@ begin
     where word is not null and exists (select from rdq.queue q where not rdq._permitted(q.queue, patterns))
     union all
     select jsonb_build_object('kind', 'unread', 'id', max(t.id::text), 'queue', t.queue, 'found_in', 'payload', 'tasks', count(*))
-    from task t where rdq._as_text(t.payload) is null group by t.queue
+    -- A binary format can be valid UTF-8 by chance.
+    from task t where (left(rdq._as_text(t.payload), 200) collate "C" ~ E'[\\x01-\\x08\\x0e-\\x1a]') is not false group by t.queue
     union all (
       select jsonb_build_object('kind', p.kind, 'id', t.id, 'queue', t.queue, 'found_in', p.part)
       from task t

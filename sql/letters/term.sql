@@ -1,9 +1,10 @@
 -- Terms: how a search and an erasure find somebody's text. A term is text, never a pattern. Upper and lower case differ, except
--- in an address, which is a term with an @. A match has one of three extents:
+-- in an address, which is a term with an @. A match has one of four extents:
 --
 --   part    any match, as in 47110. A search finds it.
---   word    no letter or digit touches it, as in 52.4711 or order-4711. That is doubtful: an erasure keeps it, and lists it.
---   whole   nor does a sign join it to more of a word, a number or a name. Only this is erased.
+--   word    no letter or digit touches it, as in 52.4711 or order-4711, and its case may differ. An erasure lists it as a doubt.
+--   whole   nor does a sign join it to more of a word or a number. An erasure masks it.
+--   value   nor is it a number or a name amid other words, where nobody can tell its ends. An erasure deletes the task that has it.
 --
 -- It is also found as programs write it: escaped in JSON, encoded in a URL, quoted for a chat, or in the origin of a broker's letter.
 -- A regular expression knows all these spellings, but is slow. So _has() first looks for the term's letters and digits with LIKE.
@@ -48,28 +49,28 @@ $$;
 comment on function rdq._spellings(text) is
 'Returns a character as itself, as in JSON and a URL in both cases, as the intake writes its bytes, and as _readable() does.';
 
-create or replace function rdq._sieves(terms text[]) returns bytea[]
+create or replace function rdq._term_sieves(terms text[], is_folded boolean) returns bytea[]
 language sql stable
 as $$
-  select case when f.is_folded then array[''::bytea] end || array_agg(distinct convert_to('%' || regexp_replace(s.sieve, '%+', '%', 'g') || '%', 'UTF8'))
+  select case when is_folded then array[''::bytea] end
+    || array_agg(distinct convert_to('%' || regexp_replace(s.sieve, '%+', '%', 'g') || '%', 'UTF8'))
   from unnest(terms) t (term)
-  cross join (select strpos(array_to_string(terms, '') collate "C", '@') > 0) f (is_folded)
   cross join generate_series(1, 6) w (way)
   cross join lateral (
     select string_agg(
       case
-        when c.sign collate "C" ~ '[0-9A-Za-z]' then case when f.is_folded then lower(c.sign collate "C") else c.sign end
-        when ascii(c.sign) > 127 and not f.is_folded then replace((rdq._spellings(c.sign))[w.way], E'\\', '%')
+        when c.sign collate "C" ~ '[0-9A-Za-z]' then case when is_folded then lower(c.sign collate "C") else c.sign end
+        when ascii(c.sign) > 127 and not is_folded then replace((rdq._spellings(c.sign))[w.way], E'\\', '%')
         else '%'
       end,
       '' order by c.place
     ) collate "C" as sieve
     from string_to_table(t.term, null) with ordinality c (sign, place)
   ) s
-  group by f.is_folded
+  having count(*) > 0
 $$;
 
-comment on function rdq._sieves(text[]) is
+comment on function rdq._term_sieves(text[], boolean) is
 'Returns patterns for LIKE, one of which matches whatever contains one of the terms. If the first is empty, they are for lower case.';
 
 create or replace function rdq._both_cases(sign text) returns text
@@ -98,7 +99,9 @@ as $$
   ), '|')
   from unnest(terms collate "C") t (term)
   cross join lateral (
-    select string_agg(rdq._sign_pattern(case when t.term ~ '@' then rdq._both_cases(c.sign) else c.sign end), '' order by c.place)
+    select string_agg(
+      rdq._sign_pattern(case when t.term ~ '@' or extent = 'word' then rdq._both_cases(c.sign) else c.sign end), '' order by c.place
+    )
     from string_to_table(t.term, null) with ordinality c (sign, place)
   ) s (signs)
 $$;
@@ -124,40 +127,33 @@ declare
   -- So what stands before a term is read from the start of its word. A constraint inside a look behind would be far slower.
   word_start constant text := format(E'(?:^|[^0-9A-Za-z%%\\\\]|\\\\[^bfnrtu]|\\\\u....|%s)%s*', escaped, letter);
   edge text := format(case when is_end then '(?!%s)' else '(?:(?<!%s)|(?<=%s))' end, letter, escaped);
-  comma constant text := rdq._sign_pattern(',');
+  -- Given a gap and a neighbour, this forbids that neighbour beyond that gap.
+  apart constant text := case when is_end then '(?!%s%s)' else '(?<!' || replace(word_start, '%', '%%') || '%2$s%1$s)' end;
+  joiner constant text := format(E'(?:%s|[\\u2010-\\u2013]|\\\\+u201[0-3])', rdq._sign_pattern('-._@'));
   blank constant text := format(E'(?:%s|[\\u00a0\\u202f]|\\\\+u(?:00[aA]0|202[fF]))', rdq._sign_pattern(' '));
-  joiner constant text := format(E'(?:%s|[\\u2010-\\u2013]|\\\\+u201[0-3])', rdq._sign_pattern('-._'));
-  -- Beside the joiners, each kind of term has its own way to go on: across a link, to a neighbour.
-  link text;
-  neighbour text := letter;
-  prefix text := format(E'[DdOo](?:%s|\\u2019|\\\\+u2019)', rdq._sign_pattern(''''));  -- an apostrophe is a quote, except in O'Neil
+  comma constant text := rdq._sign_pattern(',');
+  apostrophe constant text := format(E'(?:%s|\\u2019|\\\\+u2019)', rdq._sign_pattern(''''));
+  is_number constant boolean := term ~ '^[ -?]+$';
 begin
   if extent = 'part' or letter is null then
     return null;
   elsif extent = 'word' then
     return edge;
-  elsif term ~ '@' then
-    link := case when not is_end then rdq._sign_pattern('+') end;
-  elsif term ~ '^[ -?]+$' then
-    -- A number: 12:4711, (202) 4711, -4711 and 4711,95. But a comma separates what goes on like an array of JSON.
-    link := format('%1$s?(?:%1$s|%2$s|%3$s+)%1$s?', rdq._sign_pattern('()'), blank, rdq._sign_pattern(':/'));
-    edge := edge || format(
-      E'(?:%1$s|(?=(?:%2$s%3$s){5}|(?:%2$s%3$s)*%2$s(?:\\s*%4$s|%3$s(?:%5$s|null|true|false))))',
-      case when is_end then format('(?!%s[0-9])', comma) else format('(?<!%s[0-9]%s)', word_start, comma) end,
-      '[-+.0-9eE]*', comma, rdq._sign_pattern(']'), rdq._sign_pattern('"[{')
-    );
-    neighbour := '[0-9]';
-    prefix := joiner;
-  elsif term !~ '[0-9_]|^[a-z][^ ]*$' then
-    -- A name: Mary Ann Lee, and Ann Lee van Dijk. If it has a capital, a word in lower case is no part of it.
-    link := format('%2$s%1$s+(?:(?:v[ao]n|d[aeiou][lnrs]?|l[ae]|bin|y)%1$s)*', blank, case when not is_end then '[.]?' end);
-    neighbour := case when term ~ '[A-Z]' then replace(letter, 'a-z', '') || '[a-z]*' else letter end;
-    neighbour := concat(case when is_end then '(?![0-9])' end, neighbour);
   end if;
-  return edge || case
-    when is_end then format('(?!%s%s%s)', joiner, letter, '|' || link || neighbour)
-    else format('(?<!%s|%s(?:%s%s%s))', prefix, word_start, letter, joiner, '|' || neighbour || link)
-  end;
+  edge := edge || format(apart, joiner, letter);
+  if is_number then
+    -- It goes on to any digit nearby, as in 12:4711, (030) 4711 and 4711,95. But in an array of JSON a comma separates.
+    edge := edge || format(apart, format('(?:%s|%s)+', blank, rdq._sign_pattern('-:/()')), '[0-9]') || format(
+      '(?:%s|(?<=(?:%s|(?:%s|null|true|false)%s)(?:[-.0-9eE]|%4$s|%s)*))',
+      format(apart, comma || blank || '?', '[0-9]'), rdq._sign_pattern('['), rdq._sign_pattern('"]}'), comma, blank
+    ) || case when is_end then '' else format('(?<!%s)', joiner) end;
+  elsif not is_end then
+    -- An apostrophe is a quote, except in names such as O'Neil.
+    edge := concat(edge, format('(?<![DdOo]%s)', apostrophe), case when term ~ '@' then format(apart, rdq._sign_pattern('+'), letter) end);
+  end if;
+  return concat(edge, case when extent = 'value' and (is_number or term !~ '[0-9_@]') then
+    format(apart, format('(?:%s|%s?%s+%2$s?%3$s?)', apostrophe, joiner, blank), letter)
+  end);
 end
 $$;
 
@@ -204,7 +200,7 @@ return case
   else false
 end;
 
-comment on function rdq._has(bytea, bytea[], text) is 'Tells whether bytes contain a term, given its _sieves() and its _term_regex().';
+comment on function rdq._has(bytea, bytea[], text) is 'Tells whether bytes contain a term, given its _term_sieves() and _term_regex().';
 
 create or replace function rdq._has(content text, sieves bytea[], pattern text) returns boolean
 language sql stable

@@ -35,6 +35,8 @@ create or replace function rdq._excerpts(task_id uuid, sieves bytea[], pattern t
 language plpgsql stable
 -- Runs with the settings of _read_tasks().
 as $$
+declare
+  mark constant text := chr(1);
 begin
   return to_jsonb(array(
     select jsonb_build_object(
@@ -43,7 +45,9 @@ begin
     )
     from rdq.task t
     cross join rdq._parts_with(t.id, t.dedupe_key, t.lane, t.headers, t.payload, t.first_payload_hash is not null, '[]', sieves, pattern) p
-    cross join regexp_split_to_array(p.content collate "C", pattern) s (pieces)
+    -- Only three matches, because PostgreSQL reads the text from its start for each.
+    cross join regexp_replace(replace(p.content, mark, ' ') collate "C", pattern, mark) m (marked)
+    cross join string_to_array(regexp_replace(regexp_replace(m.marked, pattern, mark), pattern, mark), mark) s (pieces)
     cross join generate_series(1, cardinality(s.pieces) - 1) n
     where t.id = task_id
     limit 10

@@ -52,8 +52,9 @@ the archive. It returns one row, whose `hits` are objects with `kind` (`task`, `
 
 - `status`, `handler`, `created_at`, and `summary`: when it was delivered, when its next attempt is, or of what it has died
 - `carries`: whether the term is its id, or stands whole in what was submitted: as no part of a longer word, number, name or address.
-  It is false if only an error or an event quotes the term.
-- `matches`, if the task was read and you are its admin: up to 10 places in what was submitted, and only whole ones if there are any.
+  It is false for a number or name amid other words, and if only an error or an event quotes the term.
+- `matches`, if the task was read and you are its admin: up to 10 places in what was submitted, 3 in each part, and only whole
+  ones if there are any.
   Each has `found_in`, the name of the `field` or null, and an `excerpt` in which `[term]` stands for the term.
 
 It looks up `term` as an `id` (8 digits or more), a `fingerprint` (4 or more), and the `dedupe_key` of a live task. If that finds
@@ -203,9 +204,9 @@ declare
   visible constant text[] := rdq._queue_patterns('viewer');
   administered constant text[] := rdq._queue_patterns('admin');
   hidden constant jsonb := rdq._hidden_by_queue();
-  sieves constant bytea[] := rdq._sieves(array[term]);
+  sieves constant bytea[] := rdq._term_sieves(array[term], is_folded => term collate "C" ~ '@');
   pattern constant text := rdq._term_regex(array[term], 'part');
-  whole constant text := rdq._term_regex(array[term], 'whole');
+  whole constant text := rdq._term_regex(array[term], 'value');
   id_end constant text := case when length(rdq._pasted(term)) = 8 then rdq._pasted(term) end;
   below constant uuid := coalesce((rdq._page_end(after)).task_id, uuid 'ffffffff-ffff-ffff-ffff-ffffffffffff');
   -- A cursor, because a loop over a query would read fifty tasks before it looks at the time.

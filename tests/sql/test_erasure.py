@@ -21,15 +21,20 @@ INSIDE: dict[str, list[object]] = {
         *("12:00:01.4711", "12:00:01,4711", "4711:30", "4711-03-01", "01/03/4711"),
         *("+1 202 555 4711", "202-555-4711", "(030) 4711", "+49 (4711) 12", "4711 0815"),
         *("10.0.0.1:4711", "fe80::4711", "1.2.4711", "4711.0.1", "INV_4711"),
+        *("[2026-01-01 12:00:01,4711] ERROR", "030 / 4711", "030 - 4711", "Dec 30, 4711"),
     ],
     "Ann Lee": [
         *("Mary-Ann Lee", "Mary Ann Lee", "Ann Lee-Smith", "Ann Lee Smith", "Zoë Ann Lee"),
         *("Élise Ann Lee", "Ann Lee Öberg", "Ann Lee van der Berg", "J. Ann Lee", "D'Ann Lee"),
+        *("Le'Ann Lee", "Ann Lee ter Horst", "Ann Lee al-Amin", "ANN LEE"),
     ],
+    "j.doe": ["j.doe@other.example"],
     "bo ek": ["jan bo ek", "bo ek lund"],
     "Kim.Lee@shop.example": ["jo.kim.lee@shop.example", "KIM.LEE@shop.example.org"],
     "jörg.Иван@büro.example": ["a+JÖRG.иван@büro.example"],
 }
+# Amid the words of an error or an earlier payload, a name is masked even if it may go on.
+NAMES = INSIDE["Ann Lee"] + INSIDE["bo ek"]
 SUBMIT = """
 select rdq.submit(
   'q', 'h', %(payload)s::text, %(headers)s, dedupe_key => %(key)s, lane => %(lane)s,
@@ -61,7 +66,7 @@ def submit(db: Connection, random: Random, value: object) -> str:
     error = Jsonb({"class": "PERMANENT", "message": f"no {value} here"})
     plain = {"payload": "{}", "headers": None, "key": None, "lane": None, "error": error}
     [(task,)] = db.execute(SUBMIT, plain | random.choice(places))
-    if random.random() < 0.1:
+    if random.random() < 0.1 and value not in NAMES:
         db.execute("select rdq.redrive(%s, payload => '[]'::bytea)", [task])
     return str(task)
 
@@ -94,4 +99,5 @@ def test_it_takes_whole_values_and_keeps_and_lists_all_others(db: Connection, se
     [(kept,)] = db.execute("select kept from rdq.erase_many(%s::uuid[], %s)", [[*found], [*INSIDE]])
     assert {each["id"] for each in kept if each["kind"] == "doubtful"} == others.keys()
     messages = dict(db.execute("select task_id::text, message from rdq.attempt").fetchall())
-    assert messages == {task: f"no {value} here" for task, value in others.items()}
+    assert messages.keys() == others.keys()
+    assert [v for t, v in others.items() if v not in NAMES and messages[t] != f"no {v} here"] == []

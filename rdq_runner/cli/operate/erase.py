@@ -27,6 +27,7 @@ from rdq_runner.cli.typed import whole_id
 from rdq_runner.operations import limits, queries
 from rdq_runner.operations.parsing import files
 from rdq_runner.operations.statements import NO_TIME_LIMIT, Secret, query
+from rdq_runner.operations.wording.erasures import doubts_first, fields, rarest_first
 
 _MOST_SHOWN: Final = 10
 _MOST_KEPT: Final = 100
@@ -35,7 +36,7 @@ _TABLE: Final = re.compile(r"""^["']|[,;]""")
 _HEADING: Final = re.compile(r"(?i)((customer|user)[ _]?)?(e?-?mail|address|name|id|term|)(e?s)?$")
 _OTHERS: Final = (
     "may be somebody else's: only an error quotes a term, or it is part of a longer word, number,"
-    " name or address. Whole terms in errors are masked. To erase such a task too, add --id ID."
+    " text or address. Whole terms in errors are masked. To erase such a task too, add --id ID."
 )
 _KEPT: Final = (
     "these still have a term: it may be somebody else's, or to erase it would change what they do."
@@ -268,7 +269,7 @@ def _preview(
     if found.tasks:
         tell(f"{counted(len(found.tasks), 'task')} to erase:")
         groups = Counter(
-            (task["queue"] or "", task["status"] or "", ", ".join(_fields(task)))
+            (task["queue"] or "", task["status"] or "", ", ".join(fields(task)))
             for task in found.tasks
         )
         names = ("queue", "status", "tasks", "fields")
@@ -278,18 +279,19 @@ def _preview(
         ]
         output.show(rows, names, session.now, err=err)
         tell("")
-        show(found.tasks, "status", "found_in")
+        show(rarest_first(found.tasks), "status", "found_in")
         if terms:
             tell("To leave a task out, add --keep ID.")
             tell("")
     else:
         tell("no task to erase")
-    if found.others:
-        tell(f"{counted(len(found.others), 'task')} kept that {_OTHERS}")
-        show(found.others, "found_in")
+    others = doubts_first(found.others, result["kept"])
+    if others:
+        tell(f"{counted(len(others), 'task')} kept that {_OTHERS}")
+        show(others, "found_in")
     for line in _counts(result, "to erase", "to mask"):
         tell(line)
-    listed = {task["id"] for task in found.others[:_MOST_SHOWN]}
+    listed = {task["id"] for task in others[:_MOST_SHOWN]}
     rest = [k for k in result["kept"] if k["kind"] != "doubtful" or k["id"] not in listed]
     _show_kept(session, output, rest, err=err)
 
@@ -309,7 +311,7 @@ def _unread(gap: Row) -> str:
         return "the queues of which you are no admin. Ask an admin of all queues to erase too."
     return (
         f"{counted(gap['tasks'], 'payload')} in {gap['queue']}, such as that of {gap['id']}. A term"
-        " can hide in what is compressed or not UTF-8. To erase such a task, add --id ID."
+        " can hide in what is compressed or binary. To erase such a task, add --id ID."
     )
 
 
@@ -348,11 +350,6 @@ def _safe(rows: list[Row], terms: Sequence[str]) -> list[Row]:
     ]
 
 
-def _fields(task: Row) -> list[str]:
-    """Name each field that has a match, or else the part of the task."""
-    return sorted({each.get("field") or each["found_in"] for each in task.get("matches") or [task]})
-
-
 def _without_errors(rows: list[Row]) -> list[Row]:
     names = ("id", "queue", "status", "found_in")
-    return [{name: row[name] for name in names} | {"fields": _fields(row)} for row in rows]
+    return [{name: row[name] for name in names} | {"fields": fields(row)} for row in rows]

@@ -333,5 +333,5 @@ def _group_of(verb: str, text: str, *names: str) -> click.Group:
     return group
 
 
-redrive = _group_of("redrive", "The commands of 'runs', for redrives.", *runs_group.commands)
-purge = _group_of("purge", "List and cancel the runs that purge.", "list", "cancel")
+redrive = _group_of("redrive", "Manage the runs that 'dlq redrive' starts.", *runs_group.commands)
+purge = _group_of("purge", "List and cancel the runs that 'dlq purge' starts.", "list", "cancel")

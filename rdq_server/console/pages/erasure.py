@@ -5,6 +5,7 @@ from typing import Final
 from uuid import UUID
 
 from rdq_runner.operations.statements import Statement, query
+from rdq_runner.operations.wording.erasures import doubts_first, rarest_first
 from rdq_server.console.page import Page, Routes, View, unless_slow
 from rdq_server.console.pages.search import retention
 from rdq_server.console.text import decoded
@@ -82,8 +83,8 @@ async def _plan(page: Page, term: str) -> Row:
     task_ids = [UUID(hit["id"]) for hit in doomed]
     [outcome] = await page.rehearse(_erasure(task_ids, term, dry_run=True))
     return {
-        "doomed": doomed,
-        "others": others,
+        "doomed": rarest_first(doomed),
+        "others": doubts_first(others, decoded(outcome["kept"])),
         "outcome": outcome,
         "statement": _erasure(task_ids, term),
         "retention": None if doomed else await retention(page),

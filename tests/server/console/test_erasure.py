@@ -50,7 +50,7 @@ def test_it_shows_matches_keeps_a_ticked_task_and_names_its_gaps(console: Api, s
     _, order, *others = (letter(site, queue, payload) for payload in payloads)
     second = letter(site, queue, payloads[1])
     preview = ada.post("/erase", data={"term": "4711"})
-    assert re.search("order: .* customer: .* not read .* no admin.* 1 payload in", words(preview))
+    assert re.search("customer: .* order: .* not read .* no admin.* 1 payload in", words(preview))
     assert "&lt;i&gt;52.<mark" in preview.text
     typed = {"number": "3", "reason": "asked"}
     assert "Nothing was erased" in words(send(ada, preview, "confirm", keep="x", **typed))

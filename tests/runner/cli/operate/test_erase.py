@@ -69,6 +69,16 @@ def test_it_names_fields_leaves_a_task_out_and_lists_doubts(rdq: Rdq, dead: Dead
     assert (kept, dead.count()) == ([("task", str(order)), ("doubtful", str(place))], 2)
 
 
+def test_many_usual_matches_hide_neither_an_odd_field_nor_a_doubt(rdq: Rdq, dead: Dead) -> None:
+    [odd] = dead.letters(payload='{"cents": 4711}')
+    dead.letters(payload='{"reference": "order-4711"}')
+    for number in [4711, 247119] * 11:
+        dead.letters(payload=f'{{"customer": {number}}}')
+    shown = rdq("erase", "4711", "--dry-run", exits=3).stdout
+    assert str(odd) in shown
+    assert "reference" in shown
+
+
 def test_it_says_which_payloads_it_could_not_read(rdq: Rdq, dead: Dead, db: Connection) -> None:
     for payload in (gzip.compress(KIM.encode()), KIM.encode("utf-16-le")):
         db.execute("select rdq.submit('mails', 'h', %s::bytea)", [payload])
