@@ -77,7 +77,8 @@ begin
       message = 'there are more than 10 terms, or one is null, has fewer than 3 or more than 240 characters, or begins or ends with a space',
       hint = 'Give texts that name only this person, such as an address.';
   elsif regexp_count(array_to_string(terms, '') collate "C", '[^ -~]') > 400 then
-    raise sqlstate 'RD002' using message = 'the terms have more than 400 characters beyond ASCII', hint = 'Erase with fewer terms at a time.';
+    raise sqlstate 'RD002' using
+      message = 'the terms have more than 400 characters beyond ASCII', hint = 'Erase with fewer terms at a time.';
   elsif current_setting('transaction_isolation') <> 'read committed' then
     raise sqlstate 'RD004' using
       message = format('tasks cannot be erased in a %s transaction', current_setting('transaction_isolation')),
@@ -148,7 +149,9 @@ begin
   ]);
   select cardinality(ids), cardinality(told), cardinality(listed) - cardinality(ids) into erased, events, unknown;
   if erased + events > 0 or masked <> '{}' then
-    perform rdq._audit_erasure(ids, queues, entries, traced, rdq._masked(reason, word), jsonb_build_object('events', events, 'masked', masked));
+    perform rdq._audit_erasure(
+      ids, queues, entries, traced, rdq._masked(reason, word), jsonb_build_object('events', events, 'masked', masked)
+    );
     perform rdq._erase_entries(entries, traced, pattern, patterns);
   end if;
   kept := rdq._kept(kept, quoting, sieves, word, patterns);
