@@ -7,7 +7,7 @@ from fnmatch import filter as matching
 
 import pytest
 
-from tests.suites import FRONT_ENDS, HEAVY, NOT_ON_MINIMUM, TESTS, THOROUGH
+from tests.suites import FRONT_ENDS, HEAVY, NOT_ON_MINIMUM, TESTS, is_in
 
 
 def matches_something(pattern):
@@ -21,8 +21,22 @@ def matches_something(pattern):
 
 
 def test_each_pattern_matches_something():
-    patterns = HEAVY + FRONT_ENDS + NOT_ON_MINIMUM + THOROUGH
+    patterns = HEAVY + FRONT_ENDS + NOT_ON_MINIMUM
     assert [pattern for pattern in patterns if not matches_something(pattern)] == []
+
+
+def test_only_a_marker_with_its_reason_keeps_a_test_out_of_ci(request):
+    def suites():
+        return [name for name in ("core", "extended", "thorough") if is_in(name, request.node)]
+
+    assert suites() == ["core"]
+    request.node.add_marker("slow")
+    assert suites() == ["extended"]
+    request.node.add_marker(pytest.mark.thorough(reason="large: a million rows"))
+    assert suites() == ["thorough"]
+    request.node.add_marker("thorough", append=False)
+    with pytest.raises(pytest.UsageError, match="the reason must"):
+        suites()
 
 
 @pytest.mark.parametrize(

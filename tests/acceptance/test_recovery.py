@@ -16,6 +16,7 @@ import pytest
 from rdq_runner import Event, Handlers, Runner, Task
 from tests.conftest import Connection
 from tests.support.invariants import assert_conserved
+from tests.support.marks import thorough
 from tools.clock import Clock
 from tools.demo.service import Receiver
 
@@ -135,7 +136,10 @@ def shop(database: str, db: Connection) -> Iterator[Shop]:
     assert shop.ask(recorded) == len(shop.calls)
 
 
-@pytest.mark.parametrize(("how", "hours"), [(502, 4), *((how, 48) for how in LADDERS)])
+@pytest.mark.parametrize(
+    ("how", "hours"),
+    [(502, 4), *thorough([(how, 48) for how in LADDERS], reason="waits: ticks through two days")],
+)
 def test_an_outage_costs_a_call_in_five_minutes_and_leaves_no_dead_letter(shop, how, hours):
     shop.down["globex"] = how
     shop.deploy("v1")
@@ -173,6 +177,7 @@ def test_an_outage_costs_a_call_in_five_minutes_and_leaves_no_dead_letter(shop, 
 
 
 @pytest.mark.parametrize("has_lanes", [True, False], ids=["lanes", "no lanes"])
+@pytest.mark.thorough(reason="waits: ticks through a long outage")
 def test_of_five_partners_the_two_that_return_get_their_letters(shop, has_lanes):
     shop.down |= dict.fromkeys(PARTNERS, 502)
     shop.deploy("v1")

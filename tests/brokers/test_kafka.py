@@ -444,6 +444,7 @@ def test_only_a_member_or_an_offset_within_the_partition_is_sure_to_meet_a_recor
     assert [trip.locator["may_be_skipped"] for trip in trips] == [False, False, True, True]
 
 
+@pytest.mark.thorough(reason="large: thousands of records")
 def test_a_record_is_followed_behind_thousands_that_nobody_reads(driver, intake, letters):
     driver.dead_letter(numbered(driver, range(UNREAD_TASKS)), partition=0)
     process = intake(window="1 second")

@@ -224,7 +224,12 @@ def has_passed(progress, ends):
     return all(progress.acknowledged[name] >= end for name, end in ends.items())
 
 
-class TestContract(Contract, HandWritten):
+class TestContract(Contract):
+    pass
+
+
+@pytest.mark.thorough(reason="repeats: the styles that Kafka and RabbitMQ are tested with")
+class TestHandWritten(HandWritten):
     pass
 
 

@@ -117,6 +117,7 @@ def cluster(tmp_path):
         yield cluster
 
 
+@pytest.mark.thorough(reason="large: it installs and starts the control plane of Kubernetes")
 def test_the_commands_of_the_page_migrate_and_start_two_runners(
     cluster, database, db, role, tmp_path
 ):

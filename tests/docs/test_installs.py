@@ -42,6 +42,7 @@ def test_no_page_with_an_install_is_left_out():
 
 
 @pytest.mark.parametrize("page", NEEDS)
+@pytest.mark.slow
 def test_an_install_brings_what_its_page_needs(page, tmp_path):
     subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
     before = installs(TUTORIAL) if page == WEBHOOKS else []
@@ -53,6 +54,7 @@ def test_an_install_brings_what_its_page_needs(page, tmp_path):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.slow
 def test_an_install_and_two_terminals_of_the_tutorial_reach_a_database(tmp_path):
     first, second, create, *_ = blocks(TUTORIAL, "sh")
     variables = environment(Path(sys.executable).parent)

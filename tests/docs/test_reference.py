@@ -26,6 +26,7 @@ def test_the_reference_of_commands_is_what_their_help_says() -> None:
     assert page == command_reference.reference(), "stale: run python -m tools.command_reference"
 
 
+@pytest.mark.slow
 def test_the_pictures_of_the_command_line_show_what_it_prints(database: str) -> None:
     for path, picture in screenshots.take(database).items():
         shown = screenshots.text_of(path.read_text(encoding="utf-8"))

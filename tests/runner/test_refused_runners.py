@@ -52,6 +52,7 @@ def work(task): ...
 """
 
 
+@pytest.mark.slow
 def test_a_late_patch_of_gevent_is_refused_with_a_command_that_works(queue, database, tmp_path):
     def run_with(*program):
         options = ["--dsn", database, "--queue", "q", "--handlers", "patching", "--until-idle"]

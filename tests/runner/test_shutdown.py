@@ -52,6 +52,7 @@ def test_a_second_signal_ends_the_grace_period(queue: Queue, run: Run, hold: Hol
     assert queue.outcomes(task) == ["RELEASED"]
 
 
+@pytest.mark.slow
 def test_five_deployments_cost_a_task_no_attempt(queue: Queue, run: Run, hold: Hold) -> None:
     queue.alter(max_attempts=3)
     task = queue.submit("hold", **hold.payload)

@@ -103,6 +103,7 @@ def test_usual(usual_database, file):
     prove(without_bloat(usual_database), file)
 
 
+@pytest.mark.thorough(reason="repeats: every file, under other defaults")
 def test_hostile(hostile_database, file):
     prove(without_bloat(hostile_database), file)
 

@@ -181,7 +181,8 @@ def test_retry_after_counts_between_the_backoff_of_the_queue_and_a_day(
     [
         ("200 OK", None),
         ("204 No Content", None),
-        ("404 Not Found", "PERMANENT"),
+        ("301 Moved", "PERMANENT"),
+        ("423 Locked", "TRANSIENT"),
         ("503 Busy", "TRANSIENT"),
     ],
 )

@@ -19,6 +19,7 @@ from tests.runner.schema.releases import FIRST, FOURTH, LATEST, OLDER, SECOND, T
 from tests.runner.schema.ways import WAYS, _binary, as_superuser, dump, execute, without_retired
 from tests.support import stacks
 from tests.support.commands import ROOT
+from tests.support.marks import thorough
 from tests.support.traces import traces
 from tests.support.waiting import wait_until
 from tools.template import OWNER, acting_as_owner, clone, drop
@@ -104,8 +105,20 @@ def acting_as(role, dsn, query):
         return db.execute(query).fetchall()
 
 
-# Revisions 8 and 9 have the tables of 10, and did not yet fill them all.
-@pytest.mark.parametrize("commit", [c for c in VERSIONS if VERSIONS[c] not in ("0.2.8", "0.2.9")])
+# Revisions 8 and 9 have the tables of 10.
+@pytest.mark.parametrize(
+    "commit",
+    [
+        FIRST,
+        SECOND,
+        THIRD,
+        FOURTH,
+        LATEST,
+        *thorough(
+            ["2315e8f", "6a971a7", "4ff38f1", "f4a9cc74"], reason="repeats: between releases"
+        ),
+    ],
+)
 @pytest.mark.parametrize("upgrade", WAYS)
 def test_every_row_is_there_as_it_was_in_the_schema_of_an_installation(
     old, worker, upgrade, installation

@@ -20,6 +20,7 @@ from rdq_runner.database.version import NEEDED_SCHEMA
 from tests.runner.schema.releases import FOURTH, LATEST, SECOND, THIRD
 from tests.runner.schema.ways import execute, with_psql, with_the_statement
 from tests.support.invariants import assert_conserved
+from tests.support.marks import thorough
 from tests.support.runners import RunnerProcess
 from tests.support.servers import PASSWORD, Site
 from tests.support.waiting import FULL, PATIENT_FUNCTIONS, wait_until
@@ -163,7 +164,10 @@ def with_the_command(dsn):
     subprocess.run(command, check=True)
 
 
-@pytest.fixture(scope="module", params=[LATEST, FOURTH, THIRD, SECOND])
+@pytest.fixture(
+    scope="module",
+    params=[LATEST, FOURTH, *thorough([THIRD, SECOND], reason="repeats: older releases")],
+)
 def commit(request):
     return request.param
 

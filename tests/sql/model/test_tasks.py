@@ -11,11 +11,12 @@ from tests.sql.model.operators import Operators
 from tests.sql.model.producers import Producers
 from tests.sql.model.profile import ASKED, run
 from tests.sql.model.workers import Workers
+from tests.support.marks import thorough
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600 + ASKED)  # hypothesis makes a failing sequence shorter for minutes
-@pytest.mark.parametrize("examples", [20, 80])
+@pytest.mark.parametrize("examples", [20, *thorough([80], reason="repeats: more examples")])
 def test_any_calls_in_any_order_do_what_the_model_says(
     db: psycopg.Connection[Any], examples: int
 ) -> None:

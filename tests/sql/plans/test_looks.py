@@ -71,6 +71,7 @@ class Look(NamedTuple):
 
 
 @pytest.mark.slow
+@pytest.mark.thorough(reason="large: a million dead letters")
 def test_a_look_at_a_million_dead_letters_touches_a_bounded_number_of_pages(
     site: Site,
 ) -> None:

@@ -365,6 +365,7 @@ def test_every_public_function_is_called(db: psycopg.Connection[Any]) -> None:
 
 @pytest.mark.timeout(900)  # every call beside every other
 @pytest.mark.parametrize("capability", CALLS)
+@pytest.mark.thorough(reason="waits: for the lock timeout of each pair of calls")
 def test_nobody_waits_without_bound_for_a_call_that_is_left_open(
     db: psycopg.Connection[Any], queues: dict[str, Ids], roles: Roles, capability: str
 ) -> None:
