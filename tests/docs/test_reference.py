@@ -1,5 +1,7 @@
 """The generated references and the pictures show what rdq says and does now."""
 
+import pytest
+
 import rdq_runner
 from tools import (
     command_reference,
