@@ -51,7 +51,7 @@ from (
     ('"\ud83d\ude00"', '😀', 'true'), ('"a\/b \"c\""', 'a/b "c"', 'true'), ('"\u003ckim@x.io\u003e"', 'kim@x.io', 'true'), ('to:\nkim@x.io.', 'kim@x.io', 'true'),
     ('joakim@x.io', 'kim@x.io', 'false'), ('kim@x.io.uk', 'kim@x.io', 'false'), ('order-4711', '4711', 'false'), ('Åkim', 'kim', 'false'),
     ('abc', 'a_c', null), ('abc', 'a%c', null), ('abc', 'a.c', null), ('a7', 'a\d', null), ('Kim', 'kim', null), ('a\b [c]', 'a\b [c]', 'true'),
-    (repeat('ü', 512), repeat('ü', 512), 'true'), (repeat('x ', 40000) || 'end', 'end', 'true')
+    (repeat('ü', 512), repeat('ü', 512), 'true'), (repeat('x ', 40000) || '=end', 'end', 'true')
 ) c (payload, term, carries);
 select is(pg_temp.carries('\xff00'::bytea || convert_to('Jürgen', 'UTF8') || '\x12', 'Jürgen'), 'true', 'text among other bytes');
 

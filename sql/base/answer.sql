@@ -15,7 +15,7 @@ begin
     -- With these, the receiver says that it has not acted. After any other 5xx it may have, even after 502 and 504: the
     -- gateway had passed the request on. A redirect that was not followed will come again.
     when answer -> 'status' in ('408', '425', '429', '503') then 'TRANSIENT'
-    when answer -> 'status' between '400' and '499' and (answer ->> 'headers') collate "C" ~* 'retry-after|limit' and (
+    when answer -> 'status' between '400' and '499' and coalesce(answer ->> 'headers', '') collate "C" ~* 'retry-after|limit' and (
       select w.asked is not null or answer -> 'status' = '403' and w.inferred is not null from rdq._answer_waits(answer, now()) w
     ) then 'TRANSIENT'
     when answer -> 'status' between '300' and '499' then 'PERMANENT'

@@ -66,7 +66,9 @@ begin
     );
     error := rdq._clip_failure(error);
     perform rdq._check_task(given, run_at, error, max_bytes);
-    if error ->> 'unless_running' in ('true', 'anywhere') and rdq._is_work_running(given, error ->> 'unless_running' = 'anywhere') then
+    if (error ->> 'unless_running' in ('true', 'anywhere')) is true
+      and rdq._is_work_running(given, error ->> 'unless_running' = 'anywhere')
+    then
       task_id := null;
       outcome := 'running';
       return;
