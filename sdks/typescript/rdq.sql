@@ -23,7 +23,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.10', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.11', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{redriven,dead,dead,attempt,trip,source,trip,attempt,redriven,attempt,redriven,gate,trip,source,trip}';
     set local rdq.upgrade_functions = on;
@@ -1685,7 +1685,7 @@ begin
     end)
     from (
       select k.key, rdq._clip_stack(c.content) as clipped
-      from unnest('{type,message,stack,cause,class,at,retry_after,hold_lane,still_running,detail,chains}'::text[]) k (key)
+      from unnest('{type,message,stack,cause,class,at,retry_after,hold_lane,still_running,unless_running,detail,chains}'::text[]) k (key)
       cross join lateral (select case when k.key not in ('detail', 'chains') then failure ->> k.key end as content offset 0) c
       where failure ? k.key
     ) f
@@ -1899,7 +1899,7 @@ comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq c
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.10';
+return '0.2.11';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -2947,7 +2947,9 @@ begin
     -- With these, the receiver says that it has not acted. After any other 5xx it may have, even after 502 and 504: the
     -- gateway had passed the request on. A redirect that was not followed will come again.
     when answer -> 'status' in ('408', '425', '429', '503') then 'TRANSIENT'
-    when answer -> 'status' = '403' and rdq._answer_wait(answer, now()) is not null then 'TRANSIENT'
+    when answer -> 'status' between '400' and '499' and coalesce(answer ->> 'headers', '') collate "C" ~* 'retry-after|limit' and (
+      select w.asked is not null or answer -> 'status' = '403' and w.inferred is not null from rdq._answer_waits(answer, now()) w
+    ) then 'TRANSIENT'
     when answer -> 'status' between '300' and '499' then 'PERMANENT'
     else 'AMBIGUOUS'
   end;
@@ -2956,45 +2958,38 @@ $$;
 
 comment on function rdq._answer_class(jsonb) is 'Decides the class of an HTTP answer that is no success.';
 
-create or replace function rdq._answer_wait(answer jsonb, moment timestamptz) returns interval
+create or replace function rdq._answer_waits(answer jsonb, moment timestamptz, out asked interval, out inferred interval)
 language plpgsql stable
 as $$
 declare
   headers constant jsonb := rdq._answer_headers(answer);
-  asked numeric;
-  remaining numeric;
-  reset numeric;
 begin
   -- The service means times by its own clock. Reading that is slow, and most waits are plain seconds.
   if (headers - 'date')::text ~ '[0-9]{10}|[0-9]:[0-9]' then
     moment := coalesce(rdq._header_time((rdq._header_items(headers ->> 'date'))[1], moment), moment);
   end if;
 
-  select max(rdq._header_seconds(h.name, i.item, moment)) into asked
+  select rdq._parse_retry_after(to_jsonb(max(rdq._header_seconds(h.name, i.item, moment)))) into asked
   from jsonb_each_text(headers) h (name, content)
   cross join lateral unnest(rdq._header_items(h.content)) i (item)
   where h.name like '%retry-after%';
 
-  if (asked > 0) is not true then
-    -- Of several quotas, the one with the least left has refused.
-    select q.remaining, q.reset into remaining, reset
+  if (asked > '0') is not true then
+    -- Of several quotas, the one with the least left has refused. If some remains, another limit has, whose end is unknown.
+    select rdq._parse_retry_after(to_jsonb(case
+      when q.remaining = 0 then coalesce(q.reset, 0)
+      when answer -> 'status' = '429' and asked is null then case when q.reset > 60 and q.remaining > 0 then 60 else q.reset end
+    end)) into inferred
     from rdq._quotas(headers, moment) q
     order by coalesce(q.remaining, 0.5), q.reset desc nulls last
     limit 1;
-    if remaining = 0 then
-      asked := coalesce(reset, 0);
-    elsif answer -> 'status' = '429' then
-      -- If some remains, another limit has refused, whose end is unknown.
-      asked := coalesce(asked, case when reset > 60 and remaining > 0 then 60 else reset end);
-    end if;
   end if;
-  return rdq._parse_retry_after(to_jsonb(asked));
 end
 $$;
 
-comment on function rdq._answer_wait(jsonb, timestamptz) is
-'Returns how long an HTTP answer asks to wait, which may be zero; or null if it does not ask. Retry-After comes first. The
-reset of a quota counts only if nothing remains of it, or the status is 429; then for a minute at most if some remains.';
+comment on function rdq._answer_waits(jsonb, timestamptz) is
+'Returns the wait that an HTTP answer has asked for with Retry-After, or else the one inferred from the reset of a quota. Each may be
+zero or null. A reset counts only if nothing remains, or the status is 429; then for a minute at most if some remains.';
 
 create or replace function rdq._quotas(headers jsonb, moment timestamptz) returns table (remaining numeric, reset numeric)
 language sql stable
@@ -3324,23 +3319,29 @@ language sql immutable
 return failure ? 'retry_after'
   or failure @? '$.chains[*][*].headers.keyvalue() ? (@.key like_regex "retry-after|rate-?limit" flag "i")';
 
-comment on function rdq._may_wait(jsonb) is 'Tells quickly whether _waits() may find anything in a failure.';
+comment on function rdq._may_wait(jsonb) is 'Tells quickly whether _failure_waits() may find anything in a failure.';
 
-create or replace function rdq._waits(failure jsonb) returns table (wait interval, holds_lane boolean)
+create or replace function rdq._failure_waits(failure jsonb) returns table (asked interval, inferred interval, holds_lane boolean)
 language sql stable
 -- These statuses speak of the service, and not of one task (RFC 6585, section 4; RFC 9110, section 15.6.4).
 as $$
   select
-    rdq._parse_retry_after(failure -> 'retry_after'),
+    rdq._parse_retry_after(failure -> 'retry_after'), null::interval,
     rdq._is_set(failure ->> 'hold_lane') or failure ->> 'type' in ('http.403', 'http.429', 'http.503')
   union all
-  select rdq._answer_wait(a.answer, statement_timestamp()), a.answer -> 'status' in ('403', '429', '503')
-  from rdq._answers(failure -> 'chains') a (answer)
+  select w.asked, w.inferred, a.answer -> 'status' in ('403', '429', '503')
+  from rdq._answers(failure -> 'chains') a (answer), rdq._answer_waits(a.answer, statement_timestamp()) w
 $$;
 
-comment on function rdq._waits(jsonb) is
-'Returns the waits that a failure asks for, by its retry_after and by its HTTP answers, and whether each is for the whole lane.
-A wait may be null.';
+comment on function rdq._failure_waits(jsonb) is
+'Returns the waits of a failure, by its retry_after and by _answer_waits(), and whether each is for the whole lane.';
+
+create or replace function rdq._capped_wait(asked interval, inferred interval, backoff_cap interval) returns interval
+language sql immutable parallel safe
+return greatest(rdq._capped_retry_after(asked, backoff_cap), case when inferred > backoff_cap then backoff_cap else inferred end);
+
+comment on function rdq._capped_wait(interval, interval, interval) is
+'Returns the wait that counts, or null. An inferred one is at most backoff_cap, because its quota may not be the one that has refused.';
 
 create or replace function rdq._asked_to_wait(
   failure jsonb,
@@ -3350,21 +3351,23 @@ create or replace function rdq._asked_to_wait(
 ) returns interval
 language plpgsql
 as $$
-declare
-  longest constant interval := (select max(w.wait) from rdq._waits(failure) w);
-  wait constant interval := rdq._capped_retry_after(longest, backoff_cap);
 begin
-  -- An overloaded server gives the same time to everybody, and would be overloaded again if all came back at once. The
-  -- jitter does not move a task beyond its deadline if the wait itself ends before it.
-  return case when wait is not null
-    then least(wait * (1 + jitter * random()), greatest(wait, coalesce(left_until_deadline, interval '1000 years')))
-  end;
+  -- An overloaded server gives the same time to everybody, and would be overloaded again if all came back at once.
+  return (
+    select least(
+      c.wait + least(c.wait * jitter, interval '5 minutes') * random(),
+      case when (w.asked >= c.wait) is not true then backoff_cap end,
+      greatest(c.wait, coalesce(left_until_deadline, interval '1000 years'))
+    )
+    from (select max(w.asked) as asked, max(w.inferred) as inferred from rdq._failure_waits(failure) w) w
+    join rdq._capped_wait(w.asked, w.inferred, backoff_cap) c (wait) on c.wait is not null
+  );
 end
 $$;
 
 comment on function rdq._asked_to_wait(jsonb, interval, double precision, interval) is
-'Returns how long to wait because a failure asks for it, or null if it does not. Draws at random between its longest wait
-and that times (1 + jitter), but does not pass the deadline if the wait itself ends before it.';
+'Returns how long to wait because a failure asks for it, or null if it does not. Jitter adds up to five minutes, but takes no wait
+past the deadline, and no inferred one past backoff_cap.';
 
 create or replace function rdq._spent(runs bigint, releases bigint, max_releases integer) returns bigint
 language sql immutable parallel safe
@@ -7700,7 +7703,13 @@ begin
     );
     error := rdq._clip_failure(error);
     perform rdq._check_task(given, run_at, error, max_bytes);
-    if num_nonnulls(dedupe_key, error, task_id) > 0 then
+    if (error ->> 'unless_running' in ('true', 'anywhere')) is true
+      and rdq._is_work_running(given, error ->> 'unless_running' = 'anywhere')
+    then
+      task_id := null;
+      outcome := 'running';
+      return;
+    elsif num_nonnulls(dedupe_key, error, task_id) > 0 then
       admitted := rdq._admit(array[given], array[run_at], array[error], is_batch => false);
       task_id := admitted.answers[1];
       outcome := admitted.outcomes[1];
@@ -7744,8 +7753,31 @@ comment on function rdq.hand_over(text, text, bytea, jsonb, timestamptz, timesta
 - `new`: this call has stored the task. Of concurrent calls with one id or one dedupe key, exactly one is told so.
 - `known`: a task with this `task_id` was submitted before, and nothing has changed
 - `joined`: a live task has this `dedupe_key`; the id is that of this task, and nothing has changed
+- `running`: only if `error` has `"unless_running": true`, as that of a guard does. The handler is a callback, and a task of it
+  with this `task_id`, payload or `dedupe_key` is running. The id is null, and nothing has changed. The caller may be the receiver
+  of that very callback, so it must fail. A child process of a worker gives `"anywhere"` for `true`, and then any handler counts.
 
 Errors: as for `rdq.submit`.';
+
+create or replace function rdq._is_work_running(work rdq._submission, anywhere boolean) returns boolean
+language plpgsql
+-- Runs with the settings of hand_over().
+as $$
+begin
+  -- A worker knows its own attempts, but its child or the receiver of a callback does not. Reads the running tasks of the queue.
+  return (
+    anywhere or exists (select from rdq.endpoint e where e.queue = work.queue collate "C" and e.handler = work.handler collate "C")
+  ) and exists (
+    select from rdq.lease l cross join lateral (select t.* from rdq.task t where t.id = l.task_id limit 1) t
+    where l.queue = work.queue collate "C" and t.handler = work.handler collate "C" and (
+      t.id = work.id or t.dedupe_key = work.dedupe_key collate "C"
+      or t.payload = work.payload and (work.lane is null or t.lane = work.lane collate "C")
+    )
+  );
+end
+$$;
+
+comment on function rdq._is_work_running(rdq._submission, boolean) is 'Tells whether the outcome of a guard''s hand_over() is `running`.';
 
 create or replace function rdq.submit(
   queue text,
@@ -9967,7 +9999,7 @@ comment on function rdq.fail(uuid, uuid, text, text, text, jsonb, text, interval
 
 - `error_class`: `TRANSIENT`, `PERMANENT` or `AMBIGUOUS`; by default the queue''s `error_rules` decide
 - `retry_after`: wait at least this long before the next attempt. At most one day counts, or the queue''s
-  `backoff_cap` if that is longer. The queue''s jitter is added. If `error_type` is `http.403`, `http.429` or
+  `backoff_cap` if that is longer. The queue''s jitter adds up to five minutes. If `error_type` is `http.403`, `http.429` or
   `http.503`, the whole lane of the task waits.
 - `message`, `stack` and `detail` are cut at 4, 64 and 16 KiB. A `detail` that is nested more than 64 deep is kept as
   text.
@@ -10970,13 +11002,14 @@ as $$
 declare
   patterns constant text[] := case when not rdq._is_owner() then rdq._queue_patterns('worker') end;
 begin
-  -- Reads at most 20 rows of attempt_pkey. A 409 that was retried carries the doubt on from attempts before those.
+  -- Reads at most 20 rows of attempt_pkey. A 409 that was retried without having asked for it carries on an earlier doubt.
   return query
   select coalesce((select e.idempotency_key from rdq.edited e where e.task_id = l.task_id), l.task_id), (
     select true
     from rdq.attempt a
     where a.task_id = l.task_id and a.attempt_no >= l.attempt_no - 20
-      and (a.outcome = 'LEASE_EXPIRED' or a.error_class = 'AMBIGUOUS' or (a.error_class, a.error_type) = ('TRANSIENT', 'http.409'))
+      and (a.outcome = 'LEASE_EXPIRED' or a.error_class = 'AMBIGUOUS'
+        or (a.error_class, a.error_type) = ('TRANSIENT', 'http.409') and (rdq._answer_waits(a.detail, now())).asked is null)
     limit 1
   ) is not null
   from rdq.lease l
@@ -12401,15 +12434,15 @@ declare
   gate rdq.gate;
 begin
   for lane in
-    select l.queue, l.lane_id, (array_agg(l.task_id))[1] as task_id, max(w.wait) as wait
+    select l.queue, l.lane_id, (array_agg(l.task_id))[1] as task_id, max(w.asked) as asked, max(w.inferred) as inferred
     from unnest(failures, leases) as l (failure)
-    cross join lateral rdq._waits(l.failure) w
+    cross join lateral rdq._failure_waits(l.failure) w
     where l.lane_id is not null and w.holds_lane
     group by l.queue, l.lane_id
   loop
-    continue when (lane.wait > interval '0') is not true;
     settings := rdq._queue(lane.queue);
-    hold_until := moment + rdq._capped_retry_after(lane.wait, settings.backoff_cap);
+    hold_until := moment + rdq._capped_wait(lane.asked, lane.inferred, settings.backoff_cap);
+    continue when (hold_until > moment) is not true;
     gate := rdq._lock_gate(lane.lane_id, create_in => lane.queue);
     if gate.lane_id is null then
       insert into rdq.turn (lane_id, at, queue, hold_until) values (lane.lane_id, clock_timestamp(), lane.queue, hold_until);
@@ -12671,11 +12704,11 @@ begin
       perform rdq._give_turns(array[queue], array[lane]);
       continue;
     end if;
-    -- Parks nothing if somebody may be about to send the head back. Tasks that are not parked wait, as with "block".
+    -- Parks nothing if somebody may be about to send the head back, as any run may if that is parked. Tasks then wait, as with "block".
     select x.* into head
     from rdq.dead x
     where x.task_id = (select h.task_id from rdq._head_of(rdq._queue(_park.queue), lane) h)
-      and (x.blocks and x.dead_at > rdq._redriving_until(x.queue)) is true
+      and (x.blocks and case x.reason when 'BEHIND' then 'epoch' else x.dead_at end > rdq._redriving_until(x.queue)) is true
     for update skip locked;
     with parked as (
       delete from rdq.due d
@@ -12702,7 +12735,7 @@ language plpgsql stable
 as $$
 begin
   return (
-    select coalesce(max(r.began_at), '-infinity')
+    select coalesce(max(greatest(r.began_at, r.round_began_at)), '-infinity')
     from rdq.run r
     where r.settled_at is null and r.verb = 'redrive' and r.state in ('RUNNING', 'PAUSED', 'HALTED')
       and coalesce(r.filter ->> 'queue' = queue, rdq._permitted(queue, r.queues))
@@ -13564,7 +13597,12 @@ comment on function rdq._check_move(text, text) is
 'Refuses (RD007) to move tasks to another queue, where the caller might see what is hidden from it.';
 
 -- Terms: how a search and an erasure find somebody's text. A term is text, never a pattern. Upper and lower case differ, except
--- for the letters A to Z in an address, which is a term with an @.
+-- in an address, which is a term with an @. A match has one of four extents:
+--
+--   part    any match, as in 47110. A search finds it.
+--   word    no letter or digit touches it, as in 52.4711 or order-4711, and its case may differ. An erasure lists it as a doubt.
+--   whole   nor does a sign join it to more of a word or a number. An erasure masks it.
+--   value   nor is it a number or a name amid other words, where nobody can tell its ends. An erasure deletes the task that has it.
 --
 -- It is also found as programs write it: escaped in JSON, encoded in a URL, quoted for a chat, or in the origin of a broker's letter.
 -- A regular expression knows all these spellings, but is slow. So _has() first looks for the term's letters and digits with LIKE.
@@ -13609,89 +13647,126 @@ $$;
 comment on function rdq._spellings(text) is
 'Returns a character as itself, as in JSON and a URL in both cases, as the intake writes its bytes, and as _readable() does.';
 
-create or replace function rdq._sieves(terms text[]) returns bytea[]
+create or replace function rdq._term_sieves(terms text[], is_folded boolean) returns bytea[]
 language sql stable
 as $$
-  select case when f.is_folded then array[''::bytea] end || array_agg(distinct convert_to('%' || regexp_replace(s.sieve, '%+', '%', 'g') || '%', 'UTF8'))
+  select case when is_folded then array[''::bytea] end
+    || array_agg(distinct convert_to('%' || regexp_replace(s.sieve, '%+', '%', 'g') || '%', 'UTF8'))
   from unnest(terms) t (term)
-  cross join (select strpos(array_to_string(terms, '') collate "C", '@') > 0) f (is_folded)
   cross join generate_series(1, 6) w (way)
   cross join lateral (
     select string_agg(
       case
-        when c.sign collate "C" ~ '[0-9A-Za-z]' then case when f.is_folded then lower(c.sign collate "C") else c.sign end
-        when ascii(c.sign) > 127 and not f.is_folded then replace((rdq._spellings(c.sign))[w.way], E'\\', '%')
+        when c.sign collate "C" ~ '[0-9A-Za-z]' then case when is_folded then lower(c.sign collate "C") else c.sign end
+        when ascii(c.sign) > 127 and not is_folded then replace((rdq._spellings(c.sign))[w.way], E'\\', '%')
         else '%'
       end,
       '' order by c.place
     ) collate "C" as sieve
     from string_to_table(t.term, null) with ordinality c (sign, place)
   ) s
-  group by f.is_folded
+  having count(*) > 0
 $$;
 
-comment on function rdq._sieves(text[]) is
+comment on function rdq._term_sieves(text[], boolean) is
 'Returns patterns for LIKE, one of which matches whatever contains one of the terms. If the first is empty, they are for lower case.';
 
-create or replace function rdq._term_pattern(terms text[], is_whole boolean) returns text
-language sql stable
-as $$
-  select string_agg(concat(
-    case when is_whole then rdq._word_edge(left(t.term, 1), t.is_address, is_end => false) end,
-    (
-      select string_agg(
-        case when t.is_address and c.sign ~ '[A-Za-z]' then format('[%s%s]', lower(c.sign), upper(c.sign)) else rdq._sign_pattern(c.sign) end, '' order by c.place
-      )
-      from string_to_table(t.term, null) with ordinality c (sign, place)
-    ),
-    case when is_whole then rdq._word_edge(right(t.term, 1), t.is_address, is_end => true) end
-  ), '|')
-  from (select t.term collate "C" as term, strpos(t.term collate "C", '@') > 0 as is_address from unnest(terms) t (term)) t
-$$;
-
-comment on function rdq._term_pattern(text[], boolean) is
-'Returns a regular expression that finds the terms; with is_whole, only where they are not part of a longer word, number or address.';
-
-create or replace function rdq._word_edge(sign text, is_address boolean, is_end boolean) returns text
-language plpgsql immutable
+create or replace function rdq._both_cases(sign text) returns text
+language plpgsql stable
 as $$
 declare
-  -- Scripts that have spaces between words, and those that have none: a Chinese sentence may touch an address, but not a Chinese name.
-  spaced constant text := E'[0-9A-Za-z\\u00c0-\\u0dff\\u10a0-\\u177f\\u1e00-\\u1fff]';
-  unspaced constant text := E'[\\u0e00-\\u109f\\u1780-\\u17ff\\u3040-\\u9fff\\uac00-\\ud7af]';
-  letter constant text := case when sign collate "C" ~ spaced then spaced when sign collate "C" ~ unspaced then unspaced end;
-  escaped_letter constant text := case letter
-    when spaced then E'\\\\+u(?:00[c-fC-F]|0[1-9a-dA-D]|1[0-6efEF])|%(?:[cC][3-9a-fA-F]|[dD].|[eE][01])'
-    else E'\\\\+u(?:0[eE]|1[07]|30[4-9a-fA-F]|3[1-9a-fA-F]|[4-9a-cA-C]|[dD][0-7])|%[eE][0134-9a-dA-D]'
+  -- The database's own collation may know only A to Z, or have the Turkish i.
+  rules constant regcollation := case when ascii(sign) < 128 then to_regcollation('"C"') else
+    coalesce(to_regcollation('pg_c_utf8'), to_regcollation('"C.utf8"'), to_regcollation('"und-x-icu"'), to_regcollation('"default"'))
   end;
-  -- ann.kim@shop.example is not the address kim@shop.example, but order-4711 is the order 4711.
-  joiner constant text := case when is_address then E'(?:[._+-]|(?:%|\\\\+u00)(?:2[bdeBDE]|5[fF]))\\u200b?' end;
-  more_domain constant text := case when is_address then E'(?:(?:-[0-9A-Za-z-]*)?\\.\\u200b?)?' end;
-  -- An escape may end in a letter or digit, and yet stand for a line break, a bracket or a colour.
-  after_escape constant text := E'(?<=\\\\(?:[bfnrt]|u00[0-7].|u20..|x[01].|[0-3][0-7][0-7])|%[0-7][0-9A-Fa-f]|\\[[0-9;]*m)';
+  cases text;
 begin
-  return case
-    when letter is null then null
-    when is_end then format('(?!%s(?:%s|%s))', more_domain, letter, escaped_letter)
-    when letter = unspaced then format('(?<!%s|(?:%s)[0-9A-Fa-f%%]*)', letter, escaped_letter)
-    -- An apostrophe is a quote, except in names such as O'Neil.
-    else format(E'(?:(?<!%s)|%s)(?<!\\m[DdOo]''%s)', letter, after_escape, '|' || letter || joiner)
-  end;
+  execute format('select upper($1 collate %1$s) || lower($1 collate %1$s)', rules) into cases using sign;
+  return concat(sign, case when length(cases) = 2 then cases end);
 end
 $$;
 
-comment on function rdq._word_edge(text, boolean, boolean) is
-'Returns the constraint that no word goes on before a term''s first character, or after its last. Null if that is no letter or digit.';
+comment on function rdq._both_cases(text) is 'Returns a character, followed by its upper and lower case.';
+
+create or replace function rdq._term_regex(terms text[], extent text) returns text
+language sql stable
+as $$
+  -- The look ahead spares the test of the edge wherever the term does not follow.
+  select string_agg(concat(
+    '(?=' || s.signs || ')' || rdq._term_edge(t.term, extent, is_end => false), s.signs, rdq._term_edge(t.term, extent, is_end => true)
+  ), '|')
+  from unnest(terms collate "C") t (term)
+  cross join lateral (
+    select string_agg(
+      rdq._sign_pattern(case when t.term ~ '@' or extent = 'word' then rdq._both_cases(c.sign) else c.sign end), '' order by c.place
+    )
+    from string_to_table(t.term, null) with ordinality c (sign, place)
+  ) s (signs)
+$$;
+
+comment on function rdq._term_regex(text[], text) is 'Returns a regular expression for the matches that have at least this extent.';
+
+create or replace function rdq._term_edge(term text, extent text, is_end boolean) returns text
+language plpgsql stable
+as $$
+declare
+  sign constant text collate "C" := case when is_end then right(term, 1) else left(term, 1) end;
+  -- Scripts that have spaces between words, and those that have none: a Chinese sentence may touch an address, but not a Chinese name.
+  spaced constant text := E'[0-9A-Za-z\\u00c0-\\u0dff\\u10a0-\\u177f\\u1e00-\\u1fff]';
+  unspaced constant text := E'[\\u0e00-\\u109f\\u1780-\\u17ff\\u3040-\\u9fff\\uac00-\\ud7af]';
+  letter constant text := '(?:' || case
+    when sign ~ spaced then spaced || E'|\\\\+u(?:00[c-fC-F]|0[1-9a-dA-D]|1[0-6efEF])|%(?:[cC][3-9a-fA-F]|[89abdABD].|[eE][01])'
+    when sign ~ unspaced then
+      unspaced || E'|(?:\\\\+u(?:0[eE]|1[07]|30[4-9a-fA-F]|3[1-9a-fA-F]|[4-9a-cA-C]|[dD][0-7])|%[eE][0134-9a-dA-D])[0-9A-Fa-f%]*'
+  end || ')';
+  -- An escape may end in a letter or digit, and yet stand for a line break, a bracket or a colour.
+  escaped constant text := E'\\\\(?:[bfnrt]|u00[0-9abAB].|u20..|x[01].|[0-3][0-7][0-7])|%[0-7][0-9A-Fa-f]|\\[[0-9;]*m'
+    || case when sign ~ spaced then E'|\\\\u[2-9a-fA-F]...' else '' end;
+  -- So what stands before a term is read from the start of its word. A constraint inside a look behind would be far slower.
+  word_start constant text := format(E'(?:^|[^0-9A-Za-z%%\\\\]|\\\\[^bfnrtu]|\\\\u....|%s)%s*', escaped, letter);
+  edge text := format(case when is_end then '(?!%s)' else '(?:(?<!%s)|(?<=%s))' end, letter, escaped);
+  -- Given a gap and a neighbour, this forbids that neighbour beyond that gap.
+  apart constant text := case when is_end then '(?!%s%s)' else '(?<!' || replace(word_start, '%', '%%') || '%2$s%1$s)' end;
+  joiner constant text := format(E'(?:%s|[\\u2010-\\u2013]|\\\\+u201[0-3])', rdq._sign_pattern('-._@'));
+  blank constant text := format(E'(?:%s|[\\u00a0\\u202f]|\\\\+u(?:00[aA]0|202[fF]))', rdq._sign_pattern(' '));
+  comma constant text := rdq._sign_pattern(',');
+  apostrophe constant text := format(E'(?:%s|\\u2019|\\\\+u2019)', rdq._sign_pattern(''''));
+  is_number constant boolean := term ~ '^[ -?]+$';
+begin
+  if extent = 'part' or letter is null then
+    return null;
+  elsif extent = 'word' then
+    return edge;
+  end if;
+  edge := edge || format(apart, joiner, letter);
+  if is_number then
+    -- It goes on to any digit nearby, as in 12:4711, (030) 4711 and 4711,95. But in an array of JSON a comma separates.
+    edge := edge || format(apart, format('(?:%s|%s)+', blank, rdq._sign_pattern('-:/()')), '[0-9]') || format(
+      '(?:%s|(?<=(?:%s|(?:%s|null|true|false)%s)(?:[-.0-9eE]|%4$s|%s)*))',
+      format(apart, comma || blank || '?', '[0-9]'), rdq._sign_pattern('['), rdq._sign_pattern('"]}'), comma, blank
+    ) || case when is_end then '' else format('(?<!%s)', joiner) end;
+  elsif not is_end then
+    -- An apostrophe is a quote, except in names such as O'Neil.
+    edge := concat(edge, format('(?<![DdOo]%s)', apostrophe), case when term ~ '@' then format(apart, rdq._sign_pattern('+'), letter) end);
+  end if;
+  return concat(edge, case when extent = 'value' and (is_number or term !~ '[0-9_@]') then
+    format(apart, format('(?:%s|%s?%s+%2$s?%3$s?)', apostrophe, joiner, blank), letter)
+  end);
+end
+$$;
+
+comment on function rdq._term_edge(text, text, boolean) is
+'Returns the constraint that nothing goes on before a term''s first character, or after its last. Null if that is no letter or digit.';
 
 create or replace function rdq._sign_pattern(sign text) returns text
 language sql stable
 as $$
-  select case when sign collate "C" ~ '[0-9A-Za-z]' then sign else (
+  select case when sign collate "C" ~ '^[0-9A-Za-z]+$' then '[' || sign || ']' else (
     -- JSON inside of JSON has more backslashes.
     select format('(?:%s)', string_agg(distinct regexp_replace(
       regexp_replace(s.spelling collate "C", E'[][(){}.*+?^$|\\\\]', E'\\\\\\&', 'g'), E'\\\\\\\\(?=.)', E'\\\\\\\\+', 'g'
     ), '|'))
-    from unnest(rdq._spellings(sign) || array[
+    from string_to_table(_sign_pattern.sign, null) c (sign), unnest(rdq._spellings(sign) || array[
       btrim(to_json(sign)::text, '"'), case when strpos('/''"', sign) > 0 then E'\\' || sign end,
       case when strpos('<>&@:.', sign) > 0 then left(substr(rdq._quoted_for_chat(sign || case sign when ':' then '//' else 'xx' end), 2), -3) end,
       case when ascii(sign) < 128 then '%25' || upper(to_hex(ascii(sign)) collate "C") end, case when ascii(sign) < 128 then format('&#%s;', ascii(sign)) end,
@@ -13702,7 +13777,7 @@ as $$
   ) end
 $$;
 
-comment on function rdq._sign_pattern(text) is 'Returns a regular expression for all spellings of one character.';
+comment on function rdq._sign_pattern(text) is 'Returns a regular expression for any one of these characters, in any spelling.';
 
 create or replace function rdq._readable(content bytea) returns text
 language plpgsql immutable strict
@@ -13723,15 +13798,12 @@ return case
   else false
 end;
 
-comment on function rdq._has(bytea, bytea[], text) is 'Tells whether bytes contain a term, given its _sieves() and its _term_pattern().';
+comment on function rdq._has(bytea, bytea[], text) is 'Tells whether bytes contain a term, given its _term_sieves() and _term_regex().';
 
 create or replace function rdq._has(content text, sieves bytea[], pattern text) returns boolean
 language sql stable
 -- Inlined.
-return case
-  when convert_to(case sieves[1] when '' then lower(content collate "C") else content end, 'UTF8') like any (sieves) then content collate "C" ~ pattern
-  else false
-end;
+return rdq._has(convert_to(content, 'UTF8'), sieves, pattern);
 
 comment on function rdq._has(text, bytea[], text) is 'Tells whether a text contains a term.';
 
@@ -13740,8 +13812,8 @@ comment on function rdq._has(text, bytea[], text) is 'Tells whether a text conta
 -- It sees a payload without what its queue redacts, whoever asks: a filter ends up in links, in the audit and in chats. A value
 -- may be personal, so no error repeats one.
 --
--- What is typed is understood, or refused by name. _conditions() refuses what it can tell from the text. _check_fields() refuses
--- what only the payloads show, above all a misspelt field, which is absent from every task.
+-- What is typed is understood, or refused by name. _conditions() refuses what it can tell from the text, and _field_warnings() what
+-- only the payloads show. A field that no task has may be misspelt or really missing, so it stops only a run that destroys.
 
 create or replace function rdq._where_path(conditions text) returns jsonpath
 language plpgsql immutable strict
@@ -13931,7 +14003,7 @@ $$;
 comment on function rdq._field_test(jsonb, text, jsonb) is
 'Returns a condition as a jsonpath predicate. Nothing is known of a redacted value: not its type, and not that a field is absent from it.';
 
-create or replace function rdq._check_fields(filter jsonb) returns void
+create or replace function rdq._field_warnings(filter jsonb) returns table (warning text, absent_path jsonb)
 language plpgsql stable
 as $$
 declare
@@ -13953,16 +14025,18 @@ begin
       )
     end);
     if seen.finding = 'redacted' then
-      raise notice 'where: % is redacted in some tasks, or lies too deep in arrays, and these do not match', field using errcode = 'RD002';
+      return query select format('where: %s is redacted in some tasks, or lies too deep in arrays, and these do not match', field),
+        null::jsonb;
     elsif seen.finding = 'found' or seen.tasks = 0 then
       continue;
     elsif c.shape = 'absent' then
-      raise sqlstate 'RD002' using
-        message = format('where: no task has the field %s, so (absent) would select them all', field),
-        hint = format(
-          'rdq has read %s tasks of the queue. Compare the spelling with a payload; upper and lower case differ. If you mean all, leave the condition out.',
-          seen.tasks
-        );
+      perform rdq._refuse_where(format('no task has the field %s, and its path passes an array without [*]', field))
+      from generate_series(2, jsonb_array_length(c.path) - 1) s (place)
+      cross join rdq._values_at(jsonb_path_query_array(c.path, format('$[0 to %s]', s.place - 1)::jsonpath)) p (parent)
+      where c.path -> s.place <> 'null'
+      having (rdq._look_for(filter, c.path, string_agg(p.parent || '.type() == "array"', ' || '))).finding = 'found';
+      return query select format('where: no task has the field %s, of %s that rdq has read, so (absent) selects all', field, seen.tasks),
+        c.path;
     elsif is_odd then
       raise sqlstate 'RD002' using
         message = format('where: all that follows %s= is read as one text, and no task has that', field),
@@ -13977,7 +14051,8 @@ begin
           else 'Write a number as 1999.5, and a boolean as true or false, without quotes.'
         end;
     else
-      raise notice 'where: none of the % tasks that rdq has looked at has such a value in the field %', seen.tasks, field using errcode = 'RD002';
+      return query select format('where: none of the %s tasks that rdq has looked at has such a value in the field %s', seen.tasks, field),
+        null::jsonb;
       -- The conditions that are left can only narrow the selection.
       exit;
     end if;
@@ -13985,11 +14060,11 @@ begin
 end
 $$;
 
-comment on function rdq._check_fields(jsonb) is
-'Refuses (RD002) a "where" that the payloads of its queue show to be a mistake. A value or field that may only be rare gets a notice with that code.';
+comment on function rdq._field_warnings(jsonb) is
+'Refuses (RD002) a "where" that its queue''s payloads show to be a mistake, and warns if it may be one. No task has absent_path.';
 
 create or replace function rdq._look_for(filter jsonb, path jsonb, test text, out finding text, out type text, out tasks integer, out is_all boolean)
-language plpgsql stable
+language plpgsql stable strict
 as $$
 declare
   wanted constant jsonpath := test;
@@ -14132,6 +14207,7 @@ language plpgsql stable
 as $$
 declare
   f record;
+  warning text;
 begin
   -- A key that was ignored would select more than was meant.
   filter := rdq._read_object('filter', filter, rdq._filter_kinds());
@@ -14165,7 +14241,9 @@ begin
       'lane', f.lane, 'message', f.message, 'redrive_id', f.redrive_id, 'where', filter -> 'where',
       'task_ids', (select array_agg(distinct t.id order by t.id) from unnest(f.task_ids) t (id))
     ));
-  perform rdq._check_fields(filter) where filter ? 'where';
+  for warning in select w.warning from rdq._field_warnings(filter) w where filter ? 'where' loop
+    raise notice '%', warning using errcode = 'RD002';
+  end loop;
   return filter;
 end
 $$;
@@ -14683,8 +14761,9 @@ the last row as `after`. Each dead letter is returned once, even if new ones arr
 - `message`: a part of the last error''s message, within the first 200 characters, which are all that a dead letter keeps.
   It is literal text, in which upper and lower case differ.
 - `where`, with `queue`: `FIELD=VALUE` as `rdq.in_common` writes them, such as `currency=NOR and customer.email=(absent)`. The `$.`
-  may be left out. A value in quotes is a text, and `42` is the number or the text. Redacted fields never match. `(absent)` is refused
-  for a field that no task has. It needs the capability `inspector`, and reads the payloads of all that match the other conditions.
+  may be left out. A value in quotes is a text, and `42` is the number or the text. Redacted fields never match. If no task has a field,
+  `(absent)` warns, and is refused for a purge, a cancel or a patch that does not add it. It needs the capability `inspector`,
+  and reads the payloads of all that match the other conditions.
 - `since` and `until` limit the time of death; `until` itself is excluded
 - `redrive_id`: only tasks that this bulk redrive sent, that died again, and that have not been redriven since
 - `task_ids`: only these tasks, at most 1,000
@@ -18995,7 +19074,11 @@ begin
     select array_agg(l.letter) filter (where (l.letter).queue = name and (l.letter).reason <> 'CANCELLED'), coalesce(max(l.place) = share, false)
     into letters, is_cut
     from unnest(fingerprints) f (print)
-    cross join lateral (select d as letter, row_number() over () as place from rdq._newest_of_cause(f.print, 'infinity', share) d) l;
+    -- The walk passes the letters of every queue, so dead_by_cause first tells whether this one has any.
+    cross join lateral (
+      select d.fingerprint from rdq.dead d where d.queue = name and d.fingerprint = f.print collate "C" order by d.reason limit 1
+    ) k
+    cross join lateral (select d as letter, row_number() over () as place from rdq._newest_of_cause(k.fingerprint, 'infinity', share) d) l;
   end if;
   -- A flood in one lane, or in another queue, would hide the rest. These read dead_by_lane_cause and dead_by_cause.
   if is_cut and only_lane is null then
@@ -20338,9 +20421,10 @@ begin
   return query
   select c.*
   from rdq.in_common(array(
-    select d.task_id from rdq._newest_dead(rdq._redrivable(visible), patterns, 2500) d
+    with oldest (task_id) as (select rdq._oldest_dead(rdq._redrivable(visible), patterns, 2500))
+    select o.task_id from oldest o
     union all
-    select rdq._oldest_dead(rdq._redrivable(visible), patterns, 2500)
+    select d.task_id from rdq._newest_dead(rdq._redrivable(visible), patterns, 2500) d where (select count(*) from oldest) = 2500
     union all
     select r.task_id from rdq._retrying(visible) r where not visible ?| '{dead_reason,redrive_id,task_ids}'
   )) c;
@@ -22282,6 +22366,11 @@ begin
     restored := array(select a.task_id from rdq._restore(task_ids) a);
     movable := restored;
     perform rdq._analyze_flooded() where cardinality(restored) >= 100;
+  elsif state = 'parked' then
+    movable := array(
+      select g.id from unnest(task_ids) g (id) where (select d.reason = 'BEHIND' and d.blocks from rdq.dead d where d.task_id = g.id)
+    );
+    run := rdq._unedited(run);
   elsif state = 'dead' and run.run_id is not null and (run.is_listed or run.edit is not null or run.filter ? 'where') then
     movable := rdq._unreverted(task_ids, run.began_at);
   end if;
@@ -22396,6 +22485,16 @@ end
 $$;
 
 comment on function rdq._send_letters(rdq.run, uuid[]) is 'Redrives dead letters as a run says: at its pace, to its target and with its edit.';
+
+create or replace function rdq._unedited(run rdq.run) returns rdq.run
+language sql stable
+as $$
+  select jsonb_populate_record(
+    run, '{"began_at": "infinity", "edit": null, "to_queue": null, "to_handler": null, "to_handler_version": null}'
+  )
+$$;
+
+comment on function rdq._unedited(rdq.run) is 'Makes a run send letters as they are, whenever they died: to send them again, or if parked.';
 
 create or replace function rdq._end_backoffs(run rdq.run, task_ids uuid[]) returns table (task_id uuid, queue text)
 language plpgsql
@@ -22769,7 +22868,8 @@ $$;
 
 comment on function rdq.redrive(uuid, text, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer) is
 'Puts one dead letter, archived or not, back into its queue with a new budget. Its id and its history stay. It also
-takes a broker''s letter whose success was only presumed.
+takes a broker''s letter whose success was only presumed. Letters that are parked behind it follow, in a run of their own.
+To redrive one that has followed is no error. They stay if you change the task or its times, because they may need that change too.
 
 - `payload`, `content_type`, `headers`: replace those of the task. What you leave out stays the same, so give the
   content type too if the new payload has another one. The audit keeps the old and the new values.
@@ -22893,6 +22993,9 @@ language plpgsql
 as $$
 declare
   task rdq.task := rdq._task(task_id, 'operator');
+  is_plain constant boolean :=
+    num_nonnulls(payload, run_at, give_up_at, content_type, headers, to_queue, to_handler, to_handler_version, patch) = 0;
+  is_head constant boolean := (select d.blocks and d.reason <> 'BEHIND' from rdq.dead d where d.task_id = task.id);
   answer record;
   change record;
 begin
@@ -22907,7 +23010,10 @@ begin
     from rdq.dead d
     where d.task_id = task.id and (if_life is null or d.life = if_life)
   ), task.id) then
-    perform rdq._refuse_to_redrive(task.id);
+    -- Whoever redrives a lane letter by letter races with the ticks that send its parked letters.
+    return query select f.* from rdq._followed(task) f where is_plain;
+    perform rdq._refuse_to_redrive(task.id) where not found;
+    return;
   end if;
   task := rdq._task(task.id, 'operator');
   perform rdq._check_move(task.queue, to_queue collate "C");
@@ -22935,6 +23041,7 @@ begin
   change := rdq._edit(task, payload, content_type, headers);
   perform rdq._audit('redrive', queue => task.queue, task_id => task.id, reason => reason,
     before => change.before, after => change.after);
+  perform rdq._start_parked(task, reason) where is_plain and is_head;
   return query select 'PENDING', answer.due_at, answer.life;
 end
 $$;
@@ -24286,6 +24393,7 @@ as $$
 declare
   criteria constant jsonb := rdq._read_filter(case jsonb_typeof(filter) when 'object' then filter - 'states' else filter end);
   run rdq.run;
+  warning text;
 begin
   perform rdq._run((criteria ->> 'redrive_id')::uuid, 'viewer', 'redrive') where criteria ? 'redrive_id';
   perform rdq._check_ids(task_ids) where task_ids is not null;
@@ -24301,7 +24409,16 @@ begin
       hint = 'Give 1 to 240 bytes, such as a random UUID.';
   end if;
   run.request_hash := rdq._request_hash(options ->> 'request_id');
-  if run.verb <> 'redrive' then
+  -- As a text, a patch keeps numbers that the caller's language would round.
+  run.patch := coalesce(rdq._as_jsonb(convert_to(options ->> 'patch', 'UTF8')), nullif(options -> 'patch', 'null'));
+  -- With a misspelt field, these would delete, stop or overwrite every task.
+  select w.warning into warning from rdq._field_warnings(criteria) w
+  where criteria ? 'where' and (run.verb in ('purge', 'cancel') or run.patch is not null)
+    and not jsonb_build_object('$', run.patch) @? rdq._values_at(w.absent_path)::jsonpath;
+  if found then
+    raise sqlstate 'RD002' using message = warning, hint = 'A purge, a cancel, or a patch that does not add this field is refused. '
+      'Check its spelling, also upper and lower case. If you mean all, leave the condition out.';
+  elsif run.verb <> 'redrive' then
     return run;
   end if;
   run.per_second := options ->> 'per_second';
@@ -24309,8 +24426,6 @@ begin
   run.to_handler := options ->> 'to_handler';
   run.to_handler_version := options ->> 'to_handler_version';
   run.out_of_order := (options ->> 'out_of_order')::boolean is true;
-  -- As a text, a patch keeps numbers that the caller's language would round.
-  run.patch := coalesce(rdq._as_jsonb(convert_to(options ->> 'patch', 'UTF8')), nullif(options -> 'patch', 'null'));
   run.edit := case when run.patch is not null then 'patch' end;
   perform rdq._check_rate((options ->> 'spread')::interval, run.per_second), rdq._check_target(run.to_queue, run.to_handler, run.to_handler_version);
   return case when (options ->> 'slow_start')::boolean is not false then rdq._with_slow_start(run) else run end;
@@ -24680,9 +24795,12 @@ begin
       where d.reason = 'CANCELLED' and not run.filter ? 'dead_reason'
     ) o
     cross join (
-      select count(*) as passed
+      select count(*) filter (where not d.blocks) as passed, count(*) filter (where d.blocks and d.reason <> 'BEHIND' and (
+        select x.reason = 'BEHIND' from rdq.dead x where x.lane_id = d.lane_id and x.blocks and x.seq > d.seq order by x.seq limit 1
+      )) as followed
       from rdq._letters_of(run, selection, task_ids) d
-      where waiting_queues <> '{}' and d.queue = any (waiting_queues) and not d.blocks
+      where waiting_queues <> '{}' and d.queue = any (waiting_queues)
+        and (not d.blocks or d.queue = any (array(select q.queue from rdq.queue q where q.lane_on_dead = 'park')))
     ) p
     cross join lateral (
       values
@@ -24695,6 +24813,8 @@ begin
         (p.passed - coalesce((run.left_out -> 'out_of_order')::bigint, 0), null, '{was|were} skipped, or passed by {its|their} strict lane: {it|they} would run after later tasks'),
         ((run.left_out -> 'out_of_order')::bigint, null,
           '{is|are} left out, because {its|their} strict lane has gone on: to send {it|them} anyway, allow a redrive out of order'),
+        (case when run.to_queue is null and rdq._takes_parked(run) then p.followed end, null,
+          '{has|have} parked letters behind {it|them}, which will all follow'),
         (c.permanent, null,
           'failed as PERMANENT: {it|they} will die again unless the code, the service that it calls or the payload has changed'),
         (c.ambiguous, null, 'failed as AMBIGUOUS: {its|their} work may have been done already, and a redrive may do it again'),
@@ -24954,7 +25074,7 @@ begin
       where exists (select from rdq.queue q where rdq._waits_for_dead(q) and q.queue = coalesce(criteria ->> 'queue', q.queue)) and d.blocks
       having count(*) > 0
     )
-  end;
+  end || array(select w.warning from rdq._field_warnings(run.filter) w);
 end
 $$;
 
@@ -25021,7 +25141,7 @@ comment on function rdq._rival_warnings(rdq.run, uuid[]) is 'Returns a warning f
 
 -- Batches: the ids of a run's tasks, about a thousand in a row. A row for each task would be written three times.
 --
--- A run's start stores all its ids, so no task joins it later. A batch is pending until it has a fate. A step takes the first
+-- A run's start stores all its ids, and only parked letters join later. A batch is pending until it has a fate. A step takes the first
 -- pending ones apart, and writes their ids back: with their fate, as still pending, or put off until a lane can take them.
 -- Only whoever has locked the row of the run changes its batches.
 
@@ -25596,8 +25716,6 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  -- They have been edited and moved already.
-  again constant rdq.run := jsonb_populate_record(run, '{"began_at": "infinity", "edit": null, "to_queue": null, "to_handler": null, "to_handler_version": null}');
   letters constant rdq.dead[] := array(
     select d.letter
     from unnest(task_ids) g (id)
@@ -25608,7 +25726,7 @@ declare
     from unnest(task_ids) g (id)
     where (select true from rdq.redriven o where o.task_id = g.id and (o.redrive_id = run.run_id and o.outcome is null) is true limit 1)
   );
-  sent constant record := rdq._send_letters(again, array(select d.task_id from unnest(letters) d));
+  sent constant record := rdq._send_letters(rdq._unedited(run), array(select d.task_id from unnest(letters) d));
   revived constant integer := coalesce(cardinality(sent.moved), 0);
   hurried constant integer := cardinality(rdq._bring_forward(
     failing, run.per_second, greatest(run.next_due_at, clock_timestamp()) + coalesce(rdq._periods(revived, run.per_second), '0')
@@ -25637,7 +25755,8 @@ redriven, cancelled or archived since.';
 -- been due for two seconds, it sends no more to its lane, or to its whole queue if only workers are lacking.
 --
 -- So that new tasks never wait long behind it, a window also limits the backlog: the tasks that are due and wait for a worker. That
--- limit grows to twice what the workers have taken between two steps, and falls back when a task is overdue.
+-- limit grows to twice what the workers have taken between two steps, and falls back when a task is overdue. A lane with a
+-- limit of its own gets only what it can start in five seconds, so its tasks are not overdue while they wait for that limit.
 
 create or replace function rdq._pressure(run rdq.run, out backlog bigint, out held bigint, out behind_dead bigint, out holds jsonb)
 language plpgsql
@@ -25665,18 +25784,26 @@ begin
     select l.queue, l.lane_id, l.tasks, h.task_id as head, case
       when h.task_id is not null then 'dead_head'
       when l.due_at > moment - interval '2 seconds' then null
-      when (select (rdq._lane_block(q, l.lane_id)).blocked_by from rdq.queue q where q.queue = l.queue) is not null then 'lanes'
-      else 'workers'
+      else (
+        select case
+          when l.lane_id is not null and q.lane_order <> 'strict' and (b.blocked_by in ('rate', 'max_running')
+            or l.due_at + rdq._periods(l.tasks::integer, s.per_second) > moment - interval '2 seconds') then 'limit'
+          when b.blocked_by is not null then 'lanes'
+          else 'workers'
+        end
+        from rdq.queue q, rdq._lane_block(q, l.lane_id) b, rdq._lane_settings(q, l.lane_id) s
+        where q.queue = l.queue
+      )
     end as hold
     from lane l
     left join lateral (select x.task_id, x.seq from rdq.dead x where x.lane_id = l.lane_id and x.blocks order by x.seq limit 1) h on h.seq < l.seq
   )
   select
     coalesce(sum(j.tasks) filter (where j.hold is null or j.hold = 'workers'), 0),
-    coalesce(sum(j.tasks) filter (where j.hold in ('lanes', 'dead_head')), 0), coalesce(sum(j.tasks) filter (where j.hold = 'dead_head'), 0),
+    coalesce(sum(j.tasks) filter (where j.hold <> 'workers'), 0), coalesce(sum(j.tasks) filter (where j.hold = 'dead_head'), 0),
     coalesce(jsonb_object_agg(case j.hold when 'workers' then j.queue else j.lane_id::text end, j.hold) filter (
       -- The lane of a dead letter that the run has yet to send must stay open for it.
-      where j.hold is not null and (j.head is null or j.head not in (
+      where j.hold <> 'limit' and (j.head is null or j.head not in (
         select p.task_id from rdq._pending(run.run_id) p where (p.task_id in (select h.head from judged h)) is true
       ))
     ), '{}')
@@ -25725,6 +25852,45 @@ comment on function rdq._hold_of(rdq.run, text, uuid, jsonb) is
 'Returns one row: why a run sends nothing to a lane now, which is queue_paused, workers, lanes or dead_head. Null lets it send, and
 changed lets it skip the tasks.';
 
+create or replace function rdq._room_in_lane(run rdq.run, queue text, lane_id uuid) returns bigint
+language plpgsql stable strict
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  horizon constant timestamptz := greatest(run.next_due_at, clock_timestamp()) + interval '1 second';
+  -- Reads attempt_by_lane. In a strict lane, new tasks wait for the dead letters anyway.
+  most constant bigint := (
+    select ceil(least(5 * s.per_second, s.max_running * (
+      select greatest(5 / (extract(epoch from avg(greatest(a.took, '0'))) + 0.001), 1)
+      from (
+        select a.finished_at - a.started_at as took from rdq.attempt a
+        where s.max_running is not null and a.lane_id = _room_in_lane.lane_id and a.finished_at > run.began_at
+        order by a.finished_at desc limit 20
+      ) a
+    )))
+    from rdq.queue q, rdq._lane_settings(q, _room_in_lane.lane_id) s
+    where q.queue = _room_in_lane.queue and q.lane_order <> 'strict' and coalesce(run.window_growth, run.per_second) is not null
+  );
+begin
+  -- Reads due_by_lane. All runs share the room. A lane is filled when it is half empty, so that a step need not visit every lane.
+  return case when most is not null then (
+    select case when count(*) <= most / 2 then most - count(*) else 0 end
+    from (
+      select d.task_id from rdq.due d
+      where d.lane_id = _room_in_lane.lane_id and d.due_at <= horizon order by d.due_at desc limit least(most + 1000, 20000)
+    ) d
+    where (select true from rdq.redriven o where o.task_id = d.task_id and (o.outcome is null) is true limit 1)
+  ) end;
+end
+$$;
+
+comment on function rdq._room_in_lane(rdq.run, text, uuid) is
+'Returns how many tasks a slow start or a pace may send to a lane that has a rate or max_running now; otherwise null.';
+
 create or replace function rdq._closed(run rdq.run, holds jsonb, out closed uuid[], out hold text)
 language plpgsql stable
 set enable_seqscan = off
@@ -25734,10 +25900,10 @@ set plan_cache_mode = force_generic_plan
 as $$
 begin
   -- Reads batch_put_off. A dead head is named last, because only that wait does not end by itself.
-  select array_agg(coalesce(b.lane_id, rdq._lane_id(b.queue, ''))), max(h.hold) into closed, hold
+  select array_agg(coalesce(b.lane_id, rdq._lane_id(b.queue, ''))), max(coalesce(h.hold, 'lanes')) into closed, hold
   from (select distinct b.queue, b.lane_id from rdq.batch b where b.run_id = run.run_id and b.waits_for is not null and b.queue is not null) b
   cross join lateral rdq._hold_of(run, b.queue, b.lane_id, holds) h (hold)
-  where h.hold <> 'changed';
+  where coalesce(h.hold <> 'changed', rdq._room_in_lane(run, b.queue, b.lane_id) = 0);
 end
 $$;
 
@@ -25753,7 +25919,7 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  is_moved constant boolean := state <> 'again' and num_nonnulls(run.to_queue, run.to_handler) > 0;
+  is_moved constant boolean := state not in ('again', 'parked') and num_nonnulls(run.to_queue, run.to_handler) > 0;
 begin
   if run.verb <> 'redrive' or run.is_open and run.per_second is null and not exists (select from rdq.queue q where q.paused_at is not null) then
     return query select null::text, null::text, null::uuid, task_ids;
@@ -25771,7 +25937,8 @@ begin
     end as lane_id
     from unnest(task_ids) with ordinality g (id, ordinality)
     left join lateral (
-      select d.queue, d.lane_id from rdq._all_dead d where state <> 'retrying' and d.task_id = g.id and (state = 'again' or d.dead_at <= run.began_at) is true
+      select d.queue, d.lane_id from rdq._all_dead d
+      where state <> 'retrying' and d.task_id = g.id and (state in ('again', 'parked') or d.dead_at <= run.began_at) is true
       union all
       select d.queue, d.lane_id from rdq.due d where state in ('retrying', 'again', 'recoverable') and d.task_id = g.id
       union all
@@ -25781,14 +25948,17 @@ begin
   ),
   lane as materialized (
     select case when t.queue is null then 'changed' else (select h.hold from rdq._hold_of(run, t.queue, t.lane_id, holds) h (hold)) end as hold, t.queue, t.lane_id,
-      array_agg(t.id) as ids, array_agg(t.ordinality) as places
+      array_agg(t.id order by t.ordinality) as ids, array_agg(t.ordinality order by t.ordinality) as places,
+      rdq._room_in_lane(run, t.queue, t.lane_id) as room
     from task t
     group by t.queue, t.lane_id
   )
   select
-    l.hold, case when l.hold is not null then l.queue end, case when l.hold in ('lanes', 'dead_head') then l.lane_id end, array_agg(t.id order by t.place)
+    h.hold, case when h.hold is not null then l.queue end, case when h.hold in ('lanes', 'dead_head') then l.lane_id end,
+    array_agg(t.id order by t.place)
   from lane l
-  cross join unnest(l.ids, l.places) t (id, place)
+  cross join unnest(l.ids, l.places) with ordinality t (id, place, number)
+  cross join coalesce(l.hold, case when t.number > l.room then 'lanes' end) h (hold)
   group by 1, 2, 3;
 end
 $$;
@@ -25838,6 +26008,104 @@ $$;
 comment on function rdq._put_off(rdq.run, text, bigint, uuid[], jsonb) is
 'Stores those of the next tasks of a run whose lane or queue is held, and returns the others. held has these lanes and queues, as
 _closed() returns them, and hold one of the reasons.';
+
+-- Parked letters follow their redriven head, whenever they were parked.
+--
+-- They join the run that has sent the letter before them, so its pace, window, cancel and revert apply to them. Its edit and its
+-- target do not. A claim parks only while it has locked the head, so whoever has sent the head sees all that was parked behind it.
+
+create or replace function rdq._takes_parked(run rdq.run) returns boolean
+language sql immutable
+return not (run.is_listed and num_nonnulls(run.edit, run.to_queue, run.to_handler) > 0);
+
+comment on function rdq._takes_parked(rdq.run) is 'False if a run changes letters by their ids: its caller may change the next ones too.';
+
+create or replace function rdq._with_parked(run rdq.run, sent uuid[]) returns rdq.run
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  -- The parked letters at which the lanes of these tasks would stop next. Reads dead_blocking.
+  heads constant rdq.dead[] := array(
+    select h::rdq.dead
+    from (select d.lane_id, min(d.seq) as seq from rdq.due d where d.task_id = any (sent) group by 1) s
+    cross join lateral (select x.* from rdq.dead x where x.lane_id = s.lane_id and x.blocks order by x.seq limit 1) h
+    where h.reason = 'BEHIND' and h.seq > s.seq
+  );
+  parked uuid[];
+  again uuid[];
+begin
+  if heads = '{}' or not rdq._takes_parked(run) then
+    return run;
+  end if;
+  -- What a run has yet to get to is left to it, and what this one has skipped stays dead.
+  with taken as materialized (
+    select unnest(b.task_ids) as task_id, b.state = 'parked' or b.run_id = run.run_id and run.done > cardinality(sent) as is_known
+    from rdq.run r
+    join rdq.batch b on b.run_id = r.run_id and (b.fate is null or b.run_id = run.run_id and b.fate not in ('done', 'changed'))
+    where r.settled_at is null and r.finished_at is null and 'dead' = any (r.states)
+      and (r.filter ->> 'queue' not in (select h.queue from unnest(heads) h)) is not true
+  ),
+  letter as materialized (
+    -- A lane is not read again while its run has not reached the last letter that it knows.
+    select x.*
+    from unnest(heads) h
+    cross join lateral (
+      select x.task_id, x.seq, x.redrive_id, bool_and(x.reason = 'BEHIND') over (order by x.seq) as follows
+      from rdq.dead x
+      where x.lane_id = h.lane_id and x.blocks
+    ) x
+    where (h.task_id in (select o.task_id from unnest(heads) o except select t.task_id from taken t where t.is_known)) is true
+  )
+  select
+    array_agg(l.task_id order by l.seq) filter (where l.redrive_id is distinct from run.run_id),
+    array_agg(l.task_id order by l.seq) filter (where l.redrive_id = run.run_id)
+  into parked, again
+  from letter l
+  where l.follows and (l.task_id in (select o.task_id from letter o except select t.task_id from taken t)) is true;
+  perform rdq._add_batch(run.run_id, rdq._end_place(run.run_id, at_front => true), 'again', again);
+  perform rdq._add_batch(run.run_id, rdq._end_place(run.run_id, at_front => false), 'parked', parked);
+  run.matched := run.matched + coalesce(cardinality(parked), 0);
+  run.state_code := case when parked || again is null then run.state_code end;
+  return run;
+end
+$$;
+
+comment on function rdq._with_parked(rdq.run, uuid[]) is
+'Adds to a run the letters that are parked behind tasks that it has just sent, up to the first that died for another reason.';
+
+create or replace function rdq._start_parked(head rdq.task, reason text) returns void
+language plpgsql
+as $$
+declare
+  run rdq.run := rdq._new_run('redrive', reason, jsonb_build_object('queue', head.queue, 'lane', head.lane, 'dead_reason', 'BEHIND'));
+begin
+  run.run_id := rdq.uuid_v7();
+  run.states := '{dead}';
+  run.queues := array[rdq._like(head.queue)];
+  run := rdq._with_parked(run, array[head.id]);
+  -- Ticks do all its steps, because the caller may be about to redrive these letters one by one.
+  perform rdq._store_run(run), rdq._audit_run(run, 'start', reason, run.matched, filter => run.filter) where run.matched > 0;
+end
+$$;
+
+comment on function rdq._start_parked(rdq.task, text) is 'Starts a run for what is parked behind a task that was redriven without one.';
+
+create or replace function rdq._followed(task rdq.task) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
+language plpgsql stable
+as $$
+begin
+  return query select t.status, t.next_attempt_at, t.redrive_count
+  from rdq.tasks t
+  where t.task_id = task.id and t.status <> 'DEAD' and (rdq._queue(task.queue)).lane_on_dead = 'park'
+    and exists (select from rdq.batch b where b.state = 'parked' and b.fate = 'done' and task.id = any (b.task_ids));
+end
+$$;
+
+comment on function rdq._followed(rdq.task) is 'Returns how a task stands if it was parked and has followed its head; otherwise no row.';
 
 -- Judge: decides whether a redrive halts.
 --
@@ -26098,6 +26366,7 @@ declare
   part record;
   taken integer;
   locked jsonb := '{}';
+  sent uuid[];
 begin
   if not rdq._has_pending(run.run_id) then
     run.state_code := 'outcomes';
@@ -26127,8 +26396,9 @@ begin
     if bytes_left is not null then
       select w.tasks, bytes_left - w.bytes into taken, bytes_left from rdq._within_bytes(ready[:taken], bytes_left, run.run_id) w;
     end if;
-    perform rdq._add_batch(run.run_id, next.first_place, next.state, ready[taken + 1:]);
+    perform rdq._add_batch(run.run_id, next.first_place - 1, next.state, ready[taken + 1:]);
     run.next_due_at := greatest(run.next_due_at, clock_timestamp());
+    sent := sent || case when run.verb = 'redrive' and next.state in ('dead', 'parked', 'again') then ready[:taken] end;
     if next.state = 'again' then
       run := rdq._send_again(run, ready[:taken]);
       wanted := wanted - taken;
@@ -26152,7 +26422,8 @@ begin
   perform rdq._add_batch(run.run_id, rdq._end_place(run.run_id, false), l.key, array(select jsonb_array_elements_text(l.value)::uuid), null, 'locks')
   from jsonb_each(locked) l;
   run.state_code := coalesce(run.state_code, case when wanted = 0 then room.limit_by when locked <> '{}' and wanted = room.tasks then 'locks' end);
-  return run;
+  return case when sent is not null and exists (select from rdq.queue q where rdq._waits_for_dead(q))
+    then rdq._with_parked(run, sent) else run end;
 end
 $$;
 
@@ -26238,12 +26509,12 @@ begin
   set (
     state, state_code, state_reason, stepped_at, sent_at, stopped_at, finished_at, settled_at, done, skipped_why, succeeded, died,
     cancelled, reverted, per_second, next_due_at, window_growth, is_open, in_order, round_began_at, round_first, round_sent,
-    round_succeeded, round_died, round_cancelled, backlog, max_backlog
+    round_succeeded, round_died, round_cancelled, backlog, max_backlog, matched
   ) = (
     run.state, run.state_code, run.state_reason, run.stepped_at, run.sent_at, run.stopped_at, run.finished_at, run.settled_at, run.done,
     run.skipped_why, run.succeeded, run.died, run.cancelled, run.reverted, run.per_second, run.next_due_at, run.window_growth, run.is_open,
     run.in_order, run.round_began_at, run.round_first, run.round_sent, run.round_succeeded, run.round_died, run.round_cancelled,
-    run.backlog, run.max_backlog
+    run.backlog, run.max_backlog, run.matched
   )
   where r.run_id = run.run_id;
   return run;
@@ -26319,6 +26590,8 @@ A redrive also takes:
 
 With an edit or a target, retrying tasks are not taken. A redrive waits for paused queues. It skips a letter if a live task has its
 dedupe key, or if it was submitted after its own deadline. Every run returns to tasks that another transaction has locked.
+Letters that are parked behind one that it has sent join a redrive, without its edit and target, and count as `matched`.
+They stay if it edits or moves `task_ids`.
 `NOTIFY rdq_redrive` announces each change of a redrive''s state, and `rdq_run` those of other runs.
 
 Errors: RD001, RD002, RD003, RD004 (the precondition fails, or a task would run out of order), RD006, RD007, RD010, RD011
@@ -26396,6 +26669,7 @@ language plpgsql
 as $$
 declare
   known constant rdq.run := rdq._run((select r.run_id from rdq.run r where r.request_hash = run.request_hash), 'operator');
+  parked constant bigint := (select coalesce(sum(b.size), 0) from rdq.batch b where b.run_id = known.run_id and b.state = 'parked');
 begin
   -- The times of a filter are written in the zone of its session, and a cause loses fingerprints as it is redriven.
   if (
@@ -26406,8 +26680,9 @@ begin
         - case r.verb when 'purge' then 'where' else '' end
     ))
     from unnest(array[known, run]) r
-  ) > 1 or run.is_listed and (cardinality(task_ids) <> known.matched + rdq._sum(known.left_out) or exists (
-    select unnest(b.task_ids) from rdq.batch b where b.run_id = known.run_id except select unnest(task_ids)
+  ) > 1 or run.is_listed and (cardinality(task_ids) + parked <> known.matched + rdq._sum(known.left_out) or exists (
+    select unnest(b.task_ids) from rdq.batch b where b.run_id = known.run_id and b.state not in ('parked', 'again')
+    except select unnest(task_ids)
   )) then
     raise sqlstate 'RD011' using
       message = format('this request_id has started %s %s, with another filter or target; nothing was changed', known.verb, known.run_id),
@@ -26524,7 +26799,9 @@ begin
   if from_states is null then
     raise sqlstate 'RD004' using
       message = format('the verb of run %s is %s, not redrive; nothing was changed', run_id, kind),
-      hint = format('To %s a run, it must be a redrive.', control);
+      hint = format('To %s a run, it must be a redrive.', control) || coalesce(' Undo this one with rdq.start_run(''' || case
+        when control = 'revert' then '{"archive": "restore", "restore": "archive", "cancel": "redrive"}'::jsonb ->> kind
+      end || ''', ...).', '');
   end if;
   select r.* into run from rdq.run r where r.run_id = _lock_run.run_id for update;
   if run.state <> all (from_states) then
@@ -26687,7 +26964,8 @@ declare
 begin
   perform rdq._recall(task_ids) where not run.is_recovery;
   for task in
-    select g.id, o.sent, coalesce(d.queue, x.queue) as queue, x.task_id is not null as is_dead, a.finished_at as failed_at, d.ticket
+    select g.id, o.sent, coalesce(d.queue, x.queue) as queue, x.task_id is not null as is_dead, a.finished_at as failed_at, d.ticket,
+      g.id in (select unnest(b.task_ids) from rdq.batch b where b.run_id = run.run_id and b.state = 'parked') as was_parked
     from unnest(task_ids) g (id)
     left join lateral (select o as sent from rdq.redriven o where o.task_id = g.id and (o.redrive_id = run.run_id and o.outcome is null) is true limit 1) o on true
     left join lateral (select d.queue, d as ticket from rdq.due d where d.task_id = g.id and d.life = (o.sent).life for update skip locked) d on true
@@ -26698,7 +26976,7 @@ begin
       when task.queue is null or run.is_recovery then case when (task.sent).task_id is not null then 'running' end
       when not rdq._permitted(task.queue, patterns) then 'changed'
       when task.failed_at >= (task.sent).sent_at and (task.sent).letter.task_id is null then 'retrying'
-      when run.edit is not null then rdq._undo_edit(run, task.id, reason)
+      when run.edit is not null and not task.was_parked then rdq._undo_edit(run, task.id, reason)
       when not task.is_dead then 'done'
     end;
     continue when verdict is null;
@@ -28938,6 +29216,7 @@ begin
     again_in := least(again_in, case
       when (step.run).state = 'RUNNING' and (step.run).state_code is null then interval '0'
       when handled > 0 or (step.run).state_code in ('window', 'workers', 'outcomes') and (step.run).backlog > 0 then interval '1 second'
+      when (step.run).state_code = 'lanes' and (step.run).sent_at > clock_timestamp() - interval '10 seconds' then interval '1 second'
     end);
     tries_left := tries_left - 1;
     exit when handled > 0 or again_in = '0' or tries_left = 0;
@@ -29909,35 +30188,62 @@ comment on function rdq._task_keys(text, text, integer, text) is
 
 -- Hit: in which part of a task a search finds a term, and what it says of that task.
 
-create or replace function rdq._carried_in(
-  task_id uuid, dedupe_key text, lane text, headers jsonb, payload bytea, first_payload_hash bytea, hidden jsonb, sieves bytea[], pattern text
-) returns setof text
+create or replace function rdq._parts_with(
+  task_id uuid, dedupe_key text, lane text, headers jsonb, payload bytea, is_edited boolean, hidden jsonb, sieves bytea[], pattern text
+) returns table (part text, content text)
 language sql stable
 -- Inlined.
 as $$
-  select case
-    when rdq._has(dedupe_key, sieves, pattern) then 'dedupe_key'
-    when case when convert_to(headers::text, 'UTF8') like any (sieves) then
-      exists (select from jsonb_each_text(headers) h where (h.key || '=' || h.value) collate "C" ~ pattern)
-    end then 'header'
-    when payload like any (sieves) and rdq._readable(payload) collate "C" ~ pattern then 'payload'
-    when rdq._has(lane, sieves, pattern) then 'lane'
-    when hidden is distinct from '[]' then null
-    -- One look spares an installation without brokers one for each task.
-    when (select exists (select from rdq.origin))
-      and (select rdq._has(o.content, sieves, pattern) from rdq.origin o where o.task_id = _carried_in.task_id) then 'header'
-    when first_payload_hash is not null and (
-      select true
-      from rdq.audit a
-      where a.task_id = _carried_in.task_id and rdq._has(decode(a.before ->> 'payload', 'base64'), sieves, pattern)
-        and rdq._hidden_by_queue() -> a.queue = '[]'
-      limit 1
-    ) then 'edit'
-  end
+  select 'dedupe_key', dedupe_key collate "C" where rdq._has(dedupe_key, sieves, pattern)
+  union all
+  select 'header', h.key || '=' || h.value
+  from jsonb_each_text(headers) h
+  where rdq._has(headers::text, sieves, '') and rdq._has(h.key || '=' || h.value, sieves, pattern)
+  union all
+  select 'payload', rdq._readable(payload) where rdq._has(payload, sieves, pattern)
+  union all
+  select 'lane', lane where rdq._has(lane, sieves, pattern)
+  union all
+  select 'header', rdq._readable(o.content)
+  from rdq.origin o
+  -- One look spares an installation without brokers one for each task.
+  where (select exists (select from rdq.origin)) and hidden = '[]' and o.task_id = _parts_with.task_id
+    and rdq._has(o.content, sieves, pattern)
+  union all
+  select 'edit', rdq._readable(decode(a.before ->> 'payload', 'base64'))
+  from rdq.audit a
+  where is_edited and hidden = '[]' and a.task_id = _parts_with.task_id
+    and rdq._has(decode(a.before ->> 'payload', 'base64'), sieves, pattern) and rdq._hidden_by_queue() -> a.queue = '[]'
 $$;
 
-comment on function rdq._carried_in(uuid, text, text, jsonb, bytea, bytea, jsonb, bytea[], text) is
-'Returns one row: the part of what was submitted that has a term, or null. An origin and an earlier payload count only if nothing is hidden.';
+comment on function rdq._parts_with(uuid, text, text, jsonb, bytea, boolean, jsonb, bytea[], text) is
+'Returns the parts of what was submitted that have a term. An origin and an earlier payload count only if nothing is hidden.';
+
+create or replace function rdq._excerpts(task_id uuid, sieves bytea[], pattern text) returns jsonb
+language plpgsql stable
+-- Runs with the settings of _read_tasks().
+as $$
+declare
+  mark constant text := chr(1);
+begin
+  return to_jsonb(array(
+    select jsonb_build_object(
+      'found_in', p.part, 'excerpt', rdq._one_line(right(s.pieces[n], 30) || '[term]' || left(s.pieces[n + 1], 20)),
+      'field', substring(right(s.pieces[n], 200) from E'(?:^|["?& ])([A-Za-z_][\\w.-]*)(?:\\\\*":(?:(?!":)[^{}])*|=[^=&"]*)$')
+    )
+    from rdq.task t
+    cross join rdq._parts_with(t.id, t.dedupe_key, t.lane, t.headers, t.payload, t.first_payload_hash is not null, '[]', sieves, pattern) p
+    -- Only three matches, because PostgreSQL reads the text from its start for each.
+    cross join regexp_replace(replace(p.content, mark, ' ') collate "C", pattern, mark) m (marked)
+    cross join string_to_array(regexp_replace(regexp_replace(m.marked, pattern, mark), pattern, mark), mark) s (pieces)
+    cross join generate_series(1, cardinality(s.pieces) - 1) n
+    where t.id = task_id
+    limit 10
+  ));
+end
+$$;
+
+comment on function rdq._excerpts(uuid, bytea[], text) is 'Returns the "matches" of a hit. They are not redacted, so only for an admin.';
 
 create or replace function rdq._quoted_in(task_id uuid, sieves bytea[], pattern text) returns setof text
 language sql stable
@@ -30087,8 +30393,11 @@ the archive. It returns one row, whose `hits` are objects with `kind` (`task`, `
 `queue` and `found_in`. Tasks come newest first, and also have:
 
 - `status`, `handler`, `created_at`, and `summary`: when it was delivered, when its next attempt is, or of what it has died
-- `carries`: whether the term is its id, or stands in what was submitted and is no part of a longer word, number or address. It is
-  false if only an error or an event quotes the term.
+- `carries`: whether the term is its id, or stands whole in what was submitted: as no part of a longer word, number, name or address.
+  It is false for a number or name amid other words, and if only an error or an event quotes the term.
+- `matches`, if the task was read and you are its admin: up to 10 places in what was submitted, 3 in each part, and only whole
+  ones if there are any.
+  Each has `found_in`, the name of the `field` or null, and an `excerpt` in which `[term]` stands for the term.
 
 It looks up `term` as an `id` (8 digits or more), a `fingerprint` (4 or more), and the `dedupe_key` of a live task. If that finds
 nothing, it looks for a `run`, and takes 8 to 12 digits for the end of an id, as `rdq.full_id` does.
@@ -30096,7 +30405,7 @@ nothing, it looks for a `run`, and takes 8 to 12 digits for the end of an id, as
 Then it reads tasks. It finds the last 8 digits of an `id`, and the term in a `dedupe_key`, a `lane`, the `name=value` of a `header`, the
 `payload` as `rdq.payload` shows it to you, that of an `event`, or the payload before an `edit`; and in the `error_type`, `message`, `stack`
 or `detail` of any attempt. The term is text, and is also found where JSON or a URL has escaped it. Upper and lower case differ, except in
-ids, fingerprints, and the letters A to Z of a term that has an `@`.
+ids, fingerprints, and a term that has an `@`.
 
 A call stops at `max_rows` hits, or after a second. To go on, give `page` as `after`; it is null when all were read. `read_until` is the
 time of the last task read. `payloads_read` is less than `tasks_read` where you are not an inspector.
@@ -30235,15 +30544,16 @@ declare
   max_bytes constant integer := case when not reads_all then 65536 end;
   deadline constant timestamptz := clock_timestamp() + interval '1 second';
   visible constant text[] := rdq._queue_patterns('viewer');
+  administered constant text[] := rdq._queue_patterns('admin');
   hidden constant jsonb := rdq._hidden_by_queue();
-  sieves constant bytea[] := rdq._sieves(array[term]);
-  pattern constant text := rdq._term_pattern(array[term], is_whole => false);
-  whole constant text := rdq._term_pattern(array[term], is_whole => true);
+  sieves constant bytea[] := rdq._term_sieves(array[term], is_folded => term collate "C" ~ '@');
+  pattern constant text := rdq._term_regex(array[term], 'part');
+  whole constant text := rdq._term_regex(array[term], 'value');
   id_end constant text := case when length(rdq._pasted(term)) = 8 then rdq._pasted(term) end;
   below constant uuid := coalesce((rdq._page_end(after)).task_id, uuid 'ffffffff-ffff-ffff-ffff-ffffffffffff');
   -- A cursor, because a loop over a query would read fifty tasks before it looks at the time.
   tasks no scroll cursor for
-    select k.id, k.at, m.*
+    select k.id, k.at, k.queue, m.*
     from (
       -- The primary key is the one index in which a task keeps its place while its status changes.
       (select t.id, t.created_at as at, t.queue, t.dedupe_key, t.lane, t.headers, t.payload, t.first_payload_hash from rdq.task t
@@ -30264,22 +30574,30 @@ declare
           when k.payload is null then null  -- deleted by hand
           when id_end is not null and right(k.id::text, 8) = id_end then 'id'
           when c.part = 'payload' and k.headers ? 'rdq.event' then 'event'
-          when c.part = 'dedupe_key' or reads_all and c.part is not null then c.part
-          else coalesce(q.part, c.part)
+          when c.part = 'dedupe_key' or reads_all and c.part is not null then coalesce(w.part, c.part)
+          else coalesce(q.part, w.part, c.part)
         end as found_in,
-        -- An event only quotes the task that it is about, which may be somebody else's.
-        case when c.part is not null and (k.headers ? 'rdq.event') is not true then (
-          select w.part from rdq._carried_in(k.id, k.dedupe_key, k.lane, k.headers, s.payload, k.first_payload_hash, hidden -> k.queue, sieves, whole) w (part)
-        ) end is not null as carries
+        w.part is not null as carries
       from (select case when hidden -> k.queue = '[]' then k.payload else rdq._shown_payload(k.payload, hidden -> k.queue) end as payload offset 0) s
-      cross join lateral (
+      left join lateral (
         select c.part
-        from rdq._carried_in(
-          k.id, k.dedupe_key, k.lane, k.headers, case when reads_all then s.payload else substr(s.payload, 1, max_bytes) end, k.first_payload_hash,
-          hidden -> k.queue, sieves, pattern
-        ) c (part)
+        from rdq._parts_with(
+          k.id, k.dedupe_key, k.lane, k.headers, case when reads_all then s.payload else substr(s.payload, 1, max_bytes) end,
+          k.first_payload_hash is not null, hidden -> k.queue, sieves, pattern
+        ) c
+        limit 1
+      ) c on true
+      cross join lateral (
+        -- An event only quotes the task that it is about, which may be somebody else's.
+        select case when c.part is not null and (k.headers ? 'rdq.event') is not true then (
+          select w.part
+          from rdq._parts_with(
+            k.id, k.dedupe_key, k.lane, k.headers, s.payload, k.first_payload_hash is not null, hidden -> k.queue, sieves, whole
+          ) w
+          limit 1
+        ) end
         offset 0
-      ) c
+      ) w (part)
       left join lateral rdq._quoted_in(k.id, sieves, pattern) q (part) on true
       where k.queue = coalesce(queue, k.queue) and rdq._permitted(k.queue, visible)
       offset 0
@@ -30308,7 +30626,12 @@ begin
       bytes_left := bytes_left - least(coalesce(task.size, 0), max_bytes) - task.more_bytes;
     end if;
     if task.found_in is not null and task.id <> all (known) then
-      found_hits := found_hits || jsonb_build_object('kind', 'task', 'id', task.id, 'found_in', task.found_in, 'carries', task.carries);
+      found_hits := found_hits || jsonb_build_object(
+        'kind', 'task', 'id', task.id, 'found_in', task.found_in, 'carries', task.carries, 'matches', case
+          when rdq._permitted(task.queue, administered) and hidden -> task.queue = '[]'
+          then rdq._excerpts(task.id, sieves, case when task.carries then whole else pattern end) else '[]'
+        end
+      );
     end if;
   end loop;
   close tasks;
@@ -30529,8 +30852,10 @@ set enable_sort = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
+declare
+  lanes constant uuid[] := rdq._lanes_with_letters(settings.queue, 500);
 begin
-  -- The latest deaths come from dead_by_queue. A flood in one lane would hide the others there, so it looks at some of those too.
+  -- If these may not be all, it adds the lanes of the latest deaths, from dead_by_queue.
   return array(
     select l.lane_id
     from (
@@ -30541,7 +30866,8 @@ begin
         order by d.queue desc, d.dead_at desc
         limit 1000
       ) d
-      union select unnest(rdq._lanes_with_letters(settings.queue, 500))
+      where cardinality(lanes) = 500
+      union select unnest(lanes)
     ) l
     cross join lateral rdq._last_attempts(settings, l.lane_id) a
     where rdq._is_failing(settings.queue, a.attempts, a.failed)
@@ -31537,10 +31863,10 @@ as $$
   cross join lateral (
     select t.handler, coalesce(a.error_type, a.outcome) as error_type, count(*) as tasks
     from rdq._tried_tasks(q.queue, statement_timestamp(), 500) d
-    cross join lateral (select a.error_type, a.outcome from rdq._last_failure(d.task_id, d.life) a) a
+    cross join lateral rdq._last_failure(d.task_id, d.life) a
     cross join lateral (select t.handler from rdq.task t where t.id = d.task_id limit 1) t
     -- What recovery has sent waits for no retry.
-    where not rdq._is_extra(d.task_id, d.life)
+    where not rdq._is_extra(a.task_id, a.life)
     group by 1, 2
     having count(*) >= 10
     order by 3 desc, 1, 2
@@ -32913,7 +33239,7 @@ create or replace function rdq._masked(content text, pattern text) returns text
 language sql immutable
 return coalesce(regexp_replace(content collate "C", pattern, rdq._erasure_mark(), 'g'), content);
 
-comment on function rdq._masked(text, text) is 'Returns a text without the terms of a _term_pattern().';
+comment on function rdq._masked(text, text) is 'Returns a text without the terms of a _term_regex().';
 
 create or replace function rdq._masked(value jsonb, pattern text) returns jsonb
 language plpgsql stable
@@ -32974,16 +33300,19 @@ set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
 declare
-  addresses constant text[] := array(select t.term from unnest(terms) t (term) where strpos(t.term collate "C", '@') > 0);
-  whole constant text := rdq._term_pattern(addresses, is_whole => true);
-  joined constant text := '(?:^|[._+-])(?:' || rdq._term_pattern(addresses, is_whole => false) || ')(?:$|[_+-])';
+  word constant text := rdq._term_regex(terms, 'word');
+  whole constant text := rdq._term_regex(terms, 'whole');
+  lanes constant text[] := array(select distinct t.lane from rdq.task t where t.id = any (task_ids) and t.lane ~ word and t.lane !~ whole);
 begin
-  return array(select distinct left(t.lane, 240) from rdq.task t where t.id = any (task_ids) and t.lane ~ joined and t.lane !~ whole limit 10);
+  return array(
+    select left(t.lane, 240) from rdq.task t where lanes <> '{}' and t.lane = any (lanes)
+    group by t.lane having every(t.id = any (task_ids)) limit 10
+  );
 end
 $$;
 
 comment on function rdq._lanes_named_after(text[], uuid[]) is
-'Returns the lanes of these tasks that are the person''s, although they look like a longer address: customer-kim@shop.example.';
+'Returns the lanes with a doubtful name, such as customer-4711, that are the person''s because they have only these tasks.';
 
 create or replace function rdq._stack_masked_whole(attempt rdq.attempt, sieves bytea[], pattern text) returns setof text
 language sql stable
@@ -33139,50 +33468,6 @@ end
 $$;
 
 comment on function rdq._mask_state(bytea[], text, text[]) is 'Masks the terms in runs, notes and reasons. Forgets the settings of an empty lane that is named after one.';
-
-create or replace function rdq._tasks_carrying(sieves bytea[], pattern text, but_for uuid[], patterns text[]) returns jsonb
-language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
-as $$
-begin
-  return (
-    select coalesce(jsonb_agg(k), '[]')
-    from (
-      select 'task' as kind, t.id, t.queue, c.part as found_in
-      from rdq.task t
-      cross join lateral (select c.part from rdq._carried_in(t.id, t.dedupe_key, t.lane, t.headers, t.payload, null, '[]', sieves, pattern) c (part) offset 0) c
-      where pattern is not null and rdq._permitted(t.queue, patterns) and (t.headers ? 'rdq.event') is not true and c.part is not null
-        and t.id not in (select unnest(but_for))
-      limit 100
-    ) k
-  );
-end
-$$;
-
-comment on function rdq._tasks_carrying(bytea[], text, uuid[], text[]) is 'Lists the other tasks that were submitted with a term, as rdq.erase_many reports them.';
-
-create or replace function rdq._settings_carrying(sieves bytea[], pattern text, patterns text[]) returns jsonb
-language sql stable
-as $$
-  select coalesce(jsonb_agg(to_jsonb(k) - 'content'), '[]')
-  from (
-    select 'redrive' as kind, r.run_id::text collate "C" as id, r.filter ->> 'queue' collate "C" as queue, 'patch' as found_in, r.patch::text collate "C" as content
-    from rdq.run r
-    union all
-    select 'redrive', e.run_id::text, r.filter ->> 'queue', 'edit', e.edit::text from rdq.run_edit e join rdq.run r on r.run_id = e.run_id
-    union all
-    select 'lane', l.lane_id::text, l.queue, 'lane', l.lane from rdq.lane l
-    union all
-    select 'queue', q.queue, q.queue, 'error_rules', q.error_rules::text from rdq.queue q
-    union all
-    select 'endpoint', e.handler, e.queue, 'settings', concat_ws(E'\n', e.url, e.headers, e.response_rules) from rdq.endpoint e
-  ) k
-  where pattern is not null and rdq._permitted(coalesce(k.queue, ''), patterns) and rdq._has(k.content, sieves, pattern)
-$$;
-
-comment on function rdq._settings_carrying(bytea[], text, text[]) is 'Lists the unfinished redrives and the settings that still have a term.';
 
 -- Copies: what rdq has made of a task outside of its own rows, and can find without a term.
 
@@ -33460,12 +33745,87 @@ $$;
 
 comment on function rdq._erase_entries(bigint[], uuid[], text, text[]) is 'Changes these rows of the audit. The caller has audited the erasure.';
 
+-- Kept: what an erasure has not read, and what still has a term or may have it. An erasure is complete only if this list is empty.
+
+create or replace function rdq._kept_tasks(sieves bytea[], word text, whole text, but_for uuid[], patterns text[]) returns jsonb
+language plpgsql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+begin
+  return to_jsonb(array(
+    with task as not materialized (
+      select t.* from rdq.task t
+      where word is not null and rdq._permitted(t.queue, patterns) and (t.headers ? 'rdq.event') is not true
+        and t.id not in (select unnest(but_for))
+    )
+    select jsonb_build_object('kind', 'unread', 'id', '*', 'queue', null, 'found_in', 'queues')
+    where word is not null and exists (select from rdq.queue q where not rdq._permitted(q.queue, patterns))
+    union all
+    select jsonb_build_object('kind', 'unread', 'id', max(t.id::text), 'queue', t.queue, 'found_in', 'payload', 'tasks', count(*))
+    -- A binary format can be valid UTF-8 by chance.
+    from task t where (left(rdq._as_text(t.payload), 200) collate "C" ~ E'[\\x01-\\x08\\x0e-\\x1a]') is not false group by t.queue
+    union all (
+      select jsonb_build_object('kind', p.kind, 'id', t.id, 'queue', t.queue, 'found_in', p.part)
+      from task t
+      cross join lateral (
+        select case when p.content collate "C" ~ whole then 'task' else 'doubtful' end as kind, p.part
+        from rdq._parts_with(t.id, t.dedupe_key, t.lane, t.headers, t.payload, false, '[]', sieves, word) p
+        order by 1 desc limit 1
+      ) p
+      order by p.kind desc, t.id limit 100
+    )
+  ));
+end
+$$;
+
+comment on function rdq._kept_tasks(bytea[], text, text, uuid[], text[]) is
+'Lists the queues and payloads that cannot be read, and the other tasks that were submitted with a term.';
+
+create or replace function rdq._kept(tasks jsonb, quoting uuid[], sieves bytea[], word text, patterns text[]) returns jsonb
+language sql stable
+as $$
+  select to_jsonb(array(
+    select k.thing
+    from (
+      select to_jsonb(k) - 'content'
+      from (
+        select 'redrive', r.run_id::text collate "C", r.filter ->> 'queue' collate "C", 'patch', r.patch::text collate "C" from rdq.run r
+        union all
+        select 'redrive', e.run_id::text, r.filter ->> 'queue', 'edit', e.edit::text from rdq.run_edit e join rdq.run r using (run_id)
+        union all select 'lane', l.lane_id::text, l.queue, 'lane', l.lane from rdq.lane l
+        union all select 'queue', q.queue, q.queue, 'error_rules', q.error_rules::text from rdq.queue q
+        union all
+        select 'endpoint', e.handler, e.queue, 'settings', concat_ws(E'\n', e.url, e.headers, e.response_rules) from rdq.endpoint e
+        union all select 'queue', s.queue, s.queue, 'stacks', s.content from rdq.stack s
+      ) k (kind, id, queue, found_in, content)
+      where word is not null and rdq._permitted(coalesce(k.queue, ''), patterns) and rdq._has(k.content, sieves, word)
+      union
+      select jsonb_array_elements(tasks)
+      union
+      select jsonb_build_object('kind', 'doubtful', 'id', t.id, 'queue', t.queue, 'found_in', q.part)
+      from rdq.task t, rdq._quoted_in(t.id, sieves, word) q (part)
+      where t.id = any (quoting) and not tasks @> jsonb_build_array(jsonb_build_object('id', t.id))
+      union
+      -- The audit has a copy of each note, reason and filter.
+      select jsonb_build_object('kind', 'audit', 'id', a.id::text, 'queue', a.queue, 'found_in', a.action)
+      from unnest(rdq._entries_to_erase('{}', sieves, word, patterns)) e (id) join rdq.audit a using (id)
+    ) k (thing)
+    order by array_position('{unread, redrive, lane, queue, endpoint, task, doubtful}', k.thing ->> 'kind'), k.thing ->> 'id' collate "C"
+    limit 100
+  ))
+$$;
+
+comment on function rdq._kept(jsonb, uuid[], bytea[], text, text[]) is 'Adds to _kept_tasks() what masking has left, with doubts last.';
+
 -- Erase: deletes tasks of any status with every copy that rdq has made of them, and masks a person's terms wherever else they stand.
 --
 --   erase.sql    locks the tasks, and cancels and purges them and their events
 --   copies.sql   removes what can be traced to these tasks by their ids
 --   terms.sql    masks the terms in what is left
 --   audit.sql    does both in the audit, and records the erasure
+--   kept.sql     lists what is left, and what was not read
 --
 -- It is one transaction, and no run, because a run would have to store the terms. It waits for the tickets of all tasks that it will
 -- change, in the order of their ids, and then for the event settings of their queues. From then on nobody can copy anything from these
@@ -33501,14 +33861,21 @@ comment on function rdq.erase_many(uuid[], text[], text, boolean) is
 in redrives, in stacks, in events, and from a broker. A live task is cancelled first, and a late report of it stores nothing. Give the id
 of a purged task too, to erase what is left of it. `rdq.search` finds the ids.
 
-`terms` are up to 10 texts of 3 to 240 characters, such as an address. Each is replaced by `[erased]` in reasons, notes, filters, events,
+`terms` are up to 10 texts of 3 to 240 characters, such as an address; together, at most 400 may be beyond ASCII.
+Each is replaced by `[erased]` in reasons, notes, filters, events,
 and the errors of other tasks, unless it is part of a longer word, number or address. An earlier payload in the audit that has one is
 removed, so that edit cannot be reverted. All of this concerns only the queues of which you are an admin.
 
 It returns how many tasks it has `erased`, how many `events` about them, and how many ids were `unknown`. `masked` counts the other rows
-that it has changed, by their table. `kept` lists up to 100 things that still have a term, because it would change what they do: objects
-with `kind` (`task`, `redrive`, `lane`, `queue` or `endpoint`), `id`, `queue` and `found_in`. With `dry_run` it returns the same, and changes
-nothing. The audit keeps who erased which ids, when and why, and not the terms.
+that it has changed, by their table. With `dry_run` it returns the same, and changes nothing. The audit keeps who erased which ids,
+when and why, and not the terms.
+
+The erasure is complete only if `kept` is empty. That lists up to 100 objects with `id`, `queue`, `found_in` and one of these as `kind`:
+
+- `unread`: there are `queues` of which you are no admin; or `tasks` tasks of a queue, such as `id`, have a `payload` that is no text
+- `task`: it carries a term, but you did not give its id
+- `doubtful`: a task that has a term in another case, or as part of more: `order-4711`, `52.4711`, `Mary Ann Lee`
+- `redrive`, `lane`, `queue`, `endpoint` or `audit`: it has a term in that way, or masking would change what it does
 
 A call reads all tasks, and with terms all attempts and the audit. Run it in a read committed transaction.
 
@@ -33530,6 +33897,9 @@ begin
     raise sqlstate 'RD002' using
       message = 'there are more than 10 terms, or one is null, has fewer than 3 or more than 240 characters, or begins or ends with a space',
       hint = 'Give texts that name only this person, such as an address.';
+  elsif regexp_count(array_to_string(terms, '') collate "C", '[^ -~]') > 400 then
+    raise sqlstate 'RD002' using
+      message = 'the terms have more than 400 characters beyond ASCII', hint = 'Erase with fewer terms at a time.';
   elsif current_setting('transaction_isolation') <> 'read committed' then
     raise sqlstate 'RD004' using
       message = format('tasks cannot be erased in a %s transaction', current_setting('transaction_isolation')),
@@ -33560,8 +33930,9 @@ declare
       (select a.queue from rdq.audit a where a.task_id = g.id order by a.at desc limit 1), ''
     ), patterns)
   );
-  sieves bytea[] := rdq._sieves(terms);
-  pattern text := rdq._term_pattern(terms, is_whole => true);
+  sieves constant bytea[] := rdq._term_sieves(terms, is_folded => true);
+  word constant text := rdq._term_regex(terms, 'word');
+  pattern text;
   quoting uuid[];
   ids uuid[];
   queues text[];
@@ -33571,11 +33942,9 @@ declare
   entries bigint[];
 begin
   -- These read every payload and every error, so they come before any lock.
-  kept := rdq._tasks_carrying(sieves, pattern, traced, patterns);
-  terms := terms || rdq._lanes_named_after(terms, traced);
-  sieves := rdq._sieves(terms);
-  pattern := rdq._term_pattern(terms, is_whole => true);
-  quoting := rdq._tasks_quoting(sieves, pattern, patterns);
+  kept := rdq._kept_tasks(sieves, word, rdq._term_regex(terms, 'value'), traced, patterns);
+  pattern := rdq._term_regex(terms || rdq._lanes_named_after(terms, traced), 'whole');
+  quoting := rdq._tasks_quoting(sieves, word, patterns);
   told := rdq._events_about(traced);
   perform rdq._adopt_runs();
   -- A task that only quotes a term is locked too, or it could take its error along to another table while that is masked.
@@ -33599,12 +33968,14 @@ begin
     rdq._mask_events(quotes, concerned, sieves, pattern, patterns), rdq._erase_patches(traced), rdq._mask_state(sieves, pattern, patterns),
     rdq._erase_copies(traced), rdq._mask_history(quoting, sieves, pattern, patterns), jsonb_build_object('audit', cardinality(entries))
   ]);
-  kept := jsonb_path_query_array(rdq._settings_carrying(sieves, pattern, patterns) || kept, '$[0 to 99]');
   select cardinality(ids), cardinality(told), cardinality(listed) - cardinality(ids) into erased, events, unknown;
   if erased + events > 0 or masked <> '{}' then
-    perform rdq._audit_erasure(ids, queues, entries, traced, rdq._masked(reason, pattern), jsonb_build_object('events', events, 'masked', masked));
+    perform rdq._audit_erasure(
+      ids, queues, entries, traced, rdq._masked(reason, word), jsonb_build_object('events', events, 'masked', masked)
+    );
     perform rdq._erase_entries(entries, traced, pattern, patterns);
   end if;
+  kept := rdq._kept(kept, quoting, sieves, word, patterns);
 end
 $$;
 
@@ -34398,7 +34769,7 @@ begin
   if dry_run is not false then
     raise notice 'this is a dry run: nothing was changed';
   elsif redriving > 0 then
-    select r.run_id, r.matched into redrive_id, redriving from rdq._start(run, given, task_ids, edits, 10000) r;
+    select r.run_id, least(r.matched, redriving) into redrive_id, redriving from rdq._start(run, given, task_ids, edits, 10000) r;
   else
     perform rdq._check_editable(run, '{}', null) where patch is not null;
   end if;
