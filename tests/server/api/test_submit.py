@@ -130,7 +130,7 @@ WRONG = {
     "two in a line": GOOD + b"," + GOOD,
     "empty": b"{}",
     "no payload": b'{"handler": "h"}',
-    "deep": b'{"handler": "h", "payload": ' + b"[" * 40_000 + b"]" * 40_000 + b"}",
+    "deep": b'{"handler": "h", "payload": ' + b"[" * 400_000 + b"]" * 400_000 + b"}",
     "not UTF-8": b'{"handler": "h", "payload": ["\xff"]}',
     **{
         extra[:40].decode(): GOOD[:-1] + b", " + extra + b"}"
