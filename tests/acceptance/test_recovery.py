@@ -216,6 +216,7 @@ def test_a_partner_that_flaps_every_minute_gets_everything(shop):
     shop.assert_nobody_died_twice(300)
 
 
+@pytest.mark.thorough(reason="waits: ticks through three days")
 def test_ten_hopeless_letters_hold_up_nothing_and_are_left_alone_after_three_days(shop):
     shop.down |= {"globex": 502, "hopeless": 502}
     shop.deploy("v1")
