@@ -92,10 +92,14 @@ class Queue:
 
     def end_other_sessions(self) -> None:
         """End every other session in the test's database, as a failing server does."""
-        self.db.execute(
-            "select pg_terminate_backend(pid, 5000) from pg_stat_activity"
+        # All at once: if the first came back before the last has ended, that would be two outages.
+        signalled = self.db.execute(
+            "select pid, pg_terminate_backend(pid) from pg_stat_activity"
             " where datname = current_database() and pid <> pg_backend_pid()"
         )
+        pids = [pid for pid, _ in signalled]
+        left = "select from pg_stat_activity where pid = any (%s)"
+        wait_until(lambda: not self.db.execute(left, [pids]).rowcount)
 
     def listener(self) -> int | None:
         """Return the process id of a session that listens for due tasks, None if there is none."""
