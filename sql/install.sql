@@ -112,13 +112,16 @@ set local check_function_bodies = off;
 set local standard_conforming_strings = on;
 set local client_encoding = 'UTF8';
 
--- One installation at a time, which yields to running work. The tables are those that the steps after 0015 change.
-set local rdq.upgrade_tables = '{attempt,dead,gate,redriven,source,trip}';
+-- One installation at a time, which yields to running work. The tables are those that the steps after 0048 change.
+set local rdq.upgrade_tables = '{}';
 set local rdq.upgrade_functions = on;
 \ir upgrade/begin.sql
 
--- Tables and indexes. The steps up to 0015 would stop all work, so they run only where they are missing.
-select to_regclass('rdq.cause_note') is null as rdq_before_0_2
+-- Tables and indexes. A step locks its table even if it has nothing to do, so those of a release run only where they are missing.
+select
+  to_regclass('rdq.cause_note') is null as rdq_before_0_2,
+  to_regclass('rdq.trip_unread') is null as rdq_before_0_3,
+  to_regclass('rdq.trip_by_offset') is null as rdq_before_0_4
 \gset
 \if :rdq_before_0_2
 \ir ../migrations/0001.tables.sql
@@ -137,6 +140,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir ../migrations/0014.bulk_actions.sql
 \ir ../migrations/0015.causes.sql
 \endif
+\if :rdq_before_0_3
 \ir ../migrations/0016.ended_sessions.sql
 \ir ../migrations/0017.stopping_spared_tally.sql
 \ir ../migrations/0018.edited.sql
@@ -156,6 +160,8 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir ../migrations/0032.trip_positions.sql
 \ir ../migrations/0033.source_findings.sql
 \ir ../migrations/0034.trip_indexes.sql
+\endif
+\if :rdq_before_0_4
 \ir ../migrations/0035.queue_settings.sql
 \ir ../migrations/0036.streaks.sql
 \ir ../migrations/0037.vanished_attempts.sql
@@ -170,6 +176,7 @@ select to_regclass('rdq.cause_note') is null as rdq_before_0_2
 \ir ../migrations/0046.retractions.sql
 \ir ../migrations/0047.source_problem.sql
 \ir ../migrations/0048.trip_by_offset.sql
+\endif
 
 -- The layers follow, the lowest first. Each uses only itself and those before it; tools/sql_layers.py checks that.
 

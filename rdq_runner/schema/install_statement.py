@@ -4,6 +4,7 @@
 in its transaction, with its role and its driver.
 """
 
+from itertools import groupby
 from typing import Final
 
 from rdq_runner.database.version import NEEDED_SCHEMA
@@ -35,18 +36,15 @@ begin
   then
     set local rdq.upgrade_tables = '{{{tables}}}';
     set local rdq.upgrade_functions = on;
-    execute $rdq_files${begin}$rdq_files$;
-    if to_regclass('rdq.cause_note') is null then
-      execute $rdq_files${base}$rdq_files$;
-    end if;
-    execute $rdq_files${rest}$rdq_files$;
+    {files}
   end if;
   perform set_config(key, value, true) from jsonb_each_text(theirs);
 exception when others then
   -- The error is raised anew, because its context would quote all files.
   get stacked diagnostics detail = pg_exception_detail, hint = pg_exception_hint;
   if sqlstate = '55P03' then
-    hint := 'Another session has kept a lock on it. Try again when its transaction has ended.';
+    hint := 'Another session has kept a lock on it. Try again when its transaction has ended.'
+      || ' If the database is just busy, run rdq-runner migrate first: it needs fewer locks.';
   end if;
   raise 'the schema rdq was not changed: %',
     concat_ws(chr(10), sqlerrm, nullif(detail, ''), nullif(hint, '')) using errcode = sqlstate;
@@ -57,12 +55,20 @@ $rdq_install$"""
 def install_statement() -> str:
     """Return a statement that installs or upgrades the schema, if it is older than this package."""
     steps = schema_files.steps()
-    later = [step for step in steps if not step.is_base]
+    files = [_execute(schema_files.text(schema_files.BEGIN))]
+    for marker, group in groupby(steps, lambda step: step.marker):
+        run = _execute(*(step.text for step in group))
+        files.append(
+            f"if to_regclass('rdq.{marker}') is null then {run} end if;" if marker else run
+        )
+    files.append(_execute(*schema_files.functions().values()))
     return _STATEMENT.format(
         lock=BOOKKEEPING,
         version=NEEDED_SCHEMA,
-        begin=schema_files.text(schema_files.BEGIN),
-        tables=",".join(table for step in later for table in step.tables),
-        base="\n".join(step.text for step in steps if step.is_base),
-        rest="\n".join([*(step.text for step in later), *schema_files.functions().values()]),
+        tables=",".join(table for step in steps if not step.marker for table in step.tables),
+        files="\n    ".join(files),
     )
+
+
+def _execute(*texts: str) -> str:
+    return "execute $rdq_files$" + "\n".join(texts) + "$rdq_files$;"

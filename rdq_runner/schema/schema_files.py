@@ -14,6 +14,9 @@ MIGRATIONS = FOLDER / "migrations"
 BEGIN: Final = "upgrade/begin.sql"
 """Comes first in every transaction that changes the schema. It states the rules for steps."""
 
+_RELEASES: Final = {"0015": "cause_note", "0034": "trip_unread", "0048": "trip_by_offset"}
+"""The last step of 0.2.0, 0.3.0 and 0.4.0, and the last relation that it creates."""
+
 _INCLUDE = re.compile(r"^\\ir (\S+)$", re.MULTILINE)
 _CHANGE = re.compile(r"\b(?:alter table|index if not exists \w+\s+on) rdq\.(\w+)")
 _INDEX = re.compile(r"create (?:unique )?index if not exists (\w+)\s[^;]*;")
@@ -30,6 +33,11 @@ class Step:
     def is_base(self) -> bool:
         """Whether it is part of 0.2.0. These steps stop all work, and need the new functions."""
         return self.id < "0016"
+
+    @property
+    def marker(self) -> str | None:
+        """A relation that exists once all steps of its release are applied, if it is in one."""
+        return next((name for last, name in _RELEASES.items() if self.id[:4] <= last), None)
 
     @property
     def tables(self) -> list[str]:

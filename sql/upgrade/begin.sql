@@ -12,7 +12,7 @@
 --   the upgrade yields   It takes all its locks before it changes anything, and never waits while it holds one.
 --
 -- The caller says what it will change, in two settings: rdq.upgrade_tables lists the tables that its steps alter or index,
--- and rdq.upgrade_functions is on if it loads the functions.
+-- and rdq.upgrade_functions is on if it loads the functions. Then it need not list the tables of a release's missing steps.
 --
 -- Settings and locks end with the transaction, so all of this works behind a transaction pooler.
 
@@ -69,8 +69,12 @@ $$;
 -- catalogue before we have the mutex of grants.
 do $$
 declare
-  tables constant name[] := current_setting('rdq.upgrade_tables');
   loads_functions constant boolean := current_setting('rdq.upgrade_functions');
+  -- As few as possible: calls that queue up behind us for one table hold others, so busy tables may never all be free.
+  tables constant name[] := current_setting('rdq.upgrade_tables')::name[] || case
+    when loads_functions and to_regclass('rdq.trip_unread') is null then '{attempt,dead,gate,redriven,source,trip}'
+    when loads_functions and to_regclass('rdq.trip_by_offset') is null then '{attempt,gate,redriven,source,trip}'
+  end::name[];
   timeout constant interval := current_setting('lock_timeout');
   last_deadline constant timestamptz := clock_timestamp() + 12 * timeout;
   deadline timestamptz := clock_timestamp() + timeout;

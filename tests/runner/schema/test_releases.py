@@ -16,7 +16,16 @@ from rdq_runner.schema import schema_files
 from rdq_runner.schema.bookkeeping import sha256
 from tests.runner.producers.stacks.projects import Project
 from tests.runner.schema.releases import FIRST, FOURTH, LATEST, OLDER, SECOND, THIRD, VERSIONS
-from tests.runner.schema.ways import WAYS, _binary, as_superuser, dump, execute, without_retired
+from tests.runner.schema.ways import (
+    WAYS,
+    _binary,
+    as_superuser,
+    dump,
+    execute,
+    with_psql,
+    with_the_statement,
+    without_retired,
+)
 from tests.support import stacks
 from tests.support.commands import ROOT
 from tests.support.marks import thorough
@@ -103,6 +112,17 @@ def acting_as(role, dsn, query):
     with psycopg.connect(as_superuser(dsn)) as db:
         db.execute(f"set role {role}")
         return db.execute(query).fetchall()
+
+
+@pytest.mark.parametrize(
+    ("commit", "tables"), [(FOURTH, "rdq.dead"), (LATEST, "rdq.attempt, rdq.dead, rdq.gate")]
+)
+@pytest.mark.parametrize("upgrade", [with_psql, with_the_statement])
+def test_an_upgrade_waits_for_no_table_that_it_leaves_as_it_is(old, tables, upgrade):
+    with psycopg.connect(old) as writer:
+        writer.execute(f"lock table {tables} in row exclusive mode")
+        upgrade(old)
+    assert execute(old, "select rdq.version()") == [(NEEDED_SCHEMA,)]
 
 
 # Revisions 8 and 9 have the tables of 10.

@@ -3,10 +3,11 @@
 import re
 
 import psycopg
+import pytest
 
 from rdq_runner.schema import schema_files
 
-LATER = [step for step in schema_files.steps() if not step.is_base]
+STEPS = schema_files.steps()
 RELATIONS = """
 select c.relname, c.relfilenode, t.relname
 from pg_class c
@@ -22,7 +23,7 @@ where l.pid = pg_backend_pid() and l.mode not in ('AccessShareLock', 'RowExclusi
 
 def test_a_step_only_adds_and_stops_one_table_at_most(bare):
     with psycopg.connect(bare) as db:
-        for step in schema_files.steps():
+        for step in STEPS:
             before = {} if step.is_base else {row[0]: row[1] for row in db.execute(RELATIONS)}
             db.execute(step.text)
             if step.is_base:
@@ -38,6 +39,14 @@ def test_a_step_only_adds_and_stops_one_table_at_most(bare):
             db.commit()
 
 
-def test_install_sql_locks_the_tables_of_the_steps_first():
-    [listed] = re.findall(r"rdq.upgrade_tables = '{(.*)}'", schema_files.text("install.sql"))
-    assert set(re.findall(r"\w+", listed)) == {table for step in LATER for table in step.tables}
+@pytest.mark.parametrize("last", {step.marker: step.id for step in STEPS if step.marker}.values())
+def test_install_sql_first_locks_just_the_tables_of_the_steps_that_a_release_lacks(bare, last):
+    with psycopg.connect(bare) as db:
+        db.execute("\n".join(step.text for step in STEPS if step.id <= last))
+        db.commit()
+        for setting in re.findall(r"set local rdq.upgrade_.*", schema_files.text("install.sql")):
+            db.execute(setting)
+        db.execute(schema_files.text(schema_files.BEGIN))
+        locked = {name for (name,) in db.execute(f"{BLOCKED} and l.mode = 'AccessExclusiveLock'")}
+        changed = {table for step in STEPS if step.id > last for table in step.tables}
+        assert locked == changed & {row[0] for row in db.execute(RELATIONS)}
