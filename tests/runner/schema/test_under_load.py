@@ -3,6 +3,7 @@
 With RDQ_TEST_FULL=1, the command upgrades twenty times, and has its default --lock-timeout.
 """
 
+import math
 import re
 import subprocess
 import sys
@@ -137,12 +138,13 @@ def look_over_http(client, turn):
 
 
 class Client(threading.Thread):
-    """Repeats its work without a pause, until it is stopped or sees an error."""
+    """Repeats its work until a stop or an error; from `slows_at` on, ever more slowly."""
 
     def __init__(self, work, connection):
         super().__init__(name=getattr(work, "func", work).__name__)
         self.work, self.connection = work, connection
         self.turns, self.longest, self.error, self.stopping = 0, 0.0, None, False
+        self.slows_at = math.inf
 
     def run(self):
         try:
@@ -151,6 +153,8 @@ class Client(threading.Thread):
                 self.work(self.connection, self.turns)
                 self.longest = max(self.longest, time.monotonic() - began)
                 self.turns += 1
+                if (late := began - self.slows_at) > 0:
+                    time.sleep(late / 10)
         except Exception as error:
             self.error = error
 
@@ -259,7 +263,12 @@ def test_no_client_of_the_release_notices_an_upgrade(
         wait_for_progress()
         for client in clients:
             client.longest = 0.0
+            # To alter several tables in one transaction takes a moment in which all are free.
+            if commit != LATEST and upgrade is not with_the_command:
+                client.slows_at = time.monotonic() + 10
         upgrade(owner)
+        for client in clients:
+            client.slows_at = math.inf
         wait_for_progress()
 
         for client in clients:
