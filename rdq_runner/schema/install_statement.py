@@ -42,9 +42,8 @@ begin
 exception when others then
   -- The error is raised anew, because its context would quote all files.
   get stacked diagnostics detail = pg_exception_detail, hint = pg_exception_hint;
-  if sqlstate = '55P03' then
-    hint := 'Another session has kept a lock on it. Try again when its transaction has ended.'
-      || ' If the database is just busy, run rdq-runner migrate first: it needs fewer locks.';
+  if sqlstate = '55P03' and hint = '' then
+    hint := 'Another session has kept a lock on it. Try again when its transaction has ended.';
   end if;
   raise 'the schema rdq was not changed: %',
     concat_ws(chr(10), sqlerrm, nullif(detail, ''), nullif(hint, '')) using errcode = sqlstate;

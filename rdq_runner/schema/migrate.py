@@ -168,14 +168,13 @@ class _Migration:
             self.report("the schema is newer than this package, and serves it too")
             return self._result(version, ())
         pending = [step for step in steps if step.id not in hashes]
-        if self._value("select to_regclass('rdq.cause_note')"):
-            # psql, Django and Alembic keep no records, but the last base step creates this table.
-            records.record(step for step in pending if step.is_base)
-            pending = [step for step in pending if not step.is_base]
-            if pending and version and not version.startswith("0.1."):
-                self._apply_alone(pending[0])
-                records.record(pending[:1])
-                return None
+        # psql, Django and Alembic keep no records.
+        records.record(present := [step for step in pending if self._is_present(step)])
+        pending = [step for step in pending if step not in present]
+        if pending and not pending[0].is_base and version and not version.startswith("0.1."):
+            self._apply_alone(pending[0])
+            records.record(pending[:1])
+            return None
         if pending or self.reload or not records.has_functions():
             with self._changing([table for step in pending for table in step.tables], True):
                 if pending:
@@ -190,6 +189,15 @@ class _Migration:
             self.report("the functions are those of this package")
         records.record(step for step in steps if step in pending or not hashes.get(step.id))
         return self._result(version, [s.id for s in steps if _is_edited(s, hashes.get(s.id))])
+
+    def _is_present(self, step: Step) -> bool:
+        """Whether the schema has the step's release, and all that the step builds concurrently."""
+        query = """
+            select from unnest(%s::text[]) name, to_regclass('rdq.' || name) relation
+            left join pg_index on indexrelid = relation
+            where relation is null or not indisvalid and name = any (%s)"""
+        indexes = [] if step.is_base else list(step.indexes)
+        return self.db.execute(query, [[step.marker, *indexes], indexes]).rowcount == 0
 
     @contextmanager
     def _changing(self, tables: list[str], loads_functions: bool) -> Iterator[None]:

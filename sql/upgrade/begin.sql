@@ -138,6 +138,8 @@ begin
       elsif clock_timestamp() >= deadline then
         raise lock_not_available using
           message = format('%s was in use', substring(command from 'rdq[.][a-z_]+')),
+          hint = 'Another session has kept a lock on it. Try again when its transaction has ended.'
+            || ' If the database is just busy, run rdq-runner migrate, which alters one table at a time.',
           table = substring(command from 'rdq[.]([a-z_]+)');
       elsif command = commands[1] then
         -- Calls queue up behind us, and reports give up after five seconds.

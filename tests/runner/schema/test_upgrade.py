@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
+from psycopg.conninfo import make_conninfo
 
 from rdq_runner.database.version import REVISION
 from rdq_runner.schema import migrate as migrate_module
@@ -54,6 +55,7 @@ def test_a_step_that_was_committed_but_not_recorded_is_run_again(installed: str)
     before = dump(installed)
     execute(installed, "insert into rdq.access values ('rdq_owner', 'viewer', '{*}')")
     execute(installed, "drop schema rdq_migrations cascade")
+    execute(installed, "drop index rdq.trip_unread, rdq.trip_by_offset")  # they mark the releases
     assert migrate(installed).steps == tuple(s.id for s in schema_files.steps() if not s.is_base)
     assert dump(installed) == before
     assert execute(installed, "select role from rdq.access") == [("rdq_owner",)]
@@ -203,6 +205,29 @@ def test_an_index_is_built_while_work_goes_on_and_again_after_an_interruption(
     assert execute(installed, is_valid) == [(False,)]
     assert migrate(installed).steps == ("9999.index",)
     assert execute(installed, is_valid) == [(True,)]
+
+
+def test_the_command_repeats_no_step_of_a_release_that_psql_has_installed(bare):
+    with_psql(bare)
+    with psycopg.connect(bare) as writer:
+        writer.execute("lock table rdq.dead in row exclusive mode")
+        applied = migrate(bare).steps
+    assert applied == tuple(step.id for step in schema_files.steps() if not step.marker)
+
+
+def test_a_half_built_index_is_built_again_although_it_marks_a_release(bare):
+    with_psql(bare)
+    index = "indexrelid = 'rdq.trip_by_offset'::regclass"
+    execute(as_superuser(bare), f"update pg_index set indisvalid = false where {index}")
+    assert migrate(bare).steps[0] == "0048.trip_by_offset"
+    assert execute(bare, f"select indisvalid from pg_index where {index}") == [(True,)]
+
+
+def test_psql_says_what_to_do_about_a_lock(installed):
+    with psycopg.connect(installed) as reader:
+        reader.execute("select from rdq.endpoints")
+        with pytest.raises(AssertionError, match=r"rdq.endpoints was in use\nHINT: .*Try again"):
+            with_psql(make_conninfo(installed, options="-c lock_timeout=200"))
 
 
 def test_a_private_function_outlives_its_version_by_an_hour(installed):
