@@ -23,9 +23,9 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.11', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.12', 'dev', '-1.') || '.0', '.')::integer[]
   then
-    set local rdq.upgrade_tables = '{redriven,dead,dead,attempt,trip,source,trip,attempt,redriven,attempt,redriven,gate,trip,source,trip}';
+    set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
     execute $rdq_files$-- Begin: what every way of installing does first. It waits for other installations, and takes all locks.
 --
@@ -41,7 +41,7 @@ begin
 --   the upgrade yields   It takes all its locks before it changes anything, and never waits while it holds one.
 --
 -- The caller says what it will change, in two settings: rdq.upgrade_tables lists the tables that its steps alter or index,
--- and rdq.upgrade_functions is on if it loads the functions.
+-- and rdq.upgrade_functions is on if it loads the functions. Then it need not list the tables of a release's missing steps.
 --
 -- Settings and locks end with the transaction, so all of this works behind a transaction pooler.
 
@@ -98,8 +98,12 @@ $$;
 -- catalogue before we have the mutex of grants.
 do $$
 declare
-  tables constant name[] := current_setting('rdq.upgrade_tables');
   loads_functions constant boolean := current_setting('rdq.upgrade_functions');
+  -- As few as possible: calls that queue up behind us for one table hold others, so busy tables may never all be free.
+  tables constant name[] := current_setting('rdq.upgrade_tables')::name[] || case
+    when loads_functions and to_regclass('rdq.trip_unread') is null then '{attempt,dead,gate,redriven,source,trip}'
+    when loads_functions and to_regclass('rdq.trip_by_offset') is null then '{attempt,gate,redriven,source,trip}'
+  end::name[];
   timeout constant interval := current_setting('lock_timeout');
   last_deadline constant timestamptz := clock_timestamp() + 12 * timeout;
   deadline timestamptz := clock_timestamp() + timeout;
@@ -163,6 +167,8 @@ begin
       elsif clock_timestamp() >= deadline then
         raise lock_not_available using
           message = format('%s was in use', substring(command from 'rdq[.][a-z_]+')),
+          hint = 'Another session has kept a lock on it. Try again when its transaction has ended.'
+            || ' If the database is just busy, run rdq-runner migrate, which alters one table at a time.',
           table = substring(command from 'rdq[.]([a-z_]+)');
       elsif command = commands[1] then
         -- Calls queue up behind us, and reports give up after five seconds.
@@ -177,8 +183,7 @@ begin
 end
 $$;
 $rdq_files$;
-    if to_regclass('rdq.cause_note') is null then
-      execute $rdq_files$-- What rdq holds. A task is written once; its ticket, one small row, says where it is:
+    if to_regclass('rdq.cause_note') is null then execute $rdq_files$-- What rdq holds. A task is written once; its ticket, one small row, says where it is:
 --
 --   rdq.due    waiting          rdq.dead     a dead letter
 --   rdq.lease  held             no ticket    the last attempt succeeded
@@ -868,9 +873,8 @@ create table if not exists rdq.cause_note (
   noted_at timestamptz,
   primary key (queue, fingerprint)
 );
-$rdq_files$;
-    end if;
-    execute $rdq_files$-- Sessions of the console from which somebody has signed out, until their cookies expire. The key serves both the lookup
+$rdq_files$; end if;
+    if to_regclass('rdq.trip_unread') is null then execute $rdq_files$-- Sessions of the console from which somebody has signed out, until their cookies expire. The key serves both the lookup
 -- and the pruning.
 create table if not exists rdq.ended_session (
   expires_at timestamptz not null,
@@ -1142,8 +1146,8 @@ alter table rdq.source
 -- The trips that a letter with other headers may belong to, and those whose consumer has yet to read them.
 create index if not exists trip_by_content on rdq.trip (digest, presumed, claimed_at) where letter_id is null;
 create index if not exists trip_unread on rdq.trip (queue, destination, sent_at) where sent_at is not null and locator is not null and read_at is null;
-
--- Settings of a queue that have no column in rdq.queue: see sql/engine/settings.sql.
+$rdq_files$; end if;
+    if to_regclass('rdq.trip_by_offset') is null then execute $rdq_files$-- Settings of a queue that have no column in rdq.queue: see sql/engine/settings.sql.
 create table if not exists rdq.queue_setting (
   queue text collate "C" not null,
   setting text collate "C" not null,
@@ -1416,8 +1420,8 @@ alter table rdq.source add column if not exists problem text collate "C";
 
 -- The open trip whose record a Kafka letter names.
 create index if not exists trip_by_offset on rdq.trip (queue, (locator -> 'offset')) where sent_at is not null and locator ? 'offset';
-
--- Reshape: drops the functions of early schemas whose result is another today, since these cannot be replaced. The
+$rdq_files$; end if;
+    execute $rdq_files$-- Reshape: drops the functions of early schemas whose result is another today, since these cannot be replaced. The
 -- results of all later functions are on record in tests/surface and cannot change, so this list is final.
 --
 -- It is not a migration step, because plain yoyo commits a step before it loads the functions. Workers would find no
@@ -1899,7 +1903,7 @@ comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq c
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.11';
+return '0.2.12';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -36080,7 +36084,7 @@ $rdq_files$;
 exception when others then
   -- The error is raised anew, because its context would quote all files.
   get stacked diagnostics detail = pg_exception_detail, hint = pg_exception_hint;
-  if sqlstate = '55P03' then
+  if sqlstate = '55P03' and hint = '' then
     hint := 'Another session has kept a lock on it. Try again when its transaction has ended.';
   end if;
   raise 'the schema rdq was not changed: %',
