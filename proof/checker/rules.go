@@ -19,7 +19,7 @@ const (
 	undecided    rule = "undecided"     // Porcupine ran out of time
 	laneLimit    rule = "lane-limit"    // a lane had more holders than its limit
 	laneOrder    rule = "lane-order"    // a task of a strict lane ran before an earlier one had succeeded
-	dedupe       rule = "dedupe"        // a key had two live tasks, or a submit joined a wrong one
+	dedupe       rule = "dedupe"        // two tasks of a key were held, or a submit joined a wrong one or none
 	budget       rule = "budget"        // a life had too many or too few attempts that were not extra
 	forbidden    rule = "forbidden"     // a task ran that only a person may send again
 	secondDeath  rule = "second-death"  // a letter that was put back has a new time of death, or a new event
@@ -76,8 +76,9 @@ func check(records []*record, patience time.Duration) verdict {
 			blame(laneLimit, beyond(int(queue.Limit), tasks, (*task).holds)...)
 		}
 	}
-	for _, tasks := range keys {
-		blame(dedupe, beyond(1, tasks, (*task).lives)...)
+	for key, tasks := range keys {
+		blame(dedupe, beyond(1, tasks, (*task).holds)...)
+		blame(dedupe, duplicates(tasks, int64(h.queues[key.queue].Lease))...)
 	}
 	return v
 }
@@ -153,14 +154,38 @@ func (t *task) holds() (spans []span) {
 	return spans
 }
 
-// lives returns when the task was live.
-func (t *task) lives() []span {
-	spans := slices.Repeat([]span{{never, 0}}, int(t.row.Life)+1)
-	_, spans[0].from = t.submitted()
-	for _, a := range t.attempts {
-		spans[a.Life] = span{min(spans[a.Life].from, t.heldBy(a)), a.End}
+// joinable returns when the task was live and nobody can have begun to end it. A submit may pass
+// over a task that somebody is ending, even after that has rolled back.
+func (t *task) joinable(lease int64) (s span) {
+	if t.row.Life > 0 || len(t.attempts) == 0 || t.attempts[0].Outcome != "SUCCEEDED" {
+		return s
 	}
-	return spans
+	_, s.from = t.submitted()
+	s.to = t.attempts[0].Start + lease
+	for _, c := range t.calls {
+		switch c.Op {
+		case "end":
+			s.to = min(s.to, c.End)
+		case "cancel":
+			s.to = min(s.to, c.Start)
+		}
+	}
+	return s
+}
+
+// duplicates returns the tasks of a key that were submitted wholly while another was joinable.
+func duplicates(tasks []*task, lease int64) (found []*task) {
+	var spans []span
+	for _, t := range tasks {
+		spans = append(spans, t.joinable(lease))
+	}
+	for _, t := range tasks {
+		began, acknowledged := t.submitted()
+		if slices.ContainsFunc(spans, func(s span) bool { return s.from < began && acknowledged < s.to }) {
+			found = append(found, t)
+		}
+	}
+	return found
 }
 
 // beyond returns the tasks with a span that began while as many as the limit were open.

@@ -153,9 +153,15 @@ var corruptions = []struct {
 		t := f.smooth(2, "strict")[1]
 		f.add(t, record{Op: "submit", Queue: "strict", Lane: t.row.Lane, Start: 1, End: 2, Answer: t.id})
 	}},
-	{dedupe, "two tasks with one key are live", func(f *forger) {
+	{dedupe, "two tasks with one key are held at once", func(f *forger) {
 		for _, t := range f.smooth(2, "keyed") {
 			t.attempts[0].End = late
+		}
+	}},
+	{dedupe, "a submit does not join a task that waits", func(f *forger) {
+		for i, t := range f.smooth(2, "keyed") {
+			at := int64(1 + 2*i)
+			f.add(t, record{Op: "submit", Queue: "keyed", Key: t.row.Key, Start: at, End: at + 1, Answer: t.id})
 		}
 	}},
 	{dedupe, "a submit joins a task that is not live", func(f *forger) {
@@ -204,6 +210,15 @@ func TestOnlyAPurgeExplainsAMissingTask(t *testing.T) {
 	expect(t, check(append(good(), submit, &record{Op: "purge", Task: "gone", Answer: "yes"}), time.Hour))
 	expect(t, check(append(good(), submit, &record{Op: "purge", Task: "gone", Answer: "no"}), time.Hour), lostSubmit)
 	expect(t, check(append(good(), &record{Op: "purge", Task: "eventful", Answer: "yes"}), time.Hour), fromNowhere)
+}
+
+func TestARaceMayLeaveAKeyWithTwoLiveTasks(t *testing.T) {
+	submit := func(id string, start, end int64) *record {
+		return &record{Op: "submit", Task: id, Queue: "keyed", Key: "k", Start: start, End: end, Answer: id}
+	}
+	cancel := &record{Op: "cancel", Task: "b", Start: 3, Answer: unknown}
+	expect(t, check(append(good(), submit("b", 1, 3), submit("c", 2, 4)), time.Hour))
+	expect(t, check(append(good(), submit("b", 1, 2), submit("c", 4, 5), cancel), time.Hour))
 }
 
 func TestARevertTakesBackOnlyALifeWithoutAttempts(t *testing.T) {

@@ -31,7 +31,7 @@
 #define LANE 0
 #endif
 #ifndef KEYS
-#define KEYS 0      /* 1: both tasks have the same dedupe key */
+#define KEYS 0      /* 1: both tasks have the same dedupe key, which each holds while it is live */
 #endif
 #ifndef BROKER
 #define BROKER 0    /* 1: an attempt is a trip to a broker */
@@ -51,22 +51,21 @@
 #define CANCEL_KEEPS_NO_SLOT    7
 #define DEAD_HEAD_IGNORED       8
 #define BUSY_GATE_DROPS_TURN    9
-#define KEY_NEVER_LENT          10
-#define LENDER_FORGOTTEN        11
+#define DEAD_HEAD_IS_DUPLICATE  10
+#define HOLDER_NOT_LOCKED       11
 #define REPORT_LEAVES_NO_TURN   12
+#define STOPPING_IGNORED        13
 #ifndef MUTANT
 #define MUTANT 0
 #endif
 
-#define NOBODY 0    /* sessions are 1 to 3 */
-#define TWIN   2    /* tasks are 0 and 1, in the order of seq. This is one more submit with their key; it is never stored. */
+#define NOBODY 0    /* sessions are 1 to 3; tasks are 0 and 1, in the order of seq */
 
 mtype:table = { DUE, LEASE, DEAD, SUCCESS };
-mtype:hash = { HELD, LENT };
 mtype:belief = { BUSY, HOLDS, CANCELLED, LATE };
 mtype:statement = {
   LOCK_GATE, ROOM, TAKE_TICKET, NEXT_TURN, EXCHANGE, RUN, FREE_SLOT, LOCK_EXPIRED,
-  CONCLUDE, HOLD_KEY, RETURN_KEY, MAY_BORROW, LEND_KEY, FOLLOW_KEY, FREE_KEY, REPAY_KEY, COMMIT
+  CONCLUDE, DUPLICATES, KEEP_APART, READ_HOLDER, LOCK_HOLDER, READ_STOPPING, COMMIT
 };
 
 /* What is committed. */
@@ -79,13 +78,11 @@ byte lease_number[2];
 bit expired[2], sent[2];
 bit turn;             /* the lane has turns that nobody has locked. Their times are left out: each may come at any moment. */
 bit slot[4];          /* a row of rdq.stopping that has not expired, by token */
-mtype:hash key[3];    /* the row of a task in rdq.dedupe, if it has one */
 byte counter[2];      /* only for COUNTER_RESET */
 
 /* Row locks, and what their holders have written. */
 
-byte ticket_lock[3], key_lock[3], gate_lock;
-mtype:hash new_key[3];
+byte ticket_lock[2], gate_lock;
 bit took_turns[4];
 
 /*
@@ -100,12 +97,13 @@ bit ordered;          /* the submit of task 0 had committed when that of task 1 
 /* The invariants. Each is a variable, so that Spin names the one that fails. */
 
 bit one_holder = 1, no_ticket_lost = 1, attempts_without_holes = 1, lane_limit = 1, lane_order = 1;
-bit turn_or_reason = 1, one_task_for_a_key = 1, dead_head_can_be_redriven = 1;
+bit turn_or_reason = 1, key_runs_one_task = 1, dead_head_can_be_redriven = 1;
 
 #define is_live(t)      (due[t] + lease[t] > 0)
 #define is_fenced(w)    (worker[w] != HOLDS || lease[task[w]] && token[task[w]] == w)
 #define one_ticket(t)   (due[t] + lease[t] + dead[t] + succeeded[t] == submitted[t])
 #define runs(w)         (worker[w] == HOLDS || worker[w] == CANCELLED)
+#define is_running(k)   (runs(1) && task[1] == k || runs(2) && task[2] == k || runs(3) && task[3] == k)
 #define has_turn        (turn || took_turns[1] || took_turns[2] || took_turns[3])
 #define has_dead_head   (LANE == STRICT && (dead[0] || dead[1] && !due[0]))
 #define require(invariant, condition) invariant = (condition); assert(invariant)
@@ -119,57 +117,51 @@ inline check_invariants() {
   require(lane_order, LANE != STRICT || !ordered || succeeded[0] || !lease[1]);
   /* A kept slot is no reason, because nobody gives a turn when it expires. */
   require(turn_or_reason, !LANE || !due[0] && !due[1] || has_turn || lease[0] || lease[1] || has_dead_head);
-  /* Two tasks with one key are live only if the later one has lent it. */
-  require(one_task_for_a_key, !KEYS || !is_live(0) || !is_live(1) || key[0] == HELD && key[1] == LENT)
+  /* Both tasks of a key may be live. A cancelled handler counts here too. */
+  require(key_runs_one_task, !KEYS || !(lease[0] && lease[1]) && !(is_running(0) && is_running(1)))
 }
 
 /* Transactions. */
 
 #define me              (_pid + 1)
 #define t               task[me]
-#define may_lock(lock)  (lock == NOBODY || lock == me)
-#define seen_key(k)     (key_lock[k] == me -> new_key[k] : key[k])
-#define key_in_doubt(k) (!may_lock(key_lock[k]) && (key[k] == HELD || new_key[k] == HELD))
-#define is_owed         (seen_key(1) == LENT && !seen_key(0) && MUTANT != LENDER_FORGOTTEN)
+#define other           (1 - t)
+#define other_stops     (slot[1] && task[1] != t || slot[2] && task[2] != t || slot[3] && task[3] != t)
 #define has_my_lease    (lease[t] && token[t] == me)
 #define slots           (slot[1] + slot[2] + slot[3])
 /* Idle sessions are all alike, so only the first of them begins a call. */
 #define is_idle         (!worker[me] && (me < 2 || worker[1]) && (me < 3 || worker[2]))
 
+/* rdq._tally */
+#define next_number ((MUTANT == COUNTER_RESET -> counter[t] : attempts[t]) + HISTORY)
+
 inline begin(next) { worker[me] = BUSY; step = next }
 inline choose_task() { if :: t = 0 :: t = 1 fi }
 inline lock_ticket(table) { ticket_lock[t] = me; from = table }
-inline write_key(k, value) { key_lock[k] = me; new_key[k] = value }
+inline take_ticket() { lock_ticket(DUE); to = LEASE; number = next_number; begin((KEYS -> KEEP_APART : COMMIT)) }
+inline put_back() { to = DUE; gives_turn = (LANE > 0); step = COMMIT }
 
 /* rdq._take_leases, rdq._give_turns */
 inline take_lease() { lock_ticket(LEASE); gives_turn = (LANE && MUTANT != REPORT_LEAVES_NO_TURN) }
 
 /* rdq._record_successes: the number is the one that the claim has stored in the lease. */
-inline succeed() { take_lease(); number = lease_number[t]; to = SUCCESS; step = (KEYS -> FREE_KEY : COMMIT) }
+inline succeed() { take_lease(); number = lease_number[t]; to = SUCCESS; step = COMMIT }
 
 /* rdq._bury */
-inline bury() { to = DEAD; gives_turn = (LANE > 0); step = (KEYS -> FREE_KEY : COMMIT) }
+inline bury() { to = DEAD; gives_turn = (LANE > 0); step = COMMIT }
 
-/* rdq._tally */
-#define next_number ((MUTANT == COUNTER_RESET -> counter[t] : attempts[t]) + HISTORY)
-
-inline unlock_rows(k) {
-  ticket_lock[k] = (ticket_lock[k] == me -> NOBODY : ticket_lock[k]);
-  new_key[k] = (key_lock[k] == me -> 0 : new_key[k]);
-  key_lock[k] = (key_lock[k] == me -> NOBODY : key_lock[k])
-}
+inline unlock(lock) { lock = (lock == me -> NOBODY : lock) }
 
 /* Releases all locks. Writes that COMMIT has not applied are gone, and turns that were taken are back. */
 inline end_transaction() {
-  unlock_rows(0); unlock_rows(1); unlock_rows(TWIN);
-  gate_lock = (gate_lock == me -> NOBODY : gate_lock);
+  unlock(ticket_lock[0]); unlock(ticket_lock[1]); unlock(gate_lock);
   turn = turn || took_turns[me];
   took_turns[me] = 0; from = 0; to = 0; number = 0; gives_turn = 0; cancels = 0; confirms = 0; reported = 0
 }
 
 /* The worker's lease or kept slot runs out. */
 inline expire() {
-  if :: t != TWIN && has_my_lease -> expired[t] = 1 :: else fi;
+  if :: has_my_lease -> expired[t] = 1 :: else fi;
   slot[me] = 0
 }
 
@@ -190,18 +182,15 @@ active [3] proctype session() {
   do
   /* ---- Submit ---- */
 
-  /* rdq.hand_over, rdq._admit: a second submit of the same id waits, and then changes nothing. */
+  /* rdq.hand_over, rdq._admit: a second submit of the same id waits, and then changes nothing. It may always miss a key's holder. */
   :: atomic { is_idle && !submitted[1] ->
        t = (submitted[0] || ticket_lock[0]);
        if
        :: !ticket_lock[t] ->
           lock_ticket(0); to = DUE; gives_turn = (LANE > 0); ordered = (LANE == STRICT && submitted[0]);
-          begin((KEYS -> HOLD_KEY : COMMIT))
+          begin(COMMIT)
        :: else -> t = 0
        fi }
-
-  /* rdq._join_by_key: does one more submit with the key find the task that is live? */
-  :: atomic { is_idle && KEYS && !ticket_lock[TWIN] -> t = TWIN; lock_ticket(0); begin(HOLD_KEY) }
 
   /* ---- Claim ---- */
 
@@ -209,7 +198,7 @@ active [3] proctype session() {
   :: atomic { is_idle && !LANE ->
        choose_task();
        if
-       :: due[t] && !ticket_lock[t] -> lock_ticket(DUE); to = LEASE; number = next_number; begin(COMMIT)
+       :: due[t] && !ticket_lock[t] -> take_ticket()
        :: else -> t = 0
        fi }
 
@@ -238,7 +227,7 @@ active [3] proctype session() {
   /* rdq._take_from_lanes: skip locked, after that snapshot. The lane is then full, and needs no turn. rdq.claim writes the lease. */
   :: atomic { step == TAKE_TICKET ->
        if
-       :: due[t] && !ticket_lock[t] -> lock_ticket(DUE); to = LEASE; number = next_number; step = COMMIT
+       :: due[t] && !ticket_lock[t] -> take_ticket()
        :: else -> t = t * reported; step = NEXT_TURN
        fi }
 
@@ -272,7 +261,7 @@ active [3] proctype session() {
        if :: turn -> took_turns[me] = 1; turn = 0 :: skip fi; step = LOCK_GATE }
 
   /* rdq._free_slots: the report was stale. */
-  :: atomic { step == FREE_SLOT -> gives_turn = slot[me]; step = COMMIT }
+  :: atomic { step == FREE_SLOT -> gives_turn = (LANE && slot[me]); step = COMMIT }
 
   /* rdq._conclude, rdq._schedule: records the attempt, and retries or buries. */
   :: atomic { step == CONCLUDE ->
@@ -304,7 +293,7 @@ active [3] proctype session() {
        :: !ticket_lock[t] && due[t] -> worker[me] = BUSY; lock_ticket(DUE); bury()
        :: !ticket_lock[t] && lease[t] -> take_lease(); cancels = 1; begin(CONCLUDE)
        :: !ticket_lock[t] && dead[t] && life[t] == 0 ->
-          lock_ticket(DEAD); to = DUE; gives_turn = (LANE > 0); begin((KEYS -> HOLD_KEY : COMMIT))
+          lock_ticket(DEAD); to = DUE; gives_turn = (LANE > 0); begin((KEYS -> DUPLICATES : COMMIT))
        :: else -> t = 0
        fi }
 
@@ -327,49 +316,31 @@ active [3] proctype session() {
 
   /* ---- Dedupe keys ---- */
 
-  /* rdq._hold_key, rdq._blocked_by_key: "on conflict do nothing" waits for whoever inserts or deletes the key. */
-  :: atomic { step == HOLD_KEY && !key_in_doubt(0) && !key_in_doubt(1) && !key_in_doubt(TWIN) ->
+  /* rdq._duplicates: a snapshot, no locks. A refusal must not leave two tasks that wait for each other. */
+  :: atomic { step == DUPLICATES ->
        if
-       :: seen_key(0) != HELD && seen_key(1) != HELD -> write_key(t, HELD); step = RETURN_KEY
-       :: else ->
-          if
-          :: from == DEAD -> step = MAY_BORROW
-          :: else -> end_transaction(); become_idle()   /* the submit joins the holder */
-          fi
-       fi }
-
-  /* rdq._return_key: the key was free, but it belongs to a lender whose borrower has ended. Waits for the lender's row. */
-  :: atomic { step == RETURN_KEY && (!is_owed || may_lock(key_lock[1])) ->
-       if
-       :: is_owed -> write_key(t, 0); write_key(1, HELD); step = COMMIT
-       :: !is_owed && from == DEAD -> step = COMMIT
-       :: else ->
-          require(one_task_for_a_key, !is_live(0) && !is_live(1));
-          if :: t == TWIN -> end_transaction(); become_idle() :: else -> step = COMMIT fi
-       fi }
-
-  /* rdq._may_borrow_key: a snapshot, no locks. A refusal must not leave two tasks that wait for each other. */
-  :: atomic { step == MAY_BORROW ->
-       if
-       :: LANE == STRICT && t == 0 && due[1] && MUTANT != KEY_NEVER_LENT -> step = LEND_KEY
-       :: LANE == STRICT && t == 1 -> step = FOLLOW_KEY
-       :: else ->
-          require(dead_head_can_be_redriven, !(t == 0 && has_dead_head && due[1] && key[1] == HELD));
+       :: is_live(other) && (LANE != STRICT || MUTANT == DEAD_HEAD_IS_DUPLICATE) ->
+          require(dead_head_can_be_redriven, !(t == 0 && has_dead_head));
           end_transaction(); become_idle()
+       :: else -> step = COMMIT
        fi }
 
-  /* rdq._borrow_key: waits for the holder's row, which may be gone by then. */
-  :: atomic { step == LEND_KEY && may_lock(key_lock[1]) ->
-       if :: key[1] == HELD -> write_key(1, LENT) :: else fi; step = HOLD_KEY }
+  /* rdq._keep_apart: a task that is alone with its key starts, although another may be about to commit. */
+  :: atomic { step == KEEP_APART -> step = (is_live(other) || slots -> READ_HOLDER : COMMIT) }
 
-  /* rdq._follow_key: the later task lends the key at once. It does not lock the holder, which may have ended by now. */
-  :: atomic { step == FOLLOW_KEY && may_lock(key_lock[1]) -> write_key(1, LENT); step = COMMIT }
+  /* rdq._lock_other_holders: a newer snapshot. A strict lane keeps its own tasks apart. */
+  :: atomic { step == READ_HOLDER -> step = (is_live(other) && LANE != STRICT -> LOCK_HOLDER : READ_STOPPING) }
 
-  /* rdq._free_keys: waits for the task's own row. */
-  :: atomic { step == FREE_KEY && may_lock(key_lock[t]) -> write_key(t, 0); step = (t == 0 && key[1] == LENT -> REPAY_KEY : COMMIT) }
+  /* rdq._lock_other_holders: skip locked. The other task must wait, and go on waiting. */
+  :: atomic { step == LOCK_HOLDER ->
+       if
+       :: due[other] && (!ticket_lock[other] || MUTANT == HOLDER_NOT_LOCKED) ->
+          ticket_lock[other] = (MUTANT == HOLDER_NOT_LOCKED -> ticket_lock[other] : me); step = READ_STOPPING
+       :: else -> put_back()
+       fi }
 
-  /* rdq._free_keys: skips a lender that is locked, although whoever is ending it may still roll back. */
-  :: atomic { step == REPAY_KEY -> if :: key[1] == LENT && !key_lock[1] -> write_key(1, HELD) :: else fi; step = COMMIT }
+  /* rdq._stopping_with_key: last, because a cancel may have turned the other's lease into a kept slot meanwhile. */
+  :: atomic { step == READ_STOPPING -> if :: other_stops && MUTANT != STOPPING_IGNORED -> put_back() :: else -> step = COMMIT fi }
 
   /* ---- The end of a transaction ---- */
 
@@ -382,7 +353,7 @@ active [3] proctype session() {
        :: from == LEASE ->
           if
           :: cancels && worker[token[t]] == HOLDS ->
-             worker[token[t]] = CANCELLED; slot[token[t]] = (LANE && MUTANT != CANCEL_KEEPS_NO_SLOT)
+             worker[token[t]] = CANCELLED; slot[token[t]] = ((LANE || KEYS) && MUTANT != CANCEL_KEEPS_NO_SLOT)
           :: else
           fi;
           lease[t]--; token[t] = NOBODY; expired[t] = 0; sent[t] = 0; lease_number[t] = 0
@@ -405,7 +376,6 @@ active [3] proctype session() {
        fi;
        /* Nothing reads the history of a task that has ended for good. Forgetting it saves states. */
        if :: to == SUCCESS -> attempts[t] = 0; life[t] = 0 :: to == DEAD && life[t] -> attempts[t] = 0 :: else fi;
-       key[0] = seen_key(0); key[1] = seen_key(1);
        took_turns[me] = 0; turn = turn || gives_turn; slot[me] = 0;
        if
        :: to == LEASE -> worker[me] = HOLDS; step = RUN

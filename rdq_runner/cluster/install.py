@@ -41,6 +41,7 @@ set local citus.enable_ddl_propagation = off"""
 # The rest of the front, from the catalog of a node. A producer's function that calls nothing
 # private is copied. What the front cannot answer says so, also to workers of other languages.
 # That is in SQL, because PL/pgSQL refuses a parameter that has the name of a result column.
+# A trigger function is left out, so that creating the trigger fails, and not each write after it.
 _DERIVED: Final = """
 select
   p.oid::regprocedure::text,
@@ -63,7 +64,7 @@ cross join lateral (
   values (pg_get_function_arguments(p.oid), pg_get_function_result(p.oid))
 ) s (arguments, result)
 where p.pronamespace = 'rdq'::regnamespace and left(p.proname, 1) <> '_'
-  and strpos(s.arguments || s.result, 'rdq.') = 0
+  and strpos(s.arguments || s.result, 'rdq.') = 0 and p.prorettype <> 'trigger'::regtype
 """
 
 _WRITTEN: Final = """

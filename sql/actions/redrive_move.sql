@@ -63,8 +63,7 @@ begin
     from unnest(task_ids, run_ats) as g (task_id, run_at);
   end if;
   -- Reads dead_pkey once, and so locks the dead letters in the order of their ids; skips those that another transaction has
-  -- locked. While a ticket is locked, nobody changes it or its task, so the next ticket is made at once. Dedupe keys are
-  -- taken before any ticket is deleted.
+  -- locked. While a ticket is locked, nobody changes it or its task, so the next ticket is made at once.
   with candidates (ctids, locked, due_again, keyed, without_span, targets) as (
     select
       array_agg(d.ctid), array_agg(d.task_id),
@@ -104,7 +103,7 @@ begin
     misordered := array(select l.id from unnest(locked) l (id) where l.id <> all (without_span) and rdq._is_out_of_order(l.id, to_queue, to_handler));
   end if;
   if keyed is not null then
-    key_held := rdq._blocked_by_key(array(select unnest(keyed) except select unnest(without_span || misordered)), to_queue);
+    key_held := rdq._duplicates(array(select unnest(keyed) except select unnest(without_span || misordered)), to_queue);
   end if;
   staying := key_held || without_span || misordered;
   if staying <> '{}' then
@@ -128,6 +127,7 @@ begin
     due_again := rdq._reroute(due_again, to_queue, to_handler, to_handler_version);
   end if;
   if due_again is not null then
+    perform rdq._give_keys(array(select unnest(keyed) except select unnest(staying))) where keyed is not null;
     perform rdq._schedule(rdq._in_source_order(due_again));
   end if;
   return query
@@ -195,15 +195,3 @@ return give_up_at - coalesce(run_at, created_at);
 comment on function rdq._span(timestamptz, timestamptz, timestamptz) is
 'Returns how long a task may take, from its earliest start to its deadline, or null if it has no deadline. A
 redrive gives it the same time again. Zero or less means that the task was submitted after its own deadline.';
-
-create or replace function rdq._has_span(task_id uuid) returns boolean
-language sql stable
--- Inlined into its callers.
-as $$
-  select (
-    select coalesce(rdq._span(t.give_up_at, t.run_at, t.created_at) > interval '0', true) from rdq.task t where t.id = _has_span.task_id
-  )
-$$;
-
-comment on function rdq._has_span(uuid) is
-'Tells whether a redrive can give a task a new deadline by itself, or the task needs none.';

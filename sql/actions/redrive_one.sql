@@ -1,7 +1,7 @@
 -- Redrive: puts dead letters back to work with a new budget. The id, the settings and the history of a task stay.
 --
 -- This file redrives one task, with what only one can be given: a time, a deadline and headers. Like a run, it moves the ticket with
--- redrive_move.sql.
+-- redrive_move.sql. The variant that takes bytes does the work.
 
 create or replace function rdq.redrive(
   task_id uuid,
@@ -21,11 +21,10 @@ create or replace function rdq.redrive(
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language sql security definer
 set search_path = pg_catalog, pg_temp
-set lock_timeout = '5s'
 as $$
-  select * from rdq._redrive_one(
+  select * from rdq.redrive(
     task_id, convert_to(payload, 'UTF8'), run_at, give_up_at, reason, content_type, headers, to_queue, to_handler, to_handler_version,
-    rdq._expected_life(if_life, expected_redrive_count), out_of_order, patch
+    expected_redrive_count, out_of_order, patch, if_life
   )
 $$;
 
@@ -66,14 +65,68 @@ create or replace function rdq.redrive(
   patch jsonb default null,
   if_life integer default null
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
-language sql security definer
+language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
 as $$
-  select * from rdq._redrive_one(
-    task_id, payload, run_at, give_up_at, reason, content_type, headers, to_queue, to_handler, to_handler_version,
-    rdq._expected_life(if_life, expected_redrive_count), out_of_order, patch
-  )
+declare
+  task rdq.task;
+  is_plain constant boolean :=
+    num_nonnulls(payload, run_at, give_up_at, content_type, headers, to_queue, to_handler, to_handler_version, patch) = 0;
+  is_head boolean;
+  answer record;
+  change record;
+begin
+  if if_life <> expected_redrive_count then
+    raise sqlstate 'RD002' using message = 'if_life and expected_redrive_count differ', hint = 'They mean the same. Give only if_life.';
+  end if;
+  task := rdq._task(task_id, 'operator');
+  is_head := (select d.blocks and d.reason <> 'BEHIND' from rdq.dead d where d.task_id = task.id);
+  if payload is not null and patch is not null then
+    raise sqlstate 'RD002' using message = 'both payload and patch are given', hint = 'Give one of them.';
+  end if;
+  perform rdq._check_target(to_queue, to_handler, to_handler_version);
+  perform rdq._restore_one(task.id), rdq._retract(task.id), rdq._recall(array[task.id]);
+  -- _redrive() skips locked rows, but a task that was named is waited for.
+  if not rdq._lock_ticket('rdq.dead', (
+    select d.ctid
+    from rdq.dead d
+    where d.task_id = task.id and d.life = coalesce(if_life, expected_redrive_count, d.life)
+  ), task.id) then
+    -- Whoever redrives a lane letter by letter races with the ticks that send its parked letters.
+    return query select t.status, t.next_attempt_at, t.redrive_count
+    from rdq.tasks t
+    where is_plain and t.task_id = task.id and t.status <> 'DEAD' and (rdq._queue(task.queue)).lane_on_dead = 'park'
+      and exists (select from rdq.batch b where b.state = 'parked' and b.fate = 'done' and task.id = any (b.task_ids));
+    perform rdq._refuse_to_redrive(task.id) where not found;
+    return;
+  end if;
+  task := rdq._task(task.id, 'operator');
+  perform rdq._check_move(task.queue, to_queue collate "C");
+  payload := coalesce(rdq._patched(task, patch), rdq._framed_like(task.payload, payload));
+  perform rdq._check_redriven(task, to_queue, payload, content_type, headers, run_at, give_up_at);
+  select r.* into answer
+  from rdq._redrive(
+    array[task.id], array[run_at], give_up_at,
+    to_queue => to_queue, to_handler => to_handler, to_handler_version => to_handler_version, out_of_order => out_of_order
+  ) r;
+  if answer.skipped = 'out_of_order' then
+    perform rdq._refuse_out_of_order(format('task %s', task.id));
+  elsif answer.skipped = 'key_held' then
+    raise sqlstate 'RD008' using
+      message = format('task %s stays dead: a live task in queue "%s" has its dedupe key', task.id, coalesce(to_queue, task.queue)),
+      hint = 'Wait until that task has ended, or purge this one if the other does the same work.';
+  elsif answer.skipped = 'no_span' then
+    raise sqlstate 'RD002' using
+      message = format('task %s was submitted after its own deadline (%s), so a new one cannot be derived', task.id, task.give_up_at),
+      hint = 'Give the new deadline in give_up_at.';
+  end if;
+  change := rdq._edit(task, payload, content_type, headers);
+  perform rdq._audit('redrive', queue => task.queue, task_id => task.id, reason => reason,
+    before => change.before, after => change.after);
+  perform rdq._start_parked(task, reason) where is_plain and is_head;
+  return query select 'PENDING', answer.due_at, answer.life;
+end
 $$;
 
 comment on function rdq.redrive(uuid, bytea, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer) is
@@ -97,11 +150,10 @@ create or replace function rdq.redrive(
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language sql security definer
 set search_path = pg_catalog, pg_temp
-set lock_timeout = '5s'
 as $$
-  select * from rdq._redrive_one(
+  select * from rdq.redrive(
     task_id, convert_to(payload::text, 'UTF8'), run_at, give_up_at, reason, content_type, headers, to_queue, to_handler, to_handler_version,
-    rdq._expected_life(if_life, expected_redrive_count), out_of_order, patch
+    expected_redrive_count, out_of_order, patch, if_life
   )
 $$;
 
@@ -126,104 +178,15 @@ create or replace function rdq.redrive(
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language sql security definer
 set search_path = pg_catalog, pg_temp
-set lock_timeout = '5s'
 as $$
-  select * from rdq._redrive_one(
+  select * from rdq.redrive(
     task_id, convert_to(payload::text, 'UTF8'), run_at, give_up_at, reason, content_type, headers, to_queue, to_handler, to_handler_version,
-    rdq._expected_life(if_life, expected_redrive_count), out_of_order, patch
+    expected_redrive_count, out_of_order, patch, if_life
   )
 $$;
 
 comment on function rdq.redrive(uuid, jsonb, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer) is
 'Takes a new JSON payload.';
-
-create or replace function rdq._redrive_one(
-  task_id uuid,
-  payload bytea,
-  run_at timestamptz,
-  give_up_at timestamptz,
-  reason text,
-  content_type text,
-  headers jsonb,
-  to_queue text,
-  to_handler text,
-  to_handler_version text,
-  if_life integer,
-  out_of_order boolean,
-  patch jsonb
-) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
-language plpgsql
-as $$
-declare
-  task rdq.task := rdq._task(task_id, 'operator');
-  is_plain constant boolean :=
-    num_nonnulls(payload, run_at, give_up_at, content_type, headers, to_queue, to_handler, to_handler_version, patch) = 0;
-  is_head constant boolean := (select d.blocks and d.reason <> 'BEHIND' from rdq.dead d where d.task_id = task.id);
-  answer record;
-  change record;
-begin
-  if payload is not null and patch is not null then
-    raise sqlstate 'RD002' using message = 'both payload and patch are given', hint = 'Give one of them.';
-  end if;
-  perform rdq._check_target(to_queue, to_handler, to_handler_version);
-  perform rdq._restore_one(task.id), rdq._retract(task.id), rdq._recall(array[task.id]);
-  -- _redrive() skips locked rows, but a task that was named is waited for.
-  if not rdq._lock_ticket('rdq.dead', (
-    select d.ctid
-    from rdq.dead d
-    where d.task_id = task.id and (if_life is null or d.life = if_life)
-  ), task.id) then
-    -- Whoever redrives a lane letter by letter races with the ticks that send its parked letters.
-    return query select f.* from rdq._followed(task) f where is_plain;
-    perform rdq._refuse_to_redrive(task.id) where not found;
-    return;
-  end if;
-  task := rdq._task(task.id, 'operator');
-  perform rdq._check_move(task.queue, to_queue collate "C");
-  payload := coalesce(rdq._patched(task, patch), rdq._framed_like(task.payload, payload));
-  perform rdq._check_redriven(task, to_queue, payload, content_type, headers, run_at, give_up_at);
-  select r.* into answer
-  from rdq._redrive(
-    array[task.id], array[run_at], give_up_at,
-    to_queue => to_queue, to_handler => to_handler, to_handler_version => to_handler_version, out_of_order => out_of_order
-  ) r;
-  if answer.skipped = 'out_of_order' then
-    perform rdq._refuse_out_of_order(format('task %s', task.id));
-  elsif answer.skipped = 'key_held' then
-    raise sqlstate 'RD008' using
-      message = format('task %s stays dead: a live task in queue "%s" has its dedupe key', task.id, coalesce(to_queue, task.queue)),
-      hint = case when (select d.blocks from rdq.dead d where d.task_id = task.id)
-        then 'Redrive this task when that one has ended or was cancelled. Its strict lane waits for it until then.'
-        else 'Wait until that task has ended, or purge this one if the other does the same work.'
-      end;
-  elsif answer.skipped = 'no_span' then
-    raise sqlstate 'RD002' using
-      message = format('task %s was submitted after its own deadline (%s), so a new one cannot be derived', task.id, task.give_up_at),
-      hint = 'Give the new deadline in give_up_at.';
-  end if;
-  change := rdq._edit(task, payload, content_type, headers);
-  perform rdq._audit('redrive', queue => task.queue, task_id => task.id, reason => reason,
-    before => change.before, after => change.after);
-  perform rdq._start_parked(task, reason) where is_plain and is_head;
-  return query select 'PENDING', answer.due_at, answer.life;
-end
-$$;
-
-comment on function rdq._redrive_one(uuid, bytea, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb) is
-'Does the work of redrive(), with the payload as bytes.';
-
-create or replace function rdq._expected_life(if_life integer, expected_redrive_count integer) returns integer
-language plpgsql immutable
-as $$
-begin
-  if if_life <> expected_redrive_count then
-    raise sqlstate 'RD002' using message = 'if_life and expected_redrive_count differ', hint = 'They mean the same. Give only if_life.';
-  end if;
-  return coalesce(if_life, expected_redrive_count);
-end
-$$;
-
-comment on function rdq._expected_life(integer, integer) is 'Returns if_life, or its older synonym.';
 
 create or replace function rdq._refuse_to_redrive(task_id uuid) returns void
 language plpgsql

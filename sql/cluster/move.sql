@@ -82,9 +82,13 @@ declare
 begin
   perform rdq._recall(task_ids);
   followed := array(
-    select m.task_id from rdq.recoverable m where m.task_id = any (task_ids)
-    union all
-    select i.task_id from rdq.recovery_inbox i where i.task_id = any (task_ids)
+    select f.id
+    from (
+      select m.task_id from rdq.recovery_task m where m.task_id = any (_take_out.task_ids)
+      union select unnest(o.task_ids) from rdq.recovery_queue r join rdq.outcome o on o.queue = r.queue
+      where o.task_ids && _take_out.task_ids
+    ) f (id)
+    where not rdq._is_superseded(f.id)
   );
   foreach locked in array array(
     with
@@ -164,9 +168,7 @@ begin
     stored := stored || id;
     perform rdq._go_on_recovering(envelope ->> 'queue', id, recover_since) where recover_since is not null;
     -- Both tasks with one key were acknowledged, so both run.
-    if envelope ->> 'status' = 'PENDING' and envelope ->> 'dedupe_key' is not null then
-      perform rdq._share_key(envelope ->> 'queue', sha256(convert_to(envelope ->> 'dedupe_key', 'UTF8')), id);
-    end if;
+    perform rdq._give_keys(array[id]) where envelope ->> 'status' = 'PENDING';
   end loop;
   perform rdq._audit('drain', queue => t.queue, affected => t.tasks, reason => 'moved here from another node')
   from (select t.queue, count(*) as tasks from rdq.task t where t.id = any (stored) group by t.queue) t;
@@ -182,8 +184,7 @@ as $$
   -- A new node has had the setting only since it was added.
   update rdq.recovery_queue r set since = _go_on_recovering.since
   where r.queue = _go_on_recovering.queue collate "C" and r.since > _go_on_recovering.since;
-  insert into rdq.recovery_inbox (queue, at, task_id, has_died)
-  select r.queue, clock_timestamp(), _go_on_recovering.task_id, true from rdq.recovery_queue r where r.queue = _go_on_recovering.queue collate "C";
+  select rdq._note_again(queue, 'MOVED', array[task_id]);
 $$;
 
 comment on function rdq._go_on_recovering(text, uuid, timestamptz) is 'Lets recovery follow a task that it has followed on its old node.';
@@ -221,23 +222,3 @@ as $$
 $$;
 
 comment on function rdq._receive_state(text, jsonb) is 'Stores a row of _queue_state(). What this node has stays, except that a stop wins.';
-
-create or replace function rdq._share_key(queue text, key_hash bytea, task_id uuid) returns void
-language plpgsql
-as $$
-declare
-  holder uuid := rdq._hold_key(queue, key_hash, task_id);
-  number integer := 0;
-begin
-  while holder <> task_id and rdq._dedupes_waiting(array[queue]) <> '{}' loop
-    number := number + 1;
-    holder := rdq._hold_key(queue, rdq._numbered_key(key_hash, number), task_id);
-  end loop;
-  if holder is not null then
-    insert into rdq.dedupe (queue, key_hash, task_id) values (queue, rdq._lent_key(key_hash, holder), task_id) on conflict do nothing;
-  end if;
-end
-$$;
-
-comment on function rdq._share_key(text, bytea, uuid) is
-'Gives a moved task its dedupe key. If another task has that, it gets the next number, or else the key when the holder ends.';

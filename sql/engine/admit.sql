@@ -55,36 +55,6 @@ $$;
 comment on function rdq._insert_new(rdq._submission[], boolean) is
 'Stores tasks of one queue whose ids are new, and that have neither a dedupe key nor a failure. Returns their ids in order.';
 
-create or replace function rdq._admit_batch(tasks rdq._submission[], run_ats timestamptz[], errors jsonb[])
-returns table (task_id uuid, outcome text)
-language plpgsql
-as $$
-declare
-  admitted record;
-begin
-  -- Only this call's keys can be given back. So a transaction also gets one savepoint at most, which takes a transaction number.
-  if cardinality(tasks) > 1 and current_setting('rdq.has_submitted_keys', true) is distinct from 'on' then
-    if (select count(t.dedupe_key) > 1 from unnest(tasks) t) then
-      for try in 1 .. 3 loop
-        begin
-          admitted := rdq._admit(tasks, run_ats, errors, is_batch => true);
-          return query select unnest(admitted.answers), unnest(admitted.outcomes);
-          return;
-        exception when deadlock_detected then
-          -- Lets the others take the keys that have just become free.
-          perform pg_sleep(0.05);
-        end;
-      end loop;
-    end if;
-  end if;
-  return query select unnest(a.answers), unnest(a.outcomes) from rdq._admit(tasks, run_ats, errors, is_batch => true) a;
-end
-$$;
-
-comment on function rdq._admit_batch(rdq._submission[], timestamptz[], jsonb[]) is
-'Admits a batch. One that takes the first dedupe keys of its transaction begins again if PostgreSQL finds it in a deadlock. Two things
-break the order of keys: a run, and a submit that goes back to a key whose holder has died during the call.';
-
 create or replace function rdq._admit(
   tasks rdq._submission[],
   run_ats timestamptz[],
@@ -207,27 +177,40 @@ declare
     errors, numbers, array_fill(settings.queue, array[cardinality(numbers)]), are_submitted => true
   );
   retries rdq._ticket[];
+  their_types text[];
   verdicts text[];
   deaths rdq.dead[];
 begin
   with failed as materialized (
-    select t.*, case when rdq._may_wait(errors[t.number]) then rdq._not_before(t.queue, errors[t.number], t.give_up_at, moment) end as not_before
+    select t.*,
+      case when rdq._may_wait(errors[t.number]) then rdq._not_before(t.queue, errors[t.number], t.give_up_at, moment) end as not_before,
+      case when errors[t.number] ->> 'class' <> t.error_class then errors[t.number] -> 'gave_up' end as gave_up
     from unnest(numbers, tickets, stored) t (number)
   ),
   recorded as (
-    insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at, asked_until)
-    select t.task_id, 1, 0, t.queue, 'FAILED', t.error_class, t.error_type, t.message, t.stack, t.detail, least(t.failed_at, moment), t.not_before
+    insert into rdq.attempt (
+      task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at, asked_until, is_refusal,
+      life_deadline
+    )
+    select t.task_id, 1, 0, t.queue, 'FAILED', t.error_class, t.error_type, t.message, t.stack, t.detail, least(t.failed_at, moment),
+      t.not_before, case when rdq._is_classified(coalesce(t.gave_up, errors[t.number])) then false end,
+      rdq._zoned_time('error.gave_up.expires', t.gave_up ->> 'expires')
     from failed t
   )
   select
     array_agg(rdq._new_ticket(t.task_id, t.queue, t.next_at, 0, t.give_up_at, t.lane_id, t.seq)) filter (where v.verdict is null),
-    array_agg(v.verdict)
-  into retries, verdicts
+    array_agg(t.error_type) filter (where v.verdict is null), array_agg(v.verdict)
+  into retries, their_types, verdicts
   from (select t.*, greatest(t.due_at, moment + rdq._jittered(delay, settings.jitter), t.not_before) as next_at from failed t) t
   -- The attempt ran outside rdq, so it uses up no budget.
-  cross join lateral (select rdq._verdict('FAILED', t.error_class, 0, null, 0, null, 0, null, t.next_at, t.give_up_at) as verdict) v;
+  cross join lateral (
+    select case
+      when t.gave_up is not null then 'EXHAUSTED'
+      else rdq._verdict('FAILED', t.error_class, 0, null, 0, null, 0, null, t.next_at, t.give_up_at)
+    end as verdict
+  ) v;
   if retries is not null then
-    perform rdq._schedule(retries, ahead => '0');
+    perform rdq._schedule(retries, ahead => '0'), rdq._note_outcomes('FAILED', retries, their_types);
   end if;
 
   if cardinality(retries) is distinct from cardinality(tickets) then
@@ -256,7 +239,7 @@ begin
     into deaths
     from dying d
     join cause c on (c.number, c.handler, c.verdict) = (d.number, d.handler, d.verdict);
-    perform rdq._free_keys(array_agg(d.task_id)) from unnest(deaths) d where d.task_id in (select unnest(taken_keys)) having count(*) > 0;
+    perform rdq._end_keys(array_agg(d.task_id)) from unnest(deaths) d where d.task_id in (select unnest(taken_keys)) having count(*) > 0;
     perform rdq._bury(deaths);
   end if;
 end
@@ -289,10 +272,10 @@ begin
   for item in
     select
       t.ordinality, t.id, nullif(k.queue, t.queue) as other_queue, case when t.joined_id = t.id then k.difference end as difference,
-      -- The known task has been purged in the meantime, or the task with the same key has died, perhaps by its own error in
-      -- this very call.
+      -- The known task has been purged in the meantime, or the task with the same key has died in this very call. One that has
+      -- died at a worker stays joined: to go back to its key would break the order of keys.
       (select j.id from rdq.task j where j.id = t.joined_id) is null
-        or (t.joined_id <> t.id and (select d.task_id from rdq.dead d where d.task_id = t.joined_id) is not null) as is_gone
+        or t.joined_id <> t.id and (select d.task_id = any (taken_keys) from rdq.dead d where d.task_id = t.joined_id) as is_gone
     from unnest(ids, tasks) with ordinality as t (joined_id)
     left join lateral (
       select k.queue, case

@@ -1,19 +1,74 @@
 -- Apart: a claim puts back a task that must not start beside one that runs. There are two such rules:
 --
---   one task of a dedupe key at a time, if the queue's dedupe_while is "waiting"   here
---   few suspects on one worker                                                     suspect.sql
+--   one task of a dedupe key at a time   here
+--   few suspects on one worker           suspect.sql
 --
 -- The task gets a new ticket and is due again half a second later; one of many suspects waits longer. That is no attempt,
 -- and needs nobody to wake it. These functions run with the settings of claim().
 
-create or replace function rdq._put_back(tickets rdq.due[], runner text, keyed_queues text[]) returns uuid[]
+create or replace function rdq._keep_apart(tickets rdq.due[], runner text, queues text[], moment timestamptz) returns uuid[]
 language plpgsql
 as $$
 declare
-  keyed constant uuid[] := case when keyed_queues <> '{}' then rdq._beside_their_key(tickets, keyed_queues) else '{}' end;
-  task_ids constant uuid[] := keyed || rdq._beside_suspects(array(select t from unnest(tickets) t where t.task_id <> all (keyed)), runner);
+  keyed record;
+  last_key text collate "C";
+  starting uuid[];
+  needless uuid[] := '{}';
+  later uuid[] := '{}';
 begin
-  if task_ids <> '{}' then
+  for keyed in
+    select d::rdq.due as ticket, d.task_id, d.queue, d.life, k.*, h.*, d.queue || k.key_hash::text as key,
+      exists (select from rdq._extra(d.task_id, d.life)) as is_sent
+    from unnest(tickets) d
+    cross join lateral (
+      select rdq._key_hash(t.dedupe_key) as key_hash, (t.dedupe_key in (
+        select (select o.dedupe_key from rdq.task o where o.id = s.task_id)
+        from rdq.stopping s
+        where s.queue = any (queues collate "C") and s.expires_at > moment
+      )) is true as may_be_stopping
+      from rdq.task t
+      where t.id = d.task_id and t.dedupe_key is not null
+      limit 1
+    ) k
+    cross join lateral (
+      select bool_or(h.task_id <> d.task_id) as has_others, bool_or(length(h.key_hash) > 32) as has_suffix
+      from (select h.* from rdq._holders(d.queue, k.key_hash) h order by h.key_hash desc limit 2) h
+    ) h
+    where k.may_be_stopping or h.has_others or h.has_suffix
+    order by d.queue, k.key_hash, d.due_at
+  loop
+    if keyed.may_be_stopping or keyed.has_others or keyed.is_sent then
+      -- A letter that recovery has sent gives way to a newer task, by the rule of _duplicates().
+      if rdq._is_unfit(keyed.ticket, moment) or (
+        select rdq._is_key_held(keyed.queue, keyed.key_hash) or rdq._is_superseded(keyed.task_id)
+        from rdq._extra(keyed.task_id, keyed.life) x
+        where (x.letter).task_id is not null and (x.letter).blocks is not true
+      ) then
+        needless := needless || keyed.task_id;
+        continue;
+      elsif (keyed.key = last_key) is true or not rdq._lock_other_holders(keyed.ticket, keyed.key_hash) then
+        later := later || keyed.task_id;
+      -- With a newer snapshot, because a lease may have been cancelled in the meantime.
+      elsif rdq._stopping_with_key(keyed.task_id) is not null then
+        later := later || keyed.task_id;
+      end if;
+      last_key := keyed.key;
+    end if;
+    if keyed.has_suffix and keyed.task_id is distinct from later[cardinality(later)] then
+      starting := starting || keyed.task_id;
+    end if;
+  end loop;
+  if starting is not null then
+    later := later || rdq._close_to_joiners(starting);
+  end if;
+  later := later || (
+    select rdq._beside_suspects(array_agg(t::rdq.due), runner)
+    from unnest(tickets) t
+    where (select a.outcome = 'LEASE_EXPIRED' and t.task_id <> all (needless || later) from rdq.attempt a
+      where a.task_id = t.task_id order by a.attempt_no desc limit 1)
+    having count(*) > 0
+  );
+  if later <> '{}' then
     -- The times differ, so that two claims which have each taken a task of one key do not meet again.
     perform rdq._schedule(
       array_agg(rdq._new_ticket(
@@ -24,71 +79,62 @@ begin
     from unnest(tickets) t
     -- So claims see about sixteen suspects of a crash in a second, however many there are.
     left join lateral rdq._vanished_before(t.task_id, t.life, (select max(a.attempt_no) + 1 from rdq.attempt a where a.task_id = t.task_id)) v on true
-    where t.task_id = any (task_ids);
+    where t.task_id = any (later);
   end if;
-  return task_ids;
+  return needless || later;
 end
 $$;
 
-comment on function rdq._put_back(rdq.due[], text, text[]) is
-'Writes new tickets for those tasks of a claim that must not start now on this worker, and returns their ids. Each of
-them has vanished at its last attempt or has a dedupe key in one of keyed_queues: the claim relies on that.';
+comment on function rdq._keep_apart(rdq.due[], text, text[], timestamptz) is
+'Returns those tasks of a claim that must not start now on this worker. It writes their new tickets, or leaves them to _bury_unfit().
+Each of them has vanished at its last attempt or has a dedupe key: the claim relies on that.';
 
-create or replace function rdq._beside_their_key(tickets rdq.due[], queues text[]) returns uuid[]
+create or replace function rdq._lock_other_holders(ticket rdq.due, key_hash bytea) returns boolean
 language plpgsql
 as $$
 declare
-  ours constant uuid[] := array(select t.task_id from unnest(tickets) t);
-  keyed record;
-  blocked uuid[] := '{}';
+  in_lane constant bytea := rdq._key_in_lane(key_hash, ticket.lane_id);
+  -- A strict lane keeps its own tasks apart, and a redrive may have put thousands with one key there. Their rows are not read.
+  strict_lane constant uuid := case (rdq._queue(ticket.queue)).lane_order when 'strict' then ticket.lane_id end;
+  go_on_at constant bytea := case when strict_lane is null then in_lane else rdq._past(in_lane) end;
+  others constant uuid[] := array(
+    select h.task_id
+    from (values (key_hash, in_lane), (go_on_at, rdq._past(key_hash))) r (low, high)
+    cross join lateral (select h.task_id from rdq.dedupe h where h.queue = ticket.queue and h.key_hash between r.low and r.high offset 0) h
+    where (select (d.lane_id = strict_lane) is not true from rdq.due d where d.task_id = h.task_id)
+      or (select true from rdq.lease l where l.task_id = h.task_id)
+  );
   written bigint;
 begin
-  for keyed in
-    with keyed as materialized (
-      select
-        d.task_id, d.queue, t.dedupe_key, sha256(convert_to(t.dedupe_key, 'UTF8')) as key_hash,
-        case q.lane_order when 'strict' then d.lane_id end as strict_lane, row_number() over (partition by d.queue, t.dedupe_key order by d.due_at) > 1 as is_second
-      from unnest(tickets) d
-      cross join lateral (select q.lane_order from rdq.queue q where q.queue = d.queue limit 1) q
-      cross join lateral (select t.dedupe_key from rdq.task t where t.id = d.task_id and t.dedupe_key is not null limit 1) t
-      where d.queue = any (queues collate "C")
-    ),
-    -- The handler of a task that was cancelled or has timed out may still run.
-    stopping as materialized (
-      select s.queue, (select t.dedupe_key from rdq.task t where t.id = s.task_id)
-      from rdq.stopping s
-      where s.queue = any (array(select distinct k.queue from keyed k)) and s.expires_at > clock_timestamp()
-    ),
-    judged as materialized (
-      select
-        k.task_id, k.is_second or ((k.queue, k.dedupe_key) in (select s.* from stopping s)) is true as is_blocked,
-        array(
-          select h.task_id
-          from (select * from rdq._holders(k.queue, k.key_hash) union all select * from rdq._lenders(k.queue, k.key_hash)) h
-          where case when h.task_id <> k.task_id then h.task_id <> all (ours) and (
-            -- A strict lane keeps its own tasks apart, and a redrive may have put thousands with one key there.
-            (select (d.lane_id = k.strict_lane) is not true from rdq.due d where d.task_id = h.task_id)
-            or (select true from rdq.lease l where l.task_id = h.task_id)
-          ) end
-        ) as others
-      from keyed k
-    )
-    select j.* from judged j where j.is_blocked or j.others <> '{}'
-  loop
-    if not keyed.is_blocked then
-      -- All others must wait, and go on waiting until our lease can be seen. Writing their tickets makes a claim with an
-      -- older snapshot fail. A joiner's lock is not in the way.
-      update rdq.due d
-      set life = d.life
-      where d.ctid = any (array(select o.ctid from rdq.due o where o.task_id = any (keyed.others) for no key update skip locked));
-      get diagnostics written = row_count;
-      continue when written = cardinality(keyed.others);
-    end if;
-    blocked := blocked || keyed.task_id;
-  end loop;
-  return blocked;
+  if exists (select from rdq.lease l where l.task_id = any (others)) then
+    return false;
+  end if;
+  -- Writing their tickets makes a claim with an older snapshot fail. A joiner's lock is not in the way.
+  update rdq.due d
+  set life = d.life
+  where d.ctid = any (array(select o.ctid from rdq.due o where o.task_id = any (others) for no key update skip locked));
+  get diagnostics written = row_count;
+  return written = cardinality(others);
 end
 $$;
 
-comment on function rdq._beside_their_key(rdq.due[], text[]) is
-'Returns those tasks of a claim that could run beside another task with their dedupe key, in these queues.';
+comment on function rdq._lock_other_holders(rdq.due, bytea) is
+'Keeps the holders of a key that this claim has not taken waiting until it commits. Returns false if one runs, or is being taken.';
+
+create or replace function rdq._stopping_with_key(task_id uuid) returns uuid
+language plpgsql stable
+as $$
+begin
+  return (
+    select s.task_id
+    from (select t.id, t.queue, t.dedupe_key from rdq.task t where t.id = _stopping_with_key.task_id limit 1) t
+    join rdq.stopping s on s.queue = t.queue and s.expires_at > clock_timestamp()
+    where (select o.dedupe_key from rdq.task o where o.id = s.task_id) = t.dedupe_key
+      and (s.task_id <> t.id or rdq._dedupes_waiting(array[t.queue]) <> '{}')
+    limit 1
+  );
+end
+$$;
+
+comment on function rdq._stopping_with_key(uuid) is
+'Returns a task with the dedupe key of this one whose handler outlives its attempt. Under "waiting", that may be the task itself.';

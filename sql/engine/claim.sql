@@ -165,8 +165,8 @@ begin
       where case when s.spent < coalesce(t.max_attempts, budgets[q.place]) then true else rdq._is_extra(d.task_id, d.life) end
         and (d.give_up_at is null or d.give_up_at > moment)
         -- One call for the whole batch, and none unless a task may have to stay apart from another.
-        and case when s.has_vanished or (t.dedupe_key is not null and (select rdq._dedupes_waiting(open_queues) <> '{}')) then
-          d.task_id <> all ((select rdq._put_back(tickets, claim.runner, rdq._dedupes_waiting(open_queues)))::uuid[])
+        and case when s.has_vanished or t.dedupe_key is not null then
+          d.task_id <> all ((select rdq._keep_apart(tickets, claim.runner, open_queues, moment))::uuid[])
         else true end
     ),
     written as (
@@ -313,8 +313,7 @@ and those in which the caller may not act (RD007).';
 
 create or replace function rdq._bury_unfit(tickets rdq.due[], moment timestamptz) returns void
 language plpgsql
-set enable_seqscan = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of claim().
 as $$
 begin
   perform rdq._bury_waiting(array_agg(
@@ -330,7 +329,8 @@ end
 $$;
 
 comment on function rdq._bury_unfit(rdq.due[], timestamptz) is
-'Buries the tasks of a claim that got no lease and were not put back: their deadline has passed or their budget is used up.';
+'Buries the tasks of a claim that got no lease and were not put back: their deadline has passed or their budget is used up.
+A dead letter that was out for an extra attempt is as it was.';
 
 create or replace function rdq._check_claim(
   queues text[],

@@ -3,13 +3,10 @@
 -- So the holder must not start before the joiner has committed, or it would miss what the joiner has written. The joiner
 -- locks the holder's ticket "for key share". Claims skip a locked ticket, and any number of joiners share the lock.
 --
--- A holder that runs may have read its data already. The queue's dedupe_while says what happens then:
+-- A holder that cannot be locked at once may be reading its data already. The queue's dedupe_while says what happens then:
 --
---   live      the submit joins it all the same
---   waiting   the submit stores another task, which holds the key under the next number (_numbered_key()). A claim starts
---             only one task of a key at a time: see apart.sql.
---
--- A submit never writes or locks a row of a task that runs, because that task's report would then wait for the producer.
+--   live      the submit joins it all the same. Producers that find nothing to join compete for one row, and so get one task.
+--   waiting   the submit stores another task, under a row of its own. So it waits for nobody.
 
 create or replace function rdq._join_by_key(
   tasks rdq._submission[],
@@ -27,7 +24,6 @@ declare
   holder uuid;
   last_hash bytea;
 begin
-  perform set_config('rdq.has_submitted_keys', 'on', true);  -- for _admit_batch()
   ids := array(select t.id from unnest(tasks) t);
   -- In the order of the hashes, so that two bulk submits with the same keys wait for each other and do not deadlock.
   for keyed in
@@ -35,17 +31,14 @@ begin
       t.id, t.queue, h.key_hash, t.ordinality,
       t.error is not null and (select f.error_class from rdq._read_failure(t.error, t.queue) f) = 'PERMANENT' as dies_at_once
     from unnest(errors, tasks) with ordinality as t (error)
-    cross join lateral (select sha256(convert_to(t.dedupe_key, 'UTF8')) as key_hash) h
+    cross join lateral (select rdq._key_hash(t.dedupe_key) as key_hash) h
     where t.dedupe_key is not null
       and case when is_serializable then t.id <> all (known) else (select k.id from rdq.task k where k.id = t.id) is null end
     order by h.key_hash, t.ordinality
   loop
     -- A key that comes again has the same holder, which may have no ticket yet.
     if holder is null or keyed.key_hash <> last_hash then
-      holder := case
-        when only_waiting then rdq._join_waiting(keyed.queue, keyed.key_hash, case when not keyed.dies_at_once then keyed.id end)
-        else rdq._join_live(keyed.queue, keyed.key_hash, case when not keyed.dies_at_once then keyed.id end)
-      end;
+      holder := rdq._join(keyed.queue, keyed.key_hash, case when not keyed.dies_at_once then keyed.id end, only_waiting);
       if holder is null and not keyed.dies_at_once then
         holder := keyed.id;
         taken_keys := taken_keys || holder;
@@ -61,110 +54,141 @@ comment on function rdq._join_by_key(rdq._submission[], jsonb[]) is
 'Returns for each task of one queue the id of the task that it joins, otherwise its own id. Takes the keys that are free, and
 returns the ids for which it did.';
 
-create or replace function rdq._join_live(queue text, key_hash bytea, taker uuid) returns uuid
-language plpgsql
-as $$
-declare
-  holder uuid;
-begin
-  if taker is not null then
-    holder := rdq._hold_key(queue, key_hash, taker);
-  elsif not rdq._is_serializable() or rdq._probe_key(queue, key_hash) then
-    select d.task_id into holder from rdq.dedupe d where d.queue = _join_live.queue collate "C" and d.key_hash = _join_live.key_hash;
-    if found and rdq._bury_doomed(holder) then
-      return null;
-    end if;
-  end if;
-  if holder is not null then
-    perform rdq._hold_until_commit(holder);
-  end if;
-  return holder;
-end
-$$;
-
-comment on function rdq._join_live(text, bytea, uuid) is
-'Joins the live task that has a key, and returns its id. Otherwise gives the key to taker, unless that is null, and returns null.';
-
-create or replace function rdq._join_waiting(queue text, key_hash bytea, taker uuid) returns uuid
+create or replace function rdq._join(queue text, key_hash bytea, taker uuid, only_waiting boolean) returns uuid
 language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  passed uuid[] := '{}';
+  -- A key may have thousands of holders in a strict lane, and one is enough.
+  reach integer := 64;
+  holders uuid[];
   holder uuid;
-  number integer := 0;
+  slot bytea;
 begin
-  -- A serializable submit avoids this read, and may so store a task that it could have joined.
-  if taker is null or not rdq._is_serializable() then
-    for holder in
-      select k.task_id
-      from rdq._holders(queue, key_hash) k
-      -- The one that starts first; but of several that are due, the last, so that the others can start.
-      left join lateral (select d.due_at from rdq.due d where d.task_id = k.task_id limit 1) d on true
-      order by d.due_at is null, greatest(d.due_at, (select clock_timestamp())), d.due_at desc
-    loop
-      if not rdq._bury_doomed(holder) and rdq._hold_until_commit(holder) then
-        return holder;
+  loop
+    slot := key_hash;
+    if not rdq._is_serializable() or rdq._probe_key(queue, key_hash) or rdq._holder_with_suffix(key_hash) is not null then
+      holders := array(select h.task_id from rdq._holders(queue, key_hash) h order by h.key_hash limit reach);
+      if holders <> '{}' then
+        holder := rdq._join_one(holders, only_waiting);
+        exit when holder is not null;
+        if cardinality(holders) = reach then
+          reach := 8 * reach;
+          continue;
+        end if;
+        -- The same for all who have passed over these holders, and never a row that somebody may be deleting.
+        slot := key_hash || substr(sha256(array_send(holders)), 1, 16);
       end if;
-      passed := passed || holder;
-    end loop;
-  end if;
-  while taker is not null loop
-    holder := rdq._hold_key(queue, rdq._numbered_key(key_hash, number), taker);
-    if holder is null or holder = taker or (holder <> all (passed) and rdq._hold_until_commit(holder)) then
-      return holder;
+      if only_waiting then
+        -- Sorts after the rows that a call of 0.4.0 would change.
+        slot := key_hash || decode(repeat('ff', 16), 'hex') || uuid_send(taker);
+      end if;
     end if;
-    number := number + 1;
+    exit when taker is null;
+    insert into rdq.dedupe (queue, key_hash, task_id) values (queue, slot, taker) on conflict do nothing;
+    exit when found;
+    -- Another producer has won, with this key or this id.
+    select d.task_id into holder from rdq.dedupe d where d.task_id = taker;
+    exit when found;
+  end loop;
+  return holder;
+end
+$$;
+
+comment on function rdq._join(text, bytea, uuid, boolean) is
+'Joins a holder of a key, and returns its id. Otherwise makes taker a holder, unless that is null, and returns null.';
+
+create or replace function rdq._join_one(holders uuid[], only_waiting boolean) returns uuid
+language plpgsql
+-- Runs with the settings of _join().
+as $$
+declare
+  -- A savepoint takes a transaction number. Only an old snapshot, or the claim of another holder, makes a lock fail or wait.
+  in_savepoint constant boolean := cardinality(holders) > 1 or current_setting('transaction_isolation') <> 'read committed';
+  holder record;
+  unlocked uuid[] := '{}';
+begin
+  for holder in
+    -- One joiner after another would keep a task from ever starting. Nobody has locked a row whose xmax is 0.
+    select h.id, case when d.xmax <> '0' and d.due_at < clock_timestamp() - interval '10 seconds' then not rdq._is_next(d.ticket)
+      else d.due_at is not null end as may_be_held
+    from unnest(holders) h (id)
+    left join lateral (select d as ticket, d.due_at, d.seq, d.give_up_at, d.xmax from rdq.due d where d.task_id = h.id limit 1) d on true
+    where (d.give_up_at <= clock_timestamp()) is not true
+    -- The one that starts first; but of several that are due, the last, so that the others can start.
+    order by d.due_at is null, case when not only_waiting then d.seq end, greatest(d.due_at, (select clock_timestamp())), d.due_at desc
+  loop
+    continue when not rdq._takes_work(holder.id);
+    if holder.may_be_held and rdq._hold_back(holder.id, by_ticket => true, in_savepoint => in_savepoint) then
+      return holder.id;
+    elsif holder.may_be_held or not only_waiting then
+      unlocked := unlocked || holder.id;
+    end if;
+  end loop;
+  -- Not a holder that somebody is ending. Under "waiting", one without others is starting.
+  for holder in select k.task_id from rdq.dedupe k where k.task_id = any (unlocked) and k.xmax = '0' order by k.task_id desc loop
+    if not only_waiting or cardinality(holders) > 1 and rdq._hold_back(holder.task_id, by_ticket => false, in_savepoint => true) then
+      return holder.task_id;
+    end if;
   end loop;
   return null;
 end
 $$;
 
-comment on function rdq._join_waiting(text, bytea, uuid) is
-'Does what _join_live() does, but joins only a task that will start after this transaction has ended.';
+comment on function rdq._join_one(uuid[], boolean) is 'Joins one of the holders of a key, and returns its id; null if none will do.';
 
-create or replace function rdq._hold_until_commit(task_id uuid) returns boolean
+create or replace function rdq._hold_back(holder uuid, by_ticket boolean, in_savepoint boolean) returns boolean
 language plpgsql
-set enable_seqscan = off
-set plan_cache_mode = force_generic_plan
--- Less than PostgreSQL waits before it looks for a deadlock.
-set lock_timeout = '500ms'
+-- Runs with the settings of _join().
 as $$
-declare
-  waiting record;
-  waits_left integer := 3;
 begin
-  loop
-    -- Nobody has locked a row whose xmax is 0.
-    select d as ticket, d.xmax <> '0' and d.due_at < clock_timestamp() - interval '10 seconds' as is_overdue into waiting
-    from rdq.due d
-    where d.task_id = _hold_until_commit.task_id;
-    -- One joiner after another would keep the task from ever starting. A task that others are ahead of just waits its turn.
-    if not found or waits_left = 0 or (waiting.is_overdue and rdq._is_next(waiting.ticket)) then
-      return false;
-    end if;
-    -- Only a wait or an error needs a savepoint, which takes a transaction number.
-    if current_setting('transaction_isolation') = 'read committed' then
-      perform from rdq.due d where d.task_id = _hold_until_commit.task_id for key share skip locked;
-      exit when found;
-    end if;
-    begin
-      -- Usually a claim has the ticket. It may put the task back, under a new ticket that only the next round can see.
-      perform from rdq.due d where d.task_id = _hold_until_commit.task_id for key share;
-      exit when found;
-    exception when lock_not_available or serialization_failure then
-      return false;
-    end;
-    waits_left := waits_left - 1;
-  end loop;
-  return true;
+  if in_savepoint then
+    return rdq._hold_back_in_savepoint(holder, by_ticket);
+  elsif by_ticket then
+    perform from rdq.due d where d.task_id = holder for key share skip locked;
+    return found;
+  end if;
+  -- While one holder runs, claims keep replacing the tickets of the others. If submits passed over those, they would pile up.
+  perform from rdq.task t where t.id = holder for share skip locked;
+  return found and exists (select from rdq.due d where d.task_id = holder)
+    and exists (select from rdq.dedupe k where k.task_id = holder and k.xmax = '0' and length(k.key_hash) = 64);
 end
 $$;
 
-comment on function rdq._hold_until_commit(uuid) is
-'Keeps a waiting task from starting until this transaction has ended, and returns true. Returns false if the task does not
-wait, if somebody is taking its ticket, or if joiners seem to have kept it from starting for ten seconds.';
+comment on function rdq._hold_back(uuid, boolean, boolean) is
+'Keeps a waiting task from starting until this transaction has ended, by a lock on its ticket or on the task. Returns false if
+it cannot do so at once.';
+
+create or replace function rdq._hold_back_in_savepoint(holder uuid, by_ticket boolean) returns boolean
+language plpgsql
+-- "for key share" follows the newer versions of a row, and waits for their locks in spite of "skip locked".
+set lock_timeout = '1ms'
+as $$
+begin
+  return rdq._hold_back(holder, by_ticket, in_savepoint => false);
+exception when serialization_failure or lock_not_available then
+  return false;
+end
+$$;
+
+comment on function rdq._hold_back_in_savepoint(uuid, boolean) is 'Calls _hold_back() for rows that may have changed since the snapshot.';
+
+create or replace function rdq._close_to_joiners(task_ids uuid[]) returns uuid[]
+language plpgsql
+-- Runs with the settings of claim().
+as $$
+declare
+  free constant uuid[] := array(select t.id from rdq.task t where t.id = any (task_ids) for no key update skip locked);
+begin
+  -- This sets xmax, which even a joiner with an old snapshot can see.
+  update rdq.dedupe d set queue = d.queue where d.task_id = any (free) and length(d.key_hash) = 64;
+  return array(select unnest(task_ids) except select unnest(free));
+end
+$$;
+
+comment on function rdq._close_to_joiners(uuid[]) is
+'Lets _hold_back() know that these tasks start. Returns those that must not, because it has locked them.';
 
 create or replace function rdq._is_next(ticket rdq.due) returns boolean
 language plpgsql stable
@@ -190,28 +214,6 @@ end
 $$;
 
 comment on function rdq._is_next(rdq.due) is 'Tells whether a ticket is the first that claims would take from its lane, or of those without a lane.';
-
-create or replace function rdq._numbered_key(key_hash bytea, number integer) returns bytea
-language sql immutable
--- Sorts after the rows of those who have lent the key.
-return case number when 0 then key_hash else key_hash || decode(repeat('ff', 16), 'hex') || int4send(number) end;
-
-comment on function rdq._numbered_key(bytea, integer) is
-'Returns what the row of a task in rdq.dedupe has instead of the hash if other tasks hold its key under the lower numbers.';
-
-create or replace function rdq._holders(queue text, key_hash bytea) returns setof rdq.dedupe
-language sql stable
--- Inlined into its callers. Reads dedupe_pkey twice.
-as $$
-  select d.* from rdq.dedupe d where d.queue = _holders.queue collate "C" and d.key_hash = _holders.key_hash
-  union all
-  select d.*
-  from rdq.dedupe d
-  where d.queue = _holders.queue collate "C"
-    and d.key_hash between rdq._numbered_key(_holders.key_hash, 1) and rdq._numbered_key(_holders.key_hash, 2147483647)
-$$;
-
-comment on function rdq._holders(text, bytea) is 'Returns the rows of the live tasks that hold a dedupe key, under any number.';
 
 -- A probe finds a row without a read that _is_serializable() warns of: it inserts with "on conflict", and takes that back.
 
@@ -241,16 +243,29 @@ comment on function rdq._probe_ids(rdq._submission[]) is 'Returns the ids of tho
 
 create or replace function rdq._probe_key(queue text, key_hash bytea) returns boolean
 language plpgsql
+set lock_timeout = '1ms'
 as $$
 declare
-  is_held boolean;
+  is_held boolean := true;
 begin
   insert into rdq.dedupe (queue, key_hash, task_id) values (queue, key_hash, gen_random_uuid()) on conflict do nothing;
   is_held := not found;
   raise no_data_found;
-exception when no_data_found then
+exception when no_data_found or serialization_failure or lock_not_available then
   return is_held;
 end
 $$;
 
-comment on function rdq._probe_key(text, bytea) is 'Tells whether a live task has a dedupe key.';
+comment on function rdq._probe_key(text, bytea) is 'Tells whether a row has the bare hash of a key, or somebody is writing one.';
+
+create or replace function rdq._holder_with_suffix(hash bytea) returns uuid
+language plpgsql stable
+-- Runs with the settings of _join().
+as $$
+begin
+  -- Reads dedupe_with_suffix. Asking for task_id rules out a scan of the whole primary key, to which every submit writes.
+  return (select d.task_id from rdq.dedupe d where length(d.key_hash) > 32 and substr(d.key_hash, 1, 32) = hash limit 1);
+end
+$$;
+
+comment on function rdq._holder_with_suffix(bytea) is 'Returns a holder of a key, in any queue, that _probe_key() would miss.';

@@ -113,7 +113,7 @@ $$;
 comment on function rdq.hand_over(text, text, bytea, jsonb, timestamptz, timestamptz, integer, text, text, jsonb, uuid, text, text) is
 'Submits one task as `rdq.submit` does, and returns one row with its `task_id` and the `outcome`:
 
-- `new`: this call has stored the task. Of concurrent calls with one id or one dedupe key, exactly one is told so.
+- `new`: this call has stored the task. Of concurrent calls with one id, or one new dedupe key under `live`, exactly one is told so.
 - `known`: a task with this `task_id` was submitted before, and nothing has changed
 - `joined`: a live task has this `dedupe_key`; the id is that of this task, and nothing has changed
 - `running`: only if `error` has `"unless_running": true`, as that of a guard does. The handler is a callback, and a task of it
@@ -173,10 +173,12 @@ A task may run more than once, so its handler must be idempotent.
 - `max_attempts`: the budget of this task; by default the queue''s
 - `dedupe_key`: while a live task of the queue has the same key, its id is returned and nothing is submitted.
   If that task waits, it starts only after your transaction. If it runs, and the queue''s `dedupe_while` is `waiting`, the
-  submit stores another task, which runs afterwards
+  submit stores another task, which runs afterwards. So it may in a race, as with a cancel or a redrive
 - `handler_version`: the version of the handler that the task was made for
 - `error`: the failure that made you submit this work, as `{"type", "message", "stack", "class", "at", "detail",
-  "retry_after"}`. It becomes attempt 1 and does not use up the budget.
+  "retry_after"}`. It becomes attempt 1 and does not use up the budget. If its class is `PERMANENT` only because your own retries
+  are over, add `"gave_up": {"type", "class", "retried", "expires"}`. In a queue with `recover`, the letter is then `EXHAUSTED` if that
+  error is `TRANSIENT`, or `AMBIGUOUS` and `retried`, and recovery may send it until `expires`.
 - `task_id`: an id of your own. If a task of the queue has it already, the call returns the id and changes
   nothing, so you can safely repeat a submit. If that task was submitted with another handler or payload, the call
   is refused (RD011). Payloads are compared byte by byte; the other arguments are not compared.

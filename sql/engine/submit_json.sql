@@ -87,13 +87,13 @@ begin
   perform rdq._require('producer', queue), rdq._commit_together() and rdq._hold_queue(queue);
   settings := rdq._queue(queue);
   begin
-    select p.* into tasks, run_ats, errors, are_new from rdq._read_tasks(items, handlers, payloads, content_types, settings) p;
+    select p.* into tasks, run_ats, errors, are_new from rdq._parse_submissions(items, handlers, payloads, content_types, settings) p;
   exception when others then
     perform rdq._refuse_item(items, handlers, payloads, content_types, settings);
     raise;
   end;
   if not are_new then
-    return query select a.* from rdq._admit_batch(tasks, run_ats, errors) a;
+    return query select unnest(a.answers), unnest(a.outcomes) from rdq._admit(tasks, run_ats, errors, is_batch => true) a;
   else
     return query select unnest(rdq._insert_new(tasks, settings.notify)), 'new';
   end if;
@@ -104,7 +104,7 @@ comment on function rdq._submit_many(text, jsonb[], text[], bytea[], text[]) is
 'Does the work of submit_many(). Handlers, payloads and content types are in the items, or in their own arrays. Of a JSON
 payload that is in both, the array has the bytes as they were written.';
 
-create or replace function rdq._read_tasks(
+create or replace function rdq._parse_submissions(
   items jsonb[],
   handlers text[],
   payloads bytea[],
@@ -191,7 +191,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_tasks(jsonb[], text[], bytea[], text[], rdq.queue) is
+comment on function rdq._parse_submissions(jsonb[], text[], bytea[], text[], rdq.queue) is
 'Reads and checks the tasks of _submit_many(). are_new says that none has an id, a dedupe key or a failure. Its errors do
 not name the item; _refuse_item() does that.';
 
@@ -214,7 +214,7 @@ $$;
 
 comment on function rdq._check_item(jsonb) is
 'Returns true, or refuses (RD002) an item that is no object, or has an unknown key, a value of the wrong kind or two
-payloads. _read_tasks() checks the values that may be "any" here.';
+payloads. _parse_submissions() checks the values that may be "any" here.';
 
 create or replace function rdq._refuse_item(items jsonb[], handlers text[], payloads bytea[], content_types text[], settings rdq.queue)
 returns void
@@ -230,7 +230,7 @@ begin
   loop
     begin
       perform rdq._check_item(given.item) where given.item <> 'null';
-      perform rdq._read_tasks(
+      perform rdq._parse_submissions(
         array[given.item], case when handlers is not null then array[given.handler] end, array[given.bytes],
         array[given.content_type], settings
       );

@@ -211,7 +211,7 @@ def test_recovery_goes_on_after_a_drain_with_its_stops_and_without_a_lost_letter
         stopped = old.outage(2, queue="mails")
         [(restored,)] = a.execute("select task_id from rdq.dead where queue = 'payments' limit 1")
         a.execute("select rdq.archive(%(id)s), rdq.restore(%(id)s)", {"id": restored})
-        a.execute("delete from rdq.recoverable where task_id = %s", [restored])
+        a.execute("delete from rdq.recovery_task where task_id = %s", [restored])
         # The new node gets the setting after the letters have died.
         for queue in ("payments", "mails"):
             assert not pair.command(

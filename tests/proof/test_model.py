@@ -34,8 +34,9 @@ MUTANTS = {
     "DEAD_HEAD_IGNORED": ("strict", "lane_order"),
     "BUSY_GATE_DROPS_TURN": ("limit", "turn_or_reason"),
     "REPORT_LEAVES_NO_TURN": ("order", "turn_or_reason"),
-    "KEY_NEVER_LENT": ("strict", "dead_head_can_be_redriven"),
-    "LENDER_FORGOTTEN": ("strict", "one_task_for_a_key"),
+    "DEAD_HEAD_IS_DUPLICATE": ("strict", "dead_head_can_be_redriven"),
+    "HOLDER_NOT_LOCKED": ("keys", "key_runs_one_task"),
+    "STOPPING_IGNORED": ("keys", "key_runs_one_task"),
 }
 
 pytestmark = pytest.mark.timeout(1200)

@@ -55,14 +55,14 @@ select rdq.submit('q', 'h', 's2', dedupe_key => 's', lane => 's'), pg_temp.fail(
 select rdq.redrive(pg_temp.id('s1'));
 select is(pg_temp.drain(), 's1, s2', 'a strict lane keeps their order through a redrive');
 
--- A redrive borrows the key from a task of another strict lane, which then goes on.
-select rdq.submit('q', 'h', 'x1', dedupe_key => 'lent', lane => 'x'), rdq.submit('q', 'h', 'y1', lane => 'y'), pg_temp.start();
-select pg_temp.fail('x1 y1', 'PERMANENT'), rdq.submit('q', 'h', 'y2', dedupe_key => 'lent', lane => 'y');
+-- A redriven letter shares its key with a task of another strict lane, which then goes on.
+select rdq.submit('q', 'h', 'x1', dedupe_key => 'shared', lane => 'x'), rdq.submit('q', 'h', 'y1', lane => 'y'), pg_temp.start();
+select pg_temp.fail('x1 y1', 'PERMANENT'), rdq.submit('q', 'h', 'y2', dedupe_key => 'shared', lane => 'y');
 select rdq.redrive(pg_temp.id('x1'));
 select rdq.pause_lane('q', 'x'), rdq.skip(pg_temp.id('y1'));
-select is(pg_temp.start(), 'y2', 'a task that has lent its key may start');
+select is(pg_temp.start(), 'y2', 'the later task may start');
 select rdq.resume_lane('q', 'x');
-select is(pg_temp.start(), '', 'and then the borrower waits');
+select is(pg_temp.start(), '', 'and then the redriven one waits');
 select rdq.cancel(pg_temp.id('x1'));
 
 select pg_temp.change('c1', 'order 7'), pg_temp.start(), pg_temp.change('c2', 'order 7');

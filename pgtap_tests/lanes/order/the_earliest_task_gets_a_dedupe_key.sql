@@ -26,7 +26,7 @@ select is(pg_temp.drain(), 'a2, a3', 'and the others run in their order');
 
 select pg_temp.send('b1', 'k'), pg_temp.start(), pg_temp.fail('b1', 'PERMANENT'), pg_temp.send('b2', 'k');
 select rdq.redrive_lane('q', 'b');
-select is(c.cancelled, 2::bigint, 'borrower and lender can end together') from rdq.cancel_where('q') c;
+select is(c.cancelled, 2::bigint, 'two holders can end together') from rdq.cancel_where('q') c;
 select is_empty('select * from rdq.dedupe', 'and leave no key');
 
 -- The ids are in another order than the tasks.
@@ -43,11 +43,11 @@ select pg_temp.send('d2', 'y'), pg_temp.send('e2', 'x');
 select rdq.redrive_lane('q', 'd');
 select is(pg_temp.drain(), 'd1, d2', 'two lanes that have each other''s keys do not wait for ever');
 
-select pg_temp.send('f1', 'y');
-select is(e.code, 'RD008', 'a holder that can run keeps the key') from pg_temp.error_of($$ select rdq.redrive(pg_temp.id('e1')) $$) e;
-select unalike(pg_temp.hint_of($$ select rdq.redrive(pg_temp.id('e1')) $$), '%purge%', 'and the advice does not break the order');
-select pg_temp.drain(), rdq.redrive_lane('q', 'e');
-select is(pg_temp.drain(), 'e1, e2', 'waiting for it helps');
+select pg_temp.send('f1', 'y'), pg_temp.start();
+select lives_ok($$ select rdq.redrive(pg_temp.id('e1')) $$, 'a head is sent although its key runs in another lane');
+select is(pg_temp.start(), '', 'but it waits for that task, and its lane with it');
+select pg_temp.report('f1'), pg_temp.pass('1 second');
+select is(pg_temp.drain(), 'e1, e2', 'and then they run in their order');
 
 select * from finish();
 rollback;

@@ -232,3 +232,15 @@ def test_citus_after_rdq_is_refused_until_rdq_is_set_up_for_it(before_citus):
         assert db.execute("select rdq.complete(%s, %s)", claim).fetchone() == (True,)
     assert ask(cluster.dsn, findings) == []
     assert commits_in_two_phases(cluster)
+
+
+def test_the_trigger_on_a_plain_table_submits_where_rdq_is_on_the_coordinator(citus):
+    migrate(citus.dsn)
+    with psycopg.connect(citus.dsn, autocommit=True) as db:
+        db.execute("select rdq.create_queue('q'); create table plain (id integer)")
+        db.execute("""
+            create trigger hook after insert on plain
+            for each row execute function rdq.submit_row('q', 'h')""")
+        db.execute("insert into plain values (1), (2)")
+    assert value(citus.dsn, "select count(*) from rdq.due") == 2
+    assert value(citus.node_dsns[0], "select to_regnamespace('rdq')") is None

@@ -97,6 +97,7 @@ def test_the_front_has_every_function_of_a_producer_with_its_signature(front):
       order by 1, 2"""
     names = value(front.node_dsns[0], "select rdq._capability_names('producer')")
     names.remove("my_access")
+    names.remove("submit_row")
     assert ask(front.dsn, signatures, names) == ask(front.node_dsns[0], signatures, names)
 
 

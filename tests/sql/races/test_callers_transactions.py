@@ -23,19 +23,25 @@ SUBMITS = [
     "select rdq.submit_many('q', '{h,h}'::text[], '{x,y}'::text[])",
     MANY.format(f"{ITEM}, 'lane', {OWN}, 'dedupe_key', {OWN}"),
 ]
-# A submit reads only what no submit writes: the queue, its settings and the rights.
+# A submit reads only what none of these writes: the queue, its settings, the rights and one index.
 READS = """
     select distinct coalesce(i.indrelid, l.relation)::regclass::text
     from pg_locks l left join pg_index i on i.indexrelid = l.relation
     where l.pid = pg_backend_pid() and l.mode = 'SIReadLock'
+      and l.relation <> 'rdq.dedupe_with_suffix'::regclass
     except select unnest('{rdq.queue,rdq.queue_setting,rdq.event_target,rdq.access}'::text[])
     except select 'rdq.recovery_queue'
     """
 
 
+@pytest.mark.parametrize("dedupe_while", ["live", "waiting"])
 def test_serializable_submits_that_share_nothing_both_commit(
-    first: Session, second: Session
+    first: Session, second: Session, dedupe_while: str
 ) -> None:
+    first.alter(dedupe_while=dedupe_while)
+    # With these statistics, to read all of the primary key would seem cheapest.
+    first.submit("only")
+    first.execute("vacuum analyze rdq.dedupe")
     for submit in SUBMITS:
         for session in (first, second):
             # In one message, because only a young transaction tries to save its notification.
@@ -43,6 +49,15 @@ def test_serializable_submits_that_share_nothing_both_commit(
             assert session.rows(READS) == [], submit
         first.execute("commit")
         second.execute("commit")
+
+
+def test_a_serializable_submit_outlasts_a_lock_on_the_table_of_keys(first, second):
+    first.execute("set default_transaction_isolation = serializable")
+    with second.transaction():
+        second.execute("lock rdq.dedupe")  # as a vacuum does to truncate it
+        submit = first.start(first.submit, "key")
+        submit.wait_until_blocked_by(second)
+    assert first.status(submit.result()) == "PENDING"
 
 
 def test_a_serializable_submit_still_finds_its_id_and_its_key(first: Session) -> None:

@@ -38,15 +38,13 @@ def test_a_fresh_submit_never_joins_a_task_past_its_deadline(
         fresh = {call.result() for call in submits}
         for other in others:
             other.result()
-        # Both of them stand for one task, which lives.
-        assert len(fresh) == 1
+        # There are two only if the holder was buried between their reads.
         assert doomed not in fresh
-        assert first.status(*fresh) in ("PENDING", "IN_FLIGHT")
+        assert {first.status(task_id) for task_id in fresh} <= {"PENDING", "IN_FLIGHT"}
         assert first.rows("select reason from rdq.dead where task_id = %s", doomed) == [
             ("DEADLINE",)
         ]
-        first.cancel(*fresh)
-    assert first.value("select count(*) from rdq.dead") == 2 * ROUNDS
+        assert first.cancel_where() == len(fresh)
     assert first.value("select count(*) from rdq.dedupe") == 0
 
 
@@ -74,12 +72,13 @@ def test_bulk_submits_and_a_bulk_redrive_with_the_same_keys_do_not_deadlock(
         forward = first.start(submit, first, tasks)
         backward = second.start(submit, second, tasks[::-1])
         bulk = third.start(redrive, third)
-        ids = forward.result()
-        assert ids == backward.result()[::-1], round_no
+        ids = {*forward.result(), *backward.result()}
         bulk.result()
-        # Each key has one live task, which both bulk submits were told.
+        first.tick()
+        # Only the redrive can have added a task that no producer was told.
         live = {row[0] for row in first.rows("select task_id from rdq.due")}
-        assert live == set(ids)
+        assert ids <= live <= ids | set(dead), round_no
+        assert len(ids - set(dead)) <= KEYS
         assert {first.status(task_id) for task_id in dead} <= {"DEAD", "PENDING"}
         first.cancel_where()
         first.purge_where()

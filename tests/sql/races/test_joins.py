@@ -91,7 +91,7 @@ def test_by_default_a_submit_joins_a_task_that_has_started_since_its_snapshot(fi
 
 
 @BOTH
-def test_a_submit_does_not_wait_long_for_a_claim_that_stays_open(first, second, dedupe_while):
+def test_a_submit_does_not_wait_for_a_claim_that_stays_open(first, second, dedupe_while):
     first.alter(dedupe_while=dedupe_while)
     task = first.submit("key")
     with second.transaction():
@@ -115,17 +115,6 @@ def test_the_next_task_of_a_key_holds_up_neither_the_report_nor_the_next_claim(
         assert second.exchange([claim]) == []
         assert second.status(task) == "SUCCEEDED"
     assert claimed(second) == [following]
-
-
-def test_two_producers_beside_a_running_task_make_one_more(first, second):
-    first.alter(dedupe_while="waiting")
-    first.submit("key")
-    first.claim_one()
-    with first.transaction():
-        following = first.submit("key")
-        submit = second.start(second.submit, "key")
-        submit.wait_until_blocked_by(first)
-    assert submit.result() == following
 
 
 def two_waiting(session):
@@ -157,7 +146,7 @@ def test_a_claim_with_an_old_snapshot_starts_no_second_task_of_a_key(first, seco
         # A second task, as a late joiner makes one, while the first ticket stays as it is.
         other = second.submit()
         second.execute("update rdq.task set dedupe_key = 'key' where id = %s", other)
-        second.execute("select rdq._share_key('q', sha256('key'), %s)", other)
+        second.execute("select rdq._give_keys(array[%s])", other)
         second.execute(
             "update rdq.due set due_at = now() - '1 h'::interval where task_id = %s", other
         )

@@ -4,7 +4,6 @@ from uuid import UUID
 
 from psycopg import Rollback
 
-from tests.sql.races.conftest import OpenSession
 from tests.sql.races.sessions import Session, refused
 
 
@@ -164,51 +163,6 @@ def test_of_two_purges_of_a_success_one_finds_it_gone(first: Session, second: Se
         purge.wait_until_blocked_by(first)
     with refused("RD003"):
         purge.result()
-
-
-def test_a_bulk_redrive_gives_way_to_a_producer_that_is_submitting_the_same_key(
-    first: Session, second: Session
-) -> None:
-    blocked = dead_letter(first, "key")
-    others = dead_letters(first, 3)
-    # It waits a fraction of a second, and not for the producer.
-    second.execute("set statement_timeout = '5s'")
-    with first.transaction():
-        twin = first.submit("key")
-        assert second.redrive_where() == (3, 1)
-    assert [second.status(task_id) for task_id in others] == ["PENDING"] * 3
-    assert second.status(blocked) == "DEAD"
-    with refused("RD008"):
-        second.redrive(blocked)
-    second.cancel(twin)
-    assert second.redrive(blocked) == "PENDING"
-
-
-def test_a_bulk_redrive_waits_once_for_a_producer_of_many_of_its_keys(
-    first: Session, second: Session
-) -> None:
-    tasks = [{"dedupe_key": f"key {number}"} for number in range(100)]
-    first.bury(*first.submit_many(tasks))
-    second.execute("set statement_timeout = '5s'")
-    with first.transaction():
-        first.submit_many(tasks)
-        assert second.redrive_where() == (0, 100)
-
-
-def test_a_bulk_redrive_does_not_deadlock_with_a_producer_of_two_of_its_keys(
-    first: Session, second: Session, open_session: OpenSession
-) -> None:
-    dead = {key: dead_letter(first, key) for key in ("left", "right")}
-    producers = {key: open_session() for key in dead}
-    with producers["left"].transaction(), producers["right"].transaction():
-        # The redrive has one key or the other when it meets the producer, whatever its order.
-        producers["left"].submit("left")
-        bulk = second.start(second.redrive_where)
-        joined = producers["left"].start(producers["left"].submit, "right")
-        sent, skipped = bulk.result()
-        joined.result()
-    assert sent + skipped == 2
-    assert second.status(dead["left"]) == "DEAD"
 
 
 def test_a_redrive_that_is_killed_half_way_has_done_nothing(

@@ -69,51 +69,27 @@ def test_a_submit_takes_the_key_of_one_that_is_rolled_back(first: Session, secon
     assert live_tasks(second) == [submit.result()]
 
 
-def test_a_submit_takes_the_key_of_a_task_that_is_being_completed(
-    first: Session, second: Session
-) -> None:
-    done = first.submit("key")
-    claim = first.claim_one()
-    with first.transaction():
-        first.complete(claim)
-        submit = second.start(second.submit, "key")
-        submit.wait_until_blocked_by(first)
-    assert live_tasks(second) == [submit.result()]
-    assert submit.result() != done
-
-
-def test_a_submit_joins_a_task_whose_completion_is_rolled_back(
-    first: Session, second: Session
-) -> None:
-    task_id = first.submit("key")
-    claim = first.claim_one()
-    with first.transaction():
-        first.complete(claim)
-        submit = second.start(second.submit, "key")
-        submit.wait_until_blocked_by(first)
-        raise Rollback
-    assert submit.result() == task_id
-
-
 def test_a_submit_whose_key_becomes_free_while_it_looks_for_the_holder_takes_it(
     first: Session, second: Session, open_session: OpenSession
 ) -> None:
-    holder, worker = first.submit("key"), open_session()
-    claim = worker.claim_one()
+    rival = open_session()
     first.execute("""
         create function wait_for_the_test() returns trigger language plpgsql
         as 'begin perform pg_advisory_xact_lock_shared(42); return null; end'
         """)
-    first.execute("""
-        create trigger wait_for_the_test after insert on rdq.dedupe
-        for each statement execute function wait_for_the_test()
+    first.execute(f"""
+        create trigger wait_for_the_test after insert on rdq.dedupe for each statement
+        when (pg_backend_pid() = {second.pid}) execute function wait_for_the_test()
         """)
     with first.transaction():
         first.execute("select pg_advisory_xact_lock(42)")
-        submit = second.start(second.submit, "key")
+        with rival.transaction():
+            holder = rival.submit("key")
+            submit = second.start(second.submit, "key")
+            submit.wait_until_blocked_by(rival)
         submit.wait_until_blocked_by(first)
         # It has not got the key, and does not know yet whose it is.
-        assert worker.complete(claim)
+        assert rival.complete(rival.claim_one())
     assert live_tasks(second) == [submit.result()]
     assert submit.result() != holder
 
@@ -209,18 +185,18 @@ def test_50_submits_of_one_key_all_get_an_id_while_its_holders_end(
     done = Event()
     calls = [s.start(submit_repeatedly, s, 6) for s in submitters]
     ends = [w.start(end_tasks, w, end, done) for w, end in zip(workers, ENDINGS, strict=True)]
-    watch = observer.start(most_live_tasks, observer, done)
+    watch = observer.start(most_running_tasks, observer, done)
     try:
         ids = [task_id for call in calls for task_id in call.result()]
         wait_until(lambda: submitters[0].rows("select from rdq.attempt"))
     finally:
         done.set()
     assert len(ids) == 300
-    assert watch.result() == 1
+    assert watch.result() <= 1
     ended = sum(end.result() for end in ends)
     assert set(ids) <= {row[0] for row in observer.rows("select id from rdq.task")}
     assert ended >= 1
-    assert len(set(ids)) - ended in (0, 1)
+    assert len(set(ids)) == ended + len(live_tasks(observer))
 
 
 def submit_repeatedly(session: Session, times: int) -> list[UUID]:
@@ -237,10 +213,10 @@ def end_tasks(session: Session, end: Callable[[Session, Claim], object], done: E
     return ended
 
 
-def most_live_tasks(session: Session, done: Event) -> int:
+def most_running_tasks(session: Session, done: Event) -> int:
     most = 0
     while not done.is_set():
-        most = max(most, len(live_tasks(session)))
+        most = max(most, session.value("select count(*) from rdq.lease"))
     return most
 
 
