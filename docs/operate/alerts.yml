@@ -84,7 +84,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Queue {{ $labels.queue }}: {{ $value }} strict lanes are stopped by a dead letter.'
-          action: To see which, select * from rdq.lanes. Fix the cause and redrive the lane with rdq.start_run, or go on without the task with rdq.skip.
+          action: To see which, select * from rdq.lanes. If the task is in rdq.recovering_tasks, rdq keeps trying it until its recover_until. Otherwise fix the cause and redrive the lane with rdq.start_run, or go on without the task with rdq.skip.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#there-are-dead-letters
           console_url: '{{ $externalLabels.rdq_console }}/lanes?queue={{ $labels.queue | urlquery }}'
 
@@ -106,7 +106,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Queue {{ $labels.queue }}: {{ $value }} new dead letters in the last 15 minutes.'
-          action: To see the causes, select * from rdq.causes where queue = '{{ $labels.queue }}'. Fix them, then redrive them with rdq.start_run.
+          action: To see the causes, select * from rdq.causes where queue = '{{ $labels.queue }}'. With the setting recover, rdq keeps trying those in rdq.recovering_tasks until their recover_until. Fix the others, then redrive them with rdq.start_run.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#there-are-dead-letters
           console_url: '{{ $externalLabels.rdq_console }}/causes?queue={{ $labels.queue | urlquery }}'
 
@@ -137,7 +137,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Handler {{ $labels.handler }} in queue {{ $labels.queue }}: {{ $value | humanizePercentage }} of the attempts fail.'
-          action: Check the services that the handler uses. While one is down, pause the queue, so that its tasks do not use up their attempts.
+          action: Check the services that the handler uses. With the setting recover, rdq keeps trying, and rdq.recoveries() says until when. Otherwise pause the queue, so that its tasks do not use up their attempts.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#attempts-fail
           console_url: '{{ $externalLabels.rdq_console }}/queues/{{ $labels.queue | urlquery }}'
 

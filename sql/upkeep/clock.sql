@@ -139,28 +139,15 @@ begin
     where s.claimed_at > future
     limit most
   )
+  union all
+  select 'dead letter', x.task_id, x.dead_at from rdq._latest_deaths(name, future, most) x
   union all (
-    -- Compared as rows, so that only dead_by_queue fits. Such a lower bound would not end the scan within the queue.
-    select 'dead letter', x.task_id, x.dead_at
-    from (
-      select x.task_id, x.queue, x.dead_at
-      from rdq.dead x
-      where (x.queue, x.dead_at) <= (name, 'infinity'::timestamptz)
-      order by x.queue desc, x.dead_at desc
-      limit most
-    ) x
-    where x.queue = name and x.dead_at > future
-  )
-  union all (
+    -- With "= any", only archived_by_queue has this order.
     select 'archived letter', a.task_id, a.dead_at
-    from (
-      select a.task_id, a.queue, a.dead_at
-      from rdq.archived a
-      where (a.queue, a.dead_at) <= (name, 'infinity'::timestamptz)
-      order by a.queue desc, a.dead_at desc
-      limit most
-    ) a
-    where a.queue = name and a.dead_at > future
+    from rdq.archived a
+    where a.queue = any (array[name]) and a.dead_at > future
+    order by a.queue desc, a.dead_at desc
+    limit most
   )
   union all (
     -- A breaker opens after an attempt, and for no longer than its cooldown or the longest Retry-After.

@@ -15,7 +15,8 @@ comment on function rdq._keep_succeeded(rdq.queue) is
 'Returns how long a queue keeps its successes. In a broker''s source the default means two weeks, because a success is only
 presumed there, and rdq may have the last copy of the message.';
 
-create or replace function rdq._retain(max_tasks integer, queues text[]) returns bigint
+create or replace function rdq._past_retention(queues text[], each_most integer, most integer)
+returns table (queue text, task_ids uuid[], setting text)
 language plpgsql
 set enable_seqscan = off
 set enable_bitmapscan = off
@@ -25,67 +26,77 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  ended record;
-  taken integer;
-  total bigint := 0;
-  bytes_left bigint := greatest(max_tasks, 1000) * 65536::bigint;
 begin
   -- Reads attempt_by_success, dead_by_queue and archived_by_queue from their lower ends, for one queue at a time.
-  for ended in
-    select q.queue, e.task_ids, e.setting
-    from rdq.queue q
-    cross join lateral (select rdq._keep_succeeded(q) offset 0) k (keep)
-    cross join lateral (
-      select 'keep_succeeded', array(
-        select a.task_id
-        from rdq.attempt a
-        where a.queue = q.queue and a.outcome = 'SUCCEEDED' and a.finished_at < moment - k.keep
-          -- Deletes in batches, because each batch is a row of the audit.
-          and moment - k.keep - least(k.keep / 24, interval '1 hour') > (
-            select o.finished_at
-            from rdq.attempt o
-            where o.queue = q.queue and o.outcome = 'SUCCEEDED'
-            order by o.finished_at
-            limit 1
-          )
-        order by a.finished_at
-        limit max_tasks
-        for update skip locked
-      )
-      union all
-      select 'keep_dead', array(
-        select d.task_id
-        from rdq.dead d
-        where d.queue = q.queue and d.dead_at < moment - q.keep_dead
-          -- A redrive that is not finished may still send older ones.
-          and d.dead_at > (select rdq._redriving_until(q.queue))
-        order by d.dead_at
-        limit max_tasks
-        for update skip locked
-      )
-      union all
-      select 'keep_dead', array(
-        select a.task_id
-        from rdq.archived a
-        where a.queue = q.queue and a.dead_at < moment - q.keep_dead
-        order by a.dead_at
-        limit max_tasks
-        for update skip locked
-      )
-    ) e (setting, task_ids)
-    where q.queue = any (queues) and e.task_ids <> '{}'
-  loop
-    select w.tasks, bytes_left - w.bytes into taken, bytes_left from rdq._within_bytes(ended.task_ids[:max_tasks - total], bytes_left) w;
-    select count(*) into taken from rdq._purge(ended.task_ids[:taken]);
-    perform rdq._audit('retention', ended.queue, affected => taken, reason => ended.setting || ' has passed') where taken > 0;
-    total := total + taken;
-    exit when total >= max_tasks or bytes_left <= 0;
-  end loop;
-  return total;
+  return query
+  select q.queue, e.task_ids, e.setting
+  from rdq.queue q
+  cross join lateral (select rdq._keep_succeeded(q) offset 0) k (keep)
+  cross join lateral (
+    select 'keep_succeeded', array(
+      select a.task_id
+      from rdq.attempt a
+      where a.queue = q.queue and a.outcome = 'SUCCEEDED' and a.finished_at < moment - k.keep
+        -- Deletes in batches, because each batch is a row of the audit.
+        and moment - k.keep - least(k.keep / 24, interval '1 hour') > (
+          select o.finished_at
+          from rdq.attempt o
+          where o.queue = q.queue and o.outcome = 'SUCCEEDED'
+          order by o.finished_at
+          limit 1
+        )
+      order by a.finished_at
+      limit each_most
+      for update skip locked
+    )
+    union all
+    select 'keep_dead', array(
+      select d.task_id
+      from rdq.dead d
+      where d.queue = q.queue and d.dead_at < moment - q.keep_dead
+        -- A redrive that is not finished may still send older ones.
+        and d.dead_at > (select rdq._redriving_until(q.queue))
+      order by d.dead_at
+      limit each_most
+      for update skip locked
+    )
+    union all
+    select 'keep_dead', array(
+      select a.task_id
+      from rdq.archived a
+      where a.queue = q.queue and a.dead_at < moment - q.keep_dead
+      order by a.dead_at
+      limit each_most
+      for update skip locked
+    )
+  ) e (setting, task_ids)
+  where q.queue = any (queues) and e.task_ids <> '{}'
+  limit most;
 end
 $$;
 
-comment on function rdq._retain(integer, text[]) is
+comment on function rdq._past_retention(text[], integer, integer) is 'Locks and returns up to most batches that retention may delete.';
+
+create or replace function rdq._retain_queue(queue text, max_tasks integer, inout bytes_left bigint, out total integer)
+language plpgsql
+as $$
+declare
+  until constant timestamptz := clock_timestamp() + rdq._statement_timeout() / 4;
+  ended record;
+  taken integer;
+begin
+  total := 0;
+  for ended in select e.* from rdq._past_retention(array[queue], max_tasks, null) e loop
+    exit when total >= max_tasks or bytes_left <= 0;
+    select w.tasks, bytes_left - w.bytes into taken, bytes_left from rdq._within_bytes(ended.task_ids[:max_tasks - total], bytes_left) w;
+    select count(*) into taken from rdq._purge(ended.task_ids[:taken], until => until);
+    perform rdq._audit('retention', queue, affected => taken, reason => ended.setting || ' has passed') where taken > 0;
+    total := total + taken;
+  end loop;
+end
+$$;
+
+comment on function rdq._retain_queue(text, integer, bigint) is
 'Deletes ended tasks whose retention has passed, with a row of the audit for each batch of a queue. Succeeded tasks
 are deleted in batches, at most one hour late. Dead letters are deleted only if keep_dead is set, and not while an
 unfinished redrive of their queue may still send them.';

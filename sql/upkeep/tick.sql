@@ -23,14 +23,16 @@ comment on function rdq.tick(integer, text[], interval) is
 - continues the runs of the caller''s queues: one redrive, and one of another verb,
 - forgets the `request_id` of claims that have ended, up to ten times `max_tasks` of them,
 - adds up the counts of deaths, which keeps `rdq.dead_letter_trends` fast,
-- looks for causes that fail, go on or are over in the queues that have `on_event`, in each at most every 20 seconds,
+- records what has failed or works again, and announces that in the queues that have `on_event`,
 - submits the events of `on_dead` and `on_event` that could not be submitted at once,
 - deletes ended tasks whose retention has passed, and the stacks that a purge had to leave.
 
 It returns how many tasks each part changed. `max_tasks` limits each part, and `spare` is that of `rdq.claim`.
 
-If one part fails, its changes are undone and the other parts still run. `problems` then has an element such as
-`retention: message (SQLSTATE)`; otherwise it is null.
+If a part fails, times out or is slow in a queue or a run, all other work goes on; after a timeout, with the next call. What has
+failed is tried again later. Until it succeeds, `rdq.doctor` reports it, and `problems` has an element such as
+`retention: message (SQLSTATE)`; otherwise that is null. A timeout, or a cancel of a part that has hung for 15 seconds, thus ends the
+tick without an error. So give a tick a statement of its own.
 
 Errors: RD001, RD002, RD007.';
 
@@ -43,44 +45,78 @@ set lock_timeout = '2s'
 as $$
 declare
   chosen constant text[] collate "C" := rdq._chosen_queues(queues, 'upkeep');
-  part text;
+  has_triggers constant boolean := rdq._has_host_triggers();
+  faults rdq.upkeep_fault[] := rdq._faults_in(chosen);
+  -- For how long faults may hold up a tick.
+  budget constant interval := least('500 ms', rdq._statement_timeout() / 4);
+  wasted interval := '0';
+  parts text[] := '{upgrade,leases,deadlines,incidents,recovery,redrives,retention,claim requests,trends,events,runs,old runs,stacks,'
+    'low water}';
+  retries rdq.upkeep_fault[] := '{}';
+  -- A part, and the subject of the fault that it tries again, if any.
+  job rdq.upkeep_fault;
+  done record;
+  totals jsonb := '{}';
 begin
   perform rdq._check_count('max_tasks', max_tasks);
-  reclaimed := 0;
-  given_up := 0;
-  redriven := 0;
+  perform rdq._undefer_constraints() where has_triggers;
   purged := 0;
-  -- Recovery and redrives come first, because they take dedupe keys, and the other parts release some. A submit that waits for a
-  -- released key may hold one that a redrive needs.
-  foreach part in array '{upgrade,recovery,redrives,leases,deadlines,retention,claim requests,trends,incidents,events,runs,old runs,stacks,low water}'::text[] loop
-    begin
-      case part
-        when 'upgrade' then perform rdq._adopt_runs();
-        when 'recovery' then other_in := rdq._recover(max_tasks, chosen);
-        when 'redrives' then select r.handled, r.again_in into redriven, redrive_in from rdq._continue_runs('{redrive}', max_tasks) r;
-        when 'leases' then
-          reclaimed := (select count(*) from rdq._reclaim(max_tasks, chosen, spare));
-          perform rdq._forget_slots(max_tasks, chosen), rdq._forget_spared(chosen), rdq._forget_streaks(chosen);
-        when 'deadlines' then given_up := rdq._give_up(max_tasks, chosen);
-        when 'retention' then purged := rdq._retain(max_tasks, chosen);
-        -- These rows are cheap to delete, and may come as fast as claims do.
-        when 'claim requests' then perform rdq._forget_claims(10 * max_tasks, chosen);
-        -- A count is much less work than a task, and one tick has to keep up with many workers.
-        when 'trends' then perform rdq._fold_deaths(10 * max_tasks, chosen);
-        when 'incidents' then perform rdq._watch_incidents(max_tasks, chosen);
-        when 'events' then perform rdq._send_outboxes(max_tasks, chosen);
-        when 'runs' then
-          select purged + case r.verb when 'purge' then r.handled else 0 end, least(other_in, r.again_in) into purged, other_in
-          from rdq._continue_runs(array_remove(rdq._verb_names(), 'redrive'), max_tasks) r;
-        when 'old runs' then perform rdq._forget_runs(max_tasks);
-        when 'stacks' then perform rdq._collect_loose_stacks(10 * max_tasks);
-        when 'low water' then perform rdq._raise_low_water(chosen);
-      end case;
-    exception when others then
-      -- If one part fails, the others still run.
-      problems := problems || format('%s: %s (%s)', part, rdq._clip(sqlerrm, 1024), sqlstate);
-    end;
+  foreach job in array faults loop
+    if has_triggers or job.code = '57014' then
+      continue when clock_timestamp() between job.at and job.at + least(10 * job.took - interval '1 second', '5 minutes');
+    elsif job.subject = '' then
+      -- Probably a lock that has passed, so the part keeps its place.
+      perform rdq._clear_fault(job.part, '');
+      faults := array_remove(faults, job);
+      continue;
+    end if;
+    retries := retries || job;
   end loop;
+  while parts <> '{}' or retries <> '{}' and wasted < budget loop
+    if parts <> '{}' then
+      select parts[1], null, parts[2:] into job.part, job.subject, parts;
+    else
+      job := retries[1];
+      retries := retries[2:];
+    end if;
+    done := rdq._try_part(
+      job.part, job.subject, chosen, faults, greatest(max_tasks - coalesce((totals ->> job.part)::integer, 0), 1), spare,
+      -- Only the application makes a part slow: rdq's own work is bounded by max_tasks.
+      slow_after => case when has_triggers then budget end
+    );
+    continue when done.handled is null;
+    totals := totals || jsonb_build_object(job.part, done.handled + coalesce((totals ->> job.part)::integer, 0));
+    purged := purged + done.purged;
+    redrive_in := least(redrive_in, case when job.part = 'redrives' then done.again_in end);
+    other_in := least(other_in, case when job.part <> 'redrives' then done.again_in end);
+    if job.subject is not null then
+      faults := array(select f from unnest(faults) f where (f.part, f.subject) <> (job.part, job.subject));
+    end if;
+    continue when (done.fault).code is null;
+
+    faults := faults || done.fault;
+    wasted := wasted + (clock_timestamp() - done.began_at);
+    if rdq._note_fault(done.fault) and (done.fault).subject is distinct from job.subject then
+      -- A new fault. The part begins again without that subject, or queue by queue to find it.
+      job.subject := case (done.fault).subject when '' then '' end;
+      retries := job || retries;
+      -- If this tick will not get to it, the next is due, and no worker is idle.
+      redrive_in := case when (done.fault).code = '57014' or wasted >= budget then '0' else redrive_in end;
+    end if;
+    -- A timeout fires only once, so nothing would end the next part.
+    exit when (done.fault).code = '57014';
+  end loop;
+
+  if has_triggers then
+    set constraints all deferred;
+    perform set_config('rdq.slow_at', '', true);
+  end if;
+  reclaimed := coalesce(totals ->> 'leases', '0');
+  given_up := coalesce(totals ->> 'deadlines', '0');
+  redriven := coalesce(totals ->> 'redrives', '0');
+  select array_agg(distinct format('%s: %s (%s)', f.part, case when f.may_log then f.message else 'see rdq.doctor()' end, f.code))
+  into problems
+  from unnest(faults) f;
 end
 $$;
 

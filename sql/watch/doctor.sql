@@ -51,6 +51,7 @@ as $$
     union all select * from rdq._doctor_lanes(v.patterns, deep)
     union all select * from rdq._doctor_clock(v.patterns, deep)
     union all select * from rdq._doctor_upkeep(v.patterns)
+    union all select * from rdq._doctor_faults(v.patterns)
     union all select * from rdq._doctor_ended(v.patterns)
     union all select * from rdq._doctor_outages(v.patterns)
     union all select * from rdq._doctor_unroutable(v.patterns)
@@ -60,7 +61,7 @@ as $$
     union all select * from rdq._doctor_redrives(v.patterns)
     union all select * from rdq._doctor_events(v.patterns)
     union all select * from rdq._doctor_sources(v.patterns)
-    union all select * from rdq._doctor_runners(v.patterns)
+    union all select * from rdq._doctor_versions()
     union all select * from rdq._doctor_access() where v.patterns is null or '%' = any (v.patterns)
     union all select * from rdq._doctor_readers() where v.patterns is null or '%' = any (v.patterns)
     union all select * from rdq._doctor_settings()
@@ -71,6 +72,7 @@ as $$
     union all select * from rdq._doctor_snapshots()
     union all select * from rdq._doctor_vacuum()
     union all select * from rdq._doctor_bloat()
+    union all select * from rdq._doctor_multixacts(rdq._multixact_members())
   ) f
   order by array_position(array['error', 'warning', 'info'], f.severity), f.subject, f.finding
 $$;

@@ -71,7 +71,21 @@ as $$
     format('select * from rdq.sources where queue = %L;  -- let the publisher give each message a message_id', s.queue)
   from source s
   where s.random_id_at > statement_timestamp() - interval '1 day'
+  union all
+  select 'info', s.queue, f.what || rdq._one_line(mode() within group (order by f.why collate "C")), s.advice
+  from source s
+  join lateral rdq._latest_deaths(s.queue, '-infinity', 100) d on s.broker = 'kafka'
+  cross join lateral (select t.headers from rdq.task t where t.id = d.task_id limit 1) t
+  cross join lateral (
+    values
+      ('some of the newest letters are stored as bytes: ', t.headers ->> 'undecoded'),
+      ('some of the newest letters may lack fields: ', case when t.headers ->> 'record' = 'forbidden' and t.headers ? 'destination'
+        then 'the intake cannot read their records in ' || (t.headers ->> 'consumer')
+      end)
+  ) f (what, why)
+  where f.why is not null
+  group by s.queue, s.advice, f.what
 $$;
 
 comment on function rdq._doctor_sources(text[]) is
-'Finds sources whose letters are not read, not sent or not settled, come back after their window, or have no identity.';
+'Finds sources whose letters are not read, not decoded, not sent or not settled, come back after their window, or have no identity.';

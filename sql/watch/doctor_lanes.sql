@@ -45,7 +45,7 @@ as $$
       else 'select rdq.start_run(''redrive'', jsonb_build_object(''queue'', queue, ''lane'', lane)) from rdq.tasks where task_id = %1$L;'
         '  -- fix the cause first; or go on without it: select rdq.skip(%1$L);'
     end, h.task_id)
-  from unnest(rdq._lanes_with_dead(settings.queue, 100)) l (id)
+  from unnest(rdq._lanes_with('blocking', settings.queue, most => 100)) l (id)
   cross join lateral rdq._head_of(settings, l.id) h
   where rdq._waits_for_dead(settings) and h.status = 'DEAD'
   order by h.task_id
@@ -142,7 +142,7 @@ as $$
     -- The tasks of such a lane soon are the oldest, unless those of a blocked lane are older still.
     (select d.lane_id from rdq.due d where d.queue = settings.queue and d.lane_id is not null order by d.due_at limit 50)
     union
-    select unnest(rdq._waiting_lanes(settings.queue, most => case when deep then null else 50 end))
+    select unnest(rdq._lanes_with('waiting', settings.queue, most => case when deep then null else 50 end))
   ) l (id)
   cross join lateral rdq._overdue_in_lane(l.id) d
   -- A sweep gives the lane a turn, and so does the end of an attempt.

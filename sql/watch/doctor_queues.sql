@@ -255,20 +255,13 @@ set enable_incremental_sort = off
 set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
-  -- Reads dead_by_queue and attempt_by_success from their lower ends. The condition on the queue is not an equality,
-  -- because dead_by_time would have the right order then too, and might be chosen.
+  -- Reads dead_by_queue and attempt_by_success from their lower ends. The view counts only what is selected.
   with queue as materialized (
     select
       q.queue, q.keep_dead, rdq._keep_succeeded(q) as keep_succeeded,
-      statement_timestamp() - d.dead_at as dead_for, statement_timestamp() - a.finished_at as succeeded_for
+      statement_timestamp() - d.oldest_dead_at as dead_for, statement_timestamp() - a.finished_at as succeeded_for
     from rdq.queue q
-    left join lateral (
-      select t.queue, t.dead_at
-      from rdq.dead t
-      where (t.queue, t.dead_at) >= (q.queue, '-infinity'::timestamptz)
-      order by t.queue, t.dead_at
-      limit 1
-    ) d on d.queue = q.queue
+    join rdq._queue_counts d on d.queue = q.queue
     left join lateral (
       select t.finished_at from rdq.attempt t where t.queue = q.queue and t.outcome = 'SUCCEEDED' order by t.finished_at limit 1
     ) a on true
@@ -329,14 +322,7 @@ as $$
   from rdq.queue q
   cross join lateral (
     select d.handler, min(coalesce(d.error_type, 'an error')) as error_type, count(*) as letters
-    from (
-      -- Reads dead_by_queue backwards, as _sample_tasks() does.
-      select x.*
-      from rdq.dead x
-      where (x.queue, x.dead_at) > (q.queue, statement_timestamp() - interval '3 days') and (x.queue, x.dead_at) <= (q.queue, 'infinity'::timestamptz)
-      order by x.queue desc, x.dead_at desc
-      limit 100
-    ) d
+    from rdq._latest_deaths(q.queue, statement_timestamp() - interval '3 days', 100) d
     where d.reason in ('EXHAUSTED', 'AMBIGUOUS') and (d.error_class = 'TRANSIENT' or q.ambiguous_attempts > 1)
     group by d.fingerprint, d.handler
     having count(*) >= 20
@@ -455,16 +441,10 @@ $$;
 
 comment on function rdq._doctor_events(text[]) is 'Finds settings on_dead and on_event whose target does not take their events.';
 
-create or replace function rdq._doctor_runners(patterns text[])
+create or replace function rdq._doctor_versions()
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
 as $$
-  with seen as (
-    select r.code_version
-    from rdq._runner r
-    where r.alive
-      and (patterns is null or r.queues is null or exists (select from unnest(r.queues) q where q like any (patterns)))
-  )
   select
     'info', 'runners',
     format('%s code versions run at once: %s%s', count(*),
@@ -473,13 +453,13 @@ as $$
     'select runner, code_version, started_at from rdq.runners where alive;  -- normal during a deploy'
   from (
     select rdq._one_line(s.code_version) as version, count(*) as runners, row_number() over (order by rdq._one_line(s.code_version)) as place
-    from seen s
-    where s.code_version is not null
+    from rdq.runners s
+    where s.alive and s.code_version is not null
     group by 1
   ) c
   having count(*) > 1
 $$;
 
-comment on function rdq._doctor_runners(text[]) is
+comment on function rdq._doctor_versions() is
 'Finds live runners with different versions of your code. Their version of rdq does not matter: a runner refuses an older
 schema itself, and works with every newer one.';

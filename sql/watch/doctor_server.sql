@@ -154,23 +154,22 @@ as $$
     'warning', 'session ' || a.pid,
     format('%s%s: what was removed since then cannot be cleaned up',
       case when a.datid is null then 'a standby' else 'a transaction' end
-        || coalesce(' of ' || rdq._one_line(nullif(s.name, '')), ''),
+        || coalesce(' of ' || rdq._one_line(nullif(a.name, '')), ''),
       coalesce(' has been open for ' || rdq._in_words(statement_timestamp() - a.began_at), format(' holds a snapshot that is %s transactions old', a.age))),
     case when a.datid is null
       then 'select pid, query, xact_start from pg_stat_activity order by xact_start;  -- on that standby: a long query there, by hot_standby_feedback'
       else format('select pg_terminate_backend(%s);  -- or end it where it runs', a.pid)
     end
   from (
-    select a.pid, a.datid, coalesce(a.xact_start, g.began_at) as began_at, greatest(age(a.backend_xmin), age(a.backend_xid)) as age
+    select a.pid, a.datid, g.name, coalesce(a.xact_start, g.began_at) as began_at, greatest(age(a.backend_xmin), age(a.backend_xid)) as age
     from pg_stat_activity a
-    left join jsonb_to_recordset(sessions) g (pid integer, began_at timestamptz) on g.pid = a.pid
+    left join jsonb_to_recordset(sessions) g (pid integer, name text, began_at timestamptz) on g.pid = a.pid
     where a.pid <> pg_backend_pid() and a.leader_pid is null
       -- Background processes, such as autovacuum, have no user. A vacuum does not hold anything back.
       and a.usesysid is not null
       and not exists (select from pg_stat_progress_vacuum v where v.pid = a.pid)
       and (a.datid is null or a.datname = current_database())
   ) a
-  left join jsonb_to_recordset(sessions) s (pid integer, name text) on s.pid = a.pid
   where a.age is not null and (a.age > held_xids or a.began_at < statement_timestamp() - held_for)
 $$;
 

@@ -97,31 +97,10 @@ for an endpoint.';
 
 create or replace function rdq._sample_tasks(queue text) returns setof rdq.task
 language sql stable
--- Inlined into its caller. Reads dead_by_queue as in _doctor_ended().
+-- Inlined into its caller.
 as $$
   select t.*
-  from (
-    (select d.task_id from rdq.due d where d.queue = _sample_tasks.queue and d.lane_id is null order by d.due_at desc limit 10)
-    union all
-    (select d.task_id from rdq.due d where d.queue = _sample_tasks.queue and d.lane_id is not null order by d.due_at desc limit 10)
-    union all
-    (select l.task_id from rdq.lease l where l.queue = _sample_tasks.queue order by l.expires_at desc limit 10)
-    union all (
-      select a.task_id
-      from rdq.attempt a
-      where a.queue = _sample_tasks.queue and a.outcome = 'SUCCEEDED' and a.finished_at > statement_timestamp() - interval '1 day'
-      order by a.finished_at desc
-      limit 10
-    )
-    union all (
-      select x.task_id
-      from rdq.dead x
-      where (x.queue, x.dead_at) > (_sample_tasks.queue, statement_timestamp() - interval '1 day')
-        and (x.queue, x.dead_at) <= (_sample_tasks.queue, 'infinity'::timestamptz)
-      order by x.queue desc, x.dead_at desc
-      limit 10
-    )
-  ) s
+  from unnest((rdq._latest_tasks(queue, statement_timestamp() - interval '1 day', 10)).task_ids) s (task_id)
   cross join lateral (select t.* from rdq.task t where t.id = s.task_id limit 1) t
 $$;
 

@@ -23,7 +23,7 @@ COMMANDS: Final = {
     "rdq.alter_queue('{}', '{\"recover\": true}')": "queue alter {} recover=true",
     "* from rdq.causes where queue = '{}'": "causes --queue {}",
     "* from rdq.running_tasks where queue = '{}' order by claimed_at": "task list {} IN_FLIGHT",
-    "setback from rdq.run_status('{}')": "redrive show {}",
+    "setback from rdq.run_status('{}')": "runs show {}",
     "* from rdq.regroup('{}')": "dlq regroup --queue {}",
     "* from rdq.history('{}')": "dlq history {}",
     "rdq.skip('{}')": "dlq skip {}",

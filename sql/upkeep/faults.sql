@@ -1,0 +1,112 @@
+-- Faults: where a part of a tick fails, times out or is slow, that queue or run is set aside. It is then tried alone, after all
+-- other work, until it succeeds, so that it undoes nothing else. After a timeout, or where the application has triggers or foreign keys
+-- on rdq's tables, each try waits for a backoff, so that it takes about a tenth of one worker's time.
+
+create or replace function rdq._faults_in(queues text[]) returns rdq.upkeep_fault[]
+language plpgsql
+as $$
+declare
+  fault rdq.upkeep_fault;
+  faults rdq.upkeep_fault[] := '{}';
+begin
+  -- Reads rdq.run only for the fault of a run, because no handler would catch a lock timeout here.
+  for fault in select f.* from rdq.upkeep_fault f order by f.at loop
+    if fault.code = '57014' and fault.at = statement_timestamp() then
+      -- A timeout fires only once, so nothing else would end a loop of ticks.
+      raise query_canceled using message = fault.message;
+    elsif fault.subject = '' or fault.part not in ('redrives', 'runs') then
+      continue when fault.subject <> all (queues || ''::text);
+    else
+      perform from rdq.run r where r.run_id = fault.subject::uuid and rdq._serves_run(r.queues, r.filter, rdq._queue_patterns('upkeep'));
+      continue when not found;
+    end if;
+    faults := faults || fault;
+  end loop;
+  return faults;
+end
+$$;
+
+comment on function rdq._faults_in(text[]) is 'Returns the faults of these queues and of the caller''s runs, the oldest first.';
+
+create or replace function rdq._fault(part text, subject text, began_at timestamptz, code text, message text) returns rdq.upkeep_fault
+language sql
+as $$
+  select part, subject, statement_timestamp(), clock_timestamp() - began_at, code, rdq._clip(message, 1024), true
+$$;
+
+comment on function rdq._fault(text, text, timestamptz, text, text) is 'Returns a fault that has just happened.';
+
+create or replace function rdq._note_fault(fault rdq.upkeep_fault) returns boolean
+language plpgsql
+as $$
+begin
+  perform rdq._clear_fault(fault.part, fault.subject), rdq._clear_fault(fault.part, '');
+  insert into rdq.upkeep_fault select fault.*;
+  return true;
+exception when others then
+  return false;
+end
+$$;
+
+comment on function rdq._note_fault(rdq.upkeep_fault) is 'Stores a fault. Returns false if it cannot, as in a read-only transaction.';
+
+create or replace function rdq._clear_fault(part text, subject text) returns boolean
+language sql
+as $$
+  delete from rdq.upkeep_fault f
+  where f.ctid = any (array(select o.ctid from rdq.upkeep_fault o where (o.part, o.subject) = ($1, $2) for update skip locked))
+  returning true
+$$;
+
+comment on function rdq._clear_fault(text, text) is 'Deletes a fault. Returns null if it is gone, or if another tick is trying it again.';
+
+create or replace function rdq._has_host_triggers() returns boolean
+language sql stable
+as $$
+  select exists (
+    select from pg_trigger t
+    where t.tgrelid = any ('{rdq.task,rdq.attempt,rdq.due,rdq.lease,rdq.dead,rdq.archived,rdq.run,rdq.audit}'::text[]::regclass[])
+      and (select p.pronamespace from pg_proc p where p.oid = t.tgfoid) <> to_regnamespace('rdq')
+  )
+$$;
+
+comment on function rdq._has_host_triggers() is 'Tells whether a tick may fire triggers or foreign keys of the application.';
+
+create or replace function rdq._undefer_constraints() returns void
+language plpgsql
+as $$
+begin
+  set constraints all immediate;
+exception when others then
+  null;  -- the caller has yet to satisfy one
+end
+$$;
+
+comment on function rdq._undefer_constraints() is 'Lets a deferred key fail in its part. At the commit, it would undo the whole tick.';
+
+create or replace function rdq._doctor_faults(patterns text[]) returns table (severity text, subject text, finding text, advice text)
+language sql stable
+as $$
+  select distinct
+    'warning', coalesce(r.verb || ' ' || r.run_id, q.queue, 'upkeep'),
+    format('upkeep fails in %s: %s%s', f.part, rdq._one_line(f.message), ' (' || nullif(f.code, '01000') || ')'),
+    'select problems from rdq.tick();  -- is null within five minutes after you remove the cause, such as a foreign key'
+  from rdq.upkeep_fault f
+  left join rdq.queue q on q.queue = f.subject
+  left join lateral (select r.* from rdq.run r where r.settled_at is null and r.run_id::text = f.subject limit 1) r on true
+  where case f.subject
+    when '' then patterns is null or '%' = any (patterns)
+    when q.queue then rdq._permitted(q.queue, patterns)
+    when r.run_id::text then rdq._may_see_redrive(r.queues, r.filter, patterns)
+  end
+  union all
+  select
+    'warning', c.conrelid::regclass::text,
+    format('its foreign key %I refers to %s, and can stop or slow down retention and purges', c.conname, c.confrelid::regclass),
+    format('alter table %s drop constraint %I;  -- the column can stay', c.conrelid::regclass, c.conname)
+  from pg_constraint c
+  where c.contype = 'f' and c.conparentid = 0 and (patterns is null or '%' = any (patterns))
+    and (select t.relnamespace from pg_class t where t.oid = c.confrelid) = to_regnamespace('rdq')
+$$;
+
+comment on function rdq._doctor_faults(text[]) is 'Finds the faults of ticks, and foreign keys into rdq, which are their usual cause.';

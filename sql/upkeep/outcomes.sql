@@ -1,0 +1,81 @@
+-- Outcomes: a tick reads each of the engine's notes once, into the record of incidents, and then tells recovery and the chat.
+
+create or replace function rdq._read_outcomes(max_tasks integer, queues text[]) returns interval
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  -- To read a task takes several times as long as to move it.
+  portion constant integer := max_tasks / 5 + 1;
+  next record;
+  working uuid[];
+  taken record;
+  facts rdq._fact[];
+  again_in interval;
+begin
+  for next in
+    select q.queue, s.every, s.within,
+      exists (select from rdq.event_target e where e.queue = q.queue and e.setting = 'on_event' and e.target is not null) as announces,
+      o.at is not null or i.expires_at < statement_timestamp() as has_work, coalesce(l.looked_at, '-infinity') as looked_at, (
+        select max(a.finished_at) from rdq.attempt a where a.queue = q.queue and a.outcome = 'SUCCEEDED'
+      ) as succeeded_at
+    from unnest(queues collate "C") q (queue)
+    cross join lateral (select min(o.at) from rdq.outcome o where o.queue = q.queue) o (at)
+    cross join lateral (select min(i.expires_at) from rdq.incident_record i where i.queue = q.queue) i (expires_at)
+    left join rdq.incident_lock l on l.queue = q.queue
+    left join lateral rdq._recover_setting(q.queue) s on true
+    where coalesce(o.at, i.expires_at) is not null
+    order by o.at
+  loop
+    if max_tasks <= 0 then
+      return '0';
+    end if;
+    continue when not next.has_work and (next.succeeded_at <> next.looked_at) is not true
+      and rdq._working_again(next.queue, null) = '{}';
+    continue when not rdq._lock_incidents(next.queue);
+    taken := rdq._take_notes(next.queue, next.every, portion);
+    if taken.notes is not null then
+      facts := rdq._facts(next.queue, taken.notes, next.every, portion);
+      perform rdq._observe(next.queue, facts, next.announces or next.every is not null);
+      if next.every is not null then
+        perform rdq._unfollow(array(select unnest(n.task_ids) from unnest(taken.notes) n where n.kind = 'CANCELLED'));
+        perform rdq._follow_tasks(next.queue, facts, next.every, next.within);
+        perform rdq._unfollow(array(select unnest(n.task_ids) from unnest(taken.notes) n where n.kind = 'SUCCEEDED'), true);
+        -- A broker's letter that comes back late takes its success back.
+        update rdq.incident_record i set delivered = greatest(i.delivered - l.letters, 0)
+        from (
+          select f.incident_id, count(*) as letters from unnest(facts) f
+          where f.kind = 'DEAD_LETTERED' and (select t.headers ? 'rdq_tries' from rdq.task t where t.id = f.task_id) group by 1
+        ) l
+        where i.ctid = (select o.ctid from rdq.incident_record o where o.incident_id = l.incident_id);
+      end if;
+      perform rdq._notify_starts(next.queue, facts) where next.announces;
+      max_tasks := max_tasks - cardinality(facts);
+      again_in := case when taken.has_more then '0' else again_in end;
+    end if;
+    update rdq.incident_lock l set looked_at = next.succeeded_at where l.queue = next.queue and l.looked_at <> next.succeeded_at;
+    -- A report may commit a little after it was made.
+    working := rdq._working_again(next.queue, next.looked_at - interval '1 second');
+    with worked as (
+      update rdq.incident_record i
+      set (worked_at, worked_under) = (select s.* from rdq._success_after(i) s),
+        review_at = case when i.announced_at is not null then now() end
+      where i.incident_id = any (working)
+      returning i.*
+    )
+    select array_agg(w.incident_id) into working
+    from worked w
+    -- It is news only where all had failed.
+    where w.streak_since < w.began_at or w.streak >= 5 or w.blames_destination and w.streak_since < w.failed_again_at - next.every;
+    perform rdq._give_news(working, next.every), rdq._expire_incidents(next.queue, 10 * portion);
+  end loop;
+  return again_in;
+end
+$$;
+
+comment on function rdq._read_outcomes(integer, text[]) is
+'Brings the incidents of some queues up to date. Returns zero if notes are left.';

@@ -1,0 +1,121 @@
+-- Part: one kind of periodic work, such as retention, which succeeds or fails by itself. Its subjects are queues or runs.
+
+create or replace function rdq._try_part(
+  part text, retried text, queues text[], faults rdq.upkeep_fault[], max_tasks integer, spare interval, slow_after interval,
+  out began_at timestamptz, out handled integer, out purged integer, out again_in interval, out fault rdq.upkeep_fault
+)
+language plpgsql
+as $$
+declare
+  aside constant text[] := array_remove(array(select f.subject from unnest(faults) f where f.part = _try_part.part), retried);
+  scope text[] collate "C" := case when aside = '{}' then queues else array(select unnest(queues) except select unnest(aside)) end;
+  -- One subtransaction serves all subjects. Variables outlive it, so these tell which one has failed.
+  subject text := coalesce(retried, '');
+  subject_at timestamptz := clock_timestamp();
+  bytes_left bigint := greatest(max_tasks, 1000) * 65536::bigint;
+  step record;
+  violated text;
+begin
+  began_at := subject_at;
+  if (case when '' = any (aside) then true when retried is not null then rdq._clear_fault(part, retried) is null end) then
+    return;
+  end if;
+  select 0, 0 into handled, purged;
+  perform set_config('rdq.slow_at', extract(epoch from began_at + slow_after)::text, true) where slow_after is not null;
+  foreach subject in array rdq._tick_subjects(part, retried, scope, aside, max_tasks) loop
+    subject_at := clock_timestamp();
+    scope := case subject when '' then scope else array[subject] end;
+    case part
+      when 'upgrade' then perform rdq._adopt_runs(), rdq._adopt_incidents();
+      when 'recovery' then again_in := least(again_in, rdq._recover(max_tasks, scope));
+      when 'redrives', 'runs' then
+        step := rdq._advance(subject::uuid, max_tasks);
+        handled := coalesce(step.handled, 0);
+        purged := case (step.run).verb when 'purge' then handled else 0 end;
+        again_in := least(again_in, rdq._next_step_in(step.run, handled));
+      when 'leases' then
+        handled := handled + (select count(*) from rdq._reclaim(max_tasks - handled, scope, spare));
+        perform rdq._forget_slots(max_tasks, scope), rdq._forget_spared(scope), rdq._forget_streaks(scope);
+      when 'deadlines' then handled := handled + rdq._give_up(max_tasks - handled, scope);
+      when 'retention' then
+        select handled + r.total, r.bytes_left into handled, bytes_left from rdq._retain_queue(subject, max_tasks - handled, bytes_left) r;
+        purged := handled;
+      -- These rows are cheap to delete, and may come as fast as claims do.
+      when 'claim requests' then perform rdq._forget_claims(10 * max_tasks, scope);
+      -- A count is much less work than a task, and one tick has to keep up with many workers.
+      when 'trends' then perform rdq._fold_deaths(10 * max_tasks, scope);
+      when 'incidents' then again_in := least(again_in, rdq._read_outcomes(max_tasks, scope));
+      when 'events' then perform rdq._watch_incidents(max_tasks, scope), rdq._send_outboxes(max_tasks, scope);
+      when 'old runs' then perform rdq._forget_runs(max_tasks);
+      when 'stacks' then perform rdq._collect_loose_stacks(10 * max_tasks);
+      when 'low water' then perform rdq._raise_low_water(scope);
+    end case;
+    if handled > 0 and subject <> '' and clock_timestamp() > began_at + slow_after + handled * interval '1 ms' then
+      fault := rdq._fault(part, subject, subject_at, '01000', 'it is slow, probably from a trigger or a foreign key without an index');
+      return;
+    end if;
+    -- Only one run gets on: each locks its tickets in the order of ids, and two together would not.
+    exit when handled >= max_tasks or bytes_left <= 0 or part in ('redrives', 'runs') and (handled > 0 or again_in = '0');
+  end loop;
+exception when others or query_canceled then
+  -- A person's cancel has the code of a timeout, and messages may be translated. Runners cancel after 20 seconds.
+  if sqlstate = '57014' and sqlerrm not like '%statement timeout' and clock_timestamp() < began_at + interval '15 seconds'
+    and (sqlerrm like '%user request' or (clock_timestamp() >= statement_timestamp() + 0.98 * rdq._statement_timeout()) is not true)
+  then
+    raise;
+  end if;
+  get stacked diagnostics violated = constraint_name;
+  select 0, 0 into handled, purged;
+  fault := rdq._fault(part, subject, subject_at, sqlstate, sqlerrm);
+  fault.may_log := sqlstate in ('57014', '55P03') or sqlstate !~ '^(22|P0)' and (violated <> '' or slow_after is null);
+end
+$$;
+
+comment on function rdq._try_part(text, text, text[], rdq.upkeep_fault[], integer, interval, interval) is
+'Does a part for all subjects without a fault, or for the one that is retried. handled is null if it was not tried.';
+
+create or replace function rdq._tick_subjects(part text, retried text, queues text[], aside text[], most integer) returns text[]
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  if retried <> '' then
+    return array[retried];
+  elsif part = 'retention' then
+    return array(select distinct e.queue from rdq._past_retention(queues, 1, most) e);
+  elsif part = 'deadlines' then
+    -- Reads due_by_deadline from its lower end.
+    return array(
+      select q.queue from unnest(queues) q (queue)
+      where (select min(d.give_up_at) from rdq.due d where d.queue = q.queue) <= clock_timestamp()
+    );
+  elsif part in ('redrives', 'runs') then
+    return array(
+      with run as (
+        select r.run_id, r.state, r.queues, r.filter ->> 'queue' as queue
+        from (select rdq._queue_patterns('upkeep') offset 0) p (patterns)
+        join rdq.run r on rdq._serves_run(r.queues, r.filter, p.patterns)
+        where r.settled_at is null and (r.verb = 'redrive') = (part = 'redrives') and r.run_id::text <> all (aside)
+      ) (
+        -- First one that is stopped, to count the tasks that have ended.
+        select r.run_id::text from run r
+        where r.state <> 'RUNNING' and (select true from rdq.redriven o where o.redrive_id = r.run_id and o.outcome is not null limit 1)
+        order by random() limit 1
+      ) union all (
+        -- Runs of different queues have the same chance, however many of them each queue has.
+        select r.run_id::text from run r
+        where r.state = 'RUNNING'
+        order by row_number() over (partition by r.queues, r.queue order by random()), random() limit 10
+      )
+    );
+  end if;
+  return case when retried = '' and part not in ('upgrade', 'old runs', 'stacks') then queues else array[''] end;
+end
+$$;
+
+comment on function rdq._tick_subjects(text, text, text[], text[], integer) is
+'Returns the queues or the ids of the runs that a part takes one by one. An empty text stands for all queues at once.';
