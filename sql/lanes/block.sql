@@ -54,7 +54,7 @@ begin
     return;
   end if;
   settings := rdq._queue(ticket.queue);
-  is_behind_key := rdq._dedupes_waiting(array[ticket.queue]) <> '{}' and rdq._running_with_key(ticket.task_id) is not null;
+  is_behind_key := rdq._running_with_key(ticket.task_id) is not null;
   return query
   select c.cause, c.until
   from (
@@ -86,19 +86,14 @@ comment on function rdq._causes_of_waiting(uuid) is 'Returns the causes of why_w
 create or replace function rdq._running_with_key(task_id uuid) returns uuid
 language sql stable
 as $$
-  select o.task_id
-  from rdq.task t
-  cross join lateral (
+  select coalesce((
     select h.task_id
-    from rdq._holders(t.queue, sha256(convert_to(t.dedupe_key, 'UTF8'))) h
+    from rdq._holders(t.queue, rdq._key_hash(t.dedupe_key)) h
     where (select true from rdq.lease l where l.task_id = h.task_id)
-    union all
-    select s.task_id
-    from rdq.stopping s
-    where s.queue = t.queue and s.expires_at > clock_timestamp() and (select k.dedupe_key from rdq.task k where k.id = s.task_id) = t.dedupe_key
-  ) o
-  where t.id = _running_with_key.task_id
-  limit 1
+    limit 1
+  ), rdq._stopping_with_key(t.id))
+  from rdq.task t
+  where t.id = _running_with_key.task_id and t.dedupe_key is not null
 $$;
 
 comment on function rdq._running_with_key(uuid) is 'Returns a task that has the dedupe key of this one, and whose handler may be running.';

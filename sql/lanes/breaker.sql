@@ -23,7 +23,7 @@
 -- breaker, and zero in one with a breaker, where the lane probes and ramps up afterwards. A service may ask for that every
 -- second, so a hold is neither in the audit nor an event.
 
-create or replace function rdq._judged(settings rdq.queue, gate rdq.gate, moment timestamptz, hold_until timestamptz)
+create or replace function rdq._evaluate_breaker(settings rdq.queue, gate rdq.gate, moment timestamptz, hold_until timestamptz)
 returns rdq.gate
 language plpgsql stable
 as $$
@@ -33,6 +33,7 @@ declare
   first_cooldown constant interval := breaker ->> 'cooldown';
   health record;
   is_stopping boolean := false;
+  early double precision;
 begin
   if gate.cooldown is not null and not rdq._is_half_open(gate, moment) then
     gate.open_until := null;
@@ -75,8 +76,11 @@ begin
     end if;
   end if;
   if is_stopping then
+    -- Equal cooldowns could meet a partner that flaps in the same phase each time.
+    early := case when gate.cooldown = (breaker ->> 'cap')::interval
+      then 0.2 * (date_part('microseconds', moment)::integer % 1000) / 1000 else 0 end;
     gate.cooldown := least(coalesce(2 * nullif(gate.cooldown, '0'), first_cooldown), (breaker ->> 'cap')::interval);
-    gate.open_until := moment + gate.cooldown;
+    gate.open_until := moment + gate.cooldown * (1 - early);
   elsif gate.cooldown is null then
     gate.refusals := null;
   end if;
@@ -85,7 +89,7 @@ begin
 end
 $$;
 
-comment on function rdq._judged(rdq.queue, rdq.gate, timestamptz, timestamptz) is
+comment on function rdq._evaluate_breaker(rdq.queue, rdq.gate, timestamptz, timestamptz) is
 'Returns a gate with its breaker in the state that the last attempts, or a Retry-After, call for. Writes nothing.';
 
 create or replace function rdq._has_doubled(before bigint, after bigint, sample integer) returns boolean
@@ -125,8 +129,8 @@ as $$
     count(*), count(*) filter (where a.has_failed), count(*) filter (where a.is_refusal),
     count(*) - count(*) filter (where a.has_failed) - count(*) filter (where a.is_refusal), min(a.started_at), max(a.finished_at)
   from (
-    select a.outcome = 'LEASE_EXPIRED' or a.error_class <> 'PERMANENT' as has_failed, rdq._is_refusal(a) as is_refusal,
-      a.started_at, a.finished_at
+    select a.outcome = 'LEASE_EXPIRED' or a.error_class <> 'PERMANENT' as has_failed, a.started_at, a.finished_at,
+      rdq._is_refusal(a) or a.error_class = 'PERMANENT' and rdq._is_tripped(gate) and rdq._may_be_refusal(a, settings) as is_refusal
     from rdq.attempt a
     where a.lane_id = gate.lane_id and a.started_at >= (select coalesce(gate.judged_from, '-infinity'))
       -- Before keep_succeeded, retention has deleted the successes and left the failures.
@@ -271,7 +275,7 @@ returns rdq.gate
 language plpgsql
 as $$
 declare
-  after rdq.gate := rdq._judged(settings, gate, moment, hold_until);
+  after rdq.gate := rdq._evaluate_breaker(settings, gate, moment, hold_until);
 begin
   if after is distinct from gate then
     after.lane := coalesce(gate.lane, rdq._lane_name(gate.lane_id));
@@ -319,7 +323,7 @@ begin
       select g as stored from rdq.gate g where g.lane_id = i.lane_id and (has_failed or g.open_until is not null) limit 1
     ) g
     cross join lateral (select q as settings from rdq.queue q where q.queue = (g.stored).queue and q.breaker is not null limit 1) q
-    where (rdq._judged(q.settings, g.stored, clock_timestamp(), null)).open_until is distinct from (g.stored).open_until
+    where (rdq._evaluate_breaker(q.settings, g.stored, clock_timestamp(), null)).open_until is distinct from (g.stored).open_until
   loop
     gate := rdq._lock_gate(lane.lane_id);
     if gate.lane_id is not null then

@@ -233,27 +233,30 @@ $$;
 
 comment on function rdq._lane_name(uuid) is 'Returns the name of a lane, from one of its tasks; null if none is left.';
 
-create or replace function rdq._waiting_lanes(queue text, after uuid default null, most integer default null) returns uuid[]
+create or replace function rdq._lanes_with(kind text, queue text, after uuid default null, most integer default null) returns uuid[]
 language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of its callers.
 as $$
 declare
   first_id constant uuid := greatest(after, rpad(rdq._lane_prefix(queue), 32, '0')::uuid);
   last_id constant uuid := rpad(rdq._lane_prefix(queue), 32, 'f');
 begin
-  -- Jumps from lane to lane in the index, and reads one ticket of each.
+  -- Jumps from lane to lane in due_by_lane, dead_by_lane or dead_blocking, and reads one ticket of each.
   return array(
     with recursive hop (lane_id, is_ours) as (
       select first_id, false
       union all
-      select n.lane_id, n.queue = _waiting_lanes.queue collate "C"
+      select n.lane_id, n.queue = _lanes_with.queue collate "C"
       from hop h
       cross join lateral (
-        select d.lane_id, d.queue from rdq.due d where d.lane_id > h.lane_id and d.lane_id <= last_id order by d.lane_id limit 1
+        (select d.lane_id, d.queue from rdq.due d
+        where kind = 'waiting' and d.lane_id > h.lane_id and d.lane_id <= last_id order by d.lane_id limit 1)
+        union all
+        (select x.lane_id, x.queue from rdq.dead x
+        where kind = 'dead' and x.lane_id > h.lane_id and x.lane_id <= last_id order by x.lane_id limit 1)
+        union all
+        (select x.lane_id, x.queue from rdq.dead x
+        where kind = 'blocking' and x.blocks and x.lane_id > h.lane_id and x.lane_id <= last_id order by x.lane_id, x.seq limit 1)
       ) n
     )
     select h.lane_id from hop h where h.is_ours limit most
@@ -261,5 +264,6 @@ begin
 end
 $$;
 
-comment on function rdq._waiting_lanes(text, uuid, integer) is
-'Returns the lanes of a queue in which tasks wait, in the order of their ids: all, or the next ones after an id.';
+comment on function rdq._lanes_with(text, text, uuid, integer) is
+'Returns the lanes of a queue that have a "waiting" task, a "dead" letter or a "blocking" one, in the order of their ids: all, or the
+next ones after an id.';

@@ -220,7 +220,7 @@ declare
   last_id constant uuid := rpad(rdq._lane_prefix(queue), 32, 'f');
   -- Gates count too: an exchange that has not committed may have written a ticket, and used up its turn.
   lane_ids constant uuid[] := array(
-    select unnest(rdq._waiting_lanes(queue, first_id, step))
+    select unnest(rdq._lanes_with('waiting', queue, first_id, step))
     union (
       select g.lane_id
       from rdq.gate g

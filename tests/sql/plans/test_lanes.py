@@ -80,6 +80,46 @@ def test_the_low_water_hides_the_turns_that_an_old_snapshot_keeps(
 
 
 @pytest.mark.parametrize(
+    ("settings", "lanes"),
+    [
+        ({"lane_max_running": 4, "breaker": {}}, 1),
+        ({"lane_order": "strict"}, 1),
+        ({"lane_per_second": 100_000, "lane_burst": 1000}, 1),
+        ({"breaker": {}}, 10),
+    ],
+    ids=str,
+)
+def test_a_claim_does_not_read_the_gates_that_an_old_snapshot_keeps(
+    db: Connection, connect: Connect, settings: dict[str, object], lanes: int
+) -> None:
+    _create(db, settings)
+    reader = connect(autocommit=False)
+    reader.execute("set transaction isolation level repeatable read; select from rdq.queue")
+    db.execute("select rdq._raise_low_water('{q}', worth => '0')")
+
+    def pages_of_a_round(lanes: int) -> int:
+        # Nothing waits, so the marks may rise at once.
+        db.execute(
+            "update rdq.low_water"
+            " set (laned_from, turns_from, expires_from, looked_at) = (now(), now(), now(), now())"
+        )
+        db.execute(
+            "select rdq.submit('q', 'h', '', lane => n::text) from generate_series(1, %s) n",
+            [lanes],
+        )
+        work = "select rdq.complete(task_id, claim_token) from rdq.claim('{q}', 'w', 100)"
+        busy, empty = explain(db, work), explain(db, work)
+        assert (busy.rows, empty.rows) == (lanes, 0)
+        return busy.buffers + empty.buffers
+
+    for _ in range(300):
+        pages_of_a_round(lanes)
+    # Claims pass deleted turns until their time has come.
+    wait_until(lambda: not db.execute("select from rdq.turn where at > now()").rowcount, 120)
+    assert min(pages_of_a_round(1) for _ in range(3)) <= 250
+
+
+@pytest.mark.parametrize(
     "settings", [{}, {"lane_order": "strict"}, {"lane_max_running": 4, "breaker": {}}], ids=str
 )
 def test_a_claim_serves_all_its_lanes_with_the_same_few_calls(db, settings):
