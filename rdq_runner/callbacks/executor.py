@@ -14,14 +14,14 @@ import threading
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import aclosing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
 from importlib.metadata import version
 from typing import Final
 from urllib.parse import urlsplit
 
-from rdq_runner.callbacks import grpc_calls, requests, secret_urls, signatures, verdicts
+from rdq_runner.callbacks import grpc_calls, requests, signatures, variables, verdicts
 from rdq_runner.callbacks.destinations import Destinations, entry_for
 from rdq_runner.callbacks.name_lookup import Resolver
 from rdq_runner.callbacks.verdicts import Exchange, Trouble
@@ -145,9 +145,7 @@ class Callbacks:
                 )
                 continue
             try:
-                host = (
-                    urlsplit(secret_urls.resolved(endpoint.url, self._environment)).hostname or ""
-                )
+                host = urlsplit(variables.url(endpoint.url, self._environment)).hostname or ""
                 addresses = await resolver.resolve(host, family=socket.AF_UNSPEC)
                 refusals = [self._destinations.refusal(host, one["host"]) for one in addresses]
             except (OSError, ValueError, signatures.SecretError):
@@ -187,15 +185,16 @@ class Callbacks:
         endpoint = work.endpoint
         now = datetime.now(UTC)
         try:
+            url = variables.url(endpoint.url, self._environment)
+            secrets = variables.secrets(endpoint, self._environment)
+        except signatures.SecretError as error:
+            return self._handed_back("cannot send", work.lease, str(error))
+        try:
             fields = request_fields(work.lease.claim, endpoint, self._environment, now)
         except signatures.SecretError as error:
             return self._handed_back("cannot sign", work.lease, str(error))
         if exchange.protocol == "grpc":
-            return await self._call(work, exchange, fields)
-        try:
-            url = secret_urls.resolved(endpoint.url, self._environment)
-        except signatures.SecretError as error:
-            return self._handed_back("cannot send", work.lease, str(error))
+            return await self._call(work, exchange, fields, secrets)
         timeout = endpoint.timeout.total_seconds()
         began = time.monotonic()
         trouble: Trouble | None = None
@@ -208,11 +207,13 @@ class Callbacks:
             trouble = requests.trouble(error, exchange, timeout)
         finally:
             exchange.seconds = time.monotonic() - began
-            if url != endpoint.url:
-                secret_urls.hide(url, exchange)
+            if secrets:
+                variables.hide(secrets, exchange)
         return _outcome(work, exchange, trouble)
 
-    async def _call(self, work: _Work, exchange: Exchange, fields: dict[str, str]) -> Outcome:
+    async def _call(
+        self, work: _Work, exchange: Exchange, fields: dict[str, str], secrets: list[str]
+    ) -> Outcome:
         endpoint = work.endpoint
         try:
             ending = await self._grpc.call(exchange, endpoint, fields, work.lease.claim.payload)
@@ -220,6 +221,7 @@ class Callbacks:
             return self._handed_back("cannot send", work.lease, str(error))
         if isinstance(ending, Trouble):
             return _outcome(work, exchange, ending)
+        ending = replace(ending, message=variables.hidden(secrets, ending.message))
         return verdicts.grpc_outcome(exchange, ending, verdicts.rules(endpoint.response_rules))
 
     def _handed_back(self, event: str, lease: Lease, reason: str) -> Release:
@@ -246,7 +248,10 @@ def request_fields(
         "accept": "*/*",
         "accept-encoding": "identity",
         "user-agent": _AGENT,
-        **{name.lower(): value for name, value in endpoint.headers.items()},
+        **{
+            name.lower(): variables.header(value, environment)
+            for name, value in endpoint.headers.items()
+        },
         **_trace(claim.headers or {}),
         "content-type": claim.content_type,
         # Without the quotes of the draft: receivers compare it with the keys that they have stored.

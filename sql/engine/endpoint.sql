@@ -73,7 +73,8 @@ request, or as the request of a unary gRPC call. If the endpoint exists, the cal
 - `url`: an http or https URL, or `grpc://` or `grpcs://host:port/package.Service/Method`. If an HTTP URL is a secret, as
   that of a chat is, give `env:NAME`: a variable of the runner whose name ends in `WEBHOOK_URL`
 - `timeout`: how long the whole exchange may take
-- `headers`: header fields, or gRPC metadata, to send along
+- `headers`: header fields, or gRPC metadata, to send along. For a secret value, give `env:NAME`: a variable of the runner whose
+  name ends in `WEBHOOK_TOKEN`
 - `secret`: `env:NAME`, the name of an environment variable of the runner. The variable holds a Standard Webhooks
   secret: `whsec_` and at least 24 bytes in base64.
 - `response_rules`: what a response status means, where you want to change the default. The first rule that matches
@@ -195,6 +196,14 @@ begin
       array['headers is not valid',
         'Give a flat object of strings without control characters, at most 16 KiB. Content-Type, Content-Length, Host, '
         'Idempotency-Key, webhook-* and rdq-* are set by the runner.']
+    -- A tag such as env:prod is text.
+    when exists (
+      select from jsonb_each_text(headers) as field (name, value)
+      where field.value collate "C" ~ '^([Bb]earer )?env:[a-z0-9]*[A-Z_][A-Za-z0-9_]*$|env:.*WEBHOOK_TOKEN'
+        and field.value collate "C" !~ '^env:[A-Za-z0-9_]*WEBHOOK_TOKEN$'
+    ) then
+      array['headers names a variable that a runner would not read',
+        'Give env:NAME as the whole value, with a name that ends in WEBHOOK_TOKEN. Put a word such as Bearer into the variable.']
     when is_grpc and exists (
       select from jsonb_each_text(headers) as field (name, value)
       where lower(field.name collate "C") !~ '^(?!grpc-|te$|.*-bin$)[a-z0-9_.-]+$' or strpos(field.value collate "C", E'\t') > 0

@@ -401,3 +401,11 @@ def test_a_proxy_s_504_is_ambiguous_whatever_the_rules(queue, start):
         attempt = first(queue, queue.send("OK"))
     assert kind(attempt) == ("grpc.UNAVAILABLE", "AMBIGUOUS")
     assert "status: 504" in str(attempt.detail)
+
+
+def test_metadata_comes_from_a_variable_and_its_echo_is_hidden(queue, start, service, monkeypatch):
+    monkeypatch.setenv("WEBHOOK_TOKEN", "Bearer wish")
+    queue.set_endpoint(service.url, headers={"authorization": "env:WEBHOOK_TOKEN"})
+    start()
+    assert first(queue, queue.send("UNAUTHENTICATED")).detail["body"] == "as you [hidden]"
+    assert service.metadata[0]["authorization"] == "Bearer wish"

@@ -1,0 +1,75 @@
+"""URLs and headers of endpoints that are secrets: ``env:NAME`` stands for one.
+
+The name ends in WEBHOOK_URL or WEBHOOK_TOKEN, so that whoever sets an endpoint cannot reach the
+rest of a runner's environment.
+"""
+
+import re
+from collections.abc import Mapping
+from typing import Final
+from urllib.parse import quote
+
+from rdq_runner.callbacks.signatures import SecretError
+from rdq_runner.callbacks.verdicts import Exchange
+from rdq_runner.database.rows import Endpoint
+
+_URL: Final = re.compile(r"https?://[^/?#@\s]+(?:[/?][^#\s]*)?")
+# Checked here too, because up to 0.4.0 the database took any text as a header.
+_HEADER: Final = re.compile(r"env:(\w*WEBHOOK_TOKEN)", re.ASCII)
+_WORD: Final = re.compile(r"[\w-]{12,}", re.ASCII)
+_SHORTEST: Final = 4
+
+
+def url(given: str, environment: Mapping[str, str]) -> str:
+    """Return the URL in the variable that ``env:NAME`` names; any other URL as it is.
+
+    :raises SecretError: if the variable does not exist, or contains no URL.
+    """
+    name = given.removeprefix("env:")
+    if name == given:
+        return given
+    if found := _URL.fullmatch(environment.get(name, "").strip()):
+        return found[0]
+    raise SecretError(f"the variable {name} does not contain an http or https URL")
+
+
+def header(given: str, environment: Mapping[str, str]) -> str:
+    """Return the value in the variable that ``env:NAME`` names; any other value as it is.
+
+    :raises SecretError: if the variable does not exist, or a header cannot have its value.
+    """
+    if not (named := _HEADER.fullmatch(given)):
+        return given
+    if found := re.fullmatch("[ -~]+", environment.get(named[1], "").strip()):
+        return found[0]
+    raise SecretError(f"the variable {named[1]} is not set, or is not one line of ASCII")
+
+
+def secrets(endpoint: Endpoint, environment: Mapping[str, str]) -> list[str]:
+    """Return what must not be stored if a response repeats it, the longest first.
+
+    :raises SecretError: as `url` and `header` do.
+    """
+    found = _WORD.findall(url(endpoint.url, environment)) if endpoint.url.startswith("env:") else []
+    for given in filter(_HEADER.fullmatch, endpoint.headers.values()):
+        value = header(given, environment)
+        found += _WORD.findall(value)
+        # The token after "Bearer" may be short. But to hide a digit would spoil Retry-After.
+        if len(token := value.split()[-1]) >= _SHORTEST:
+            found += [token, token.replace("/", r"\/"), quote(token), quote(token, safe="")]
+    return sorted(found, key=len, reverse=True)
+
+
+def hidden(secrets: list[str], text: str) -> str:
+    """Return the text without the secrets."""
+    for secret in secrets:
+        text = text.replace(secret, "[hidden]")
+    return text
+
+
+def hide(secrets: list[str], exchange: Exchange) -> None:
+    """Remove the secrets from a response."""
+    exchange.body = hidden(secrets, exchange.body.decode("latin-1")).encode("latin-1")
+    exchange.reason = hidden(secrets, exchange.reason)
+    for values in exchange.fields.values():
+        values[:] = [hidden(secrets, value) for value in values]
