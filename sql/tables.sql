@@ -12,6 +12,12 @@
 --   seq           the position of a task in its lane
 --   fingerprint   a hash that failures with the same cause share
 --   code_version  the version of the worker's code
+--
+-- Some tables are left out, because they are empty. They remain for calls that are under way during an upgrade, and upgrade/ moves what
+-- these write:
+--
+--   revisions up to 7    redrive_run, redrive_passed, fail_fast, redrive_round, redrive_repeat, purge_run, selection, selected
+--   revisions up to 12   incident, told_cause, recovery, recoverable, recovery_inbox
 
 
 -- Queues and their tasks
@@ -242,13 +248,14 @@ create index archived_by_time on rdq.archived (dead_at, task_id);
 -- The dedupe key of a task, for as long as the task is PENDING or IN_FLIGHT.
 create table rdq.dedupe (
   queue text collate "C" not null,
-  -- The SHA-256 of the key, which may itself be too long for an index. More bytes follow if the task has lent the key, or
-  -- holds it beside another task.
+  -- The SHA-256 of the key, which may itself be too long for an index. More bytes may follow: see engine/dedupe.sql.
   key_hash bytea not null,
   task_id uuid not null,
   primary key (queue, key_hash),
   unique (task_id)
 );
+-- The holders that an insert of the bare hash does not meet, for serializable submits.
+create index dedupe_with_suffix on rdq.dedupe (substr(key_hash, 1, 32)) where length(key_hash) > 32;
 
 -- The new idempotency key of a task whose payload a redrive has edited. Every other task has its id as that key.
 create table rdq.edited (
@@ -288,11 +295,12 @@ create table rdq.attempt (
   lane_id uuid,
   -- Set if recovery has added it, as a 'probe' or in a 'run', and it did not succeed. It then counts for no budget.
   extra text collate "C",
-  -- For a PERMANENT failure of a worker: whether it has that class only because of a 401, 403 or 404.
+  -- Whether a worker's failure is PERMANENT only because of a 401, 403 or 404; false for one that is AMBIGUOUS by its class or status.
+  -- Null where that is open, as for a 405, a redirect or an unclassified error.
   is_refusal boolean,
   -- The end of the wait that the failure has asked for.
   asked_until timestamptz,
-  -- Set only after a redrive, which gives a deadline that the task's row does not have.
+  -- A deadline that the task's row may not have: that of a redrive, or of recovery. Read it with rdq._deadline().
   life_deadline timestamptz,
   primary key (task_id, attempt_no),
   check (outcome in ('SUCCEEDED', 'FAILED', 'LEASE_EXPIRED', 'RELEASED')),
@@ -433,6 +441,21 @@ create table rdq.streak (
   pause interval,
   primary key (queue, runner, at)
 ) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+
+-- A part of the tick that has failed or was slow in a queue or a run, until it succeeds there.
+create table rdq.upkeep_fault (
+  part text collate "C" not null,
+  -- A queue, the id of a run, or '' for the whole part.
+  subject text collate "C" not null,
+  -- When the statement began. It is in the key, so that no tick waits for the row of another.
+  at timestamptz not null,
+  took interval not null,
+  code text collate "C" not null,
+  message text collate "C" not null,
+  -- False if the application may have written the message, which can then quote a payload.
+  may_log boolean not null,
+  primary key (part, subject, at)
+);
 
 -- A handler that is a URL, which runners call by HTTP or gRPC.
 create table rdq.endpoint (
@@ -746,7 +769,7 @@ create table rdq.event_target (
   check (setting in ('on_dead', 'on_event'))
 );
 
--- Events that a tick has yet to submit, or to decide about.
+-- Events that a tick has yet to submit.
 create table rdq.outbox (
   at timestamptz not null default clock_timestamp(),
   id uuid not null default gen_random_uuid(),
@@ -762,23 +785,117 @@ create table rdq.outbox (
 -- Whether such an event was sent already.
 create index outbox_by_key on rdq.outbox (key, sent) where key is not null;
 
--- A cause that has been announced and is not over, so that it is not announced again.
-create table rdq.incident (
-  seen_at timestamptz not null,
-  -- A task that had the cause at seen_at.
-  task_id uuid not null,
-  -- Whether it is one of many fingerprints that differ only by a name, and are shown as one cause.
-  is_folded boolean not null,
+-- A note of attempts or deaths that no tick has read yet. engine/outcomes.sql explains the columns.
+create table rdq.outcome (
   queue text collate "C" not null,
-  -- The event: cause_failing or new_cause.
+  at timestamptz not null,
+  id uuid not null default gen_random_uuid(),
   kind text collate "C" not null,
-  fingerprint text collate "C" not null,
-  -- Empty in the row that stands for the cause in any lane or none.
-  lane text collate "C" not null,
-  primary key (queue, kind, fingerprint, lane)
+  ticket_at timestamptz,
+  task_ids uuid[] not null,
+  lane_ids uuid[],
+  errors text[] collate "C",
+  primary key (queue, at, id)
 ) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
 
--- What a queue has announced or held back in the last hour, which limits its next announcements. causes/incident.sql lists
+-- Whoever writes the incidents of a queue locks its row. looked_at is the last success that a tick has looked at.
+create table rdq.incident_lock (
+  queue text collate "C" not null,
+  looked_at timestamptz not null default '-infinity',
+  primary key (queue)
+) with (fillfactor = 50);
+
+-- An incident: what is known of a fingerprint at a destination, which is a lane or else a handler. incidents/observe.sql writes it.
+create table rdq.incident_record (
+  incident_id uuid not null,
+  queue text collate "C" not null,
+  fingerprint text collate "C" not null,
+  destination uuid not null,
+  lane text collate "C",
+  handler text collate "C" not null,
+  error_type text collate "C",
+  message text collate "C",
+  -- Its folded cause, and the outage with which it is probed and announced. Both are found only for recover and on_event.
+  cause text collate "C" not null,
+  outage_id uuid,
+  blames_destination boolean,
+  -- When its first and last failed attempts began, and when the last ended, with its task.
+  began_at timestamptz not null,
+  failed_at timestamptz not null,
+  reported_at timestamptz not null,
+  task_id uuid,
+  died_at timestamptz,
+  -- The last 30 tasks that wait for a retry, and the last 20 code versions that have failed.
+  retrying uuid[] not null default '{}'::uuid[],
+  versions text[] collate "C" not null default '{}',
+  -- How many tasks have begun to fail since the last success of the handler there, and whether there ever was one.
+  streak integer not null default 0,
+  streak_since timestamptz not null default '-infinity',
+  had_worked boolean,
+  -- Its last failure that showed the destination to be down.
+  down_at timestamptz,
+  -- A success of a task that had it, one of any other task, and the last failure of a task that had it.
+  healed_at timestamptz,
+  healed_under text collate "C",
+  worked_at timestamptz,
+  worked_under text collate "C",
+  failed_again_at timestamptz,
+  -- The last new version that has run its tasks: how many, how many of these failed, and when the last did.
+  fix_version text collate "C",
+  fix_tried integer,
+  fix_failed integer,
+  fix_failed_at timestamptz,
+  fix_was_probed boolean,
+  -- The kinds of events that it has had since its end was last announced, and the time of the last.
+  announced text[] collate "C" not null default '{}',
+  announced_at timestamptz,
+  review_at timestamptz,
+  -- It is over, and waits for a message that it shares with other lanes.
+  is_resolving boolean not null default false,
+  resolved_at timestamptz,
+  -- How often in a row it has come back within an hour of its end.
+  relapses integer not null default 0,
+  expires_at timestamptz not null,
+  -- Null unless recovery has tasks of it. recovery/tick.sql explains the states.
+  state text collate "C",
+  stream_id uuid,
+  run_id uuid,
+  -- Its place in the line of its stream; -infinity after news. not_before is the end of a Retry-After.
+  probe_at timestamptz,
+  not_before timestamptz,
+  news_at timestamptz,
+  probes bigint not null default 0,
+  delivered bigint not null default 0,
+  given_up bigint not null default 0,
+  -- The tasks that have died anew, and the parked ones that followed their head.
+  lost bigint not null default 0,
+  unparked bigint not null default 0,
+  primary key (incident_id),
+  check (state in ('RESTING', 'PROBING', 'PROVEN', 'SENDING'))
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+-- The lanes in which a cause has yet to announce its end.
+create index incident_announced on rdq.incident_record (cause, queue, is_resolving) where announced_at is not null;
+-- The latest incidents of a folded cause.
+create index incident_by_cause on rdq.incident_record (cause, queue, reported_at);
+-- The latest incidents of a destination.
+create index incident_by_destination on rdq.incident_record (destination, reported_at);
+-- The incidents that may be old enough to delete.
+create index incident_by_expiry on rdq.incident_record (queue, expires_at);
+-- The lanes of a fingerprint.
+create index incident_by_fingerprint on rdq.incident_record (fingerprint, queue, reported_at);
+-- The incidents of a stream that began last.
+create index incident_by_start on rdq.incident_record (stream_id, began_at) where stream_id is not null;
+-- The incident whose turn it is to probe.
+create index incident_by_turn on rdq.incident_record (stream_id, state, probe_at) where stream_id is not null;
+-- Where a tick looks for successes.
+create index incident_failing on rdq.incident_record (queue, destination) where (worked_at > greatest(failed_at,
+    failed_again_at)) is not true;
+-- The recoveries that are under way, or have news.
+create index incident_recovering on rdq.incident_record (queue, state, probe_at) where state is not null;
+-- The announced incidents that have changed.
+create index incident_to_review on rdq.incident_record (queue, review_at) where review_at is not null;
+
+-- What a queue has announced or held back in the last hour, which limits its next announcements. incidents/notify.sql lists
 -- the actions.
 create table rdq.incident_log (
   at timestamptz not null default clock_timestamp(),
@@ -796,33 +913,6 @@ create table rdq.incident_log (
 -- How often one cause has come up.
 create index incident_log_by_cause on rdq.incident_log (fingerprint, queue, kind) where fingerprint is not null;
 
--- A cause in one lane, from its announcement until a week after its last failure. causes/ending.sql follows it to its end.
-create table rdq.told_cause (
-  queue text collate "C" not null,
-  fingerprint text collate "C" not null,
-  -- For tasks without a lane, the id that stands for the whole queue.
-  lane_id uuid not null,
-  lane text collate "C",
-  -- The fingerprint, or the name under which it is folded.
-  cause text collate "C" not null,
-  handler text collate "C" not null,
-  error_type text collate "C",
-  message text collate "C",
-  -- The task that was last seen to fail of it, at failed_at.
-  task_id uuid not null,
-  began_at timestamptz not null default clock_timestamp(),
-  -- When the last message about the cause was sent.
-  told_at timestamptz not null default clock_timestamp(),
-  failed_at timestamptz not null,
-  -- When it was last judged, and the time of the success that showed it to be over.
-  checked_at timestamptz not null default '-infinity',
-  works_at timestamptz,
-  -- When its end was announced, and how often in a row it came back within an hour of that.
-  ended_at timestamptz,
-  relapses integer not null default 0,
-  primary key (queue, fingerprint, lane_id)
-) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
-
 
 -- Recovery
 -- ========
@@ -832,12 +922,12 @@ create table rdq.recovery_queue (
   queue text collate "C" not null,
   -- When the setting was made.
   since timestamptz not null,
-  -- When the next probe may start, and how many more may at once because others have succeeded.
+  -- Unused, as is walked_to.
   next_probe_at timestamptz not null default '-infinity',
+  -- How many more probes may be out at once, because others have succeeded.
   spare_probes integer not null default 0,
-  -- The due time at which the search for failing tasks goes on.
   walked_to timestamptz not null default '-infinity',
-  -- When a tick last looked for successes.
+  -- The last step of recovery, by which it notices that the clock was set back.
   looked_at timestamptz not null default '-infinity',
   -- The last hundred code versions, and when the latest was first seen.
   versions text[] collate "C" not null default '{}',
@@ -845,108 +935,78 @@ create table rdq.recovery_queue (
   primary key (queue)
 ) with (fillfactor = 50, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
 
--- A cause that has a recovery in some lane, or that a person has stopped.
+-- A dead letter or failing task that recovery follows.
+create table rdq.recovery_task (
+  task_id uuid not null,
+  incident_id uuid not null,
+  queue text collate "C" not null,
+  -- When it died or failed. "within" counts from then.
+  since timestamptz not null,
+  life integer not null,
+  -- The end of its last failed attempt, extra or not.
+  failed_at timestamptz not null,
+  -- When it may go: -infinity if it was never tried, and null for a refusal that does not count yet.
+  due_at timestamptz,
+  last_try_at timestamptz not null,
+  -- Its delay, in multiples of "every".
+  backoff integer not null,
+  -- How often it may still go early, and still fail of an unclassified error.
+  news_left integer not null,
+  tries_left integer not null,
+  -- Draws among those that were never tried, so that the letters of one partner do not take all probes.
+  lot integer not null,
+  primary key (task_id)
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+-- The tasks that are too old.
+create index recovery_task_by_age on rdq.recovery_task (queue, since);
+-- The tasks of an incident in the order in which they are tried.
+create index recovery_task_by_turn on rdq.recovery_task (incident_id, due_at, lot);
+
+-- The incidents that take turns with their probes: see recovery/stream.sql.
+create table rdq.probe_stream (
+  stream_id uuid not null,
+  queue text collate "C" not null,
+  paused_until timestamptz not null,
+  -- When a tick looks at it.
+  probe_at timestamptz not null,
+  -- Its failed probes since the last success.
+  failures bigint not null default 0,
+  primary key (stream_id)
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+-- The streams that are due.
+create index probe_stream_by_time on rdq.probe_stream (queue, probe_at);
+
+-- A task with a dedupe key that has ended in a queue that recovers. It supersedes older letters, and is kept for "within".
+create table rdq.key_end (
+  queue text collate "C" not null,
+  at timestamptz not null,
+  id uuid not null default gen_random_uuid(),
+  -- The first eight bytes.
+  key_hash bytea not null,
+  created_at timestamptz not null,
+  primary key (queue, at, id)
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+-- Whether a newer task of a key has ended.
+create index key_end_by_key on rdq.key_end (key_hash, created_at);
+
+-- A fingerprint whose recovery a person has stopped.
 create table rdq.recovery_cause (
   queue text collate "C" not null,
   fingerprint text collate "C" not null,
-  -- When a tick looks at its lanes. Null if none of them rests.
+  -- Unused, as are the next three.
   probe_at timestamptz,
-  -- Its probes since the last success, up to 25, and from then on the end of its rest as a whole.
   probes integer not null default 0,
   rests_until timestamptz,
-  -- When a new code version or a person last gave it a probe.
   lifted_at timestamptz not null default clock_timestamp(),
   stopped_at timestamptz,
   stopped_by text collate "C",
   stop_reason text collate "C",
   primary key (queue, fingerprint)
 ) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
--- The causes that have had no probe for the newest code version.
+-- Unused.
 create index recovery_cause_by_lift on rdq.recovery_cause (queue, lifted_at) where probe_at is not null;
--- The causes whose probe is due.
+-- Unused.
 create index recovery_cause_by_time on rdq.recovery_cause (queue, probe_at) where probe_at is not null;
-
--- The recovery of one cause in one lane. recovery/tick.sql explains the states.
-create table rdq.recovery (
-  -- A hash of destination and fingerprint.
-  recovery_id uuid not null,
-  -- The lane_id, or for tasks without a lane a hash of queue and handler.
-  destination uuid not null,
-  queue text collate "C" not null,
-  fingerprint text collate "C" not null,
-  handler text collate "C" not null,
-  error_type text collate "C",
-  lane_id uuid,
-  lane text collate "C",
-  state text collate "C" not null default 'RESTING',
-  -- The run that sends its tasks.
-  run_id uuid,
-  began_at timestamptz not null default clock_timestamp(),
-  -- The end of its rest, and of the longest Retry-After.
-  probe_at timestamptz not null,
-  not_before timestamptz not null default '-infinity',
-  -- Its rests since a probe last succeeded.
-  rests integer not null default 0,
-  -- When its last probe failed, or at first one of its tasks.
-  failed_at timestamptz not null,
-  -- The last refusal of a streak that has reached five.
-  refused_at timestamptz,
-  -- Whether nothing had succeeded in its lane between its last two failures, and when a success last cut a rest short.
-  is_down boolean not null default true,
-  lifted_at timestamptz not null default '-infinity',
-  probes bigint not null default 0,
-  -- The tasks that it has sent and that have not come back; those that have died anew; and the letters that it has left alone.
-  sent bigint not null default 0,
-  lost bigint not null default 0,
-  given_up bigint not null default 0,
-  unparked bigint not null default 0,
-  -- The value of sent when the chat was last told.
-  told bigint not null default 0,
-  has_told_giving_up boolean not null default false,
-  -- Whether it has had dead letters, and not only failing tasks.
-  has_letters boolean not null default false,
-  primary key (recovery_id),
-  check (state in ('RESTING', 'PROBING', 'PROVEN', 'SENDING'))
-) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
--- The recoveries whose outcome a tick has to read.
-create index recovery_active on rdq.recovery (queue, state) where state <> 'RESTING';
--- The lane of a cause whose turn it is.
-create index recovery_by_cause on rdq.recovery (queue, fingerprint, state, probe_at);
--- The recoveries of one lane, and its streak of refusals.
-create index recovery_by_destination on rdq.recovery (destination, refused_at);
--- The recoveries for which a success in their lane would be news.
-create index recovery_down on rdq.recovery (destination, failed_at) where is_down and state = 'RESTING';
-
--- A dead letter or failing task that a recovery follows. It has no row while it is out.
-create table rdq.recoverable (
-  task_id uuid not null,
-  -- For a refusal whose streak is still short, the id of its destination.
-  recovery_id uuid not null,
-  queue text collate "C" not null,
-  -- When it died or failed. "within" counts from then.
-  since timestamptz not null,
-  -- Its last extra attempt, and its last probe.
-  tried_at timestamptz not null default '-infinity',
-  probed_at timestamptz not null default '-infinity',
-  -- Draws among those that were never tried, so that the letters of one partner do not take all probes.
-  lot integer not null default floor(random() * 2147483647),
-  primary key (task_id)
-) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
--- The tasks that are too old.
-create index recoverable_by_age on rdq.recoverable (queue, since);
--- The tasks of a recovery in the order in which it tries them.
-create index recoverable_in_turn on rdq.recoverable (recovery_id, tried_at, lot);
-
--- A note to the tick: a task of a queue that recovers has died, or has come back from an extra attempt.
-create table rdq.recovery_inbox (
-  queue text collate "C" not null,
-  at timestamptz not null,
-  task_id uuid not null,
-  has_died boolean not null,
-  -- The recovery that had sent it, if any.
-  recovery_id uuid,
-  primary key (queue, at, task_id)
-) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
 
 
 -- Dead letters of brokers
@@ -1113,129 +1173,3 @@ create index audit_by_redrive on rdq.audit (redrive_id, at, id) where redrive_id
 create index audit_by_task on rdq.audit (task_id, at, id) where task_id is not null;
 -- Pages through all entries.
 create index audit_by_time on rdq.audit (at);
-
-
--- Runs of revisions up to 7
--- =========================
---
--- These tables are empty. They remain for calls that are under way during an upgrade; upgrade/adopt.sql moves what these write.
-
--- A redrive.
-create table rdq.redrive_run (
-  redrive_id uuid not null,
-  state text collate "C" not null,
-  state_reason text,
-  phase text collate "C" not null,
-  filter jsonb not null,
-  queues text[] collate "C",
-  per_second double precision,
-  canary integer not null,
-  halt_at double precision,
-  halt_min integer not null,
-  reason text,
-  actor text not null,
-  began_at timestamptz not null,
-  finished_at timestamptz,
-  settled_at timestamptz,
-  matched bigint not null,
-  sent bigint not null,
-  succeeded bigint not null,
-  died bigint not null,
-  key_held bigint not null,
-  no_longer_dead bigint not null,
-  succeeded_before bigint not null,
-  died_before bigint not null,
-  next_due_at timestamptz not null,
-  cursor_at timestamptz not null,
-  cursor_id uuid not null,
-  to_queue text collate "C",
-  to_handler text collate "C",
-  to_handler_version text collate "C",
-  cancelled bigint not null default 0,
-  no_span bigint not null default 0,
-  out_of_order boolean not null default false,
-  request_hash bytea,
-  primary key (redrive_id),
-  check (state in ('RUNNING', 'PAUSED', 'HALTED', 'DONE', 'CANCELLED')),
-  check (phase in ('CANARY', 'REST')),
-  check (per_second > 0),
-  check (canary >= 0),
-  check (halt_at > 0 and halt_at <= 1),
-  check (halt_min >= 1)
-);
--- Unused.
-create unique index redrive_run_by_request on rdq.redrive_run (request_hash) where request_hash is not null;
--- Unused.
-create index redrive_run_by_time on rdq.redrive_run (began_at, redrive_id);
--- Unused.
-create index redrive_run_open on rdq.redrive_run (began_at) where settled_at is null;
-
--- Its dead letters that were locked.
-create table rdq.redrive_passed (
-  redrive_id uuid not null,
-  task_id uuid not null,
-  primary key (redrive_id, task_id)
-);
-
--- Its option fail_fast.
-create table rdq.fail_fast (
-  redrive_id uuid not null,
-  tried_at timestamptz not null,
-  sent_before bigint not null default 0,
-  primary key (redrive_id)
-);
-
--- Its slow start.
-create table rdq.redrive_round (
-  redrive_id uuid not null,
-  growth integer,
-  in_order boolean not null default false,
-  began_at timestamptz not null default '-infinity',
-  sent_before bigint not null default 0,
-  cancelled_before bigint not null default 0,
-  repeated bigint not null default 0,
-  primary key (redrive_id)
-);
-
--- The tasks that its resume took along.
-create table rdq.redrive_repeat (
-  redrive_id uuid not null,
-  failed_at timestamptz not null,
-  task_id uuid not null,
-  primary key (redrive_id, failed_at, task_id)
-);
-
--- A purge.
-create table rdq.purge_run (
-  purge_id uuid not null,
-  state text collate "C" not null,
-  filter jsonb not null,
-  queues text[] collate "C",
-  matched bigint not null,
-  purged bigint not null default 0,
-  reason text,
-  actor text not null,
-  began_at timestamptz not null,
-  finished_at timestamptz,
-  cursor_at timestamptz not null default '-infinity',
-  primary key (purge_id),
-  check (state in ('RUNNING', 'DONE', 'CANCELLED'))
-);
--- Unused.
-create index purge_run_open on rdq.purge_run (began_at) where state = 'RUNNING';
-
--- The patch of a redrive or purge that had a list of tasks.
-create table rdq.selection (
-  selection_id uuid not null,
-  patch jsonb,
-  primary key (selection_id)
-);
-
--- That list.
-create table rdq.selected (
-  selection_id uuid not null,
-  dead_at timestamptz not null,
-  task_id uuid not null,
-  payload bytea,
-  primary key (selection_id, dead_at, task_id)
-);

@@ -7,7 +7,8 @@
 - no tabs, no blanks at the end of a line
 - a backslash is only in E'…': in other strings a setting of the session decides what it means
 - outside of comments all is ASCII: what is raised reaches clients of every encoding
-- calls point downwards in the layers of tools/sql_layers.py
+- calls and uses of tables point downwards in the layers of tools/sql_layers.py
+- a private name is in one folder only
 """
 
 import re

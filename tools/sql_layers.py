@@ -1,10 +1,11 @@
-"""Holds sql/ to its layers: a function or view uses only those of its own layer and of lower ones.
+"""Holds sql/ to its layers: a function or view uses nothing of a higher layer, not even a table.
 
 It reads names, not plans. A name in a string is no use, and of overloads the lowest counts.
+A private name belongs to one folder, so that it means one thing.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Set
 from dataclasses import dataclass
 from typing import Final
 
@@ -16,10 +17,12 @@ LAYERS: Final = (
     ("engine/", "lanes/"),
     ("letters/",),
     ("causes/",),
+    ("incidents/",),
     ("brokers/",),
     ("actions/",),
     ("recovery/",),
-    ("upkeep/", "upgrade/adopt.sql"),
+    ("upkeep/", "upgrade/adopt"),
+    ("admin/",),
     ("watch/",),
     ("erasure/",),
     ("cluster/",),
@@ -27,15 +30,51 @@ LAYERS: Final = (
 )
 """The lowest comes first. The other files of sql/ only install these."""
 
-_NEWS: Final = "A burial announces a new cause in its own transaction, and has to fold it for that."
+TABLES: Final = {
+    "base/": "queue task attempt stack loose_stack access token token_use ended_session audit",
+    "engine/": "queue_setting due lease dead archived dedupe edited tally claim_request "
+    "low_water spared runner streak endpoint redriven death_count event_target outbox "
+    "outcome key_end",
+    "lanes/": "lane turn gate stopping",
+    # An envelope carries the origin, a filter can name a run, and brokers correct a run's counts.
+    "letters/": "origin run",
+    "causes/": "cause_note",
+    "incidents/": "incident_record incident_lock incident_log",
+    "brokers/": "source trip retraction",
+    # Recovery sends through runs, and the verbs end it, so actions/recover.sql shares its tables.
+    "actions/": "batch run_edit recovery_queue recovery_cause recovery_task",
+    "recovery/": "probe_stream",
+    "upkeep/": "upkeep_fault",
+    # Retired tables, from which an upgrade takes the rows.
+    "upgrade/adopt.sql": "redrive_run redrive_passed fail_fast redrive_round redrive_repeat "
+    "purge_run selection selected incident told_cause recovery recoverable recovery_inbox",
+    "watch/": "queue_count",
+}
+"""The lowest layer that may use each table, or its row type."""
+
 _NAMES: Final = "A filter can name a cause, and causes are found with filters."
+_INTAKE: Final = "A queue whose tasks go back to a broker is served by its intake, not by workers."
+_DESTINATION: Final = "A released column of this view says where a broker's letter is sent."
+_KEEPS_TRYING: Final = "A message about an incident says whether recovery keeps trying."
 EXCEPTIONS: Final = {
-    ("_tell_deaths", "_logged"): _NEWS,
-    ("_tell_deaths", "_review_deaths"): _NEWS,
     ("_read_cause", "_cause_members"): _NAMES,
     ("_read_cause", "_cause_names"): _NAMES,
+    ("_chosen_queues", "source"): _INTAKE,
+    ("_returns", "source"): _INTAKE,
+    ("next_due_at", "source"): _INTAKE,
+    ("policies", "source"): _INTAKE,
+    ("tasks", "source"): _DESTINATION,
+    ("tasks", "trip"): _DESTINATION,
+    ("cause_standing", "_left_out_in_words"): _KEEPS_TRYING,
+    ("_notify_start", "recovery_task"): _KEEPS_TRYING,
+    ("_notify_state", "recovery_task"): _KEEPS_TRYING,
+    ("_recovery_is_stopped", "recovery_cause"): _KEEPS_TRYING,
+    ("_noted_tasks", "recovery_task"): "A flood is thinned, but not of what recovery follows.",
+    ("known_redrive", "run"): "A server asks each node whether a request has started a run there.",
+    ("_scheduled_ahead", "run"): "Only the run knows when it scheduled a task that it has sent.",
+    ("_redriving_until", "run"): "A strict lane must know whether a run may yet send its letters.",
 }
-"""The uses that may point upwards, as (user, used), each with its reason."""
+"""The uses that may point upwards, as (user, used), each with its reason. None may write."""
 
 _INSTALLERS: Final = ("upgrade/", "install.sql", "tables.sql")
 _RETIRED_WORD: Final = "canary"
@@ -45,7 +84,7 @@ _WITH_RELEASED_COLUMNS: Final = ("tables.sql", "upgrade/adopt.sql")
 
 @dataclass(frozen=True)
 class _Name:
-    """A function and a view may have the same name."""
+    """A function may have the name of a view or table."""
 
     name: str
     is_function: bool
@@ -58,6 +97,7 @@ class _Definition:
     layer: int
     uses: Mapping[_Name, int]
     """The first line of each use."""
+    writes: Set[str]
 
 
 def problems(
@@ -67,21 +107,48 @@ def problems(
     definitions: list[_Definition] = []
     for file, text in texts.items():
         yield from _retired_words(file, text)
-        layer = next((n for n, paths in enumerate(LAYERS) if file.startswith(paths)), None)
-        if layer is not None:
+        if (layer := _layer(file)) is not None:
             definitions += _definitions(file, layer, text)
         elif not file.startswith(_INSTALLERS):
             yield f"{file}:1: is in no layer"
+    tables = {table: home for home, names in TABLES.items() for table in names.split()}
+    for number, line in enumerate(texts.get("tables.sql", "").splitlines(), 1):
+        created = re.match(r"create (?:unlogged )?table rdq\.(\w+)", line)
+        if created and created[1] not in tables:
+            yield f"tables.sql:{number}: {created[1]} is in no layer"
+    for table, home in tables.items():
+        name = _Name(table, is_function=False)
+        definitions.append(_Definition(name, home, _layer(home) or 0, {}, set()))
+    yield from _upward_uses(definitions, exceptions)
+    yield from _repeated_names(definitions)
+
+
+def _layer(file: str) -> int | None:
+    return next((n for n, paths in enumerate(LAYERS) if file.startswith(paths)), None)
+
+
+def _upward_uses(
+    definitions: list[_Definition], exceptions: Mapping[tuple[str, str], str]
+) -> Iterator[str]:
     homes = {each.name: each for each in sorted(definitions, key=lambda each: -each.layer)}
     unused = set(exceptions)
     for user in definitions:
         for name, line in user.uses.items():
             if (home := homes.get(name)) and home.layer > user.layer:
                 unused.discard(pair := (user.name.name, name.name))
-                if pair not in exceptions or home.file.startswith("compat/"):
-                    yield f"{user.file}:{line}: {pair[0]} uses {pair[1]} of {home.file}, above it"
+                verb = "writes" if name.name in user.writes else "uses"
+                if pair not in exceptions or verb == "writes" or home.file.startswith("compat/"):
+                    yield f"{user.file}:{line}: {pair[0]} {verb} {pair[1]} of {home.file}, above it"
     for user_name, used in sorted(unused):
         yield f"sql_layers.py:1: {user_name} needs no exception for {used}"
+
+
+def _repeated_names(definitions: list[_Definition]) -> Iterator[str]:
+    files: dict[str, str] = {}
+    for each in definitions:
+        first = files.setdefault(name := each.name.name, each.file)
+        if name.startswith("_") and first.split("/")[0] != each.file.split("/")[0]:
+            yield f"{each.file}:{each.uses[each.name]}: {name} is also a name in {first}"
 
 
 def _retired_words(file: str, text: str) -> Iterator[str]:
@@ -102,18 +169,21 @@ def _definitions(file: str, layer: int, text: str) -> Iterator[_Definition]:
             continue
         start = raw.stmt_location or 0
         source = text[start : start + raw.stmt_len if raw.stmt_len else None]
-        yield _Definition(name, file, layer, _uses(source, text.count("\n", 0, start) + 1))
+        yield _Definition(name, file, layer, *_uses(source, text.count("\n", 0, start) + 1))
 
 
-def _uses(source: str, first_line: int) -> dict[_Name, int]:
+def _uses(source: str, first_line: int) -> tuple[dict[_Name, int], set[str]]:
     # Without its dollar quotes, a body is scanned like the rest.
     source = re.sub(r"^(?:as )?\$\$|\$\$$", " ", source, flags=re.MULTILINE)
     tokens = scan(source)
     words = [source[token.start : token.end + 1] for token in tokens] + [""] * 3
     uses: dict[_Name, int] = {}
+    writes: set[str] = set()
     for place, token in enumerate(tokens):
         if words[place : place + 2] == ["rdq", "."]:
             is_call = words[place + 3] == "(" and words[place - 1] != "into"
             line = first_line + source.count("\n", 0, token.start)
             uses.setdefault(_Name(words[place + 2], is_call), line)
-    return uses
+            if words[place - 1] in ("into", "update", "truncate") or words[place - 2] == "delete":
+                writes.add(words[place + 2])
+    return uses, writes

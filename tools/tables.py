@@ -78,6 +78,12 @@ def comments(text: str) -> dict[str, str]:
     return found
 
 
+def retired(text: str) -> set[str]:
+    """Return the tables that the file only names, because they are empty."""
+    lines = re.findall(r"^--   revisions up to \d+ +(.*)", text, flags=re.MULTILINE)
+    return {f"rdq.{name}" for line in lines for name in line.split(", ")}
+
+
 def uncommented(text: str) -> list[str]:
     """Return the tables and indexes that have no comment right above them."""
     return [
@@ -93,7 +99,7 @@ def tables(dsn: str, text: str) -> str:
     with psycopg.connect(dsn) as db:
         db.execute("set local search_path = pg_catalog; set local intervalstyle = postgres")
         options = {f"rdq.{name}": given for name, given in db.execute(TABLES)}
-        names = [name for name in above | options if name in options]
+        names = [name for name in above | options if name in options.keys() - retired(text)]
         return "".join(part for name in names for part in _table(db, name, options[name], above))
 
 

@@ -96,11 +96,7 @@ declare
   listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
-  if (key in ('error_type', 'handler', 'code_version', 'lane', 'runner')) is not true then
-    raise sqlstate 'RD002' using
-      message = format('group_by is unknown: %s', coalesce(left(group_by, 60), 'null')),
-      hint = 'Give error_type, handler, code_version, lane or runner.';
-  end if;
+  perform rdq._check_choice('group_by', group_by, '{error_type,handler,code_version,lane,runner}');
   return query
   with counted as materialized (
     select

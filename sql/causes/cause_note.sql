@@ -127,11 +127,8 @@ create or replace function rdq._check_note(state text, ticket_url text, note tex
 language plpgsql immutable
 as $$
 begin
-  if state not in ('OPEN', 'ACKNOWLEDGED', 'RESOLVED') then
-    raise sqlstate 'RD002' using
-      message = format('state is unknown: %s', left(state, 60)),
-      hint = 'Give OPEN, ACKNOWLEDGED or RESOLVED.';
-  elsif resolved_in is not null and state <> 'RESOLVED' then
+  perform rdq._check_choice('state', coalesce(state, 'OPEN'), '{OPEN,ACKNOWLEDGED,RESOLVED}');
+  if resolved_in is not null and state <> 'RESOLVED' then
     raise sqlstate 'RD002' using
       message = format('resolved_in is given, but state is %s', state),
       hint = 'Only a resolved cause has a version with the fix. Leave out one of the two.';

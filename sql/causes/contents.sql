@@ -199,7 +199,7 @@ begin
     from (
       select case when count(*) = 1 then min(f.form) else m.form end as form, min(f.example) as example, sum(f.count) as count
       from unnest(forms, examples, counts) f (form, example, count)
-      cross join lateral (select case when k.kept >= 0.5 then k.form else f.form end from rdq._masked(f.form, frequent) k) m (form)
+      cross join lateral (select case when k.kept >= 0.5 then k.form else f.form end from rdq._message_pattern(f.form, frequent) k) m (form)
       group by m.form
     ) f;
   end loop;
@@ -254,7 +254,7 @@ $$;
 comment on function rdq._frequent_words(text[], double precision[], double precision) is
 'Returns the words that occur at least so often in some messages, each with its count. A message without a count occurs once.';
 
-create or replace function rdq._masked(message text, frequent jsonb) returns table (form text, kept numeric)
+create or replace function rdq._message_pattern(message text, frequent jsonb) returns table (form text, kept numeric)
 language sql immutable
 -- Inlined.
 as $$
@@ -262,7 +262,7 @@ as $$
   from unnest(rdq._words(message)) w (word)
 $$;
 
-comment on function rdq._masked(text, jsonb) is
+comment on function rdq._message_pattern(text, jsonb) is
 'Returns a message with <*> for each word that is not frequent, and the share of its words that are kept.';
 
 create or replace function rdq._pattern(form text) returns text

@@ -71,7 +71,7 @@ begin
         having count(*) >= 5
       ) c
       cross join lateral (select rdq._frequent_words(c.messages, null, cardinality(c.messages)) offset 0) w (shared)
-      cross join lateral rdq._masked(c.messages[1], w.shared) p
+      cross join lateral rdq._message_pattern(c.messages[1], w.shared) p
     );
   end loop;
   select jsonb_object_agg(m.member, c.cause - 'members') into causes

@@ -102,7 +102,7 @@ $$;
 
 comment on function rdq._documents(uuid[]) is 'Returns the documents of the first tasks: 2 MiB of them, but at least twenty.';
 
-create or replace function rdq._facts(document jsonb) returns table (field text, parent text, type text, value text)
+create or replace function rdq._field_values(document jsonb) returns table (field text, parent text, type text, value text)
 language sql immutable
 as $$
   with recursive node (field, parent, content, depth) as (
@@ -130,7 +130,7 @@ as $$
   ) f (type, value)
 $$;
 
-comment on function rdq._facts(jsonb) is
+comment on function rdq._field_values(jsonb) is
 'Returns for each field of a document that it is there (with a null value), its type, and its value. A redacted one is only there.';
 
 create or replace function rdq._standing_out(here jsonb[], usual jsonb[])
@@ -143,7 +143,7 @@ as $$
   with counted as materialized (
     select f.field, f.parent, f.type, f.value, count(*) filter (where d.is_here) as n, count(*) filter (where not d.is_here) as m
     from (select true, unnest(here) union all select false, unnest(usual)) d (is_here, document)
-    cross join lateral rdq._facts(d.document) f
+    cross join lateral rdq._field_values(d.document) f
     group by 1, 2, 3, 4
     having count(*) >= 3
   ),

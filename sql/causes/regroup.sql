@@ -5,7 +5,6 @@
 --   trends               the counts of these deaths move along, so the sums of a queue stay the same
 --   notes                the new cause gets a copy, unless it has a note; the old note stays. A note whose dead letters
 --                        were all gone is found when its cause has come back, by the rule of 0.2.0.
---   redrives and purges  one that selects by fingerprint would take other tasks than it showed, so it must end first
 --
 -- It waits for no ticket and no count: what another transaction has locked stays as it is.
 
@@ -47,7 +46,6 @@ begin
       'notes', notes
     ))
     from (select l.fingerprint, l.new, count(*) as size from unnest(fingerprints, letters) as l (new) group by 1, 2) m;
-    -- Last, so that it also sees a run without preconditions, which has started meanwhile.
   end if;
   return next;
 exception when lock_not_available then
@@ -174,7 +172,7 @@ comment on function rdq._cause_today(rdq.dead) is
 
 create or replace function rdq._needs_regroup(queue text) returns boolean
 language sql stable
--- Runs with the settings of _doctor_ended(), and reads dead_by_queue from both ends as that does.
+-- Runs with the settings of _doctor_ended(), and reads dead_by_queue from both ends.
 as $$
   select exists (
     select

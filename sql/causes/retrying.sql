@@ -325,7 +325,7 @@ begin
     ),
     n.finished_at, n.due_at, h.held_by, n.weight, n.is_sample
   from named n
-  cross join lateral rdq._held_by(n.queue, n.lane_id) h (held_by)
+  cross join lateral rdq._hold_reason(n.queue, n.lane_id) h (held_by)
   where starts_with(n.fingerprint collate "C", coalesce(filter ->> 'fingerprint', ''))
     and (not filter ? 'fingerprints' or n.fingerprint = any (
       (select rdq._selected_fingerprints(filter, array_agg(n.fingerprint), array_agg(n.task_id)) from named n)::text[]
@@ -337,18 +337,18 @@ comment on function rdq._retrying(jsonb) is
 'Returns the retrying tasks that match a filter in the queues that the caller may see, or a sample of about 1,000.
 is_sample says that tasks which may have the same cause were left out.';
 
-create or replace function rdq._held_by(queue text, lane_id uuid) returns setof text
+create or replace function rdq._hold_reason(queue text, lane_id uuid) returns setof text
 language sql stable
 -- Inlined into its callers.
 as $$
   select case
-    when (select q.paused_at from rdq.queue q where q.queue = _held_by.queue) is not null then 'queue_paused'
-    when (select l.paused_until from rdq.lane l where l.lane_id = _held_by.lane_id) > clock_timestamp() then 'paused'
-    when (select g.open_until from rdq.gate g where g.lane_id = _held_by.lane_id) > clock_timestamp() then 'breaker'
+    when (select q.paused_at from rdq.queue q where q.queue = _hold_reason.queue) is not null then 'queue_paused'
+    when (select l.paused_until from rdq.lane l where l.lane_id = _hold_reason.lane_id) > clock_timestamp() then 'paused'
+    when (select g.open_until from rdq.gate g where g.lane_id = _hold_reason.lane_id) > clock_timestamp() then 'breaker'
   end
 $$;
 
-comment on function rdq._held_by(text, uuid) is
+comment on function rdq._hold_reason(text, uuid) is
 'Returns one row: the pause or open breaker that stops a task even when it is due, or null. Limits only slow it down.';
 
 create or replace function rdq._count_holds(holds text[], weights double precision[] default null) returns jsonb
@@ -363,4 +363,4 @@ return (
   ) c
 );
 
-comment on function rdq._count_holds(text[], double precision[]) is 'Counts the results of _held_by(), such as {"breaker": 3}.';
+comment on function rdq._count_holds(text[], double precision[]) is 'Counts the results of _hold_reason(), such as {"breaker": 3}.';

@@ -7,10 +7,7 @@
 create or replace function rdq._sample_tickets(queues text[], lane text, most integer)
 returns table (task_id uuid, queue text, lane_id uuid, due_at timestamptz, life integer, weight double precision)
 language plpgsql stable
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of its callers.
 as $$
 begin
   return query
@@ -69,7 +66,7 @@ begin
   -- No index knows has_history. TABLESAMPLE passes over a million rows in a twentieth of the time that reading them takes.
   select least(most / (count(*) + 1.0), 100) into percent from rdq._some_tickets(queue, only_lane, 1);
   -- It could miss a small lane, or a few retries beside a backlog. So these are read whole, from the indexes.
-  lanes := coalesce(lanes, null::uuid || rdq._waiting_lanes(queue, most => 100));
+  lanes := coalesce(lanes, null::uuid || rdq._lanes_with('waiting', queue, most => 100));
   return query
   with small as materialized (
     select f.tickets

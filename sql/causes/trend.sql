@@ -33,13 +33,54 @@ create or replace function rdq.dead_letter_trends(
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
 set timezone = 'UTC'
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
 as $$
-  select t.*
-  from rdq._trend_buckets(since, until, bucket) b
-  cross join lateral rdq._dead_letter_trends(
-    rdq._redrivable(rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, null, null))),
-    rdq._pasted_fingerprints(fingerprints) collate "C", b.since_at, b.buckets, bucket, group_by collate "C", max_rows
-  ) t
+  select
+    rdq._check_count('max_rows', max_rows), rdq._check_fingerprints(rdq._pasted_fingerprints(fingerprints) collate "C"),
+    rdq._check_choice('group_by', group_by, '{fingerprint,queue,code_version}');
+
+  with span as materialized (
+    select s.* from rdq._trend_buckets(since, until, bucket) s
+  ),
+  point as (
+    select
+      case group_by collate "C" when 'queue' then c.queue when 'code_version' then c.code_version else c.fingerprint end as name,
+      date_bin(bucket, c.last_at, s.since_at) as at, sum(c.deaths)::bigint as deaths,
+      min(c.first_at) as first_at, max(c.last_at) as last_at,
+      bool_or(case
+        when rdq._is_growing(c.last_at) and c.reason <> 'CANCELLED' then rdq._is_growing(rdq._last_still_dead(c.queue, c.fingerprint))
+      end) is true as growing,
+      min(c.handler) filter (where group_by collate "C" = 'fingerprint') as handler,
+      min(c.error_type) filter (where group_by collate "C" = 'fingerprint') as error_type
+    from span s
+    cross join lateral rdq._death_counts(
+      rdq._redrivable(rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, null, null))),
+      rdq._pasted_fingerprints(fingerprints) collate "C", s.since_at, s.since_at + s.buckets * bucket
+    ) c
+    group by 1, 2
+  ),
+  line as (
+    select
+      p.name, min(p.handler) as handler, min(p.error_type) as error_type, sum(p.deaths)::bigint as total,
+      min(p.first_at) as first_at, max(p.last_at) as last_at, bool_or(p.growing) as growing,
+      array_agg(p.at) as times, array_agg(p.deaths) as deaths, count(*) over () > max_rows as cut
+    from point p
+    group by p.name
+    order by 7 desc, 4 desc, 1
+    limit max_rows
+  )
+  select
+    l.name, l.handler, l.error_type, l.total, l.first_at, l.last_at, l.growing, s.since_at,
+    array(
+      select coalesce(l.deaths[array_position(l.times, s.since_at + b.place * bucket)], 0)
+      from generate_series(0, s.buckets - 1) b (place)
+    ),
+    l.cut
+  from line l
+  cross join span s
+  order by l.growing desc, l.total desc, l.name;
 $$;
 
 comment on function rdq.dead_letter_trends(
@@ -95,77 +136,6 @@ $$;
 
 comment on function rdq._trend_buckets(timestamptz, timestamptz, interval) is
 'Returns when the first bucket of a time range starts, and how many it has. Refuses (RD002) too short and too many ones.';
-
-create or replace function rdq._dead_letter_trends(
-  filter jsonb,
-  fingerprints text[],
-  since_at timestamptz,
-  buckets integer,
-  bucket interval,
-  group_by text,
-  max_rows integer
-) returns table (
-  name text,
-  handler text,
-  error_type text,
-  count bigint,
-  first_dead_at timestamptz,
-  last_dead_at timestamptz,
-  growing boolean,
-  first_bucket_at timestamptz,
-  counts bigint[],
-  cut boolean
-)
-language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
-as $$
-begin
-  perform rdq._check_count('max_rows', max_rows), rdq._check_fingerprints(fingerprints);
-  if (group_by in ('fingerprint', 'queue', 'code_version')) is not true then
-    raise sqlstate 'RD002' using
-      message = format('group_by is unknown: %s', coalesce(left(group_by, 60), 'null')),
-      hint = 'Give fingerprint, queue or code_version.';
-  end if;
-  return query
-  with point as (
-    select
-      case group_by when 'queue' then c.queue when 'code_version' then c.code_version else c.fingerprint end as name,
-      date_bin(bucket, c.last_at, since_at) as at, sum(c.deaths)::bigint as deaths,
-      min(c.first_at) as first_at, max(c.last_at) as last_at,
-      bool_or(case
-        when rdq._is_growing(c.last_at) and c.reason <> 'CANCELLED' then rdq._is_growing(rdq._last_still_dead(c.queue, c.fingerprint))
-      end) is true as growing,
-      min(c.handler) filter (where group_by = 'fingerprint') as handler,
-      min(c.error_type) filter (where group_by = 'fingerprint') as error_type
-    from rdq._death_counts(filter, fingerprints, since_at, since_at + buckets * bucket) c
-    group by 1, 2
-  ),
-  line as (
-    select
-      p.name, min(p.handler) as handler, min(p.error_type) as error_type, sum(p.deaths)::bigint as total,
-      min(p.first_at) as first_at, max(p.last_at) as last_at, bool_or(p.growing) as growing,
-      array_agg(p.at) as times, array_agg(p.deaths) as deaths, count(*) over () > max_rows as cut
-    from point p
-    group by p.name
-    order by 7 desc, 4 desc, 1
-    limit max_rows
-  )
-  select
-    l.name, l.handler, l.error_type, l.total, l.first_at, l.last_at, l.growing, since_at,
-    array(
-      select coalesce(l.deaths[array_position(l.times, since_at + b.place * bucket)], 0)
-      from generate_series(0, buckets - 1) b (place)
-    ),
-    l.cut
-  from line l
-  order by l.growing desc, l.total desc, l.name;
-end
-$$;
-
-comment on function rdq._dead_letter_trends(jsonb, text[], timestamptz, integer, interval, text, integer) is
-'Does the work of dead_letter_trends() for a filter without time limits.';
 
 create or replace function rdq._last_still_dead(queue text, fingerprint text) returns timestamptz
 language plpgsql stable

@@ -54,7 +54,7 @@ $$;
 comment on function rdq.cancel_many(uuid[], boolean, text) is
 'Superseded by `rdq.start_run`.
 
-Cancels tasks that wait or run, as `rdq.cancel` does.
+Cancels tasks that may still run, as `rdq.cancel` does.
 It takes up to a million ids in one transaction, and counts the others as `rdq.redrive_many` does. Errors: RD002, RD010.';
 
 create or replace function rdq.dlq_archive(filter jsonb, options jsonb default '{}')
@@ -75,7 +75,7 @@ waits for them. `filter` is that of `rdq.dlq_list`; an empty one is refused. `op
 - `max_tasks`: how many one call takes, by default and at most 10,000
 - `dry_run`: only counts, and returns the hundred largest `groups` with their most frequent messages and lanes
 - `reason`: for the audit, which gets one row for each queue
-- `seen_at`, `seen_count`: the preconditions of `rdq.dlq_redrive`
+- `seen_at`, `seen_count`: as in `rdq.start_run`
 
 Dead letters that another transaction has locked are skipped. An unfinished bulk redrive or purge goes on without those
 that are archived.
@@ -148,17 +148,7 @@ $$;
 comment on function rdq.purge_where(text, text, text, text, text, text, timestamptz, timestamptz, boolean, text, integer, uuid, uuid[], bigint) is
 'Superseded by `rdq.start_run`.
 
-Deletes dead letters that match the filter, oldest first. Returns how many it deleted and how many remain. One
-call deletes at most `max_tasks` (up to 10,000), and stops after half of the `statement_timeout`: call it again,
-each time in a new transaction, until none remains. `rdq.start_purge` goes on by itself instead.
-
-The filter is that of `rdq.dead_letters`; an empty one is refused. `dry_run` only counts. Dead letters that
-another transaction has locked are skipped. The audit gets one row for each queue.
-
-- `task_ids`: only these tasks, at most 1,000. Those that are not dead letters of your queues do not match.
-- `expected`: the number of dead letters that you have seen. The call is refused if more or fewer match.
-
-Errors: RD001, RD002, RD003, RD004 (another number than `expected` matches), RD007, RD010.';
+Does what `rdq.dlq_purge_batch` does, with parameters for most keys of its filter and options.';
 
 create or replace function rdq.cancel_where(
   queue text default null,
@@ -191,11 +181,11 @@ $$;
 comment on function rdq.cancel_where(text, text, text, timestamptz, timestamptz, boolean, text, integer) is
 'Superseded by `rdq.start_run`.
 
-Cancels live tasks that match the filter, as `rdq.cancel` does. Returns how many it cancelled and how many remain.
+Cancels the tasks that match the filter, as `rdq.cancel` does. Returns how many it cancelled and how many remain.
 One call cancels at most `max_tasks` (up to 10,000): call it again, each time in a new transaction, until none
 remains.
 
-- `status`: `PENDING` or `IN_FLIGHT`; null means both
+- `status`: `PENDING` or `IN_FLIGHT`; null means both. With `PENDING` go the dead letters that recovery may still send.
 - `since`, `until`: limit the time of the submit
 - `dry_run`: only counts
 
@@ -237,10 +227,9 @@ Puts the dead letters of one lane back, and returns how many. They run within th
 lane goes on exactly where it stopped.
 
 Dead letters that a strict lane has already passed stay dead, unless `out_of_order` is true. If the queue''s
-`lane_on_dead` is `skip`, that holds for all of them, and the call is refused without it. As in `rdq.dlq_redrive`,
-a task also stays dead if a live task has its dedupe key, or if it was submitted after its own deadline. But a later
-task that waits behind a dead letter lends its key to the earlier one, and the tasks of a strict lane that have the same
-key, such as parked repeats, are all sent, and run in their order.
+`lane_on_dead` is `skip`, that holds for all of them, and the call is refused without it. As in `rdq.start_run`,
+a task also stays dead if a live task has its dedupe key, or if it was submitted after its own deadline. But the
+letters that a strict lane waits for are sent whatever their keys, and run in their order.
 
 Cancelled tasks stay dead: redrive them by id. In a strict lane, a cancelled task holds up those behind it until it
 is redriven, skipped or purged.
@@ -295,7 +284,7 @@ begin
   select array_agg(d.task_id order by d.task_id) filter (where d.due_at > statement_timestamp()), rdq._count_holds(array_agg(h.held_by))
   into waiting, held
   from rdq.due d
-  cross join lateral rdq._held_by(d.queue, d.lane_id) h (held_by)
+  cross join lateral rdq._hold_reason(d.queue, d.lane_id) h (held_by)
   where d.task_id = any (chosen);
   -- A ticket that has come since is of a later failure.
   chosen := array(

@@ -131,11 +131,7 @@ as $$
 $$;
 
 comment on function rdq.dead_letter_totals(text, text, text, text, text, text, text, timestamptz, timestamptz, integer, uuid) is
-'Superseded by `rdq.dlq_totals`.
-
-Does what `rdq.dlq_totals` does, with the filter of `rdq.dead_letters`.
-
-Errors: RD001, RD002, RD003, RD007.';
+'Superseded by `rdq.dlq_totals`, which does the same with the filter as one object.';
 
 create or replace function rdq.dead_letter_timeline(
   queue text default null,
@@ -170,8 +166,4 @@ as $$
 $$;
 
 comment on function rdq.dead_letter_timeline(text, text, text, text, text, text, timestamptz, timestamptz, interval, integer, uuid) is
-'Superseded by `rdq.dlq_timeline`.
-
-Does what `rdq.dlq_timeline` does, with the filter of `rdq.dead_letters`.
-
-Errors: RD001, RD002, RD003, RD007.';
+'Superseded by `rdq.dlq_timeline`, which does the same with the filter as one object.';

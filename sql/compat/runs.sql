@@ -28,55 +28,19 @@ $$;
 comment on function rdq.dlq_redrive(jsonb, jsonb) is
 'Superseded by `rdq.start_run` and `rdq.preview_run`.
 
-Starts a bulk redrive: puts back every dead letter that matches the filter now, and none that dies later. `filter` is that of
-`rdq.dlq_list`; an empty one is refused. The call itself sends the first batch, at most 10,000 tasks, and `rdq.tick` the others.
-`rdq.redrive_status` shows the progress. Cancelled tasks do not match, unless you ask for them with `dead_reason` or `task_ids`.
-`options` has any of:
+Starts a redrive as `rdq.start_run` does, with its options and errors, but of dead letters only, and with a first step of up
+to 10,000. `slow_start` is false by default, so without a canary or a pace, all may be sent before any has failed. A known
+`request_id` with another `patch` is another request. `rdq.redrive_status` shows the progress.
 
-- `reason`: for the audit
-- `dry_run`: changes nothing; returns how many dead letters match, their largest groups with the most frequent messages
-  and lanes of each, and warnings about those that are left out, that would probably die again, or that an unfinished
-  redrive or purge is about to take. If more than 10,000 match, the warnings about deadlines and dedupe keys are estimated
-  from a sample of that size. So are those that say where a broker''s letters will be sent, and how many cannot be.
-- `spread` or `per_second`: sends the tasks evenly over this time, or at this rate. It sends nothing while a task
-  that it has sent is more than two seconds overdue.
-- `canary`: sends this many tasks first, some of each cause, and the rest only when they have succeeded
+The option `dry_run` changes nothing, and returns `matched`, `groups` and `warnings` of `rdq.preview_run`. These options
+cannot be given with `slow_start`:
+
+- `canary`: sends this many tasks first, some of each cause, and the rest only when they have succeeded. The redrive halts
+  when one of them has died, which can take hours of retries.
+- `fail_fast`: halts the redrive at the first failed attempt of its canary, within seconds
 - `halt_at`, `halt_min` (0.5 and 20): halts the redrive when this share of the finished tasks has died again, but only after at
   least `halt_min` have finished. It also halts when `halt_min` tasks were tried and nine in ten of them, or a larger
-  `halt_at`, are failing or dead. A null `halt_at` never halts.
-- `to_queue`, `to_handler`, `to_handler_version`: send the tasks to another place, permanently. If a payload is larger
-  than the `max_payload_bytes` of `to_queue`, none is sent.
-- `out_of_order`: allows a redrive into strict lanes that have not waited for these tasks
-- `patch`: edits every payload, as in `rdq.redrive_many`. It is an object, or the text of one.
-- `request_id`: any text of up to 240 bytes. If your role has already started a redrive with it, the call returns that
-  one as it is now, and changes nothing. So a request whose answer was lost can be sent again. With another `patch`, it
-  is another request.
-
-Without a canary or a pace, all may be sent before any has failed; `slow_start` prevents that. The redrive halts too if
-a task of the canary dies. It waits while a queue that its next tasks go to is paused. It
-skips a dead letter if a live task has its dedupe key, or if it was submitted after its own deadline. If another
-transaction has locked a dead letter, it is sent after that transaction has ended. `NOTIFY rdq_redrive` announces
-every change of state. The tasks run within the limits, the breaker and the order of their lanes.
-
-With the option `"slow_start": true`, the redrive may have ten tasks out, and one more for each that has succeeded. A task
-is out from when it is sent until it succeeds. The first ten are spread over causes, lanes and ages; if a queue has strict
-lanes or is the source of a broker, they are the oldest. In a source each success allows ten more. Once ten were tried and
-half of those tried are failing or dead, the redrive halts. It is `DONE` when everything is sent and it can no longer halt.
-`per_second` and `spread` remain as a ceiling; `canary`, `fail_fast`, `halt_at` and `halt_min` cannot be given with it.
-
-Two options refuse the call if things have changed since you looked:
-
-- `seen_at`: the time of your dry run. What died later is left alone. The call is refused if a redrive or purge has begun
-  since then, has not finished, and will take some of the same dead letters; and after a restore or regroup in the queue.
-- `seen_count`: how many matched in your dry run. The call is refused if more match now, or none.
-
-The option `"fail_fast": true` halts the redrive at the first failed attempt of its canary, within seconds. Without it, the
-redrive halts when a task of the canary has died, which can take hours of retries.
-
-Calls with preconditions take turns in each queue, so of two at the same moment only one starts.
-
-Errors: RD001, RD002, RD003, RD004 (a precondition fails, or a task would run out of order), RD006, RD007, RD010, RD011
-(`request_id` was used with another filter or target).';
+  `halt_at`, are failing or dead. A null `halt_at` never halts.';
 
 create or replace function rdq.redrive_where(
   queue text default null,
@@ -162,7 +126,7 @@ begin
     select
       coalesce(sum(c.tasks) filter (where c.left_out is null), 0)::bigint as matched,
       coalesce(jsonb_object_agg(c.left_out, c.tasks) filter (where c.left_out is not null), '{}') as left_out,
-      rdq._rival_warnings(run, task_ids) || rdq._edit_warnings(run, task_ids) as warnings
+      rdq._rival_warnings(run, task_ids, null) || rdq._edit_warnings(run, task_ids) as warnings
     into seen
     from rdq._choose(run, task_ids, 0) c;
   end if;
@@ -205,13 +169,7 @@ start: `retried` counts those. `redrive_id` is null in a dry run, and if no task
 
 - `dry_run`: changes nothing, and raises the warnings of a redrive as notices. It cannot run on a standby.
 - `per_second`: a ceiling, for each of the two kinds. A retry that is due sooner by itself keeps its time.
-- `patch`: a JSON merge patch (RFC 7396) for every payload: objects are merged, arrays and other values replaced, and null removes one
-- `patches`: instead, a patch for each id, in the same order
-- `payloads`: instead, a new payload for each id. It cannot replace one of which something is hidden from you.
-- `out_of_order`: allows a redrive into strict lanes that have not waited for these tasks
-
-An edit is applied when its task is sent, and `rdq.revert_redrive` undoes it. If it cannot be applied to all dead letters, the
-call is refused. With an edit, retrying tasks are skipped.
+- `patch`, `patches`, `payloads`, `out_of_order`: as in `rdq.start_run`
 
 `skipped_why` counts the other ids by their reason. `repeated` ones were given before, and `unknown` ones are no task of a queue in
 which you are an operator. `changed` tasks were locked or moved by somebody else meanwhile. The rest are in a state that the verb
@@ -247,20 +205,12 @@ $$;
 comment on function rdq.dlq_purge(jsonb, jsonb) is
 'Superseded by `rdq.start_run` and `rdq.preview_run`.
 
-Starts a bulk purge: deletes every dead letter that matches the filter now, and none that dies later. The call itself
-deletes the oldest 1,000, and `rdq.tick` the others. The view `rdq.purges` shows the progress. `filter` is that of
-`rdq.dlq_list`; an empty one is refused. `options` has any of:
+Starts a purge as `rdq.start_run` does, with its errors, but of dead letters only. The view `rdq.purges` shows the progress.
+For each queue, the audit gets a row `start_purge`, and a row `purge_batch` for each batch. `options` has any of:
 
-- `dry_run`: changes nothing. `groups` has the hundred largest causes with their messages and lanes, as `rdq.dlq_groups`
-  shows them, and `warnings` names unfinished redrives and purges of the same dead letters.
-- `reason`: for the audit
-- `expected`: the call is refused if more or fewer dead letters match
-- `seen_at`, `seen_count`: the preconditions of `rdq.dlq_redrive`
-
-A dead letter that another transaction has locked is deleted after that has ended. For each queue, the audit gets a row
-`start_purge`, and a row `purge_batch` for each batch.
-
-Errors: RD001, RD002, RD003, RD004 (`expected` or a precondition does not hold), RD007, RD010.';
+- `reason`, `seen_at`, `seen_count`: as in `rdq.start_run`
+- `dry_run`: changes nothing, and returns `matched`, `groups` and `warnings` of `rdq.preview_run`
+- `expected`: the call is refused (RD004) if more or fewer dead letters match';
 
 create or replace function rdq.start_purge(
   queue text default null,
@@ -291,9 +241,7 @@ $$;
 comment on function rdq.start_purge(text, text, text, text, text, text, timestamptz, timestamptz, boolean, text, uuid, uuid[], bigint) is
 'Superseded by `rdq.start_run`.
 
-Does what `rdq.dlq_purge` does, with parameters for the options, and for the filter except `lane` and `message`.
-
-Errors: RD001, RD002, RD003, RD004 (another number than `expected` matches), RD007, RD010.';
+Does what `rdq.dlq_purge` does, with parameters for the options, and for the filter except `lane` and `message`.';
 
 create or replace function rdq._released_options(options jsonb, known text[]) returns jsonb
 language plpgsql stable

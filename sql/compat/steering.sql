@@ -29,17 +29,9 @@ order by t.began_at desc, t.run_id desc;
 comment on view rdq.redrives is
 'Superseded by the view `rdq.runs`.
 
-The bulk redrives of the queues that you may see, newest first. `matched` dead letters matched at the start. Of
-the tasks that were `sent`, some have `succeeded`, `died` again or been `cancelled`, and the others are
-`undecided`. `skipped_why` says why dead letters were skipped:
-
-- `key_held`: a live task has the dedupe key
-- `no_span`: the task was submitted after its own deadline
-- `no_longer_dead`: somebody else redrove or purged it, or let its lane go on with `rdq.skip`
-
-`canary_out` is true while only the canary has been sent. `locked` counts the dead letters that another
-transaction has locked; they are sent when it has ended. `held_up_by` says what keeps its tasks from starting, with
-the causes of `rdq.lanes`, such as `{"breaker": 20}`; it looks at 200 tasks, and is null if none of them is held up.';
+The redrives among those runs. `sent` is their `done`. `held_up_by` and `skipped_why` are those of `rdq.run_status`, except
+that all reasons but `key_held` and `no_span` count as `no_longer_dead`. `canary_out` is true while only the canary has been
+sent. `locked` counts the dead letters that another transaction has locked; they are sent when it has ended.';
 
 create or replace view rdq.purges with (security_barrier) as
 select
@@ -81,21 +73,9 @@ as $$
 $$;
 
 comment on function rdq.redrive_progress(uuid) is
-'Superseded by `rdq.run_status`.
+'Superseded by `rdq.run_status`, which has these columns, and calls `summary` `setback`.
 
-Says what has gone wrong with the tasks that a bulk redrive has sent, from their first failed attempt on. It returns one
-row, which goes with that of `rdq.redrive_status`.
-
-- `cause`: the cause that the redrive was started for, as `rdq.cause_name` gives it
-- `fail_fast`: whether it halts at the first failed attempt of its canary
-- `summary`: such as `5 of 5 failed again: KeyError, the same cause`; null if no task is failing or has died
-- `retrying`: how many have failed again and are not dead yet, among 1,000 undecided tasks at most
-- `next_attempt_at`: when the first of these is due
-- `failures`: up to 100 of these tasks and the latest 100 dead letters, by cause, the largest first. Each element has
-  `fingerprint`, `error_type`, `message`, `dead`, `count`, `task_ids`, and `same_cause`: whether these tasks had died of
-  that cause before the redrive.
-
-Errors: RD003.';
+Only this function has `fail_fast`: whether the redrive halts at the first failed attempt of its canary. Errors: RD003.';
 
 create or replace function rdq.redrive_outlook(redrive_id uuid)
 returns table (still_dead bigint, presumed text, sent_to text[], window_ends_at timestamptz, intake_missing boolean, unheard text[])
@@ -107,19 +87,7 @@ as $$
 $$;
 
 comment on function rdq.redrive_outlook(uuid) is
-'Superseded by `rdq.run_status`.
-
-Says what is left of a bulk redrive. It returns one row, which goes with that of `rdq.redrive_status`. All columns but the
-first are null unless the redrive sends letters back to a broker.
-
-- `still_dead`: how many of the tasks that died again are dead letters of this redrive now, counted up to 1,000
-- `presumed`: `ALL` or `SOME` of its successes are presumed, because the message did not come back
-- `sent_to`, `window_ends_at`: where messages wait for their window, and the earliest time at which all of them can have
-  succeeded. It looks at 1,000 undecided tasks.
-- `intake_missing`: one of its sources has no intake, so nothing is sent or settled there
-- `unheard`: those of `sent_to` whose consumer shows no life, so that their window has not begun
-
-Errors: RD003.';
+'Superseded by `rdq.run_status`, which has the same columns among its own.';
 
 create or replace function rdq.redrive_slow_start(redrive_id uuid) returns table (slow_start boolean, max_out bigint)
 language sql stable security definer
@@ -130,11 +98,7 @@ as $$
 $$;
 
 comment on function rdq.redrive_slow_start(uuid) is
-'Superseded by `rdq.run_status`.
-
-Says whether a bulk redrive was started with `slow_start`. It returns one row, which goes with that of
-`rdq.redrive_status`. `max_out` is how many of its tasks may be out now, which means sent but not succeeded; it is null
-without slow start. Errors: RD003.';
+'Superseded by `rdq.run_status`, which has `slow_start` in its `options`. Here `max_out` is null without slow start.';
 
 create or replace function rdq.pause_redrive(redrive_id uuid, reason text default null) returns void
 language sql security definer
@@ -144,10 +108,7 @@ as $$
 $$;
 
 comment on function rdq.pause_redrive(uuid, text) is
-'Superseded by `rdq.pause_run`.
-
-Stops a running redrive until it is resumed. Tasks that it has sent continue. If a batch is being sent, the call
-waits for it, up to five seconds. Errors: RD003, RD004, RD010.';
+'Superseded by `rdq.pause_run`, which does the same.';
 
 create or replace function rdq.resume_redrive(redrive_id uuid, reason text default null) returns void
 language sql security definer
@@ -157,13 +118,9 @@ as $$
 $$;
 
 comment on function rdq.resume_redrive(uuid, text) is
-'Superseded by `rdq.resume_run`.
+'Superseded by `rdq.resume_run`, which does the same.
 
-Continues a paused or halted redrive where it stopped. One that had halted is judged only by what happens from now on.
-
-With `slow_start`, it begins with ten tasks again, and takes along those of its tasks that are failing or have died.
-
-Otherwise it no longer waits for its canary. But if it was started with `fail_fast` and its canary has not succeeded, the
+A halted redrive no longer waits for its canary. But if it was started with `fail_fast` and its canary has not succeeded, the
 tasks of the canary that wait for a retry are due now, and a new canary joins them. Tasks that died again stay dead: to send
 them, start a redrive with the filter `redrive_id`.
 
@@ -177,10 +134,7 @@ as $$
 $$;
 
 comment on function rdq.resume_redrive_as_seen(uuid, text, timestamptz) is
-'Superseded by `rdq.resume_run`.
-
-Does what `rdq.resume_redrive` does.
-Refuses (RD004) if the redrive has halted or was paused after `seen_at`, the time at which you looked.';
+'Superseded by `rdq.resume_run`, which does the same.';
 
 create or replace function rdq.cancel_redrive(redrive_id uuid, reason text default null) returns void
 language sql security definer
@@ -190,10 +144,7 @@ as $$
 $$;
 
 comment on function rdq.cancel_redrive(uuid, text) is
-'Superseded by `rdq.cancel_run`.
-
-Ends a redrive permanently. Tasks that it has sent continue; the others stay dead letters. Errors: RD003, RD004,
-RD010.';
+'Superseded by `rdq.cancel_run`, which does the same.';
 
 create or replace function rdq.alter_redrive(redrive_id uuid, per_second double precision, reason text default null)
 returns void
@@ -204,10 +155,7 @@ as $$
 $$;
 
 comment on function rdq.alter_redrive(uuid, double precision, text) is
-'Superseded by `rdq.alter_run`.
-
-Changes the pace of an unfinished redrive to `per_second` tasks a second; null means as fast as possible. Tasks that it
-has sent keep their times: its canary, and those of the next ten seconds. Errors: RD002, RD003, RD004, RD010.';
+'Superseded by `rdq.alter_run`, which does the same.';
 
 create or replace function rdq.cancel_purge(purge_id uuid, reason text default null) returns void
 language sql security definer
@@ -217,10 +165,7 @@ as $$
 $$;
 
 comment on function rdq.cancel_purge(uuid, text) is
-'Superseded by `rdq.cancel_run`.
-
-Ends a bulk purge. What it has deleted is gone; the others stay dead letters. If a batch is being deleted, the call
-waits for it, up to five seconds. Errors: RD003, RD004, RD010.';
+'Superseded by `rdq.cancel_run`, which does the same.';
 
 create or replace function rdq.revert_redrive(redrive_id uuid, reason text default null)
 returns table (reverted bigint, skipped bigint, skipped_why jsonb)
@@ -231,6 +176,4 @@ as $$
 $$;
 
 comment on function rdq.revert_redrive(uuid, text) is
-'Superseded by `rdq.revert_run`.
-
-Does what that does, without the column `summary`. Errors: RD003, RD010.';
+'Superseded by `rdq.revert_run`, which also returns a `summary`.';

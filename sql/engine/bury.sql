@@ -34,14 +34,18 @@ declare
   lane_ids uuid[];
   has_events boolean;
   has_redriven boolean;
+  keyed uuid[];
 begin
-  with dying as materialized (
-    select d.task_id, d.queue, d.life, d.dead_at, d.reason, t.handler, t.lane, t.seq, a.attempt, a.stack
+  with dying as (
+    select
+      array_agg(d::rdq.dead) as deaths, array_agg(t.handler) as handlers, array_agg(rdq._lane_id(d.queue, t.lane)) as lane_ids,
+      array_agg(t.seq) as seqs, array_agg(a.attempt) as attempts, array_agg(d.reason) as reasons,
+      array_agg(d.task_id) filter (where t.dedupe_key is not null) as keyed
     from unnest(deaths) d
-    cross join lateral (select t.handler, t.lane, t.seq from rdq.task t where t.id = d.task_id limit 1) t
+    cross join lateral (select t.handler, t.lane, t.seq, t.dedupe_key from rdq.task t where t.id = d.task_id limit 1) t
     -- The last attempt that says something about the cause. A release counts only if releases were the cause.
     left join lateral (
-      select a as attempt, a.stack
+      select a as attempt
       from rdq.attempt a
       where a.task_id = d.task_id
         and (a.outcome <> 'RELEASED' or d.reason = 'UNROUTABLE')
@@ -49,26 +53,23 @@ begin
       limit 1
     ) a on true
     where d.fingerprint is null
+    having count(*) > 0
   ),
   judged as (
     select
-      d.task_id, d.queue, d.life, d.dead_at, d.reason, d.handler, rdq._lane_id(d.queue, d.lane) as lane_id, d.seq, (d.attempt).error_class,
-      (d.attempt).code_version, left((d.attempt).message, 200) as message,
-      coalesce((d.attempt).error_type, nullif((d.attempt).outcome, 'FAILED')) as error_type,
-      -- A fingerprint takes longer than all the rest, so only the first of equal failures gets one here.
-      rank() over alike as kind, case when row_number() over alike = rank() over alike then rdq._cause_of(d.handler, d.attempt, d.reason, (
-        select rdq._frames_by_key(array_agg(k.queue), array_agg(k.stack)) from dying k where rdq._is_template_key(k.stack) having count(*) > 1
-      ) ->> d.stack) end collate "C" as fingerprint
-    from dying d
-    window alike as (
-      order by d.stack collate "C", (d.attempt).message collate "C", (d.attempt).error_type, (d.attempt).outcome,
-        (d.attempt).detail ->> 'rdq_cause' collate "C", d.handler, d.queue, d.reason
-    )
+      (d.death).task_id, (d.death).queue, (d.death).life, (d.death).dead_at, (d.death).reason, d.handler, d.lane_id, d.seq,
+      (d.attempt).error_class, (d.attempt).code_version, left((d.attempt).message, 200) as message,
+      coalesce((d.attempt).error_type, nullif((d.attempt).outcome, 'FAILED')) as error_type, d.fingerprint, false as is_new
+    from (
+      select unnest(d.deaths), unnest(d.handlers), unnest(d.lane_ids), unnest(d.seqs), unnest(d.attempts),
+        unnest(rdq._causes_of(d.handlers, d.attempts, d.reasons)) collate "C"
+      from dying d
+    ) d (death, handler, lane_id, seq, attempt, fingerprint)
     union all
     select
       d.task_id, d.queue, d.life, d.dead_at, d.reason, d.handler, d.lane_id, d.seq, d.error_class, d.code_version, left(d.message, 200),
-      d.error_type, -d.ordinality, d.fingerprint
-    from unnest(deaths) with ordinality d
+      d.error_type, d.fingerprint, true
+    from unnest(deaths) d
     where d.fingerprint is not null
   ),
   buried as (
@@ -78,9 +79,9 @@ begin
     )
     select
       d.task_id, d.queue, d.handler, d.life, coalesce(d.dead_at, moment), d.reason, d.error_class, d.error_type, d.message,
-      max(d.fingerprint) over (partition by d.kind), d.code_version,
+      d.fingerprint, d.code_version,
       -- A task that dies of a submitted failure is new. Any other may belong to a run, also in its first life.
-      case when d.life > 0 or d.kind > 0 then (
+      case when d.life > 0 or not d.is_new then (
         select r.redrive_id
         from rdq.redriven r
         where r.task_id = d.task_id and r.life = d.life and r.outcome is null and r.recovery_id is null
@@ -101,20 +102,16 @@ begin
     from buried b
     group by 5, 6, 7, 8, 9, 10, 11, date_bin('1 hour', b.dead_at, 'epoch')
   ),
-  noted as (
-    insert into rdq.recovery_inbox (queue, at, task_id, has_died, recovery_id)
-    select b.queue, moment, b.task_id, true, x.recovery_id
-    from buried b
-    left join lateral rdq._extra(b.task_id, b.life) x on true
-    where (select true from rdq.recovery_queue r where r.queue = b.queue)
-      and (b.reason in ('EXHAUSTED', 'AMBIGUOUS', 'PERMANENT') or x.recovery_id is not null)
-    returning recovery_id
-  ),
   -- One notification for each queue, handler and reason, so that many deaths at once need only a few.
   kind as (
-    select b.queue, b.handler, b.reason, count(*) as size, min(b.task_id::text) as sample
+    select b.queue, b.handler, b.reason, count(*) as size, min(b.task_id::text) as sample, min(b.dead_at) as first_at,
+      array_agg(b.task_id) as task_ids, array_agg(b.lane_id) as lane_ids, array_agg(b.fingerprint) as fingerprints
     from buried b
     group by b.queue, b.handler, b.reason
+  ),
+  noted as (
+    insert into rdq.outcome (queue, at, kind, ticket_at, task_ids, lane_ids, errors)
+    select k.queue, moment, k.reason, k.first_at, k.task_ids, k.lane_ids, k.fingerprints from kind k
   )
   select
     coalesce(sum(k.size), 0),
@@ -123,13 +120,16 @@ begin
     )::text) filter (where q.notify),
     (select array_agg(b.queue) from buried b where b.lane_id is not null),
     (select array_agg(b.lane_id) from buried b where b.lane_id is not null),
-    bool_or((select true from rdq.event_target s where s.queue = k.queue and s.target is not null limit 1)),
-    exists (select from buried b where b.redrive_id is not null) or exists (select from noted n where n.recovery_id is not null)
-  into buried, notices, lane_queues, lane_ids, has_events, has_redriven
+    bool_or((select true from rdq.event_target s where s.queue = k.queue and s.setting = 'on_dead' and s.target is not null limit 1)),
+    exists (select from rdq.redriven r where r.task_id = any (array(select d.task_id from unnest(deaths) d where d.fingerprint is null))),
+    (select d.keyed from dying d)
+  into buried, notices, lane_queues, lane_ids, has_events, has_redriven, keyed
   from kind k
   left join lateral (select q.notify from rdq.queue q where q.queue = k.queue limit 1) q on true;
   perform rdq._check_conserved(array(select d.task_id from unnest(deaths) d), buried);
-  perform rdq._free_keys(array_agg(d.task_id)) from unnest(deaths) d where d.fingerprint is null having count(*) > 0;
+  if keyed is not null then
+    perform rdq._free_keys(array(select d.task_id from unnest(deaths) d where d.reason = 'CANCELLED')), rdq._end_keys(keyed);
+  end if;
   perform rdq._end_redriven(
     array_agg(d.task_id), array_agg(d.life), array_agg(case d.reason when 'CANCELLED' then 'CANCELLED' else 'DEAD' end)
   )

@@ -13,6 +13,7 @@ declare
   keyed uuid[];
   lane_ids uuid[];
   has_redriven boolean;
+  has_history boolean;
 begin
   -- There is nothing to decide, so this reads nothing for a first attempt, unless its lease is from before an upgrade. If
   -- somebody has deleted the task by hand, its attempt is recorded, and retention deletes it.
@@ -31,14 +32,19 @@ begin
     array_agg(l.task_id) filter (where l.has_key is not false),
     -- A run may also have ended the backoff of a task in its first life.
     bool_or(l.life > 0 or l.attempt_no > 1 and (select true from rdq.redriven r where r.task_id = l.task_id limit 1)),
-    array_agg(l.lane_id) filter (where l.lane_id is not null)
-  into keyed, has_redriven, lane_ids
+    array_agg(l.lane_id) filter (where l.lane_id is not null), max(l.attempt_no) > 1
+  into keyed, has_redriven, lane_ids, has_history
   from unnest(leases) l;
+  if has_history then
+    perform rdq._note_outcomes('SUCCEEDED', array_agg(rdq._new_ticket(l.task_id, l.queue, null, null, null, l.lane_id, null)))
+    from unnest(leases) l
+    where l.attempt_no > 1;
+  end if;
   if lane_ids is not null then
     perform rdq._review_breakers(lane_ids, has_failed => false);
   end if;
   if keyed is not null then
-    perform rdq._free_keys(keyed);
+    perform rdq._end_keys(keyed);
   end if;
   if has_redriven then
     perform rdq._end_redriven(array_agg(l.task_id), array_agg(l.life), array_agg('SUCCEEDED'::text))
@@ -64,6 +70,7 @@ declare
   stored rdq._failure[];
   retries rdq._ticket[];
   retry_classes text[];
+  retry_types text[];
   deaths rdq.dead[];
   death_classes text[];
   extras rdq.redriven[];
@@ -85,7 +92,10 @@ begin
       e.detail, e.runner, e.code_version, e.started_at, e.finished_at, e.claim_token, e.give_up_at, e.not_before, n.next_at,
       x.sent, (x.sent).task_id is not null and forced_reason is null as is_extra,
       rdq._lane_id(e.queue, t.lane) as lane_id, t.seq, q.breaker is not null as has_breaker,
-      case when c.error_class = 'PERMANENT' then rdq._reports_refusal(failures[e.failure_no]) end as is_refusal,
+      case c.error_class
+        when 'PERMANENT' then rdq._reports_refusal(failures[e.failure_no])
+        when 'AMBIGUOUS' then nullif(not rdq._is_classified(failures[e.failure_no]), true)
+      end as is_refusal,
       coalesce(forced_reason, rdq._verdict(
         e.outcome, c.error_class,
         rdq._spent(
@@ -136,7 +146,7 @@ begin
       j.task_id, j.next_no, j.life, j.queue, j.outcome, j.error_class, j.is_refusal, j.error_type, j.message, j.stack, j.detail,
       j.runner, j.code_version, j.started_at, j.finished_at, j.claim_token,
       case (j.sent).redrive_id = (j.sent).recovery_id when true then 'probe' when false then 'run' end,
-      j.not_before, case when j.life > 0 then j.give_up_at end,
+      j.not_before, case when j.life > 0 or (j.sent).task_id is not null then j.give_up_at end,
       case when j.outcome <> 'RELEASED' and j.started_at is not null then j.lane_id end
     from judged j
   )
@@ -144,13 +154,14 @@ begin
     array_agg(rdq._new_ticket(j.task_id, j.queue, j.next_at, j.life, j.give_up_at, j.lane_id, j.seq))
       filter (where j.verdict is null and not j.is_extra),
     array_agg(j.error_class) filter (where j.verdict is null and not j.is_extra),
+    array_agg(j.error_type) filter (where j.verdict is null and not j.is_extra),
     array_agg(rdq._death(j.task_id, j.queue, j.life, j.verdict)) filter (where j.verdict is not null and not j.is_extra),
     array_agg(j.error_class) filter (where j.verdict is not null and not j.is_extra),
     array_agg(j.sent) filter (where j.is_extra),
     array_agg(j.task_id) filter (where j.next_no % 32 = 0),
     array_agg(j.life) filter (where j.next_no % 32 = 0),
     array_agg(j.lane_id) filter (where j.has_breaker and j.started_at is not null)
-  into retries, retry_classes, deaths, death_classes, extras, to_tally, their_lives, guarded_lanes
+  into retries, retry_classes, retry_types, deaths, death_classes, extras, to_tally, their_lives, guarded_lanes
   from judged j;
 
   concluded := coalesce(cardinality(retries), 0) + coalesce(cardinality(deaths), 0) + coalesce(cardinality(extras), 0);
@@ -165,13 +176,18 @@ begin
   -- Write the next tickets.
   if retries is not null then
     -- Not announced: the runner that reported them knows when they are due.
-    perform rdq._schedule(retries, ahead => '0');
+    perform rdq._schedule(retries, ahead => '0'), rdq._note_outcomes('FAILED', retries, retry_types);
   end if;
   if deaths is not null then
     perform rdq._bury(deaths);
   end if;
   if extras is not null then
     return query select x.* from rdq._end_extras(extras) x;
+  end if;
+  if '{"type": "DoesNotFit"}' <@ any (failures) then
+    perform rdq._undo_misfit(e.task_id)
+    from unnest(endings, stored) e
+    where e.error_type = 'DoesNotFit' and e.error_class = 'PERMANENT' and rdq._returns(e.queue);
   end if;
   if guarded_lanes is not null then
     perform rdq._review_breakers(guarded_lanes, has_failed => true);

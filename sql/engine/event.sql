@@ -2,19 +2,12 @@
 --
 --   setting   kind            when
 --   on_dead   dead            a task is buried
---   on_event  new_cause       it is the only dead letter of its cause in its lane; causes/incident.sql decides,
---                             and adds cause_failing and more_causes
---             cause_over      it works again; causes/ending.sql decides, and adds cause_ongoing
---             cause_returned  it is the first to reopen a resolved cause
+--   on_event  about causes    a tick decides: incidents/notify.sql
 --             redrive_halted  a bulk redrive halts
 --             breaker_opened  a closed breaker opens
 --
 -- An event never makes that transaction fail or wait. If the target refuses it, it goes to rdq.outbox, from which rdq.tick
 -- submits it later, and the doctor reports that.
---
--- Several workers may each bury the first task of a cause. With a unique key they would wait for each other. So each
--- writes to the outbox, and whoever can lock the setting without waiting decides: it submits one cause_returned for each
--- key, and reviews the rows whose setting is "candidate". That is usually the burial itself, and otherwise the next tick.
 --
 -- An event task has the header rdq.event, which no producer can set. Its death is no event.
 
@@ -22,115 +15,19 @@ create or replace function rdq._tell_deaths(task_ids uuid[]) returns void
 language plpgsql
 -- Runs with the settings of _bury().
 as $$
-declare
-  batch record;
 begin
-  for batch in
-    select s.hook, array_agg(d.letter order by i.place) as letters, array_agg(distinct (d.letter).dead_at) as times
-    from unnest(task_ids) with ordinality as i (id, place)
-    cross join lateral (select d as letter from rdq.dead d where d.task_id = i.id limit 1) d
-    cross join lateral (
-      select s as hook from rdq.event_target s where s.queue = (d.letter).queue and s.target is not null offset 0
-    ) s
-    where (select t.headers ? 'rdq.event' from rdq.task t where t.id = i.id) is not true
-    group by s.hook
-  loop
-    if (batch.hook).setting = 'on_dead' then
-      perform rdq._emit(batch.hook, array(select rdq._death_event('dead', l) from unnest(batch.letters) l));
-    elsif rdq._note_news(batch.letters, batch.times) then
-      begin
-        -- To fold takes milliseconds, so in a flood it is left to the tick.
-        if rdq._logged((batch.hook).queue, 'REVIEWED', '10 minutes') < 5 then
-          perform rdq._review_deaths(batch.hook, 200);
-        end if;
-        perform rdq._send_outbox(batch.hook, 1000);
-      exception when others then
-        null;  -- The tick tries again, and reports the error.
-      end;
-    end if;
-  end loop;
+  perform rdq._emit(s.hook, array_agg(rdq._death_event('dead', d.letter) order by i.place))
+  from unnest(task_ids) with ordinality as i (id, place)
+  cross join lateral (select d as letter from rdq.dead d where d.task_id = i.id limit 1) d
+  cross join lateral (
+    select s as hook from rdq.event_target s where s.queue = (d.letter).queue and s.setting = 'on_dead' and s.target is not null offset 0
+  ) s
+  where (select t.headers ? 'rdq.event' from rdq.task t where t.id = i.id) is not true
+  group by s.hook;
 end
 $$;
 
 comment on function rdq._tell_deaths(uuid[]) is 'Submits the events of tasks that _bury() has just buried and counted.';
-
-create or replace function rdq._note_news(letters rdq.dead[], burial_times timestamptz[]) returns boolean
-language plpgsql
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-begin
-  with noted as materialized (
-    select l.*, k.key, n.resolved_at is not null and (select true from rdq.outbox o where o.key = k.key limit 1) is null as has_returned
-    from (
-      select distinct on (l.fingerprint, l.lane_id, l.code_version) l as letter, l.queue, l.fingerprint, l.lane_id
-      from unnest(letters) l
-      where l.reason <> 'CANCELLED'
-      order by l.fingerprint, l.lane_id, l.code_version, l.dead_at desc
-    ) l
-    left join lateral (
-      select n.* from rdq.cause_note n where n.queue = l.queue and n.fingerprint = l.fingerprint and n.resolved_at <= (l.letter).dead_at limit 1
-    ) n on true
-    cross join concat_ws('/', l.queue, l.fingerprint, coalesce(extract(epoch from n.resolved_at)::text, 'candidate')) k (key)
-    where array_position(n.old_versions, (l.letter).code_version) is null
-  ),
-  candidate as materialized (
-    select n.*, row_number() over (partition by n.fingerprint) as place
-    from noted n
-    where not n.has_returned
-      -- The deaths of this very burial have its times. Reads at most 100 others, from dead_by_cause or dead_by_lane_cause.
-      -- They do not count once the end of their cause has been announced.
-      and (
-        select true
-        from (
-          (
-            select d.reason from rdq.dead d
-            where n.lane_id is null and d.queue = n.queue and d.fingerprint = n.fingerprint and d.dead_at <> all (burial_times)
-            order by d.reason desc, d.error_class desc
-          ) union all (
-            select d.reason from rdq.dead d
-            where d.lane_id = n.lane_id and d.queue = n.queue and d.fingerprint = n.fingerprint and d.dead_at <> all (burial_times)
-            order by d.code_version, d.handler
-          )
-          limit 100
-        ) d
-        where d.reason <> 'CANCELLED' and (
-          select t.ended_at from rdq.told_cause t
-          where t.queue = n.queue and t.fingerprint = n.fingerprint and t.lane_id = coalesce(n.lane_id, rdq._lane_id(n.queue, ''))
-        ) is null
-        limit 1
-      ) is null
-      -- A redriven task that dies as it did before was never repaired.
-      and case when (n.letter).life = 0 then true else n.fingerprint is distinct from (
-        select rdq._cause_of((n.letter).handler, a, null)
-        from rdq.attempt a
-        where a.task_id = (n.letter).task_id and a.life < (n.letter).life and a.outcome <> 'RELEASED'
-        order by a.attempt_no desc
-        limit 1
-      ) end
-  )
-  insert into rdq.outbox (queue, setting, key, event)
-  (select distinct on (n.key) n.queue, 'on_event', n.key, rdq._death_event('cause_returned', n.letter) from noted n where n.has_returned)
-  union all
-  select c.queue, 'candidate', c.key, rdq._death_event('new_cause', c.letter) || jsonb_build_object('again', (
-    select true from rdq._counts_of_cause(c.queue, c.fingerprint, '-infinity') k
-    where k.last_at <> all (burial_times) and k.reason <> 'CANCELLED' limit 1
-  ))
-  from candidate c
-  -- Five lanes mute a cause. More would only fill the outbox of a queue that has a lane for each task.
-  where case when c.place <= 5 then c.place + (
-    select count(distinct o.event ->> 'lane') from (select o.event from rdq.outbox o where o.key = c.key and not o.sent limit 50) o
-  ) <= 5 end;
-  return found;
-end
-$$;
-
-comment on function rdq._note_news(rdq.dead[], timestamptz[]) is
-'Writes into the outbox those new dead letters of a queue that reopen a resolved cause, or are candidates for new_cause. Tells
-whether there were any. A cancel is neither, and nor is a death under a version that is known to lack the fix.';
 
 create or replace function rdq._tell_breaker(gate rdq.gate, reason text) returns void
 language plpgsql
@@ -212,7 +109,7 @@ begin
     kind, letter.queue,
     case kind when 'dead' then '/tasks/' || letter.task_id else format('/causes/%s?queue=%s', letter.fingerprint, letter.queue) end,
     format(case letter.reason when 'CANCELLED' then '%s task of `%s` was cancelled in queue `%s`%s.' else '%s task of `%s` died in queue `%s`%s (%s).%s' end,
-      case kind when 'dead' then 'A' when 'new_cause' then 'New cause: a' else 'A resolved cause has returned: a' end,
+      case kind when 'dead' then 'A' else 'A resolved cause has returned: a' end,
       letter.handler, letter.queue, ', lane ' || rdq._quoted_for_chat(lane), letter.reason,
       E'\n' || rdq._quoted_for_chat(nullif(concat_ws(': ', letter.error_type, letter.message), ''))),
     jsonb_build_object(

@@ -4,8 +4,7 @@
 -- To put a letter back is no death, so it is neither counted nor announced. Only a failure that recovery would never take makes a
 -- new dead letter.
 --
--- Nothing here waits for a tick or locks one of its rows. Recovery learns of a success from rdq.redriven, and of all else from
--- rdq.recovery_inbox, to which rows are only added.
+-- Nothing here waits for a tick or locks one of its rows.
 
 create or replace function rdq._extra(task_id uuid, life integer) returns setof rdq.redriven
 language sql stable
@@ -61,7 +60,7 @@ declare
 begin
   if attempt.error_class = 'AMBIGUOUS' and settings.ambiguous_attempts = 1 then
     return 'AMBIGUOUS';
-  elsif attempt.error_class = 'PERMANENT' and not rdq._is_refusal(attempt) then
+  elsif attempt.error_class = 'PERMANENT' and not rdq._may_be_refusal(attempt, settings) then
     return 'PERMANENT';
   elsif letter.task_id is null then
     -- Its own attempts will show the rest.
@@ -71,10 +70,12 @@ begin
     return case when not exists (
       select from rdq.attempt a where a.task_id = attempt.task_id and a.attempt_no > attempt.attempt_no - in_a_row and a.outcome <> 'LEASE_EXPIRED'
     ) then 'VANISHED' end;
-  elsif attempt.error_class = 'PERMANENT' and letter.fingerprint <> rdq._cause_of(letter.handler, attempt, null) then
+  elsif attempt.is_refusal and letter.fingerprint <> rdq._cause_of(letter.handler, attempt, null) then
     -- A proxy refuses everything while its service comes up. Only where something has succeeded may the task be at fault.
-    success := rdq._last_success(letter.queue, letter.lane_id, letter.handler, letter.dead_at, 'infinity', 'infinity');
-    return case when success.at is not null or success.is_unknown or settings.keep_succeeded < interval '1 hour' then 'PERMANENT' end;
+    success := rdq._last_success(letter.queue, letter.lane_id, letter.handler,
+      (select a.finished_at from rdq.attempt a where a.task_id = attempt.task_id and a.attempt_no = attempt.attempt_no - 1),
+      'infinity', 'infinity');
+    return case when success.at is not null then 'PERMANENT' end;
   end if;
   return null;
 end
@@ -120,10 +121,7 @@ comment on function rdq._end_extras(rdq.redriven[]) is
 
 create or replace function rdq._return(sent rdq.redriven[], outcome text) returns void
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of its callers.
 as $$
 declare
   letters uuid[];
@@ -158,10 +156,10 @@ begin
   set outcome = _return.outcome
   where r.task_id = any (array(select s.task_id from unnest(sent) s))
     and (r.outcome is null and (r.recovery_id is not null or r.task_id in (select unnest(letters)))) is true;
-  insert into rdq.recovery_inbox (queue, at, task_id, has_died, recovery_id)
-  select t.queue, clock_timestamp(), s.task_id, false, s.recovery_id
+  perform rdq._note_outcomes('EXTRA', array_agg(rdq._new_ticket(s.task_id, t.queue, null, null, null, null, null)))
   from unnest(sent) s
-  cross join lateral (select t.queue from rdq.task t where t.id = s.task_id limit 1) t;
+  cross join lateral (select t.queue from rdq.task t where t.id = s.task_id limit 1) t
+  where _return.outcome = 'DEAD';
 end
 $$;
 
@@ -171,8 +169,9 @@ failed, and CANCELLED if it says nothing.';
 
 create or replace function rdq._deadline(life integer, submitted timestamptz, last rdq.attempt) returns timestamptz
 language sql immutable
--- Only the ticket has the deadline that a redrive has given, so the attempts of later lives repeat it.
-return case when life > 0 and last.life = life then last.life_deadline else submitted end;
+-- Only the ticket has the deadline that a redrive has given, so the attempts of later lives repeat it. In the first life, they
+-- repeat the "expires" of work that its producer gave up, which binds recovery and no redrive.
+return case when life = 0 then least(last.life_deadline, submitted) when last.life = life then last.life_deadline else submitted end;
 
 comment on function rdq._deadline(integer, timestamptz, rdq.attempt) is
 'Returns the deadline of a task that has no live ticket, from its last attempt. Without one in this life, it is that of the submit.';
@@ -228,11 +227,19 @@ $$;
 comment on function rdq._bury_waiting(rdq.dead[]) is
 'Buries waiting tasks that will not run, as _bury() does. A dead letter that has waited for an extra attempt is put back instead.';
 
-create or replace function rdq._marked(detail jsonb, extra text) returns jsonb
+create or replace function rdq._tagged_detail(detail jsonb, extra text) returns jsonb
 language sql stable
 return case when extra is null then detail else
   case when jsonb_typeof(detail) = 'object' then detail when detail is null then '{}' else jsonb_build_object('detail', detail) end
   || jsonb_build_object('rdq_recovery', extra)
 end;
 
-comment on function rdq._marked(jsonb, text) is 'Returns the detail of an attempt as histories show it, with the mark of an extra one.';
+comment on function rdq._tagged_detail(jsonb, text) is 'Returns the detail of an attempt as histories show it: an extra one is marked.';
+
+create or replace function rdq._is_out(task_id uuid) returns boolean
+language sql stable
+return exists (
+  select from rdq.redriven o where o.task_id = _is_out.task_id and o.outcome is null and o.recovery_id is not null and (o.letter).task_id is not null
+);
+
+comment on function rdq._is_out(uuid) is 'Tells whether a task is a dead letter that recovery has taken out for an extra attempt.';

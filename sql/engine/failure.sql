@@ -27,7 +27,7 @@ begin
       group by 1, 2
     ) g
     cross join lateral (select f.* from rdq._read_failure(g.failure, g.queue) f offset 0) f
-    cross join lateral (select rdq._marked(f.stack, f.message) offset 0) m (stack)
+    cross join lateral (select rdq._padded_template(f.stack, f.message) offset 0) m (stack)
     order by g.queue, is_marked, shared
   loop
     if (given.queue = last_queue and given.is_marked = was_marked and given.shared = last_shared) is not true then
@@ -39,6 +39,9 @@ begin
         when are_submitted and rdq._is_serializable() then rdq._copy_stack(given.queue, stack, given.message)
         else rdq._store_stack(given.queue, stack, given.message)
       end;
+    end if;
+    if are_submitted and failures[given.number] @> '{"class": "PERMANENT", "gave_up": {}}' then
+      given.error_class := rdq._class_for_recovery(failures[given.number] -> 'gave_up', given.queue);
     end if;
     failure := row(
       given.error_class, given.error_type, given.message, stack, given.detail,
@@ -84,6 +87,17 @@ $$;
 
 comment on function rdq._read_failure(jsonb, text) is
 'Returns one row with the class of a failure, and its texts cut to their limits.';
+
+create or replace function rdq._class_for_recovery(gave_up jsonb, queue text) returns text
+language sql stable
+as $$
+  select coalesce(min(f.error_class), 'PERMANENT')
+  from rdq._recover_setting(queue), rdq._read_failure(gave_up, queue) f
+  where f.error_class = 'TRANSIENT' or f.error_class = 'AMBIGUOUS' and gave_up -> 'retried' = 'true'
+$$;
+
+comment on function rdq._class_for_recovery(jsonb, text) is
+'Returns the own class of an error on which a producer has given up, if recovery may repeat that work; otherwise PERMANENT.';
 
 create or replace function rdq._not_before(queue text, failure jsonb, give_up_at timestamptz, moment timestamptz)
 returns timestamptz

@@ -32,7 +32,8 @@ begin
   select
     a.attempt_no, a.life, a.outcome, a.error_class, a.error_type, a.message, rdq._stack(a),
     -- Earlier versions stored a detail at any depth.
-    rdq._marked(rdq._clip_detail(a.detail), a.extra), a.runner, a.code_version, a.started_at, a.finished_at, a.late_outcome, a.late_at
+    rdq._tagged_detail(rdq._clip_detail(a.detail), a.extra), a.runner, a.code_version, a.started_at, a.finished_at,
+    a.late_outcome, a.late_at
   from rdq.attempt a
   -- Attempt numbers have no gaps.
   where a.task_id = history.task_id and a.attempt_no between coalesce(last_no - max_rows + 1, 0) and last_no

@@ -159,7 +159,7 @@ declare
 begin
   delete from rdq.runner r where r.runner = runner_gone.runner collate "C" and rdq._may_change_runner(r) returning r.* into gone;
   if found then
-    perform rdq._wake_others(gone.queues);
+    perform rdq.wake_workers(gone.queues);
   end if;
 exception when lock_not_available then
   perform rdq._refuse_busy(format('the entry of runner "%s"', left(runner, 60)));
@@ -173,19 +173,6 @@ role is removed only if it has not been seen for 30 seconds. Errors: RD010.';
 create or replace function rdq.wake_workers(queues text[]) returns void
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
-as $$
-begin
-  perform rdq._wake_others(queues collate "C");
-end
-$$;
-
-comment on function rdq.wake_workers(text[]) is
-'Wakes the idle workers of those of these queues in which tasks wait; null means all. A report announces neither a
-retry nor a free place in a lane, because its worker claims again. So call this after each report once you have stopped
-claiming. Queues that do not exist, or in which you may not work, are left out.';
-
-create or replace function rdq._wake_others(queues text[]) returns void
-language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
@@ -196,12 +183,16 @@ begin
     select q.queue
     from rdq.queue q
     cross join lateral rdq._oldest(q.queue) o
-    where coalesce(q.queue = any (queues), true) and rdq._permitted(q.queue, patterns) and coalesce(o.due_at, o.turn_at) is not null
+    where coalesce(q.queue = any (queues collate "C"), true) and rdq._permitted(q.queue, patterns)
+      and coalesce(o.due_at, o.turn_at) is not null
   ));
 end
 $$;
 
-comment on function rdq._wake_others(text[]) is 'Does the work of wake_workers().';
+comment on function rdq.wake_workers(text[]) is
+'Wakes the idle workers of those of these queues in which tasks wait; null means all. A report announces neither a
+retry nor a free place in a lane, because its worker claims again. So call this after each report once you have stopped
+claiming. Queues that do not exist, or in which you may not work, are left out.';
 
 -- alive comes first, so that a new column of rdq.runner can be added at the end.
 create or replace view rdq._runner as

@@ -245,30 +245,6 @@ $$;
 
 comment on function rdq._other_settings(text) is 'Returns the settings of a queue that have no column in rdq.queue, as an object.';
 
-create or replace function rdq._set_other_settings(queue text, settings jsonb) returns boolean
-language plpgsql
-as $$
-declare
-  has_new_targets constant boolean := rdq._set_event_targets(queue, settings);
-begin
-  if settings -> 'recover' <> 'null' and rdq._other_settings(queue) -> 'recover' = 'null' then
-    perform rdq._refuse_recover(s.queue) from rdq.source s where s.queue = _set_other_settings.queue collate "C";
-    insert into rdq.recovery_queue (queue, since) values (_set_other_settings.queue, clock_timestamp())
-    on conflict on constraint recovery_queue_pkey do update set since = excluded.since;
-  end if;
-  insert into rdq.queue_setting (queue, setting, value)
-  select _set_other_settings.queue, was.key, settings -> was.key
-  from jsonb_each(rdq._other_settings(queue) - '{on_dead,on_event}'::text[]) was
-  where settings -> was.key <> was.value
-  on conflict on constraint queue_setting_pkey do update set value = excluded.value;
-  return found or has_new_targets;
-end
-$$;
-
-comment on function rdq._set_other_settings(text, jsonb) is
-'Stores those of the checked settings that _other_settings() returns, and tells whether one has changed. The caller has locked
-the queue.';
-
 create or replace function rdq._dedupes_waiting(queues text[]) returns text[]
 language plpgsql stable
 set enable_seqscan = off
@@ -293,15 +269,3 @@ as $$
 $$;
 
 comment on function rdq._recover_setting(text) is 'Returns the setting "recover" of a queue, or no row if it is off.';
-
-create or replace function rdq._refuse_recover(queue text) returns void
-language plpgsql
-as $$
-begin
-  raise sqlstate 'RD002' using
-    message = format('queue "%s" cannot both have the setting recover and be the source of a broker', queue),
-    hint = 'rdq cannot know that a message has succeeded at its broker, so a probe would prove nothing. Set recover to false.';
-end
-$$;
-
-comment on function rdq._refuse_recover(text) is 'Refuses (RD002) the setting "recover" in a source.';

@@ -43,7 +43,7 @@ begin
     from (select s.runner, min(s.claimed_at) as began_at, max(s.expires_at) as ended_at from suspect s group by s.runner) s
     cross join lateral rdq._company(s.runner, s.began_at, s.ended_at, leases) c
   )
-  select s.task_id, rdq._findings(s.vanished, s.vanish_limit, c.tasks - 1, c.repeaters - (s.vanished > 1)::integer, s.before)
+  select s.task_id, rdq._crash_verdict(s.vanished, s.vanish_limit, c.tasks - 1, c.repeaters - (s.vanished > 1)::integer, s.before)
   from suspect s
   join crash c on c.runner = s.runner;
 end
@@ -52,7 +52,7 @@ $$;
 comment on function rdq._suspicions(rdq.lease[]) is
 'Returns the findings about those tasks whose expired lease makes them suspects, or ends them. The caller has taken the leases.';
 
-create or replace function rdq._findings(vanished bigint, vanish_limit integer, others bigint, other_repeaters bigint, before jsonb)
+create or replace function rdq._crash_verdict(vanished bigint, vanish_limit integer, others bigint, other_repeaters bigint, before jsonb)
 returns jsonb
 language sql immutable parallel safe
 return case
@@ -69,7 +69,7 @@ return case
   )
 end;
 
-comment on function rdq._findings(bigint, integer, bigint, bigint, jsonb) is
+comment on function rdq._crash_verdict(bigint, integer, bigint, bigint, jsonb) is
 'Decides whether a task is the culprit or a suspect, and returns that for the detail of its attempt. vanished includes this
 attempt, and before is the detail of the one before it. other_repeaters are those of the others that had vanished before.';
 
@@ -87,7 +87,7 @@ as $$
     union all
     select l.task_id, l.life, l.attempt_no, l.claimed_at from unnest(taken) l where l.runner = _company.runner
     union all
-    select l.task_id, l.life, l.attempt_no, l.claimed_at from rdq._held_by(_company.runner) l
+    select l.task_id, l.life, l.attempt_no, l.claimed_at from rdq._worker_leases(_company.runner) l
   ) c
   where c.started_at <= ended_at
 $$;
@@ -95,7 +95,7 @@ $$;
 comment on function rdq._company(text, timestamptz, timestamptz, rdq.lease[]) is
 'Counts the tasks that a worker has held between two times and not reported, and those of them that had vanished before.';
 
-create or replace function rdq._held_by(runner text) returns setof rdq.lease
+create or replace function rdq._worker_leases(runner text) returns setof rdq.lease
 language sql stable
 -- Inlined into its callers. Reads lease_by_expiry in each queue, without the messages that are at a broker.
 as $$
@@ -104,12 +104,13 @@ as $$
   cross join lateral (
     select l.*
     from rdq.lease l
-    where l.queue = w.queue and l.expires_at >= w.expires_from and l.expires_at < rdq._sent_from() and l.runner = _held_by.runner collate "C"
+    where l.queue = w.queue and l.expires_at >= w.expires_from and l.expires_at < rdq._sent_from()
+      and l.runner = _worker_leases.runner collate "C"
     offset 0
   ) l
 $$;
 
-comment on function rdq._held_by(text) is 'Returns the leases of a worker, in all queues.';
+comment on function rdq._worker_leases(text) is 'Returns the leases of a worker, in all queues.';
 
 create or replace function rdq._vanished_before(task_id uuid, life integer, attempt_no integer) returns table (detail jsonb, most integer)
 language sql stable
@@ -153,7 +154,7 @@ begin
       limit 1
     ) is not null) then
       select count(*), min(v.most) into held, most
-      from rdq._held_by(runner) l
+      from rdq._worker_leases(runner) l
       cross join lateral rdq._vanished_before(l.task_id, l.life, l.attempt_no) v
       where l.attempt_no > 1;
     end if;

@@ -15,6 +15,20 @@ select a.* from rdq.archived a;
 
 comment on view rdq._all_dead is 'The tickets of all tasks that are DEAD, archived or not, for a search by id.';
 
+create or replace function rdq._latest_deaths(queue text, since timestamptz, most integer) returns setof rdq.dead
+language sql stable
+-- Inlined into its callers. Reads dead_by_queue backwards. With "=", dead_by_time would have the order too, and through that a quiet
+-- queue would read all the others.
+as $$
+  select d.*
+  from rdq.dead d
+  where d.queue = any (array[_latest_deaths.queue collate "C"]) and d.dead_at > since
+  order by d.queue desc, d.dead_at desc
+  limit most
+$$;
+
+comment on function rdq._latest_deaths(text, timestamptz, integer) is 'Returns the newest dead letters of a queue that died after a time.';
+
 create or replace function rdq._sent_span() returns interval
 language sql immutable parallel safe
 -- Not infinity, which many drivers cannot read. In hours, because the length of a day depends on the time zone.

@@ -141,6 +141,12 @@ comment on function rdq._not_past(timestamptz) is
 'Returns the due time to store in a new ticket: never more than a second ago, because the low water depends on
 that. Call it only after the transaction has written something.';
 
+create or replace function rdq._statement_timeout() returns interval
+language sql stable
+return nullif(pg_catalog.current_setting('statement_timeout')::interval, '0');
+
+comment on function rdq._statement_timeout() is 'Returns the statement_timeout of this session; null for none.';
+
 create or replace function rdq._is_serializable() returns boolean
 language sql stable
 return pg_catalog.current_setting('transaction_isolation') = 'serializable';

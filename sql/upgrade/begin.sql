@@ -102,6 +102,8 @@ begin
         -- A call of 0.2.0 would fail if it waited for us inside a function that step 0039 corrects. It takes a ticket before that.
         when c.relname in ('due', 'lease') and loads_functions and 'redriven' = any (tables)
           and current_setting('rdq.version_before') like '0.2.0%' then 'exclusive'
+        -- A redrive of 0.4.0 would take a wait for the keys for a key that is held. It locks its dead letter before that.
+        when c.relname = 'dead' and 'dedupe' = any (tables) and to_regclass('rdq.dedupe_with_suffix') is null then 'exclusive'
         when c.relname = 'access' then 'share update exclusive'  -- the mutex of grants, which change the same catalogue rows
         when c.relname in ('redrive_run', 'purge_run') and loads_functions then 'exclusive'  -- adopt.sql moves their rows
         when c.relkind = 'v' and loads_functions then 'view'

@@ -41,7 +41,11 @@ begin
   -- Roles that have access already get what this version has added to their capabilities.
   perform rdq._grant(r.rolname, a.capability) from rdq.access a join pg_roles r on r.oid = a.role;
 
-  perform rdq._adopt_runs();
+  perform rdq._adopt_runs(), rdq._adopt_incidents();
+  -- Revisions up to 12 have left no notes.
+  perform rdq._note_again(q.queue, 'SEEN', (rdq._latest_tasks(q.queue, '-infinity', 200)).task_ids)
+  from rdq.queue q
+  where version_before ~ '^0[.](1|2[.]([0-9]|1[0-4]))([.]|$)';
   perform rdq._set_up_citus();
   perform set_config(s.key, s.value, true) from jsonb_each_text(current_setting('rdq.citus_before')::jsonb) s;
 end

@@ -22,7 +22,11 @@ COMPLAINTS = """
     join pg_language l on l.oid = p.prolang
     left join pg_trigger t on t.tgfoid = p.oid
     cross join lateral public.plpgsql_check_function_tb(
-      p.oid, coalesce(t.tgrelid, 0), oldtable => t.tgoldtable
+      p.oid,
+      -- A trigger function for the tables of users is checked with any table.
+      case p.prorettype when 'trigger'::regtype then coalesce(t.tgrelid, 'rdq.task'::regclass)
+        else 0 end,
+      oldtable => t.tgoldtable
     ) c
     where p.pronamespace = 'rdq'::regnamespace and l.lanname = 'plpgsql'
       and c.level = 'error' and c.sqlstate <> '2F005'

@@ -1,4 +1,4 @@
-"""The linter finds a call that points upwards in sql/, and nothing else."""
+"""The linter finds a use that points upwards in sql/, and nothing else."""
 
 import pytest
 
@@ -23,6 +23,8 @@ def found(body: str, file: str = "engine/f.sql", **exceptions: str) -> list[str]
         ("perform rdq.doctor();", "doctor of watch/views.sql"),
         ("perform from rdq.tasks t;", "tasks of watch/views.sql"),
         ("perform rdq.dead();", "dead of compat/lists.sql"),
+        ("perform from rdq.cause_note n for update;", "cause_note of causes/"),
+        ("perform null::rdq.cause_note;", "cause_note of causes/"),
     ],
 )
 def test_a_use_of_a_higher_layer_is_named_with_its_line(body, used):
@@ -38,6 +40,43 @@ def test_an_exception_must_be_needed_and_cannot_open_compat():
     assert found("perform rdq.doctor();", doctor="why") == []
     assert "needs no exception" in found("null;", doctor="why")[0]
     assert "above it" in found("perform rdq.dead();", dead="why")[0]
+
+
+@pytest.mark.parametrize(
+    "write",
+    [
+        "insert into rdq.cause_note (a) values (1);",
+        "update rdq.cause_note n set a = 1;",
+        "with gone as (delete from rdq.cause_note) select;",
+        "merge into rdq.cause_note n using rdq.dead d on true when matched then delete;",
+        "truncate rdq.cause_note;",
+    ],
+)
+def test_an_exception_lets_a_table_be_read_but_never_written(write):
+    read = "delete from rdq.dead using rdq.cause_note;"
+    assert found(read, cause_note="why") == []
+    assert found(read + write, cause_note="why") == [
+        "engine/f.sql:4: f writes cause_note of causes/, above it"
+    ]
+    assert found(write, "causes/f.sql") == found(write, "incidents/f.sql") == []
+
+
+def test_a_new_table_needs_a_layer():
+    texts = {"tables.sql": "-- New.\ncreate table rdq.misc ();"}
+    assert [*problems(texts, {})] == ["tables.sql:2: misc is in no layer"]
+
+
+@pytest.mark.parametrize(
+    ("name", "file", "expected"),
+    [
+        ("_f", "lanes/b.sql", ["lanes/b.sql:1: _f is also a name in engine/a.sql"]),
+        ("_f", "engine/b.sql", []),
+        ("f", "lanes/b.sql", []),
+    ],
+)
+def test_a_private_name_belongs_to_one_folder(name, file, expected):
+    text = f"create function rdq.{name}() returns integer language sql return 1;"
+    assert [*problems({"engine/a.sql": text, file: text}, {})] == expected
 
 
 def test_a_new_folder_needs_a_layer():

@@ -33,8 +33,9 @@ select is(pg_temp.doctor_says(), '', 'and the doctor is content');
 
 alter table rdq.task add constraint no_events check (queue <> 'r') not valid;
 select pg_temp.die(error_type => 'F');
+select rdq.tick();
 select is(count(*), 5::bigint, 'no other error stops a burial') from rdq.dead;
-select matches(pg_temp.doctor_says(), '^on_dead cannot submit.*; on_event cannot submit.*no_events', 'the doctor knows at once');
+select matches(pg_temp.doctor_says(), '^on_dead cannot submit.*; on_event cannot submit.*no_events', 'the doctor knows');
 
 select rdq.alter_queue('q', '{"on_dead": null}');
 select rdq.tick();
@@ -43,7 +44,7 @@ select is(array_agg(o.setting::text), '{on_event}', 'removing a setting discards
 select rdq.purge_where('q');
 select rdq.drop_queue('q');
 select is_empty($$ select from rdq.outbox union all select from rdq.event_target
-  union all select from rdq.incident union all select from rdq.incident_log $$, 'dropping the queue leaves nothing');
+  union all select from rdq.incident_record union all select from rdq.incident_log $$, 'dropping the queue leaves nothing');
 select is(a.before -> 'on_event' ->> 'handler', 'chat', 'but the audit') from rdq.audit a where a.action = 'drop_queue' and a.queue = 'q';
 
 select * from finish();

@@ -23,6 +23,7 @@ from (
 ) v (given, shown, what);
 
 select pg_temp.die(error_type => '<!here>', message => '`<!here>` https://chat.example/hooks/secret', lane => E'`\n<!here>');
+select rdq.tick();
 select is(count(*), 2::bigint, 'both events are made') from event;
 select is_empty($$ select from event where body ->> 'text' ~ '<' or body::text ~ 'secret' $$, 'with type, message and lane quoted');
 select is_empty(

@@ -7,7 +7,9 @@ select rdq.alter_queue('q', '{
   "lane_by": "handler", "breaker": {"sample": 1}, "max_attempts": 1
 }');
 select pg_temp.die();
+select rdq.tick();
 select rdq.fail(c.task_id, c.claim_token, 'Down', error_class => 'TRANSIENT') from rdq.claim('{q}', 'w', 9) c;
+select rdq.tick();
 
 select is(count(*), 3::bigint, 'the task and its two events have died') from rdq.dead;
 select is(pg_temp.breaker('chat'), 'OPEN 1', 'and the breaker of the events has opened');

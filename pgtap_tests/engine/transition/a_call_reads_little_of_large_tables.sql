@@ -117,7 +117,7 @@ from (
     (17, 'submit many', 10, $$
       select rdq.submit_many('q', to_jsonb(array_fill('{"handler": "h", "payload": "x"}'::jsonb, array[10])))
     $$),
-    (18, 'tick', 1, $$ select rdq.tick(10) $$),
+    (18, 'tick', 10, $$ select rdq.tick(10) $$),
     (19, 'history', 1, $$ select count(*) from held cross join lateral rdq.history(task_id) where place = 23 $$),
     (20, 'a page of dead letters', 10, $$ select count(*) from rdq.dead_letters(max_rows => 10) $$)
 ) as c (place, call, tasks, statement);

@@ -25,6 +25,7 @@ VERSIONS = {
     "8a9f64ca": "0.2.8",
     "a344cfd8": "0.2.9",
     LATEST: "0.2.10",
+    "ba3ffd92": "0.2.12",
 }
 # The checkout has the revision of the latest release until `make release` raises it.
 OLDER = [commit for commit, version in VERSIONS.items() if version != NEEDED_SCHEMA]

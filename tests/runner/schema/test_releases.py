@@ -38,6 +38,8 @@ ADOPTED = (
     *("redrive_run", "redrive_passed", "redrive_round", "redrive_repeat", "fail_fast"),
     *("purge_run", "selection", "selected"),
 )
+# These move into rdq.incident_record, and into notes.
+INCIDENTS = ("incident", "told_cause", "recovery", "recoverable", "recovery_inbox")
 RUN_COLUMNS = ("state", "queues", "matched", "reason", "actor", "began_at", "finished_at")
 
 each_release = pytest.mark.parametrize("commit", VERSIONS)
@@ -115,12 +117,14 @@ def acting_as(role, dsn, query):
 
 
 @pytest.mark.parametrize(
-    ("commit", "tables"), [(FOURTH, "rdq.dead"), (LATEST, "rdq.attempt, rdq.dead, rdq.gate")]
+    ("commit", "tables"), [(FOURTH, "rdq.due, rdq.lease"), (LATEST, "rdq.attempt, rdq.gate")]
 )
 @pytest.mark.parametrize("upgrade", [with_psql, with_the_statement])
 def test_an_upgrade_waits_for_no_table_that_it_leaves_as_it_is(old, tables, upgrade):
     with psycopg.connect(old) as writer:
         writer.execute(f"lock table {tables} in row exclusive mode")
+        # It waits for those who write dead letters, to keep redrives from the keys that it indexes.
+        writer.execute("lock table rdq.dead in access share mode")
         upgrade(old)
     assert execute(old, "select rdq.version()") == [(NEEDED_SCHEMA,)]
 
@@ -155,7 +159,11 @@ def test_every_row_is_there_as_it_was_in_the_schema_of_an_installation(
             name: row[name] for name in RUN_COLUMNS
         }
     assert runs.keys() == {row["run_id"] for row in before.get("run", [])}
-    assert [table for table in ADOPTED if after[table]] == []
+    assert [table for table in ADOPTED + INCIDENTS if after[table]] == []
+    recorded = {(row["queue"], row["fingerprint"]) for row in after["incident_record"]}
+    noted = {task for row in after["outcome"] if row["kind"] != "SEEN" for task in row["task_ids"]}
+    for row in (row for table in INCIDENTS for row in before.pop(table, [])):
+        assert (row["queue"], row.get("fingerprint")) in recorded or row["task_id"] in noted
     before = {table: stored for table, stored in before.items() if table not in ADOPTED}
     # Only the grant of a role that is gone may go.
     before["access"] = [row for row in before["access"] if row["role"] == worker]

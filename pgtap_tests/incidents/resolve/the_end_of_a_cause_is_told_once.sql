@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/standing.psql
-select plan(13);
+select plan(12);
 
 select pg_temp.stumble(12, lane => 'a'), pg_temp.die(6, lane => 'a'), pg_temp.die(5, lane => 'b'), pg_temp.hear();
 select pg_temp.succeed('a');
@@ -24,9 +24,8 @@ select is(pg_temp.hear(), '', 'but not the one after it');
 
 select rdq.retry_now(d.task_id) from rdq.due d where d.queue = 'q';
 select pg_temp.again(99, 'a');
-select is(pg_temp.hear('1 hour'), '', 'a lane with nothing left waits for the others');
 select pg_temp.again(99, 'b');
-select alike(pg_temp.hear('1 hour'), '% works again in queue ''q'', lanes ''a'', ''b''. ''E'' No task is left.', 'and is told with them');
+select alike(pg_temp.hear('1 hour'), '% works again in queue ''q'', lanes ''a'', ''b''. ''E'' No task is left.', 'lanes share a message');
 
 select pg_temp.die(5, 'F'), pg_temp.die(5, 'F', lane => 'x; rm *'), pg_temp.hear('1 hour');
 select pg_temp.succeed('x; rm *');
@@ -43,8 +42,8 @@ select pg_temp.hear('1 hour'), pg_temp.succeed('d');
 select alike(
   pg_temp.hear('1 hour'), 'A cause is probably over: %Dead: 5 tasks. % --cause ' || (select c.cause from rdq.causes c where c.error_type = 'G') || ' --lane d''',
   'a folded cause ends under its name');
-select pg_temp.pass('8 days'), pg_temp.hear();
-select is_empty('select from rdq.told_cause', 'after a week all is forgotten');
+select rdq.purge_where('q'), pg_temp.pass('8 days'), pg_temp.hear();
+select is_empty('select from rdq.incident_record', 'a week later, what has no task left is forgotten');
 
 select * from finish();
 rollback;

@@ -4,7 +4,7 @@
 --   2  The handler had been failing every task in that lane, and succeeds there. A few bad payloads never look like that.
 --   3  A new code version runs. That is a reason to try, and no proof.
 --
--- evidence.sql gathers it, _finding() decides, and _standing() words the finding. The tasks of a cause that have no lane count
+-- observe.sql records it, _finding() decides, and _standing() words the finding. The tasks of a cause that have no lane count
 -- as one lane; they have one handler, because a fingerprint includes it.
 
 create or replace function rdq.cause_standing(filter jsonb, max_rows integer default 100)
@@ -43,7 +43,8 @@ begin
     select l.* from unnest(queues) q (queue) cross join lateral rdq._evidence_by_lane(visible, q.queue, prints, least(greatest(max_rows, 100), 1000)) l
   )
   select
-    (f.known).queue, f.lane, s.standing, s.evidence, d.finding, s.summary, (f.known).dead_letters, (f.known).retrying, f.at_least,
+    (f.known).queue, f.lane, s.standing, s.evidence, d.finding,
+    concat_ws('; ', s.summary, rdq._left_out_in_words((f.known).queue, visible)), (f.known).dead_letters, (f.known).retrying, f.at_least,
     s.code_version, s.at, (f.known).failed_versions, (f.known).old_runners,
     (select coalesce(sum(q.lanes), 0)::bigint from (select max(o.lanes) as lanes from found o group by (o.known).queue) q)
   from found f
@@ -80,8 +81,8 @@ left. `summary` is a sentence for people, made from `finding`, which is the firs
 `OVER` means probably over. `at` and `code_version` are those of the evidence. `failed_versions` are known to have the cause, the
 latest last, and `old_runners` counts the live runners that have one of them. `lanes` counts the lanes that were found.
 
-It finds lanes among the latest 10,000 dead letters, up to 500 other lanes, the sample of `rdq.retry_groups`, and the queue''s latest tasks; `at_least`
-says that the counts may be too low. It judges the largest `max_rows` lanes of a queue, but at least 100 and at most 1,000.
+It finds the 500 lanes that have failed last, and those of the latest 10,000 dead letters and of the sample of `rdq.retry_groups`.
+`at_least` says that the counts may be too low. It judges the largest `max_rows` lanes of a queue, but at least 100 and at most 1,000.
 
 Errors: RD001, RD002, RD003, RD007.';
 
@@ -96,8 +97,9 @@ as $$
         known.fix_was_probed or known.healed_under <> known.fix_version or known.healed_at > known.fix_failed_at + interval '1 minute'
       )) is not true
       then 'fix_failed'
-    when known.old_runners > 0 and case when t.has_healed then known.healed_under <> all (known.failed_versions)
-      when t.works then known.worked_under <> all (known.failed_versions) else t.is_new end
+    when known.old_runners > 0 and (t.has_healed or t.works or t.is_new)
+      and (t.has_healed is not true or known.healed_under <> all (known.failed_versions))
+      and (t.works is not true or known.worked_under <> all (known.failed_versions))
       then 'old_code_runs'
     when t.has_healed then 'task_succeeded'
     when t.works then 'lane_works'

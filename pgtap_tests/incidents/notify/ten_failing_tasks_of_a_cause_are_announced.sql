@@ -1,12 +1,11 @@
 begin;
 \ir ../../helpers/events.psql
-select plan(12);
+select plan(11);
 
 select pg_temp.stumble(9, lane => 'a'), pg_temp.stumble(9, 'F');
 select is(pg_temp.hear(), '', 'nine of each cause are not enough');
 select pg_temp.stumble(1, lane => 'a');
-select is(pg_temp.hear('0'), '', 'a tick does not look again at once');
-select is(pg_temp.hear(), $$Failing: ten or more tasks of 'h' wait for a retry in queue 'q', lane 'a'. 'E'$$, 'but after 20 seconds');
+select is(pg_temp.hear(), $$Failing: ten or more tasks of 'h' wait for a retry in queue 'q', lane 'a'. 'E'$$, 'ten are');
 select is(
   e.body - '{at,text,task_id,fingerprint}'::text[],
   '{"kind": "cause_failing", "queue": "q", "url": null, "handler": "h", "lane": "a", "lanes": ["a"], "again": false,
@@ -20,18 +19,18 @@ select is(pg_temp.hear(), $$A cause has spread: ten or more tasks of 'h' wait fo
 
 select pg_temp.pass('1 day');
 select rdq.complete(c.task_id, c.claim_token) from rdq.claim('{q}', 'w', 99) c;
-select pg_temp.stumble(10, lane => 'a');
+select pg_temp.hear(), pg_temp.stumble(10, lane => 'a');
 select alike(pg_temp.hear(), 'Failing: % lane ''a''. ''E''', 'once all have succeeded, the next ten are announced again');
 
 select pg_temp.stumble(1, 'Wide', lane => 'w' || n) from generate_series(1, 25) n;
 select pg_temp.hear();
 select pg_temp.stumble(10, 'Wide', lane => 'w');
-select is(pg_temp.hear('2 hours'), '', 'one more lane is no news while a cause fails in 25');
+select is(pg_temp.hear('50 minutes'), '', 'one more lane is no news within an hour of so many');
 
 select pg_temp.stumble(10, 'Late', lane => 'd');
 select rdq.pause_queue('q');
 select matches(pg_temp.hear('2 days'), '''d''. ''Late''', 'retries that are overdue count too');
-select is(count(*), 1::bigint, 'the log keeps an hour') from rdq.incident_log l where l.action = 'LOOKED';
+select is(count(*), 1::bigint, 'the log keeps an hour') from rdq.incident_log;
 select is_empty($$ select from rdq.incident_log l where l.queue = 'r' $$, 'a queue without on_event is not looked at');
 
 select rdq.alter_queue('r', '{"on_event": {"queue": "r", "handler": "chat"}}');

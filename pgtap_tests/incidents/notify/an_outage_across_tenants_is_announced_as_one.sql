@@ -24,8 +24,6 @@ begin
       perform rdq.fail(c.task_id, c.claim_token, 'syscall.ECONNREFUSED', format(
         'sync tenant %1$s: Post "http://directory/tenants/%1$s": dial tcp 10.0.3.7:80: connect: connection refused', tenant))
       from rdq.claim(array[name], 'w', 2) c;
-      -- So that each tick looks.
-      delete from rdq.incident_log l where l.action = 'LOOKED' and l.queue = name;
       perform rdq.tick(queues => array[name]);
     end loop;
     perform pg_temp.hear('2 hours');
@@ -36,11 +34,11 @@ $$;
 
 select is(pg_temp.outage('plain', false, 2), 'cn', 'one message when it fails, and one when it kills');
 select is(pg_temp.outage('laned', true, 2), 'cn', 'also if the tenants are lanes');
-select is(pg_temp.outage('sudden', false, 1), 'nnnnn', 'without retries, the fifth tenant shows that they are one');
-select is(pg_temp.outage('both', true, 1), 'nnnnn', 'also if the tenants are lanes');
+select is(pg_temp.outage('sudden', false, 1), 'n', 'without retries, they are one outage of their handler');
+select is(pg_temp.outage('both', true, 1), 'nnnnn', 'in lanes, the fifth tenant shows that they are one');
 select matches(e.body ->> 'text', E'^A cause has spread: .*sync tenant \u2039[*]\u203a', 'and that message has the pattern')
 from event e
-where e.body ->> 'queue' = 'sudden'
+where e.body ->> 'queue' = 'both'
 order by e.body ->> 'at' desc
 limit 1;
 

@@ -15,7 +15,7 @@ select is(pg_temp.hear('2 hours'), '', 'redriven tasks that die as before are no
 select count(*) from rdq.dead d, rdq.redrive(d.task_id);
 select rdq.complete(c.task_id, c.claim_token) from rdq.claim('{q}', 'w', 99) c;
 select pg_temp.die(lane => 'a');
-select is(pg_temp.hear('2 hours'), $$A cause is back: a task of 'h' died in queue 'q', lane 'a' (PERMANENT). 'E'$$, 'after a repair');
+select alike(pg_temp.hear('2 hours'), $$A cause is back: a task of 'h' died in queue 'q', lane 'a' (PERMANENT). 'E' | %$$, 'after a repair');
 select rdq.archive(d.task_id, 'later') from rdq.dead d;
 select pg_temp.die(lane => 'a');
 select alike(pg_temp.hear('2 hours'), 'A cause is back: %', 'after an archive');
@@ -30,7 +30,7 @@ select pg_temp.die(error_type => 'F');
 select alike(pg_temp.hear(), 'New cause: %''F''', 'and does not make one known');
 
 -- As an earlier version has left them.
-delete from rdq.incident;
+delete from rdq.incident_record;
 select pg_temp.die(lane => 'a'), pg_temp.die(error_type => 'F');
 select is(pg_temp.hear(), '', 'causes that had dead letters before an upgrade are not announced anew');
 insert into rdq.outbox (queue, setting, key, event) values ('q', 'on_event', 'q/0123456789abcdef', '{"kind": "new_cause", "text": "old"}');

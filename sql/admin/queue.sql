@@ -1,0 +1,188 @@
+-- Creating, changing and dropping a queue, which concerns every layer that keeps something about it.
+--
+-- Settings are read when they are applied, so a change also affects the tasks that are already in the queue. The audit
+-- records each change, with the settings before and after.
+
+create or replace function rdq.create_queue(queue text, settings jsonb default '{}') returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  perform rdq._check_name('queue', queue);
+  perform rdq._require('admin', queue);
+  perform rdq._configure(queue, settings, 'create_queue');
+end
+$$;
+
+comment on function rdq.create_queue(text, jsonb) is
+'Creates a queue with these settings, and the defaults of the others. The view `rdq.queue_settings` shows them
+all. If the queue exists, the call changes the settings that are given and keeps the others. The queue that
+`on_dead` or `on_event` names must exist, and you need the right to submit to it.
+
+Errors: RD001, RD002, RD007, RD010.';
+
+create or replace function rdq.alter_queue(queue text, settings jsonb) returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  perform rdq._require('admin', queue);
+  perform rdq._configure(queue, settings, 'alter_queue');
+end
+$$;
+
+comment on function rdq.alter_queue(text, jsonb) is
+'Changes the settings that are given; null resets a setting to its default. The change applies at once, also to
+tasks that are already in the queue. Errors: RD001, RD002, RD007, RD010.';
+
+create or replace function rdq.drop_queue(queue text) returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set intervalstyle = 'postgres'
+set extra_float_digits = 1
+as $$
+declare
+  before jsonb;
+  kept_in text;
+begin
+  perform rdq._require('admin', queue);
+  before := to_jsonb(rdq._queue(queue)) || rdq._other_settings(queue);
+  if current_setting('transaction_isolation') not in ('read committed', 'read uncommitted') then
+    raise sqlstate 'RD004' using
+      message = format('queue "%s" cannot be dropped in a %s transaction', queue, current_setting('transaction_isolation')),
+      hint = 'Such a transaction does not see tasks that were submitted after it began. Use a read committed transaction.';
+  end if;
+  -- This comes first, because the tick that it waits for may yet submit an event to the queue.
+  perform rdq._lock_incidents(queue, waits => true);
+  -- A submit holds one of these two locks. So no submit to this queue is running, and none can start before we commit.
+  if not pg_try_advisory_xact_lock(rdq._queue_lock_class(), rdq._queue_lock(queue))
+    or (select q.queue from rdq.queue q where q.queue = drop_queue.queue collate "C" for update skip locked) is null
+  then
+    raise sqlstate 'RD004' using
+      message = format('queue "%s" is in use by a transaction that has not ended', queue),
+      hint = 'Stop the producers of the queue, and try again. To see who uses it: select * from rdq.doctor();';
+  end if;
+  if exists (select from rdq.task t where t.queue = drop_queue.queue collate "C") then
+    raise sqlstate 'RD004' using
+      message = format('queue "%s" is not empty', queue),
+      hint = format('Only an empty queue can be dropped. To see what is left: select status, count(*) from rdq.tasks where '
+        'queue = %1$L group by status. Cancel live tasks with rdq.start_run(''cancel'', ...), and delete dead letters with '
+        'rdq.start_run(''purge'', ...), archived ones after rdq.start_run(''restore'', ...). '
+        'To delete the succeeded tasks: select rdq.alter_queue(%1$L, ''{"keep_succeeded": 0}''), '
+        'and then call rdq.tick() until it purges none.', queue);
+  end if;
+  perform rdq.drop_endpoint(e.queue, e.handler) from rdq.endpoint e where e.queue = drop_queue.queue collate "C";
+  -- A tick may replace counts by their sum while the delete waits for them.
+  while exists (select from rdq.death_count c where c.queue = drop_queue.queue collate "C") loop
+    delete from rdq.death_count c where c.queue = drop_queue.queue collate "C";
+  end loop;
+  delete from rdq.upkeep_fault f where f.subject = drop_queue.queue collate "C";
+  -- A claim may still hold tasks of other queues.
+  update rdq.claim_request r
+  set queue = coalesce((select min((o.lease).queue) from rdq._leases_of(r) o), r.queue)
+  where r.queue = drop_queue.queue collate "C";
+  foreach kept_in in array '{
+    cause_note, event_target, queue_setting, recovery_queue, recovery_cause, recovery, recoverable, recovery_inbox, outbox, incident,
+    told_cause, incident_log, outcome, key_end, incident_record, incident_lock, recovery_task, probe_stream,
+    lane, turn, gate, stopping, spared, streak, source, retraction, claim_request, low_water, queue
+  }'::text[] loop
+    execute format('delete from rdq.%I where queue = $1 collate "C"', kept_in) using queue;
+  end loop;
+  perform rdq._audit('drop_queue', queue => queue, before => before);
+exception when lock_not_available then
+  perform rdq._refuse_busy(format('what is kept of queue "%s"', queue));
+end
+$$;
+
+comment on function rdq.drop_queue(text) is
+'Drops a queue that holds no task, neither live nor ended. Its endpoints are dropped too, each with a row in the
+audit. Errors: RD001, RD004, RD007, RD010.';
+
+create or replace function rdq._configure(queue text, settings jsonb, action text) returns void
+language plpgsql
+set lock_timeout = '5s'
+set intervalstyle = 'postgres'
+set extra_float_digits = 1
+as $$
+declare
+  checked constant jsonb := rdq._checked_settings(settings);
+  before rdq.queue;
+  after rdq.queue := jsonb_populate_record(null::rdq.queue, rdq._default_settings() || checked);
+  others_before jsonb;
+begin
+  loop
+    if action = 'create_queue' then
+      after.queue := queue;
+      after.created_at := clock_timestamp();
+      insert into rdq.queue select after.* on conflict do nothing;
+      if found then
+        perform rdq._check_keep_dead(settings, null, after.keep_dead), rdq._check_together(after), rdq._set_other_settings(queue, checked);
+        perform rdq._audit(action, queue => queue, after => to_jsonb(after) || rdq._other_settings(queue));
+        return;
+      end if;
+    end if;
+    -- Nobody else can change the queue once it is locked, so what others have set in the meantime is kept.
+    select q.* into before from rdq.queue q where q.queue = _configure.queue collate "C" for no key update;
+    exit when found;
+    if action <> 'create_queue' then
+      perform rdq._queue(queue);
+    end if;
+  end loop;
+  after := jsonb_populate_record(before, checked);
+  others_before := rdq._other_settings(queue);
+  if not rdq._set_other_settings(queue, checked) and after is not distinct from before then
+    return;
+  end if;
+  perform rdq._check_keep_dead(settings, before.keep_dead, after.keep_dead), rdq._check_together(after);
+  perform rdq._refuse_breaker(queue) where after.breaker is not null and rdq._returns(queue);
+  execute format('update rdq.queue q set %s where q.queue = ($1).queue', (
+    select string_agg(format('%1$I = ($1).%1$I', r.key), ', ') from rdq._setting_rules() r where not others_before ? r.key
+  )) using after;
+  if rdq._waits_for_dead(before) and not rdq._waits_for_dead(after) then
+    perform rdq._pass_dead(after.queue);
+  end if;
+  if rdq._flow_settings(after) <> rdq._flow_settings(before) then
+    perform rdq._plan_sweep(after.queue), rdq._wake_workers(array[after.queue]);
+  end if;
+  perform rdq._audit(action, queue => queue,
+    before => to_jsonb(before) || others_before, after => to_jsonb(after) || rdq._other_settings(queue));
+exception when lock_not_available then
+  perform rdq._refuse_busy(format('queue "%s"', queue));
+end
+$$;
+
+comment on function rdq._configure(text, jsonb, text) is
+'Creates a queue or changes its settings. Every change of settings goes through this function.';
+
+create or replace function rdq._flow_settings(settings rdq.queue) returns jsonb
+language sql stable
+return jsonb_build_array(
+  settings.max_running, settings.lane_max_running, settings.lane_per_second, settings.lane_burst, settings.lane_order,
+  settings.lane_on_dead, settings.breaker
+);
+
+comment on function rdq._flow_settings(rdq.queue) is 'Returns the settings of a queue that can hold tasks back.';
+
+create or replace function rdq._set_other_settings(queue text, settings jsonb) returns boolean
+language plpgsql
+as $$
+declare
+  has_new_targets constant boolean := rdq._set_event_targets(queue, settings);
+begin
+  if settings -> 'recover' <> 'null' and rdq._other_settings(queue) -> 'recover' = 'null' then
+    insert into rdq.recovery_queue (queue, since) values (_set_other_settings.queue, clock_timestamp())
+    on conflict on constraint recovery_queue_pkey do update set since = excluded.since;
+  end if;
+  insert into rdq.queue_setting (queue, setting, value)
+  select _set_other_settings.queue, was.key, settings -> was.key
+  from jsonb_each(rdq._other_settings(queue) - '{on_dead,on_event}'::text[]) was
+  where settings -> was.key <> was.value
+  on conflict on constraint queue_setting_pkey do update set value = excluded.value;
+  return found or has_new_targets;
+end
+$$;
+
+comment on function rdq._set_other_settings(text, jsonb) is
+'Stores those of the checked settings that _other_settings() returns, and tells whether one has changed. The caller has locked
+the queue.';

@@ -1,0 +1,169 @@
+-- Facts: what the engine's notes say about causes. An attempt is a fact for its own cause, and for each that its task had before.
+--
+-- A fingerprint costs as much as a report, so a flood is thinned: of the tasks that are alike in outcome, lane and error, the first
+-- and the last are read. Some are needed whatever the flood, and then the tick lags: one death of each cause and lane, one success in
+-- each lane that has an incident, and all that recovery may follow.
+
+create or replace function rdq._destination(queue text, lane_id uuid, handler text) returns uuid
+language sql stable
+-- It looks like the id of a lane, so the destinations of a queue are neighbours in an index.
+return coalesce(lane_id, rdq._lane_id(queue, E'\n' || handler));
+
+comment on function rdq._destination(text, uuid, text) is
+'Returns the id of a lane; tasks without one count as a lane for each handler.';
+
+create or replace function rdq._incident_id(destination uuid, fingerprint text) returns uuid
+language sql stable
+return left(encode(sha256(uuid_send(destination) || convert_to(fingerprint, 'UTF8')), 'hex'), 32)::uuid;
+
+comment on function rdq._incident_id(uuid, text) is 'Returns the id of the incident of a fingerprint at a destination.';
+
+create or replace function rdq._noted_tasks(notes rdq.outcome[], every interval)
+returns table (note bigint, at timestamptz, kind text, died_at timestamptz, task_id uuid, error text, rank bigint, is_needed boolean)
+language sql stable
+-- Inlined.
+as $$
+  select e.note, e.at, e.kind, e.died_at, e.task_id, e.error, least(e.place, e.size - e.place + 1), case
+    when e.kind = 'FAILED' then e.ticket_at > e.at + every
+    when e.kind not in ('SUCCEEDED', 'CANCELLED') then e.place = 1 or e.died_at is null or every is not null
+    when every is not null and (select true from rdq.recovery_task m where m.task_id = e.task_id) then true
+    when e.place = e.size then (select true from rdq.incident_record i where i.destination = e.lane_id order by i.reported_at limit 1)
+  end is true
+  from (
+    select n.ordinality as note, n.at, n.kind, n.ticket_at, t.*, row_number() over alike as place, count(*) over alike as size,
+      case when n.kind not in ('FAILED', 'EXTRA', 'SUCCEEDED', 'SEEN', 'MOVED', 'ADOPTED') then n.ticket_at end as died_at
+    from unnest(notes) with ordinality n
+    cross join lateral (select unnest(n.task_ids), unnest(n.lane_ids), unnest(n.errors)) t (task_id, lane_id, error)
+    where t.task_id is not null
+    window alike as (partition by t.lane_id, t.error, n.kind order by n.at rows between unbounded preceding and unbounded following)
+  ) e
+$$;
+
+comment on function rdq._noted_tasks(rdq.outcome[], interval) is
+'Returns the tasks of some notes. A low rank is read first. every is that of a queue that recovers.';
+
+create or replace function rdq._take_notes(queue text, every interval, most integer, out notes rdq.outcome[], out has_more boolean)
+language plpgsql
+-- Runs with the settings of _read_outcomes().
+as $$
+declare
+  oldest record;
+  places tid[];
+  tasks integer := 0;
+  last integer;
+begin
+  for oldest in select o.ctid, o as note from rdq.outcome o where o.queue = _take_notes.queue collate "C" order by o.at loop
+    has_more := tasks >= 50 * most;
+    exit when has_more;
+    notes := array_append(notes, oldest.note);
+    places := array_append(places, oldest.ctid);
+    tasks := tasks + 2 + cardinality((oldest.note).task_ids);
+  end loop;
+  -- In a queue that recovers, to write an incident costs as much as to read five tasks.
+  select t.note into last
+  from rdq._noted_tasks(notes, every) t, generate_series(1, case when t.rank = 1 and every is not null then 5 else 1 end)
+  where t.is_needed order by 1 offset most limit 1;
+  has_more := has_more or found;
+  notes := notes[:coalesce(last, tasks)];
+  delete from rdq.outcome o where o.ctid = any (places[:cardinality(notes)]);
+  -- The rest of a long note goes back.
+  if every is not null and (select count(distinct t) from unnest(notes[last].lane_ids, notes[last].errors) t) > most / 5 then
+    most := most / 5 + 1;
+  end if;
+  if cardinality(notes[last].task_ids) > most then
+    insert into rdq.outcome (queue, at, kind, ticket_at, task_ids, lane_ids, errors)
+    select n.queue, n.at, n.kind, n.ticket_at, n.task_ids[most + 1:], n.lane_ids[most + 1:], n.errors[most + 1:]
+    from unnest(notes[last:]) n;
+    notes[last].task_ids := notes[last].task_ids[:most];
+  end if;
+end
+$$;
+
+comment on function rdq._take_notes(text, interval, integer) is
+'Deletes and returns the oldest notes of a queue, which have about `most` tasks that are needed.';
+
+create or replace function rdq._facts(queue text, notes rdq.outcome[], every interval, sample integer) returns rdq._fact[]
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  settings constant rdq.queue := rdq._queue(queue);
+begin
+  return array(
+    with drawn as (
+      select t.*, row_number() over (order by t.rank, t.at desc) as place from rdq._noted_tasks(notes, every) t where t.kind <> 'CANCELLED'
+    ),
+    task as materialized (
+      select distinct on (d.task_id, (z.last).attempt_no)
+        d.*, t.handler, t.lane, t.is_event, z.last,
+        case when d.died_at is not null or d.kind <> 'FAILED' and (z.last).extra is null then d.error end as fingerprint
+      from drawn d
+      cross join lateral (
+        select t.queue, t.handler, t.lane, t.headers ? 'rdq.event' as is_event from rdq.task t where t.id = d.task_id limit 1
+      ) t
+      left join lateral (
+        select a as last from rdq.attempt a
+        where a.task_id = d.task_id and a.finished_at <= d.at and (a.outcome <> 'RELEASED' or d.kind in ('FAILED', 'UNROUTABLE'))
+        order by a.attempt_no desc limit 1
+      ) z on true
+      where (d.is_needed or d.place <= sample) and t.queue = settings.queue
+      order by d.task_id, (z.last).attempt_no, d.died_at, d.kind
+    ),
+    -- Of a long history, the first attempt and the last ten, and the last before recovery sent it.
+    failure as materialized (
+      select k.*, a.attempt
+      from task k
+      cross join lateral (
+        select a as attempt from rdq.attempt a
+        where a.task_id = k.task_id and a.outcome in ('FAILED', 'LEASE_EXPIRED') and a.attempt_no = any (array(
+          select generate_series(greatest((k.last).attempt_no - 9, 2), (k.last).attempt_no)
+          union all select 1
+          union all select max(o.attempt_no) from rdq.attempt o
+          where (k.last).attempt_no > 10 and o.task_id = k.task_id and o.attempt_no < (k.last).attempt_no and o.extra is null
+        ))
+        offset 0
+      ) a
+      where (k.last).outcome <> 'RELEASED' and (k.fingerprint is null or (a.attempt).attempt_no < (k.last).attempt_no)
+    ),
+    printed (place, attempt, fingerprint) as (
+      select unnest(f.places), unnest(f.attempts), unnest(rdq._causes_of(f.handlers, f.attempts)) collate "C"
+      from (select array_agg(f.place), array_agg(f.attempt), array_agg(f.handler) from failure f) f (places, attempts, handlers)
+      union all
+      select k.place, k.last, k.fingerprint from task k where k.fingerprint is not null
+    ),
+    cause as (
+      select p.place, p.fingerprint, (array_agg(p.attempt order by (p.attempt).attempt_no desc))[1] as failure, count(*) as failures,
+        min((p.attempt).life) as first_life, array_remove(array_agg((p.attempt).code_version), null) as versions,
+        max((p.attempt).attempt_no) filter (where (p.attempt).extra is null) as own_no
+      from printed p
+      group by p.place, p.fingerprint
+    )
+    select row(
+      rdq._incident_id(w.destination, c.fingerprint), w.destination, c.fingerprint, k.handler, k.lane, k.task_id, k.is_event, k.kind,
+      case when w.is_last then 'failed' when (k.last).outcome = 'SUCCEEDED' then 'healed' else 'changed' end,
+      coalesce((k.last).started_at, (k.last).finished_at, k.at), coalesce((k.last).finished_at, k.at), (k.last).code_version,
+      coalesce((k.last).life, 0), (k.last).extra is not null, case when w.is_last then k.died_at end,
+      coalesce((c.failure).started_at, (c.failure).finished_at, k.at), c.versions, (c.failure).error_class,
+      coalesce((c.failure).error_type, nullif((c.failure).outcome, 'FAILED')), left((c.failure).message, 200),
+      rdq._blames_destination(c.failure, settings), c.own_no, c.failures > 1 or not w.is_last,
+      (c.first_life < (k.last).life) is true,
+      (select a.code_version from rdq.attempt a where a.task_id = k.task_id and a.attempt_no = (k.last).attempt_no - 1)
+    )::rdq._fact
+    -- Only a hash or a merge can do a full join.
+    from task k
+    full join cause c on c.place = k.place
+    cross join lateral (
+      select rdq._destination(settings.queue, rdq._lane_id(settings.queue, k.lane), k.handler) as destination,
+        (c.failure).attempt_no is not distinct from (k.last).attempt_no as is_last
+      offset 0
+    ) w
+    where num_nulls(c.place) = 0
+  );
+end
+$$;
+
+comment on function rdq._facts(text, rdq.outcome[], interval, integer) is
+'Returns the facts of the tasks that are needed, and of a sample of all.';

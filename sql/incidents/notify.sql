@@ -1,0 +1,272 @@
+-- Notify: an outage announces once that tasks fail, and once that they die. resolve.sql announces the rest.
+--
+-- Every event about a cause passes one rate limit. rdq.incident_log has what became of it:
+--
+--   MUTED   the cause has sent this kind five times within an hour; a start counts once for each lane
+--   HELD    the queue has sent five in ten minutes; the next more_causes (SUMMED) counts it, and it becomes COUNTED
+--   SENT    otherwise
+
+create or replace function rdq._notify_about(incident rdq.incident_record, kind text, text text, fields jsonb, weight integer default 1)
+returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+#variable_conflict use_variable
+declare
+  earlier constant bigint := rdq._notified(incident, kind, '1 hour');
+  action constant text := case
+    when earlier >= 5 then 'MUTED' when rdq._logged(incident.queue, 'SENT', '10 minutes') >= 5 then 'HELD' else 'SENT'
+  end;
+begin
+  if earlier + weight >= 5 then
+    text := text || E'\nIt keeps spreading or coming back. While it does, it is not announced again.';
+  end if;
+  insert into rdq.incident_log (queue, action, kind, strikes, fingerprint, text)
+  values (incident.queue, action, kind, weight, incident.cause, case action when 'HELD' then text end);
+  insert into rdq.outbox (queue, setting, event)
+  select incident.queue, 'on_event', rdq._event(
+    kind, incident.queue, format('/causes/%s?queue=%s', incident.cause, incident.queue), text,
+    jsonb_build_object('fingerprint', incident.fingerprint, 'handler', incident.handler, 'error_type', incident.error_type) || fields
+  )
+  where action = 'SENT';
+end
+$$;
+
+comment on function rdq._notify_about(rdq.incident_record, text, text, jsonb, integer) is
+'Writes an event about a cause into the outbox, if the rate limit allows it.';
+
+create or replace function rdq._notified(incident rdq.incident_record, kind text, span interval) returns bigint
+language sql volatile
+return (
+  select coalesce(sum(l.strikes), 0)
+  from (
+    select coalesce(l.strikes, 1) as strikes from rdq.incident_log l
+    where l.fingerprint = incident.cause and l.queue = incident.queue and l.kind = _notified.kind collate "C"
+      and l.at > clock_timestamp() - span
+    limit 5
+  ) l
+);
+
+comment on function rdq._notified(rdq.incident_record, text, interval) is 'Counts the events of a kind and cause, up to five at least.';
+
+create or replace function rdq._logged(queue text, action text, span interval) returns bigint
+language sql volatile
+return (
+  select count(*)
+  from (
+    select
+    from rdq.incident_log l
+    where l.queue = _logged.queue collate "C" and l.action = _logged.action collate "C"
+      and l.at between statement_timestamp() - span and statement_timestamp() + span
+    limit 5
+  ) l
+);
+
+comment on function rdq._logged(text, text, interval) is 'Counts how often a queue has done something within a span, up to five.';
+
+create or replace function rdq._notify_starts(queue text, facts rdq._fact[]) returns void
+language plpgsql
+-- Runs with the settings of _read_outcomes().
+as $$
+declare
+  name constant text collate "C" := queue;
+  returned uuid[];
+  cause record;
+begin
+  -- A death under a version that is known to lack the fix is no news. Any other reopens a cause that a person has resolved.
+  with death as materialized (
+    select f.*, concat_ws('/', name, f.fingerprint, extract(epoch from n.resolved_at)) as key,
+      array_position(n.old_versions, f.code_version) is not null as is_expected
+    from unnest(facts) f
+    cross join lateral (select n.* from rdq.cause_note n where n.queue = name and n.fingerprint = f.fingerprint limit 1) n
+    where n.resolved_at <= greatest(f.died_at, f.reported_at) and f.died_at is not null and f.is_event is not true
+  ),
+  sent as (
+    insert into rdq.outbox (queue, setting, key, event)
+    select distinct on (d.key) name, 'on_event', d.key, rdq._death_event('cause_returned', jsonb_populate_record(
+      null::rdq.dead, to_jsonb(d) || jsonb_build_object('queue', name, 'reason', d.kind, 'lane_id', d.destination)
+    ))
+    from death d
+    where not d.is_expected and (select true from rdq.outbox o where o.key = d.key limit 1) is null
+    returning key
+  )
+  select array_agg(d.task_id) into returned from death d where d.is_expected or d.key in (select s.key from sent s);
+
+  for cause in
+    select f.event, (array_agg(i.incident order by f.place))[1] as first, array_agg(f.incident_id order by f.place) as ids,
+      array_agg(f.fact order by f.place) as facts
+    from (
+      select distinct on (1, 2) f.incident_id, case when f.died_at is null then 'cause_failing' else 'new_cause' end as event,
+        f::rdq._fact as fact, coalesce(f.died_at, f.reported_at) as place
+      from unnest(facts) f
+      -- A redriven task that dies as it did before was never repaired, and a parked one only waits for its head.
+      where f.outcome = 'failed' and f.is_event is not true and (f.kind = 'FAILED' or f.died_at is not null and not f.was_redriven)
+        and f.kind <> 'BEHIND' and (f.task_id = any (returned)) is not true
+      order by 1, 2, 4
+    ) f
+    cross join lateral (select i as incident from rdq.incident_record i where i.incident_id = f.incident_id limit 1) i
+    where case
+      when f.event = 'cause_failing' or f.event = any ((i.incident).announced) and (i.incident).probes > 0
+        and (i.incident).state is not null then f.event <> all ((i.incident).announced)
+      when (i.incident).resolved_at is not null and f.event <> all ((i.incident).announced) then true
+      else not exists (
+        select from rdq._incident_letters(i.incident, 100) d
+        where d.dead_at < f.place or f.event = any ((i.incident).announced) and d.dead_at < (i.incident).announced_at
+      )
+    end
+    group by f.event, (i.incident).cause
+    order by min(f.place)
+  loop
+    perform rdq._notify_start(cause.event, cause.first, cause.ids, cause.facts);
+  end loop;
+end
+$$;
+
+comment on function rdq._notify_starts(text, rdq._fact[]) is
+'Announces the incidents that these facts have started. A death is news if there is no earlier letter, or the end was announced.';
+
+create or replace function rdq._still_retrying(incident rdq.incident_record) returns bigint
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return (select count(*) from unnest(incident.retrying) r (id) where (select true from rdq.due d where d.task_id = r.id));
+end
+$$;
+
+comment on function rdq._still_retrying(rdq.incident_record) is 'Counts those of the last 30 tasks of an incident that wait for a retry.';
+
+create or replace function rdq._notify_start(kind text, first rdq.incident_record, incident_ids uuid[], facts rdq._fact[]) returns void
+language plpgsql
+-- Runs with the settings of _notify_starts().
+as $$
+#variable_conflict use_variable
+declare
+  settings constant rdq.queue := rdq._queue(first.queue);
+  within constant interval := (select s.within from rdq._recover_setting(first.queue) s);
+  is_open constant boolean := kind <> all (first.announced) and exists (
+    select from rdq.incident_record i
+    where i.cause = first.cause and i.queue = first.queue and i.announced_at is not null and kind = any (i.announced)
+      and i.incident_id <> all (incident_ids)
+  );
+  fact rdq._fact;
+  lanes text[];
+  again boolean;
+begin
+  if kind = 'cause_failing' then
+    -- It takes ten tasks in all, and ten in each further lane.
+    incident_ids := array(
+      select i.incident_id
+      from (
+        select i.*, sum(i.tasks) over (partition by case when is_open then i.destination end) as total
+        from (select i.*, rdq._still_retrying(i) as tasks from rdq._incidents_of(first.queue, first.cause, 50) i) i
+      ) i
+      where i.total >= 10 and i.tasks > 0 and kind <> all (i.announced) and (i.resolved_at > i.reported_at) is not true
+    );
+  end if;
+  with started as (
+    update rdq.incident_record i
+    set announced = array_remove(i.announced, kind) || kind, announced_at = clock_timestamp(), relapses = case
+      when i.announced_at is not null then i.relapses when i.resolved_at > i.reported_at - interval '1 hour' then i.relapses + 1 else 0
+    end, review_at = case when coalesce(i.healed_at, i.worked_at, i.review_at) is not null then now() end
+    where i.incident_id = any (incident_ids)
+    returning i.*
+  )
+  select array_agg(distinct left(s.lane, 200)) into lanes
+  from (select distinct on (s.destination, s.outage_id) s.* from started s) s
+  where not exists (
+    select from rdq._incidents_at(s.destination) o
+    where (o.outage_id = s.outage_id or o.cause = s.cause) and o.incident_id <> s.incident_id and kind = any (o.announced)
+  );
+  if lanes is null then
+    return;
+  end if;
+  select f.* into fact from unnest(facts) f order by left(f.lane, 200) is distinct from lanes[1] limit 1;
+  again := is_open or exists (
+    select from rdq._counts_of_cause(first.queue, fact.fingerprint, '-infinity') c
+    where c.first_at < (facts[1]).died_at and c.reason <> 'CANCELLED'
+  );
+  perform rdq._notify_about(
+    first, kind,
+    concat(
+      case when is_open then 'A cause has spread' when again then 'A cause is back' when kind = 'new_cause' then 'New cause'
+        else 'Failing' end,
+      format(case kind when 'new_cause' then ': a task of `%s` died' else ': ten or more tasks of `%s` wait for a retry' end, fact.handler),
+      format(' in queue `%s`', first.queue), rdq._lanes_for_chat(array_remove(lanes, null)), ' (' || nullif(fact.kind, 'FAILED') || ')',
+      '.', rdq._error_for_chat(fact.error_type, case when first.cause = first.fingerprint then fact.message else first.message end),
+      case
+        when within is null then null
+        when rdq._recovery_is_stopped(first) then E'\nThe recovery of this cause is stopped, so its dead letters stay dead.'
+        when kind = 'new_cause' then E'\nrdq keeps trying until ' || (
+          select rdq._utc_minute(least(fact.died_at + within, case fact.life when 0 then t.give_up_at end)) || '.'
+          from rdq.task t
+          where t.id = fact.task_id and (select m.due_at from rdq.recovery_task m where m.task_id = t.id) is not null
+        )
+        when fact.error_class = 'TRANSIENT' or fact.error_class = 'AMBIGUOUS' and settings.ambiguous_attempts > 1
+          then format(E'\nIf they die, rdq keeps trying for up to %s.', rdq._in_words(within))
+      end
+    ),
+    jsonb_build_object(
+      'task_id', fact.task_id, 'fingerprint', fact.fingerprint, 'lane', fact.lane, 'lanes', (array_remove(lanes, null))[:100],
+      'again', again, 'error_class', fact.error_class, 'message', rdq._without_paths(fact.message), 'code_version', fact.code_version
+    ) || case kind when 'new_cause' then jsonb_build_object('dead_reason', fact.kind, 'redrive_count', fact.life) else '{}' end,
+    -- The fifth lane is the last that is announced, also if those before it had other names or had only been failing.
+    greatest(cardinality(lanes), (
+      select 5 from rdq._incidents_of(first.queue, first.cause, 50) i
+      where i.announced_at is not null and i.began_at > first.began_at - interval '1 hour' having count(distinct i.destination) >= 5
+    ))
+  );
+end
+$$;
+
+comment on function rdq._notify_start(text, rdq.incident_record, uuid[], rdq._fact[]) is
+'Marks incidents of one cause as announced, and sends one event for those whose outage has not sent this kind.';
+
+create or replace function rdq._recovery_is_stopped(incident rdq.incident_record) returns boolean
+language sql stable
+return (select c.stopped_at from rdq.recovery_cause c where c.queue = incident.queue and c.fingerprint = incident.fingerprint) is not null;
+
+comment on function rdq._recovery_is_stopped(rdq.incident_record) is 'Tells whether a person has stopped the recovery of a fingerprint.';
+
+create or replace function rdq._error_for_chat(error_type text, message text) returns text
+language sql stable
+return E'\n' || rdq._quoted_for_chat(nullif(concat_ws(': ', error_type, message), ''));
+
+comment on function rdq._error_for_chat(text, text) is 'Returns an error as a line of a message; null if there is none.';
+
+create or replace function rdq._lanes_for_chat(lanes text[]) returns text
+language sql stable
+return case cardinality(lanes) when 1 then ', lane ' else ', lanes ' end
+  || (select string_agg(rdq._quoted_for_chat(l.lane), ', ') from unnest(lanes[:5]) l (lane))
+  || case when cardinality(lanes) > 5 then ' and more' else '' end;
+
+comment on function rdq._lanes_for_chat(text[]) is 'Names up to five lanes, to follow the name of their queue; null if there are none.';
+
+create or replace function rdq._count_held(queue text) returns void
+language plpgsql
+-- Runs with the settings of _watch_incidents().
+as $$
+begin
+  with held as (
+    update rdq.incident_log l
+    set action = 'COUNTED'
+    where l.queue = _count_held.queue collate "C" and l.action = 'HELD' and (select rdq._logged(_count_held.queue, 'SUMMED', '10 minutes')) = 0
+    returning l.at, l.fingerprint, l.text
+  )
+  insert into rdq.outbox (queue, setting, event)
+  select _count_held.queue, 'on_event', rdq._event(
+    'more_causes', _count_held.queue, '/causes?queue=' || _count_held.queue,
+    format(E'Queue `%s` has held back %s, since it sends five in ten minutes.%s\n%s',
+      _count_held.queue, rdq._with_noun(count(*), 'announcement', 'announcements', count(*)), case when count(*) > 3 then ' The first three:' end,
+      array_to_string((array_agg(h.text order by h.at))[:3], E'\n')),
+    jsonb_build_object('count', count(*), 'fingerprints', (array_agg(distinct h.fingerprint))[:100])
+  )
+  from held h
+  having count(*) > 0;
+  if found then
+    insert into rdq.incident_log (queue, action, kind) values (_count_held.queue, 'SUMMED', 'more_causes');
+  end if;
+end
+$$;
+
+comment on function rdq._count_held(text) is 'Announces how many announcements were held back, at most once in ten minutes.';

@@ -1,0 +1,89 @@
+-- Adopt incidents: moves what revisions up to 12 knew of outages into the record, and their tasks into notes.
+--
+-- The upgrade calls it, and so does each tick, because a call that began before the upgrade may write more.
+
+create or replace function rdq._adopt_incidents() returns void
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  name text collate "C";
+  task_ids uuid[];
+  kinds text[];
+  senders uuid[];
+begin
+  for name in
+    select t.queue from rdq.told_cause t union select i.queue from rdq.incident i union select r.queue from rdq.recovery r
+    union select m.queue from rdq.recoverable m union select i.queue from rdq.recovery_inbox i
+    union select s.queue from rdq.event_target s where exists (select from rdq.outbox o where o.queue = s.queue and o.setting = 'candidate')
+  loop
+    -- An older tick has one of the last two while it writes.
+    continue when not rdq._lock_incidents(name)
+      or exists (select from rdq.recovery_queue r where r.queue = name and (rdq._lock_recovery(name)).queue is null)
+      or (select not rdq._lock_hook(s) from rdq.event_target s where s.queue = name and s.setting = 'on_event');
+    -- 0.3.0 knew only what it had announced.
+    insert into rdq.told_cause (queue, fingerprint, lane_id, lane, cause, handler, task_id, failed_at)
+    select name, i.fingerprint, rdq._lane_id(name, coalesce(t.lane, '')), t.lane, i.fingerprint, t.handler, t.id, i.seen_at
+    from rdq.incident i join rdq.task t on t.id = i.task_id where i.queue = name
+    on conflict do nothing;
+    insert into rdq.key_end (queue, at, key_hash, created_at)
+    select name, clock_timestamp(), substr(rdq._key_hash(t.dedupe_key), 1, 8), max(t.created_at)
+    from rdq.task t
+    where t.queue = name and t.dedupe_key is not null and not exists (select from rdq.dedupe k where k.task_id = t.id)
+      and not exists (select from rdq.dead d where d.task_id = t.id and d.reason = 'CANCELLED')
+      and exists (select from rdq.recoverable m where m.queue = name and (select k.dedupe_key > '' from rdq.task k where k.id = m.task_id))
+    group by t.dedupe_key
+    having count(*) > 1;
+    with
+      member as (delete from rdq.recoverable m where m.queue = name returning m.*),
+      inbox as (delete from rdq.recovery_inbox i where i.queue = name returning i.*),
+      candidate as (delete from rdq.outbox o where o.queue = name and o.setting = 'candidate' returning o.event)
+    select array_agg(n.task_id), array_agg(n.kind), array_agg(n.sender) filter (where n.sender is not null) into task_ids, kinds, senders
+    from (
+      select m.task_id, coalesce((select 'ADOPTED' from rdq.recovery r where r.recovery_id = m.recovery_id), 'MOVED'), null from member m
+      union all select i.task_id, case when i.has_died then 'MOVED' else 'ADOPTED' end, i.recovery_id from inbox i
+      union all select (c.event ->> 'task_id')::uuid, c.event ->> 'dead_reason', null from candidate c
+      union all select o.task_id, 'ADOPTED', o.recovery_id
+      from rdq.recovery r join rdq.redriven o on o.recovery_id = r.recovery_id and o.outcome is null where r.queue = name
+    ) n (task_id, kind, sender);
+    perform rdq._note_again(name, n.kind, array_agg(n.task_id)) from unnest(task_ids, kinds) n (task_id, kind) group by n.kind;
+    with
+      kind as (delete from rdq.incident i where i.queue = name returning i.*),
+      told as (
+        delete from rdq.told_cause t where t.queue = name
+        returning t.*, rdq._destination(name, case when t.lane is not null then t.lane_id end, t.handler) as destination
+      ),
+      recovery as (delete from rdq.recovery r where r.queue = name returning r.*),
+      stream as (
+        insert into rdq.probe_stream (stream_id, queue, paused_until, probe_at, failures)
+        select r.recovery_id, name, now(), now(), r.rests from recovery r where r.state <> 'RESTING'
+        on conflict do nothing
+      )
+    insert into rdq.incident_record (
+      incident_id, queue, fingerprint, destination, lane, handler, error_type, message, cause, task_id, began_at, failed_at, reported_at,
+      expires_at, healed_at, announced, announced_at, review_at, resolved_at, relapses, state, stream_id, run_id, probe_at, down_at,
+      probes, delivered, given_up, lost, unparked
+    )
+    select
+      rdq._incident_id(destination, fingerprint), name, fingerprint, destination, coalesce(r.lane, t.lane), handler,
+      coalesce(r.error_type, t.error_type), t.message, coalesce(t.cause, fingerprint), t.task_id, least(r.began_at, t.began_at),
+      greatest(r.failed_at, t.failed_at), greatest(r.failed_at, t.failed_at), now() + interval '24 hours', t.works_at, array(
+        select k.kind from kind k where k.fingerprint = t.fingerprint and k.lane = coalesce(t.lane, '')
+        union all select 'recovery_gave_up' where r.has_told_giving_up
+      ),
+      case when t.ended_at is null then t.told_at end, case when t.ended_at is null then t.told_at end, t.ended_at, coalesce(t.relapses, 0),
+      nullif(r.state, 'RESTING'), case when r.state <> 'RESTING' then r.recovery_id end, r.run_id, now(), r.refused_at,
+      coalesce(r.probes, 0),
+      greatest(r.sent - coalesce(cardinality(array_positions(senders, r.recovery_id)), 0), 0),
+      coalesce(r.given_up, 0), coalesce(r.lost, 0), coalesce(r.unparked, 0)
+    from told t
+    full join recovery r using (destination, fingerprint, handler)
+    on conflict do nothing;
+  end loop;
+end
+$$;
+
+comment on function rdq._adopt_incidents() is 'Empties the tables in which earlier revisions kept announcements and recoveries.';
