@@ -34,12 +34,12 @@ _DUE_IN: Final = """
     select extract(epoch from rdq.next_due_at(array[%s]) - clock_timestamp())::float8"""
 _PROBE_IN: Final = """
     select case
-      when exists (select from rdq.recovery where state <> 'RESTING') then 0
-      else extract(epoch from (select min(probe_at) from rdq.recovery_cause) - clock_timestamp())
+      when exists (select from rdq.incident_record where state <> 'RESTING') then 0
+      else extract(epoch from (select min(probe_at) from rdq.probe_stream) - clock_timestamp())
     end::float8"""
 _IS_OVER: Final = """
-    select not exists (select from rdq.due) and not exists (select from rdq.recovery)
-      and not exists (select from rdq.recovery_inbox)"""
+    select not exists (select from rdq.due) and not exists (select from rdq.recovery_task)
+      and not exists (select from rdq.outcome)"""
 _TOTALS: Final = """
     select (select count(*) from rdq.dead), count(*) from rdq.attempt where outcome <> 'SUCCEEDED'
     """

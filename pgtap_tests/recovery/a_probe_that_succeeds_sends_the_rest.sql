@@ -3,7 +3,8 @@ begin isolation level read committed;
 select plan(14);
 
 select pg_temp.down(), pg_temp.lose('a', 60);
-select matches(r.summary, '^recovering; next probe in 1[0-8] seconds$', 'the first rest is short') from rdq.recoveries() r;
+select matches(r.summary, '^recovering; next probe in 1[0-8] seconds; keeps trying until .* UTC$', 'the first rest is short')
+from rdq.recoveries() r;
 select is(pg_temp.live('10 seconds'), 0, 'nothing is sent before its end');
 select is(pg_temp.live('10 seconds'), 1, 'and then one task');
 select is(array_agg(pg_temp.live(s.step::interval)), '{0,1,0,1,0,1,0,1,0,1}', 'rests double up to five minutes')

@@ -16,10 +16,12 @@ rollback to empty;
 select pg_temp.down(), pg_temp.lose('x', 10), pg_temp.lose('x', 90), pg_temp.up(), pg_temp.down(names => '^x(.|10)$');
 select pg_temp.live('6 minutes', 10);
 select is(pg_temp.letters(), 10::bigint, 'hopeless letters hold up nothing, even the oldest');
-select is(pg_temp.said('cause_over'), 'x is back: 90 of 100 delivered. 10 still fail, and are probed further.', 'nor the good news');
+select pg_temp.live('1 hour', 3);
+select matches(pg_temp.said('cause_ongoing'), '^[^|]* 90 of 100 delivered. rdq keeps trying 10 tasks.$', 'nor the good news');
 select pg_temp.live('3 days');
 select is(pg_temp.live('2 hours', 2), 0, 'they are left alone after "within"');
-select is(pg_temp.recovering() || pg_temp.said('recovery_gave_up'), 'Recovery has given up on 10 dead letters of x. Only a redrive sends them now.', 'which is said');
+select is(pg_temp.recovering() || pg_temp.said('recovery_gave_up'),
+  'Recovery has given up on 10 dead letters of x. Only a redrive sends them now. 90 of 100 delivered.', 'which is said');
 
 rollback to empty;
 select pg_temp.down(), pg_temp.lose('_', 60), pg_temp.up(), pg_temp.pass('20 seconds'), pg_temp.tick(), pg_temp.work(), pg_temp.tick();

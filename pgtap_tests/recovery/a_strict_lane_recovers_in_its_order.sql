@@ -26,8 +26,8 @@ select pg_temp.up(), pg_temp.down(names => 'a3'), pg_temp.live('316 seconds'), p
 select is(pg_temp.delivered(), 'a1 a2 a3 a4 a5 a6', 'also if one of them dies on the way');
 
 rollback to parked;
-select pg_temp.up(), pg_temp.pass('316 seconds'), pg_temp.tick(), pg_temp.work(), rdq.stop_recovery('q', r.fingerprint) from rdq.recovery r;
-select pg_temp.live('1 minute', 2), rdq.resume_recovery('q', r.fingerprint), pg_temp.live('1 minute') from rdq.recovery r;
+select pg_temp.up(), pg_temp.pass('316 seconds'), pg_temp.tick(), pg_temp.work(), rdq.stop_recovery('q', r.fingerprint) from rdq.recoveries() r;
+select pg_temp.live('1 minute', 2), rdq.resume_recovery('q', r.fingerprint), pg_temp.live('1 minute') from rdq.recoveries() r;
 select is(pg_temp.delivered(), 'a1 a2 a3 a4 a5 a6', 'or if they cannot follow at once');
 
 rollback to parked;

@@ -1,6 +1,6 @@
 begin;
 \ir ../helpers/recovery.psql
-select plan(14);
+select plan(15);
 
 create temporary view facts as
 select
@@ -21,7 +21,7 @@ select results_eq('table facts', 'table before', 'the letter, the counts and the
 select rdq.regroup('q');
 select is(f.letters, b.letters, 'and a regroup keeps its cause') from facts f, before b;
 select is(array_agg(h.detail ->> 'rdq_recovery' order by h.attempt_no), '{NULL,probe}', 'the history has the attempt') from rdq.history(pg_temp.id('a1')) h;
-select is(pg_temp.live('5 minutes', 11), 0, 'a letter is not probed again for twelve rests');
+select is(pg_temp.live('3 minutes', 3), 0, 'a letter is not probed again before its delay has passed');
 select is(pg_temp.live('6 minutes', 2), 1, 'and then it is');
 
 rollback to sent;
@@ -30,7 +30,8 @@ select results_eq('table facts', 'table before', 'a release leaves it as it was 
 
 rollback to sent;
 select isnt(rdq.submit('q', 'h', 'a2', lane => 'a', dedupe_key => 'k'), pg_temp.id('a1'), 'new work does not join a probe');
-select is(f.letters, b.letters, 'which gives way') from facts f, before b;
+select is(pg_temp.start(), 'a2', 'a claim starts the new task');
+select is(f.letters, b.letters, 'and puts the probe back') from facts f, before b;
 
 rollback to sent;
 select rdq.cancel(pg_temp.id('a1')), pg_temp.live('1 minute', 2);

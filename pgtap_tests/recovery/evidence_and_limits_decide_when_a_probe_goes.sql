@@ -19,7 +19,7 @@ select is(pg_temp.live('1 second', 3), 0, 'and the next success is no news');
 
 rollback to resting;
 select pg_temp.down(names => '[123]$'), pg_temp.up(), pg_temp.put('c'), pg_temp.work(version => 'v2');
-select is(pg_temp.live('1 second', 3, 'v2'), 1, 'a new version gets a probe');
+select is(pg_temp.live('1 second', 3, 'v2'), 3, 'a new version gets a probe at each destination');
 select pg_temp.put('c'), pg_temp.work(version => 'v3');
 select is(pg_temp.live('1 second', 3, 'v3'), 0, 'but not two within a rest');
 select pg_temp.live('5 minutes', 6, 'v3'), pg_temp.put('c'), pg_temp.work(version => 'v2'), pg_temp.tick();
@@ -37,11 +37,12 @@ select is(pg_temp.live('11 minutes'), 3, 'but then');
 rollback to empty;
 select pg_temp.down(), pg_temp.lose((select string_agg('l' || n || 'x', ' ') from generate_series(1, 40) n), 2), pg_temp.pass('20 seconds');
 select pg_temp.tick(), pg_temp.tick();
-select ok(count(*) between 5 and 7 and max(d.due_at) - min(d.due_at) >= (count(*) - 1) * interval '999 ms', 'a queue sends one probe a second')
-from rdq.due d where d.queue = 'q';
-select is(pg_temp.live('5 seconds', 10), 25, 'a cause rests as a whole after 25');
-select is(pg_temp.live('316 seconds', 4), 4, 'and then sends one in each rest');
-select is(count(*), 29::bigint, 'its lanes take turns') from rdq.recovery r where r.probes = 1;
+select is(count(*), 1::bigint, 'beyond 25 lanes, a cause sends one probe for all') from rdq.due d where d.queue = 'q';
+select pg_temp.work();
+select is(pg_temp.live('316 seconds', 11), 11, 'and then one after each pause');
+select cmp_ok(count(*), '>=', 6::bigint, 'its lanes take turns') from rdq.recoveries() r where r.probes > 0;
+select pg_temp.lose('new', 9), pg_temp.live('316 seconds', 6);
+select cmp_ok(r.probes, '>=', 1::bigint, 'one that went down last does not wait for them') from rdq.recoveries('{"lane": "new"}') r;
 select pg_temp.up(), pg_temp.live('316 seconds'), pg_temp.live('5 seconds', 8);
 select is(pg_temp.letters(), 0::bigint, 'one success lets the others go');
 

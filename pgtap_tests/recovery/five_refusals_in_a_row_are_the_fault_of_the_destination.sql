@@ -1,6 +1,6 @@
 begin;
 \ir ../helpers/recovery.psql
-select plan(10);
+select plan(15);
 
 savepoint empty;
 select pg_temp.down(401), pg_temp.lose('a', 4, 1), pg_temp.lose('b', 4, 1);
@@ -35,6 +35,30 @@ select is(pg_temp.letters(), 0::bigint, 'a probe that a proxy refuses during the
 rollback to back;
 select pg_temp.down(404, 'a[12]'), pg_temp.live('6 minutes', 4);
 select is(pg_temp.dead() || pg_temp.recovering(), 'a1 PERMANENT, a2 PERMANENT', 'but not a letter that is refused where others succeed');
+
+rollback to empty;
+select pg_temp.down(302), pg_temp.lose('a', 9, 1), pg_temp.down(405), pg_temp.lose('a', 9, 1);
+select is(pg_temp.recovering(), '', 'redirects and a 405 start no outage');
+rollback to empty;
+select pg_temp.lose('a'), pg_temp.down(503), pg_temp.lose('a'), pg_temp.down(404), pg_temp.lose('a');
+select is(pg_temp.recovering(), 'a RESTING 1', 'nor does one failure right after a success');
+rollback to empty;
+select pg_temp.down(503), pg_temp.lose('a', 5);
+create function pg_temp.left_dead() returns text
+language sql
+begin atomic
+  select pg_temp.down(s), pg_temp.lose('a') from unnest('{302,303,402,404,405}'::integer[]) s;
+  select pg_temp.up(), pg_temp.live('6 minutes', 2);
+  select string_agg(right(d.error_type, 3), ' ' order by d.error_type) from rdq.dead d;
+end;
+savepoint down;
+select is(pg_temp.left_dead(), '303 402', 'during one they count at once');
+rollback to down;
+select rdq.alter_queue('q', '{"ambiguous_attempts": 1}');
+select is(pg_temp.left_dead(), '302 303 402', 'but no redirect where a call must not be repeated');
+rollback to empty;
+select rdq.alter_queue('q', '{"breaker": {"sample": 5}, "lane_max_running": 5}'), pg_temp.down(), pg_temp.lose('a', 30), pg_temp.down(302);
+select is(pg_temp.live('1 hour', 2), 2, 'a maintenance page closes no breaker');
 
 select * from finish();
 rollback;

@@ -1,6 +1,6 @@
 begin;
 \ir ../helpers/recovery.psql
-select plan(22);
+select plan(21);
 
 -- How many calls follow when the partner is back.
 create function pg_temp.calls() returns integer
@@ -90,12 +90,6 @@ select is(pg_temp.calls(), 0, 'nor one that has since failed of a cause that is 
 rollback to down;
 
 select throws_ok($$select rdq.alter_queue('q', '{"recover": {"within": 3}}')$$, 'RD002', null, 'three days need their unit');
-
-select rdq.source_seen('r', 'kafka', true, '1 minute', '1 hour');
-select is(array[
-  (pg_temp.error_of($$select rdq.alter_queue('r', '{"recover": true}')$$)).code,
-  (pg_temp.error_of($$select rdq.source_seen('q', 'kafka', false, '1 minute', '1 hour')$$)).code
-], '{RD002,RD002}', 'not a broker''s letters');
 
 select * from finish();
 rollback;

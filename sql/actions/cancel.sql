@@ -1,4 +1,7 @@
--- Cancel: ends a live task. It becomes a dead letter with the reason CANCELLED, so nothing is lost.
+-- Cancel: ends a task that may still run. It becomes a dead letter with the reason CANCELLED, so nothing is lost.
+--
+-- A letter that recovery may send has died before, so it is neither counted nor announced again. It gets the time of the cancel, which
+-- keeps it from a redrive that began earlier.
 
 create or replace function rdq.cancel(task_id uuid, reason text default null) returns void
 language plpgsql security definer
@@ -12,16 +15,17 @@ begin
   -- Each round waits for whoever has the ticket, and then looks where the ticket has gone.
   loop
     was := rdq._status(task.id);
-    if was = 'PENDING' and rdq._lock_ticket('rdq.due', (select d.ctid from rdq.due d where d.task_id = task.id), task.id)
+    if was = 'SUCCEEDED' or was = 'DEAD' and not exists (select from rdq._may_recover(task.queue, array[task.id])) then
+      raise sqlstate 'RD004' using
+        message = format('task %s is %s; nothing was changed', task.id, was),
+        hint = 'Only a task that is PENDING or IN_FLIGHT can be cancelled, or a dead letter that recovery may still send.';
+    elsif was = 'PENDING' and rdq._lock_ticket('rdq.due', (select d.ctid from rdq.due d where d.task_id = task.id), task.id)
       or was = 'IN_FLIGHT' and rdq._lock_ticket('rdq.lease', (select l.ctid from rdq.lease l where l.task_id = task.id), task.id)
+      or was = 'DEAD' and rdq._lock_ticket('rdq.dead', (select d.ctid from rdq.dead d where d.task_id = task.id), task.id)
     then
       exit when rdq._act_on_one(
         'cancel', 'waiting', task.id, reason, jsonb_build_object('status', was), '{"status": "DEAD", "dead_reason": "CANCELLED"}'
       ) = 'done';
-    elsif was in ('SUCCEEDED', 'DEAD') then
-      raise sqlstate 'RD004' using
-        message = format('task %s is %s; nothing was changed', task.id, was),
-        hint = 'Only a task that is PENDING or IN_FLIGHT can be cancelled.';
     end if;
     perform rdq._task(task.id);
   end loop;
@@ -32,6 +36,7 @@ comment on function rdq.cancel(uuid, text) is
 'Cancels a task that is `PENDING` or `IN_FLIGHT`: it becomes a dead letter with the reason `CANCELLED`. A worker
 that is running it loses its claim: the next heartbeat says so, and its report is stale. Until that report, or
 until the lease ends, the handler still counts for limits and strict order. `rdq.start_run` cancels many.
+It also takes a dead letter that recovery may still send, which then stays dead. Any other dead letter is refused.
 
 Errors: RD003, RD004, RD007, RD010.';
 
@@ -46,17 +51,19 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
+  out_ids constant uuid[] := array(select o.task_id from rdq._letters_out(pending) o);
   held uuid[];
   tokens uuid[];
   leases rdq.lease[] := '{}';
   tickets rdq.due[];
+  locked rdq.dead[];
 begin
   -- Locks the leases in the order of their ids, as _take_leases() does. Skips what is locked.
   select array_agg(l.task_id), array_agg(l.claim_token) into held, tokens
   from (
     select l.task_id, l.claim_token
     from rdq.lease l
-    where l.task_id = any (in_flight)
+    where l.task_id = any (in_flight || out_ids)
     limit max_tasks
     for update skip locked
   ) l;
@@ -64,6 +71,7 @@ begin
     leases := rdq._take_leases(held, tokens);
     perform rdq._keep_slots(leases);
   end if;
+  perform rdq._recall(out_ids) where out_ids <> '{}';
   with taken as (
     delete from rdq.due d
     where d.ctid = any (array(
@@ -74,14 +82,27 @@ begin
   select array_agg(t.ticket) into tickets from taken t;
   perform rdq._conclude(
     array_agg(rdq._end_of(l, 'RELEASED', moment, claim_token => l.claim_token)),
-    array[jsonb_build_object('message', rdq._clip_message(concat_ws(': ', 'cancelled by ' || rdq._actor(), reason)))], 'CANCELLED'
+    array[jsonb_build_object('message', rdq._clip_message(concat_ws(': ', 'cancelled by ' || rdq._actor(), reason)))], r.forced
   )
-  from unnest(leases) l
-  having count(*) > 0;
+  -- Without a forced reason, a letter that was out is put back.
+  from unnest(leases) l, lateral (select case when l.task_id <> all (out_ids) then 'CANCELLED' end) r (forced)
+  group by r.forced;
   if tickets is not null then
     perform rdq._bury(array(select rdq._death(d.task_id, d.queue, d.life, 'CANCELLED') from unnest(tickets) d));
   end if;
+  locked := array(select d from rdq.dead d where d.task_id = any (pending) and (d.reason <> 'CANCELLED') is true for update skip locked);
   return query
+  with marked as (
+    update rdq.dead d set reason = 'CANCELLED', dead_at = moment
+    where d.task_id = any (array(
+      select c.task_id
+      from (select l.queue, array_agg(l.task_id) as ids from unnest(locked) l group by 1) l, rdq._candidates(l.queue, l.ids) c
+      where c.verdict in ('now', 'later') or c.task_id = any (out_ids)
+    ))
+    returning d.queue, d.task_id
+  )
+  select m.queue, m.task_id from marked m
+  union
   select l.queue, l.task_id from unnest(leases) l
   union all
   select d.queue, d.task_id from unnest(tickets) d;
@@ -89,8 +110,40 @@ end
 $$;
 
 comment on function rdq._cancel_many(uuid[], uuid[], integer, text) is
-'Cancels at most max_tasks of these tasks, if they are still waiting or held. Skips those that another transaction
-has locked.';
+'Cancels these tasks if they may still run, and at most max_tasks live ones. Skips those that another transaction has locked.';
+
+create or replace function rdq._letters_to_cancel(run rdq.run, criteria jsonb, task_ids uuid[])
+returns table (task_id uuid, queue text, at timestamptz)
+language plpgsql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  timeless constant jsonb := criteria - '{since,until}'::text[] || jsonb_build_object('since', (
+    select run.began_at - max(s.within) from rdq.recovery_queue q, rdq._recover_setting(q.queue) s
+    where q.queue = coalesce(criteria ->> 'queue', q.queue) and run.states && '{dead,retrying}'
+  ));
+  of_dead constant rdq.run := jsonb_populate_record(run, '{"states": ["dead"]}');
+begin
+  return query
+  select t.id, t.queue::text, t.created_at
+  from (
+    select c.task_id
+    from (select d.queue, array_agg(d.task_id) as ids from rdq._letters_of(of_dead, timeless, task_ids) d group by 1) d
+    cross join rdq._may_recover(d.queue, d.ids) c
+    where timeless ->> 'since' is not null and d.queue = any (array(select q.queue from rdq.recovery_queue q))
+    union
+    select o.task_id from rdq._letters_out(task_ids) o, rdq._state_of(o.task_id) s
+    where run.states && array['dead', 'retrying', s.state] and rdq._matches(o, timeless - 'since', run.queues)
+  ) c
+  cross join lateral (select t.id, t.queue, t.created_at from rdq.task t where t.id = c.task_id limit 1) t
+  where (t.created_at < rdq._bound(criteria, 'since') or t.created_at >= rdq._bound(criteria, 'until')) is not true;
+end
+$$;
+
+comment on function rdq._letters_to_cancel(rdq.run, jsonb, uuid[]) is
+'Returns the matching letters that recovery has sent or may send. A cancel takes them with retrying tasks, by the time of the submit.';
 
 create or replace function rdq._redriven_since(task_ids uuid[], since timestamptz) returns setof uuid
 language plpgsql stable
@@ -103,10 +156,11 @@ begin
   return query
   select g.id
   from unnest(task_ids) g (id)
-  where (select true from rdq.redriven o where o.task_id = g.id and (o.sent_at > since and (o.letter).task_id is not null) is true limit 1)
+  where (select true from rdq.redriven o where o.task_id = g.id and (o.sent_at > since and (o.letter).task_id is not null
+      and o.recovery_id is null) is true limit 1)
     or (select true from rdq.audit a where a.task_id = g.id and (a.at > since and a.action = 'redrive') is true limit 1);
 end
 $$;
 
 comment on function rdq._redriven_since(uuid[], timestamptz) is
-'Returns those of the tasks that have been dead letters after a time. Whoever decided then to cancel did not mean these.';
+'Returns those of the tasks that a person has redriven after a time. Whoever decided then to cancel did not mean these.';

@@ -114,7 +114,6 @@ begin
   return run;
 exception when lock_not_available then
   perform rdq._refuse_busy(format('%s %s', kind, run_id));
-  return null;
 end
 $$;
 
@@ -136,7 +135,11 @@ begin
       run.stepped_at := clock_timestamp();
     when 'cancel' then
       run.finished_at := clock_timestamp();
-      perform rdq._set_stop(run.filter ->> 'queue', array[run.filter ->> 'fingerprint'], true, reason) where run.is_recovery;
+      perform rdq._set_stop(run.filter ->> 'queue', run.filter ->> 'fingerprint' || array(
+        select i.fingerprint from rdq.incident_record i
+        where i.queue = run.filter ->> 'queue' and i.state = 'SENDING' and i.run_id = run.run_id
+      ), true, reason)
+      where run.is_recovery;
   end case;
   run.state := case control when 'pause' then 'PAUSED' when 'resume' then 'RUNNING' else 'CANCELLED' end;
   run.state_code := null;
@@ -148,7 +151,6 @@ begin
   return rdq._saved(run);
 exception when lock_not_available then
   perform rdq._refuse_busy(format('%s %s', was.verb, was.run_id));
-  return null;
 end
 $$;
 

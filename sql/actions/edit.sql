@@ -6,14 +6,25 @@
 create or replace function rdq._with_edits(run rdq.run, task_ids uuid[], patches jsonb[], payloads jsonb[]) returns rdq.run
 language plpgsql stable
 as $$
+declare
+  edits constant jsonb[] := coalesce(patches, payloads);
 begin
   if num_nonnulls(run.patch, patches, payloads) > 1 then
     raise sqlstate 'RD002' using message = 'more than one of patch, payloads and patches is given', hint = 'Give one of them.';
-  elsif coalesce(patches, payloads) is not null then
+  elsif edits is not null then
     if run.verb <> 'redrive' or task_ids is null then
       raise sqlstate 'RD002' using message = 'patches and payloads need a redrive of task_ids', hint = 'Give one for each id, in the same order.';
+    elsif exists (
+      select
+      from unnest(task_ids, edits) g (task_id, edit)
+      group by g.task_id
+      having g.task_id is null or count(g.edit) < count(*) or count(distinct g.edit) > 1
+    ) then
+      raise sqlstate 'RD002' using
+        message = format('%s ids and %s edits do not give each task exactly one; nothing was changed',
+          cardinality(task_ids), cardinality(edits)),
+        hint = 'Give a payload or patch for each id, in the same order. None may be null, and a repeated id needs the same one.';
     end if;
-    perform rdq._check_pairs(task_ids, coalesce(patches, payloads));
     run.edit := case when patches is null then 'payloads' else 'patches' end;
   end if;
   -- Only a dead letter can be changed, and without the change another attempt would be in vain.
@@ -29,25 +40,6 @@ end
 $$;
 
 comment on function rdq._with_edits(rdq.run, uuid[], jsonb[], jsonb[]) is 'Notes in a run how it edits its tasks. Refuses (RD002) edits that do not go with it.';
-
-create or replace function rdq._check_pairs(task_ids uuid[], payloads jsonb[]) returns void
-language plpgsql stable strict
-as $$
-begin
-  if exists (
-    select
-    from unnest(task_ids, payloads) g (task_id, payload)
-    group by g.task_id
-    having g.task_id is null or count(g.payload) < count(*) or count(distinct g.payload) > 1
-  ) then
-    raise sqlstate 'RD002' using
-      message = format('%s ids and %s edits do not give each task exactly one; nothing was changed', cardinality(task_ids), cardinality(payloads)),
-      hint = 'Give a payload or patch for each id, in the same order. None may be null, and a repeated id needs the same one.';
-  end if;
-end
-$$;
-
-comment on function rdq._check_pairs(uuid[], jsonb[]) is 'Refuses (RD002) payloads or patches that do not pair up with the ids.';
 
 create or replace function rdq._check_patch(patch jsonb) returns void
 language plpgsql immutable strict
@@ -97,8 +89,9 @@ begin
     select case
       when p.patch is not null and edits is not null and (jsonb_typeof(p.patch) <> 'object' or p.patch @? 'strict $.**{33}')
         then 'has a patch that is no object, or is too deep'
-      when p.patch is not null and jsonb_typeof(rdq._as_jsonb(t.payload)) is distinct from 'object' then 'is not a JSON object'
-      when p.patch is null and rdq._loses_schema(t, convert_to(d.edit::text, 'UTF8')) then 'is a record of a schema registry that rdq cannot encode'
+      when p.patch is not null and jsonb_typeof(rdq._readable_jsonb(t.payload)) is distinct from 'object' then 'is not a JSON object'
+      when p.patch is null and rdq._loses_schema(t, convert_to(d.edit::text, 'UTF8'))
+      then 'is binary, or a record of a schema registry that rdq cannot encode'
       when edits is not null and strpos(d.edit::text, mark) > 0
         or p.patch is null and hidden -> d.queue <> '[]' and rdq._shown_payload(t.payload, hidden -> d.queue) <> t.payload
         then 'would lose a hidden value'
@@ -126,10 +119,7 @@ comment on function rdq._check_editable(rdq.run, uuid[], jsonb[]) is 'Refuses (R
 
 create or replace function rdq._apply_edits(run rdq.run, task_ids uuid[]) returns void
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _send_letters().
 as $$
 declare
   letter rdq.dead;
@@ -164,7 +154,7 @@ comment on function rdq._apply_edits(rdq.run, uuid[]) is 'Edits the tasks that a
 create or replace function rdq._is_same_json(one bytea, other bytea) returns boolean
 language sql immutable
 -- As jsonb, 1999.0 and 1999 are equal, but their texts are not. An exponent is lost in both, so its letter is counted too.
-return rdq._as_jsonb(one)::text = rdq._as_jsonb(other)::text
+return rdq._readable_jsonb(one)::text = rdq._readable_jsonb(other)::text
   and regexp_count(rdq._as_text(one) collate "C", '[0-9][eE]') = regexp_count(rdq._as_text(other) collate "C", '[0-9][eE]');
 
 comment on function rdq._is_same_json(bytea, bytea) is 'Tells whether two payloads have the same values, and write their numbers alike.';
@@ -191,15 +181,19 @@ begin
       message = format('the new payload contains %s, which would overwrite a hidden value; nothing was changed', rdq._redaction_mark()),
       hint = 'Give a patch that has only the values that you want to change.';
   end if;
+  task.content_type := coalesce(content_type, task.content_type);
   if rdq._loses_schema(task, payload) then
     raise sqlstate 'RD002' using
-      message = format('task %s is a record of a schema registry that rdq cannot encode; nothing was changed', task.id),
-      hint = 'Give the encoded bytes as the payload. Avro and Protobuf can be edited as JSON only if the intake has decoded them with a registry.';
+      message = format('task %s is binary, or a record of a schema registry that rdq cannot encode; nothing was changed', task.id),
+      hint = 'Give the encoded bytes as the payload. ' || case
+        when task.headers ? 'schema_id' then 'Avro and Protobuf can be edited as JSON only if the intake has decoded them with a registry.'
+        else 'If its consumer does read JSON, also give the content type application/json.'
+      end;
   end if;
   -- What a queue has accepted is not checked again, even if its limits have changed.
   perform rdq._check_task(rdq._new_submission(
     task.id, coalesce(to_queue, task.queue), task.handler, task.handler_version,
-    coalesce(payload, case when to_queue collate "C" <> task.queue then task.payload end, ''), coalesce(content_type, task.content_type),
+    coalesce(payload, case when to_queue collate "C" <> task.queue then task.payload end, ''), task.content_type,
     headers, give_up_at => give_up_at
   ), run_at, null, (rdq._queue(coalesce(to_queue, task.queue))).max_payload_bytes);
 end
@@ -244,7 +238,7 @@ $$;
 
 comment on function rdq._edit(rdq.task, bytea, text, jsonb) is
 'Replaces the payload, content type or headers of a task whose ticket the caller has taken. Returns what is
-different now. Only this function and _reroute() change what a producer has submitted.';
+different now. Only this function, _reroute() and _restore_payload() change what a producer has submitted.';
 
 create or replace function rdq._editable(task rdq.task) returns jsonb
 language sql stable
@@ -264,12 +258,16 @@ comment on function rdq._editable(rdq.task) is
 create or replace function rdq._patched(task rdq.task, patch jsonb) returns bytea
 language plpgsql stable
 as $$
+declare
+  mark constant text := 'x' || gen_random_uuid();
+  target json;
 begin
   if patch is null then
     return null;
   end if;
   perform rdq._check_patch(patch);
-  return rdq._framed_like(task.payload, convert_to(rdq._merge_patch(convert_from(rdq._unframed(task.payload), 'UTF8')::json, patch), 'UTF8'));
+  target := rdq._mark_escapes(convert_from(rdq._unframed(task.payload), 'UTF8'), mark)::json;
+  return rdq._framed_like(task.payload, convert_to(replace(rdq._merge_patch(target, patch), mark, E'\\u'), 'UTF8'));
 exception when data_exception or program_limit_exceeded then
   raise sqlstate 'RD002' using
     message = format('the payload of task %s is not JSON that PostgreSQL can read, so it cannot be patched', task.id),

@@ -95,7 +95,7 @@ as $$
     when h.stop is not null and not run.is_open then coalesce(holds ->> queue, 'lanes')
     else coalesce(holds ->> queue, holds ->> lane_id::text)
   end
-  from (select h.stop from rdq._held_by(queue, lane_id) h (stop) offset 0) h
+  from (select h.stop from rdq._hold_reason(queue, lane_id) h (stop) offset 0) h
 $$;
 
 comment on function rdq._hold_of(rdq.run, text, uuid, jsonb) is

@@ -9,6 +9,8 @@ as $$
 declare
   ended constant bigint := run.round_succeeded + run.round_died;
   tried constant bigint := ended + failing + at_broker;
+  failing_share constant numeric :=
+    case when run.window_growth is not null or run.halt_at > 0.9 then run.halt_at::numeric when run.halt_at > 0 then 0.9 end;
 begin
   return case
     when not has_target then 'target_gone'
@@ -19,18 +21,12 @@ begin
     -- A message that is back at its broker fails within seconds, but succeeds only after minutes. So it counts as tried.
     when run.window_growth is null and ended >= run.halt_min and run.round_died >= run.halt_at * (ended + at_broker) then 'too_many_died'
     when run.window_growth is not null and run.state_code = 'dead_head' then 'behind_dead'
-    when tried >= run.halt_min and run.round_died + failing >= rdq._failing_share(run) * tried then 'too_many_failing'
+    when tried >= run.halt_min and run.round_died + failing >= failing_share * tried then 'too_many_failing'
   end;
 end
 $$;
 
 comment on function rdq._judge(rdq.run, boolean, boolean, bigint, bigint) is 'Returns why a redrive must halt, as a code, or null. Every halt is decided here.';
-
-create or replace function rdq._failing_share(run rdq.run) returns numeric
-language sql immutable
-return case when run.window_growth is not null or run.halt_at > 0.9 then run.halt_at::numeric when run.halt_at > 0 then 0.9 end;
-
-comment on function rdq._failing_share(rdq.run) is 'Returns the share of the tried tasks that halts a redrive if it is failing or dead; null if none does.';
 
 create or replace function rdq._may_halt_yet(run rdq.run) returns boolean
 language sql immutable

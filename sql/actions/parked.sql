@@ -82,16 +82,3 @@ end
 $$;
 
 comment on function rdq._start_parked(rdq.task, text) is 'Starts a run for what is parked behind a task that was redriven without one.';
-
-create or replace function rdq._followed(task rdq.task) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
-language plpgsql stable
-as $$
-begin
-  return query select t.status, t.next_attempt_at, t.redrive_count
-  from rdq.tasks t
-  where t.task_id = task.id and t.status <> 'DEAD' and (rdq._queue(task.queue)).lane_on_dead = 'park'
-    and exists (select from rdq.batch b where b.state = 'parked' and b.fate = 'done' and task.id = any (b.task_ids));
-end
-$$;
-
-comment on function rdq._followed(rdq.task) is 'Returns how a task stands if it was parked and has followed its head; otherwise no row.';

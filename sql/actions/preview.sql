@@ -26,7 +26,8 @@ comment on function rdq.preview_run(text, jsonb, jsonb, uuid[], jsonb[], jsonb[]
 - `matched`: how many tasks it would take; `states` counts them by state
 - `groups`: their hundred largest causes, each with its most frequent messages and lanes. For dead letters that a filter selects the
   counts are exact; otherwise they are estimated from 2,000 tasks.
-- `warnings`: about tasks that are left out, that would probably die again, or that another run is about to take
+- `warnings`: about tasks that are left out, that would probably die again, or that another run is about to take. Beyond
+  10,000 tasks, those about deadlines, dedupe keys and brokers are estimated from a sample of that size.
 - `seen_at`: give it to the start, with `matched` as `seen_count`
 
 Errors: those of `rdq.start_run`.';
@@ -43,16 +44,28 @@ as $$
 declare
   criteria constant jsonb := rdq._criteria(run);
   -- The pass that groups dead letters counts them too, unless some may be left out, or are out for recovery.
-  by_groups constant boolean := task_ids is null and 'dead' = any (run.states) and run.verb <> 'archive' and not (run.verb = 'redrive' and criteria ? 'lane')
+  by_groups constant boolean := task_ids is null and 'dead' = any (run.states) and run.verb not in ('archive', 'cancel')
+    and not (run.verb = 'redrive' and criteria ? 'lane')
     and not exists (select from rdq._letters_out(null) d where rdq._matches(d, criteria, run.queues));
   others rdq.run := run;
   counts jsonb;
   classes jsonb;
+  -- To select a live task may take a fingerprint, so it is done once. Dead letters are found again, in an index.
+  chosen uuid[];
+  retrying uuid[];
 begin
   perform rdq._analyze_flooded();
   others.states := array_remove(run.states, case when by_groups then 'dead' end);
-  select coalesce(jsonb_agg(c), '[]') into counts from rdq._choose(others, task_ids, 0) c where others.states <> '{}';
-  if task_ids is null and not counts @? '$[*] ? (@.state != "dead")' and 'dead' = any (run.states) or by_groups then
+  with part as materialized (
+    select c.* from rdq._choose(others, task_ids, case when others.states = '{dead}' then 0 end) c where others.states <> '{}'
+  )
+  select coalesce(jsonb_agg(c), '[]'), array(select unnest(p.ids) from part p where p.state <> 'dead' or run.verb = 'cancel'),
+    array(select unnest(p.ids) from part p where p.state = 'retrying')
+  into counts, chosen, retrying
+  from (select p.state, p.left_out, p.tasks, p.queues from part p) c;
+  if by_groups or task_ids is null and run.verb <> 'cancel' and 'dead' = any (run.states)
+    and not counts @? '$[*] ? (@.state != "dead")'
+  then
     select p.groups, p.counts into groups, classes from rdq._preview(criteria, run.queues) p;
     counts := counts || (
       select jsonb_build_object('state', 'dead', 'tasks', sum(c.size)) from jsonb_to_recordset(classes) c (size bigint) having by_groups and count(*) > 0
@@ -75,11 +88,11 @@ begin
   from jsonb_to_recordset(counts) c (state text, left_out text, tasks bigint)
   where c.left_out is null;
   if groups is null or states - 'dead' <> '{}' then
-    groups := rdq._sampled_groups(run, task_ids);
+    groups := rdq._sampled_groups(run, task_ids, chosen);
   end if;
-  warnings := rdq._rival_warnings(run, task_ids) || case run.verb
+  warnings := rdq._rival_warnings(run, task_ids, chosen) || case run.verb
     when 'redrive' then rdq._broker_warnings(run, task_ids) || rdq._letter_warnings(run, task_ids, classes) || rdq._edit_warnings(run, task_ids)
-      || case when states ? 'retrying' then rdq._retry_warnings(run, task_ids) end || array(
+      || case when states ? 'retrying' then rdq._retry_warnings(retrying) end || array(
       select 'nothing guards this redrive: if the fix did not work, it may send them all before it halts; slow start would try ten'
       where run.is_open and run.matched > 10
     )
@@ -92,29 +105,29 @@ begin
       where exists (select from rdq.queue q where rdq._waits_for_dead(q) and q.queue = coalesce(criteria ->> 'queue', q.queue)) and d.blocks
       having count(*) > 0
     )
-  end || array(select w.warning from rdq._field_warnings(run.filter) w);
+  end || array(select w.warning from rdq._field_warnings(run.filter) w)
+    || array(select w.warning from rdq._recovery_warnings(run, criteria, task_ids) w (warning) where run.verb = 'redrive');
 end
 $$;
 
 comment on function rdq._preview_run(rdq.run, jsonb, uuid[], jsonb[]) is 'Does the work of preview_run() for a requested run.';
 
-create or replace function rdq._sampled_groups(run rdq.run, task_ids uuid[]) returns jsonb
+create or replace function rdq._sampled_groups(run rdq.run, task_ids uuid[], chosen uuid[]) returns jsonb
 language plpgsql stable
 set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
 declare
-  criteria constant jsonb := rdq._criteria(run);
   weight constant numeric := greatest(run.matched / 2000.0, 1);
 begin
   return (
     with drawn as materialized (
-      select distinct uuid_hash_extended(s.task_id, 0), s.task_id from rdq._selected(run, criteria, task_ids) s where s.left_out is null order by 1 limit 2000
+      select distinct uuid_hash_extended(s.task_id, 0), s.task_id from rdq._selected_ids(run, task_ids, chosen) s order by 1 limit 2000
     ),
     sample as materialized (
       select d.fingerprint, d.handler, d.error_type, d.message, d.lane_id, d.dead_at as at
-      from rdq._letters_among(array(select s.task_id from drawn s), run.states) d
+      from rdq._letters_among(array(select s.task_id from drawn s), '{dead,archived}') d
       union all
       select f.*
       from drawn s
@@ -146,13 +159,14 @@ begin
 end
 $$;
 
-comment on function rdq._sampled_groups(rdq.run, uuid[]) is 'Groups up to 2,000 of the selected tasks by their last failure, as _preview() does.';
+comment on function rdq._sampled_groups(rdq.run, uuid[], uuid[]) is
+'Groups up to 2,000 of the selected tasks by their last failure, as _preview() does.';
 
-create or replace function rdq._rival_warnings(run rdq.run, task_ids uuid[]) returns text[]
+create or replace function rdq._rival_warnings(run rdq.run, task_ids uuid[], chosen uuid[]) returns text[]
 language sql stable
 return array(
   select format('%s also belong to %s %s, which has not finished: each is taken once, by whichever comes first', o.shared, o.verb, o.run_id)
-  from rdq._rivals(run, task_ids, '-infinity') o
+  from rdq._rivals(run, task_ids, chosen, '-infinity') o
 );
 
-comment on function rdq._rival_warnings(rdq.run, uuid[]) is 'Returns a warning for each run of _rivals().';
+comment on function rdq._rival_warnings(rdq.run, uuid[], uuid[]) is 'Returns a warning for each run of _rivals().';

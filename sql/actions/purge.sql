@@ -44,7 +44,10 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  step constant integer := 500;
+  -- A tick sets this if the application's triggers or foreign keys can make each row slow. Each task adds a millisecond.
+  slow_at constant timestamptz := to_timestamp(nullif(current_setting('rdq.slow_at', true), '')::float8);
+  step integer := case when slow_at is null then 500 else 1 end;
+  place integer := 1;
   -- In the order of the ids, like all functions that lock many dead letters.
   ids constant uuid[] := array(select distinct t.id from unnest(task_ids) t (id) order by t.id);
   batch uuid[];
@@ -52,9 +55,11 @@ declare
   succeeded uuid[];
   stacks text[];
 begin
-  for place in 1 .. cardinality(ids) by step loop
-    exit when place > 1 and clock_timestamp() > until;
+  while place <= cardinality(ids) loop
+    exit when place > 1 and clock_timestamp() > least(until, slow_at + place * interval '1 ms');
     batch := ids[place : place + step - 1];
+    place := place + step;
+    step := least(2 * step, 500);
     -- A bulk purge leaves what was archived after it was chosen.
     perform from rdq._restore(batch) where died_until is null;
     dead := array(

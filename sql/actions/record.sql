@@ -85,17 +85,11 @@ return (select coalesce(sum(c.value::bigint), 0) from jsonb_each(counts) c);
 
 comment on function rdq._sum(jsonb) is 'Adds up the members of an object.';
 
-create or replace function rdq._skips_of_redrive(skipped_why jsonb) returns jsonb
-language sql stable
-return '{"key_held": 0, "no_span": 0}' || (skipped_why - '{changed,out_of_order}'::text[])
-  || jsonb_build_object('no_longer_dead', rdq._sum(skipped_why - '{key_held,no_span}'::text[]));
-
-comment on function rdq._skips_of_redrive(jsonb) is 'Returns why a redrive has skipped tasks, with the three keys that programs know.';
-
 create or replace function rdq._audited_counts(run rdq.run) returns jsonb
 language sql stable
 return case run.verb
-  when 'redrive' then rdq._skips_of_redrive(run.skipped_why) || jsonb_build_object(
+  when 'redrive' then '{"key_held": 0, "no_span": 0}' || (run.skipped_why - '{changed,out_of_order}'::text[]) || jsonb_build_object(
+    'no_longer_dead', rdq._sum(run.skipped_why - '{key_held,no_span}'::text[]),
     'state', run.state, 'matched', run.matched, 'sent', run.done, 'succeeded', run.succeeded, 'died', run.died, 'cancelled', run.cancelled
   )
   else jsonb_build_object('matched', run.matched, case run.verb when 'purge' then 'purged' else 'done' end, run.done)

@@ -11,19 +11,22 @@ return (
   -- Its strict lane has gone on without it.
   and (settings.lane_order <> 'strict' or letter.lane_id is null or letter.blocks and rdq._waits_for_dead(settings))
   and case
+    when letter.reason = 'CANCELLED' then false
     -- _verdict_of_extra() has put it back as it was.
     when failure.extra is not null and failure.finished_at > letter.dead_at then true
     -- It may kill workers.
     when failure.outcome = 'LEASE_EXPIRED' then false
-    when failure.error_class = 'PERMANENT' then letter.reason = 'PERMANENT' and rdq._is_refusal(failure)
+    when failure.error_class = 'PERMANENT'
+      then (letter.reason = 'PERMANENT' or failure.extra is not null) and rdq._may_be_refusal(failure, settings)
     when letter.task_id is null then failure.outcome = 'FAILED'
-    else letter.reason in ('EXHAUSTED', 'AMBIGUOUS', 'PERMANENT') and failure.outcome = 'FAILED' or letter.reason = 'BEHIND'
+    else letter.reason in ('EXHAUSTED', 'AMBIGUOUS', 'PERMANENT', 'DEAD_LETTERED') and failure.outcome = 'FAILED'
+      or letter.reason = 'BEHIND'
   end
 ) is true;
 
 comment on function rdq._recovers(rdq.queue, rdq.dead, rdq.attempt, boolean, boolean, boolean) is
 'Decides whether recovery may send a task, by its last failure. letter is null for a retrying one. A refusal must also be part of a
-streak (recovery/refusals.sql), and a parked letter must follow a recovered head (recovery/deliver.sql).';
+streak (recovery/follow.sql), and a parked letter must follow a recovered head (recovery/deliver.sql).';
 
 create or replace function rdq._candidates(queue text, task_ids uuid[])
 returns table (
@@ -39,19 +42,33 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   settings constant rdq.queue := rdq._queue(queue);
+  goes_back constant boolean := rdq._returns(queue);
+  -- RabbitMQ dates a letter by the second.
   oldest constant timestamptz := (
-    select greatest(r.since, moment - s.within) from rdq.recovery_queue r, rdq._recover_setting(r.queue) s where r.queue = settings.queue
+    select greatest(case when goes_back then date_trunc('second', r.since) else r.since end, moment - s.within)
+    from rdq.recovery_queue r, rdq._recover_setting(r.queue) s where r.queue = settings.queue
   );
 begin
   return query
   with task as materialized (
     select
-      g.id, t.handler, rdq._lane_id(t.queue, t.lane) as lane_id, l.life, t.seq, x.letter, d.due_at, f.failure, o.own,
+      g.id, t.handler, rdq._lane_id(t.queue, t.lane) as lane_id, l.life, t.seq, x.letter, d.due_at, f.failure, o.own, x.is_out, t.noted,
+      t.has_key and (settings.lane_order <> 'strict' or t.lane is null) and (x.letter).task_id is not null as may_be_stale,
       coalesce((x.letter).dead_at, (o.own).finished_at) as since,
       case when d.life is not null then d.give_up_at else rdq._deadline(l.life, t.give_up_at, f.failure) end as give_up_at
     from unnest(task_ids) g (id)
-    left join lateral (select t.queue, t.handler, t.lane, t.seq, t.give_up_at from rdq.task t where t.id = g.id and t.queue = settings.queue limit 1) t on true
-    left join lateral (select x as letter from rdq.dead x where x.task_id = g.id and t.queue is not null limit 1) x on true
+    left join lateral (
+      select t.queue, t.handler, t.lane, t.seq, t.give_up_at, t.dedupe_key is not null as has_key, t.headers ->> 'rdq_recovery' as noted
+      from rdq.task t where t.id = g.id and t.queue = settings.queue limit 1
+    ) t on true
+    left join lateral (
+      select x as letter, false as is_out from rdq.dead x where x.task_id = g.id and t.queue is not null
+      union all
+      select jsonb_populate_record(o.letter, jsonb_build_object('dead_at', case when (o.letter).life >= 0 then o.was_at end)), true
+      from rdq.redriven o
+      where o.task_id = g.id and (o.recovery_id is not null and o.outcome is null and t.queue is not null) is true
+      limit 1
+    ) x on true
     left join lateral (select d.life, d.due_at, d.give_up_at from rdq.due d where d.task_id = g.id and t.queue is not null limit 1) d on true
     cross join lateral (
       select coalesce((x.letter).life, d.life, (select l.life from rdq.lease l where l.task_id = g.id and t.queue is not null)) as life offset 0
@@ -68,13 +85,15 @@ begin
     t.id,
     case
       when t.life is null then 'gone'
+      when rdq._left_out(goes_back, t.noted, t.letter, t.failure) is not null then 'never'
       when not rdq._recovers(
         settings, t.letter, t.failure, t.since >= oldest, t.give_up_at <= moment, settings.ambiguous_attempts = 1 and exists (
           select from rdq.attempt a where a.task_id = t.id and a.life = t.life and (a.error_class = 'AMBIGUOUS' or a.outcome = 'LEASE_EXPIRED')
         )
       ) then 'never'
+      when t.may_be_stale and rdq._is_superseded(t.id) then 'gone'
       -- It runs, or is about to.
-      when (t.letter).task_id is null and (t.due_at > moment + interval '1 second') is not true then 'later'
+      when t.is_out or (t.letter).task_id is null and (t.due_at > moment + interval '1 second') is not true then 'later'
       -- A release may have asked for a delay too.
       when (select a.asked_until from rdq.attempt a where a.task_id = t.id order by a.attempt_no desc limit 1) > moment then 'later'
       when (t.failure).asked_until > moment then 'later'
@@ -92,7 +111,7 @@ end
 $$;
 
 comment on function rdq._candidates(text, uuid[]) is
-'Says of each task whether recovery may send it: now, later, never, or it is gone. since is when a letter died, or when a
+'Says of each task whether recovery may send it: now, later, never, or it is gone or superseded. since is when a letter died, or when a
 retrying task had own_failure, the last that was no extra attempt.';
 
 create or replace function rdq._runs_of_people(queue text) returns setof rdq.run
@@ -102,6 +121,9 @@ as $$
   select r.*
   from rdq.run r
   where r.settled_at is null and r.finished_at is null and not r.is_recovery
+    -- Slow start has only found that it was too early.
+    and not (r.state = 'HALTED' and r.window_growth is not null and r.halt_at = 0.5
+      and num_nonnulls(r.edit, r.to_queue, r.to_handler, r.to_handler_version) = 0)
     and coalesce(r.filter ->> 'queue' = queue collate "C", rdq._permitted(queue, r.queues))
 $$;
 
@@ -135,24 +157,15 @@ $$;
 
 comment on function rdq._lock_recovery(text) is 'Locks and returns the row of a queue that recovers; null if another transaction has it.';
 
-create or replace function rdq._is_stopped(recovery rdq.recovery) returns boolean
-language sql stable
-return (select c.stopped_at from rdq.recovery_cause c where c.queue = recovery.queue and c.fingerprint = recovery.fingerprint) is not null;
-
-comment on function rdq._is_stopped(rdq.recovery) is 'Tells whether a person has stopped the cause of a recovery.';
-
 create or replace function rdq._take_letters(task_ids uuid[]) returns uuid[]
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of its callers.
 as $$
 declare
-  key_held constant uuid[] := rdq._blocked_by_key(array(select t.id from rdq.task t where t.id = any (task_ids) and t.dedupe_key is not null));
-  taken constant uuid[] := array(select unnest(task_ids) except select unnest(key_held));
+  taken constant uuid[] := array(select unnest(task_ids) except select unnest(rdq._duplicates(task_ids)));
 begin
   delete from rdq.dead d where d.task_id = any (taken);
+  perform rdq._give_keys(taken);
   return taken;
 end
 $$;
@@ -160,13 +173,17 @@ $$;
 comment on function rdq._take_letters(uuid[]) is
 'Takes the tickets and dedupe keys of dead letters that the caller has locked, and returns their ids. Leaves those whose key is held.';
 
+create or replace function rdq._may_go(task rdq.recovery_task, has_news boolean) returns boolean
+language sql volatile
+return task.due_at <= clock_timestamp() and task.tries_left > 0
+  or has_news and task.due_at is not null and task.news_left > 0 and task.tries_left > 1;
+
+comment on function rdq._may_go(rdq.recovery_task, boolean) is 'Tells whether the delay of a task has passed, or news lets it go early.';
+
 create or replace function rdq._send_extra(queue text, task_ids uuid[], run_id uuid, start_at timestamptz, per_second double precision default null)
 returns uuid[]
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of its callers.
 as $$
 declare
   locked constant uuid[] := array(
@@ -176,32 +193,26 @@ declare
   );
   sent rdq.redriven[];
   tickets rdq._ticket[];
-  changed uuid[];
   moved uuid[];
 begin
   select
     array_agg(jsonb_populate_record(null::rdq.redriven, jsonb_build_object(
-      'task_id', c.task_id, 'life', c.life, 'redrive_id', coalesce(_send_extra.run_id, m.recovery_id), 'recovery_id', m.recovery_id,
+      'task_id', c.task_id, 'life', c.life, 'redrive_id', coalesce(_send_extra.run_id, m.incident_id), 'recovery_id', m.incident_id,
       'letter', c.letter, 'was_at', coalesce((c.letter).dead_at, c.due_at), 'sent_at', clock_timestamp()
-    ))) filter (where k.has_cause),
+    ))),
     array_agg(rdq._new_ticket(
       c.task_id, m.queue, start_at + coalesce(rdq._periods(array_position(task_ids, c.task_id) - 1, per_second), '0')
         -- The oldest goes first.
         + array_position(task_ids, c.task_id) * interval '1 microsecond',
       c.life, c.give_up_at, c.lane_id, c.seq
-    )),
-    array_agg(c.task_id) filter (where not k.has_cause)
-  into sent, tickets, changed
+    ))
+  into sent, tickets
   from rdq._candidates(_send_extra.queue, locked) c
-  cross join lateral (select m.* from rdq.recoverable m where m.task_id = c.task_id limit 1) m
-  cross join lateral (select r.* from rdq.recovery r where r.recovery_id = m.recovery_id limit 1) r
-  cross join lateral (
-    select case when m.since = c.since then true else rdq._cause_of(c.handler, c.own_failure, null) = r.fingerprint end as has_cause offset 0
-  ) k
-  -- A letter with another time has died again, and the inbox has yet to say so.
-  where c.verdict = 'now' and ((c.letter).task_id is null or m.since = c.since) and r.not_before <= clock_timestamp() and not rdq._is_stopped(r);
-  -- These retry for another cause by now. The search for failing tasks finds them again.
-  delete from rdq.recoverable m where m.task_id = any (changed);
+  cross join lateral (select m.* from rdq.recovery_task m where m.task_id = c.task_id limit 1) m
+  cross join lateral (select i.* from rdq.incident_record i where i.incident_id = m.incident_id limit 1) i
+  -- A task with other times has failed or died again, and its note is still unread.
+  where c.verdict = 'now' and (m.since, m.failed_at) = (c.since, (c.failure).finished_at) and rdq._may_go(m, has_news => true)
+    and (i.not_before > clock_timestamp()) is not true and not rdq._recovery_is_stopped(i);
   with waiting as (
     delete from rdq.due d where d.task_id = any (array(select s.task_id from unnest(sent) s)) returning d.task_id
   )
@@ -210,13 +221,7 @@ begin
   if moved = '{}' then
     return moved;
   end if;
-  with out as (
-    insert into rdq.redriven select s.* from unnest(sent) s where s.task_id in (select unnest(moved)) returning redriven.recovery_id
-  )
-  update rdq.recovery r
-  set sent = r.sent + (select count(*) from out o where o.recovery_id = r.recovery_id)
-  where r.recovery_id = any (array(select o.recovery_id from out o));
-  delete from rdq.recoverable m where m.task_id = any (moved);
+  insert into rdq.redriven select s.* from unnest(sent) s where s.task_id in (select unnest(moved));
   perform rdq._schedule(array(select t from unnest(tickets) t where t.task_id in (select unnest(moved))));
   return moved;
 end
@@ -253,8 +258,7 @@ begin
   on conflict do nothing;
   with cause as (
     update rdq.recovery_cause c
-    set (stopped_at, stopped_by, stop_reason) = (select clock_timestamp(), rdq._actor(), rdq._clip_message(reason) where is_stopped),
-      probes = 0, rests_until = null
+    set (stopped_at, stopped_by, stop_reason) = (select clock_timestamp(), rdq._actor(), rdq._clip_message(reason) where is_stopped)
     where c.queue = _set_stop.queue collate "C" and c.fingerprint = any (fingerprints collate "C") and (c.stopped_at is null) = is_stopped
     returning c.fingerprint
   )

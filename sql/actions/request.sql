@@ -135,7 +135,7 @@ declare
 begin
   select v.* into rule from rdq._verbs() v where v.verb = _read_states.verb collate "C";
   if given is null then
-    return case when is_named then rule.takes else rule.unasked end;
+    return case when is_named and rule.verb <> 'cancel' then rule.takes else rule.unasked end;
   elsif states = '{}' or (states <@ rule.takes) is not true or 'succeeded' = any (states) and not is_named then
     raise sqlstate 'RD002' using
       message = format('states is not valid for a %s: %s', verb, left(given::text, 80)),
@@ -251,8 +251,9 @@ language plpgsql stable
 as $$
 declare
   other record;
+  news text;
 begin
-  for other in select o.* from rdq._rivals(run, task_ids, seen_at) o loop
+  for other in select o.* from rdq._rivals(run, task_ids, (select array_agg(p.task_id) from rdq._pending(run.run_id) p), seen_at) o loop
     raise sqlstate 'RD004' using
       column = 'seen_at',
       message = format('since you looked, %s has started a %s that takes %s of these %s; nothing was changed',
@@ -260,19 +261,15 @@ begin
       hint = format('Look at %s %s, and then preview again.', other.verb, other.run_id);
   end loop;
   if run.verb = 'cancel' and exists (select from rdq._redriven_since(array(select p.task_id from rdq._pending(run.run_id) p), seen_at)) then
-    raise sqlstate 'RD004' using
-      column = 'seen_count', message = 'since you looked, dead letters were redriven that match now; nothing was changed', hint = 'Preview again.';
-  end if;
+    news := 'dead letters were redriven that match now';
   -- A broker's letter keeps its own time of death.
-  if exists (select from rdq.source s where s.queue = coalesce(run.filter ->> 'queue', s.queue)) and not run.is_listed and exists (
+  elsif exists (select from rdq.source s where s.queue = coalesce(run.filter ->> 'queue', s.queue)) and not run.is_listed and exists (
     select from rdq._pending(run.run_id) p where (select t.created_at from rdq.task t where t.id = p.task_id) > seen_at
   ) then
-    raise sqlstate 'RD004' using
-      column = 'seen_count', message = 'since you looked, a broker has brought older letters that match; nothing was changed', hint = 'Preview again.';
-  end if;
-  -- These add matches that died before seen_at. The count does not show that if others have left meanwhile.
-  for other in
-    select a.actor, a.queue, v.participle
+    news := 'a broker has brought older letters that match';
+  else
+    -- These add matches that died before seen_at. The count does not show that if others have left meanwhile.
+    select format('%s has %s dead letters of queue "%s"', a.actor, v.participle, a.queue) into news
     from rdq.audit a
     join (
       values
@@ -280,20 +277,19 @@ begin
         ('import_tasks', 'imported', 'dead'), ('import_tasks', 'imported', 'archived'), ('archive', 'archived', 'archived')
     ) v (verb, participle, state) on v.verb = coalesce(rdq.audit_verb(a.action), a.action)
     where a.at > seen_at and v.state = any (run.states) and not run.is_listed
-      and a.queue = coalesce(run.filter ->> 'queue', a.queue) and rdq._permitted(a.queue, run.queues)
-  loop
+      and a.queue = coalesce(run.filter ->> 'queue', a.queue) and rdq._permitted(a.queue, run.queues);
+  end if;
+  if news is not null then
     raise sqlstate 'RD004' using
-      column = 'seen_count',
-      message = format('since you looked, %s has %s dead letters of queue "%s"; nothing was changed', other.actor, other.participle, other.queue),
-      hint = 'Preview again.';
-  end loop;
+      column = 'seen_count', message = format('since you looked, %s; nothing was changed', news), hint = 'Preview again.';
+  end if;
 end
 $$;
 
 comment on function rdq._check_no_newer(rdq.run, uuid[], timestamptz) is
 'Refuses (RD004) if an unfinished run that began after seen_at will take selected tasks, or if an action since then may have added some.';
 
-create or replace function rdq._rivals(run rdq.run, task_ids uuid[], began_after timestamptz)
+create or replace function rdq._rivals(run rdq.run, task_ids uuid[], chosen uuid[], began_after timestamptz)
 returns table (verb text, run_id uuid, actor text, shared bigint)
 language plpgsql stable
 set enable_nestloop = on
@@ -301,7 +297,6 @@ set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
 declare
-  criteria constant jsonb := rdq._criteria(run);
   others constant uuid[] := array(
     select r.run_id
     from rdq.run r
@@ -317,7 +312,7 @@ begin
     from (
       select b.run_id, unnest(b.task_ids) from rdq.batch b where b.run_id = any (others) and b.fate is null
       intersect
-      select unnest(others), s.task_id from rdq._selected(run, criteria, task_ids) s
+      select unnest(others), s.task_id from rdq._selected_ids(run, task_ids, chosen) s
     ) p
     where others <> '{}'
     group by p.run_id
@@ -328,7 +323,8 @@ begin
 end
 $$;
 
-comment on function rdq._rivals(rdq.run, uuid[], timestamptz) is 'Returns the five newest unfinished runs that will take selected tasks, and how many.';
+comment on function rdq._rivals(rdq.run, uuid[], uuid[], timestamptz) is
+'Returns the five newest unfinished runs that will take selected tasks, and how many.';
 
 create or replace function rdq._check_seen_count(matched bigint, seen_count bigint) returns void
 language plpgsql immutable

@@ -35,7 +35,7 @@ begin
     perform rdq._audit('retry_now', queue => ticket.queue, task_id => task.id, reason => reason,
       before => jsonb_build_object('next_attempt_at', ticket.due_at), after => jsonb_build_object('next_attempt_at', next_attempt_at));
   end if;
-  held_by := (select h.held_by from rdq._held_by(ticket.queue, ticket.lane_id) h (held_by));
+  held_by := (select h.held_by from rdq._hold_reason(ticket.queue, ticket.lane_id) h (held_by));
   return next;
 end
 $$;

@@ -16,9 +16,8 @@ declare
   run rdq.run := rdq._lock_run(run_id, 'revert');
   patterns constant text[] := rdq._queue_patterns('operator');
   -- A timeout would undo the cancel too, and the redrive would go on.
-  stop_at constant timestamptz := statement_timestamp() + nullif(current_setting('statement_timeout')::interval, '0') / 2;
+  stop_at constant timestamptz := statement_timestamp() + rdq._statement_timeout() / 2;
   sent uuid[];
-  part record;
   fates jsonb := '[]';
   counts rdq.run;
 begin
@@ -39,10 +38,12 @@ begin
       fates := fates || jsonb_build_object('fate', 'remaining', 'tasks', cardinality(sent) - place + 1);
       exit;
     end if;
-    for part in select t.* from rdq._take_back(run, sent[place : place + 999], patterns, reason collate "C") t loop
-      fates := fates || to_jsonb(part);
-    end loop;
+    fates := fates || to_jsonb(array(select t from rdq._take_back(run, sent[place : place + 999], patterns, reason collate "C") t));
   end loop;
+  -- _undo_misfit() cannot count in the run, whose lock it does not have.
+  select fates || jsonb_build_object('fate', 'reverted', 'tasks', count(*)) into fates
+  from rdq.dead d, rdq._last_edit(d.task_id) a
+  where run.edit is not null and d.redrive_id = run.run_id and (d.error_type = 'DoesNotFit') is true and a.filter ? 'error_type';
   loop
     counts := rdq._count_outcomes(run);
     exit when rdq._undecided(counts) = rdq._undecided(run);
@@ -208,8 +209,7 @@ begin
   elsif edit.filter ->> 'redrive_id' is distinct from run.run_id::text or edit.before ->> 'payload' is null then
     return 'changed';
   end if;
-  perform rdq._edit(rdq._task(task_id), decode(edit.before ->> 'payload', 'base64'), null, null);
-  perform rdq._audit('revert', edit.queue, task_id, filter => edit.filter, reason => reason, before => edit.after, after => edit.before);
+  perform rdq._restore_payload(edit, reason);
   return 'done';
 end
 $$;
@@ -244,10 +244,7 @@ comment on function rdq._has_edited_dead(uuid) is 'Tells whether one of the late
 
 create or replace function rdq._unreverted(task_ids uuid[], since timestamptz) returns uuid[]
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _act().
 as $$
 declare
   -- Only a task that was redriven can have been edited. The locks keep out a revert that the next statement would not see.
@@ -268,8 +265,7 @@ no longer have.';
 
 create or replace function rdq._was_reverted(task_id uuid, since timestamptz) returns boolean
 language plpgsql stable
-set enable_seqscan = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of its callers.
 as $$
 begin
   return exists (select from rdq.audit a where a.task_id = _was_reverted.task_id and (a.at > since and a.action = 'revert') is true);

@@ -36,7 +36,7 @@ and `rdq.tick` the others, so a run goes on without its caller.
 | `verb` | takes by a filter | and if `states` or an id names them |
 | --- | --- | --- |
 | `redrive` | `dead` letters but no cancelled ones, and `retrying` tasks, whose backoff it ends | `archived` |
-| `cancel` | `waiting`, `retrying` and `running` tasks | |
+| `cancel` | `waiting`, `retrying` and `running` tasks; with `retrying` go the `dead` letters that recovery may still send | |
 | `archive` | `dead` letters, unless a strict lane waits for them | |
 | `restore` | `archived` letters | |
 | `purge` | `dead` letters | `archived`; `succeeded` only by id |
@@ -60,7 +60,8 @@ A redrive also takes:
 - `per_second` or `spread`: a ceiling, as a rate or as the time over which to send them
 - `patch`: a JSON merge patch (RFC 7396) for every payload, or the text of one. The parameters `patches` and `payloads` instead give
   one patch or new payload for each of `task_ids`. The call is refused unless all can be edited, and each is edited when it is sent.
-- `to_queue`, `to_handler`, `to_handler_version`: send the tasks to another place, permanently
+  A new payload cannot replace one of which something is hidden from you.
+- `to_queue`, `to_handler`, `to_handler_version`: send the tasks to another place, permanently. All payloads must fit that queue.
 - `out_of_order`: allows letters that their strict lane has passed. Without it they refuse the call, or are left out if the filter has a `lane`.
 
 With an edit or a target, retrying tasks are not taken. A redrive waits for paused queues. It skips a letter if a live task has its
@@ -92,7 +93,8 @@ begin
   run.run_id := rdq.uuid_v7();
   perform rdq._analyze_flooded();
   for chosen in select c.* from rdq._choose(run, task_ids) c loop
-    perform rdq._add_batch(run.run_id, 1000000 * array_position(run.states, chosen.state), chosen.state, chosen.ids) where chosen.left_out is null;
+    perform rdq._add_batch(run.run_id, 1000000 * coalesce(array_position(run.states, chosen.state), 0), chosen.state, chosen.ids)
+    where chosen.left_out is null;
     counts := counts || jsonb_build_object('left_out', chosen.left_out, 'tasks', chosen.tasks, 'queues', chosen.queues);
   end loop;
   run := rdq._with_counts(run, counts);
@@ -131,7 +133,6 @@ begin
     return found;
   exception when lock_not_available then
     perform rdq._refuse_busy(format('the %s with this request_id', run.verb));
-    return null;
   end;
 end
 $$;

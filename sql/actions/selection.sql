@@ -88,12 +88,14 @@ as $$
       when run.verb = 'redrive' and criteria ? 'lane' and not run.out_of_order
         and rdq._is_out_of_order(d.task_id, run.to_queue, run.to_handler) then 'out_of_order'
     end
-  from rdq._letters_of(run, criteria, task_ids) d
+  from rdq._letters_of(run, criteria, task_ids) d where run.verb <> 'cancel'
   union all
   select l.task_id, l.queue, l.state, l.at, null, null, null
   from rdq._live(run, criteria, coalesce(task_ids, nullif(rdq._task_ids(criteria), '{}'))) l
   where run.states && '{waiting,retrying,running}' and not criteria ?| '{dead_reason,redrive_id}'
     and (not criteria ? 'task_ids' or l.task_id = any (rdq._task_ids(criteria)))
+  union all
+  select c.task_id, c.queue, 'dead', c.at, null, null, null from rdq._letters_to_cancel(run, criteria, task_ids) c where run.verb = 'cancel'
   union all
   select t.task_id, t.queue, t.state, null, null, null, null
   from rdq._states_of(coalesce(task_ids, rdq._task_ids(criteria)), run.queues) t
@@ -105,6 +107,20 @@ $$;
 
 comment on function rdq._selected(rdq.run, jsonb, uuid[]) is
 'Returns the tasks that match, among task_ids unless that is null. seq is set for a letter that its strict lane waits for.';
+
+create or replace function rdq._selected_ids(run rdq.run, task_ids uuid[], chosen uuid[]) returns table (task_id uuid)
+language plpgsql stable
+as $$
+declare
+  criteria constant jsonb := rdq._criteria(run);
+begin
+  run.states := array(select s.state from unnest(run.states) s (state) where chosen is null or s.state = 'dead');
+  return query select unnest(chosen) union all select s.task_id from rdq._selected(run, criteria, task_ids) s where s.left_out is null;
+end
+$$;
+
+comment on function rdq._selected_ids(rdq.run, uuid[], uuid[]) is
+'Returns the tasks that a run takes, some perhaps twice. chosen has all that are not dead, or is null. It needs the settings of _choose().';
 
 create or replace function rdq._letters_of(run rdq.run, criteria jsonb, task_ids uuid[]) returns setof rdq.archived
 language sql stable
@@ -156,16 +172,17 @@ as $$
 declare
   queues constant text[] := coalesce(rdq._queues_within(criteria, run.queues), array(select q.queue from rdq.queue q));
   lane_ids constant uuid[] := case when criteria ? 'lane' then rdq._lane_ids(criteria ->> 'lane') end;
+  by_cause constant boolean := criteria ?| '{fingerprint,fingerprints}';
 begin
   return query
-  with ticket as (
+  with ticket as not materialized (
     select d.task_id, d.queue, d.life, d.lane_id, d.has_history, false as runs from rdq.due d where d.lane_id is null
     union all
     select d.task_id, d.queue, d.life, d.lane_id, d.has_history, false from rdq.due d where d.lane_id is not null
     union all
     select l.task_id, l.queue, l.life, l.lane_id, true, true from rdq.lease l where 'running' = any (run.states)
   ),
-  named as (
+  named as not materialized (
     select d.task_id, d.queue, d.life, d.lane_id, d.has_history, false as runs
     from unnest(task_ids) g (id) cross join lateral (select d.* from rdq.due d where d.task_id = g.id limit 1) d
     union all
@@ -173,9 +190,8 @@ begin
     from unnest(task_ids) g (id) cross join lateral (select l.* from rdq.lease l where l.task_id = g.id limit 1) l
     where 'running' = any (run.states)
   ),
-  matching as materialized (
-    select k.task_id, k.queue, s.state, s.at,
-      case when criteria ?| '{fingerprint,fingerprints}' and f.failure is distinct from null then rdq._cause_of(t.handler, f.failure, null) end as fingerprint
+  candidate as not materialized (
+    select k.task_id, k.queue, s.state, s.at, t.handler, f.failure
     from (select k.* from ticket k where task_ids is null union all select k.* from named k where task_ids is not null) k
     left join lateral (select a from rdq._last_failure(k.task_id, k.life) a where k.has_history) f (failure) on true
     cross join lateral (select t.handler, t.created_at from rdq.task t where t.id = k.task_id limit 1) t
@@ -192,12 +208,20 @@ begin
       and rdq._failure_matches(t.handler, coalesce(f.failure, case when criteria ? 'where' then
         jsonb_populate_record(null::rdq.attempt, jsonb_build_object('task_id', k.task_id))
       end), criteria - '{since,until}'::text[])
+  ),
+  matching (task_id, queue, state, at, fingerprint) as materialized (
+    select unnest(array_agg(c.task_id)), unnest(array_agg(c.queue)), unnest(array_agg(c.state)), unnest(array_agg(c.at)),
+      unnest(rdq._causes_of(array_agg(c.handler), array_agg(c.failure)))
+    from (select c.*, row_number() over (rows unbounded preceding) as place from candidate c where c.failure is distinct from null) c
+    group by c.place / 1000
   )
+  select c.task_id, c.queue, c.state, c.at from candidate c where not by_cause
+  union all
   select m.task_id, m.queue, m.state, m.at
   from matching m
-  where (not criteria ? 'fingerprint' or m.fingerprint = criteria ->> 'fingerprint')
+  where by_cause and (not criteria ? 'fingerprint' or m.fingerprint = criteria ->> 'fingerprint')
     and (not criteria ? 'fingerprints' or m.fingerprint = any (
-      (select rdq._selected_fingerprints(criteria, array_agg(m.fingerprint), array_agg(m.task_id)) from matching m where m.fingerprint is not null)::text[]
+      (select rdq._selected_fingerprints(criteria, array_agg(m.fingerprint), array_agg(m.task_id)) from matching m)::text[]
     ));
 end
 $$;

@@ -100,7 +100,8 @@ comment on function rdq.run_status(uuid) is
 - `held_up_by`: what keeps its tasks from starting, with the causes of `rdq.lanes`, such as `{"breaker": 20}`. It looks at 200 tasks.
 - `cause`: what it was started for, as `rdq.cause_name` gives it
 - `setback`: such as `5 of 5 failed again: KeyError, the same cause`. `retrying` counts those that are not dead yet, among 1,000, and
-  `next_attempt_at` is when the first is due. `failures` has up to 100 of them and the latest 100 dead letters, by cause.
+  `next_attempt_at` is when the first is due. `failures` has up to 100 of them and the latest 100 dead letters, by cause, the largest
+  first: `fingerprint`, `error_type`, `message`, `dead`, `count`, `task_ids`, and `same_cause` if they had died of it before.
 - `still_dead`: how many of those that died again are dead letters of this redrive now, up to 1,000
 - `presumed`, `sent_to`, `window_ends_at`, `intake_missing`, `unheard`: for a broker''s letters, whether `ALL` or `SOME` successes are presumed,
   where messages wait and until when, whether a source lacks its intake, and the destinations whose consumer shows no life
@@ -146,7 +147,7 @@ declare
 begin
   if causes = '{}' and run.verb = 'redrive' and run.state = 'RUNNING' then
     causes := array(
-      select (select h.stop from rdq._held_by(s.queue, s.lane_id) h (stop))
+      select (select h.stop from rdq._hold_reason(s.queue, s.lane_id) h (stop))
       from (select b.state, b.task_ids from rdq.batch b where b.run_id = run.run_id and b.fate is null order by b.place, b.batch_id limit 200) b
       cross join lateral rdq._sort_out(run, b.state, b.task_ids[:200], '{}') s
       cross join unnest(s.ids)

@@ -150,8 +150,6 @@ begin
         end if;
         wanted := wanted - case when part.fate = 'done' or run.per_second is not null then cardinality(part.ids) else 0 end;
         tasks_left := tasks_left - case when part.fate <> 'changed' then cardinality(part.ids) else 0 end;
-        -- The call may have waited for a producer.
-        calls_left := calls_left - case when part.fate = 'key_held' then 10 else 0 end;
       end loop;
     end if;
     run.next_due_at := run.next_due_at + coalesce(rdq._periods(taken, run.per_second), '0');

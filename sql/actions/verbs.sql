@@ -8,7 +8,7 @@ language sql immutable
 as $$
   values
     ('redrive', '{retrying,dead,archived}'::text[], '{retrying,dead}'::text[]),
-    ('cancel', '{waiting,retrying,running}', '{waiting,retrying,running}'),
+    ('cancel', '{dead,waiting,retrying,running}', '{waiting,retrying,running}'),
     ('archive', '{dead}', '{dead}'),
     ('restore', '{archived}', '{archived}'),
     ('purge', '{dead,archived,succeeded}', '{dead}')
@@ -84,7 +84,7 @@ begin
         end,
         case when state <> 'succeeded' then run.began_at end,
         -- What is left then counts as locked, and is taken later.
-        until => case when run.run_id is not null or not run.is_listed then statement_timestamp() + nullif(current_setting('statement_timeout')::interval, '0') / 2 end
+        until => case when run.run_id is not null or not run.is_listed then statement_timestamp() + rdq._statement_timeout() / 2 end
       ) p;
   end case;
   perform rdq._archive(restored, 'infinity') where cardinality(restored) > coalesce(cardinality(moved), 0);
@@ -114,9 +114,12 @@ declare
 begin
   return case
     when run.verb = 'archive' and letter.blocks then 'blocking'
-    when letter.dead_at > run.began_at or letter.life > 0 and rdq._was_reverted(task_id, run.began_at) then 'changed'
     when run.verb = 'cancel' and exists (select from rdq._redriven_since(array[task_id], run.began_at)) then 'changed'
-    when state = 'dead' and rdq._is_out(task_id) then 'locked'
+    when run.verb = 'cancel' and letter.task_id is not null then
+      (select case when c.verdict in ('now', 'later') then 'locked' else 'changed' end
+        from rdq._candidates(letter.queue, array[letter.task_id]) c)
+    when letter.dead_at > run.began_at or letter.life > 0 and rdq._was_reverted(task_id, run.began_at) then 'changed'
+    when (state = 'dead' or run.verb = 'cancel') and rdq._is_out(task_id) then 'locked'
     when now_in = state or run.verb = 'cancel' and now_in = any (coalesce(run.states, '{waiting,retrying,running}')) then 'locked'
     else 'changed'
   end;

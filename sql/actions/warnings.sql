@@ -41,24 +41,20 @@ begin
         least(stride * count(*) filter (where t.give_up_at < clock_timestamp() and t.span > interval '0'), run.matched) as too_late,
         least(stride * count(*) filter (where t.span <= interval '0'), run.matched) as no_span,
         least(stride * count(*) filter (where t.span > interval '0' and t.span < short), run.matched) as short_span,
-        least(stride * count(k.task_id), run.matched) as key_held
-      from (select d.task_id, d.queue from rdq._letters_of(run, selection, task_ids) d where uuid_hash_extended(d.task_id, 0) % stride = 0 offset 0) d
+        least(stride * count(*) filter (
+          where t.dedupe_key is not null and (d.blocks and d.queue = coalesce(run.to_queue, d.queue)) is not true
+            and rdq._is_key_held(coalesce(run.to_queue, d.queue), rdq._key_hash(t.dedupe_key))
+        ), run.matched) as key_held
+      from (
+        select d.task_id, d.queue, d.blocks from rdq._letters_of(run, selection, task_ids) d
+        where uuid_hash_extended(d.task_id, 0) % stride = 0 offset 0
+      ) d
       cross join lateral (
         select t.give_up_at, t.dedupe_key, rdq._span(t.give_up_at, t.run_at, t.created_at) as span
         from rdq.task t
         where t.id = d.task_id
         limit 1
       ) t
-      left join lateral (
-        select k.task_id
-        from rdq.dedupe k
-        where t.dedupe_key is not null
-          and k.queue = coalesce(run.to_queue, d.queue) and k.key_hash = sha256(convert_to(t.dedupe_key, 'UTF8'))
-          -- If the holder can never run again, the redrive takes over the key. One that waits behind the task lends it.
-          and rdq._doomed_life(k.task_id, clock_timestamp()) is null
-          and not rdq._may_borrow_key(d.task_id, k.task_id) and not rdq._may_follow_key(d.task_id, k.task_id, k.queue)
-        limit 1
-      ) k on true
     ) s
     cross join (
       select count(*) as cancelled, count(*) filter (where d.blocks) as blocking
@@ -108,23 +104,18 @@ comment on function rdq._letter_warnings(rdq.run, uuid[], jsonb) is
 'Returns warnings about what could go wrong if a redrive started now, one sentence each. counts are those of
 _preview().';
 
-create or replace function rdq._retry_warnings(run rdq.run, task_ids uuid[]) returns text[]
+create or replace function rdq._retry_warnings(task_ids uuid[]) returns text[]
 language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
 as $$
 declare
-  criteria constant jsonb := rdq._criteria(run);
   -- Samples as _letter_warnings() does.
-  stride constant integer := greatest(ceil(run.matched / 10000.0), 1);
+  stride constant integer := greatest(ceil(cardinality(task_ids) / 10000.0), 1);
 begin
-  run.states := '{retrying}';
   return array(
     select concat(case when stride > 1 then 'about ' end, c.tasks, rdq._inflected(' {task has|tasks have} only one attempt left, and {dies|die} if that fails too', c.tasks))
     from (
-      select least(stride * count(*), run.matched) as tasks
-      from (select distinct s.task_id from rdq._selected(run, criteria, task_ids) s where uuid_hash_extended(s.task_id, 0) % stride = 0) s
+      select least(stride * count(*), cardinality(task_ids)) as tasks
+      from (select s.task_id from unnest(task_ids) s (task_id) where uuid_hash_extended(s.task_id, 0) % stride = 0) s
       cross join lateral rdq._budget(s.task_id) b
       where b.spent + 1 >= b.attempt_limit
     ) c
@@ -133,7 +124,8 @@ begin
 end
 $$;
 
-comment on function rdq._retry_warnings(rdq.run, uuid[]) is 'Warns of retrying tasks whose next attempt is their last, since ending a backoff resets no budget.';
+comment on function rdq._retry_warnings(uuid[]) is
+'Warns of retrying tasks whose next attempt is their last, since ending a backoff resets no budget.';
 
 create or replace function rdq._edit_warnings(run rdq.run, task_ids uuid[]) returns text[]
 language plpgsql stable
@@ -152,11 +144,12 @@ begin
   end if;
   return array(
     with patched as (
-      select f.field, f.value from rdq._facts(jsonb_build_object('$', run.patch)) f where f.type <> 'null' and f.field not like '%[*]'
+      select f.field, f.value from rdq._field_values(jsonb_build_object('$', run.patch)) f
+      where f.type <> 'null' and f.field not like '%[*]'
     ), stored as materialized (
       select distinct f.field, f.value
       from unnest(rdq._documents(sample)) d (document)
-      cross join lateral rdq._facts(d.document) f
+      cross join lateral rdq._field_values(d.document) f
       where f.field = any (array(select p.field from patched p))
     ) (
       -- An array in the patch counts too, because the stored one may be redacted, or outside the sample.
@@ -201,12 +194,12 @@ begin
   end if;
   return array(
     with letter as materialized (
-      select s.queue, t.destination, t.guessed, t.is_copy, t.hides_group
+      select s.queue, t.destination, t.guessed, t.is_copy, t.hides_group, t.record
       from (select d.task_id, d.queue from rdq._letters_of(run, selection, task_ids) d where uuid_hash_extended(d.task_id, 0) % stride = 0 offset 0) d
       join rdq.source s on s.queue = coalesce(run.to_queue, d.queue)
       left join lateral (
         select t.headers ->> 'destination' as destination, t.headers ->> 'guessed' as guessed, t.headers ? 'copy_of' as is_copy,
-          t.headers ? 'hidden_group' as hides_group
+          t.headers ? 'hidden_group' as hides_group, t.headers ->> 'record' as record
         from rdq.task t
         where t.id = d.task_id and s.returns and s.listening ? (t.headers ->> 'destination') is not false
         limit 1
@@ -232,6 +225,9 @@ begin
         values
           (case when l.guessed is not null then format('{does|do} not name {its|their} %s, so what rdq uses is a guess', rdq._one_line(l.guessed)) end),
           (case when l.hides_group then '{is|are} from a consumer whose group rdq cannot find: unless the source has consumer_groups, {it stays|they stay} in flight' end),
+          (case when l.record <> 'read' then format(
+            '{is|are} only what the consumer wrote, and may lack fields: the record in Kafka was %s', rdq._one_line(l.record)
+          ) end),
           (case when l.is_copy then 'may be {a copy of another task|copies of other tasks}, named in the header copy_of: the consumer would get both' end)
       ) d (words)
       where d.words is not null and l.destination is not null

@@ -155,12 +155,16 @@ begin
     cross join lateral (
       select d.fingerprint, d.lane_id, d.dead_at as at
       from rdq.dead d
-      where p.state = 'dead' and d.task_id = p.task_id and (not is_trial or rdq._has_span(d.task_id) and (d.lane_id is null or not rdq._is_behind(d)))
+      where p.state = 'dead' and d.task_id = p.task_id and (not is_trial or (
+        (select rdq._span(k.give_up_at, k.run_at, k.created_at) > interval '0' from rdq.task k where k.id = d.task_id) is not false
+        and (d.lane_id is null or not rdq._is_behind(d))
+      ))
       union all
       select '', d.lane_id, d.due_at from rdq.due d where p.state = 'retrying' and d.task_id = p.task_id
       limit 1
     ) t
-    where uuid_hash_extended(p.task_id, run.done + 1) % stride = 0 and (t.lane_id is null or (select h from rdq._held_by(null, t.lane_id) h) is null)
+    where uuid_hash_extended(p.task_id, run.done + 1) % stride = 0
+      and (t.lane_id is null or (select h from rdq._hold_reason(null, t.lane_id) h) is null)
   ),
   by_age as (
     select s.*, row_number() over (partition by s.fingerprint, s.lane_id, s.age order by s.lot) as place from sample s
@@ -249,6 +253,7 @@ declare
     select d.letter
     from unnest(task_ids) g (id)
     cross join lateral (select d as letter from rdq.dead d where d.task_id = g.id and (d.redrive_id = run.run_id and d.reason <> 'CANCELLED') is true limit 1) d
+    where not rdq._was_reverted(g.id, (d.letter).dead_at)
   );
   failing constant uuid[] := array(
     select g.id
@@ -275,4 +280,4 @@ $$;
 
 comment on function rdq._send_again(rdq.run, uuid[]) is
 'Starts tasks of an earlier round again: redrives those that are dead, and makes those that wait due. It leaves what somebody else has
-redriven, cancelled or archived since.';
+redriven, cancelled or archived since, and letters whose edit was undone.';

@@ -4,75 +4,88 @@
 -- and of these the oldest. So letters that always fail cannot halt every run. A strict lane needs no run, because it starts one task
 -- at a time and stops at a failure. The tasks that were parked behind its head wait again, with the budgets that they had.
 
-create or replace function rdq._deliver(queue text, most integer) returns integer
+create or replace function rdq._send_proven(queue text, most integer) returns integer
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _step_recovery().
 as $$
 declare
   settings constant rdq.queue := rdq._queue(queue);
   -- Ticks continue one run at a time. Lanes that find no room join a later one.
-  room integer := 20 - (select count(distinct r.run_id) from rdq.recovery r where r.queue = settings.queue and r.state = 'SENDING');
+  room integer := 20 - (select count(distinct r.run_id) from rdq.incident_record r where r.queue = settings.queue and r.state = 'SENDING');
   cause record;
-  recovery rdq.recovery;
+  recovery rdq.incident_record;
   first record;
   effort integer := 0;
 begin
   for cause in
-    select settings.lane_order = 'strict' and r.lane_id is not null as is_strict, array_agg(r::rdq.recovery) as recoveries
-    from (select r.* from rdq.recovery r where r.queue = settings.queue and r.state = 'PROVEN' order by random() limit 100) r
-    group by 1, r.fingerprint
+    select settings.lane_order = 'strict' and r.lane is not null as is_strict, array_agg(r::rdq.incident_record) as recoveries
+    from (select r.* from rdq.incident_record r where r.queue = settings.queue and r.state = 'PROVEN' order by r.destination limit 1000) r
+    group by 1, r.cause
     order by random()
   loop
     if not cause.is_strict then
       continue when room <= 0;
       room := room - 1;
-      effort := effort + rdq._start_recovery_run(cause.recoveries) / 20;
+      effort := effort + rdq._start_delivery(cause.recoveries) / 20;
       continue;
     end if;
     foreach recovery in array cause.recoveries loop
       exit when effort >= most;
       -- The first goes alone. If it has to stay for now, those behind it would only be parked again.
-      first := rdq._unpark(recovery, 1);
-      effort := effort + 10 + case when first.tasks > 0 then (rdq._unpark(recovery, most)).tasks else 0 end;
+      first := rdq._unpark_lane(recovery, 1);
+      effort := effort + 10 + case when first.tasks > 0 then (rdq._unpark_lane(recovery, most)).tasks else 0 end;
       if first.tasks > 0 then
-        first := rdq._unpark(recovery, 0);
+        first := rdq._unpark_lane(recovery, 0);
       end if;
-      perform rdq._let_rest(recovery, 0, null) where not first.has_more;
+      perform rdq._await_turn(recovery, '0', 0) where not first.has_more;
     end loop;
   end loop;
   return effort;
 end
 $$;
 
-comment on function rdq._deliver(text, integer) is 'Sends the tasks of the proven recoveries of a queue, and returns the effort of that, in tasks.';
+comment on function rdq._send_proven(text, integer) is
+'Sends the tasks of the proven recoveries of a queue, and returns the effort of that, in tasks.';
 
-create or replace function rdq._start_recovery_run(recoveries rdq.recovery[]) returns integer
+create or replace function rdq._start_delivery(recoveries rdq.incident_record[]) returns integer
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _send_proven().
 as $$
 declare
-  first constant rdq.recovery := recoveries[1];
+  first constant rdq.incident_record := recoveries[1];
   run rdq.run := rdq._with_slow_start(rdq._new_run('redrive', 'a probe has succeeded', jsonb_strip_nulls(jsonb_build_object(
     'queue', first.queue, 'fingerprint', first.fingerprint, 'lane', case cardinality(recoveries) when 1 then first.lane end
   ))));
   task_ids uuid[];
   senders uuid[];
+  by_age boolean;
 begin
-  -- Reads recoverable_in_turn. The lanes alternate.
-  select array_agg(m.task_id order by m.place, m.recovery_id), array_agg(distinct m.recovery_id) into task_ids, senders
+  if rdq._returns(first.queue) then
+    -- Each round takes a window, and a broker may name no error, so hopeless letters can stand before those of an outage. A run
+    -- after a halt therefore begins wider. Any other keeps the order of the source, also for letters that were a probe once.
+    run := rdq._suited_to(run, array[first.queue]);
+    select coalesce(max(least(10 * u.window_first, 1000)), run.window_first), count(*) = 0
+    into run.window_first, by_age
+    from (
+      select u.* from rdq.run u
+      where u.began_at > now() - interval '1 day' and u.is_recovery and u.filter = run.filter order by u.began_at desc limit 1
+    ) u
+    where u.state_code = 'too_many_failing';
+    run.halt_min := run.window_first;
+  end if;
+  -- Reads recovery_task_by_turn. The lanes alternate.
+  select array_agg(m.task_id order by m.place, m.incident_id), array_agg(distinct m.incident_id) into task_ids, senders
   from unnest(recoveries) r
   cross join lateral (
-    select m.task_id, m.recovery_id, row_number() over (order by m.tried_at, m.since, m.task_id) as place
-    from (select m.* from rdq.recoverable m where m.recovery_id = r.recovery_id order by m.tried_at, m.lot limit 10000 / cardinality(recoveries)) m
+    select m.task_id, m.incident_id,
+      row_number() over (order by case when by_age and m.backoff <= 2 then '-infinity' else m.due_at end, m.since, m.task_id) as place
+    from (
+      select m.* from rdq.recovery_task m where m.incident_id = r.incident_id order by m.due_at, m.lot limit 10000 / cardinality(recoveries)
+    ) m
+    where rdq._may_go(m, has_news => true)
   ) m
-  where not rdq._is_stopped(first);
-  perform rdq._let_rest(r, 0, null) from unnest(recoveries) r where (r.recovery_id = any (senders)) is not true;
+  where not rdq._recovery_is_stopped(r);
+  perform rdq._await_turn(r, '0', 0) from unnest(recoveries) r where (r.incident_id = any (senders)) is not true;
   if task_ids is null then
     return 0;
   end if;
@@ -83,62 +96,57 @@ begin
   run.matched := cardinality(task_ids);
   run.in_order := true;
   perform rdq._add_batch(run.run_id, 0, 'recoverable', task_ids), rdq._store_run(rdq._begin_round(run));
-  update rdq.recovery r set state = 'SENDING', run_id = run.run_id where r.recovery_id = any (senders);
+  update rdq.incident_record r set state = 'SENDING', run_id = run.run_id where r.incident_id = any (senders);
   return run.matched;
 end
 $$;
 
-comment on function rdq._start_recovery_run(rdq.recovery[]) is
+comment on function rdq._start_delivery(rdq.incident_record[]) is
 'Stores a run with slow start for proven recoveries of one cause, and returns its size. The tick then does its first step.';
 
-create or replace function rdq._conclude_runs(queue text, every interval) returns uuid[]
+create or replace function rdq._read_runs(queue text, every interval) returns void
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _step_recovery().
 as $$
 declare
   ended record;
-  resting uuid[] := '{}';
 begin
   for ended in
     select r as recovery, coalesce(u.settled_at, clock_timestamp()) as ended_at, u.state = 'DONE' and u.succeeded > 0 and exists (
-      select from rdq.recoverable m where m.recovery_id = r.recovery_id and m.tried_at = '-infinity'
+      select from rdq.recovery_task m where m.incident_id = r.incident_id and m.due_at = '-infinity'
     ) as has_more
-    from rdq.recovery r
+    from rdq.incident_record r
     cross join lateral (select u.state, u.state_code, u.succeeded, u.settled_at from rdq.run u where u.run_id = r.run_id limit 1) u
-    where r.queue = _conclude_runs.queue collate "C" and r.state = 'SENDING' and case
+    where r.queue = _read_runs.queue collate "C" and r.state = 'SENDING' and case
       when u.settled_at is not null then true
       -- A lane that is through does not wait for the slow ones of its run.
       when u.state in ('DONE', 'CANCELLED') or u.state_code in ('lanes', 'outcomes') then
-        (select true from rdq.redriven o where o.recovery_id = r.recovery_id and o.outcome is null limit 1) is null
+        (select true from rdq.redriven o where o.recovery_id = r.incident_id and o.outcome is null limit 1) is null
         and (u.state = 'CANCELLED' or (
-          select true from rdq.batch b where b.run_id = r.run_id and b.lane_id = r.lane_id and b.waits_for is not null limit 1
+          select true from rdq.batch b where b.run_id = r.run_id and b.lane_id = r.destination and b.waits_for is not null limit 1
         ) is null)
     end
   loop
-    perform rdq._let_rest(ended.recovery, 0, case when not ended.has_more then ended.ended_at + rdq._rest(every, 0) end);
-    resting := resting || (ended.recovery).recovery_id;
+    perform rdq._await_turn(
+      ended.recovery, case when ended.has_more then '0' else ended.ended_at + rdq._rest(every, 0) - clock_timestamp() end, 0
+    );
   end loop;
-  return resting;
 end
 $$;
 
-comment on function rdq._conclude_runs(text, interval) is 'Lets the recoveries of a queue rest whose runs have nothing left for them, and returns them.';
+comment on function rdq._read_runs(text, interval) is 'Lets the recoveries of a queue rest whose runs have nothing left for them.';
 
-create or replace function rdq._unpark(recovery rdq.recovery, most integer, out tasks integer, out has_more boolean)
+create or replace function rdq._unpark_lane(recovery rdq.incident_record, most integer, out tasks integer, out has_more boolean)
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _send_proven().
 as $$
 declare
   -- Reads dead_blocking.
-  next constant uuid[] := array(select d.task_id from rdq.dead d where d.lane_id = recovery.lane_id and d.blocks order by d.seq limit greatest(most, 1));
+  next constant uuid[] := array(select d.task_id from rdq.dead d
+    where d.lane_id = recovery.destination and d.blocks order by d.seq limit greatest(most, 1));
   locked constant uuid[] := array(
-    select d.task_id from rdq.dead d where d.task_id = any (next[:most]) and not rdq._is_stopped(recovery) order by d.task_id for update skip locked
+    select d.task_id from rdq.dead d
+    where d.task_id = any (next[:most]) and not rdq._recovery_is_stopped(recovery) order by d.task_id for update skip locked
   );
   tickets rdq._ticket[];
   taken uuid[] := '{}';
@@ -156,12 +164,12 @@ begin
   if tickets is not null then
     taken := rdq._take_letters(array(select t.task_id from unnest(tickets) t));
     perform rdq._schedule(array(select t from unnest(tickets) t where t.task_id in (select unnest(taken))));
-    update rdq.recovery r set unparked = r.unparked + cardinality(taken) where r.recovery_id = recovery.recovery_id;
+    update rdq.incident_record r set unparked = r.unparked + cardinality(taken) where r.incident_id = recovery.incident_id;
   end if;
   tasks := cardinality(taken);
 end
 $$;
 
-comment on function rdq._unpark(rdq.recovery, integer) is
+comment on function rdq._unpark_lane(rdq.incident_record, integer) is
 'Lets up to `most` parked letters of a strict lane wait again, and returns how many. has_more says that the first letter of the lane
 was one that follows, now or later.';

@@ -1,23 +1,9 @@
--- Probes: when a recovery sends one of its tasks, to learn whether the cause is over.
---
---   a recovery   rests for a sixteenth of "every", and twice as long after each failed probe, up to "every"
---   a task       is probed at most once in twelve times "every"; the head of a strict lane after each rest
---   a cause      rests as a whole after 25 probes without a success. Its lanes then take turns, one in each "every"
---   a queue      sends one probe a second, and one more for each that has succeeded
+-- Probes: a stream sends one task, to learn whether its outage is over. If that fails, it pauses for the task's delay divided by the
+-- number of its tasks, and at least for "every"; the first four pauses are shorter.
 --
 -- No probe comes before a Retry-After has passed, in a lane or queue that is paused, or beside those of a circuit breaker.
--- The probe_at of a cause is never later than the time at which one of its recoveries may probe.
 
-create or replace function rdq._rest(every interval, rests integer) returns interval
-language sql volatile
--- Equal rests could meet a partner that flaps in the same phase each time. These last "every" on average, and at most 5 % more.
-return case when rests < 4 then every / 2 ^ (4 - rests) else every * (1.05 - 0.2 * random() ^ 3) end;
-
-comment on function rdq._rest(interval, integer) is 'Returns the length of a rest that follows so many others.';
-
-create or replace function rdq._probe_causes(
-  state rdq.recovery_queue, every interval, most integer, out after rdq.recovery_queue, out idle uuid[], out effort integer
-)
+create or replace function rdq._send_probes(state rdq.recovery_queue, every interval, most integer) returns void
 language plpgsql
 set enable_seqscan = off
 set enable_bitmapscan = off
@@ -27,267 +13,184 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  -- Where no worker claims them, probes must not pile up.
-  room integer := 200 - (select count(*) from rdq.recovery r where r.queue = state.queue and r.state = 'PROBING');
-  cause rdq.recovery_cause;
-  next rdq.recovery;
-  look record;
-  may_send boolean;
+  -- Probes that time out must leave workers for the healthy lanes. One that the workers pass over keeps no place.
+  passed_until constant timestamptz := greatest(moment - 12 * every, (
+    select max(a.finished_at) - every from rdq.attempt a where a.queue = state.queue and a.outcome = 'SUCCEEDED'
+  ));
+  room integer := state.spare_probes + greatest(1, least(3, (
+    select sum(r.concurrency) / 2 from rdq.runner r
+    where r.seen_at > moment - interval '30 seconds' and (r.queues is null or state.queue = any (r.queues))
+  ))) - (
+    select greatest(count(*) - 200, count(*) filter (
+      where o.sent_at > passed_until or (select true from rdq.lease l where l.task_id = o.task_id)
+    ))
+    from rdq.incident_record i
+    cross join lateral (select o.* from rdq.redriven o where o.redrive_id = i.incident_id and o.outcome is null limit 1) o
+    where i.queue = state.queue and i.state = 'PROBING'
+  );
+  stream rdq.probe_stream;
+  next rdq.incident_record;
+  probe record;
 begin
-  after := state;
-  idle := '{}';
-  effort := 0;
-  for cause in select c.* from rdq.recovery_cause c where c.queue = state.queue and c.probe_at <= moment order by c.probe_at limit 100 loop
-    loop
-      select r.* into next from rdq.recovery r
-      where r.queue = cause.queue and r.fingerprint = cause.fingerprint and r.state = 'RESTING'
-      order by r.probe_at
-      limit 1;
-      next.probe_at := case when next.probe_at > '-infinity' then greatest(next.probe_at, cause.rests_until) else next.probe_at end;
-      -- Ticks come about every five seconds, so the probes of that time are sent together.
-      may_send := effort < most and room > 0 and (after.spare_probes > 0 or after.next_probe_at < moment + interval '5 seconds');
-      exit when (next.probe_at <= moment and may_send) is not true;
-      look := rdq._probe(
-        next, case when cause.stopped_at is null then every end, state.version_at,
-        case when after.spare_probes > 0 then moment else greatest(after.next_probe_at, moment) end
-      );
-      effort := least(effort + 10 + look.examined, most);
-      if not look.is_sent then
-        idle := idle || next.recovery_id;
+  while room > 0 and most > 0 loop
+    most := most - 5;
+    select i.* into next from rdq.incident_record i
+    where i.queue = state.queue and i.state = 'RESTING' and i.probe_at = '-infinity' limit 1;
+    if not found then
+      select s.* into stream from rdq.probe_stream s where s.queue = state.queue and s.probe_at <= (select clock_timestamp())
+      order by s.probe_at limit 1;
+      exit when not found;
+      next := rdq._next_in_turn(stream);
+      if next.queue is null or greatest(next.probe_at, stream.paused_until) > clock_timestamp() then
+        update rdq.probe_stream s set probe_at = greatest(coalesce(next.probe_at, moment + every), s.paused_until)
+        where s.stream_id = stream.stream_id;
+        delete from rdq.probe_stream s
+        where s.stream_id = stream.stream_id and not exists (select from rdq.incident_record i where i.stream_id = stream.stream_id);
         continue;
       end if;
-      room := room - 1;
-      cause.probes := least(cause.probes + 1, 25);
-      cause.rests_until := case when cause.probes = 25 then moment + rdq._rest(every, 4) end;
-      after.next_probe_at := greatest(after.next_probe_at, moment) + (after.spare_probes = 0)::integer * interval '1 second';
-      after.spare_probes := greatest(after.spare_probes - 1, 0);
-    end loop;
-    -- A cause that has more to send goes behind the others.
-    update rdq.recovery_cause c
-    set probes = cause.probes, rests_until = cause.rests_until,
-      probe_at = case when next.probe_at > '-infinity' then greatest(next.probe_at, moment) else next.probe_at end
-    where c.queue = cause.queue and c.fingerprint = cause.fingerprint;
-    perform rdq._forget_causes(cause.queue, array[cause.fingerprint]) where next.recovery_id is null;
-    exit when not may_send;
+    end if;
+    -- For the short pauses after a run, its successes are news.
+    probe := rdq._send_probe(next, every, next.probe_at = '-infinity' or stream.failures < 4 and next.delivered > 0);
+    most := most - probe.examined;
+    room := room - probe.is_sent::integer;
+    update rdq.probe_stream s set paused_until = moment + every, probe_at = moment + every
+    where s.stream_id = next.stream_id and probe.is_sent;
   end loop;
 end
 $$;
 
-comment on function rdq._probe_causes(rdq.recovery_queue, interval, integer) is
-'Sends the probes that are due in a queue. idle are the recoveries that had their turn, and sent none.';
+comment on function rdq._send_probes(rdq.recovery_queue, interval, integer) is 'Sends the probes that are due in a queue; first for news.';
 
-create or replace function rdq._probe(
-  recovery rdq.recovery, every interval, version_at timestamptz, start_at timestamptz, out is_sent boolean, out examined integer
+create or replace function rdq._send_probe(
+  incident rdq.incident_record, every interval, has_news boolean, out is_sent boolean, out examined integer
 )
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _send_probes().
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  settings constant rdq.queue := rdq._queue(recovery.queue);
-  is_strict constant boolean := settings.lane_order = 'strict' and recovery.lane_id is not null;
-  head constant uuid := (select h.task_id from rdq._head_of(settings, recovery.lane_id) h where is_strict);
-  held_until constant timestamptz := greatest(recovery.not_before, (select g.open_until from rdq.gate g where g.lane_id = recovery.lane_id));
-  may_send constant boolean := every is not null and held_until <= moment and not rdq._is_left_alone(recovery);
+  settings constant rdq.queue := rdq._queue(incident.queue);
+  is_strict constant boolean := settings.lane_order = 'strict' and incident.lane is not null;
+  head constant uuid := (select h.task_id from rdq._head_of(settings, incident.destination) h where is_strict);
+  gate constant rdq.gate := (select g from rdq.gate g where g.lane_id = incident.destination);
+  held_until constant timestamptz := rdq._later(greatest(incident.not_before, gate.open_until), moment);
+  may_send constant boolean := held_until is null and not rdq._recovery_is_paused(incident) and not rdq._recovery_is_stopped(incident)
+    -- The breaker has a task to probe with.
+    and (rdq._is_tripped(gate) and (
+      (select min(d.due_at) from rdq.due d where d.lane_id = gate.lane_id) <= moment
+      or (select min(l.seq) from rdq.lease l where l.lane_id = gate.lane_id) is not null
+    )) is not true;
   size integer;
-  found_now record;
+  next record;
 begin
-  is_sent := false;
-  examined := 0;
   -- Usually the first will do.
   foreach size in array '{3,300}'::integer[] loop
     select
-      count(*) as tasks, array_agg(c.task_id) filter (where c.verdict in ('gone', 'never')) as dropped,
-      max((c.failure).asked_until) as not_before, bool_or(c.verdict in ('now', 'later')) as has_any,
-      array_agg(c.task_id order by m.tried_at, m.lot) filter (where c.verdict = 'now' and case
-        when is_strict then c.task_id = head
-        else recovery.probe_at = '-infinity' or m.probed_at <= greatest(moment - 12 * every, version_at)
-      end) as ready
-    into found_now
-    from rdq._candidates(recovery.queue, array(
-      (select m.task_id from rdq.recoverable m where m.recovery_id = recovery.recovery_id order by m.tried_at, m.lot limit size)
-      union
-      select m.task_id from rdq.recoverable m where m.task_id = head and (m.recovery_id = recovery.recovery_id) is true
+      count(*) as tasks, min(m.due_at) filter (where m.is_wanted) as due_at, array_agg(c.task_id) filter (where not m.is_wanted) as dropped,
+      array_agg(c.task_id) filter (where (m.since, m.failed_at) <> (c.since, (c.failure).finished_at) and c.verdict = 'now') as changed,
+      array_agg(c.task_id order by m.due_at, m.lot) filter (where c.verdict = 'now' and m.may_go and (c.task_id = head or not is_strict))
+        as ready
+    into next
+    from rdq._candidates(incident.queue, array(
+      (
+        select m.task_id from rdq.recovery_task m
+        where m.incident_id = incident.incident_id and m.due_at is not null order by m.due_at, m.lot limit size
+      )
+      union select m.task_id from rdq.recovery_task m where m.task_id = head and (m.incident_id = incident.incident_id) is true
     )) c
-    cross join lateral (select m.* from rdq.recoverable m where m.task_id = c.task_id limit 1) m;
-    examined := examined + found_now.tasks;
-    perform rdq._drop_tasks(found_now.dropped) where found_now.dropped is not null;
-    exit when found_now.tasks < size or found_now.ready is not null or found_now.has_any and (is_strict or not may_send);
+    cross join lateral (
+      select m.*, rdq._may_go(m, has_news) as may_go, c.verdict in ('now', 'later') as is_wanted
+      from rdq.recovery_task m where m.task_id = c.task_id limit 1
+    ) m;
+    exit when next.tasks < size or next.ready is not null
+      or next.due_at is not null and (is_strict or not may_send or next.due_at > moment and not has_news);
   end loop;
-  if may_send and found_now.ready is not null and (found_now.not_before > moment) is not true then
-    is_sent := rdq._send_extra(recovery.queue, found_now.ready[:1], null, start_at) <> '{}';
-    -- Its ticket is locked, or its dedupe key is held.
-    update rdq.recoverable m set tried_at = moment where m.task_id = found_now.ready[1] and not is_sent;
-    -- It may have waited for a producer, which a tick does only once.
-    examined := examined + case when is_sent then 0 else 10000 end;
-  end if;
+  examined := next.tasks;
+  is_sent := may_send and next.ready is not null and rdq._send_extra(incident.queue, next.ready[:1], null, moment) <> '{}';
+  -- It goes to the end of the line, also if its ticket was locked or its key is held.
+  update rdq.recovery_task m set due_at = moment where m.task_id = next.ready[1] and may_send and m.due_at < moment;
   if is_sent then
-    update rdq.recovery r set state = 'PROBING', probes = r.probes + 1 where r.recovery_id = recovery.recovery_id;
-    perform rdq._audit_recovery(recovery, 'start_recovery') where recovery.probes = 0;
-    return;
+    update rdq.incident_record i set state = 'PROBING', probe_at = moment, probes = i.probes + 1 where i.incident_id = incident.incident_id;
+    perform rdq._audit_incident(incident, 'start_recovery') where incident.probes = 0;
+  else
+    incident.probe_at := case when next.due_at is not null then
+      coalesce(held_until, rdq._later(next.due_at, moment), moment + rdq._rest(every, case when may_send then 2 else 4 end))
+    end;
+    perform rdq._await_turn(incident);
   end if;
-  update rdq.recovery r
-  set rests = r.rests + 1, not_before = greatest(r.not_before, found_now.not_before), probe_at = case
-    when found_now.tasks >= 300 and not found_now.has_any then clock_timestamp()
-    when greatest(held_until, found_now.not_before) > moment then greatest(held_until, found_now.not_before)
-    else moment + coalesce(rdq._rest(every, r.rests + 1), '1 minute')
-  end
-  where r.recovery_id = recovery.recovery_id;
+  perform rdq._unfollow(next.dropped) where next.dropped is not null;
+  -- A revert leaves no note, and a flood may have hidden one.
+  perform rdq._note_again(incident.queue, 'MOVED', next.changed) where next.changed is not null;
 end
 $$;
 
-comment on function rdq._probe(rdq.recovery, interval, timestamptz, timestamptz) is
-'Sends the task of a recovery that was tried least lately, or lets it rest again. Drops the tasks on the way that it will never send.
-If every is null, it does only that.';
+comment on function rdq._send_probe(rdq.incident_record, interval, boolean) is
+'Sends the task of an incident that has been due longest, or lets it wait again. Drops those on the way that it will never send.';
 
-create or replace function rdq._is_paused(recovery rdq.recovery) returns boolean
+create or replace function rdq._recovery_is_paused(incident rdq.incident_record) returns boolean
 language sql stable
-return (select h.hold in ('queue_paused', 'paused') from rdq._held_by(recovery.queue, recovery.lane_id) h (hold)) is true;
+return (select h.hold in ('queue_paused', 'paused') from rdq._hold_reason(incident.queue, incident.destination) h (hold)) is true;
 
-comment on function rdq._is_paused(rdq.recovery) is 'Tells whether a person has paused the lane or queue of a recovery.';
+comment on function rdq._recovery_is_paused(rdq.incident_record) is 'Tells whether a person has paused the lane or queue of an incident.';
 
-create or replace function rdq._is_left_alone(recovery rdq.recovery) returns boolean
-language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-begin
-  return rdq._is_paused(recovery) or exists (
-    select
-    from rdq.gate g
-    where g.lane_id = recovery.lane_id and rdq._is_tripped(g) and (
-      (select d.due_at from rdq.due d where d.lane_id = g.lane_id order by d.due_at limit 1) <= clock_timestamp()
-      or (select true from rdq.lease l where l.lane_id = g.lane_id order by l.seq limit 1)
-    )
-  );
-end
-$$;
-
-comment on function rdq._is_left_alone(rdq.recovery) is 'Tells whether a lane is paused, or its circuit breaker has a task to probe with.';
-
-create or replace function rdq._conclude_probes(state rdq.recovery_queue, every interval, out after rdq.recovery_queue, out resting uuid[])
+create or replace function rdq._read_probes(state rdq.recovery_queue, every interval) returns integer
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _step_recovery().
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  recovery rdq.recovery;
+  incident rdq.incident_record;
   probe record;
+  failures bigint;
+  pause interval;
+  proven uuid[] := '{}';
 begin
-  after := state;
-  resting := '{}';
-  perform rdq._recall_unwanted(state.queue);
-  -- Reads recovery_active.
-  for recovery in select r.* from rdq.recovery r where r.queue = state.queue and r.state = 'PROBING' loop
-    delete from rdq.redriven o
-    where o.redrive_id = recovery.recovery_id and o.outcome is not null
-    returning o.outcome, coalesce((
-      select least(a.finished_at, moment) from rdq.attempt a where a.task_id = o.task_id and o.outcome = 'DEAD' order by a.attempt_no desc limit 1
-    ), moment) as at
-    into probe;
-    continue when not found;
+  for incident in select i.* from rdq.incident_record i where i.queue = state.queue and i.state = 'PROBING' loop
+    continue when exists (select from rdq.redriven o where o.redrive_id = incident.incident_id and o.outcome is null);
+    with ended as (delete from rdq.redriven o where o.redrive_id = incident.incident_id and o.outcome is not null returning o.*)
+    select e.outcome, m.backoff, case when m.failed_at > e.sent_at then m.failed_at end as failed_at into probe
+    from ended e
+    left join lateral (select m.* from rdq.recovery_task m where m.task_id = e.task_id limit 1) m on true;
     if probe.outcome = 'SUCCEEDED' then
-      after.spare_probes := least(after.spare_probes + 1, 100);
-      update rdq.recovery r set state = 'PROVEN', rests = 0, is_down = false where r.recovery_id = recovery.recovery_id;
-      perform rdq._hearten(recovery, every);
-    else
-      after.spare_probes := 0;
-      resting := resting || recovery.recovery_id;
-      if probe.outcome = 'DEAD' then
-        update rdq.recovery r
-        set failed_at = probe.at, is_down = (rdq._last_success(r.queue, r.lane_id, r.handler, r.failed_at, probe.at, probe.at, 200)).at is null
-        where r.recovery_id = recovery.recovery_id;
-      end if;
-      perform rdq._let_rest(recovery, recovery.rests + 1, probe.at + rdq._rest(every, recovery.rests + 1));
+      state.spare_probes := least(state.spare_probes + 2, 100);
+      update rdq.incident_record i set state = 'PROVEN'
+      where i.incident_id = any (incident.incident_id || array(
+        select o.incident_id from rdq._incidents_at(incident.destination) o
+        where o.cause = incident.cause and o.state = 'RESTING' and rdq._incident_id(incident.destination, incident.cause) <> all (proven)
+      ));
+      proven := proven || rdq._incident_id(incident.destination, incident.cause);
+      perform rdq._give_news(array(
+        (
+          select i.incident_id from rdq.incident_record i
+          where i.stream_id = incident.stream_id and i.state = 'RESTING' and i.probe_at > '-infinity' order by i.probe_at limit 10
+        )
+        union all
+        select i.incident_id from rdq._incidents_of(incident.queue, incident.cause, 25) i
+        where i.stream_id <> incident.stream_id and i.reported_at < moment - every / 4
+      ), every);
+      continue;
     end if;
+    state.spare_probes := 0;
+    failures := 1 + coalesce((select s.failures from rdq.probe_stream s where s.stream_id = incident.stream_id), 0);
+    incident.stream_id := rdq._stream_of(incident);
+    -- No pause goes beyond a last try.
+    select least(
+      extract(epoch from every) * probe.backoff / count(*), extract(epoch from min(rdq._later(m.last_try_at, moment)) - moment), 86400
+    ) * interval '1 second' into pause
+    from (
+      select m.last_try_at
+      from rdq.incident_record i
+      cross join lateral (select m.* from rdq.recovery_task m where m.incident_id = i.incident_id and m.due_at is not null offset 0) m
+      where i.stream_id = incident.stream_id and failures >= 4
+      limit least(coalesce(probe.backoff, 0), 1000)
+    ) m
+    having count(*) > 0;
+    pause := greatest(case when pause > every then pause end, rdq._rest(every, least(failures, 4)::integer));
+    perform rdq._await_turn(incident, pause - (moment - least(probe.failed_at, moment)), failures);
   end loop;
+  return state.spare_probes;
 end
 $$;
 
-comment on function rdq._conclude_probes(rdq.recovery_queue, interval) is
-'Reads the outcomes of the probes of a queue. Returns the recoveries that rest again.';
-
-create or replace function rdq._recall_unwanted(queue text) returns void
-language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  oldest constant timestamptz := clock_timestamp() - (select s.within from rdq._recover_setting(queue) s);
-begin
-  -- Reads recovery_active and redriven_extra.
-  perform rdq._recall(array_agg(o.task_id))
-  from (
-    select o.task_id
-    from (
-      select r.recovery_id, oldest is null or rdq._is_paused(r) or rdq._is_stopped(r) as is_unwanted
-      from rdq.recovery r
-      where r.queue = _recall_unwanted.queue collate "C" and r.state <> 'RESTING'
-      offset 0
-    ) r
-    cross join lateral (select o.* from rdq.redriven o where o.recovery_id = r.recovery_id and o.outcome is null limit 1000) o
-    where r.is_unwanted or o.was_at < oldest and (o.letter).task_id is not null
-    limit 1000
-  ) o
-  having count(*) > 0;
-end
-$$;
-
-comment on function rdq._recall_unwanted(text) is
-'Puts back what recovery has sent and no worker has claimed, after a pause, a stop, the end of "within" or the removal of the setting.';
-
-create or replace function rdq._hearten(recovery rdq.recovery, every interval) returns void
-language plpgsql
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  moment constant timestamptz := clock_timestamp();
-begin
-  update rdq.recovery r
-  set probe_at = moment
-  where r.recovery_id = any (array(
-    select o.recovery_id
-    from (
-      select o.recovery_id, o.failed_at from rdq.recovery o
-      where o.queue = recovery.queue and o.fingerprint = recovery.fingerprint and o.state = 'RESTING' and o.probe_at > moment
-      order by o.probe_at
-      limit 10
-    ) o
-    where o.failed_at < moment - every / 4
-  ));
-  update rdq.recovery_cause c
-  set probes = 0, rests_until = null, probe_at = least(c.probe_at, moment)
-  where c.queue = recovery.queue and c.fingerprint = recovery.fingerprint;
-end
-$$;
-
-comment on function rdq._hearten(rdq.recovery, interval) is
-'Lets the other lanes of a cause go sooner after a probe has succeeded: it ends the rest of the cause, and those of its next ten lanes.';
-
-create or replace function rdq._let_rest(recovery rdq.recovery, rests integer, until timestamptz) returns void
-language sql
-as $$
-  update rdq.recovery r
-  set state = 'RESTING', run_id = null, rests = least(_let_rest.rests, 1000), probe_at = coalesce(until, clock_timestamp())
-  where r.recovery_id = recovery.recovery_id;
-  update rdq.recovery_cause c
-  set probe_at = least(c.probe_at, coalesce(until, clock_timestamp()))
-  where c.queue = recovery.queue and c.fingerprint = recovery.fingerprint;
-$$;
-
-comment on function rdq._let_rest(rdq.recovery, integer, timestamptz) is 'Lets a recovery rest until a time, or until the next tick.';
+comment on function rdq._read_probes(rdq.recovery_queue, interval) is
+'Reads the outcomes of the probes of a queue. Returns how many more may be out, because the last ones have succeeded.';

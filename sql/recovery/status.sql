@@ -22,82 +22,80 @@ begin
   filter := rdq._visible_filter(filter);
   return query
   with chosen as materialized (
-    select c as cause, r.recovery, s.every, q.version_at
+    select q.queue, r.*, s.*
     from rdq.recovery_queue q
     cross join lateral rdq._recover_setting(q.queue) s
-    join rdq.recovery_cause c on c.queue = q.queue
-    left join lateral (select r as recovery from rdq.recovery r where r.queue = c.queue and r.fingerprint = c.fingerprint offset 0) r on true
+    cross join lateral (
+      select i.fingerprint, i, (select c from rdq.recovery_cause c where c.queue = q.queue and c.fingerprint = i.fingerprint) as stop
+      from rdq.incident_record i
+      where i.queue = q.queue and i.state is not null and (filter ->> 'lane' is null or i.lane = filter ->> 'lane')
+        and i.handler = coalesce(filter ->> 'handler', i.handler)
+      union all
+      select c.fingerprint, null, c from rdq.recovery_cause c
+      where c.queue = q.queue and c.stopped_at is not null
+        and not exists (select from rdq.incident_record i where i.fingerprint = c.fingerprint and i.queue = c.queue and i.state is not null)
+    ) r
     where q.queue = coalesce(filter ->> 'queue', q.queue) and rdq._permitted(q.queue, patterns)
-      and starts_with(c.fingerprint, coalesce(filter ->> 'fingerprint', ''))
-      and (not filter ? 'fingerprints' or c.fingerprint in (select unnest(rdq._fingerprints(filter))))
-      and case
-        when (r.recovery).queue is null then c.stopped_at is not null
-        else (filter ->> 'lane' is null or (r.recovery).lane = filter ->> 'lane') and (r.recovery).handler = coalesce(filter ->> 'handler', (r.recovery).handler)
-      end
-    order by (r.recovery).state = 'RESTING', (r.recovery).began_at, (r.recovery).recovery_id, c.queue, c.fingerprint
+      and starts_with(r.fingerprint, coalesce(filter ->> 'fingerprint', ''))
+      and (not filter ? 'fingerprints' or r.fingerprint in (select unnest(rdq._fingerprints(filter))))
+    order by (r.i).state = 'RESTING', (r.i).began_at, (r.i).incident_id, q.queue, r.fingerprint
     limit max_rows
-  ),
-  returned as materialized (
-    select i.recovery_id, count(*) as tasks, count(*) filter (where not i.has_died) as unchanged
-    from (select distinct (c.cause).queue from chosen c) q
-    cross join lateral (select i.* from rdq.recovery_inbox i where i.queue = q.queue order by i.at desc limit 5000) i
-    group by i.recovery_id
   ),
   counted as materialized (
     select
-      c.cause, c.recovery, w.run, m.tasks + o.tasks + coalesce(b.unchanged, 0) as tasks, m.at_least,
-      greatest((c.recovery).sent - o.tasks - coalesce(b.tasks, 0), 0) as delivered,
+      c.*, m.*, w.run, (c.i).incident_id <> (rdq._next_in_turn(s)).incident_id as is_behind,
       case
-        when (c.cause).stopped_at is not null then 'STOPPED'
-        when rdq._is_paused(c.recovery) or w.run is not null then 'PAUSED'
-        else replace((c.recovery).state, 'PROVEN', 'SENDING')
+        when (c.stop).stopped_at is not null then 'STOPPED'
+        when rdq._recovery_is_paused(c.i) or w.run is not null then 'PAUSED'
+        else replace((c.i).state, 'PROVEN', 'SENDING')
       end as state,
-      greatest(moment, (c.recovery).not_before, (select g.open_until from rdq.gate g where g.lane_id = (c.recovery).lane_id), case
-        when (c.recovery).probe_at > '-infinity' then greatest(
-          (c.recovery).probe_at, (c.cause).rests_until,
-          case when m.probed_at > c.version_at and (rdq._queue((c.cause).queue)).lane_order <> 'strict' then m.probed_at + 12 * c.every end
-        )
+      greatest(moment, (c.i).not_before, (select g.open_until from rdq.gate g where g.lane_id = (c.i).destination), case
+        when (c.i).probe_at > '-infinity'
+          then greatest((c.i).probe_at, s.paused_until, case when s.failures >= 4 or (c.i).delivered = 0 then m.due_at end)
       end) as probe_at
     from chosen c
     cross join lateral (select greatest(50000 / greatest(count(*), 1), 20) as most from chosen) l
+    -- Only the first are looked up, for the share that somebody has taken away.
     cross join lateral (
-      select count(*) filter (where m.is_there) as tasks, count(*) = l.most as at_least, min(m.probed_at) as probed_at
+      select coalesce(round(count(*) * avg(case when m.place <= l.most / 100 + 5 then exists (
+        select from rdq.dead d where d.task_id = m.task_id and d.reason <> 'CANCELLED'
+        union all select from rdq.due d where d.task_id = m.task_id union all select from rdq.lease d where d.task_id = m.task_id
+      )::integer end)), 0)::bigint as tasks, count(*) = l.most as at_least, min(m.due_at) as due_at,
+        max(least(m.since + c.within, m.last_try_at + least(greatest(2 * c.every, '10 minutes'), (m.last_try_at - m.since) / 3)))
+          as until,
+        (array_agg(m.task_id) filter (where m.place = 1))[1] as next_id, min(m.since) as since
       from (
-        select m.probed_at, (select true from rdq.dead d where d.task_id = m.task_id union all select true from rdq.due d where d.task_id = m.task_id limit 1) as is_there
-        from rdq.recoverable m
-        where m.recovery_id = (c.recovery).recovery_id
-        limit l.most
+        select m.*, row_number() over (order by m.due_at, m.lot rows current row) as place from rdq.recovery_task m
+        where m.incident_id = (c.i).incident_id and m.due_at is not null limit l.most
       ) m
     ) m
-    cross join lateral (
-      select count(*) as tasks from rdq.redriven o
-      where o.redrive_id = coalesce((c.recovery).run_id, (c.recovery).recovery_id) and o.outcome is null and o.recovery_id = (c.recovery).recovery_id
-    ) o
-    cross join lateral (select case when (c.recovery).state = 'RESTING' then rdq._run_in_the_way(c.recovery) end as run offset 0) w
-    left join returned b on b.recovery_id = (c.recovery).recovery_id
+    left join lateral (select s.* from rdq.probe_stream s where s.stream_id = (c.i).stream_id limit 1) s on true
+    left join lateral (
+      select format('%s %s, which is %s', r.verb, r.run_id, r.state) as run from rdq._runs_of_people(c.queue) r
+      where (c.i).state = 'RESTING' and exists (select from rdq._wanted_by(r, array[m.next_id], array[m.since])) limit 1
+    ) w on true
   )
   select
-    (c.cause).queue::text, (c.cause).fingerprint::text, (c.recovery).handler::text, (c.recovery).error_type::text, rdq._clip((c.recovery).lane, 1024),
-    c.state,
+    c.queue::text, c.fingerprint::text, (c.i).handler::text, (c.i).error_type::text, rdq._clip((c.i).lane, 1024), c.state,
     case c.state
-      when 'STOPPED' then format('recovery was stopped by %s', (c.cause).stopped_by)
+      when 'STOPPED' then format('recovery was stopped by %s', (c.stop).stopped_by)
       when 'PAUSED' then 'recovery waits for ' || coalesce(c.run, 'the end of a pause')
       when 'PROBING' then 'recovering; a probe is under way'
-      when 'SENDING' then format('recovering; %s of %s%s delivered', c.delivered, case when c.at_least then 'at least ' end, c.delivered + c.tasks)
+      when 'SENDING' then
+        format('recovering; %s of %s%s %s', (c.i).delivered, case when c.at_least then 'at least ' end, (c.i).delivered + c.tasks,
+          rdq._success_in_words(c.queue))
       else 'recovering; ' || case
         when c.tasks = 0 then 'no task is left'
         when c.probe_at < moment + interval '1 second' then 'a probe is due'
-        when (c.cause).rests_until is not null and exists (
-          select from rdq.recovery o
-          where o.queue = (c.cause).queue and o.fingerprint = (c.cause).fingerprint and o.state = 'RESTING' and o.probe_at < (c.recovery).probe_at
-        ) then 'its lanes take turns, and another is probed first'
+        when c.is_behind then 'it takes turns with others, and another is probed first'
         else 'next probe in ' || rdq._in_words(c.probe_at - moment)
       end
-    end,
-    c.tasks, c.at_least, c.delivered, coalesce((c.recovery).given_up, 0), coalesce((c.recovery).probes, 0), (c.recovery).began_at,
-    case c.state when 'RESTING' then c.probe_at end, (c.recovery).run_id, (c.cause).stopped_at, (c.cause).stopped_by, (c.cause).stop_reason
+    end || coalesce(case when c.state <> 'STOPPED' and rdq._returns(c.queue) then rdq._wait_at_broker(c.i) end, '')
+      || case when c.state in ('RESTING', 'PROBING') and c.tasks > 0 then '; keeps trying until ' || rdq._utc_minute(c.until) else '' end,
+    c.tasks, c.at_least, coalesce((c.i).delivered, 0), coalesce((c.i).given_up, 0), coalesce((c.i).probes, 0), (c.i).began_at,
+    case c.state when 'RESTING' then c.probe_at end, (c.i).run_id, (c.stop).stopped_at, (c.stop).stopped_by, (c.stop).stop_reason
   from counted c
-  order by (c.recovery).state = 'RESTING', (c.recovery).began_at, (c.recovery).recovery_id, 1, 2;
+  order by (c.i).state = 'RESTING', (c.i).began_at, (c.i).incident_id, 1, 2;
   get diagnostics listed = row_count;
   perform rdq._say_if_cut(listed, max_rows);
 end
@@ -110,33 +108,12 @@ without a lane count as one lane for each handler. `filter` has any of `queue`, 
 - `state`: `RESTING` until `next_probe_at` at the earliest; `PROBING`; `SENDING`, with the run `run_id`; `PAUSED` with its lane or queue, or
   while a person''s unfinished run has its tasks; or `STOPPED` by a person. `summary` says so in words.
 - `tasks`: the dead letters and failing tasks that it has yet to deliver. One call counts 50,000, and `at_least` says that there are more.
+- `delivered`: those that have succeeded. Behind a broker that is presumed: they were sent back, and none returned.
 - `given_up`: the letters that it has left alone, because `within` or their deadline has passed
 
 A recovery that has ended has no row; the audit has its counts, as `finish_recovery`. A stopped cause keeps one row until it is resumed.
 
 Errors: RD001, RD002, RD007.';
-
-create or replace function rdq._run_in_the_way(recovery rdq.recovery) returns text
-language plpgsql stable
--- Runs with the settings of recoveries().
-as $$
-declare
-  next rdq.recoverable;
-begin
-  if not exists (select from rdq._runs_of_people(recovery.queue)) then
-    return null;
-  end if;
-  select m.* into next from rdq.recoverable m where m.recovery_id = recovery.recovery_id order by m.tried_at, m.lot limit 1;
-  return (
-    select format('%s %s, which is %s', r.verb, r.run_id, r.state)
-    from rdq._runs_of_people(recovery.queue) r
-    where exists (select from rdq._wanted_by(r, array[next.task_id], array[next.since]))
-    limit 1
-  );
-end
-$$;
-
-comment on function rdq._run_in_the_way(rdq.recovery) is 'Names the run of a person that has the next task of a recovery, if there is one.';
 
 create or replace function rdq.stop_recovery(queue text, cause text, reason text default null) returns void
 language plpgsql security definer
@@ -148,8 +125,8 @@ begin
   perform rdq._set_stop(queue, fingerprints, true, reason collate "C");
   perform rdq._recall_sent(s.sender)
   from (
-    select distinct coalesce(r.run_id, r.recovery_id) as sender
-    from rdq.recovery r
+    select distinct coalesce(r.run_id, r.incident_id) as sender
+    from rdq.incident_record r
     where r.queue = stop_recovery.queue collate "C" and r.state <> 'RESTING' and r.fingerprint = any (fingerprints collate "C")
   ) s;
 end
@@ -173,12 +150,45 @@ declare
   );
 begin
   perform rdq._set_stop(queue, stopped, false, reason collate "C");
-  perform rdq._lift_causes(queue, stopped), rdq._forget_causes(queue, stopped);
+  delete from rdq.recovery_cause c where c.queue = resume_recovery.queue collate "C" and c.fingerprint = any (stopped collate "C");
+  perform rdq._give_news(array(
+    select i.incident_id from rdq.incident_record i
+    where i.fingerprint = any (stopped collate "C") and i.queue = resume_recovery.queue collate "C" and i.state = 'RESTING' limit 25
+  ), '0')
+  where rdq._lock_incidents(queue);
 end
 $$;
 
 comment on function rdq.resume_recovery(text, text, text) is
 'Lets a stopped recovery go on, with a probe at the next tick. Errors: RD001, RD002, RD003, RD004, RD007, RD010.';
+
+create or replace function rdq._wait_at_broker(incident rdq.incident_record) returns text
+language plpgsql stable
+-- Runs with the settings of recoveries().
+as $$
+begin
+  return coalesce(
+    (
+      select '; it waits for ' || coalesce(rdq.awaited(o.task_id), case
+        when (select true from rdq.lease l where l.task_id = o.task_id) then 'its window to pass' else 'an intake'
+      end)
+      from rdq.redriven o where o.recovery_id = incident.incident_id and o.outcome is null limit 1
+    ),
+    -- A probe that was released is at the end of the line of those that are due.
+    (
+      select '; the last was not sent: ' || rdq._one_line(a.message)
+      from (
+        select m.task_id from rdq.recovery_task m
+        where m.incident_id = incident.incident_id and m.due_at <= (select clock_timestamp()) order by m.due_at desc limit 20
+      ) m
+      cross join lateral (select a.* from rdq.attempt a where a.task_id = m.task_id order by a.attempt_no desc limit 1) a
+      where a.outcome = 'RELEASED' and a.finished_at > greatest(incident.failed_again_at, incident.healed_at, incident.began_at) limit 1
+    )
+  );
+end
+$$;
+
+comment on function rdq._wait_at_broker(rdq.incident_record) is 'Says what keeps the recovery of a broker''s letters, or returns null.';
 
 create or replace function rdq._recovered_cause(queue text, cause text) returns text[]
 language plpgsql stable
@@ -194,7 +204,9 @@ begin
       hint = format('To turn it on: select rdq.alter_queue(%L, ''{"recover": true}'');', queue);
   end if;
   perform rdq._check_cause(filter)
-  where not exists (select from rdq.recovery_cause c where c.queue = _recovered_cause.queue collate "C" and c.fingerprint = filter ->> 'cause');
+  where not exists (select from rdq.recovery_cause c
+    where c.queue = _recovered_cause.queue collate "C" and c.fingerprint = filter ->> 'cause')
+    and not exists (select from rdq.incident_record i where i.fingerprint = filter ->> 'cause' and i.queue = filter ->> 'queue');
   return rdq._fingerprints(filter);
 end
 $$;

@@ -1,46 +1,46 @@
 -- Recovery: an outage that ends by itself needs nobody. rdq asks once for all, and sends the rest when the answer is good.
 --
--- In a queue with the setting "recover", a recovery follows the dead letters and failing tasks of one cause in one lane:
+-- In a queue with the setting "recover", an incident that has dead letters or failing tasks is in one of these states:
 --
---   RESTING   until probe_at; then it sends one task                                       probe.sql
---   PROBING   that task is out. If it fails, the recovery rests again                      probe.sql
+--   RESTING   until its turn comes, or news; then it sends one task                        stream.sql, probe.sql
+--   PROBING   that task is out. If it fails, the incident rests again                      probe.sql
 --   PROVEN    it has succeeded                                                             deliver.sql
---   SENDING   a run with slow start sends the others. When that ends, the recovery rests   deliver.sql
+--   SENDING   a run with slow start sends the others. When that ends, the incident rests   deliver.sql
 --
--- It ends when it has no task left (end.sql). follow.sql finds its tasks, and evidence.sql cuts a rest short. What is sent gets one
--- extra attempt (engine/extra.sql), and actions/recover.sql says what is never sent.
---
--- Only the holder of the queue's row in rdq.recovery_queue decides, and no tick waits for that row. Each step is bounded and
--- begins at the end of an index, so none costs more if there are more dead letters or more lanes.
+-- follow.sql finds its tasks, and their delays. What is sent gets one extra attempt (engine/extra.sql), and actions/recover.sql says
+-- what is never sent. News is a successful probe, a success where all had failed, or a new code version.
 
 create or replace function rdq._recover(max_tasks integer, queues text[]) returns interval
 language plpgsql
 set enable_seqscan = off
+set enable_bitmapscan = off
 set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
   own_actor constant text := current_setting('rdq.actor', true);
-  effort_left integer := max_tasks;
+  busy constant text[] := array(
+    select r.queue from rdq.recovery_queue r
+    left join lateral rdq._recover_setting(r.queue) s on true
+    where r.queue = any (queues) and (
+      s.within is null or (select min(p.probe_at) from rdq.probe_stream p where p.queue = r.queue) is not null or least(
+        (select min(m.since) from rdq.recovery_task m where m.queue = r.queue),
+        (select min(e.at) from rdq.key_end e where e.queue = r.queue)
+      ) < clock_timestamp() - s.within
+    )
+  );
   again_in interval;
   name text;
   state rdq.recovery_queue;
-  step record;
 begin
-  for name in select r.queue from rdq.recovery_queue r where r.queue = any (queues) order by random() loop
-    continue when rdq._has_nothing_to_recover(name);
-    exit when effort_left <= 0;
+  foreach name in array busy loop
+    continue when not rdq._lock_incidents(name);
     state := rdq._lock_recovery(name);
     continue when state.queue is null;
     perform set_config('rdq.actor', 'recovery', true);
-    if state.looked_at > clock_timestamp() + interval '1 minute' then
-      state := rdq._follow_the_clock(name);
-    end if;
-    step := rdq._recover_queue(state, (effort_left + 1) / 2);
+    again_in := least(again_in, rdq._step_recovery(state, max_tasks / cardinality(busy) + 1));
     perform set_config('rdq.actor', own_actor, true);
-    effort_left := effort_left - step.effort;
-    again_in := least(again_in, step.again_in);
   end loop;
   return again_in;
 end
@@ -49,113 +49,83 @@ $$;
 comment on function rdq._recover(integer, text[]) is
 'Does a step of the recoveries of some queues, which handles about max_tasks tasks in all. Returns how soon there is more to do.';
 
-create or replace function rdq._has_nothing_to_recover(queue text) returns boolean
-language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  name constant text collate "C" := queue;
-begin
-  return exists (select from rdq._recover_setting(name))
-    and (select i.at from rdq.recovery_inbox i where i.queue = name order by i.at limit 1) is null
-    and (select m.since from rdq.recoverable m where m.queue = name order by m.since limit 1) is null
-    and (select r.state from rdq.recovery r where r.queue = name order by r.fingerprint limit 1) is null
-    and not exists (select from rdq._backed_off(name, '-infinity', 1));
-end
-$$;
-
-comment on function rdq._has_nothing_to_recover(text) is 'Tells whether recovery has nothing to do in a queue, so that a tick writes nothing for it.';
-
-create or replace function rdq._follow_the_clock(queue text) returns rdq.recovery_queue
-language sql
-as $$
-  update rdq.recovery r
-  set probe_at = least(r.probe_at, clock_timestamp()), failed_at = least(r.failed_at, clock_timestamp()), lifted_at = '-infinity'
-  where r.queue = _follow_the_clock.queue collate "C";
-  update rdq.recovery_cause c
-  set probe_at = clock_timestamp(), rests_until = null, lifted_at = clock_timestamp()
-  where c.queue = _follow_the_clock.queue collate "C";
-  update rdq.recovery_queue r
-  set since = least(r.since, clock_timestamp()), next_probe_at = '-infinity', looked_at = '-infinity', version_at = '-infinity'
-  where r.queue = _follow_the_clock.queue collate "C"
-  returning r;
-$$;
-
-comment on function rdq._follow_the_clock(text) is
-'Ends the rests of a queue after the clock was set back, which would otherwise lengthen them by as much.';
-
-create or replace function rdq._recover_queue(state rdq.recovery_queue, most integer, out effort integer, out again_in interval)
+create or replace function rdq._step_recovery(state rdq.recovery_queue, most integer) returns interval
 language plpgsql
 -- Runs with the settings of _recover().
 as $$
 declare
-  every constant interval := (select s.every from rdq._recover_setting(state.queue) s);
-  -- To follow a task takes several times as long as to move it.
-  portion constant integer := (most + 2) / 3;
-  concluded record := rdq._conclude_probes(state, every);
-  touched uuid[] := concluded.resting || rdq._conclude_runs(state.queue, every);
-  -- After the outcomes were read, so that it has each task that has come back with them.
-  read constant integer := rdq._read_inbox(state.queue, portion);
-  expired constant record := rdq._expire_tasks(state.queue, portion);
-  walked record;
-  probed record;
-begin
-  state := concluded.after;
-  effort := 3 * (read + expired.tasks) + 10 * cardinality(touched);
-  touched := touched || expired.recoveries;
-  if every is not null then
-    walked := rdq._follow_failing(state, portion);
-    state.walked_to := walked.walked_to;
-    effort := effort + 3 * walked.followed;
-    again_in := case when walked.followed > 0 and walked.walked_to > '-infinity' then interval '0' end;
-    state := rdq._weigh_evidence(state, every);
-  end if;
-  effort := effort + rdq._deliver(state.queue, most);
-  probed := rdq._probe_causes(state, every, most);
-  state := probed.after;
-  effort := effort + probed.effort;
-  -- While the inbox has more, a recovery that seems to have no task may get one back.
-  perform rdq._wind_up(state.queue, touched || probed.idle, every) where read < portion;
-
-  update rdq.recovery_queue r
-  set (next_probe_at, spare_probes, walked_to, looked_at, versions, version_at) = (
-    state.next_probe_at, state.spare_probes, state.walked_to, state.looked_at, state.versions, state.version_at
-  )
-  where r.queue = state.queue;
-  if every is null and expired.tasks = 0 and read = 0 and not exists (select from rdq.recovery r where r.queue = state.queue) then
-    delete from rdq.recovery_cause c where c.queue = state.queue;
-    delete from rdq.recovery_queue r where r.queue = state.queue and not exists (select from rdq._recover_setting(state.queue));
-  end if;
-  again_in := least(again_in, case when greatest(read, expired.tasks) >= portion then interval '0' end, rdq._next_look_in(state));
-end
-$$;
-
-comment on function rdq._recover_queue(rdq.recovery_queue, integer) is
-'Does a step of the recoveries of a queue that the caller has locked. If the setting was removed, it sends nothing, and forgets them.';
-
-create or replace function rdq._next_look_in(state rdq.recovery_queue) returns interval
-language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
   moment constant timestamptz := clock_timestamp();
-  probe_at constant timestamptz := (
-    select c.probe_at from rdq.recovery_cause c where c.queue = state.queue and c.probe_at is not null order by c.probe_at limit 1
-  );
+  every constant interval := coalesce((select s.every from rdq._recover_setting(state.queue) s), '0');
+  oldest constant timestamptz := coalesce(moment - (select s.within from rdq._recover_setting(state.queue) s), 'infinity');
+  version constant text := rdq._newest_code_version(state.queue);
+  expired uuid[];
+  forgotten integer;
 begin
-  return case
-    when state.next_probe_at > moment - interval '3 seconds' then interval '1 second'
-    when probe_at is not null then greatest(probe_at, moment + interval '1 second') - moment
-  end;
+  if state.looked_at > moment + interval '1 minute' then
+    -- The clock was set back, which would lengthen every wait by as much.
+    update rdq.probe_stream s set paused_until = moment, probe_at = moment where s.queue = state.queue;
+    update rdq.incident_record i set probe_at = moment, news_at = null where i.queue = state.queue and i.state = 'RESTING';
+    update rdq.recovery_task m set due_at = m.due_at - (state.looked_at - moment) where m.queue = state.queue and isfinite(m.due_at);
+    state.since := least(state.since, moment);
+  end if;
+  -- Puts back what no worker has claimed, after a pause, a stop, the end of "within" or the removal of the setting.
+  perform rdq._recall(array(
+    select o.task_id
+    from (
+      select (r.i).incident_id, oldest = 'infinity' or rdq._recovery_is_paused(r.i) or rdq._recovery_is_stopped(r.i) as is_unwanted
+      from unnest('{PROBING,SENDING}'::text[]) s (name)
+      cross join lateral (select i from rdq.incident_record i where i.queue = state.queue and i.state = s.name offset 0) r offset 0
+    ) i
+    cross join lateral (select o.* from rdq.redriven o where o.recovery_id = i.incident_id and o.outcome is null limit 1000) o
+    where i.is_unwanted or o.was_at < oldest and (o.letter).task_id is not null
+    limit 1000
+  ));
+  expired := array(
+    select m.task_id
+    from (select m.task_id from rdq.recovery_task m where m.queue = state.queue and m.since < oldest order by m.since limit most) m
+    where not rdq._is_out(m.task_id)
+  );
+  -- Without the setting, nothing counts as given up.
+  update rdq.recovery_task m set since = '-infinity' where m.task_id = any (expired) and oldest = 'infinity';
+  perform rdq._unfollow(expired) where expired <> '{}';
+  delete from rdq.key_end e
+  where e.ctid = any (array(select o.ctid from rdq.key_end o where o.queue = state.queue and o.at < oldest order by o.at limit 10 * most));
+  get diagnostics forgotten = row_count;
+
+  state.spare_probes := rdq._read_probes(state, every);
+  perform rdq._read_runs(state.queue, every), rdq._send_proven(state.queue, most);
+  if oldest = 'infinity' then
+    if expired = '{}' and forgotten = 0 and not exists (select from rdq.incident_record i where i.queue = state.queue and i.state > '') then
+      delete from rdq.probe_stream s where s.queue = state.queue;
+      delete from rdq.recovery_cause c where c.queue = state.queue;
+      delete from rdq.recovery_queue r where r.queue = state.queue;
+    end if;
+    return null;
+  end if;
+  if version is not null and version <> all (state.versions) and state.version_at not between moment - every and moment then
+    state.version_at := case when state.versions = '{}' then state.version_at else moment end;
+    state.versions := version || state.versions[:99];
+    perform rdq._give_news(array(
+      select i.incident_id
+      from (select s from rdq.probe_stream s where s.queue = state.queue order by s.probe_at desc limit 1000) s, rdq._next_in_turn(s.s) i
+      where version <> all (i.versions)
+    ), '0');
+  end if;
+  perform rdq._send_probes(state, every, most);
+  -- Successes let more probes go only while these follow each other.
+  if not exists (select from rdq.incident_record i where i.queue = state.queue and i.state = 'PROBING') then
+    state.spare_probes := 0;
+  end if;
+  update rdq.recovery_queue r
+  set (since, spare_probes, looked_at, versions, version_at) = (state.since, state.spare_probes, moment, state.versions, state.version_at)
+  where r.queue = state.queue;
+  return case when greatest(cardinality(expired), forgotten / 10) >= most then '0' else greatest(interval '1 second', coalesce(
+    (select moment from rdq.incident_record i
+      where i.queue = state.queue and i.state = 'PROBING' and i.probe_at > moment - interval '3 s' order by i.probe_at limit 1),
+    (select min(s.probe_at) from rdq.probe_stream s where s.queue = state.queue), moment + every
+  ) - moment) end;
 end
 $$;
 
-comment on function rdq._next_look_in(rdq.recovery_queue) is 'Returns how soon the outcome of a probe may be in, or the next one is due.';
+comment on function rdq._step_recovery(rdq.recovery_queue, integer) is
+'Does a step of recovery in a queue that the caller has locked. If the setting was removed, it sends nothing, and forgets all.';

@@ -318,8 +318,8 @@ def deploy_the_fix_and_go_on(tonight: Night, group: Row, redrive_id: str) -> Non
     yen = tonight.evidence.died_of("KeyError")
     tonight.deploy("v2")
     why = ["--reason", "fixed in v2"]
-    tonight.ada.row("redrive", "resume", redrive_id, *why, "--yes")
-    end = tonight.ada.row("redrive", "watch", redrive_id, exits=Exit.DIED_AGAIN)
+    tonight.ada.row("runs", "resume", redrive_id, *why, "--yes")
+    end = tonight.ada.row("runs", "watch", redrive_id, exits=Exit.DIED_AGAIN)
     assert counts(end) == ("DONE", YEN, YEN, YEN - CANARY, CANARY, 0)
     assert tonight.evidence.audited(redrive_id)[2:] == [
         ("ada", "resume_redrive", 1, "fixed in v2"),
@@ -402,9 +402,9 @@ def look_back(tonight: Night) -> None:
 
 
 def listed(ada: OnCall, redrive_id: str) -> Row:
-    """Return a bulk redrive from the list."""
-    [row] = [row for row in ada.rows("redrive", "list") if row["redrive_id"] == redrive_id]
-    return row
+    """Return a bulk redrive, which must be in the list."""
+    assert redrive_id in [row["run_id"] for row in ada.rows("runs", "list")]
+    return ada.row("runs", "show", redrive_id)
 
 
 def counts(row: Row) -> tuple[Any, ...]:

@@ -238,6 +238,7 @@ def test_the_story_of_rabbitmq_comes_true_in_80_columns_and_nothing_stays(
     story = demo.output.partition("A private RabbitMQ")[2]
     assert re.search(r"SUCCEEDED .*\| +True\n", story)
     assert re.search(r"analytics \| +2000 \| +0\n", story)
+    assert "All 100 were sent back, and none returned" in story
     assert [line for line in story.splitlines() if len(line) > 80] == []
     assert not list(tmp_path.glob("rdq-rabbitmq-*"))
     assert not demo.folder.exists()

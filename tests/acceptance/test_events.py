@@ -82,9 +82,9 @@ def test_every_death_has_one_event_and_every_cause_too(database, db, tmp_path):
     events = db.execute(
         "select convert_from(payload, 'UTF8')::jsonb from rdq.task where queue <> 'q'"
     )
-    told = Counter(
-        e["task_id"] if e["kind"] == "dead" else e["fingerprint"] for (e,) in events.fetchall()
-    )
+    # The tasks of a killed runner can be announced as failing too.
+    deaths = [e for (e,) in events if e["error_type"] != "LEASE_EXPIRED"]
+    told = Counter(e["task_id"] if e["kind"] == "dead" else e["fingerprint"] for e in deaths)
     letters = db.execute("select task_id::text, fingerprint from rdq.dead").fetchall()
     assert told == Counter({name for letter in letters for name in letter})
     assert len(told) == DEATHS + 3

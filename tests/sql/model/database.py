@@ -11,6 +11,9 @@ from psycopg.types.json import Jsonb
 from tests.sql.model.model import Window
 from tests.support.passing import let_pass
 
+PUT_BACK = timedelta(minutes=1)
+"""For so long claims put a task back here. Half a second would end between any two calls."""
+
 # Without triggers, because one of them keeps the audit.
 FORGET = """
 set session_replication_role = replica;
@@ -96,6 +99,11 @@ class Database:
 
     def configure(self, queue: str, settings: Mapping[str, object]) -> None:
         self.rows("select rdq.create_queue(%s, %s)", queue, Jsonb(dict(settings)))
+
+    def put_back_for_longer(self) -> None:
+        [(source,)] = self.rows("select pg_get_functiondef('rdq._keep_apart'::regproc)")
+        assert source.count("'500 ms'") == 1
+        self.connection.execute(source.replace("'500 ms'", f"'{PUT_BACK}'"))
 
     def begin(self) -> None:
         """Forget everything, and roll the dice as the last time."""

@@ -48,13 +48,24 @@ class Lanes(Producers, Workers, Operators):
             task.id
             for queue in filter(self.model.room_in_queue, QUEUES)
             for task in self.model.ready(queue, now)
-            if self.model.in_turn(task) and self.model.room_in_lane(queue, task.lane, now)
+            if self.model.in_turn(task)
+            and self.model.room_in_lane(queue, task.lane, now)
+            and not self.model.key_is_in_use(task)
         }
 
     @rule(queue=QUEUE, picks=st.lists(PICK, min_size=2, max_size=4))
     def submit_several(self, queue: str, picks: list[int]) -> None:
         for pick in picks:
-            self.submit(queue, pick)
+            self.submit(queue, pick, {0: "a", 1: "b"}.get(pick % 5))
+
+    @rule(pick=PICK)
+    def cancel_and_submit_again(self, pick: int) -> None:
+        """Give the keys of running tasks other holders, which claims have to put back."""
+        for claim in self.held() or self.hold(4):
+            task = self.model.tasks[claim.task_id]
+            if task.key:
+                self.cancel(task.id)
+                self.submit(task.queue, pick, task.key)
 
     @rule()
     def claim_everything(self) -> None:

@@ -8,7 +8,6 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
-from itertools import takewhile
 from math import ceil
 from uuid import UUID
 
@@ -127,6 +126,7 @@ class Place:
     queue: str
     lane: str | None
     expires: Window
+    task_id: UUID
 
 
 @dataclass
@@ -199,6 +199,12 @@ class Task:
         """Whether a claim runs it, and does not bury it."""
         in_time = self.give_up is None or self.give_up.low > now.high
         return in_time and self.spent(settings) < self.budget(settings)
+
+    def takes_work(self, settings: Settings, now: Window) -> bool:
+        """Whether it is live, and runs or can still run."""
+        if self.expires:
+            return self.give_up is None or self.expires.or_later(self.give_up).low > now.high
+        return self.live and self.runnable(settings, now)
 
     def wait(self, due: Window) -> None:
         self._let_go()
@@ -280,49 +286,35 @@ class Model:
     def settings(self, task: Task) -> Settings:
         return self.queues[task.queue]
 
-    def holder(self, queue: str, key: str | None) -> Task | None:
-        """Return the live task that has a dedupe key: the earliest, if others have lent it."""
-        if key is None:
-            return None
-        live = (t for t in self.tasks.values() if t.live and (t.queue, t.key) == (queue, key))
-        return next(live, None)
+    def holders(self, queue: str, key: str | None, now: Window) -> list[Task]:
+        """Return the tasks that a submit with a dedupe key may join."""
+        keyed = (t for t in self.tasks.values() if key and (t.queue, t.key) == (queue, key))
+        return [task for task in keyed if task.takes_work(self.queues[queue], now)]
 
-    def lacks_key(self, letter: Task, target: str) -> bool:
-        """Whether a dead letter stays dead because a live task has its key, and cannot lend it."""
-        holder = self.holder(target, letter.key)
-        if holder is None:
-            return False
-        earlier = list(takewhile(lambda task: task is not holder, self.tasks.values()))
-        is_repeat = (letter.queue, letter.lane) == (target, holder.lane) and letter not in earlier
-        if is_repeat and self.blocks(letter):
-            return False
-        blocking = [task for task in earlier if task.queue == target and self.blocks(task)]
-        is_stuck = holder.status == "PENDING" and any(t.lane == holder.lane for t in blocking)
-        return not (is_stuck and letter in blocking)
+    def is_awaited(self, letter: Task, target: str) -> bool:
+        return target == letter.queue and self.blocks(letter)
+
+    def is_duplicate(self, letter: Task, target: str, now: Window) -> bool:
+        """Whether a dead letter stays dead because a holder of its key does its work."""
+        return bool(self.holders(target, letter.key, now)) and not self.is_awaited(letter, target)
+
+    def key_is_in_use(self, task: Task) -> bool:
+        """Whether the handler of another task with its dedupe key may be running."""
+        stopping = (
+            self.tasks.get(p.task_id) for p in self.places.values() if p.queue == task.queue
+        )
+        running = [*self.with_status("IN_FLIGHT", [task.queue]), *filter(None, stopping)]
+        return any(task.key and t.key == task.key and t is not task for t in running)
 
     def cancel(self, task: Task, now: Window) -> None:
         if task.token and task.expires:
             task.attempts.append(Attempt(task.life, "RELEASED", token=task.token))
             if task.expires.low > now.high:
-                self.places[task.token] = Place(task.queue, task.lane, task.expires)
+                self.places[task.token] = Place(task.queue, task.lane, task.expires, task.id)
         task.bury("CANCELLED", now)
 
     def stopping(self, queue: str, lane: str | None) -> int:
         return sum((place.queue, place.lane) == (queue, lane) for place in self.places.values())
-
-    def free(self, queue: str, key: str | None, now: Window) -> None:
-        """Bury the holder of a key that can never run again, as whoever wants the key does."""
-        holder = self.holder(queue, key)
-        settings = self.queues[queue]
-        if holder is None:
-            return
-        too_late = holder.give_up is not None and holder.give_up.low <= now.high
-        if holder.status == "PENDING" and not holder.runnable(settings, now):
-            holder.bury("DEADLINE" if too_late else "EXHAUSTED", now)
-        elif too_late and holder.expires and holder.expires.high <= now.low:
-            attempt = Attempt(holder.life, "LEASE_EXPIRED", token=holder.token)
-            holder.conclude(attempt, settings, now)
-            assert holder.status == "DEAD"
 
     def ready(self, queue: str, now: Window) -> list[Task]:
         """Return the tasks of a queue that are due, in the order in which they became so."""
@@ -339,7 +331,7 @@ class Model:
 
     def out_of_order(self, task: Task, target: str) -> bool:
         """Whether a redrive to this queue would break the order of a lane."""
-        awaited = target == task.queue and self.blocks(task)
+        awaited = self.is_awaited(task, target)
         return task.lane is not None and self.queues[target].strict and not awaited
 
     def head(self, task: Task) -> Task:

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import rule
 
 from tests.sql.model.model import DAY, Task, Window
-from tests.sql.model.world import MINUTE, PICK, QUEUES, QUIET_AFTER, World
+from tests.sql.model.world import MINUTE, PICK, QUEUES, World
 
 QUEUE = st.sampled_from(list(QUEUES))
 REASON = st.sampled_from([None, None, "PERMANENT", "EXHAUSTED", "CANCELLED"])
@@ -100,9 +100,7 @@ class Operators(World):
         if self.model.out_of_order(task, target):
             assert self.database.refusal(REDRIVE, *parameters) == "RD004"
             parameters = (*parameters[:-1], True)
-        # Nothing else happens until then, so it says when the call frees the key.
-        self.model.free(target, task.key, Window(start, start + QUIET_AFTER))
-        if self.model.lacks_key(task, target):
+        if self.model.is_duplicate(task, target, Window(start, start)):
             assert self.database.refusal(REDRIVE, *parameters) == "RD008"
         else:
             [(status, due_at, life)], now = self.database.timed(REDRIVE, *parameters)
@@ -191,17 +189,12 @@ class Operators(World):
     def send_back(self, letters: list[Task], target: str, now: Window) -> list[Task]:
         """Check that a redrive sent all of these that it could, and return those."""
         possible = [task for task in letters if not task.without_span]
-        for task in possible:
-            self.model.free(target, task.key, now)
         sent = self.pending(possible)
-        assert not any(self.model.lacks_key(task, target) for task in sent)
-        # Tasks with one key are sent together only if a strict lane runs them one by one.
-        lines = {(t.key, t.lane if self.model.blocks(t) else t.id) for t in sent if t.key}
-        assert len(lines) == len({key for key, _ in lines})
         for task in sent:
+            assert not self.model.is_duplicate(task, target, now)
             self.live_again(task, now, to_queue=target)
         # A live task has the key of each of the others, perhaps one that was sent just now.
-        assert all(task in sent or self.model.holder(target, task.key) for task in possible)
+        assert all(task in sent or self.model.is_duplicate(task, target, now) for task in possible)
         return sent
 
     def purge_where(

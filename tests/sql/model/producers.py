@@ -77,9 +77,8 @@ class Producers(World):
             max_attempts,
             lane,
         )
-        self.model.free(queue, key, now)
-        if holder := self.model.holder(queue, key):
-            assert task_id == holder.id
+        if holders := self.model.holders(queue, key, now):
+            assert task_id in [holder.id for holder in holders]
             return
         assert task_id == new_id
         settings = self.model.queues[queue]

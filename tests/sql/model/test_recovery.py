@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
 from random import Random
+from uuid import UUID
 
 import psycopg
 import pytest
@@ -26,7 +27,17 @@ QUEUES = {
     "skip": {"lane_order": "strict", "lane_on_dead": "skip"},
     "off": {"recover": False},
 }
+STRICT = ("block", "park", "skip")
 FAILURES = {
+    **{
+        str(status): {
+            "type": "HTTPError",
+            "message": f"HTTP {status}",
+            "chains": [[{"status": status}]],
+        }
+        for status in (302, 303, 402, 405)
+    },
+    "bug": {"type": "KeyError"},
     "503": {"type": "http.503", "class": "TRANSIENT"},
     "wait": {"type": "http.429", "class": "TRANSIENT", "retry_after": 1800},
     "502": {"type": "http.502", "class": "AMBIGUOUS"},
@@ -35,6 +46,8 @@ FAILURES = {
     "own": {"type": "Permanent", "class": "PERMANENT"},
 }
 ENDS = [*FAILURES, "success", "crash", "release"]
+WEATHERS = ["success"] * 4 + ["503", "502", "502", "401", "302", "405", "bug"]
+TAKEN = ("503", "502", "wait", "bug")
 
 
 @dataclass
@@ -47,7 +60,8 @@ class Task:
     failed_at: float = 0
     is_refused_in_a_row: bool = False
     was_refused_while_down: bool = False
-    successes_at_death: int = 0
+    newer: set[UUID] = field(default_factory=set)
+    """The later tasks of its dedupe key."""
     is_ruled_out: bool = False
     due_at: float | None = None
     dead_at: float | None = None
@@ -59,6 +73,7 @@ class World:
         self.tasks, self.seen = {}, Counter()
         self.weather, self.streaks = {}, defaultdict(list)
         self.paused, self.finished = set(), defaultdict(list)
+        self.down, self.cancelled, self.keys = set(), set(), defaultdict(list)
         for queue, more in QUEUES.items():
             settings = {"max_attempts": 2, "ladder": ["40 minutes"], "vanish_limit": 1}
             settings |= {"recover": {"within": WITHIN}, "jitter": 0} | more
@@ -74,15 +89,22 @@ class World:
         queue, lane = self.lane()
         for _ in range(self.random.choice([1, 3, 6])):
             span = self.random.choice([None, None, None, 3000, 9000])
+            key = self.random.choice([None, None, None, "k", "l"])
             [(task_id,)] = self.rows(
-                "select rdq.submit(%s, 'h', 'x', lane => %s,"
+                "select rdq.submit(%s, 'h', 'x', lane => %s, dedupe_key => %s,"
                 " give_up_at => now() + %s::int * interval '1 second')",
-                *(queue, lane, span),
+                *(queue, lane, key, span),
             )
+            if task_id in self.tasks:
+                continue
+            if key and queue not in STRICT:
+                for older in self.keys[queue, key]:
+                    self.tasks[older].newer.add(task_id)
+                self.keys[queue, key].append(task_id)
             self.tasks[task_id] = Task(queue, lane, self.now + (span or 1e9))
 
     def change_the_weather(self):
-        self.weather[self.lane()] = self.random.choice(["success"] * 3 + ["503", "502", "401"])
+        self.weather[self.lane()] = self.random.choice(WEATHERS)
 
     def wait(self):
         seconds = self.random.choice([31, 331, 331, 2531, 7331])
@@ -105,9 +127,25 @@ class World:
             return
         task_id = self.random.choice(list(self.tasks))
         verb = self.random.choice(["cancel", "archive", "skip", "redrive", "redrive"])
+        if verb == "cancel":
+            self.note_cancel(task_id)
         with suppress(psycopg.DatabaseError):
             self.rows(f"select rdq.{verb}(%s)", task_id)
             self.tasks[task_id].is_ruled_out = verb != "redrive"
+
+    def cancel_a_lane(self):
+        queue, lane = self.lane()
+        self.rows("select rdq.start_run('cancel', %s)", Jsonb({"queue": queue, "lane": lane}))
+        for task_id, task in self.tasks.items():
+            if (task.queue, task.lane) == (queue, lane):
+                self.note_cancel(task_id)
+
+    def note_cancel(self, task_id):
+        """A cancel may pass over a dead letter only if that would not have run anyway."""
+        task = self.tasks[task_id]
+        task.is_ruled_out = True
+        if "success" not in task.ends:
+            self.cancelled.add(task_id)
 
     def redrive_a_queue(self):
         chosen = {"queue": self.lane()[0], "states": ["dead"]}
@@ -140,9 +178,13 @@ class World:
         self.seen[last] += 1
         assert task.queue != "off"
         assert task.queue != "skip" or task.dead_at is None
-        is_excused = task.is_refused_in_a_row or task.was_refused_while_down
-        assert last in ("503", "502", "wait") or (last == "401" and is_excused)
-        assert task.queue != "payments" or not {"502", "crash"} & set(task.ends)
+        assert task.newer <= self.cancelled
+        assert (
+            last in TAKEN
+            or task.was_refused_while_down
+            or (last == "401" and task.is_refused_in_a_row)
+        )
+        assert task.queue != "payments" or not {"502", "302", "bug", "crash"} & set(task.ends)
         # A probe that was sent in time may wait for its worker.
         assert task.dead_at is None or self.now <= task.dead_at + WITHIN + self.unworked
 
@@ -171,24 +213,25 @@ class World:
         )
         if is_extra and status == "PENDING" and end != "wait":
             assert abs(self.now + float(due) - task.due_at) < 15
-        if task.dead_at is None:
-            task.successes_at_death = len(self.finished[lane])
-        else:
-            task.was_refused_while_down = task.successes_at_death == len(self.finished[lane])
+        task.was_refused_while_down = end in ("401", "302", "405") and lane in self.down
         task.due_at = self.now + float(due) if status == "PENDING" else None
         task.dead_at = self.now + float(finished) if status == "DEAD" else None
         if end == "success":
             self.streaks[lane].clear()
+            self.down.discard(lane)
             self.finished[lane].append(task_id)
+        elif end in ("503", "502", "wait"):
+            self.down.add(lane)
         elif end == "401":
             self.streaks[lane].append(task)
             if len(set(map(id, self.streaks[lane]))) >= 5:
+                self.down.add(lane)
                 for each in self.streaks[lane]:
                     each.is_refused_in_a_row = True
 
     def play(self, steps):
         moves = [self.submit, self.change_the_weather, self.interfere] * 2
-        moves += [self.wait] * 4 + [self.pause_or_resume, self.redrive_a_queue]
+        moves += [self.wait] * 4 + [self.pause_or_resume, self.redrive_a_queue, self.cancel_a_lane]
         worked_at = 0.0
         for _ in range(steps):
             self.random.choice(moves)()

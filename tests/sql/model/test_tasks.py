@@ -6,6 +6,7 @@ import psycopg
 import pytest
 from hypothesis.stateful import run_state_machine_as_test
 
+from tests.sql.model.database import Database
 from tests.sql.model.lanes import Lanes
 from tests.sql.model.operators import Operators
 from tests.sql.model.producers import Producers
@@ -23,6 +24,7 @@ def test_any_calls_in_any_order_do_what_the_model_says(
     class Tasks(Producers, Workers, Operators):
         connection = db
 
+    Database(db).put_back_for_longer()
     run_state_machine_as_test(Tasks, settings=run(examples, steps=60))
 
 
@@ -32,4 +34,5 @@ def test_lanes_start_all_that_may_start_and_nothing_else(db: psycopg.Connection[
     class Tasks(Lanes):
         connection = db
 
+    Database(db).put_back_for_longer()
     run_state_machine_as_test(Tasks, settings=run(20, steps=60))

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import rule
 from psycopg.types.json import Jsonb
 
-from tests.sql.model.database import Claim
+from tests.sql.model.database import PUT_BACK, Claim, Seen
 from tests.sql.model.model import BATCH_WAIT, DAY, Attempt, Task, Window
 from tests.sql.model.world import MINUTE, PICK, QUEUES, World, chosen
 
@@ -112,19 +112,37 @@ class Workers(World):
             task.bury("BEHIND", now)
         taken = [row[0] for row in rows]
         assert len(set(taken)) == len(taken) <= max_tasks
-        self.check_choice(opened, lost, [self.model.tasks[t] for t in taken], max_tasks, now)
+        started = [self.model.tasks[task_id] for task_id in taken]
+        put_back = self.follow_put_back(opened, seen, now)
+        self.check_choice(opened, lost + put_back, started, max_tasks, now)
         for task_id, token, attempt_no, attempt_count, redrive_count in rows:
             task = self.model.tasks[task_id]
             assert attempt_no == len(task.attempts) + 1
             assert attempt_count == task.spent(self.model.settings(task)) + 1
             assert redrive_count == task.life
             assert task.runnable(self.model.settings(task), now)
+            assert not self.model.key_is_in_use(task)
             task.hold(token, now + self.model.settings(task).lease)
             self.model.lanes[task.queue, task.lane].spend(now)
+        # Of the tasks of one key, a claim tries only the first.
+        in_use = {(task.queue, task.key) for task in put_back if self.model.key_is_in_use(task)}
+        assert all((task.queue, task.key) in in_use for task in put_back)
         claims = [Claim(row[0], row[1]) for row in rows]
         self.claims += claims
         self.database.rows(ALONE)
         return claims
+
+    def follow_put_back(
+        self, queues: list[str], seen: Mapping[UUID, Seen], now: Window
+    ) -> list[Task]:
+        """Return the due tasks that a claim has left for later, and let them wait in the model."""
+        ready = (task for queue in queues for task in self.model.ready(queue, now))
+        put_back = [task for task in ready if (seen[task.id].due_at or now.low) > now.high]
+        for task in put_back:
+            assert task.runnable(self.model.settings(task), now)
+            task.wait(now.widened(0.5 * PUT_BACK, 1.5 * PUT_BACK))
+            self.model.lanes[task.queue, task.lane].spend(now)
+        return put_back
 
     def some_claims(self, picks: list[int]) -> list[Claim]:
         """Choose claims, most of the time such as still hold their task; make some if none does."""
@@ -162,7 +180,7 @@ class Workers(World):
                 assert len(ours) >= min(possible, max_tasks // len(queues)), queue
             count += possible
         if lost:
-            # Those that it buries are in its way, but it goes on until it has one to hand out.
+            # What it buries or puts back is in its way, but it goes on until it has a task.
             assert bool(taken) == bool(count)
         else:
             assert len(taken) == min(max_tasks, count)
@@ -282,8 +300,7 @@ class Workers(World):
         ]
         for task in redriven:
             assert self.model.may_be_sent(task)
-            self.model.free(task.queue, task.key, now)
-            assert not self.model.lacks_key(task, task.queue)
+            assert not self.model.is_duplicate(task, task.queue, now)
         for task in redriven:
             self.live_again(task, now)
         reclaimed = self.check_reclaimed(QUEUES, 1000, now, seen)
@@ -295,7 +312,7 @@ class Workers(World):
         held = [
             task
             for task in self.model.with_status("DEAD", QUEUES)
-            if self.model.may_be_sent(task) and self.model.holder(task.queue, task.key)
+            if self.model.may_be_sent(task) and self.model.holders(task.queue, task.key, now)
         ]
         assert len(redriven) <= counts[2] <= len(redriven) + len(held)
         assert counts[:4] == (len(reclaimed), len(given_up), counts[2], len(purged))

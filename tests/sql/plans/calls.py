@@ -21,7 +21,7 @@ PAGES_FOR_A_TICK = 200
 
 
 class Cost(NamedTuple):
-    """What a call was, how many rows it returned, and how many pages it touched."""
+    """A call, the rows that it returned or the outcomes that it read, and the pages it touched."""
 
     call: str
     rows: int
@@ -31,7 +31,7 @@ class Cost(NamedTuple):
     def bound(self) -> int:
         """How many pages it may touch, however full the tables are."""
         if self.call == "tick":
-            return PAGES_FOR_A_TICK
+            return PAGES_FOR_A_TICK + PAGES_FOR_A_ROW * self.rows
         each = PAGES_FOR_AN_EXPIRY if self.call == "reclaim" else PAGES_FOR_A_ROW
         return PAGES_FOR_ANY_CALL + each * self.rows
 
@@ -62,7 +62,9 @@ class Caller:
         )
         yield self._measure("reclaim", "select * from rdq.reclaim(%s)", batch)
 
-        yield self._measure("tick", "select * from rdq.tick()")
+        noted = self._connection.execute("select unnest(task_ids) from rdq.outcome").rowcount
+        yield self._measure("tick", "select * from rdq.tick()")._replace(rows=noted)
+        yield self._measure("tick", "select * from rdq.tick()")._replace(rows=0)
         yield self._measure("next_due_at", "select rdq.next_due_at('{q}')")
         yield self._measure("dead_letters", "select * from rdq.dead_letters('q')")
 

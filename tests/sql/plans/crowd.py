@@ -7,6 +7,7 @@ from typing import Any
 
 import psycopg
 
+from tests.support import pages
 from tests.support.waiting import FULL
 
 TABLES = ("task", "due", "lease", "dead", "attempt", "dedupe", "run", "queue")
@@ -62,8 +63,7 @@ drop table member;
 def create_queue(db: psycopg.Connection[Any]) -> None:
     """Create the queue; nobody but the test gathers statistics from now on."""
     db.execute(_QUEUE)
-    for table in TABLES:
-        db.execute(f"alter table rdq.{table} set (autovacuum_enabled = off)")
+    pages.stop_autovacuum(db)
 
 
 def analyze(db: psycopg.Connection[Any]) -> None:

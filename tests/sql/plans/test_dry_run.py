@@ -32,8 +32,7 @@ from rdq.task;
 @pytest.mark.slow
 def test_a_dry_run_does_not_look_up_the_task_of_each_dead_letter(db: Connection) -> None:
     db.execute("select rdq.create_queue('q')")
-    for table in ("task", "dead"):
-        db.execute(f"alter table rdq.{table} set (autovacuum_enabled = off)")
+    pages.stop_autovacuum(db)
     db.execute(FILL)
     for order in ("free", "strict"):
         db.execute("update rdq.queue set lane_order = %s", [order])

@@ -26,8 +26,7 @@ def test_each_task_costs_a_few_pages_when_the_dead_letters_were_all_archived(
         db.execute(query)
         return (pages.so_far(db) - before) / SIZE
 
-    for table in ("dead", "archived"):
-        db.execute(f"alter table rdq.{table} set (autovacuum_enabled = off)")
+    pages.stop_autovacuum(db)
     db.execute("select rdq.create_queue('q')")
     db.execute(
         "select count(*) from rdq.submit_many('q', %s::text[], %s::text[])",

@@ -21,8 +21,7 @@ from (select * from rdq.attempt order by attempt_no desc limit 1) a, generate_se
 def test_attempt_6500_touches_as_few_pages_as_attempt_50(db: psycopg.Connection[Any]) -> None:
     db.execute("""select rdq.create_queue('q', '{"backoff_base": 0, "max_attempts": 10000}')""")
     db.execute("select rdq.submit('q', 'h', 'x')")
-    # The pages that autovacuum reads would be counted too.
-    db.execute("alter table rdq.attempt set (autovacuum_enabled = off)")
+    pages.stop_autovacuum(db)
 
     def cost() -> int:
         """Return the pages of 32 attempts, after as many that are not counted."""

@@ -98,7 +98,7 @@ def test_a_look_at_a_million_dead_letters_touches_a_bounded_number_of_pages(
 def test_a_cause_that_is_too_new_for_the_statistics_is_counted_from_an_index(
     db: psycopg.Connection[Any],
 ) -> None:
-    db.execute("alter table rdq.dead set (autovacuum_enabled = off)")
+    pages.stop_autovacuum(db)
     die(db, 2_000, "0123456789abcdef")
     db.execute("vacuum analyze rdq.dead, rdq.audit")
     die(db, 20_000, "fedcba9876543210")
@@ -140,8 +140,7 @@ def die(
     db: psycopg.Connection[Any], count: int, fingerprint: str, redrive_id: object = None
 ) -> None:
     """Write dead letters of one cause straight into the table."""
-    # The pages that a vacuum touches meanwhile would count as those of a look.
-    db.execute("alter table rdq.dead set (autovacuum_enabled = off)")
+    pages.stop_autovacuum(db)
     db.execute(
         "insert into rdq.dead"
         " (task_id, queue, handler, life, dead_at, reason, fingerprint, redrive_id)"

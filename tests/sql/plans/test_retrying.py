@@ -99,9 +99,13 @@ def _ticks(db: Connection, size: int) -> Costs:
     db.execute("""select rdq.create_queue('small'),
         rdq.create_queue('q', '{"on_event": {"queue": "small", "handler": "chat"}}')""")
     db.execute(_FILL.format(tasks=size).encode())
+    db.execute("""insert into rdq.outcome (queue, at, kind, ticket_at, task_ids, lane_ids, errors)
+        select queue, now() + min(n) * interval '1 microsecond', 'FAILED', now(), array_agg(id),
+          array_agg(rdq._lane_id(queue, lane)), array_agg(hashtext(type)::text)
+        from member group by queue, n / 100""")
     db.execute("analyze rdq.due, rdq.task, rdq.attempt")
     db.execute("begin; select rdq.tick(); rollback")
-    for most in (20_000, 500):  # the second does not look
+    for most in (20_000, 500):  # the second finds no notes
         before, begin = pages.so_far(db), time.monotonic()
         query = "explain (analyze, buffers, format json) select rdq.tick()"
         [([explained],)] = db.execute(query).fetchall()
@@ -109,6 +113,8 @@ def _ticks(db: Connection, size: int) -> Costs:
         print(f"a tick: {read} pages, {time.monotonic() - begin:.3f} s")
         assert read < most
         costs[f"below {most}"] = pages.so_far(db) - before
+        while db.execute("select from rdq.outcome limit 1").fetchall():
+            db.execute("select rdq.tick()")
     told = db.execute("""select convert_from(payload, 'UTF8')::jsonb ->> 'error_type'
         from rdq.task where handler = 'chat' order by 1""")
     assert told.fetchall() == [("ConnectError",), ("Rejected",)]

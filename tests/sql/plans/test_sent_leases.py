@@ -81,9 +81,7 @@ def test_no_call_reads_the_sent_leases(db: psycopg.Connection[Any]) -> None:
     settings = {"lane_by": "handler", "lane_per_second": 100_000, "backoff_base": "1 hour"}
     db.execute("select rdq.create_queue('source', %s)", [Jsonb(settings)])
     db.execute("select rdq.source_seen('source', 'kafka', true, '0', '0')")
-    # Its pages would be counted too.
-    for table in ("task", "lease", "trip"):
-        db.execute(f"alter table rdq.{table} set (autovacuum_enabled = off)".encode())
+    pages.stop_autovacuum(db)
     alone = day(db)
     db.execute(PILE, [SENT])
     stale = day(db)

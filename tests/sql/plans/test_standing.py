@@ -35,18 +35,24 @@ insert into rdq.dead (
   task_id, queue, handler, life, dead_at, reason, error_type, fingerprint, lane_id, seq
 )
 select id, 'q', 'h', 0, at, 'EXHAUSTED', 'E', print, rdq._lane_id('q', lane), n from letter;
-insert into rdq.told_cause (queue, fingerprint, lane_id, lane, cause, handler, task_id, failed_at)
-select distinct on (lane) 'q', print, rdq._lane_id('q', coalesce(lane, '')), lane, print, 'h', id,
-  case when lane like 'lane%' then at else now() - interval '1 hour' end
-from letter where n > {size} - 2990;
+insert into rdq.incident_record (
+  incident_id, queue, fingerprint, destination, lane, cause, handler, task_id, began_at, failed_at,
+  reported_at, died_at, streak, expires_at
+)
+select distinct on (lane) rdq._incident_id(destination, print), 'q', print, destination, lane,
+  print, 'h', id, at, at, at, at, 50, now() + interval '1 day'
+from letter, rdq._destination('q', rdq._lane_id('q', lane), 'h') destination
+where n > {size} - 30000
+order by lane, n desc;
 
 select rdq.submit('q', 'h', 'good', lane => l) from unnest(array['big', null]) l;
 select rdq.complete(task_id, claim_token) from rdq.claim('{{q}}', 'w', 2);
 """
 AGAIN = """
 delete from rdq.incident_log;
-update rdq.told_cause set checked_at = now() - interval '1 day', ended_at = null,
-  told_at = now() - interval '2 days'
+delete from rdq.incident_lock;
+update rdq.incident_record set worked_at = null, resolved_at = null, announced = '{new_cause}',
+  announced_at = now() - interval '1 hour', review_at = null
 """
 CAUSE = "jsonb_build_object('queue', 'q', 'cause', rdq.fingerprint('h', 'E', 'order 1'))"
 LOOKS = {
@@ -68,8 +74,7 @@ def test_a_tick_and_a_look_read_a_bounded_part(database_pool: Pool) -> None:
 
 def _looks(db: Connection, size: int) -> Costs:
     costs: Costs = {}
-    for table in ("task", "attempt", "dead"):
-        db.execute(f"alter table rdq.{table} set (autovacuum_enabled = off)")
+    pages.stop_autovacuum(db)
     db.execute(FILL.format(size=size).encode())
     for state in ("without statistics", "with them"):
         db.execute(AGAIN)

@@ -63,6 +63,18 @@ def send(session: Session, *, confirmed: bool = True) -> tuple[Claims, list[str]
     return held, markers
 
 
+def test_a_claim_that_a_comeback_ends_meanwhile_is_not_sent(
+    first: Session, second: Session
+) -> None:
+    held, markers = send(first, confirmed=False)
+    query = "select from rdq.origins(%s::uuid[], %s::uuid[], %s::jsonb[])"
+    with first.transaction():
+        assert take(first, "b", markers=markers) == ["returned"]
+        call = second.start(second.rows, query, *held, [Jsonb({"fans_out": True})])
+        call.wait_until_blocked_by(first)
+    assert call.result() == []
+
+
 def test_two_intakes_store_a_letter_once(first: Session, second: Session) -> None:
     with first.transaction():
         assert take(first, "a", "b") == ["new", "new"]

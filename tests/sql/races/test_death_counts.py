@@ -53,6 +53,7 @@ def test_a_queue_dropped_during_a_tick_leaves_no_count(first: Session, second: S
         dropping.wait_until_blocked_by(first)
     dropping.result()
     assert first.rows("select from rdq.death_count") == []
+    assert first.rows("select from rdq.incident_lock union all select from rdq.outcome") == []
 
 
 def test_two_first_notes_on_a_cause_are_merged(first: Session, second: Session) -> None:

@@ -206,6 +206,8 @@ CALLS = {
         "lane_status": "(%(q)s, 'a')",
         "causes": "",
         "failures": "",
+        "help": "",
+        "recovering_tasks": "",
         "find_cause": "(%(q)s, '0123456789abcdef')",
         "retry_groups": "()",
         "retry_list": "()",
@@ -360,7 +362,8 @@ def test_every_public_function_is_called(db: psycopg.Connection[Any]) -> None:
         "select distinct n.name from rdq._capabilities() c, unnest(c.names) n (name)"
         r" where n.name not like '\_%'"
     ).fetchall()
-    assert {name for (name,) in names} == STATEMENTS.keys()
+    # No statement can call the trigger, which takes the locks of hand_over_many.
+    assert {name for (name,) in names} - {"submit_row"} == STATEMENTS.keys()
 
 
 @pytest.mark.timeout(900)  # every call beside every other

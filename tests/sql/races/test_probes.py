@@ -85,6 +85,42 @@ def test_a_run_sends_nothing_while_a_stop_is_open(first, second):
     ]
 
 
+def cancel_each(session, letters):
+    session.execute("select rdq.cancel(id) from unnest(%s::uuid[]) id", letters)
+
+
+def cancelled(session):
+    return session.value("select count(*) from rdq.dead where reason = 'CANCELLED'")
+
+
+def test_a_cancel_waits_for_a_tick_and_takes_its_probe(first, second, letters):
+    with first.transaction():
+        first.tick()
+        call = second.start(cancel_each, second, letters)
+        call.wait_until_blocked_by(first)
+    call.result()
+    assert (waiting(first), cancelled(first)) == (0, 20)
+
+
+def test_a_tick_sends_no_letter_that_is_being_cancelled(first, second, letters):
+    with first.transaction():
+        cancel_each(first, letters)
+        second.tick()
+    let_pass(first.connection, timedelta(minutes=6))
+    second.tick()
+    assert (waiting(first), cancelled(first)) == (0, 20)
+
+
+@pytest.mark.usefixtures("letters")
+def test_a_run_returns_to_cancel_the_letter_that_a_tick_was_sending(first, second):
+    with first.transaction():
+        first.tick()
+        run_id = second.value("""select run_id from rdq.start_run('cancel', '{"queue": "q"}')""")
+        assert cancelled(second) < 20
+    second.execute("select rdq.advance_run(%s)", run_id)
+    assert (waiting(first), cancelled(first)) == (0, 20)
+
+
 def test_parked_letters_follow_their_head_although_one_was_locked(first, second):
     first.alter(recover=True, max_attempts=1, lane_order="strict", lane_on_dead="park")
     first.submit_many([{"lane": "a"}] * 4)
@@ -116,4 +152,17 @@ def test_a_probe_yields_to_a_producer_that_holds_its_key(first, second):
     with first.transaction():
         first.submit_many([{"lane": "b", "dedupe_key": f"k{n}"} for n in range(20)])
         second.tick()
-    assert (waiting(first), first.value("select count(*) from rdq.dead")) == (20, 20)
+    assert waiting(first) == 21
+    assert {claim.attempt_no for claim in second.claim(30)} == {1}
+    assert (waiting(first), first.value("select count(*) from rdq.dead")) == (0, 20)
+
+
+@pytest.mark.usefixtures("letters")
+def test_a_submit_does_not_join_a_probe_that_runs(first, second):
+    first.tick()
+    probe = second.claim_one()
+    task = first.submit(first.value("select dedupe_key from rdq.task where id = %s", probe.task_id))
+    assert first.claim() == []
+    assert second.fail(probe) == "DEAD"
+    first.make_due()
+    assert first.claim_one().task_id == task != probe.task_id

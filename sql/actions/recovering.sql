@@ -1,0 +1,129 @@
+-- Recovering tasks: which tasks may still run without a person, and until when. A cancel takes these, and people are told of them.
+
+create or replace function rdq._may_recover(queue text, task_ids uuid[])
+returns table (task_id uuid, until timestamptz, head rdq.dead)
+language sql stable
+-- Inlined. Reads dead_blocking.
+as $$
+  select c.task_id, least(c.since + s.within, c.give_up_at), coalesce(h.letter, c.letter)
+  from rdq._recover_setting(queue) s
+  cross join rdq._candidates(queue, task_ids) c
+  left join lateral (
+    select d from rdq.dead d where (c.letter).reason = 'BEHIND' and d.lane_id = c.lane_id and d.blocks order by d.seq limit 1
+  ) h (letter) on true
+  where c.verdict in ('now', 'later')
+    and ((h.letter).task_id is null or (select o.verdict in ('now', 'later') from rdq._candidates(queue, array[(h.letter).task_id]) o))
+$$;
+
+comment on function rdq._may_recover(text, uuid[]) is
+'Returns those of the tasks that recovery may yet send. head is a task''s letter or, if that is parked, the first letter of its lane.';
+
+create or replace function rdq._recover_until(queue text, task_id uuid) returns timestamptz
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  name constant text collate "C" := queue;
+begin
+  return (
+    select c.until
+    from rdq._may_recover(name, array[task_id]) c
+    left join rdq.recovery_task m on m.task_id = coalesce((c.head).task_id, c.task_id)
+    left join rdq.incident_record i on i.incident_id = m.incident_id
+    left join rdq.recovery_cause s on s.queue = name and s.fingerprint = coalesce((c.head).fingerprint, i.fingerprint)
+    where rdq._permitted(name, rdq._queue_patterns('viewer')) and s.stopped_at is null and (
+      m.due_at is not null and m.tries_left > 0
+      -- No tick has seen its death yet.
+      or (c.head).reason not in ('PERMANENT', 'BEHIND')
+        and (c.head).dead_at >= (select min(o.at) from rdq.outcome o where o.queue = name)
+      or (c.head).reason = 'BEHIND' and exists (select from rdq._letters_out(null) o where o.lane_id = (c.head).lane_id)
+    )
+  );
+end
+$$;
+
+comment on function rdq._recover_until(text, uuid) is 'Returns until when recovery tries a task that the caller may see, or null.';
+
+create or replace view rdq.recovering_tasks with (security_barrier) as
+select k.task_id, k.queue, t.handler, t.lane, k.status, u.recover_until
+from rdq.queue_setting s
+cross join lateral (
+  select d.task_id, d.queue, 'DEAD' as status from rdq.dead d where d.dead_at >= now() - (s.value ->> 'within')::interval
+  union all select d.task_id, d.queue, 'PENDING' from rdq.due d where d.has_history
+  union all select l.task_id, l.queue, 'IN_FLIGHT' from rdq.lease l
+) k
+join rdq.task t on t.id = k.task_id
+cross join lateral rdq._recover_until(s.queue, k.task_id) u (recover_until)
+where s.setting = 'recover' and s.value <> 'null' and k.queue = s.queue and u.recover_until is not null;
+
+comment on view rdq.recovering_tasks is
+'The tasks that rdq keeps trying because of the setting `recover`, in the queues that you may see. `recover_until` is the end of `within`,
+or the deadline if that is sooner. `rdq.cancel` ends it. Each row is looked up by itself; `rdq.recoveries` counts many faster.';
+
+create or replace function rdq._recovery_warnings(run rdq.run, criteria jsonb, task_ids uuid[]) returns setof text
+language sql stable
+-- Inlined. Looks up about 200 letters.
+as $$
+  select format(w.words, case when run.matched >= 200 then 'about ' end, least(w.letters * (run.matched / 200 + 1), run.matched), s.until)
+  from (
+    select count(u.until), count(*) filter (where d.blocks is not true and rdq._is_superseded(d.task_id)), rdq._utc_minute(max(u.until))
+    from rdq._letters_of(run, criteria, task_ids) d, rdq._recover_until(d.queue, d.task_id) u (until)
+    where exists (select from rdq.recovery_queue q where q.queue = coalesce(criteria ->> 'queue', q.queue))
+      and uuid_hash_extended(d.task_id, 0) % (run.matched / 200 + 1) = 0
+  ) s (tried, stale, until)
+  cross join lateral (
+    values (s.tried, 'without a redrive, rdq keeps trying %1$s%2$s of them, until %1$s%3$s'),
+      (s.stale, 'recovery has left %s%s of them dead, because a newer task had the same dedupe key; a redrive sends the old payload')
+  ) w (letters, words)
+  where w.letters > 0
+$$;
+
+comment on function rdq._recovery_warnings(rdq.run, jsonb, uuid[]) is
+'Says how many letters of a redrive recovery would send anyway, and how many it holds to be stale.';
+
+create or replace function rdq._left_out_in_words(queue text, filter jsonb) returns text
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  if not exists (select from rdq._recover_setting(queue)) then
+    return null;
+  end if;
+  return (
+    select 'recovery leaves out letters ' || string_agg(distinct w.words collate "C", ', and those ')
+    from rdq.source s
+    join rdq.recovery_queue q on q.queue = s.queue
+    cross join lateral rdq._recover_setting(s.queue) r
+    cross join lateral rdq._newest_dead(filter || jsonb_build_object('queue', s.queue), null, 100) d
+    cross join lateral rdq._last_failure(d.task_id, d.life) a
+    join (
+      values
+        ('old', 'that failed before it was on, or too long ago'),
+        ('permanent', 'whose error is PERMANENT'),
+        ('ambiguous', 'that may have had an effect, as ambiguous_attempts is 1'),
+        ('ended', 'that expired or were terminated'),
+        ('unaccounted', 'whose last trip rdq could not follow'),
+        ('no_destination', 'that had no destination in return_to'),
+        ('fans_out', 'that other consumer groups may get again'),
+        ('may_differ', 'that may lack fields of a record that rdq could not read'),
+        ('untraceable', 'that rdq might not recognise if they failed again'),
+        ('copy', 'that may be copies of a message that rdq sent')
+    ) w (code, words) on w.code = coalesce(
+      rdq._left_out(s.returns, (select t.headers ->> 'rdq_recovery' from rdq.task t where t.id = d.task_id), d, a),
+      case when d.dead_at < greatest(date_trunc('second', q.since), statement_timestamp() - r.within) then 'old' end,
+      case when a.error_class = 'AMBIGUOUS' and (rdq._queue(s.queue)).ambiguous_attempts = 1 then 'ambiguous' end
+    )
+    where s.queue = _left_out_in_words.queue collate "C"
+  );
+end
+$$;
+
+comment on function rdq._left_out_in_words(text, jsonb) is
+'Says why a source that recovers leaves out some of the newest 100 dead letters of a filter, or returns null.';
