@@ -35,6 +35,10 @@ class Backlogs(Protocol):
         """Read and acknowledge them in batches; return the letters a second, from the first on."""
 
 
+def origin_of(topic: str) -> str:
+    return f"{topic}-origin"
+
+
 class KafkaBacklogs:
     """Topics of three partitions."""
 
@@ -45,28 +49,35 @@ class KafkaBacklogs:
         self._client: dict[str, Any] = {"bootstrap.servers": self.url, "log_level": 3}
 
     @contextmanager
-    def backlog(self, count: int, values: Sequence[bytes] = ()) -> Iterator[str]:
+    def backlog(self, count: int, values: Sequence[bytes] = (), every: int = 1) -> Iterator[str]:
+        """The letters name records of `origin_of` the topic, of which one in `every` has failed."""
         topic, admin = uuid4().hex, AdminClient(self._client)
-        admin.create_topics([NewTopic(topic, 3)])[topic].result()
+        origin = origin_of(topic)
+        for created in admin.create_topics([NewTopic(topic, 3), NewTopic(origin, 3)]).values():
+            created.result()
         producer = confluent_kafka.Producer(
-            self._client | {"enable.idempotence": True, "queue.buffering.max.messages": count}
+            self._client | {"enable.idempotence": True, "queue.buffering.max.messages": 0}
         )
         shared = [
             ("kafka_dlt-exception-fqcn", EXCEPTION.encode()),
-            ("kafka_dlt-original-topic", b"orders"),
-            ("kafka_dlt-original-partition", struct.pack(">i", 0)),
+            ("kafka_dlt-original-topic", origin.encode()),
             ("kafka_dlt-original-consumer-group", b"billing"),
         ]
         for number, text in enumerate(values or [text.encode() for text in payloads(count)]):
+            turn, partition = divmod(number, 3)
+            for _ in range(every):
+                producer.produce(origin, text, str(number), partition)
             own = [
+                ("kafka_dlt-original-partition", struct.pack(">i", partition)),
                 ("kafka_dlt-exception-message", message(number).encode()),
                 ("kafka_dlt-exception-stacktrace", _stack(number).encode()),
-                ("kafka_dlt-original-offset", struct.pack(">q", number)),
+                ("kafka_dlt-original-offset", struct.pack(">q", turn * every)),
             ]
-            producer.produce(topic, text, str(number), headers=[*shared, *own])
+            producer.produce(topic, text, str(number), partition, headers=[*shared, *own])
+            producer.poll(0)
         producer.flush()
         yield topic
-        admin.delete_topics([topic])[topic].result()
+        admin.delete_topics([topic, origin])[topic].result()
 
     def bare_rate(self, source: str, count: int) -> float:
         own = {"group.id": uuid4().hex, "auto.offset.reset": "earliest"}

@@ -10,9 +10,9 @@ then delivers again what was not acknowledged, and the database knows it.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, NamedTuple, Protocol
+from typing import Any, ClassVar, NamedTuple, Protocol, runtime_checkable
 
-from rdq_brokers.letters import Letter, Outgoing
+from rdq_brokers.letters import Absent, Letter, Outgoing, Place
 
 TIMEOUT = 10.0  # seconds
 # A batch ends with the letter that reaches either limit.
@@ -41,6 +41,8 @@ class Source:
     drop_headers: Sequence[str] = ()
     # The settings of a schema registry's client. Only Kafka has one.
     registry: Mapping[str, str] = field(default_factory=dict, repr=False)
+    # The same file sets `recover` for its queue, which counts only once the file is applied.
+    expects_recovery: bool = False
 
     @property
     def destinations(self) -> list[str]:
@@ -140,6 +142,14 @@ class Unconfirmed(NotSent):
     error_class = "AMBIGUOUS"
 
 
+@runtime_checkable
+class FansOut(Protocol):
+    """An adapter that repeats a message for other consumers if a person has asked for it."""
+
+    def fans_out(self, messages: Sequence[Outgoing]) -> list[bool]:
+        """Say of each message whether others would get it now, and no setting allows that."""
+
+
 class Adapter(Protocol):
     OPTIONS: ClassVar[Mapping[str, Option]]
     # Whether `locate` sees acknowledgements. A queue shows only that a message was handed out, and
@@ -201,3 +211,11 @@ class Adapter(Protocol):
 
     def close(self) -> None:
         """Disconnect, and acknowledge nothing. Also called after an exception."""
+
+
+@runtime_checkable
+class KeepsRecords(Protocol):
+    """An adapter whose broker still has the records that letters were made from."""
+
+    def records_at(self, places: Sequence[Place]) -> Mapping[Place, Letter | Absent]:
+        """Return what is at each place. A topic that cannot be read does not raise."""

@@ -9,6 +9,7 @@ The settings `rdq_dsn` (or else RDQ_DSN) and `rdq_queue` (or else "celery") say 
 import logging
 import os
 import re
+import sys
 import time
 from functools import partial
 from typing import Any
@@ -16,12 +17,14 @@ from typing import Any
 import celery
 import psycopg
 from billiard.einfo import ExceptionWithTraceback
-from celery import exceptions, states
+from celery import exceptions, signals, states
 from celery.app.trace import build_tracer
 from celery.worker import request
 from kombu import serialization
+from kombu.utils.imports import symbol_by_name
 
 import rdq_runner
+from rdq_brokers.celery_setup import WorkerSetup
 from rdq_runner.tasks.outcomes import describe
 from rdq_runner.text import storable
 from rdq_runner.text.logs import say
@@ -31,6 +34,7 @@ __all__ = ["Task", "handlers"]
 PAUSE_SECONDS = 1.0
 # What describes one delivery, or repeats the arguments.
 _NOT_KEPT = {"argsrepr", "kwargsrepr", "hostname", "properties", "x-death"}
+_FOR_RECOVERY = ("type", "class", "chains")
 
 
 class Request(request.Request):  # type: ignore[misc]
@@ -46,21 +50,21 @@ class Request(request.Request):  # type: ignore[misc]
         if isinstance(error, ExceptionWithTraceback):
             error = error.exc
         if self._is_last(error):
-            self._offer(error, exc_info.traceback)
+            self._offer(error, exc_info.traceback, getattr(exc_info, "rdq_raised", None))
         return super().on_failure(exc_info, *arguments, **options)
 
     def on_timeout(self, soft: bool, timeout: float) -> Any:
         # The gevent pool reports a time limit only here; the prefork pool also as a failure.
         if not soft:
-            self._offer(exceptions.TimeLimitExceeded(timeout), "")
+            self._offer(exceptions.TimeLimitExceeded(timeout), "", None)
         return super().on_timeout(soft, timeout)
 
-    def _offer(self, error: BaseException, stack: str) -> None:
+    def _offer(self, error: BaseException, stack: str, raised: dict[str, Any] | None) -> None:
         if self._is_offered:
             return
         self._is_offered = True
         try:
-            self._hand_over(error, stack)
+            self._hand_over(error, stack, raised)
             # rdq has it now, so a dead-letter exchange must not get it too.
             self.acknowledge()
         except Exception as refusal:
@@ -82,7 +86,7 @@ class Request(request.Request):  # type: ignore[misc]
             return not (error.requeue and task.acks_late)
         return not isinstance(error, exceptions.Retry | exceptions.Ignore | exceptions.Terminated)
 
-    def _hand_over(self, error: BaseException, stack: str) -> None:
+    def _hand_over(self, error: BaseException, stack: str, raised: dict[str, Any] | None) -> None:
         body = self.message.payload
         workflow = body if isinstance(body, dict) else body[2] or {}  # by the protocol's version
         given = {**workflow, **self.request_dict}.items()
@@ -90,6 +94,7 @@ class Request(request.Request):  # type: ignore[misc]
         serializer = serialization.registry.type_to_name[self.message.content_type]
         content_type, _, payload = serialization.dumps(call, serializer)
         failure = describe(error)
+        expires = self.expires and self.expires.isoformat()
         dsn = self.app.conf.get("rdq_dsn") or os.environ["RDQ_DSN"]
         rdq_runner.submit(
             partial(psycopg.connect, dsn, connect_timeout=10),
@@ -104,6 +109,7 @@ class Request(request.Request):  # type: ignore[misc]
                 "message": failure.message,
                 "stack": storable.text(stack),
                 "class": "PERMANENT",
+                "gave_up": raised and {**raised, "expires": expires},
             },
         )
 
@@ -125,19 +131,53 @@ class Task(celery.Task):  # type: ignore[misc]
         transaction.on_commit(partial(self.apply_async, *arguments, **options))
 
 
+def _note_raised(sender: celery.Task, einfo: Any = None, **_: Any) -> None:
+    """Note what recovery must know of a task's exception, on what Celery passes to `Request`.
+
+    This runs where the task ran: the pickle for the main process drops the causes that show a
+    failed connect. A lost process, a hard time limit and a `Reject` get no note, and no recovery.
+    """
+    # The signal's own exception may be a stand-in that can be pickled.
+    error = sys.exception()
+    excluded = (MemoryError, *getattr(sender, "dont_autoretry_for", ()))
+    if isinstance(sender, Task) and einfo and error is not None and not isinstance(error, excluded):
+        facts = {name: v for name, v in describe(error).document().items() if name in _FOR_RECOVERY}
+        einfo.rdq_raised = {**facts, "retried": bool(sender.request.retries)}
+
+
+def _warn_of_other_bases(instance: Any, **_: Any) -> None:
+    """Name the tasks that seem to be kept and are not, when a worker starts."""
+    for name, task in sorted(instance.app.tasks.items()):
+        is_meant = issubclass(instance.app.Task, Task) or isinstance(task, Task)
+        is_kept = issubclass(symbol_by_name(task.Request), Request)
+        if is_meant and not is_kept and not name.startswith("celery."):
+            part = "Task.Request" if isinstance(task, Task) else "Task"
+            advice = f"derive its own class from rdq_brokers.celery.{part}"
+            say(logging.WARNING, "rdq will not keep this task's failures", task=name, advice=advice)
+
+
+signals.task_failure.connect(_note_raised)
+signals.celeryd_after_setup.connect(_warn_of_other_bases)
+
+
 def handlers(app: celery.Celery) -> rdq_runner.Handlers:
     """Return a handler for each task of the app, which runs it in the runner as a worker would.
 
     So a slow start has real outcomes. The result is stored, and the rest of a chain goes to Celery.
     """
+    setup = WorkerSetup(app)
 
     def run(letter: rdq_runner.Task) -> None:
+        with setup.for_task():
+            execute(letter)
+
+    def execute(letter: rdq_runner.Task) -> None:
         accepted = serialization.prepare_accept_content(app.conf.accept_content)
         call = serialization.loads(letter.payload, letter.content_type, "binary", accept=accepted)
         task = app.tasks[call["task"]]
         trace = build_tracer(task.name, task, app=app)
         # Celery called the error callbacks, and failed the chord, when it gave up.
-        call |= {"errbacks": None, "chord": None}
+        call |= {"errbacks": None, "chord": None, "hostname": setup.hostname}
         # An eager task does not publish its retries, which are rdq's now.
         ending = trace(call["id"], call["args"], call["kwargs"], {**call, "is_eager": True}).info
         if ending and ending.state != states.IGNORED:

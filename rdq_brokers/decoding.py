@@ -33,13 +33,13 @@ def records_of(source: Source) -> "Records | None":
 
 
 def stored(
-    records: "Records | None", message: Message, origin: dict[str, Any]
+    records: "Records | None", message: Message, origin: dict[str, Any], topic: str | None
 ) -> tuple[bytes, dict[str, str]]:
     """Return a message's payload and what its task's headers say of it, and add to its origin."""
     body = message.body or b""
     if records is None:
         return body, {}
-    decoded = records.decode(message)
+    decoded = records.decode(message, topic)
     # Such bytes may well decode, to wrong numbers, which an edit would then send on.
     if (
         decoded.value
@@ -56,7 +56,11 @@ def stored(
 
 
 def restored(
-    records: "Records | None", message: Message, origin: dict[str, Any], is_edited: bool
+    records: "Records | None",
+    message: Message,
+    origin: dict[str, Any],
+    is_edited: bool,
+    topic: str | None,
 ) -> bool:
     """Turn a message whose body is its task's payload into the record; say if that is edited.
 
@@ -64,7 +68,7 @@ def restored(
     """
     if origin["version"] == RAW:
         if records and is_edited:
-            records.check(message)
+            records.check(message, topic)
         return is_edited
     json, message.body = message.body or b"", origin["record"].encode("latin-1")
     # By the payload itself, because an export may have been changed before its import.
@@ -72,18 +76,22 @@ def restored(
         return False
     if records is None:
         raise DoesNotFit("the source has no registry, so an edit cannot be encoded")
-    message.body = records.encode(replace(message), json)
+    message.body = records.encode(replace(message), json, topic)
     return True
 
 
 def comeback(
-    records: "Records | None", message: Message, origin: dict[str, Any], payload: bytes
+    records: "Records | None",
+    message: Message,
+    origin: dict[str, Any],
+    payload: bytes,
+    topic: str | None,
 ) -> dict[str, str]:
     """Return the payload and origin with which a message would come back, if those are others."""
-    if records is None and origin.keys().isdisjoint(_OWN):
+    if records is None and origin.keys().isdisjoint(_OWN) and (message.body or b"") == payload:
         return {}
     anew = {name: value for name, value in origin.items() if name not in _OWN} | {"version": RAW}
-    json, _ = stored(records, message, anew)
+    json, _ = stored(records, message, anew, topic)
     if (json, anew) == (payload, origin):
         return {}
     return {"payload": b64encode(json).decode(), "origin": b64encode(orjson.dumps(anew)).decode()}

@@ -74,6 +74,9 @@ def _spring_kafka(prefix: str, headers: Headers) -> Failure:
     error = (
         f"{prefix}exception-" if f"{prefix}exception-fqcn" in headers else f"{prefix}key-exception-"
     )
+    stamp = get(f"{prefix}original-timestamp")
+    # Only in Spring's own form: who writes digits may mean another unit, or another time.
+    milliseconds = None if decimal(stamp) else _big_endian(stamp, 8)
     return Failure(
         # Without its cause, the type is always that of the container's wrapper.
         type=text(get(f"{prefix}exception-cause-fqcn")) or text(get(f"{error}fqcn")),
@@ -83,6 +86,7 @@ def _spring_kafka(prefix: str, headers: Headers) -> Failure:
         group=text(get("kafka_dlt-original-consumer-group")),
         partition=_big_endian(get(f"{prefix}original-partition"), 4),
         offset=_big_endian(get(f"{prefix}original-offset"), 8),
+        record_time=milliseconds / 1000 if milliseconds else None,
     )
 
 

@@ -2,7 +2,8 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from enum import StrEnum
+from typing import Any, NamedTuple
 
 # The header of a returned message whose value is "<task id>/<attempt number>".
 MARKER = "rdq-attempt"
@@ -10,6 +11,23 @@ MARKER = "rdq-attempt"
 # A name that is not UTF-8 is decoded with "surrogateescape". The value is in whichever encoding
 # lets the adapter restore it exactly, so it includes the type where the broker has types.
 Header = tuple[str, bytes | None]
+
+
+class Place(NamedTuple):
+    """Where a record is in Kafka."""
+
+    topic: str
+    partition: int
+    offset: int
+
+
+class Absent(StrEnum):
+    """Why rdq does not have the record that a letter names."""
+
+    GONE = "gone"
+    DIFFERENT = "different"  # another one is at its place
+    FORBIDDEN = "forbidden"  # Kafka does not show its topic, or that is not in `return_to`
+    UNAVAILABLE = "unavailable"  # for now
 
 
 @dataclass(slots=True)
@@ -50,6 +68,7 @@ class Failure:
     partition: int | None = None
     offset: int | str | None = None
     time: float | None = None  # seconds since the epoch
+    record_time: float | None = None  # the timestamp of the record at that offset
 
 
 @dataclass(slots=True)

@@ -10,14 +10,16 @@ import math
 import random
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import Future, wait
 from contextlib import suppress
 from typing import Any, Final, TypeVar
+from uuid import UUID
 
-from rdq_brokers import credentials, decoding, parcels
+from rdq_brokers import copies, credentials, decoding, originals, parcels
 from rdq_brokers.adapter import (
     Adapter,
+    FansOut,
     NotSent,
     Progress,
     RegistryDown,
@@ -93,6 +95,7 @@ class SourceLoop:
                 if self._records:  # before it joins a group, whose other members would be disturbed
                     self._records.registry.repeat()
                 self._adapter = self._connect(self.source)
+                self._read = originals.reader_of(self._adapter)
                 try:
                     self._work()
                 finally:
@@ -159,7 +162,7 @@ class SourceLoop:
         if not batch:
             return False
         until = time.monotonic() + TURN_SECONDS
-        parcel = parcels.packed(source, batch, self._records)
+        parcel = parcels.packed(source, batch, self._records, self._read)
         committed: list[Letter] = []
         while batch:
             commit = self._store.take_in(parcel)
@@ -169,7 +172,7 @@ class SourceLoop:
                     adapter.acknowledge(committed)
                 if time.monotonic() < until and not self._stopping.is_set():
                     following = adapter.receive(0)
-                    parcel = parcels.packed(source, following, self._records)
+                    parcel = parcels.packed(source, following, self._records, self._read)
             except Exception as error:
                 self._broken = error
             self._held = batch + following
@@ -229,6 +232,17 @@ class SourceLoop:
         self._metrics.lag.labels(self.source.name).set(progress.lag)
         return progress
 
+    def _fans_out(
+        self, claims: Sequence[Claim], trips: Sequence[tuple[Claim, Outgoing]]
+    ) -> list[bool]:
+        if isinstance(self._adapter, FansOut) and not self._broken:
+            try:
+                with self._store.renewing(claims):
+                    return self._adapter.fans_out([message for _, message in trips])
+            except Exception as error:
+                self._broken = error  # so none is sent
+        return [False] * len(trips)
+
     def _send_back(self) -> bool:
         """Send due tasks, if the broker has just answered; return whether there were any."""
         store = self._store
@@ -237,32 +251,56 @@ class SourceLoop:
         # Until `_record`, an error of the broker must wait, or these leases would expire.
         claims = self._answer(store.claim(time.monotonic() + FRESH_SECONDS))
         origins = self._answer(store.origins(claims)) if claims else {}
-        trips: list[tuple[Claim, Outgoing]] = []
-        failures: list[tuple[Claim, NotSent]] = []
-        for claim in claims:
-            try:
-                if origin := origins.get(claim.task_id):
-                    message = parcels.outgoing(self.source, claim, *origin, self._records)
-                    trips.append((claim, message))
-            except Unroutable as error:
-                failures.append((claim, error))
-            except RegistryDown:
-                self._answer(store.release(claims, "the schema registry is down"))
-                raise
+        try:
+            trips, failures = self._prepare(claims, origins)
+        except RegistryDown:
+            self._answer(store.release(claims, "the schema registry is down"))
+            raise
         if trips:
-            self._answer(store.expect(trips))
+            held = self._answer(store.expect(trips, self._fans_out(claims, trips)))
+            trips = [(claim, message) for claim, message in trips if claim.task_id in held]
         if trips and self._broken:
             store.release([claim for claim, _ in trips], "the broker is down")
             trips = []
-        results = list(zip(trips, self._publish(trips) if trips else [], strict=True))
+        results = list(zip(trips, self._publish(claims, trips) if trips else [], strict=True))
         confirmed = [trip for trip, error in results if error is None]
         failures += [(claim, error) for (claim, _), error in results if error]
         self._record(confirmed, failures)
         return bool(claims)
 
-    def _publish(self, trips: Sequence[tuple[Claim, Outgoing]]) -> Sequence[NotSent | None]:
+    def _prepare(
+        self, claims: Sequence[Claim], origins: Mapping[UUID, tuple[bytes | None, bool]]
+    ) -> tuple[list[tuple[Claim, Outgoing]], list[tuple[Claim, NotSent]]]:
+        """Return the messages of claims, and why the others have none."""
+        source, records = self.source, self._records
+        trips: list[tuple[Claim, Outgoing]] = []
+        failures: list[tuple[Claim, NotSent]] = []
+        for claim in claims:
+            try:
+                if origin := origins.get(claim.task_id):
+                    trips.append((claim, parcels.outgoing(source, claim, *origin, records)))
+            except Unroutable as error:
+                failures.append((claim, error))
+        if not (trips and self._read) or self._broken:
+            return trips, failures
+        with self._store.renewing(claims):
+            verdicts = copies.verdicts(source, trips, self._read)
+        judged, trips = zip(trips, verdicts, strict=True), []
+        for (claim, message), verdict in judged:
+            if isinstance(verdict, NotSent):
+                failures.append((claim, verdict))
+            elif verdict is None or verdict == message.message:
+                trips.append((claim, message))
+            else:
+                record = parcels.outgoing(source, claim, *origins[claim.task_id], records, verdict)
+                trips.append((claim, record))
+        return trips, failures
+
+    def _publish(
+        self, claims: Sequence[Claim], trips: Sequence[tuple[Claim, Outgoing]]
+    ) -> Sequence[NotSent | None]:
         try:
-            with self._store.renewing([claim for claim, _ in trips]):
+            with self._store.renewing(claims):
                 return self._adapter.send([message for _, message in trips])
         except Exception as error:
             self._broken = error

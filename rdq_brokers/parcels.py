@@ -14,9 +14,10 @@ from uuid import UUID, uuid4, uuid5
 
 import orjson
 
-from rdq_brokers import decoding, formats, handwritten
+from rdq_brokers import decoding, formats, handwritten, originals
 from rdq_brokers.adapter import Source, Unroutable
-from rdq_brokers.letters import MARKER, Failure, Letter, Message, Outgoing
+from rdq_brokers.letters import MARKER, Absent, Failure, Letter, Message, Outgoing
+from rdq_brokers.originals import Copy
 from rdq_brokers.schemas import wire
 from rdq_runner.database.rows import Claim
 from rdq_runner.text import storable
@@ -48,12 +49,33 @@ class Parcel(NamedTuple):
         return self._replace(letters=letters)
 
 
-def packed(source: Source, letters: Sequence[Letter], records: "Records | None" = None) -> Parcel:
+class Opened(NamedTuple):
+    """A letter, taken apart."""
+
+    id: UUID
+    letter: Letter
+    headers: formats.Headers
+    failure: Failure
+    copy: Copy
+    envelope: dict[str, str]
+    guessed: set[str]
+
+
+def packed(
+    source: Source,
+    letters: Sequence[Letter],
+    records: "Records | None" = None,
+    read: originals.Read | None = None,
+) -> Parcel:
     """Describe letters for the database. No content makes this fail.
 
     :raises RegistryDown:
     """
-    parts = [_described(source, letter, records) for letter in letters]
+    batch = [opened(source, letter) for letter in letters]
+    found: Sequence[Copy | Absent | None] = [None] * len(batch)
+    if read and source.return_to:
+        found = originals.find(source, [each.copy for each in batch], read)
+    parts = [_described(source, *pair, records) for pair in zip(batch, found, strict=True)]
     return Parcel(
         orjson.dumps([description for description, _, _ in parts]).decode(),
         [payload for _, payload, _ in parts],
@@ -61,17 +83,34 @@ def packed(source: Source, letters: Sequence[Letter], records: "Records | None" 
     )
 
 
-def _described(
-    source: Source, letter: Letter, records: "Records | None"
-) -> tuple[dict[str, Any], bytes, bytes]:
+def opened(source: Source, letter: Letter) -> Opened:
     headers = dict(letter.message.headers) if letter.readable is None else letter.readable
     failure, message = formats.read(source.broker, letter, headers)
     guessed = _pass_over_delay_queue(source, failure, letter, headers)
     rest: dict[str, str] = {}
     if source.fields or formats.may_be_handwritten(source.broker, failure):
         rest = handwritten.read(source, headers, failure, message)
-    is_gone = formats.is_gone(letter, headers)
     marker = _name(rest.pop(MARKER, None) or formats.text(headers.get(MARKER)))
+    copy = Copy(message, None, marker, record_time=failure.record_time)
+    if not formats.is_gone(letter, headers):
+        copy.place = originals.place_of(failure.origin or _consumer(source, None), failure)
+    # With a guessed topic and no key, the time alone would make any record the letter's.
+    if failure.origin or message.key is not None:
+        copy.written_at = letter.time
+    return Opened(_identity(source, letter, marker), letter, headers, failure, copy, rest, guessed)
+
+
+def _described(
+    source: Source, parts: Opened, record: Copy | Absent | None, records: "Records | None"
+) -> tuple[dict[str, Any], bytes, bytes]:
+    identity, letter, headers, failure, copy, rest, guessed = parts
+    message, marker = copy.message, copy.marker
+    if isinstance(record, Copy):
+        message, marker = record.message, _name(record.marker)
+        # What the consumer has added is shown, like an envelope, and does not go back.
+        added = dict(copy.message.headers).items() - set(message.headers)
+        rest = {name: formats.text(value) or "" for name, value in sorted(added)} | rest
+    is_gone = formats.is_gone(letter, headers)
     named, group = _name(failure.origin), _name(failure.group)
     destination = None if is_gone else source.return_to.get(_consumer(source, named) or "")
     key = _latin(message.key)
@@ -94,13 +133,14 @@ def _described(
         "group": failure.group,
         "partition": failure.partition,
         "offset": failure.offset,
+        originals.HEADER: originals.READ if isinstance(record, Copy) else record,
         "schema_id": _schema_id(message) if source.broker == "kafka" else None,
         "tombstone": "true" if message.body is None and not is_gone else None,
         "guessed": " or ".join(sorted(guessed)) or None,
         **(letter.summary or {}),
     }
     description: dict[str, Any] = {
-        "id": _identity(source, letter, marker),
+        "id": identity,
         **_likeness(source, named, group, key),
         "marker": marker,
         "failed_at": letter.time if failure.time is None else failure.time,
@@ -113,10 +153,7 @@ def _described(
         "named": named,
         "group": group,
         "partition": failure.partition,
-        "key": key,
-        "headers": [(_latin_name(name), _latin(value)) for name, value in message.headers],
-        "properties": _latin(message.properties),
-        "is_null": message.body is None,
+        **_beside_body(message),
         "is_gone": is_gone,
     }
     if letter.is_redelivered is not None:
@@ -128,16 +165,31 @@ def _described(
     elif source.broker == "kafka" and named and named == destination:
         place = {"partition": failure.partition, "offset": failure.offset}
         description |= {} if None in place.values() else {"locator": place}
+    elif named and isinstance(record, Copy) and (message.key or message.body == copy.message.body):
+        description["keeps_marker"] = True  # its comeback would name a record that has the marker
     if destination and letter.fans_out:
         is_origin = destination == _consumer(source, named)
         description["fans_out"] = letter.fans_out(destination, group if is_origin else None)
     if rest:
         origin["envelope"] = rest
-    payload, facts = decoding.stored(records, message, origin)
+    payload, facts = decoding.stored(records, message, origin, _consumer(source, named))
     summary |= facts
     description["summary"] = {name: _name(str(v)) for name, v in summary.items() if v is not None}
+    is_unread = record is Absent.GONE or record is Absent.FORBIDDEN
+    is_lossy = is_unread and originals.may_lack_fields(message, description["summary"])
+    if (is_lossy or record is Absent.DIFFERENT) and not source.options.get("allow_changed"):
+        description["may_differ"] = True
     description["content_type"] = _JSON if "record" in origin else _content_type(payload)
     return description, payload, orjson.dumps(origin)
+
+
+def _beside_body(message: Message) -> dict[str, Any]:
+    return {
+        "key": _latin(message.key),
+        "headers": [(_latin_name(name), _latin(value)) for name, value in message.headers],
+        "properties": _latin(message.properties),
+        "is_null": message.body is None,
+    }
 
 
 def _schema_id(message: Message) -> int | UUID | None:
@@ -221,9 +273,11 @@ def outgoing(
     stored: bytes | None,
     is_edited: bool,
     records: "Records | None" = None,
+    instead: Message | None = None,
 ) -> Outgoing:
     """Return the message of a task, for the destination that the source has for it now.
 
+    :param instead: the record to send, if the task holds only a copy of it.
     :raises Unroutable: it has none, or the task has no message for this broker.
     :raises RegistryDown:
     """
@@ -242,7 +296,8 @@ def outgoing(
             ],
             properties=origin["properties"].encode("latin-1"),
         )
-        is_edited = decoding.restored(records, message, origin, is_edited)
+        topic = _consumer(source, named)
+        is_edited = decoding.restored(records, message, origin, is_edited, topic)
     except (AttributeError, KeyError, TypeError, ValueError):
         raise Unroutable(f"this task is no letter from {source.broker} that can be sent") from None
     if is_gone:
@@ -253,6 +308,9 @@ def outgoing(
             if named
             else "the letter names no origin, and return_to has more than one"
         )
+    if instead:
+        message = replace(instead)
+        origin |= _beside_body(message)
     # In Redis, the field without a value is the place of the body.
     message.headers = [
         (name, value)
@@ -262,7 +320,7 @@ def outgoing(
     marker = f"{claim.task_id}/{claim.attempt_no}"
     # It will fail as a message of the destination, which several origins may share.
     likeness = _likeness(source, named and destination, origin.get("group"), origin["key"])
-    likeness |= decoding.comeback(records, message, origin, claim.payload)
+    likeness |= decoding.comeback(records, message, origin, claim.payload, topic)
     is_origin = destination == _consumer(source, named)
     partition = partition if destination == named or (is_origin and not named) else None
     group = origin.get("group") if is_origin else None

@@ -6,7 +6,7 @@ from typing import Final
 
 import orjson
 
-from rdq_brokers import decoding, parcels
+from rdq_brokers import decoding, originals, parcels
 from rdq_brokers.adapter import Source, Unsafe
 from rdq_brokers.sources import adapter_of
 from rdq_runner.operations.parsing.payloads import unframed
@@ -21,7 +21,8 @@ def lines(source: Source, count: int) -> Iterator[str]:
         if fatal := [finding.text for finding in adapter.check() if finding.is_fatal]:
             raise Unsafe("; ".join(fatal))
         found = adapter.peek(count)[:count]
-    letters, payloads, stored = parcels.packed(source, found, decoding.records_of(source))
+        records, read = decoding.records_of(source), originals.reader_of(adapter)
+        letters, payloads, stored = parcels.packed(source, found, records, read)
     for letter, payload, origin in zip(orjson.loads(letters), payloads, stored, strict=True):
         error, summary = letter["error"], letter["summary"]
         facts = [
@@ -31,7 +32,7 @@ def lines(source: Source, count: int) -> Iterator[str]:
             ("goes back to", letter["destination"] or f"nowhere; it is from {letter['consumer']}"),
             *(
                 (name, summary.get(name))
-                for name in ("partition", "guessed", "schema_id", "schema", "undecoded")
+                for name in ("partition", "record", "guessed", "schema_id", "schema", "undecoded")
             ),
             *origins.described(origin),
             ("payload", unframed(payload)[: 4 * _CHARACTERS].decode(errors="backslashreplace")),

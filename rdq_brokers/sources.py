@@ -4,6 +4,7 @@ import importlib
 import re
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any, Final
 
@@ -66,7 +67,8 @@ def read(configuration: Configuration, environment: Mapping[str, str]) -> list[S
     for name, table in configuration.sources.items():
         found: list[_Problem] = []
         if source := _source(name, table, environment, found):
-            sources.append(source)
+            recover = configuration.queues.get(name, {}).get("recover", False)
+            sources.append(replace(source, expects_recovery=recover is not False))
         problems += [configuration.error(("sources", name, *p.args[1:]), p.args[0]) for p in found]
     if not configuration.sources:
         problems.append(f"{configuration.path}: has no table [sources.NAME]")

@@ -76,6 +76,16 @@ def begin(rdq: Functions, source: Source) -> None:
         announce(rdq, source)
 
 
+def unapplied(rdq: Functions, source: Source) -> str | None:
+    """Say so if the file sets `recover` and the queue lacks it. Only a viewer can see that."""
+    query = "select from rdq.queue_settings where queue = %s and settings ->> 'recover' is null"
+    if source.expects_recovery:
+        with suppress(psycopg.errors.InsufficientPrivilege), rdq.connection.transaction():
+            if rdq.connection.execute(query, [source.name]).rowcount:
+                return "recover is off until you run 'rdq-runner apply' with this file"
+    return None
+
+
 def is_refusal(error: psycopg.Error | SchemaError) -> bool:
     """Whether a person has to act. That is no outage: other sources go on."""
     return isinstance(error, SchemaError | psycopg.ProgrammingError) or not is_outage(error)
@@ -187,11 +197,17 @@ class Store:
 
         return self._start(call)
 
-    def expect(self, pairs: Sequence[tuple[Claim, Outgoing]]) -> Future[object]:
-        """Say how these messages will look if they come back, by today's `return_to`."""
-        arguments = [*_keys([claim for claim, _ in pairs]), [Jsonb(o.likeness) for _, o in pairs]]
-        query = "select count(*) from rdq.origins(%b::uuid[], %b::uuid[], %b::jsonb[])"
-        return self._start(lambda rdq: rdq.connection.execute(query, arguments))
+    def expect(
+        self, pairs: Sequence[tuple[Claim, Outgoing]], fans_out: Sequence[bool]
+    ) -> Future[set[UUID]]:
+        """Say how these messages will look if they come back; return those that may be sent."""
+        letters = [
+            Jsonb({**(message.likeness or {}), "fans_out": is_shared})
+            for (_, message), is_shared in zip(pairs, fans_out, strict=True)
+        ]
+        arguments = [*_keys([claim for claim, _ in pairs]), letters]
+        query = "select task_id from rdq.origins(%b::uuid[], %b::uuid[], %b::jsonb[])"
+        return self._start(lambda rdq: {row[0] for row in rdq.connection.execute(query, arguments)})
 
     @contextmanager
     def renewing(self, claims: Sequence[Claim]) -> Iterator[None]:
@@ -299,6 +315,8 @@ class Store:
         if self._seen_at is None or self.is_refused or now - self._seen_at > SEEN_SECONDS:
             if self._seen_at is None:
                 begin(rdq, self._source)
+                if warning := unapplied(rdq, self._source):
+                    say(logging.WARNING, warning, source=self._source.name)
             else:
                 announce(rdq, self._source, self._listening)
             self._seen_at = now

@@ -133,12 +133,15 @@ def _drain(
     registry: str = "",
 ) -> Figures:
     """Measure ``rdq-runner intake`` from the commit of its first batch to that of its last."""
+    from bench.backlogs import origin_of
+
     config = stage.folder / "rdq.toml"
     command = [sys.executable, "-m", "rdq_runner", "intake", "--config", str(config)]
     with backlog or broker.backlog(count) as source, stage.session() as connection:
         config.write_text(
             f'[sources.{QUEUE}]\nbroker = "{broker.name}"\nurl = "env:BROKER"\nfrom = "{source}"\n'
             + 'registry = "env:REGISTRY"\n' * bool(registry)
+            + f'return_to = ["{origin_of(source)}"]\n' * (broker.name == "kafka")
         )
         log, environment = stage.log("intake"), {"BROKER": broker.url, "REGISTRY": registry}
         with running([*command, "--dsn", stage.dsn], log, environment=environment) as process:

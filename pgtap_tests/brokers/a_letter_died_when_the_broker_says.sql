@@ -15,11 +15,14 @@ select pg_temp.take(array(select pg_temp.letter('old' || n, pg_temp.ago(n * inte
 select is(pg_temp.age('old2'), '6 hours', 'a letter keeps its time');
 select is((g.count, g.growing)::text, '(3,f)', 'so a backlog is no growing cause') from rdq.dead_letter_groups('billing') g;
 select is(array_remove(t.counts, 0::bigint), '{1,1,1}', 'and each death counts in its own hour') from rdq.dead_letter_trends('billing') t;
+select rdq.tick();
 select is(string_agg(kind, ' ' order by kind), 'dead dead dead new_cause', 'deaths and new causes are told') from told;
 select rdq.note_cause('billing', (select min(d.fingerprint) from rdq.dead d), 'RESOLVED');
 select pg_temp.take('before', pg_temp.ago('1 hour'));
+select rdq.tick();
 select is(count(*), 1::bigint, 'a failure from before the fix is no news') from told where kind <> 'dead';
 select pg_temp.take(array[pg_temp.letter('early', pg_temp.ago('2 hours')), pg_temp.letter('future', pg_temp.ago('-9000 years'::interval / 2))]);
+select rdq.tick();
 select is(count(*), 1::bigint, 'one from after it is') from told where kind = 'cause_returned';
 select is(pg_temp.age('future'), '0', 'the future is now');
 select pg_temp.take('unknown', '{"failed_at": -1}'), pg_temp.take('ancient', '{"failed_at": 1}');

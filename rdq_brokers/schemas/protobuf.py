@@ -26,6 +26,7 @@ _GOOGLE: Final = re.compile(r"(google/(?:protobuf|type)/\w+)\.proto")
 _OPTIONS: Final = "confluent/meta.proto"
 _DECIMAL_FILES: Final = {"confluent/type/decimal.proto", "confluent/types/decimal.proto"}
 _DECIMAL: Final = "confluent.type.Decimal"
+_VARIANT_FILE: Final = "confluent/type/variant.proto"
 _MOST_SCALE: Final = 1000
 
 
@@ -37,6 +38,9 @@ class File:
         self._added: set[str] = set()
         self._file = _deserialized(schema.text)
         self._add("rdq/schema.proto", self._file)
+        # A file that only passes another one on stands for it: the indexes count its messages.
+        if not self._file.message_type and len(public := self._file.public_dependency) == 1:
+            self._file = self._imported(self._file.dependency[public[0]])
         self._codecs: dict[tuple[int, ...], Protobuf] = {}
 
     def codec(self, indexes: tuple[int, ...]) -> "Protobuf":
@@ -74,6 +78,10 @@ class File:
             fields.add(name="value", number=1, type=Field.TYPE_BYTES)
             fields.add(name="precision", number=2, type=Field.TYPE_UINT32)
             fields.add(name="scale", number=3, type=Field.TYPE_INT32)
+        elif name == _VARIANT_FILE:
+            fields = file.message_type.add(name="Variant").field
+            fields.add(name="metadata", number=1, type=Field.TYPE_BYTES)
+            fields.add(name="value", number=2, type=Field.TYPE_BYTES)
         elif name != _OPTIONS:  # options change no byte of a record
             raise Undecodable(f"its schema imports {name[:100]}, which is none of its references")
         return file

@@ -1,5 +1,6 @@
 """Asks a schema registry, by Confluent's REST API. It only reads."""
 
+import re
 import ssl
 import time
 from collections.abc import Mapping
@@ -20,6 +21,7 @@ _NOT_FOUND: Final = (40401, 40402, 40403)
 _NO_SCHEMA: Final = f"schemas/ids/{2**31 - 1}"
 _MOST_BYTES: Final = 8 * 2**20
 _MOST_REFERENCES: Final = 200
+_CONTEXT: Final = re.compile(r":\.[^:]*:")
 
 
 class Registry:
@@ -31,14 +33,16 @@ class Registry:
         self._unanswered: tuple[str, Mapping[str, str]] | None = None
         self._versions: dict[tuple[str, int], Mapping[str, Any]] = {}
 
-    def schema(self, name: int | UUID) -> Schema:
-        """Return the schema with this id or GUID.
+    def schema(self, name: int | UUID, subject: str | None = None) -> Schema:
+        """Return the schema with this id or GUID, from the context that has it under `subject`.
 
-        :raises Undecodable: the registry does not have it.
+        :raises Undecodable: the registry does not have it, or forbids it.
         :raises RegistryDown: it has not said.
         """
         kind = "ids" if isinstance(name, int) else "guids"
-        if (answer := self._get(f"schemas/{kind}/{name}", {})) is None:
+        if (
+            answer := self._get(f"schemas/{kind}/{name}", {"subject": subject} if subject else {})
+        ) is None:
             raise Undecodable(f"the registry has no schema {name} that this login may read")
         references: dict[str, str] = {}
         self._follow(answer, references, set())
@@ -46,6 +50,11 @@ class Registry:
         rules = [rule for rules in kinds if isinstance(rules, list) for rule in rules]
         is_encrypted = any(isinstance(r, dict) and "ENCRYPT" in str(r.get("type")) for r in rules)
         return Schema(answer.get("schemaType", "AVRO"), answer["schema"], references, is_encrypted)
+
+    def latest(self, subject: str) -> int | None:
+        """Return the id of a subject's latest schema, if the registry tells it."""
+        number = self._ask(f"subjects/{quote(subject, safe='')}/versions/latest")[1].get("id")
+        return number if isinstance(number, int) else None
 
     def probe(self) -> None:
         """Raise `RegistryDown` unless the registry answers, and accepts the login."""
@@ -68,7 +77,10 @@ class Registry:
             seen.add(name)
             if len(seen) > _MOST_REFERENCES:
                 raise Undecodable(f"its schema has more than {_MOST_REFERENCES} references")
-            referenced = self._version(reference["subject"], int(reference["version"]))
+            subject, context = reference["subject"], _CONTEXT.match(answer.get("subject") or "")
+            if context and not _CONTEXT.match(subject):
+                subject = context[0] + subject
+            referenced = self._version(subject, int(reference["version"]))
             self._follow(referenced, found, seen)
             found[name] = referenced["schema"]
 
@@ -76,7 +88,9 @@ class Registry:
         if (subject, version) not in self._versions:
             path = f"subjects/{quote(subject, safe='')}/versions/{version}"
             if (answer := self._get(path, {"deleted": "true"})) is None:
-                raise Undecodable(f"the registry has no version {version} of {subject}")
+                raise Undecodable(
+                    f"the registry has no version {version} of {subject} that this login may read"
+                )
             self._versions[subject, version] = answer
         return self._versions[subject, version]
 
@@ -88,14 +102,16 @@ class Registry:
         status, answer = self._ask(path, {**parameters, "format": "serialized"})
         if status in (400, 422, 500, 501):
             status, answer = self._ask(path, parameters)
+        # The schema may be under another subject, and not every registry then looks further.
+        if status in (400, 403, 404, 422) and "subject" in parameters:
+            return self._get(path, {})
         is_unknown = (
             (status == 404 and answer.get("error_code") in _NOT_FOUND)
             # A registry that is older than GUIDs does not know the route.
             or (status in (404, 405) and path.startswith("schemas/guids/"))
-            # Redpanda forbids an unknown id, so that nobody learns which ids exist.
-            or (
-                status == 403 and (self._ask(_NO_SCHEMA)[0], self._ask("subjects")[0]) == (403, 200)
-            )
+            # Only this one is forbidden, if the login may ask for something else. Redpanda forbids
+            # an unknown id too, so that nobody learns which ids exist.
+            or (status == 403 and self._accepts_login())
         )
         if status in (401, 403) and not is_unknown:
             raise RegistryDown(f"refuses the login (HTTP {status} for /{path})")
@@ -104,6 +120,10 @@ class Registry:
             raise RegistryDown(f"answers HTTP {status} and no schema for /{path}{doubt}")
         self._unanswered = None
         return None if is_unknown else answer
+
+    def _accepts_login(self) -> bool:
+        is_answered = self._ask(_NO_SCHEMA)[1].get("error_code") in _NOT_FOUND
+        return is_answered or self._ask("subjects")[0] == 200
 
     def _ask(
         self, path: str, parameters: Mapping[str, str] | None = None

@@ -19,11 +19,13 @@ class Frame(NamedTuple):
 
     :param size: how many bytes of the key or value it takes; 0 if it is in a header.
     :param rest: what follows it in the header.
+    :param subject: where to look for an id, which is unique only within a context of the registry.
     """
 
     schema: int | UUID
     size: int
     rest: bytes = b""
+    subject: str | None = None
 
 
 def frame_of(data: bytes | None, headers: Sequence[Header], header: str) -> Frame | None:

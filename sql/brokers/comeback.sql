@@ -163,7 +163,7 @@ begin
   end if;
   -- A consumer that parses JSON into a class drops the fields that the class lacks, and writes null for those that the JSON lacks.
   return trip.digest = rdq._trip_digest(trip.queue, arrival.likeness, task.payload)
-    and (rdq._as_jsonb(task.payload) @> jsonb_strip_nulls(rdq._as_jsonb(arrival.payload))) is true;
+    and (rdq._readable_jsonb(task.payload) @> jsonb_strip_nulls(rdq._readable_jsonb(arrival.payload))) is true;
 end
 $$;
 
@@ -232,10 +232,10 @@ declare
   lateness interval;
 begin
   with ended as materialized (
-    select m::rdq._arrival as letter, a.row, a.is_success, m.failed_at - a.started_at as after
+    select m::rdq._arrival as letter, a.row, a.is_success, greatest(m.failed_at, a.finished_at) - a.started_at as after
     from unnest(letters) m
     cross join lateral (
-      select a.ctid as row, a.outcome = 'SUCCEEDED' as is_success, a.started_at
+      select a.ctid as row, a.outcome = 'SUCCEEDED' as is_success, a.started_at, a.finished_at
       from rdq.attempt a
       -- Without a marker it may be another message, which a task that merely lost its lease would not make up for.
       where a.task_id = m.trip_of and a.attempt_no = m.attempt_no and (m.marker is not null or a.outcome = 'SUCCEEDED') is true

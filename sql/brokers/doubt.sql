@@ -103,7 +103,9 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  excerpt constant text := rdq._excerpt(arrival.payload, 16000);
+  -- Many messages begin alike, so that guess is only for letters that nothing else would show to be comebacks.
+  is_traceable constant boolean := arrival.letter @> '{"keeps_marker": true}' or arrival.letter ? 'locator';
+  excerpt constant text := case when not is_traceable then rdq._excerpt(arrival.payload, 16000) end;
 begin
   return exists (select from unnest(excerpts) g (sent) where strpos(excerpt, g.sent) > 0) or exists (
     select

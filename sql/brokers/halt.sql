@@ -32,6 +32,7 @@ begin
         select d.ctid as ticket
         from rdq.due d
         where d.task_id = o.task_id and (d.queue = hold_back.queue collate "C" and d.due_at < moment + interval '5 seconds') is true
+          and not rdq._is_extra(d.task_id, d.life)
         for update skip locked
       ) d
       where r.settled_at is null and r.state = 'HALTED' and coalesce(r.to_queue, r.filter ->> 'queue', hold_back.queue) = hold_back.queue collate "C"

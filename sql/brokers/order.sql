@@ -5,8 +5,7 @@
 
 create or replace function rdq._after_equals(queue text, dead_at timestamptz) returns timestamptz
 language plpgsql stable
-set enable_seqscan = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _store_letters().
 as $$
 begin
   -- Reads dead_by_queue backwards. RabbitMQ tells the time in whole seconds.

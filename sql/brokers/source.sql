@@ -26,12 +26,11 @@ begin
   if jsonb_typeof(listening) <> 'object' or listening @? 'strict $.* ? (@.type() != "boolean")' then
     raise sqlstate 'RD002' using message = 'listening is not an object of booleans', hint = 'Give one such as {"orders": true}, or null.';
   end if;
-  if returns and not rdq._returns(queue) or not exists (select from rdq.source s where s.queue = source_seen.queue collate "C") then
+  if returns and not rdq._returns(queue) then
     -- Takes turns with a change of the settings. The update also fails one whose snapshot is older.
     update rdq.queue q set breaker = q.breaker where q.queue = source_seen.queue collate "C";
-    perform rdq._refuse_recover(queue) from rdq._recover_setting(queue);
-    perform rdq._refuse_breaker(queue) where returns and (rdq._queue(queue)).breaker is not null;
-    perform rdq._check_only_letters(queue collate "C") where returns;
+    perform rdq._refuse_breaker(queue) where (rdq._queue(queue)).breaker is not null;
+    perform rdq._check_only_letters(queue collate "C");
   end if;
   insert into rdq.source as s (queue, broker, returns, return_window, retry_within, seen_at, listening)
   values (queue, broker, returns, rdq._in_seconds(return_window), rdq._in_seconds(retry_within), clock_timestamp(), listening)
@@ -52,12 +51,11 @@ at its start, and then at least every ten seconds.
 - `returns`: whether the intake sends the queue''s tasks back to the broker. Then a claim gets them only if it names the
   queue, and the queue cannot have a `breaker`. Otherwise they run like any task.
 - `return_window`: how long a returned message has to fail again, up to 30 days
-- `retry_within`: older failures are not retried unless somebody redrives them
+- `retry_within`: `error_rules` retry no older failure
 - `listening`: each destination, and whether its consumer shows life: `{"orders": true}`. It is only shown to people. Null
   keeps what was said last.
 
-A queue in which submitted tasks wait or run cannot begin to return, because the intake would take these. A source cannot have the
-setting `recover`.
+A queue in which submitted tasks wait or run cannot begin to return, because the intake would take these.
 
 Errors: RD001, RD002, RD004, RD007, RD010, 55P03.';
 

@@ -5,7 +5,7 @@
 --
 -- A new letter is buried: its consumer has given up already, and sending it back may fan out or break order. It is retried
 -- unasked only if the queue's error_rules call its error TRANSIENT, it failed within the source's retry_within, and it would
--- reach no consumer but its own.
+-- reach no consumer but its own. Recovery may take it later: unasked.sql.
 --
 -- Calls for one source take turns at its row, which comes before all leases in the lock order. So two intakes that hold the
 -- same letter, or equal ones, decide as one would.
@@ -75,7 +75,9 @@ repeated. `letters` is an array of objects, and the other two arrays have an ele
 - `marker`: the header `rdq-attempt` of a returned message
 - `keeps_marker`: true if whoever wrote the letter copies headers. Then one without a marker casts no doubt on a redrive.
 - `locator`: if the marker may be lost, a part of what `rdq.sent_to` would have got for the message. It casts no doubt on other trips.
+  Recovery sends back only letters that have one of these two.
 - `fans_out`: true if other consumers would get the message too. Then it is sent only by a redrive, and only once by each.
+- `may_differ`: true if the payload is only the consumer''s copy, which may lack fields. Recovery does not send it back.
 - `failed_at`: in seconds since 1970; now if it is missing or in the future
 - `error`: `{"type", "message", "stack", "detail", "cause"}`. With `"class": "PERMANENT"`, it is never retried unasked.
 - `destination`: where it would be sent
@@ -217,6 +219,8 @@ declare
   deadline constant timestamptz := rdq._default_deadline(moment, settings.give_up_after);
   -- Retention must not delete an old backlog before anybody has seen it. The attempt keeps the broker's time.
   earliest constant timestamptz := coalesce(moment - settings.keep_dead / 2, '-infinity');
+  -- Null unless the queue recovers.
+  oldest constant timestamptz := moment - (select s.within from rdq._recover_setting(source.queue) s);
   retries rdq._ending[];
   deaths rdq.dead[];
   answers jsonb;
@@ -224,6 +228,19 @@ begin
   with judged as materialized (
     select
       l.*, n.handler, n.lane, f.failure, c.class, (l.place - 1) * interval '1 microsecond' as nudge,
+      b.tries, coalesce(b.created_at, l.failed_at) as since, coalesce(b.created_at, moment) as created_at,
+      coalesce(b.give_up_at, deadline) as give_up_at,
+      case
+        when oldest is null then null
+        when coalesce(b.created_at, l.failed_at) < oldest then 'old'
+        when l.letter ->> 'destination' is null then 'no_destination'
+        when rdq._fans_out(l.letter) then 'fans_out'
+        when l.letter @> '{"may_differ": true}' then 'may_differ'
+        when not (l.letter @> '{"keeps_marker": true}' or l.letter ? 'locator') then 'untraceable'
+        when b.is_same then 'allowed'
+        when l.marker is not null or l.outcome is not null or rdq._may_loop(source, letters[l.ordinality], null) then 'copy'
+        else 'allowed'
+      end as recovery,
       c.class = 'TRANSIENT' and l.marker is null and l.outcome is null and l.failed_at > moment - source.retry_within
         and (not source.returns or l.letter ->> 'destination' is not null) and not rdq._fans_out(l.letter)
         and not rdq._may_loop(source, letters[l.ordinality], (select rdq._sent_excerpts(source.queue))) as is_retried
@@ -232,6 +249,10 @@ begin
     cross join lateral (select h.handler, rdq._lane_of(null, h.handler, settings.lane_by) as lane) n
     cross join lateral (select rdq._failure_of(l.letter) offset 0) f (failure)
     cross join lateral (select rdq._classify(f.failure ->> 'class', rdq._clip_type(f.failure ->> 'type'), settings.error_rules) offset 0) c (class)
+    left join lateral (
+      select b.is_same, b.tries, (b.task).created_at, (b.task).give_up_at from rdq._sent_before(letters[l.ordinality]) b
+      where l.outcome = 'late' and oldest is not null offset 0
+    ) b on true
   ),
   stored as (
     insert into rdq.task (id, queue, handler, payload, content_type, headers, give_up_at, created_at, lane, seq)
@@ -241,11 +262,10 @@ begin
         then rdq._stored_type(j.letter ->> 'content_type')
         else 'application/octet-stream'
       end,
-      case j.outcome
-        when 'new' then coalesce(rdq._letter_headers(j.letter, null), '{}') || jsonb_build_object('copy_of', j.trip_of)
-        else rdq._letter_headers(j.letter, j.trip_of)
-      end,
-      deadline + j.nudge, moment + j.nudge, j.lane, rdq._last_seq(source.queue, j.lane, settings.lane_order, moment) + j.place
+      nullif(coalesce(rdq._letter_headers(j.letter, case j.outcome when 'late' then j.trip_of end), '{}') || jsonb_strip_nulls(
+        jsonb_build_object('copy_of', case j.outcome when 'new' then j.trip_of end, 'rdq_recovery', j.recovery, 'rdq_tries', j.tries::text)
+      ), '{}'),
+      j.give_up_at + j.nudge, j.created_at + j.nudge, j.lane, rdq._last_seq(source.queue, j.lane, settings.lane_order, moment) + j.place
     from judged j
   ),
   kept as (
@@ -265,7 +285,7 @@ begin
   select
     array_agg(row(j.id, 1, source.queue, 0, null, null, null, deadline, 'FAILED', j.failed_at, j.ordinality, null, null)::rdq._ending)
       filter (where j.is_retried),
-    array_agg(rdq._dead_on_arrival(j.id, source.queue, rdq._after_equals(source.queue, greatest(j.failed_at, earliest)) + j.nudge))
+    array_agg(rdq._dead_on_arrival(j.id, source.queue, rdq._after_equals(source.queue, greatest(j.since, earliest)) + j.nudge))
       filter (where not j.is_retried),
     jsonb_object_agg(j.place, jsonb_build_array(j.id, coalesce(j.outcome, 'new'), 'DEAD'))
   into retries, deaths, answers
@@ -340,7 +360,7 @@ begin
       from (select s.* from jsonb_each_text(given) s where s.value is not null and not starts_with(s.key, 'rdq.') limit 12) s
     );
   end if;
-  return nullif(given - '{consumer,destination,late_failure_of}'::text[] || own, '{}');
+  return nullif(given - '{consumer,destination,late_failure_of,rdq_recovery,rdq_tries}'::text[] || own, '{}');
 end
 $$;
 

@@ -27,6 +27,9 @@ declare
   patterns constant text[] := rdq._queue_patterns('worker');
 begin
   perform rdq._check_claims(task_ids, claim_tokens);
+  if exists (select from unnest(letters) l (letter) where rdq._fans_out(l.letter)) then
+    perform rdq._withhold_fan_outs(task_ids, claim_tokens, letters);
+  end if;
   return query
   with held as materialized (
     select l.task_id, l.attempt_no, l.queue, l.claimed_at, o.likeness, o.content, g.letter
@@ -78,7 +81,8 @@ the header `rdq-attempt: <task_id>/<attempt_no>`.
 
 A comeback must have the `consumer` and `likeness` that the letter had in `rdq.take_in`. If your settings may have changed
 them since, call it again with `letters`, which has an object with these two fields for each task. If you would take the message in with
-another `payload` or `origin` than it has now, add those in base64.
+another `payload` or `origin` than it has now, add those in base64. Add `"fans_out": true` if other consumers would get it now.
+Unless a redrive has asked for that, its claim is then released and has no row, and you must not send it.
 
 - `origin`: as it was given to `rdq.take_in`; null if the task did not come from a broker
 - `edited`: a redrive has replaced the payload
@@ -162,6 +166,7 @@ comment on function rdq.settle(text, text, timestamptz, integer) is
 Call it only if the destination''s consumer was running, and you have taken in all that has failed until a window after
 `sent_before`. It never ends an attempt that was sent less than the source''s `return_window` ago, and skips locked ones.
 It also skips those of a bulk redrive during whose first window the source has filled with unmatched letters.
+In a queue that recovers, it waits longer for a day after a message has come back late.
 
 Errors: RD001, RD002, RD007.';
 
@@ -187,7 +192,15 @@ begin
       message = 'the destination or the time is null',
       hint = 'Give a destination as rdq.sent got it, and a time by the database''s clock.';
   end if;
-  select least(sent_before, moment - s.return_window) into until from rdq.source s where s.queue = _settle.queue collate "C";
+  -- A wrong success would start a run of recovery, so the window stretches. It has a limit: an equal message can look days late.
+  select least(sent_before, moment - s.return_window) - greatest('0', (
+    select least(1.5 * s.late_after - s.return_window, greatest(12 * s.return_window, '1 hour'))
+    from rdq._recover_setting(s.queue)
+    where s.late_at > moment - interval '1 day'
+  ))
+  into until
+  from rdq.source s
+  where s.queue = _settle.queue collate "C";
   doubted := array(select r.run_id from rdq.run r where r.settled_at is null and rdq._doubt_of(r) is not null);
   perform rdq._bury_doubted(queue, doubted) where doubted <> '{}';
   loop

@@ -5,7 +5,7 @@ import signal
 import time
 from pathlib import Path
 
-from celery import Celery
+from celery import Celery, Task, shared_task, signals
 
 import rdq_brokers.celery
 
@@ -65,6 +65,46 @@ def crash():
 @app.task(name="shop.hang", time_limit=0.1)
 def hang():
     time.sleep(3600)
+
+
+class PartnerError(Exception):
+    """Like the errors of HTTP clients, it shows a failed connect only by its cause."""
+
+
+def call_partner():
+    if not (FOLDER / "fixed").exists():
+        raise PartnerError("no answer") from ConnectionRefusedError()
+
+
+ready = set()
+
+
+@signals.worker_init.connect
+def configure(sender, **_):
+    ready.add(sender.app.main)
+
+
+@signals.worker_process_init.connect
+def connect(**_):
+    call_partner()
+    ready.add("client")
+
+
+@shared_task(name="shop.shipped")
+def shipped(order):
+    note(f"shipped {order}")
+
+
+@app.task(name="shop.ship")
+def ship(order):
+    call_partner()
+    assert (ready, shipped.app) == ({"shop", "client"}, app)
+    shipped.delay(order)
+
+
+@app.task(name="shop.other", base=Task)
+def other():
+    pass
 
 
 handlers = rdq_brokers.celery.handlers(app)

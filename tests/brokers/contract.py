@@ -2,7 +2,8 @@
 
 import json
 import time
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any, Protocol
 from uuid import uuid4
@@ -15,6 +16,10 @@ from tests.brokers.intakes import PATIENCE, Letters
 from tests.support.invariants import assert_conserved
 from tests.support.waiting import FULL, wait_until
 
+UNFINISHED = """
+select payload from rdq.task t
+where not exists (select from rdq.attempt a where a.task_id = t.id and a.outcome = 'SUCCEEDED')
+"""
 LETTERS, KILLS = (2000, 50) if FULL else (200, 3)
 
 
@@ -49,6 +54,9 @@ class Driver(Protocol):
         It acknowledges the messages or, if it fails, dead-letters them with all their headers.
         The consumer shows no life before the first call, and does while the calls go on.
         """
+
+    def serve(self, fails: Callable[[bytes], bool]) -> None:
+        """Do the same, but decide by each body."""
 
     def park(self, message: Message, **headers: str) -> None:
         """Publish to the source with more headers, as a consumer's own code does, where it can."""
@@ -151,6 +159,48 @@ class HandWritten:
 
 @pytest.mark.timeout(3600 if FULL else 600)
 class Contract:
+    OUTAGE = 30  # messages
+    RUNS_OUT = ()  # more arguments of `dead_letter`, for a consumer that has run out of tries
+
+    def test_an_outage_heals_without_a_person(self, driver, intake, letters):
+        size, probes = self.OUTAGE, 27 if FULL else 4  # two hours have 27
+        letters.alter(recover={"every": "1 second"})
+        # A letter may be dated earlier: in whole seconds, or by a feigned idle time.
+        letters.db.execute("update rdq.recovery_queue set since = since - interval '2 days'")
+        hopeless, vain, handled = {*range(7, size, 100)}, Counter(), []
+        is_down = True
+
+        def fails(body):
+            number = json.loads(body)["n"]
+            if is_down or number in hopeless:
+                vain[number] += 1
+                return True
+            handled.append(number)
+            return False
+
+        def is_healed():
+            dead = {json.loads(row[0])["n"] for row in letters.db.execute(UNFINISHED)}
+            return dead == hopeless and len(handled) >= size - len(hopeless)
+
+        messages = numbered(driver, range(size))
+        if driver.settings["broker"] == "kafka":  # only records of one key have an order
+            messages = [replace(m, key=b"%d" % (n % 40)) for n, m in enumerate(messages)]
+        driver.dead_letter(messages, *self.RUNS_OUT)
+        process = intake()
+        wait_until(lambda: driver.serve(fails) or vain.total() >= probes, PATIENCE)
+        assert process.stop() == 0
+        is_down = False
+        # The window is short only now, so that a machine that stalls cannot outlast it.
+        intake(window="1s")
+        wait_until(lambda: driver.serve(fails) or is_healed(), PATIENCE)
+        wasted = sum(count for number, count in vain.items() if number not in hopeless)
+        last = {number % 40: number for number in handled}
+        stale = {number % 40 for number in handled if number > last[number % 40]}
+        print(f"{len(handled)} healed, {wasted} vain sends, {len(stale)} stale keys")
+        assert sorted(handled) == sorted({*range(size)} - hopeless)
+        assert wasted <= 50
+        assert_conserved(letters.db)
+
     def test_letters_are_buried_under_their_consumer(self, driver, intake, letters):
         driver.dead_letter([*numbered(driver, range(3)), *numbered(driver, range(1))])
         process = intake()

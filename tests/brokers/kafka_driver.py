@@ -153,6 +153,11 @@ class KafkaDriver:
         self._begin()
         self.publish(self.source, letters, **options)
 
+    def dead_letter_of(self, record, body):
+        """Write a letter that names a record, with another value and none of its headers."""
+        offset = ("kafka_dlt-original-offset", struct.pack(">q", record.offset()))
+        self.dead_letter([Message(body, record.key(), [offset])], record.partition())
+
     def commit(self, group, offsets):
         """Set offsets of a group without members in the destination, by partition."""
         places = [TopicPartition(self.destination, *each) for each in offsets.items()]
@@ -176,6 +181,9 @@ class KafkaDriver:
         if fails:
             self.dead_letter(messages)
         return messages
+
+    def serve(self, fails):
+        self.dead_letter([each for each in self.consume(fails=False) if fails(each.body)])
 
     def park(self, message, **headers):
         self._begin()

@@ -166,6 +166,17 @@ class Rabbit:
             messages.append(Message(body, method.routing_key.encode(), headers, rest))
         return messages
 
+    def serve(self, fails) -> None:
+        self._listen()
+        self._connection.run(lambda: self._deliveries, 0.1)
+        while self._deliveries:
+            method, _, body = self._deliveries.pop(0)
+            if fails(body):
+                self._session.channel.basic_reject(method.delivery_tag, requeue=False)
+            else:
+                self._session.channel.basic_ack(method.delivery_tag)
+        self._connection.run()
+
     def park(self, message: Message, **headers: str) -> None:
         added = [*message.headers, *((name, string(v.encode())) for name, v in headers.items())]
         self.publish(

@@ -1,5 +1,6 @@
 """What an operator sees of a real broker's letters, at the console, in a shell and over HTTP."""
 
+import re
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -105,6 +106,26 @@ def test_a_letter_is_followed_from_its_broker_and_back(console, driver, tmp_path
     assert "Send again" in me.page(f"/tasks/{canary}")
     me.shell(f"dlq purge {late.task_id} --reason copy --yes")
     assert "is DEAD" in me.shell(f"task settle {canary} failed")
+
+
+def test_nothing_calls_a_presumed_success_delivered(console, driver, tmp_path):  # noqa: F811
+    me, letters = Operator(console), Letters(console.site.db)
+    letters.alter(recover={"every": "1 second"})
+    letters.db.execute("update rdq.recovery_queue set since = since - interval '1 day'")
+    driver.dead_letter(numbered(driver, range(3)))
+    with Intake(me.site.dsn, tmp_path, {"q": {**driver.settings, "window": "300ms"}}):
+        consumed(driver, 1)
+        me.wait("select count(*) from rdq.recoveries() where delivered = 1 and summary ~ 'waits'")
+        cause = f"/causes/{me.site.value('select fingerprint from rdq.recoveries()')}?queue=q"
+        shown = [me.shell("recovery list"), me.shell("top --once"), me.page(cause)]
+        shown.append(me.api("/recoveries")["items"][0]["summary"])
+        for text in shown:
+            assert "1 of 3 sent back, and none returned" in text
+        consumed(driver, 2)
+        me.wait("select count(*) = 0 from rdq.recoveries()")
+    assert "3 sent back and not returned" in me.page("/audit")
+    for text in (*shown, me.shell("task search tenant=a"), me.page(cause)):
+        assert not re.search("delivered(?!, given_up| bigint)", text, re.I)  # a page shows its SQL
 
 
 @pytest.mark.parametrize(

@@ -248,7 +248,7 @@ def test_an_intake_that_may_not_read_the_origin_sends_all_but_tombstones(
     topic, source = kafka.create("barred"), kafka.create("barred.dlq")
     rights = [("TOPIC", topic, "WRITE"), ("TOPIC", topic, "DESCRIBE_CONFIGS")]
     allow(kafka, topic, [*rights, ("TOPIC", source, "READ"), ("GROUP", "rdq-q", "READ")])
-    for offset, body in enumerate([b"order", None]):
+    for offset, body in enumerate([b"{}", None]):
         kafka.publish(topic, [Message(body, b"key")], partition=0)
         said = {"error": "KeyError", "original_partition": "0", "original_offset": str(offset)}
         kafka.publish(source, [Message(body, b"key", [*said.items()])])
@@ -262,7 +262,9 @@ def test_an_intake_that_may_not_read_the_origin_sends_all_but_tombstones(
         letters.wait_for_dead(2)
         letters.send_back()
         assert "allow_tombstones" in letters.wait_for_dead(1)[0].message
-        assert kafka.wait_for_records(topic, 3, "watcher")[-1].value() == b"order"
+        assert kafka.wait_for_records(topic, 3, "watcher")[-1].value() == b"{}"
+    findings = [finding for (finding,) in letters.db.execute("select finding from rdq.doctor()")]
+    assert any("cannot read their records in barred" in finding for finding in findings)
 
 
 def test_kafka_with_tls_and_scram_beside_a_group_that_the_user_may_only_list(kafka, round_trip):

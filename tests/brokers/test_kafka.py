@@ -12,8 +12,8 @@ from confluent_kafka import Consumer, KafkaException, Producer
 
 from rdq_brokers import parcels
 from rdq_brokers.adapter import BATCH_LETTERS, Source, Unread, Unroutable
-from rdq_brokers.adapters.kafka import Broker
-from rdq_brokers.letters import MARKER, Message, Outgoing
+from rdq_brokers.adapters.kafka import Broker, reader
+from rdq_brokers.letters import MARKER, Absent, Message, Outgoing, Place
 from rdq_brokers.store import UNREAD_TASKS
 from tests.brokers.contract import Contract, HandWritten, numbered
 from tests.brokers.intakes import PATIENCE
@@ -103,7 +103,7 @@ def outgoing(topic, body=b"body", key=b"key"):
 
 
 class TestContract(Contract, HandWritten):
-    pass
+    OUTAGE = 500
 
 
 class TestReading:
@@ -377,21 +377,26 @@ def test_a_letter_of_spring_kafka_comes_back_through_it_and_succeeds_after_the_f
     assert {r.partition() for r in driver.wait_for_records(driver.destination, 3, "audit")} == {2}
 
 
-def test_a_letter_of_spring_kafka_that_is_edited_and_serialized_again_is_the_same_task(
+def test_a_record_keeps_the_fields_that_its_consumer_in_spring_kafka_does_not_know(
     driver, intake, letters, tmp_path
 ):
     told = {"brokers": driver.kafka.address, "topic": driver.destination, "group": driver.group}
     options = [f"-D{name}={value}" for name, value in told.items()]
-    driver.publish(driver.destination, [Message(b'{"id": 7, "currency": "NOK"}', b"key")])
+    body = b'{"id": 7, "currency": "NOK", "address": {"zip":"0150"}, "total": 1.10}'
+    own = [("__TypeId__", b"shop.Order"), ("trace", b"abc")]
+    driver.publish(driver.destination, [Message(body, b"key", own)])
     letters.alter(max_attempts=1)
     with running([*java("frameworks"), *LOGGING, *options, "SpringJsonConsumer"], tmp_path / "log"):
         intake()
         [letter] = letters.wait_for_dead(1)
-        edit = '{ "currency": "SEK", "id": 7, "remark": "the class has no such field" }'
-        letters.db.execute("select rdq.redrive(%s, %s::text)", [letter.task_id, edit])
-        [again] = letters.wait_for_dead(1)
+        for patch in (None, '{"currency": "SEK"}'):
+            letters.db.execute("select rdq.redrive(%s, patch => %s)", [letter.task_id, patch])
+            [again] = letters.wait_for_dead(1)
     assert (again.task_id, letters.count()) == (letter.task_id, 1)
-    assert "no rate for SEK" in letters.history(letter.task_id)[1].stack
+    assert "no rate for SEK" in letters.history(letter.task_id)[2].stack
+    _, *returned = driver.wait_for_records(driver.destination, 3, "audit")
+    assert [record.value() for record in returned] == [body, body.replace(b"NOK", b"SEK")]
+    assert [record.headers()[:-1] for record in returned] == [own, own]
 
 
 def test_a_record_is_read_when_the_group_that_failed_has_committed_past_it(driver, adapter):
@@ -508,28 +513,62 @@ def test_a_start_skips_no_letter_that_has_the_time_of_its_record(driver, adapter
     assert "start_at does not skip" in broker.check()[0].text
 
 
-def test_each_letter_is_compared_with_the_record_at_its_offset(driver, adapter):
-    topic, broker = driver.destination, adapter()
-    driver.publish(topic, [Message(b"deleted", b"k")], partition=1)
+def test_records_are_read_at_their_places_or_said_to_be_absent(driver, adapter, monkeypatch):
+    topic, broker, gone = driver.destination, adapter(), Absent.GONE
+    driver.publish(topic, [Message(b"deleted")], partition=1)
     driver.drop()
-    driver.publish(topic, [Message(b"\xff%d" % n, b"k") for n in range(3000)], partition=0)
-    driver.publish(topic, [Message(None, b"k")], partition=1)
+    driver.publish(topic, [Message(b"%d" % n) for n in range(9000)], partition=0)
+    driver.publish(topic, [Message(None)], partition=1)
 
-    def refusals(*letters):
-        trips = [
-            Outgoing(Message(body, b"k"), topic, "task/2", 2, summary=place, origin=topic)
-            for body, *at in letters
-            for place in [dict(zip(("partition", "offset"), map(str, at), strict=True))]
-        ]
-        return [error and str(error)[:25] for error in broker.send(trips)]
+    def values(*pairs, of=topic):
+        found = broker.records_at(places := [Place(of, *pair) for pair in pairs])
+        return [r if isinstance(r, Absent) else r.message.body for r in map(found.get, places)]
 
-    lost, changed = "the letter has lost the v", "the letter has another ke"
-    assert refusals(
-        (b"\xff2999", 0, 2999), (b"\xff1", 0, 1), (b"?1500", 0, 1500), (None, 0, 1), (None, 1, 1)
-    ) == [None, None, changed, lost, None]
-    assert refusals(
-        (b"?0", 0, 0), (b"gone", 1, 0), (None, 1, 0), (b"x", 0, 9999), (b"x", 7, 0)
-    ) == [*(changed, None, "the letter has no value, ", None, None)]
+    assert values((0, 8999), (0, 1), (0, 150), (0, 1), (1, 1)) == [
+        b"8999",
+        b"1",
+        b"150",
+        b"1",
+        None,
+    ]
+    assert values((0, 0), (1, 0), (0, 9000), (7, 0), (2**40, 2**63)) == [b"0", *[gone] * 4]
+    assert values((0, 0), of="no-such-topic") == [Absent.FORBIDDEN]
+
+    producer = Producer(driver.client | {"transactional.id": driver.source})
+    producer.init_transactions(PATIENCE)
+    for body in (b"first", b"second"):
+        producer.begin_transaction()
+        driver.publish(topic, [Message(body)], producer, partition=2)
+        producer.commit_transaction(PATIENCE)
+    assert values((2, 0), (2, 1), (2, 2), (2, 3)) == [b"first", gone, b"second", gone]
+
+    monkeypatch.setattr(reader, "MOST_BYTES", 3)
+    assert values((0, 1000), (0, 1001)) == [b"1000", Absent.UNAVAILABLE]
+
+    monkeypatch.setattr(reader, "OFFSETS_SECONDS", 0)
+    driver.admin.delete_topics([topic])[topic].result()
+    wait_until(lambda: topic not in driver.topics())
+    driver.publish(driver.create(topic), [Message(b"new")], Producer(driver.client), partition=0)
+    assert values((0, 0), (0, 1)) == [b"new", gone]
+
+
+def test_a_stored_copy_returns_as_its_record_and_takes_no_patch(driver, intake, letters):
+    whole, part = b'{"id": 7, "zip": 1}', b'{"id":7}'
+    driver.publish(driver.destination, [Message(whole)])
+    driver.dead_letter_of(*driver.wait_for_records(driver.destination, 1), part)
+    letters.alter(max_attempts=1)
+    collector = intake(return_to=None)
+    [letter] = letters.wait_for_dead(1)
+    assert (collector.stop(), letters.payloads()) == (0, [part])
+    intake()
+    letters.db.execute("""select rdq.redrive(%s, patch => '{"id": 8}')""", [letter.task_id])
+    assert "the edit is of the consumer's copy" in letters.wait_for_dead(1)[0].message
+
+    letters.db.execute("select rdq.redrive(%s, %s::bytea)", [letter.task_id, part])
+    [record] = driver.wait_for_records(driver.destination, 1)
+    driver.dead_letter_of(record, part)
+    letters.wait_for("DEAD", letter.task_id, seconds=PATIENCE)
+    assert (record.value(), letters.count()) == (whole, 1)
 
 
 def test_a_letter_fans_out_if_a_group_beside_its_own_reads_the_topic(driver, adapter):
@@ -550,6 +589,66 @@ def test_a_letter_fans_out_if_a_group_beside_its_own_reads_the_topic(driver, ada
     driver.commit(f"ledger-of-{topic}", {0: 0})
     assert len(fan_out()) == len(fan_out(consumer_groups=[driver.group])) == 3
     assert fan_out(allow_fan_out=True) == set()
+
+
+def test_recovery_repeats_nothing_for_a_group_that_joins_in_the_outage(driver, intake, letters):
+    topic, ledger = driver.destination, f"ledger-of-{driver.destination}"
+    letters.alter(recover={"every": "1 second"})
+    letters.db.execute("select rdq.pause_queue('q')")
+    driver.dead_letter(numbered(driver, range(5)))
+    process = intake()
+    letters.wait_for_dead(5)
+    driver.join(topic, ledger)  # it has a member, and no offset yet
+    letters.db.execute("select rdq.resume_queue('q')")
+    said = "select from rdq.recoveries() where summary ~ 'not sent: other consumer groups'"
+    wait_until(lambda: letters.db.execute(said).rowcount)
+    assert process.stop() == 0
+    assert driver.records(topic, ledger) == []
+
+    intake(window="300ms", allow_fan_out=True)
+    wait_until(lambda: not driver.consume(fails=False) and not letters.dead())
+    assert len(driver.wait_for_records(topic, 5, ledger)) == 5
+
+
+def test_a_hand_written_letter_recovers_through_a_retry_topic(driver, intake, letters):
+    topic, retry = driver.destination, driver.create(f"{driver.destination}-retry")
+    whole = b'{"id": 7, "zip": 1}'
+
+    def give_up(of):
+        [record] = driver.wait_for_records(of, 1, f"of-{of}")
+        assert record.value() == whole
+        place = {"topic": of, "partition": record.partition(), "offset": record.offset()}
+        said = [("error", "down"), *((f"original_{n}", str(v)) for n, v in place.items())]
+        driver.publish(driver.source, [Message(b'{"id":7}', b"key", said)])
+
+    letters.alter(recover={"every": "1 second"})
+    driver.join(retry, f"of-{retry}")
+    driver.publish(topic, [Message(whole, b"key")])
+    give_up(topic)
+    intake(return_to={topic: retry})
+    wait_until(letters.count)
+    noted = letters.db.execute("select headers ->> 'rdq_recovery' from rdq.task")
+    assert noted.fetchall() == [("allowed",)]
+    give_up(retry)
+    give_up(retry)
+    assert letters.count() == 1
+
+
+def test_a_refused_letter_keeps_its_lease_during_a_slow_search_for_groups(
+    driver, intake, letters, tmp_path
+):
+    (tmp_path / "sitecustomize.py").write_text(
+        "import time, rdq_brokers.adapters.kafka as k\n"
+        "k.Broker.fans_out = lambda *_: time.sleep(900)"
+    )
+    letters.alter(lease="1 hour")
+    driver.dead_letter([Message(None, b"refused"), Message(b"sent")])
+    environment = driver.settings["environment"] | {"PYTHONPATH": str(tmp_path)}
+    intake(environment=environment, allow_tombstones=False)
+    letters.wait_for_dead(2)
+    letters.db.execute("select rdq.redrive(id) from rdq.task")
+    renewed = "select from rdq.lease where expires_at > claimed_at + interval '1 hour 0.5 seconds'"
+    wait_until(lambda: letters.db.execute(renewed).rowcount == 2)
 
 
 def test_no_group_speaks_for_kafka_streams_until_it_is_named(driver, adapter):

@@ -80,6 +80,7 @@ class Driver:
             "environment": {"NATS_URL": server.url},
         }
         self.arrived = []
+        self.served = None
         self.create_destination()
         self.add_consumer(CONSUMER, max_deliver=1)
         subjects = [f"{prefix}.{self.destination}.*" for prefix in ADVISORIES.values()]
@@ -171,6 +172,18 @@ class Driver:
             for message, _ in found
         ]
 
+    def serve(self, fails):
+        # The server gives up on a message only while a request for more stands.
+        names = f"{self.destination}.{CONSUMER}"
+        delivered = self.wire.api(f"CONSUMER.INFO.{names}")["delivered"]["stream_seq"]
+        if self.served is None:
+            self.asking, self.served = Wire(self.server), delivered
+            self.asking.publish(f"$JS.API.CONSUMER.MSG.NEXT.{names}", b"10000")
+        for _ in range(self.served, delivered):
+            message, reply = self.asking.read()
+            self.wire.request(reply, b"-NAK" if fails(message.body) else b"+ACK")
+        self.served = delivered
+
     def advisories(self):
         return self.wire.api(f"STREAM.INFO.{self.source}")["state"]["messages"]
 
@@ -248,7 +261,7 @@ def has_passed(progress):
 
 
 class TestContract(Contract):
-    pass
+    RUNS_OUT = (b"-NAK",)
 
 
 def test_both_advisories_become_letters_with_the_message_at_their_sequence(driver, adapter):

@@ -27,7 +27,7 @@ QUORUM = {"x-queue-type": "quorum"}
 
 
 class TestContract(Contract, HandWritten):
-    pass
+    OUTAGE = 500
 
 
 @pytest.fixture

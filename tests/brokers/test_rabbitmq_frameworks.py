@@ -228,6 +228,60 @@ def test_a_time_limit_under_gevent_is_kept_and_a_redrive_repeats_no_error_callba
         assert (sorted(dead), shop.journal) == (["shop.flaky", "shop.hang"], ["refund"])
 
 
+def test_what_celery_gave_up_in_an_outage_is_delivered_with_its_workers_setup(
+    letters, db, database, tmp_path
+):
+    letters.alter(recover={"every": "1 second"})
+    with (
+        Redis() as redis,
+        closing(Shop(tmp_path, database, redis.url, "orders", BASE=BASE)) as shop,
+    ):
+        for order in range(3):
+            shop.app.send_task("shop.ship", [order], expires=3600)
+        shop.app.send_task("shop.Charge", [1001, "NOK"])
+        shop.app.send_task("shop.flaky")
+        for name in ("shop.crash", "shop.hang"):
+            shop.app.send_task(name, retries=1)
+        letters.wait_for_dead(7)
+        permanent = db.execute("select handler from rdq.dead where reason = 'PERMANENT'")
+        left = {name for (name,) in permanent}
+        assert left == {"shop.flaky", "shop.crash", "shop.hang"}
+        assert db.execute("select count(life_deadline) from rdq.attempt").fetchone() == (3,)
+        [warning] = [line for line in shop.log.splitlines() if "will not keep" in line]
+        assert "shop.other" in warning
+
+        shop.start("rdq_runner", "run", "--queue=q", f"--handlers={SHOP}:handlers")
+        probed = "select count(distinct error_type) = 2 from rdq.attempt where extra is not null"
+        wait_until(lambda: db.execute(probed).fetchone()[0], PATIENCE)
+        (tmp_path / "fixed").touch()
+        undone = "select handler from rdq.tasks where status <> 'SUCCEEDED'"
+        wait_until(lambda: {name for (name,) in db.execute(undone)} == left, PATIENCE)
+        shipped = [f"shipped {order}" for order in range(3)]
+        wait_until(lambda: sorted(x for x in shop.journal if "shipped" in x) == shipped, PATIENCE)
+
+
+def test_a_redriven_task_has_its_request_and_no_old_connection_of_django(tmp_path):
+    database = {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}
+    (tmp_path / "settings.py").write_text(f"DATABASES = dict(default={database})")
+    program = """
+import types, celery, django.db, rdq_brokers.celery
+class Own(rdq_brokers.celery.Task):
+    def __call__(self): return super().__call__()
+app = celery.Celery(broker="memory://")
+@app.task(name="use", base=Own, bind=True)
+def use(task):
+    print(task.request.id, task.request.called_directly, django.db.connection.connection)
+    django.db.connection.cursor()
+run = rdq_brokers.celery.handlers(app)["use"]
+call = b'{"task": "use", "id": "7", "args": [], "kwargs": {}}'
+for _ in range(2):
+    run(types.SimpleNamespace(payload=call, content_type="application/json"))
+"""
+    variables = os.environ | {"DJANGO_SETTINGS_MODULE": "settings"}
+    said = subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path, env=variables)
+    assert said == b"7 False None\n" * 2
+
+
 def test_a_task_can_wait_for_the_commit_of_django():
     program = f"""
 import celery, django.conf, django.db.transaction

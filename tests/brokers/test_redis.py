@@ -1,5 +1,9 @@
 """Redis Streams: the contract, and the traps of its pending entries."""
 
+import json
+import shlex
+import subprocess
+import sys
 import tomllib
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
@@ -103,6 +107,14 @@ class Driver:
             Message(None, headers=[(n.decode(errors="surrogateescape"), v) for n, v in pairs])
             for pairs in (zip(fields[::2], fields[1::2], strict=True) for _, fields in entries)
         ]
+
+    def serve(self, fails):
+        entries, self.waiting = self.waiting + self.read(), []
+        for entry_id, fields in entries:
+            if fails(next(value for value in fields if value.startswith(b"{"))):
+                self.give_up([entry_id])
+            else:
+                self.call("XACK", self.stream, "billing", entry_id)
 
     def drop(self):
         self.call("XTRIM", self.stream, "MAXLEN", 0)
@@ -329,6 +341,21 @@ def test_a_check_takes_no_letter_and_changes_nothing(driver, database, db, tmp_p
         assert (process.ended(PATIENCE), process.output.splitlines()[-1]) == (0, "q: ok")
     assert len(driver.pending()) == 1
     assert db.execute("select queue from rdq.queues").fetchall() == []
+
+
+def test_a_check_says_that_recover_is_only_in_the_file(driver, database, tmp_path, monkeypatch):
+    settings = {**driver.settings}
+    monkeypatch.setenv("ORDERS_REDIS", settings.pop("environment")["ORDERS_REDIS"])
+    table = "".join(f"{name} = {json.dumps(value)}\n" for name, value in settings.items())
+    (file := tmp_path / "rdq.toml").write_text(f"[sources.q]\n{table}[queues.q]\nrecover = true\n")
+
+    def rdq(*words):
+        command = [sys.executable, "-m", "rdq_runner", *words, "--config", file, "--dsn", database]
+        return subprocess.getoutput(shlex.join(map(str, command)))
+
+    assert "recover is off until you run 'rdq-runner apply'" in rdq("intake", "--check")
+    rdq("apply")
+    assert rdq("intake", "--check") == "q: ok"
 
 
 def test_tasks_that_were_claimed_as_the_broker_went_down_are_handed_back(

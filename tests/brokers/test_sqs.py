@@ -160,6 +160,12 @@ class Driver:
             self.fail(set())
         return [message_of(received) for received in found]
 
+    def serve(self, fails):
+        found, self.arrived = self.arrived or self.pull(), []
+        for received in found:
+            self.finish([received], fails=fails(message_of(received).body))
+        self.fail(set())
+
     def requests(self, action):
         return [body for name, body in self.server.requests if name == action]
 

@@ -25,12 +25,16 @@ class Registry:
     :ivar fault: an HTTP status for every request, or "hang", or "drop".
     :ivar refuses_format: it answers 400 to a format, as Apicurio does for Avro.
     :ivar forbids_unknown: it answers 403 for an unknown id, as Redpanda does with ACLs.
+    :ivar forbidden: the paths for which it answers 403.
+    :ivar contexts: other registries, which it serves as the contexts of these names.
     """
 
     def __init__(self, tls: SSLContext | None = None) -> None:
         self.asked: list[str] = []
         self.fault: int | str | None = None
         self.refuses_format = self.forbids_unknown = False
+        self.forbidden: set[str] = set()
+        self.contexts: dict[str, Registry] = {}
         self._schemas: list[Json] = []
         self._subjects: dict[str, list[int]] = {}
         self._ended = threading.Event()
@@ -64,8 +68,15 @@ class Registry:
         names = {"subject": subject, "version": version, "id": number}
         return {**self._schemas[number - 1], **names, "guid": str(UUID(int=number))}
 
-    def _get(self, path: str) -> tuple[int, Json]:
+    def _get(self, path: str, subject: str = "") -> tuple[int, Json]:
         self.asked.append(path)
+        if path in self.forbidden:
+            return 403, {"error_code": 40301, "message": "User is denied operation"}
+        for name, context in self.contexts.items():
+            prefix = f":.{name}:"
+            if subject in context._subjects or prefix in unquote(path):
+                status, answer = context._get(unquote(path).replace(prefix, ""))
+                return status, answer | {"subject": prefix + answer.get("subject", subject)}
         if found := re.fullmatch(r"/schemas/(ids|guids)/([-\w]+)", path):
             number = int(found[2]) if found[1] == "ids" else UUID(found[2]).int
             if 0 < number <= len(self._schemas):
@@ -73,9 +84,10 @@ class Registry:
             if self.forbids_unknown:
                 return 403, {"error_code": 403, "message": "Forbidden"}
             return 404, {"error_code": 40403, "message": "Schema not found"}
-        if found := re.fullmatch(r"/subjects/([^/]+)/versions/(\d+)", path):
-            subject, version = unquote(found[1]), int(found[2])
-            if version <= len(versions := self._subjects.get(subject, [])):
+        if found := re.fullmatch(r"/subjects/([^/]+)/versions/(\d+|latest)", path):
+            versions = self._subjects.get(subject := unquote(found[1]), [])
+            version = len(versions) if found[2] == "latest" else int(found[2])
+            if 0 < version <= len(versions):
                 return 200, self._version(subject, versions[version - 1])
             return 404, {"error_code": 40402 if versions else 40401, "message": "Not found"}
         if path == "/subjects":
@@ -101,7 +113,7 @@ class Registry:
             return status, {"error_code": status, "message": "Refused"}
         if request.command == "POST":
             return self._post(address.path, json.loads(body))
-        status, answer = self._get(address.path)
+        status, answer = self._get(address.path, *parse_qs(address.query).get("subject", []))
         is_serialized = parse_qs(address.query).get("format") == ["serialized"]
         if is_serialized and self.refuses_format:
             return 400, {"error_code": 400, "message": "Invalid format"}

@@ -1,4 +1,4 @@
-"""A consumer of RabbitMQ with a bug, its 500 dead letters, and their way back."""
+"""A consumer of RabbitMQ with a bug, its 500 dead letters, their way back, and an outage."""
 
 from typing import Final
 
@@ -11,6 +11,7 @@ from tools.demo.stage import Stage, check
 
 PAID, REFUNDED, CANCELLED = 1500, 380, 120
 DEAD: Final = REFUNDED + CANCELLED
+OUTAGE: Final = 100
 FIRST: Final = 10
 """How many tasks a slow start sends first."""
 CONFIGURATION: Final = """\
@@ -38,6 +39,7 @@ def play(stage: Stage) -> None:
         redrive = _halt(stage, shop)
         _repair(stage, shop, redrive)
         _look_back(stage, shop)
+        _heal(stage, shop)
 
 
 def _fail(stage: Stage, shop: Shop) -> None:
@@ -106,7 +108,7 @@ def _repair(stage: Stage, shop: Shop, redrive: str) -> None:
     in_flight = "select count(*) from rdq.tasks where status = 'IN_FLIGHT'"
     shop.is_fixed = True
     stage.wait_until("none of the ten is out", lambda: not stage.ask(in_flight))
-    stage.command(f"redrive resume {redrive} --yes")
+    stage.command(f"runs resume {redrive} --yes")
     left = "select count(*) from rdq.tasks where status <> 'SUCCEEDED'"
     stage.wait_until(f"all {DEAD} have succeeded", lambda: not stage.ask(left))
     stage.run("select state, done, succeeded, died from rdq.runs")
@@ -133,10 +135,33 @@ from rdq.history('{task_id}')"""
     check("its success is presumed", attempts[-1][4], True)
 
 
-def _tally(shop: Shop, billed: int) -> None:
+def _heal(stage: Stage, shop: Shop) -> None:
+    screen.heading("6. An outage heals by itself")
+    screen.say("One setting lets rdq probe, by default every five minutes:")
+    stage.run("""select rdq.alter_queue('billing', '{"recover": {"every": "2 seconds"}}')""")
+    # RabbitMQ dates a letter in whole seconds, and recovery takes none from before its start.
+    is_on = "select since < date_trunc('second', clock_timestamp()) from rdq.recovery_queue"
+    stage.wait_until("it is on", lambda: stage.ask(is_on))
+    screen.say(f"The database of `billing` goes down, and {OUTAGE} good events are rejected.")
+    shop.is_down, shop.rejected = True, 0
+    shop.publish("order.paid", OUTAGE, amount=12)
+    stage.wait_until("three probes have failed", lambda: shop.rejected >= OUTAGE + 3)
+    stage.run("select handler, state, tasks, probes from rdq.recoveries()")
+    screen.say("The database is back. The next probe does not return, and the others follow.")
+    shop.is_down = False
+    left = "select count(*) from rdq.tasks where status <> 'SUCCEEDED'"
+    stage.wait_until("no letter is left", lambda: not stage.ask(left))
+    _tally(shop, billed=PAID + DEAD + OUTAGE, counted=PAID + DEAD + OUTAGE)
+    screen.say(
+        f"All {OUTAGE} were sent back, and none returned. It took {shop.rejected - OUTAGE} probes"
+        " that failed, and no person."
+    )
+
+
+def _tally(shop: Shop, billed: int, counted: int = PAID + DEAD) -> None:
     rows = [
         (name, len(seen), seen.total() - len(seen))
         for name, seen in (("billing", shop.billed), ("analytics", shop.counted))
     ]
     screen.show(screen.table(("consumer", "processed", "twice"), rows))
-    check("the consumers", rows, [("billing", billed, 0), ("analytics", PAID + DEAD, 0)])
+    check("the consumers", rows, [("billing", billed, 0), ("analytics", counted, 0)])

@@ -14,6 +14,8 @@ class Shop:
 
     def __init__(self, connection: pika.Connection) -> None:
         self.is_fixed = False
+        self.is_down = False
+        self.rejected = 0
         self.billed: Counter[int] = Counter()
         self.counted: Counter[int] = Counter()
         self._published = 0
@@ -42,10 +44,11 @@ class Shop:
 
     def _bill(self, channel: Any, method: Any, _: object, body: bytes) -> None:
         event = json.loads(body)
-        if "amount" in event or self.is_fixed:
+        if ("amount" in event or self.is_fixed) and not self.is_down:
             self.billed[event["event"]] += 1
             channel.basic_ack(method.delivery_tag)
         else:
+            self.rejected += 1
             channel.basic_reject(method.delivery_tag, requeue=False)
 
     def _count(self, channel: Any, method: Any, _: object, body: bytes) -> None:

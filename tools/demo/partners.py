@@ -148,7 +148,7 @@ def _repair(stage: Stage, causes: dict[str, str], redrive: str, umbrella: Receiv
     # A slow machine may have reached the end of their first backoff by now.
     if stage.ask("""select count(*) from rdq.retry_groups('{"lane": "umbrella"}')"""):
         stage.command(f"retry-now --fingerprint {causes['umbrella']} --slow-start --yes")
-    stage.command(f"redrive resume {redrive} --yes")
+    stage.command(f"runs resume {redrive} --yes")
     stage.command(f"dlq redrive --fingerprint {causes['initech']} --slow-start --watch --yes")
     left = "select array_agg(distinct lane) from rdq.tasks where status <> 'SUCCEEDED'"
     stage.wait_until("only the orders of globex are left", lambda: stage.ask(left) == ["globex"])

@@ -42,8 +42,8 @@ from rdq_brokers.adapters.kafka.cluster import (
     Partition,
 )
 from rdq_brokers.adapters.kafka.groups import Failed, Groups, summary_of
-from rdq_brokers.adapters.kafka.originals import READER, Originals, checked
-from rdq_brokers.letters import MARKER, Failure, Letter, Message, Outgoing
+from rdq_brokers.adapters.kafka.reader import READER, Reader
+from rdq_brokers.letters import MARKER, Absent, Failure, Letter, Message, Outgoing, Place
 
 # What keeps letters from being lost or made up. `client` cannot change it.
 FIXED = {
@@ -114,7 +114,7 @@ class Broker:
         self._consumer = kafka.Consumer(self._settings(own))
         self._groups = Groups(source, self._cluster)
         reader = self._settings({"group.id": self._group}) | READER
-        self._originals = Originals(self._cluster, partial(kafka.Consumer, reader))
+        self._reader = Reader(self._cluster, partial(kafka.Consumer, reader))
         self._subscribed: list[str] = []
         self._paused: set[TopicPartition] = set()
         self._early: deque[Letter] = deque()
@@ -189,6 +189,10 @@ class Broker:
             size += _size(letter.message)
         return letters
 
+    def records_at(self, places: Sequence[Place]) -> dict[Place, Letter | Absent]:
+        found = self._reader.read(places)
+        return {at: r if isinstance(r, Absent) else _letter(r, None) for at, r in found.items()}
+
     def acknowledge(self, letters: Sequence[Letter]) -> None:
         offsets = {}
         for letter in letters:
@@ -223,7 +227,6 @@ class Broker:
                 partitions[topic] = refusal
             except (KafkaException, OSError) as error:
                 partitions[topic] = Rejected(str(error))
-        originals = self._originals.fetch(messages)
         results: list[NotSent | None] = [Unconfirmed("Kafka has not answered")] * len(messages)
 
         def report(index: int, error: KafkaError | None, record: Any = None) -> None:
@@ -231,18 +234,16 @@ class Broker:
             if error is None:
                 messages[index].locator = locators[record.topic(), failed[index]](record)
 
-        for index, (outgoing, original) in enumerate(zip(messages, originals, strict=True)):
+        for index, outgoing in enumerate(messages):
             count = partitions[outgoing.destination]
             if isinstance(count, NotSent):
                 results[index] = count
-            elif isinstance(original, NotSent):
-                results[index] = original
             elif outgoing.message.properties == HEADERS_LOST:
                 results[index] = Unroutable("the record's headers could not be read")
             else:
                 # Without a timestamp it gets the present. Its old one could be past the retention.
                 try:
-                    message = checked(outgoing, original, self._source.options)
+                    message = outgoing.message
                     self._producer.produce(
                         outgoing.destination,
                         message.body,
@@ -251,8 +252,6 @@ class Broker:
                         headers=[*message.headers, (MARKER, outgoing.marker.encode())],
                         on_delivery=partial(report, index),
                     )
-                except Unroutable as refusal:
-                    results[index] = refusal
                 except BufferError as error:
                     results[index] = Rejected(str(error))
                 except KafkaException as error:
@@ -262,6 +261,9 @@ class Broker:
         if self._producer.flush(TIMEOUT + 2):
             raise TimeoutError("Kafka has not confirmed the records")
         return results
+
+    def fans_out(self, messages: Sequence[Outgoing]) -> list[bool]:
+        return self._groups.fan_out_now(messages)
 
     def backlog(self) -> Progress:
         asked_at = time.time()
@@ -312,7 +314,7 @@ class Broker:
 
     def close(self) -> None:
         self._producer.purge()
-        self._originals.close()
+        self._reader.close()
         self._consumer.close()
 
     def _settings(self, defaults: Mapping[str, Any]) -> dict[str, Any]:
@@ -443,7 +445,7 @@ def _keeps_the_time(record: Any) -> bool:
     return False
 
 
-def _letter(record: Any, receipt: Receipt) -> Letter:
+def _letter(record: Any, receipt: Receipt | None) -> Letter:
     kind, milliseconds = record.timestamp()
     letter = Letter(
         Message(record.value(), record.key()),

@@ -2,13 +2,14 @@
 
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Self
 
 from rdq_brokers import formats
-from rdq_brokers.adapter import Finding, Source
+from rdq_brokers.adapter import Finding, Source, Unroutable
 from rdq_brokers.adapters.kafka.cluster import Cluster, Partition, readers
-from rdq_brokers.letters import Message
+from rdq_brokers.letters import Message, Outgoing
 
 # How long the groups of a destination are remembered, and how fast they are searched at most.
 GROUPS_SECONDS = 60.0
@@ -44,6 +45,8 @@ class Groups:
         self._found: dict[str, tuple[float, list[str]]] = {}
         # As of the last check: all groups with offsets in each destination.
         self._readers: dict[str, list[str]] = {}
+        # As of the last send, with those that have only members; and until when that is good.
+        self._present: dict[str, tuple[float, list[str]]] = {}
         self._shows_all = True
         self._unlisted: set[str] = set()
 
@@ -76,7 +79,31 @@ class Groups:
         if self._source.options["allow_fan_out"]:
             return False
         failed = Failed.of(message, group, summary_of(message))
-        seen = self._readers.get(destination, [])
+        return self._has_others(destination, failed, self._readers.get(destination, []))
+
+    def fan_out_now(self, messages: Sequence[Outgoing]) -> list[bool]:
+        """Say the same of records that are about to be sent. A group may have joined just now."""
+        if self._source.options["allow_fan_out"]:
+            return [False] * len(messages)
+        seen = {topic: self._present_in(topic) for topic in {m.destination for m in messages}}
+        return [
+            self._has_others(
+                m.destination, Failed.of(m.message, m.group, m.summary), seen[m.destination]
+            )
+            for m in messages
+        ]
+
+    def _present_in(self, topic: str) -> list[str]:
+        """Name the groups with an offset or a member. Searches take half the time at most."""
+        until, groups = self._present.get(topic, (0.0, []))
+        if until <= (began := time.monotonic()):
+            with suppress(Unroutable):  # the send refuses a missing topic
+                begun = self._cluster.begun(topic, self._cluster.groups())
+                groups = [g for g, places in begun.items() if any(t == topic for t, _ in places)]
+            self._present[topic] = (2 * time.monotonic() - began, groups)
+        return sorted({*groups, *self._readers.get(topic, [])})
+
+    def _has_others(self, destination: str, failed: Failed, seen: Sequence[str]) -> bool:
         is_retry_topic = self._source.return_to.get(destination) != destination
         if not (self._shows_all or is_retry_topic) or (seen and self._lacks_name(failed)):
             return True

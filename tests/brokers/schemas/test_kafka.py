@@ -126,6 +126,7 @@ def test_a_misfit_is_not_sent_and_an_edit_that_fails_again_is_the_same_task(
     [letter] = letters.wait_for_dead(1)
     assert letter.error_type == "DoesNotFit"
     assert "$.amount must be a number" in letter.message
+    assert b"free" not in letters.payloads()[0]
 
     # It comes back as 5.00, and without its marker.
     db.execute("""select rdq.redrive(%s, patch => '{"amount": 5}')""", [letter.task_id])
@@ -153,8 +154,41 @@ def test_while_the_registry_refuses_the_intake_waits_and_says_why(
 
     registry.fault = None
     letters.wait_for_dead(22)
-    wait_until(lambda: not db.execute(findings).fetchall(), PATIENCE)
+    wait_until(lambda: len(db.execute(findings).fetchall()) == 1, PATIENCE)
+    assert "stored as bytes: the registry has no schema 256" in db.execute(findings).fetchone()[0]
     letters.send_back()
     returned = driver.wait_for_records(driver.destination, 22)
     assert sorted(record.value() for record in returned) == sorted(bodies)
     assert "s3cret" not in process.output + check.output + letters.everything()
+
+
+def test_a_letter_with_an_older_schema_returns_as_its_record(registry, driver, intake, letters, db):
+    def avro(**texts):
+        fields = [{"name": name, "type": "string"} for name in texts]
+        schema = json.dumps({"type": "record", "name": "Order", "fields": fields})
+        frame = b"\0" + registry.register("orders-value", schema).to_bytes(4)
+        return frame + b"".join(bytes([2 * len(text)]) + text for text in texts.values())
+
+    record = avro(currency=b"EURO", voucher=b"SPRING")
+    driver.publish(driver.destination, [Message(record)], partition=0)
+    letters.alter(max_attempts=1)
+    intake()
+    for patch in (None, '{"currency": "EUR"}'):
+        [got] = driver.wait_for_records(driver.destination, 1)
+        assert got.value() == record
+        driver.dead_letter_of(got, avro(currency=b"EURO"))
+        [letter] = letters.wait_for_dead(1)
+        db.execute("select rdq.redrive(%s, patch => %s)", [letter.task_id, patch])
+    [got] = driver.wait_for_records(driver.destination, 1)
+    assert (got.value(), letters.count()) == (avro(currency=b"EUR", voucher=b"SPRING"), 1)
+
+
+@pytest.mark.parametrize("has_letter", [False, True])
+def test_the_check_finds_protobuf_that_would_stay_raw(has_letter, registry, driver, intake):
+    registry.refuses_format = True
+    subject = "shop.Order" if has_letter else f"{driver.destination}-value"
+    frame = b"\0" + registry.register(subject, "AA==", "PROTOBUF").to_bytes(4)
+    bury(driver, [frame + b"\0"] * has_letter)
+    check = intake("--check")
+    assert check.process.wait() == 8
+    assert "would be stored as bytes: the registry does not give" in check.output

@@ -152,3 +152,16 @@ def test_of_any_message_a_patch_changes_only_its_field(schemas):
         assert schemas.patched(body) == body, seed
         patch = {changed.name: schemas.json(wanted).get(changed.name)}
         assert schemas.patched(body, **patch) == wanted, seed
+
+
+def test_a_file_that_only_imports_publicly_stands_for_the_other_which_may_have_variants(schemas):
+    event = FileDescriptorProto(package="shop", dependency=["confluent/type/variant.proto"])
+    event.message_type.add(name="First")
+    fields = event.message_type.add(name="Event").field
+    fields.add(name="data", number=1, type=Field.TYPE_MESSAGE, type_name=".confluent.type.Variant")
+    fields.add(name="n", number=2, type=Field.TYPE_INT32)
+    wrapper = FileDescriptorProto(dependency=["event.proto"], public_dependency=[0])
+    body = schemas.frame(wrapper, "PROTOBUF", **{"event.proto": event}) + SECOND
+    body += b"\x0a\6\x0a\1m\x12\1v"
+    assert schemas.json(body) == {"data": {"metadata": "bQ==", "value": "dg=="}}
+    assert schemas.patched(body, n=1) == body + b"\x10\1"

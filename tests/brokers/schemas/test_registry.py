@@ -17,6 +17,7 @@ from rdq_brokers.schemas import registry as client
 from rdq_brokers.schemas import wire
 from rdq_brokers.schemas.records import Records
 from rdq_runner.operations.wording import origins
+from tests.brokers.schemas.conftest import Schemas
 from tools.brokers.registry import LOGIN, Registry
 
 ORDER = {"type": "record", "name": "Order", "fields": [{"name": "n", "type": "long"}]}
@@ -155,6 +156,30 @@ def test_the_habits_of_other_registries_do_not_stop_a_source(habit):
             known, unknown = (Message(b"\0" + n.to_bytes(4) + b"\2") for n in (number, 99))
             assert records.decode(known).value == b'{"n":1}'
             assert "no schema 99" in records.decode(unknown).summary["undecoded"]
+
+
+@pytest.mark.parametrize("path", ["/schemas/ids/2", "/subjects/Order/versions/1"])
+@pytest.mark.parametrize("also", ["", "/subjects"])
+def test_a_forbidden_schema_leaves_only_its_own_records_raw(path, also):
+    with Registry() as registry, closing((own := Schemas(registry)).records.registry):
+        allowed, forbidden = own.frame(ORDER), own.frame(["Order"], Order=ORDER)
+        registry.forbidden = {path, also}
+        decoded = own.records.decode(Message(forbidden + b"\0\2"), "orders")
+        assert "that this login may read" in decoded.summary["undecoded"]
+        assert own.json(allowed + b"\2") == {"n": 1}
+
+
+def test_an_id_and_its_references_are_those_of_the_context_that_has_the_subject():
+    with Registry() as registry, Registry() as context:
+        registry.contexts["eu"], own = context, Schemas(registry)
+        other = ORDER | {"fields": [{"name": "other", "type": "long"}]}
+        frame = own.frame(["Order"], subject="refunds-value", Order=other)
+        assert Schemas(context).frame(["Order"], Order=ORDER) == frame
+        with closing(own.records.registry):
+            assert own.records.decode(Message(frame + b"\0\2"), "refunds").value == b'{"other":1}'
+            _, payload, origin = taken(own.records, Message(frame + b"\0\2"))
+            assert payload == b'{"n":1}'
+            assert sent(own.records, b'{"n":2}', origin).message.body == frame + b"\0\4"
 
 
 def test_json_schema_follows_its_id_skips_a_pattern_of_java_and_hides_keys(schemas):

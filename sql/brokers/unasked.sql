@@ -1,0 +1,83 @@
+-- Unasked: which of a broker's letters may go back without a person. Recovery then treats them as it does any other.
+--
+-- Some of that shows only when a letter arrives. So in a queue that recovers, take_in() notes it in the task's headers:
+--
+--   rdq_recovery   "allowed", or else a code of _left_out()
+--   rdq_tries      in a letter that came back after its window: how often its message was sent unasked
+--
+-- Who else reads the destination shows only when the letter is sent.
+
+create or replace function rdq._left_out(returns boolean, noted text, letter rdq.dead, failure rdq.attempt) returns text
+language sql immutable
+return case
+  when noted is null then case when returns or letter.reason = 'DEAD_LETTERED' then 'old' end
+  -- A worker has run it, so it is a task like any other.
+  when not returns and letter.reason is distinct from 'DEAD_LETTERED' then null
+  when failure.error_class = 'PERMANENT' and (returns or failure.extra is null) then 'permanent'
+  when failure.error_type in ('expired', 'terminated') and failure.error_class <> 'TRANSIENT' then 'ended'
+  when failure.error_type in ('Unaccounted', 'NotHandled') then 'unaccounted'
+  when not returns then case noted when 'old' then noted end
+  -- Nothing else gives this reason to a message that rdq has sent.
+  when letter.reason = 'DEAD_LETTERED' and failure.attempt_no > 1 and failure.finished_at <= letter.dead_at then 'fans_out'
+  else nullif(noted, 'allowed')
+end;
+
+comment on function rdq._left_out(boolean, text, rdq.dead, rdq.attempt) is
+'Returns why recovery leaves out a broker''s letter, as a code, or null. noted is its header rdq_recovery.';
+
+create or replace function rdq._earlier_tries(headers jsonb) returns integer
+language sql immutable
+return substring(headers ->> 'rdq_tries' collate "C" from '^[0-9]{1,4}$')::integer;
+
+comment on function rdq._earlier_tries(jsonb) is 'Returns how often a message was sent unasked before it came back late, or null.';
+
+create or replace function rdq._sent_before(late rdq._arrival, out is_same boolean, out task rdq.task, out tries integer)
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  select t.* into task from rdq.task t where t.id = late.trip_of;
+  is_same := task.payload = late.payload;
+  select least(task.created_at, min(a.finished_at)), coalesce(rdq._earlier_tries(task.headers), 0) + 1 + count(a.extra)
+  into task.created_at, tries
+  from rdq.attempt a
+  where a.task_id = task.id and a.outcome <> 'RELEASED'
+  having max(a.life) = 0;
+  task := case when found then task end;
+end
+$$;
+
+comment on function rdq._sent_before(rdq._arrival) is
+'Returns what a late letter inherits, so that it cannot go round for ever: the task that was sent, dated at its first failure, and its
+tries. After a person''s redrive it begins anew, and these are null.';
+
+create or replace function rdq._withhold_fan_outs(task_ids uuid[], claim_tokens uuid[], letters jsonb[]) returns void
+language plpgsql
+-- Runs with the settings of origins().
+as $$
+declare
+  leases rdq.lease[];
+begin
+  -- All in the order of their ids, because origins() goes on to lock the others.
+  perform from rdq.lease l where l.task_id = any (task_ids) and l.claim_token = any (claim_tokens) order by l.task_id for update;
+  select rdq._take_leases(array_agg(l.task_id), array_agg(l.claim_token)) into leases
+  from unnest(task_ids, claim_tokens, letters) g (task_id, claim_token, letter)
+  join rdq.lease l on l.task_id = g.task_id and l.claim_token = g.claim_token
+  -- A redrive agrees to one repeat.
+  where rdq._fans_out(g.letter) and (l.life = 0 or rdq._is_extra(l.task_id, l.life) or exists (
+    select from rdq._last_failure(l.task_id, l.life) a join rdq.trip p using (task_id, attempt_no) where p.letter_id is not null
+  ));
+  perform rdq._conclude(
+    array_agg(rdq._end_of(l, 'RELEASED', clock_timestamp())),
+    array['{"message": "other consumer groups may get it again; see allow_fan_out"}'::jsonb], r.reason
+  )
+  from unnest(leases) l, lateral (select case when not rdq._is_extra(l.task_id, l.life) then 'DEAD_LETTERED' end) r (reason)
+  group by r.reason;
+end
+$$;
+
+comment on function rdq._withhold_fan_outs(uuid[], uuid[], jsonb[]) is
+'Releases the claims that nobody has asked for, and that other consumers would get too. An extra attempt is put back, and a retry dies.';
