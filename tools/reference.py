@@ -34,11 +34,21 @@ PATH = Path(__file__).parents[1] / "docs/reference/sql.md"
 HEAD = """\
 # SQL reference
 
-These are all functions and views of rdq. They are in the schema `rdq`, and grouped by the
-capability that a role needs to use them (`rdq.grant_access`). An inspector is also a viewer, an
-operator also an inspector, and an admin everything but a server.
-To act on many tasks, call [`rdq.start_run`](#rdqstart_run), as
-[the story in psql](../operate/psql.md) does.
+Most people need these twelve. In psql, `table rdq.help;` lists all by topic.
+
+| to | use |
+| --- | --- |
+| set up | [`create_queue`](#rdqcreate_queue), [`grant_access`](#rdqgrant_access) |
+| hand over work | [`submit`](#rdqsubmit) |
+| work on it | [`claim`](#rdqclaim), [`complete`](#rdqcomplete), [`fail`](#rdqfail) |
+| see what is wrong | [`causes`](#view-rdqcauses), [`doctor`](#rdqdoctor) |
+| see what has failed | [`failures`](#view-rdqfailures), [`history`](#rdqhistory) |
+| redrive one task | [`redrive`](#rdqredrive) |
+| act on many, [as in this story](../operate/psql.md) | [`start_run`](#rdqstart_run) |
+
+All are in the schema `rdq`. Below, they are grouped by the capability that a role needs to use
+them. An inspector is also a viewer, an operator also an inspector, and an admin everything but a
+server.
 Pass optional parameters by name: `max_tasks => 10`.
 [Errors](errors.md) explains the codes, and [concepts](../concepts.md) says what
 happens to a task.

@@ -45,6 +45,13 @@ select * from rdq.hand_over('payments', 'charge', '{"order": 1}'::bytea,
 select * from rdq.hand_over_many('payments', array['charge'], array['{"order": 1}'::bytea],
   options => array['{"dedupe_key": "order 1"}'::jsonb]);
 
+-- not shown
+create temporary table orders (id bigint, customer text, total numeric);
+
+-- rdq.submit_row
+create trigger charge after insert on orders
+for each row execute function rdq.submit_row('payments', 'charge', 'lane=customer', 'columns=id,total');
+
 -- rdq.max_payload_bytes
 select rdq.max_payload_bytes('payments');
 
@@ -365,6 +372,9 @@ select rdq.tick(queues => '{webhooks}');
 -- rdq.recoveries
 select lane, error_type, state, tasks, delivered from rdq.recoveries('{"queue": "webhooks"}');
 
+-- view rdq.recovering_tasks
+select lane, status, count(*), min(recover_until) > now() + '2 days' as has_days_left from rdq.recovering_tasks group by 1, 2;
+
 -- rdq.stop_recovery
 select rdq.stop_recovery(queue, cause, 'globex has left') from rdq.causes where queue = 'webhooks';
 
@@ -496,6 +506,9 @@ select rdq.grant_access('shop', 'producer', '{payments,mails*}');
 
 -- view rdq.grants
 select * from rdq.grants;
+
+-- view rdq.help
+select name, summary from rdq.help where topic = 'runs' limit 3;
 
 -- rdq.my_access
 select * from rdq.my_access();

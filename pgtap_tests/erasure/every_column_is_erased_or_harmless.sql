@@ -10,24 +10,26 @@ from regexp_split_to_table(
   attempt.error_type attempt.message attempt.stack attempt.detail stack.content dead.error_type dead.message archived.error_type archived.message
   origin.likeness origin.content trip.digest trip.full_digest trip.locator run_edit.edit '
   -- Copies, which are found by the ids and by the terms.
-  'audit.filter audit.before audit.after run.patch redriven.letter redriven.route outbox.event incident_log.text told_cause.message '
+  'audit.filter audit.before audit.after run.patch redriven.letter redriven.route outbox.event incident_log.text incident_record.message '
   -- Masked by the terms.
-  'audit.reason run.filter run.reason run.state_reason queue.pause_reason lane.lane lane.pause_reason gate.lane incident.lane
-  cause_note.note cause_note.ticket_url death_count.error_type told_cause.lane told_cause.error_type event_target.problem
-  recovery.lane recovery.error_type recovery_cause.stop_reason token.note '
+  'audit.reason run.filter run.reason run.state_reason queue.pause_reason lane.lane lane.pause_reason gate.lane
+  cause_note.note cause_note.ticket_url death_count.error_type incident_record.lane incident_record.error_type event_target.problem
+  recovery_cause.stop_reason token.note '
   -- Settings, which an erasure names if they have a term.
   'queue.error_rules endpoint.url endpoint.headers endpoint.response_rules '
   -- Emptied before an erasure.
-  'redrive_run.* purge_run.* selection.* selected.* '
+  'redrive_run.* purge_run.* selection.* selected.* incident.* told_cause.* recovery.* upkeep_fault.message '
   -- Harmless: names of queues, code, workers and operators.
   '*.queue *.queues *.to_queue *.handler *.to_handler *.first_handler *.handler_version *.to_handler_version *.code_version *.runner *.actor
-  audit.login cause_note.noted_by cause_note.resolved_in cause_note.old_versions recovery_cause.stopped_by recovery_queue.versions
+  audit.login cause_note.noted_by cause_note.resolved_in cause_note.old_versions recovery_cause.stopped_by *.versions
+  incident_record.healed_under incident_record.worked_under incident_record.fix_version
   runner.host runner.version runner.role token.role_name trip.destination source.broker source.listening source.findings source.problem '
   -- Harmless: rdq's own words, counts and hashes.
   '*.fingerprint *.state *.kind *.outcome *.error_class *.setting attempt.late_outcome attempt.extra dead.reason archived.reason death_count.reason
-  access.capability audit.action incident_log.action batch.fate batch.waits_for told_cause.cause outbox.key stack.key loose_stack.key
+  access.capability audit.action incident_log.action batch.fate batch.waits_for incident_record.cause outbox.key stack.key loose_stack.key
   run.verb run.states run.state_code run.edit run.window_name run.left_out run.skipped_why run.request_hash claim_request.key queue_count.counts
-  token.id token.secret_hash token_use.id ended_session.id '
+  incident_record.announced outcome.errors key_end.key_hash
+  token.id token.secret_hash token_use.id ended_session.id upkeep_fault.part upkeep_fault.subject upkeep_fault.code '
   -- Harmless: other settings.
   'queue.on_version_mismatch queue.lane_by queue.lane_order queue.lane_on_dead queue.breaker queue.redact queue_setting.value
   event_target.target endpoint.secret', E'\\s+'

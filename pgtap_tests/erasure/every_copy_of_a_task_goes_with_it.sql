@@ -20,7 +20,7 @@ select pg_temp.order_of('kim@shop.example'), pg_temp.refuse('TRANSIENT'), pg_tem
 select task_id as running, claim_token from rdq.claim('{q}', 'w') \gset
 select rdq.submit('q', 'h', 'x', dedupe_key => 'mail kim@shop.example');
 select pg_temp.ids_of() as ids, pg_temp.stored() as stored, rdq.envelope(:'other') as envelope \gset
-select alike(pg_temp.copies(), '%attempt audit dead run stack task told_cause', 'the address has spread');
+select alike(pg_temp.copies(), '%attempt audit dead incident_record run stack task', 'the address has spread');
 
 select to_jsonb(e) as preview from rdq.erase_many(:'ids', dry_run => true) e \gset
 select is(pg_temp.stored(), :'stored', 'a dry run changes nothing');

@@ -142,7 +142,8 @@ returns table (capability text, includes text[], names text[])
 language sql immutable
 as $$
   values
-    ('producer', '{producer}'::text[], '{version, revision, my_access, uuid_v7, submit, submit_many, hand_over, hand_over_many, max_payload_bytes}'::text[]),
+    ('producer', '{producer}'::text[],
+      '{version, revision, my_access, uuid_v7, submit, submit_many, submit_row, hand_over, hand_over_many, max_payload_bytes}'::text[]),
     ('worker', '{worker, upkeep}',
       '{version, revision, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         upkeep, is_idle, wake_workers, unless_locked, refused_queues, hand_back,
@@ -157,7 +158,8 @@ as $$
         recoveries, runs, run_status, run_tasks, run_parameters, endpoints, runners, doctor,
         lanes, lane_status, lane_health, lane_stats, why_waiting, dead_letter_totals, full_id, search, retention_summary, grants,
         _lane_names, _lane_states, _held_up_by, _doctor, _queue_patterns, _spent, _may_see_redrive, _payload_fields, _visible_activity,
-        causes, failures, find_cause, _causes, _cause_names, _retry_fingerprint, _shown_filter, lane_tasks,
+        causes, failures, find_cause, _causes, _cause_names, _retry_fingerprint, _shown_filter, lane_tasks, recovering_tasks,
+        _recover_until, help,
         sources, awaited, origin_of, _sent_at, _sent_from, _sent_span, _word_characters}'),
     ('inspector', '{inspector, viewer}',
       '{payload, payload_text, payloads, in_common, dlq_in_common, _hidden_by_queue, _shown_payload, _as_jsonb, _as_text}'),

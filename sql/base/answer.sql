@@ -202,6 +202,14 @@ $$;
 
 comment on function rdq._printable(text, integer) is 'Returns a text of an answer, cut and without control characters.';
 
+create or replace function rdq._refuses(status text) returns boolean
+language sql immutable
+-- A 303 says that the work was done.
+return case when status in ('301', '302', '307', '308', '405') then null else (status in ('401', '403', '404')) is true end;
+
+comment on function rdq._refuses(text) is
+'Tells whether an HTTP status is a refusal. Null for those of a maintenance page, which are refusals only during an outage.';
+
 create or replace function rdq._reports_refusal(failure jsonb) returns boolean
 language plpgsql stable
 as $$
@@ -212,7 +220,7 @@ declare
 begin
   if (jsonb_typeof(failure -> 'chains') = 'array' and failure -> 'chains' @? deciding) is not true then
     -- The type is that of the root cause. If the stack shows an error around it, the class is that error's.
-    return (failure ->> 'type' in ('http.401', 'http.403', 'http.404')) is true
+    return rdq._refuses(substring(failure ->> 'type' from '^http[.](...)$'))
       and (failure ->> 'class' is not null and strpos(failure ->> 'stack', E'\nCaused by: ') > 0) is not true;
   elsif failure ->> 'class' is not null then
     -- The handler, or a response rule of the endpoint, has overruled the answer.
@@ -220,8 +228,8 @@ begin
   end if;
   for place in 0 .. jsonb_array_length(failure -> 'chains') - 1 loop
     link := jsonb_path_query_first(failure -> 'chains' -> place, deciding);
-    if link ->> 'class' is null and link -> 'status' in ('401', '403', '404') then
-      is_refusal := true;
+    if link ->> 'class' is null and rdq._refuses(link ->> 'status') is not false then
+      is_refusal := case when is_refusal is not null then rdq._refuses(link ->> 'status') end;
     elsif rdq._classify_chain(failure -> 'chains' -> place, '[]') <> 'TRANSIENT' then
       -- Another error that came with it is the task's own, or may have had its effect.
       return false;
@@ -232,7 +240,7 @@ end
 $$;
 
 comment on function rdq._reports_refusal(jsonb) is
-'Tells whether a PERMANENT failure, as a worker reports it, has that class only because of a 401, 403 or 404.';
+'Tells whether a PERMANENT failure, as a worker reports it, has that class only because of a refusal; null as in _refuses().';
 
 create or replace function rdq._is_refusal(attempt rdq.attempt) returns boolean
 language sql immutable parallel safe
@@ -241,3 +249,44 @@ return attempt.is_refusal is true;
 comment on function rdq._is_refusal(rdq.attempt) is
 'Tells whether an attempt has failed for good because of a 401, 403 or 404. That may be the fault of the destination, and not
 of the task. It is false for a failure that was submitted or imported.';
+
+create or replace function rdq._may_be_refusal(attempt rdq.attempt, settings rdq.queue) returns boolean
+language plpgsql immutable
+as $$
+declare
+  status constant text := coalesce(attempt.detail ->> 'status', substr(attempt.error_type, 6));
+begin
+  -- Some receivers redirect after they have acted.
+  return coalesce(attempt.is_refusal, attempt.error_class = 'PERMANENT' and attempt.started_at is not null and rdq._refuses(status) is null
+    and (status = '405' or settings.ambiguous_attempts is distinct from 1), false);
+end
+$$;
+
+comment on function rdq._may_be_refusal(rdq.attempt, rdq.queue) is 'Tells whether an attempt is a refusal if its destination is down.';
+
+create or replace function rdq._is_classified(failure jsonb) returns boolean
+language sql immutable
+return failure @? '$ ? (@.class != null || @.chains[*][*].class != null || @.chains[*][*].status != null)';
+
+comment on function rdq._is_classified(jsonb) is 'Tells whether a worker has reported a failure with a class or an HTTP status.';
+
+create or replace function rdq._blames_destination(attempt rdq.attempt, settings rdq.queue) returns boolean
+language plpgsql stable
+as $$
+begin
+  return case attempt.error_class
+    when 'TRANSIENT' then true
+    when 'PERMANENT' then rdq._may_be_refusal(attempt, settings)
+    when 'AMBIGUOUS' then attempt.is_refusal is not null
+      -- How common libraries name a timeout or a lost connection. The name of a package does not count.
+      or attempt.error_type ~ '^(http|grpc)[.][0-9A-Z_]+$|^httpx[.](Read|Write)Error$|(^|[.])(ECONN[A-Z]+|EPIPE|ETIMEDOUT)$'
+      or attempt.error_type in ('io.EOF', 'io.ErrUnexpectedEOF', 'java.io.EOFException')
+      or split_part(attempt.error_type, '.', -1)
+        ~ '[Tt]imed?[Oo]ut|[Dd]eadlineExceeded|Connect(?!or)|Disconnected|Socket|BrokenPipe|RemoteProtocol|Client(OS|Payload)|Chunked'
+      or rdq._classify(null, attempt.error_type, settings.error_rules || '{"match": "*"}') is not null
+  end is true;
+end
+$$;
+
+comment on function rdq._blames_destination(rdq.attempt, rdq.queue) is
+'Tells whether an error speaks of its destination. One that is AMBIGUOUS only by default does not: it may be a bug after the effect.';

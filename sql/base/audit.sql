@@ -105,7 +105,8 @@ begin
   end if;
   raise sqlstate 'RD007' using
     message = format('rdq.audit is append only; %s is not permitted', lower(tg_op collate "C")),
-    hint = 'The audit cannot be changed. To delete old rows, call rdq.purge_audit; to remove a person''s data, rdq.erase_many.';
+    hint = 'The audit cannot be changed. To delete old rows, call rdq.purge_audit; to remove a person''s data, rdq.erase_many. '
+      'In tests, leave out the schemas rdq and rdq_migrations: see "Dumps and test databases" in docs/operate/install.md.';
   return null;
 end
 $$;
@@ -127,7 +128,8 @@ begin
   ) then
     raise sqlstate 'RD007' using
       message = 'rdq.audit is append only; delete is not permitted',
-      hint = 'To delete old rows, call rdq.purge_audit, which records that it did so.';
+      hint = 'To delete old rows, call rdq.purge_audit, which records that it did so. '
+        'In tests, leave out the schemas rdq and rdq_migrations: see "Dumps and test databases" in docs/operate/install.md.';
   end if;
   return null;
 end

@@ -297,3 +297,38 @@ $$;
 
 comment on function rdq._root_cause(text) is
 'Returns the type and message of the error with which a chain of errors began; null if the stack shows no chain.';
+
+create or replace function rdq._causes_of(handlers text[], attempts rdq.attempt[], reasons text[] default null) returns text[]
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  frames jsonb;
+begin
+  if cardinality(attempts) = 1 then
+    return array[rdq._cause_of(handlers[1], attempts[1], reasons[1], null)];
+  end if;
+  select rdq._frames_by_key(array_agg(a.queue), array_agg(a.stack)) into frames from unnest(attempts) a;
+  return array(
+    select max(f.fingerprint) over (partition by f.kind)
+    from (
+      select g.place, rank() over alike as kind, case when row_number() over alike = rank() over alike then
+        rdq._cause_of(g.handler, g.a, g.reason, frames ->> (g.a).stack)
+      end collate "C" as fingerprint
+      from (select unnest(handlers), unnest(attempts), unnest(reasons), generate_subscripts(attempts, 1)) g (handler, a, reason, place)
+      window alike as (
+        order by (g.a).stack collate "C", (g.a).message collate "C", (g.a).error_type, (g.a).outcome,
+          (g.a).detail ->> 'rdq_cause' collate "C", g.handler collate "C", (g.a).queue, g.reason collate "C"
+      )
+    ) f
+    order by f.place
+  );
+end
+$$;
+
+comment on function rdq._causes_of(text[], rdq.attempt[], text[]) is
+'Returns the fingerprints of many attempts, in their order. Equal failures get one, and the frames of a stack are read once.
+The attempts are held in memory, so give it about a thousand at a time.';

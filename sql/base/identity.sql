@@ -103,21 +103,25 @@ begin
   if rdq._is_owner() then
     return null;
   end if;
-  return array(
-    select rdq._like(pattern.glob)
-    from rdq.access a
-    cross join unnest(a.queues) as pattern (glob)
-    -- No joins, which are slower: this runs in every call of a role that is not the owner.
-    where a.capability = any (array(
-        select c.capability from rdq._capabilities() c where _queue_patterns.capability collate "C" = any (c.includes)
-      ))
-      and pg_has_role(caller, a.role::oid, 'usage')
-  );
+  return array(select g.pattern from rdq._granted(caller, capability) g (pattern));
 end
 $$;
 
 comment on function rdq._queue_patterns(text) is
 'Returns the queues in which the caller has a capability, as LIKE patterns; null for the owner, who may act in all.';
+
+create or replace function rdq._granted(role_name name, capability text) returns setof text
+language sql stable
+as $$
+  select rdq._like(pattern.glob)
+  from rdq.access a
+  cross join unnest(a.queues) as pattern (glob)
+  -- No joins, which are slower: this is inlined into every call of a role that is not the owner.
+  where a.capability = any (array(select c.capability from rdq._capabilities() c where _granted.capability collate "C" = any (c.includes)))
+    and pg_has_role(role_name, a.role::oid, 'usage')
+$$;
+
+comment on function rdq._granted(name, text) is 'Returns the queues in which a role was granted a capability, as LIKE patterns.';
 
 create or replace function rdq._is_owner() returns boolean
 language sql stable
@@ -188,6 +192,20 @@ return count between 1 and 10000;
 
 comment on function rdq._is_count(integer) is
 'Tells whether one call accepts this number of rows or tasks; null for null.';
+
+create or replace function rdq._check_choice(argument text, value text, choices text[]) returns void
+language plpgsql immutable
+as $$
+begin
+  if (value collate "C" = any (choices)) is not true then
+    raise sqlstate 'RD002' using
+      message = format('%s is unknown: %s', argument, coalesce(left(value, 60), 'null')),
+      hint = format('Give %s or %s.', array_to_string(trim_array(choices, 1), ', '), choices[cardinality(choices)]);
+  end if;
+end
+$$;
+
+comment on function rdq._check_choice(text, text, text[]) is 'Refuses (RD002) a value that is none of the choices.';
 
 create or replace function rdq._check_name(argument text, name text) returns void
 language plpgsql immutable

@@ -66,7 +66,7 @@ begin
     return;
   end if;
 
-  -- What is known of a cause in one lane, for causes/standing.sql. A time is when an attempt began.
+  -- What is known of a cause in one lane, for incidents/standing.sql. A time is when an attempt began.
   create type rdq._evidence as (
     queue text collate "C", fingerprints text[] collate "C", handler text collate "C", error_type text collate "C",
     -- The tasks that have it, and the one that failed of it last.
@@ -81,6 +81,27 @@ begin
     failed_versions text[] collate "C", old_runners bigint,
     -- The latest version that has not, with its attempts and successes in the whole queue.
     new_version text collate "C", new_at timestamptz, new_attempts bigint, new_successes bigint
+  );
+end
+$$;
+
+do $$
+begin
+  if to_regtype('rdq._fact') is not null then
+    return;
+  end if;
+
+  -- What an attempt says about an incident: its task has "failed" of it, is "healed" of it, or has "changed" to another error.
+  create type rdq._fact as (
+    incident_id uuid, destination uuid, fingerprint text collate "C", handler text collate "C", lane text collate "C", task_id uuid,
+    is_event boolean, kind text collate "C", outcome text collate "C",
+    -- The attempt.
+    at timestamptz, reported_at timestamptz, code_version text collate "C", life integer, is_extra boolean, died_at timestamptz,
+    -- The task's failures of this cause. own_no numbers the last that was no extra attempt.
+    failed_at timestamptz, versions text[] collate "C", error_class text collate "C", error_type text collate "C",
+    message text collate "C", blames_destination boolean, own_no integer,
+    -- Whether it had the cause before this attempt, and before a redrive; and the version of the attempt before.
+    is_repeat boolean, was_redriven boolean, version_before text collate "C"
   );
 end
 $$;

@@ -36,7 +36,7 @@ return E'\x10';
 
 comment on function rdq._message_mark() is 'Returns the character that stands for the message in a template.';
 
-create or replace function rdq._marked(stack text, message text) returns text
+create or replace function rdq._padded_template(stack text, message text) returns text
 language plpgsql immutable strict parallel safe
 as $$
 declare
@@ -54,12 +54,12 @@ begin
 end
 $$;
 
-comment on function rdq._marked(text, text) is
+comment on function rdq._padded_template(text, text) is
 'Returns the _template() between a space and a line break. That is enough to compare templates, and counts no characters, which is slow.';
 
 create or replace function rdq._template(stack text, message text) returns text
 language sql immutable parallel safe
-return left(substr(rdq._marked(stack, message), 2), -1);
+return left(substr(rdq._padded_template(stack, message), 2), -1);
 
 comment on function rdq._template(text, text) is 'Returns a long stack with a mark in place of its message, or null if it is to be stored whole.';
 

@@ -38,3 +38,9 @@ language sql immutable
 return regexp_replace(words collate "C", '[{]([^|]*)[|]([^}]*)[}]', case count when 1 then E'\\1' else E'\\2' end, 'g');
 
 comment on function rdq._inflected(text, bigint) is 'Chooses the singular or the plural of each "{is|are}" in a text.';
+
+create or replace function rdq._utc_minute(moment timestamptz) returns text
+language sql stable
+return to_char(moment at time zone 'UTC', 'YYYY-MM-DD HH24:MI "UTC"');
+
+comment on function rdq._utc_minute(timestamptz) is 'Returns a time as sentences have it.';

@@ -28,9 +28,7 @@ comment on function rdq._erased_values(jsonb, boolean, text) is 'Does the work o
 
 create or replace function rdq._entries_to_erase(task_ids uuid[], sieves bytea[], pattern text, patterns text[]) returns bigint[]
 language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of its callers.
 as $$
 begin
   return array(

@@ -2,9 +2,7 @@
 
 create or replace function rdq._events_about(task_ids uuid[]) returns uuid[]
 language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 begin
   -- An event may have been moved to any queue, so this reads all tasks.
@@ -21,9 +19,7 @@ comment on function rdq._events_about(uuid[]) is 'Returns the ids of the events 
 
 create or replace function rdq._quotes_of(task_ids uuid[]) returns text[]
 language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 begin
   return array(
@@ -31,7 +27,7 @@ begin
     from (
       select a.error_type, left(a.message, 200) collate "C" from rdq.attempt a where a.task_id = any (task_ids)
       union
-      select t.error_type, t.message from rdq.told_cause t where t.task_id = any (task_ids)
+      select t.error_type, t.message from rdq.incident_record t where t.task_id = any (task_ids)
     ) e (error_type, message)
     where e.message <> ''
   );
@@ -57,9 +53,7 @@ comment on function rdq._without_quotes(text, text[]) is 'Masks these quotes in 
 
 create or replace function rdq._mask_events(quotes text[], queues text[], sieves bytea[], pattern text, patterns text[]) returns jsonb
 language plpgsql
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 declare
   counts jsonb;
@@ -86,14 +80,14 @@ begin
   ),
   -- A cause keeps the message of its first task, also when it has gone on to name another.
   followed as (
-    update rdq.told_cause t
+    update rdq.incident_record t
     set message = null
     where t.queue = any (queues) and t.message <> '' and rdq._quoted_for_chat(concat_ws(': ', t.error_type, t.message)) in (select unnest(quotes))
     returning 1
   )
   select jsonb_build_object(
     'task', (select count(*) from sent), 'outbox', (select count(*) from waiting), 'incident_log', (select count(*) from held),
-    'told_cause', (select count(*) from followed)
+    'incident_record', (select count(*) from followed)
   )
   into counts;
   return counts;
@@ -122,9 +116,7 @@ comment on function rdq._masked_event(jsonb, text[], text[], text, text[]) is 'R
 
 create or replace function rdq._erase_copies(task_ids uuid[]) returns jsonb
 language plpgsql
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 declare
   counts jsonb;
@@ -152,9 +144,7 @@ comment on function rdq._erase_copies(uuid[]) is 'Removes the unsent events of t
 
 create or replace function rdq._erase_patches(task_ids uuid[]) returns jsonb
 language plpgsql
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 declare
   changed bigint;

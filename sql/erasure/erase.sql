@@ -125,18 +125,23 @@ begin
   pattern := rdq._term_regex(terms || rdq._lanes_named_after(terms, traced), 'whole');
   quoting := rdq._tasks_quoting(sieves, word, patterns);
   told := rdq._events_about(traced);
-  perform rdq._adopt_runs();
+  perform rdq._adopt_runs(), rdq._adopt_incidents();
   -- A task that only quotes a term is locked too, or it could take its error along to another table while that is masked.
   perform rdq._lock_tasks(traced || quoting || told);
   ids := rdq._lock_tasks(traced);
   queues := array(select (select t.queue from rdq.task t where t.id = g.id) from unnest(ids) with ordinality g (id) order by g.ordinality);
-  concerned := queues || array(select t.queue from rdq.told_cause t where t.task_id = any (traced));
+  concerned := queues || array(select t.queue from rdq.incident_record t where t.task_id = any (traced));
+  perform rdq._lock_incidents(q.queue, waits => true)
+  from (select q.queue from rdq.queue q order by 1) q
+  where q.queue = any (concerned) or pattern is not null and rdq._permitted(q.queue, patterns);
   perform from rdq.event_target s
   where s.queue = any (concerned) or pattern is not null and rdq._permitted(s.queue, patterns)
   order by s.queue, s.setting
   for no key update;
   quotes := rdq._quotes_of(traced);
 
+  -- The message of a trigger may quote any payload. The next try writes it again.
+  update rdq.upkeep_fault f set message = 'its message was erased' where not f.may_log;
   perform rdq._remove_tasks(ids);
   -- After the cancel, which has submitted events of its own.
   told := rdq._lock_tasks(rdq._events_about(traced));

@@ -2,9 +2,7 @@
 
 create or replace function rdq._kept_tasks(sieves bytea[], word text, whole text, but_for uuid[], patterns text[]) returns jsonb
 language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 begin
   return to_jsonb(array(

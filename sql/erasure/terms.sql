@@ -63,9 +63,7 @@ comment on function rdq._mask_columns(text, text[], bytea[], text, text[]) is 'M
 
 create or replace function rdq._lanes_named_after(terms text[], task_ids uuid[]) returns text[]
 language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 declare
   word constant text := rdq._term_regex(terms, 'word');
@@ -104,9 +102,7 @@ in the one and end in the other.';
 
 create or replace function rdq._tasks_quoting(sieves bytea[], pattern text, patterns text[]) returns uuid[]
 language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 begin
   return array(
@@ -127,9 +123,7 @@ comment on function rdq._tasks_quoting(bytea[], text, text[]) is 'Returns the id
 
 create or replace function rdq._mask_history(quoting uuid[], sieves bytea[], pattern text, patterns text[]) returns jsonb
 language plpgsql
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 declare
   counts jsonb[];
@@ -177,9 +171,7 @@ comment on function rdq._mask_history(uuid[], bytea[], text, text[]) is 'Masks t
 
 create or replace function rdq._mask_state(sieves bytea[], pattern text, patterns text[]) returns jsonb
 language plpgsql
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 declare
   counts jsonb;
@@ -204,10 +196,7 @@ begin
       and (r.state in ('DONE', 'CANCELLED') or not exists (select from rdq.task t where t.id = e.task_id))
     returning 1
   ),
-  -- The name of a lane is part of these keys, so it cannot be masked.
-  incidents as (
-    delete from rdq.incident i where rdq._permitted(i.queue, patterns) and rdq._has(i.lane, sieves, pattern) returning 1
-  ),
+  -- The name of a lane is part of this key, so it cannot be masked.
   lanes as (
     delete from rdq.lane l
     where rdq._permitted(l.queue, patterns) and rdq._has(l.lane, sieves, pattern)
@@ -219,7 +208,7 @@ begin
     update rdq.token t set note = rdq._masked(t.note, pattern) where rdq._permitted('', patterns) and rdq._has(t.note, sieves, pattern) returning 1
   )
   select jsonb_build_object(
-    'run', (select count(*) from runs), 'run_edit', (select count(*) from edits), 'incident', (select count(*) from incidents),
+    'run', (select count(*) from runs), 'run_edit', (select count(*) from edits),
     'lane', (select count(*) from lanes), 'token', (select count(*) from tokens)
   )
   into counts;
@@ -228,7 +217,7 @@ begin
     from (
       values
         ('cause_note', '{note, ticket_url}'::text[]), ('event_target', '{problem}'), ('incident_log', '{text}'),
-        ('told_cause', '{lane, error_type, message}'), ('recovery_cause', '{stop_reason}'), ('recovery', '{lane, error_type}'),
+        ('incident_record', '{lane, error_type, message}'), ('recovery_cause', '{stop_reason}'),
         ('gate', '{lane}'), ('lane', '{pause_reason}'), ('queue', '{pause_reason}')
     ) m (relation, columns)
   ));

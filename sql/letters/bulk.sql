@@ -8,30 +8,6 @@ return case when filter ?| '{dead_reason,task_ids}' then filter else filter || '
 comment on function rdq._redrivable(jsonb) is
 'Narrows a filter to what a redrive takes: no cancelled task, unless the filter asks for it by reason or id.';
 
-create or replace function rdq._count_selected(filter jsonb, patterns text[], died_until timestamptz, expected bigint default null)
-returns bigint
-language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
-as $$
-declare
-  -- Without a limit of time, dead_by_cause can count alone.
-  limited constant jsonb := rdq._without_idle_bounds(rdq._until(filter, died_until + interval '1 microsecond'));
-  matched constant bigint := (select count(*) from rdq._dead_matching(limited, patterns));
-begin
-  if matched <> expected then
-    raise sqlstate 'RD004' using
-      message = format('the number of dead letters that match is %s, not %s; nothing was changed', matched, expected),
-      hint = 'Somebody else may have acted on them, or more may have died. Look at them again, and give the new number.';
-  end if;
-  return matched;
-end
-$$;
-
-comment on function rdq._count_selected(jsonb, text[], timestamptz, bigint) is
-'Counts the matching dead letters. Refuses (RD004) another number than the expected one, if that is given.';
-
 create or replace function rdq._oldest_dead(filter jsonb, patterns text[], max_rows integer) returns setof uuid
 language plpgsql stable
 set enable_seqscan = off

@@ -84,6 +84,7 @@ declare
   selection constant jsonb := rdq._visible_filter(filter);
   patterns constant text[] := rdq._queue_patterns('viewer');
   last constant record := rdq._page_end(after);
+  counted jsonb;
   letter record;
   bytes bigint := 0;
   listed integer := 0;
@@ -91,7 +92,9 @@ begin
   if after is null and archived then
     select count(*) into matched from rdq._archived_matching(selection, patterns);
   elsif after is null then
-    matched := rdq._count_selected(selection, patterns, 'infinity');
+    -- Without a limit of time, dead_by_cause can count alone.
+    counted := rdq._without_idle_bounds(selection);
+    select count(*) into matched from rdq._dead_matching(counted, patterns);
   end if;
   for letter in
     select d.task_id, d.dead_at from rdq._newest_dead(selection, patterns, 1000, last.at, last.task_id) d where archived is not true
@@ -187,8 +190,7 @@ begin
   -- It has a broker's raw keys and headers, which the setting redact cannot hide.
   if origin.task_id is not null and rdq._permitted(task.queue, rdq._queue_patterns('admin')) then
     fields := fields || jsonb_build_object('origin', jsonb_build_object(
-      'content', translate(encode(origin.content, 'base64'), E'\n', ''),
-      'likeness', translate(encode(origin.likeness, 'base64'), E'\n', '')
+      'content', rdq._base64(origin.content), 'likeness', rdq._base64(origin.likeness)
     ));
   elsif origin.task_id is not null then
     withheld := withheld || 'origin'::text;

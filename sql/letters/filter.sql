@@ -120,9 +120,7 @@ language plpgsql stable
 as $$
 begin
   fingerprint := rdq._pasted_fingerprint(fingerprint);
-  if error_class is not null then
-    perform rdq._check_class('error_class', error_class);
-  end if;
+  perform rdq._check_class('error_class', error_class);
   if dead_reason is not null and dead_reason collate "C" <> all (rdq._dead_reasons()) then
     raise sqlstate 'RD002' using
       message = format('dead_reason is unknown: %s', left(dead_reason, 60)),

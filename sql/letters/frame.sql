@@ -22,7 +22,7 @@ as $$
 declare
   framed bytea;
 begin
-  if rdq._is_framed(original) and rdq._as_jsonb(original) is not null then
+  if rdq._is_framed(original) and rdq._readable_jsonb(original) is not null then
     framed := substr(original, 1, 5) || btrim(payload, decode('20090a0d', 'hex'));
   end if;
   return case when rdq._is_framed(framed) then framed else payload end;
@@ -37,11 +37,14 @@ as $$
 declare
   zero constant bytea := decode('00', 'hex');
 begin
-  return (
-    task.headers ? 'schema_id' and substr(rdq._framed_like(task.payload, payload), 1, 1) <> zero and rdq._returns(task.queue)
-    -- Without the zero byte, the id is in a header of the record.
-    and (substr(task.payload, 1, 1) = zero or rdq._as_jsonb(task.payload) is null and rdq._as_jsonb(payload) is not null)
-  ) is true;
+  return (rdq._returns(task.queue) and case
+    when task.headers ? 'schema_id' then substr(rdq._framed_like(task.payload, payload), 1, 1) <> zero
+      -- Without the zero byte, the id is in a header of the record.
+      and (substr(task.payload, 1, 1) = zero or rdq._readable_jsonb(task.payload) is null and rdq._readable_jsonb(payload) is not null)
+    -- Any other binary value, such as one of AWS Glue. What begins like JSON is only damaged.
+    else task.content_type = 'application/octet-stream' and substr(rdq._unframed(task.payload), 1, 1) not in ('{', '[')
+      and rdq._as_text(task.payload) collate "C" ~ E'[\x01-\x08\x0e-\x1a]' is not false and rdq._readable_jsonb(payload) is not null
+  end) is true;
 end
 $$;
 

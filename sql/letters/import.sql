@@ -23,7 +23,6 @@ declare
   envelope jsonb;
   queues text[] := '{}';
   stored uuid[] := '{}';
-  each_queue record;
   code text;
   message text;
   hint text;
@@ -59,16 +58,12 @@ begin
       raise using errcode = code, message = concat('envelopes[' || place || ']: ', message), hint = hint;
   end;
   perform rdq._check_imported(stored), rdq._rejoin_lanes(stored) where stored <> '{}';
-  for each_queue in
-    select t.queue, count(*) as tasks, case when count(*) = 1 then (array_agg(t.id))[1] end as id, jsonb_agg(t.id) as ids
-    from rdq.task t
-    where t.id = any (stored)
-    group by t.queue
-    order by t.queue
-  loop
-    perform rdq._audit('import_tasks', queue => each_queue.queue, task_id => each_queue.id, affected => each_queue.tasks, reason => reason,
-      filter => jsonb_build_object('task_ids', each_queue.ids));
-  end loop;
+  perform rdq._audit('import_tasks', t.queue, case when count(*) = 1 then (array_agg(t.id))[1] end,
+    filter => jsonb_build_object('task_ids', jsonb_agg(t.id)), affected => count(*), reason => reason)
+  from rdq.task t
+  where t.id = any (stored)
+  group by t.queue
+  order by t.queue;
 end
 $$;
 
@@ -226,14 +221,12 @@ $$;
 
 comment on function rdq._enveloped_bytes(jsonb, text[]) is 'Decodes a value of an envelope. Refuses (RD002) what is not base64.';
 
-create or replace function rdq._enveloped_task(envelope jsonb) returns rdq.task
+create or replace function rdq._import_task(envelope jsonb) returns boolean
 language plpgsql
+-- Runs with the settings of import_tasks().
 as $$
 declare
-  given rdq._submission;
-  task rdq.task;
-begin
-  given := rdq._new_submission(
+  task constant rdq._submission := rdq._new_submission(
     (envelope ->> 'id')::uuid, envelope ->> 'queue', envelope ->> 'handler', envelope ->> 'handler_version',
     rdq._enveloped_bytes(envelope, '{payload}'), envelope ->> 'content_type',
     -- rdq's own headers, which no producer may give, are checked like the others.
@@ -241,28 +234,12 @@ begin
     (envelope ->> 'max_attempts')::integer, (envelope ->> 'give_up_at')::timestamptz, envelope ->> 'dedupe_key',
     (envelope ->> 'created_at')::timestamptz, (envelope ->> 'run_at')::timestamptz, envelope ->> 'lane', (envelope ->> 'seq')::bigint
   );
-  -- The task was accepted once, so the queue's max_payload_bytes does not apply.
-  perform rdq._check_task(given, null, null, null);
-  select given.* into
-    task.id, task.queue, task.handler, task.handler_version, task.payload, task.content_type, task.headers, task.max_attempts,
-    task.give_up_at, task.dedupe_key, task.created_at, task.run_at, task.lane, task.seq;
-  task.headers := envelope -> 'headers';
-  task.first_handler := envelope #>> '{edited,first_handler}';
-  task.first_payload_hash := decode(envelope #>> '{edited,first_payload_sha256}', 'hex');
-  return task;
-end
-$$;
-
-comment on function rdq._enveloped_task(jsonb) is 'Returns the task of a checked envelope. Refuses (RD002) one that cannot be stored.';
-
-create or replace function rdq._import_task(envelope jsonb) returns boolean
-language plpgsql
--- Runs with the settings of import_tasks().
-as $$
-declare
-  task constant rdq.task := rdq._enveloped_task(envelope);
+  first_handler constant text := envelope #>> '{edited,first_handler}';
+  first_payload_hash constant bytea := decode(envelope #>> '{edited,first_payload_sha256}', 'hex');
   known rdq.task;
 begin
+  -- The task was accepted once, so the queue's max_payload_bytes does not apply.
+  perform rdq._check_task(task, null, null, null);
   -- A known task may be purged between the two statements.
   while known.id is null loop
     insert into rdq.task (
@@ -271,8 +248,8 @@ begin
     )
     values (
       task.id, task.queue, task.handler, task.handler_version, task.payload, rdq._stored_type(task.content_type),
-      nullif(task.headers, '{}'), task.max_attempts, task.give_up_at, task.dedupe_key, task.created_at, task.run_at, task.lane,
-      task.seq, task.first_handler, task.first_payload_hash
+      nullif(envelope -> 'headers', '{}'), task.max_attempts, task.give_up_at, task.dedupe_key, task.created_at, task.run_at, task.lane,
+      task.seq, first_handler, first_payload_hash
     )
     on conflict on constraint task_pkey do nothing;
     if found then
@@ -283,9 +260,9 @@ begin
   -- A redrive here or there may have moved or edited the task, so this compares what was submitted.
   if not rdq._permitted(known.queue, rdq._queue_patterns('admin')) then
     perform rdq._refuse_id(task.id, known.queue, null, null);
-  elsif coalesce(known.first_handler, known.handler) <> coalesce(task.first_handler, task.handler) then
+  elsif coalesce(known.first_handler, known.handler) <> coalesce(first_handler, task.handler) then
     perform rdq._refuse_id(task.id, null, 'handler', null);
-  elsif coalesce(known.first_payload_hash, sha256(known.payload)) <> coalesce(task.first_payload_hash, sha256(task.payload)) then
+  elsif coalesce(known.first_payload_hash, sha256(known.payload)) <> coalesce(first_payload_hash, sha256(task.payload)) then
     perform rdq._refuse_id(task.id, null, 'payload', null);
   end if;
   perform rdq._await_standby();
@@ -294,7 +271,7 @@ end
 $$;
 
 comment on function rdq._import_task(jsonb) is
-'Stores the task of an envelope, or returns false if it exists. Refuses (RD005, RD011) an id that belongs to other work.';
+'Stores the task of an envelope, or returns false if it exists. Refuses (RD002, RD005, RD011) an invalid task, or the id of other work.';
 
 create or replace function rdq._import_state(envelope jsonb, allow_pending boolean) returns void
 language plpgsql
@@ -369,15 +346,15 @@ language plpgsql
 -- Runs with the settings of import_tasks().
 as $$
 declare
-  blocked constant uuid[] := rdq._blocked_by_key(array(
-    select t.id from rdq.due d join rdq.task t on t.id = d.task_id where d.task_id = any (task_ids) and t.dedupe_key is not null
-  ));
+  waiting constant uuid[] := array(select d.task_id from rdq.due d where d.task_id = any (task_ids));
+  blocked constant uuid[] := rdq._duplicates(waiting);
 begin
   if blocked <> '{}' then
     raise sqlstate 'RD004' using
       message = format('task %s has a dedupe key that a live task has', blocked[1]),
       hint = 'That task does its work. Leave this one out, or wait until the other has ended.';
   end if;
+  perform rdq._give_keys(waiting);
 end
 $$;
 

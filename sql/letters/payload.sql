@@ -102,6 +102,36 @@ $$;
 
 comment on function rdq._as_jsonb(bytea) is 'Returns a payload as jsonb, or null if it is none.';
 
+create or replace function rdq._mark_escapes(content text, mark text) returns text
+language sql immutable
+-- JSON has no raw control character, so one can stand for the backslashes that stay: escaped ones, and those of surrogate pairs.
+return case when content collate "C" !~ E'\\\\u(0000|[dD])' or strpos(content collate "C", chr(1)) > 0 then content else replace(
+  regexp_replace(
+    regexp_replace(
+      replace(content collate "C", E'\\\\', E'\x01\x01'), E'\\\\(u[dD][89abAB]..)\\\\(u[dD][c-fC-F]..)', E'\x01\\1\x01\\2', 'g'
+    ),
+    E'\\\\u(0000|[dD][89a-fA-F][0-9a-fA-F]{2})', mark || E'\\1', 'g'
+  ),
+  chr(1), E'\\'
+) end;
+
+comment on function rdq._mark_escapes(text, text) is
+'PostgreSQL cannot take JSON apart that has an escaped NUL or half a surrogate pair. Replaces the backslash and u of those with a mark.
+A random mark is in no payload, so it can be replaced back.';
+
+create or replace function rdq._readable_jsonb(payload bytea) returns jsonb
+language plpgsql immutable strict
+as $$
+begin
+  return coalesce(rdq._as_jsonb(payload), case when position(E'\\\\u'::bytea in payload) > 0
+    then rdq._as_jsonb(convert_to(rdq._mark_escapes(rdq._as_text(payload), E'\\\\ufffd'), 'UTF8'))
+  end);
+end
+$$;
+
+comment on function rdq._readable_jsonb(bytea) is
+'As _as_jsonb(), but a character that jsonb cannot hold becomes U+FFFD and its code. For comparing, and never for storing.';
+
 -- This is no security barrier, because a join could then not look tasks up by id, and would parse every payload in the table.
 -- Instead, each column checks the right itself, so a reader's condition never gets a hidden value. Nor does it get the rows of
 -- other queues: conditions run in the order of their costs, and a subscript costs nothing. The statistics of the ids are not guarded.
@@ -169,18 +199,20 @@ language plpgsql stable
 as $$
 declare
   document json;
+  mark text;
 begin
   if cardinality(paths) = 0 then
     return null;
   end if;
   if octet_length(payload) <= 1048576 then
-    document := convert_from(rdq._unframed(payload), 'UTF8')::json;
+    mark := 'x' || gen_random_uuid();
+    document := rdq._mark_escapes(convert_from(rdq._unframed(payload), 'UTF8'), mark)::json;
   end if;
   -- A bare string may be JSON that was encoded twice. Commas and brackets bound the number of values, each of which may
   -- take a call of _hide(); a megabyte of empty objects would take many seconds.
   if json_typeof(document) in ('object', 'array') and length(document::text) - length(translate(document::text, ',[{', '')) <= 20000 then
     return case when rdq._is_framed(payload) then substr(payload, 1, 5) else '' end
-      || convert_to(rdq._hide(document, array(select rdq._path_steps(p.path) from unnest(paths) p (path)), 0), 'UTF8');
+      || convert_to(replace(rdq._hide(document, array(select rdq._path_steps(p) from unnest(paths) p), 0), mark, E'\\u'), 'UTF8');
   end if;
   raise data_exception;
 exception when data_exception or program_limit_exceeded then

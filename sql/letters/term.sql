@@ -9,18 +9,6 @@
 -- It is also found as programs write it: escaped in JSON, encoded in a URL, quoted for a chat, or in the origin of a broker's letter.
 -- A regular expression knows all these spellings, but is slow. So _has() first looks for the term's letters and digits with LIKE.
 
-create or replace function rdq._check_term(term text) returns void
-language plpgsql immutable
-as $$
-begin
-  if (octet_length(term) between 1 and 1024) is not true then
-    raise sqlstate 'RD002' using message = 'term is empty, or longer than 1024 bytes', hint = 'Give an id, a key or a few words.';
-  end if;
-end
-$$;
-
-comment on function rdq._check_term(text) is 'Refuses (RD002) a term that is empty or too long. No error repeats a term, because errors are logged.';
-
 create or replace function rdq._spellings(sign text) returns text[]
 language plpgsql stable strict
 as $$

@@ -87,7 +87,7 @@ language plpgsql immutable
 as $$
 declare
   typed constant text collate "C" := value;
-  spelt constant jsonb := rdq._as_jsonb(convert_to(typed, 'UTF8'));
+  spelt constant jsonb := rdq._readable_jsonb(convert_to(typed, 'UTF8'));
 begin
   if typed is null or typed like '"%' and spelt is null or typed ~ E'^[`\\u00ab\\u00bb\\u2018-\\u201f]' then
     perform rdq._refuse_where(format('the value of %s %s', left(field, 80), case
@@ -340,7 +340,8 @@ declare
   payload jsonb;
   headers jsonb;
 begin
-  select rdq._as_jsonb(case q.redact when '{}' then t.payload else coalesce(rdq._redacted(t.payload, q.redact), t.payload) end), t.headers
+  select rdq._readable_jsonb(case q.redact when '{}' then t.payload else coalesce(rdq._redacted(t.payload, q.redact), t.payload) end),
+    t.headers
   into payload, headers
   from rdq.task t
   join rdq.queue q on q.queue = t.queue

@@ -161,14 +161,8 @@ begin
     select d.task_id from rdq._tried_tasks(queue collate "C", statement_timestamp(), 500) d
     union all
     select l.task_id from (select l.* from rdq._renewed_leases(queue collate "C") l limit 500) l where l.attempt_no > 1
-    union all (
-      -- Only dead_by_queue has this order.
-      select d.task_id
-      from rdq.dead d
-      where d.queue = any (array[queue collate "C"]) and d.dead_at > since
-      order by d.queue desc, d.dead_at desc
-      limit 500
-    )
+    union all
+    select d.task_id from rdq._latest_deaths(queue, since, 500) d
   ) k
   cross join lateral (select t.handler from rdq.task t where t.id = k.task_id limit 1) t
   cross join lateral (select a.* from rdq.attempt a where a.task_id = k.task_id order by a.attempt_no desc limit 5) a

@@ -33,7 +33,7 @@ comment on function rdq._parts_with(uuid, text, text, jsonb, bytea, boolean, jso
 
 create or replace function rdq._excerpts(task_id uuid, sieves bytea[], pattern text) returns jsonb
 language plpgsql stable
--- Runs with the settings of _read_tasks().
+-- Runs with the settings of _scan_tasks().
 as $$
 declare
   mark constant text := chr(1);
@@ -115,7 +115,7 @@ declare
 begin
   return case task.status
     when 'SUCCEEDED' then
-      concat(case when task.presumed then 'presumably ' end, 'delivered ', to_char(task.finished_at at time zone 'UTC', 'YYYY-MM-DD HH24:MI "UTC"'))
+      concat(case when task.presumed then 'sent back, and not returned by ' else 'delivered ' end, rdq._utc_minute(task.finished_at))
     when 'PENDING' then concat(
       coalesce(
         (
@@ -127,7 +127,7 @@ begin
       ),
       (
         select case h.hold when 'queue_paused' then ', but its queue is paused' when 'paused' then ', but its lane is paused' when 'breaker' then ', but its lane is held' end
-        from rdq._held_by(task.queue, rdq._lane_id(task.queue, task.lane)) h (hold)
+        from rdq._hold_reason(task.queue, rdq._lane_id(task.queue, task.lane)) h (hold)
       ),
       '; failed with ' || error
     )

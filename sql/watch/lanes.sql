@@ -174,9 +174,9 @@ begin
   union
   select n.lane
   from (
-    select unnest(rdq._waiting_lanes(name))
+    select unnest(rdq._lanes_with('waiting', name))
     union select l.lane_id from rdq.lease l where l.queue = name and l.lane_id is not null
-    union select unnest(rdq._lanes_with_dead(name)) where rdq._waits_for_dead(rdq._queue(name))
+    union select unnest(rdq._lanes_with('blocking', name)) where rdq._waits_for_dead(rdq._queue(name))
     union select unnest(rdq._dying_lanes(rdq._queue(name)))
   ) i (lane_id)
   cross join lateral rdq._lane_name(i.lane_id) n (lane)
@@ -188,26 +188,17 @@ comment on function rdq._lane_names(text) is 'Returns the lanes that rdq.lanes s
 
 create or replace function rdq._dying_lanes(settings rdq.queue) returns uuid[]
 language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _lane_names().
 as $$
 declare
-  lanes constant uuid[] := rdq._lanes_with_letters(settings.queue, 500);
+  lanes constant uuid[] := rdq._lanes_with('dead', settings.queue, most => 500);
 begin
-  -- If these may not be all, it adds the lanes of the latest deaths, from dead_by_queue.
+  -- If these may not be all, it adds the lanes of the latest deaths.
   return array(
     select l.lane_id
     from (
       select d.lane_id
-      from (
-        select d.lane_id from rdq.dead d
-        where (d.queue, d.dead_at) >= (settings.queue, statement_timestamp() - interval '1 day') and d.queue between settings.queue and settings.queue
-        order by d.queue desc, d.dead_at desc
-        limit 1000
-      ) d
+      from rdq._latest_deaths(settings.queue, statement_timestamp() - interval '1 day', 1000) d
       where cardinality(lanes) = 500
       union select unnest(lanes)
     ) l
@@ -276,7 +267,7 @@ comment on function rdq.why_waiting(uuid) is
 'Says why a task is not running: a row for each cause, and none if the task is not `PENDING`. `until` is the time at
 which the cause ends by itself, if that is known. The causes are those of `blocked_by` in the view `rdq.lanes`, and:
 
-- `key`: another task with its dedupe key is running, in a queue whose `dedupe_while` is `waiting`
+- `key`: another task with its dedupe key is running
 - `scheduled`: its `run_at` has not come
 - `backoff`: it waits for its next attempt
 - `ready`: nothing holds it back, and it waits for a worker
@@ -306,7 +297,7 @@ begin
       q.queue,
       (select count(*) from rdq.gate g where g.queue = q.queue and g.open_until is not null and (g.open_until > moment or rdq._is_half_open(g, moment))),
       (select count(*) from rdq.lane o where o.queue = q.queue and o.paused_until > moment),
-      case when rdq._waits_for_dead(q) then cardinality(rdq._lanes_with_dead(q.queue, 1000)) else 0 end::bigint,
+      case when rdq._waits_for_dead(q) then cardinality(rdq._lanes_with('blocking', q.queue, most => 1000)) else 0 end::bigint,
       w.waiting, w.blocked
     from rdq.queue q
     cross join lateral (select rdq._queue_block(q) as blocked_by offset 0) whole
@@ -316,7 +307,7 @@ begin
         coalesce(jsonb_object_agg(c.cause, c.lanes) filter (where c.cause is not null), '{}') as blocked
       from (
         select coalesce((rdq._lane_block(q, l.id)).blocked_by, whole.blocked_by) as cause, count(*) as lanes
-        from unnest(rdq._waiting_lanes(q.queue, most => 200)) l (id)
+        from unnest(rdq._lanes_with('waiting', q.queue, most => 200)) l (id)
         group by 1
       ) c
     ) w
@@ -335,36 +326,3 @@ comment on function rdq.lane_stats() is
 - `dead_heads`: strict lanes that a dead letter stops, or will stop when they reach it; counted up to 1000
 - `waiting`: lanes in which tasks wait. If there are more than 200, it looks at a sample of 200.
 - `blocked`: how many of those can start no task now, by the causes of `rdq.lanes`, such as `{"rate": 3}`';
-
-create or replace function rdq._lanes_with_dead(queue text, most integer default null) returns uuid[]
-language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  last_id constant uuid := rpad(rdq._lane_prefix(queue), 32, 'f');
-begin
-  -- Jumps from lane to lane in dead_blocking.
-  return array(
-    with recursive hop (lane_id, is_ours) as (
-      select rpad(rdq._lane_prefix(queue), 32, '0')::uuid, false
-      union all
-      select n.lane_id, n.queue = _lanes_with_dead.queue collate "C"
-      from hop h
-      cross join lateral (
-        select x.lane_id, x.queue
-        from rdq.dead x
-        where x.blocks and x.lane_id > h.lane_id and x.lane_id <= last_id
-        order by x.lane_id, x.seq
-        limit 1
-      ) n
-    )
-    select h.lane_id from hop h where h.is_ours limit most
-  );
-end
-$$;
-
-comment on function rdq._lanes_with_dead(text, integer) is 'Returns lanes of a queue that have a dead letter that blocks.';

@@ -191,6 +191,7 @@ begin
     coalesce(p.task_id, '00000000-0000-0000-0000-000000000000')
   into after_at, after_id
   from rdq._page_end(after) p;
+  perform rdq._check_choice('status', status, '{PENDING,IN_FLIGHT,SUCCEEDED,DEAD}');
   case status
     when 'PENDING' then
       return query
@@ -219,10 +220,6 @@ begin
     when 'DEAD' then
       return query
       select d.task_id, d.dead_at from rdq._newest_dead(filter, rdq._queue_patterns('viewer'), max_rows, after_at, after_id) d;
-    else
-      raise sqlstate 'RD002' using
-        message = format('status is unknown: %s', coalesce(left(status, 60), 'null')),
-        hint = 'Give PENDING, IN_FLIGHT, SUCCEEDED or DEAD.';
   end case;
 end
 $$;

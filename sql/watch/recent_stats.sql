@@ -107,15 +107,19 @@ running or a probe of recovery is due, since these need `rdq.tick`. Tasks that a
 
 create or replace function rdq._recovery_needs_tick(queue text) returns boolean
 language plpgsql stable
--- Runs with the settings of recent_queue_stats(). Reads recovery_cause_by_time, recovery_active and the key of the inbox.
+-- Runs with the settings of recent_queue_stats().
 as $$
 declare
   name constant text collate "C" := queue;
 begin
+  if not exists (select from rdq.recovery_queue r where r.queue = name) then
+    return false;
+  end if;
   return coalesce(
-    (select true from rdq.recovery_cause c where c.queue = name and c.probe_at <= statement_timestamp() and c.stopped_at is null order by c.probe_at limit 1),
-    (select true from rdq.recovery r where r.queue = name and r.state <> 'RESTING' order by r.state limit 1),
-    (select true from rdq.recovery_inbox i where i.queue = name order by i.at limit 1),
+    (select true from rdq.probe_stream s where s.queue = name and s.probe_at <= statement_timestamp() order by s.probe_at limit 1),
+    (select true from rdq.incident_record i where i.queue = name and i.state in ('PROBING', 'PROVEN', 'SENDING') limit 1),
+    (select true from rdq.incident_record i where i.queue = name and i.state = 'RESTING' and i.probe_at = '-infinity' limit 1),
+    (select true from rdq.outcome o where o.queue = name order by o.at limit 1),
     false
   );
 end
@@ -206,11 +210,7 @@ comment on function rdq.queue_health(boolean) is
 
 create or replace function rdq._count_dead(queue text, out failed bigint, out cancelled bigint, out oldest_failed_at timestamptz)
 language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of its callers.
 as $$
 begin
   -- Reads only dead_by_cause, because no other index has this order.

@@ -22,10 +22,15 @@ declare
   known jsonb;
   reach record;
 begin
-  perform rdq._check_count('max_rows', max_rows), rdq._check_term(term), rdq._visible(jsonb_strip_nulls(jsonb_build_object('queue', queue)));
+  perform rdq._check_count('max_rows', max_rows);
+  -- No error repeats a term, because errors are logged.
+  if (octet_length(term) between 1 and 1024) is not true then
+    raise sqlstate 'RD002' using message = 'term is empty, or longer than 1024 bytes', hint = 'Give an id, a key or a few words.';
+  end if;
+  perform rdq._visible(jsonb_strip_nulls(jsonb_build_object('queue', queue)));
   known := rdq._look_up(term collate "C", queue collate "C", max_rows);
   hits := case when after is null then known else '[]' end;
-  reach := rdq._read_tasks(
+  reach := rdq._scan_tasks(
     term collate "C", queue collate "C", status collate "C", reads_all, max_rows - jsonb_array_length(hits), after,
     array(select (k.hit ->> 'id')::uuid from jsonb_array_elements(known) k (hit) where k.hit ->> 'kind' = 'task')
   );
@@ -159,7 +164,7 @@ begin
       union all
       select 'task', k.task_id::text, k.queue, 'dedupe_key'
       from unnest(queues) q (queue)
-      cross join lateral rdq._holders(q.queue, sha256(convert_to(term, 'UTF8'))) k
+      cross join lateral rdq._holders(q.queue, rdq._key_hash(term)) k
       union all
       select 'task', t.id::text, t.queue, 'id' from rdq.task t where t.id between lowest and highest and t.queue = any (queues)
       limit max_rows
@@ -185,7 +190,7 @@ $$;
 
 comment on function rdq._look_up(text, text, integer) is 'Returns the hits of a search that indexes can find.';
 
-create or replace function rdq._read_tasks(
+create or replace function rdq._scan_tasks(
   term text, queue text, status text, reads_all boolean, max_hits integer, after text, known uuid[],
   out hits jsonb, out tasks_read integer, out payloads_read integer, out payloads_cut integer, out read_until timestamptz, out page text
 )
@@ -298,7 +303,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_tasks(text, text, text, boolean, integer, text, uuid[]) is
+comment on function rdq._scan_tasks(text, text, text, boolean, integer, text, uuid[]) is
 'Reads a page of tasks for rdq.search, at least one. Those that are known have been looked up, and are no hits again.';
 
 create or replace function rdq._id_between(higher uuid, lower uuid) returns uuid

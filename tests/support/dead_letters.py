@@ -55,8 +55,10 @@ class Dead:
 
     def end_rests(self) -> None:
         """Let every recovery send its next probe."""
-        self._db.execute("update rdq.recovery set probe_at = now()")
-        self._db.execute("update rdq.recovery_cause set probe_at = now()")
+        self._db.execute("""
+            update rdq.incident_record set probe_at = now() where state is not null;
+            update rdq.probe_stream set probe_at = now(), paused_until = now();
+            update rdq.recovery_task set due_at = now() where due_at > now()""")
         self.tick()
 
     def probe(self, *, succeed: bool) -> None:

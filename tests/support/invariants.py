@@ -124,7 +124,6 @@ where t.dedupe_key is not null and h.status in ('PENDING', 'IN_FLIGHT')
     select
     from rdq.dedupe k
     where k.task_id = t.id and k.queue = t.queue
-      -- A key that is lent is followed by the id of the borrower.
       and substring(k.key_hash for 32) = sha256(convert_to(t.dedupe_key, 'UTF8'))
   )
 union all

@@ -24,3 +24,9 @@ def so_far(connection: psycopg.Connection[Any]) -> int:
     connection.execute("select pg_stat_force_next_flush()")
     [(pages,)] = connection.execute(_SO_FAR).fetchall()
     return int(pages)
+
+
+def stop_autovacuum(connection: psycopg.Connection[Any]) -> None:
+    """Keep it from all of rdq's tables, because the pages that it reads would count too."""
+    for [table] in connection.execute("select tablename from pg_tables where schemaname = 'rdq'"):
+        connection.execute(f"alter table rdq.{table} set (autovacuum_enabled = off)".encode())

@@ -120,7 +120,7 @@ _OUTAGE = f"""
     select {_SUBMIT}, run_at => '2000-01-01');
     select rdq.fail(task_id, claim_token, 'Down') from rdq.claim(array[$queue], $queue, 1);
     select rdq.alter_queue($queue, '{{"max_attempts": null}}'), rdq.tick(queues => array[$queue]);
-    select fingerprint from rdq.recovery where queue = $queue"""
+    select fingerprint from rdq.incident_record where queue = $queue and state is not null"""
 # The first value of the last statement is the thing. Every free name is that of the queue.
 _RECIPES = {
     "recovery": _OUTAGE,  # first, because its tick would continue the runs below

@@ -6,6 +6,7 @@ create temp table profile (name text, settings text[]);
 insert into profile values
   ('quick', '{enable_seqscan=off,plan_cache_mode=force_generic_plan}'),
   ('probe', '{enable_seqscan=off,enable_nestloop=on,jit=off,plan_cache_mode=force_generic_plan}'),
+  ('seek', '{enable_seqscan=off,enable_bitmapscan=off,enable_nestloop=on,jit=off,plan_cache_mode=force_generic_plan}'),
   ('walk', '{enable_seqscan=off,enable_bitmapscan=off,enable_sort=off,jit=off,plan_cache_mode=force_generic_plan}'),
   ('search', '{enable_seqscan=off,enable_bitmapscan=off,enable_sort=off,enable_incremental_sort=off,jit=off,plan_cache_mode=force_custom_plan}'),
   ('scan', '{enable_nestloop=on,jit=off,plan_cache_mode=force_custom_plan}'),

@@ -1,0 +1,37 @@
+-- Help: today's public functions and views, for somebody in psql. \df would also list the private and the superseded ones.
+
+create or replace view rdq.help with (security_barrier) as
+select t.topic, o.name || o.mark as name, regexp_replace(s.clause, '^(?=.{77})(.{1,73}) .*', E'\\1...') as summary
+from (
+  (
+    select distinct on (1) p.proname::text, '()', obj_description(p.oid, 'pg_proc')
+    from pg_proc p where p.pronamespace = to_regnamespace('rdq') order by 1, length(obj_description(p.oid, 'pg_proc')) desc
+  )
+  union all
+  select c.relname, '', obj_description(c.oid, 'pg_class') from pg_class c where c.relnamespace = to_regnamespace('rdq') and c.relkind = 'v'
+) o (name, mark, comment)
+cross join translate(substring(o.comment from E'^(.*?)[.:;](?:\\s|$)'), E'\n`', ' ') s (clause)
+left join lateral (
+  select t.place, t.topic
+  from (
+    values
+      (1, 'submit', '^(submit|hand_over|max_payload|uuid)'),
+      (2, 'causes', 'cause|^fail(ures|ing)|fingerprint|in_common|regroup|code_versions|recover'),
+      (3, 'runs', '(^|_)runs?($|_)'),
+      (4, 'dead letters', '^(dlq|dead|archive|import)|^(redrive|restore|purge|skip)$'),
+      (5, 'tasks', '^(tasks|running|retry|payload|history|envelope|search|full_id|why|attempt|cancel|erase)'),
+      (6, 'queues', '(?<!refused_)queue|endpoint|retention|correct_times'),
+      (7, 'lanes', 'lane'),
+      (8, 'installation', 'doctor|help|version|revision|access|grants|token|audit|runners'),
+      (9, 'workers', 'claim|runner|worker|callbacks|exchange|heartbeat|complete|fail|report|release|hand_back|tick|upkeep'),
+      (9, 'workers', 'next_due|idle|unless|refused|policies|redelivery'),
+      (10, 'brokers', '^(source|take_in|origin|sent|settle|unread|sighted|hold_back|awaited)'),
+      (11, 'servers', 'authenticate|session|known')
+  ) t (place, topic, names)
+  where o.name ~ t.names
+  order by t.place limit 1
+) t on true
+where o.name !~ '^_' and o.comment !~ 'Superseded by '
+order by t.place, o.name, o.mark;
+
+comment on view rdq.help is 'Today''s functions and views by topic, a line each. The name of a function ends with `()`.';
