@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from rdq_runner.database.version import SchemaError
 from rdq_runner.execution.timeouts import TooManyOverdue
+from rdq_runner.producers.functions import GuardedFunction
 from rdq_runner.producers.guard import Handed, guard, guard_async, guarded, guarded_async
 from rdq_runner.producers.methods import QueuedHandler
 from rdq_runner.producers.submit import (
@@ -33,6 +34,7 @@ from rdq_runner.tasks.events import (
 )
 from rdq_runner.tasks.handlers import Handlers, HandlersError
 from rdq_runner.tasks.outcomes import Ambiguous, Cancelled, MalformedPayload, Permanent, Transient
+from rdq_runner.tasks.reports import Report
 from rdq_runner.tasks.task import Task
 
 if TYPE_CHECKING:
@@ -48,6 +50,7 @@ __all__ = [
     "DeadEvent",
     "Event",
     "FailingEvent",
+    "GuardedFunction",
     "Handed",
     "Handlers",
     "HandlersError",
@@ -59,6 +62,7 @@ __all__ = [
     "Permanent",
     "QueuedHandler",
     "RedriveEvent",
+    "Report",
     "Runner",
     "SchemaError",
     "Task",

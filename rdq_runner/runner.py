@@ -33,6 +33,7 @@ rdq-timeouts   interrupts handlers after a timeout or a lost lease; watches the 
 These exist only when they are needed:
 
 ===============  ===============================================================================
+rdq-after        calls the hooks of `Handlers.after` for what rdq-reports has reported
 rdq-watchdog     gives up connections whose server does not answer
 rdq-cancel       asks the server to cancel one statement, and ends
 rdq-health       serves ``/metrics``, ``/healthz`` and ``/readyz``, with a thread for each request
@@ -46,7 +47,7 @@ rdq-stop         runs `Runner.stop` after a signal, while the main thread waits 
 `Runner.stop` ends them in this order. First rdq-claims ends, and the handlers are asked to stop and
 have the grace period to do so. Then the threads that run handlers end, and what they did not finish
 is handed back. rdq-reports has 10 more seconds to deliver all outcomes while rdq-heartbeat keeps
-their leases. Then the rest ends.
+their leases, and rdq-after has what is left of that time. Then the rest ends.
 
 If one of the first four threads fails, the runner cannot do its work: `Runner.run` then stops it
 and raises the error. After `Runner.start` that is up to the application, which finds the error in
@@ -80,13 +81,14 @@ from rdq_runner.monitoring.health import Health
 from rdq_runner.monitoring.monitor import Monitor
 from rdq_runner.monitoring.registry import Entry
 from rdq_runner.tasks.executors import Routes
-from rdq_runner.tasks.handlers import Handlers
+from rdq_runner.tasks.handlers import Handlers, after_hooks
 from rdq_runner.tasks.leases import Lease, Leases
 from rdq_runner.tasks.outcomes import Failure, Outcome, Release
 from rdq_runner.tasks.running import tell_children
 from rdq_runner.text import storable
 from rdq_runner.text.logs import Rarely, on_node, say
 from rdq_runner.tuning import DEFAULTS, Tuning
+from rdq_runner.worker.after_hooks import AfterHooks
 from rdq_runner.worker.claim_plan import ClaimPlan
 from rdq_runner.worker.claim_schedule import ClaimSchedule
 from rdq_runner.worker.claims import Claims
@@ -232,6 +234,7 @@ class Runner:
         self._leases = leases = Leases()
         self._policies = Policies()
         self._wake_reports = Wakeup()
+        self._after = AfterHooks(after_hooks(handlers), self._hooks_progressed)
         self._schedule = schedule = ClaimSchedule(
             concurrency,
             free=lambda: concurrency - leases.running_count,
@@ -239,6 +242,7 @@ class Runner:
             is_backlog_full=lambda: (
                 leases.finished_count >= max_unreported
                 or leases.outrun_reports
+                or self._after.is_full
                 or database.lacks("heartbeat")
             ),
             least_pause_seconds=tuning.least_pause_seconds,
@@ -301,6 +305,7 @@ class Runner:
             schedule,
             self._heartbeat,
             self._claims,
+            self._after,
         )
         self._listener = Listener(
             database, plan.queues, due=schedule.announced, died=metrics.announced
@@ -344,6 +349,7 @@ class Runner:
         say(logging.INFO, "runner starts", runner=self.name)
         for executor in self._executors:
             executor.start()
+        self._after.start()
         for loop in (self._heartbeat, self._reports, self._claims, self._listener):
             name = f"rdq-{type(loop).__name__.lower()}"
             thread = threading.Thread(
@@ -368,7 +374,7 @@ class Runner:
             for lease in self._leases.running():
                 lease.cancel()
             self._leases.wait_for(
-                lambda: self._hurried or not self._leases.running(),
+                lambda: self._hurried or (not self._leases.running() and self._after.is_empty),
                 self._grace if grace is None else grace,
             )
             self.interrupted = len(self._leases.running()) + self._functions.overdue
@@ -376,10 +382,12 @@ class Runner:
                 executor.stop()
             for lease in self._leases.unfinished():
                 self._finish(lease, Release("shutdown"))
+            until = time.monotonic() + REPORT_SECONDS
             if not self._leases.wait_for(lambda: not self._leases.finished(), REPORT_SECONDS):
                 unreported = len(self._leases.finished())
                 say(logging.ERROR, "outcomes not reported", count=unreported)
             self._end(self._listener, self._reports, self._heartbeat)
+            self._after.stop(max(until - time.monotonic(), 1))
             self._monitor.stop()
             self._database.close()
             say(logging.INFO, "runner stopped", runner=self.name, interrupted=self.interrupted)
@@ -455,6 +463,10 @@ class Runner:
         self._wake_reports()
         self._schedule.freed()
         return True
+
+    def _hooks_progressed(self) -> None:
+        self._schedule.reported()
+        self._leases.look_again()
 
     def _abandon_later(self, lease: Lease) -> None:
         """Give a handler whose lease is gone the grace period, and then treat it as a timeout."""

@@ -23,6 +23,15 @@ def at_thread_end(cleanup: Callable[[], object]) -> None:
         _cleanups.append(cleanup)
 
 
+def clean_up_thread() -> None:
+    """Call the functions of `at_thread_end`."""
+    for cleanup in _cleanups:
+        try:
+            cleanup()
+        except Exception as error:
+            say(logging.WARNING, "cleanup of a thread failed", error_type=type(error).__name__)
+
+
 class HandlerThreads:
     """Daemon threads, so that a handler that hangs cannot prevent the end of the process.
 
@@ -86,9 +95,5 @@ class HandlerThreads:
                 if self._stopped or self._idle >= self._most_idle:
                     break
                 self._idle += 1
-        for cleanup in _cleanups:
-            try:
-                cleanup()
-            except Exception as error:
-                say(logging.WARNING, "cleanup of a thread failed", error_type=type(error).__name__)
+        clean_up_thread()
         self._between_handlers.discard(thread)

@@ -97,7 +97,7 @@ def guard(
         if submission.belongs_to_attempt():
             raise
         failure = _described(error, http_errors)
-        state.handed = _submit_failed(connection, submission, error, failure)
+        state.handed = submit_failed(connection, submission, error, failure)
         if reraise or not state.handed:
             raise
 
@@ -123,7 +123,7 @@ async def guard_async(
         if submission.belongs_to_attempt():
             raise
         failure = _described(error, http_errors)
-        state.handed = await _submit_failed_async(connection, submission, error, failure)
+        state.handed = await submit_failed_async(connection, submission, error, failure)
         if reraise or not state.handed:
             raise
 
@@ -193,7 +193,7 @@ def guarded(
                     failure = retries.weighed(_described(error, http_errors))
                     pause = retries.pause_after(failure)
                     if pause is None:
-                        handed = _submit_failed(connection, submission, error, failure)
+                        handed = submit_failed(connection, submission, error, failure)
                         if reraise or not handed:
                             raise
                         return handed
@@ -239,7 +239,7 @@ def guarded_async(
                     failure = retries.weighed(_described(error, http_errors))
                     pause = retries.pause_after(failure)
                     if pause is None:
-                        handed = await _submit_failed_async(connection, submission, error, failure)
+                        handed = await submit_failed_async(connection, submission, error, failure)
                         if reraise or not handed:
                             raise
                         return handed
@@ -294,17 +294,19 @@ def _submission(queue: str, handler: str, call: NewCall) -> GuardedWork:
     return GuardedWork(queue, handler, call["payload"], cast(TaskOptions, options))
 
 
-def _submit_failed(
+def submit_failed(
     connection: object, submission: GuardedWork, error: Exception, failure: Failure
 ) -> Handed | None:
+    """Submit failed work; return None if the caller must raise its error instead."""
     with _explained():
         task_id = submission.hand_over(connection, failure)
     return _logged(submission, failure, Handed(task_id, error)) if task_id else None
 
 
-async def _submit_failed_async(
+async def submit_failed_async(
     connection: object, submission: GuardedWork, error: Exception, failure: Failure
 ) -> Handed | None:
+    """Submit failed work like `submit_failed`, on an asynchronous connection."""
     with _explained():
         task_id = await submission.hand_over_async(connection, failure)
     return _logged(submission, failure, Handed(task_id, error)) if task_id else None

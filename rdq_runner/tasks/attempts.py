@@ -90,7 +90,10 @@ def outcome_of(error: BaseException, handler: Registration, task: Task) -> Outco
         issubclass(type(leaf), Ambiguous) for leaf in leaves(error)
     ):
         return handed_back(short)
-    return failure_of(error, handler)
+    failure = failure_of(error, handler)
+    if handler.keeps_error and handler.isolation == "thread":
+        failure.error = error
+    return failure
 
 
 def failure_of(error: BaseException, handler: Registration) -> Failure:

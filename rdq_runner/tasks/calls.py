@@ -51,7 +51,7 @@ def call(function: Callable[..., object], task: Task, *arguments: object) -> Non
         while isinstance(answer, Future):
             answer = answer.result()
     if answer is not None and (inspect.isawaitable(answer) or _is_generator(answer)):
-        raise _not_run(answer)
+        raise not_run(answer)
 
 
 async def call_async(function: Callable[..., object], task: Task, *arguments: object) -> None:
@@ -67,7 +67,7 @@ async def call_async(function: Callable[..., object], task: Task, *arguments: ob
             if answer is awaited:  # as with a pool of asyncpg
                 return
     if answer is not None and _is_generator(answer):
-        raise _not_run(answer)
+        raise not_run(answer)
 
 
 def named_after(function: Callable[..., object], wrapper: partial[object]) -> Callable[..., object]:
@@ -79,7 +79,8 @@ def _is_generator(answer: object) -> bool:
     return inspect.isgenerator(answer) or inspect.isasyncgen(answer)
 
 
-def _not_run(answer: object) -> TypeError:
+def not_run(answer: object) -> TypeError:
+    """Return the error for work that a function has returned instead of doing it."""
     if inspect.iscoroutine(answer):
         answer.close()  # or Python would warn of it too
     return TypeError(f"the handler returned a {type(answer).__name__}, which nobody runs")

@@ -5,6 +5,7 @@ loses: the class of an object, the fields of a subclass, and excluded fields.
 """
 
 import dataclasses
+import math
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Set
 from datetime import datetime
@@ -58,6 +59,8 @@ class Comparison:
         if isinstance(a, datetime) and isinstance(b, datetime):
             # In the hour in which clocks are put back, a time equals none of another zone.
             return a.isoformat() == b.isoformat()
+        if _both(float, a, b) and math.isnan(a):
+            return math.isnan(b)
         has_own = any("__eq__" in vars(base) for base in type(a).__mro__[:-1])
         if has_own and isinstance(equal := a == b, bool):
             return equal

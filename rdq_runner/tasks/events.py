@@ -92,6 +92,7 @@ class CauseEvent(Event):
     """News of a known cause. The kind is ``cause_ongoing``, ``cause_over`` or ``recovery_gave_up``.
 
     An event of recovery has `tasks`, `delivered` and `given_up`; any other counts what is left.
+    Behind a broker, `delivered` counts those that were sent back and have not returned.
     """
 
     cause: str

@@ -2,8 +2,8 @@
 
 import importlib
 import inspect
-import sys
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import (
@@ -19,19 +19,25 @@ from typing import (
     overload,
 )
 
+from rdq_runner.producers.connections import async_sender, sender
+from rdq_runner.producers.functions import Calls, FunctionDecorator
+from rdq_runner.producers.guarded_work import check_route
 from rdq_runner.producers.methods import Producer, QueuedHandler, without_queue
 from rdq_runner.producers.submit import Payload
+from rdq_runner.tasks.arguments import TypedArguments, signature_of
 from rdq_runner.tasks.events import DeadEvent, Event, as_handler
 from rdq_runner.tasks.hooks import Hook, name_of
 from rdq_runner.tasks.names import NAME, check_name
 from rdq_runner.tasks.outcomes import ErrorClass
 from rdq_runner.tasks.payload_types import with_payload
+from rdq_runner.tasks.reports import AfterHook
 from rdq_runner.tasks.task import Task
 
 # The parameters of a handler are checked when it is registered: a task, then its payload if it
 # declares one, then a connection if it is transactional.
 Handler = Callable[..., object]
 Isolation = Literal["thread", "process"]
+A = TypeVar("A", bound=AfterHook)
 D = TypeVar("D", bound=Callable[[DeadEvent], object])
 E = TypeVar("E", bound=Callable[[Event], object])
 F = TypeVar("F", bound=Callable[[Task], object])
@@ -70,19 +76,25 @@ class Registration:
     memory_limit: int | None = None
     hooks: tuple[Hook, ...] = ()
     http_errors: Mapping[int, ErrorClass] | None = None
+    keeps_error: bool = False
 
 
-class _Options(TypedDict, total=False):
-    """The options of `Handlers.handler` that do not affect the type of the function."""
+class _FunctionOptions(TypedDict, total=False):
+    """The options of `Handlers.handler` that `Handlers.function` has too."""
 
     concurrency: int | None
     timeout: float | timedelta | None
     isolation: Isolation
-    session: Callable[..., object] | None
     errors: Mapping[type[BaseException], ErrorClass] | None
     http_errors: bool | Mapping[int, ErrorClass]
     version: str | None
     memory_limit: int | None
+
+
+class _Options(_FunctionOptions, total=False):
+    """The options of `Handlers.handler` that do not affect the type of the function."""
+
+    session: Callable[..., object] | None
 
 
 class Handlers(Mapping[str, Handler]):
@@ -105,6 +117,7 @@ class Handlers(Mapping[str, Handler]):
     def __init__(self) -> None:
         self._registrations: dict[str, Registration] = {}
         self._hooks: tuple[Hook, ...] = ()
+        self._after: tuple[AfterHook, ...] = ()
 
     @overload
     def handler(
@@ -258,6 +271,7 @@ class Handlers(Mapping[str, Handler]):
                 memory_limit=memory_limit,
                 hooks=self._hooks,
                 http_errors=None if http_errors is False else statuses,
+                keeps_error=bool(self._after),
             )
             _check_function(registration, takes_payload=payload is not None)
             for complaint in _complaints(registration):
@@ -273,6 +287,55 @@ class Handlers(Mapping[str, Handler]):
             if queue is None:
                 return without_queue(function)
             return Producer(queue, name, version, payload).attached_to(function)
+
+        return register
+
+    def function(
+        self, name: str, *, queue: str, connection: object, **options: Unpack[_FunctionOptions]
+    ) -> FunctionDecorator:
+        """Make a function, plain or async, its own handler and guard: a `GuardedFunction`.
+
+        A call runs at once, and becomes a task only if it fails. The payload is a JSON object of
+        the arguments by name, typed by their annotations. It needs the extra ``pydantic``.
+
+        :param name: the name of the handler. It is stored, so keep it when you rename the function.
+        :param queue: the queue of its tasks.
+        :param connection: where a failed call is stored, as for `guard`, or for `guard_async` if
+            the function is async. A successful call does not use it.
+        :param options: as for `handler`. `errors`, `http_errors` and `version` count for the first
+            call too. `timeout`, `concurrency`, `isolation` and `memory_limit` apply only in a
+            runner, as hooks do.
+        :raises TypeError: an argument has no annotation, or a type or a default that cannot be
+            stored; the function is a generator; or `connection` does not fit it.
+        :raises ValueError: as for `handler`.
+        """
+        from rdq_runner.tasks.attempts import failure_of  # it imports this module
+
+        check_route(queue, name)
+        for option in options.keys() - _FunctionOptions.__optional_keys__:
+            raise TypeError(f"function {name!r} has no option {option!r}")
+
+        def register(function: Handler) -> Any:
+            _refuse_generator(name, function)
+            is_async = _is_async(function)
+            try:
+                (async_sender if is_async else sender)(connection)
+            except TypeError as error:
+                kind = "an asynchronous" if is_async else "a synchronous"
+                raise TypeError(f"function {name!r} needs {kind} connection or pool") from error
+            calls = Calls(
+                function,
+                is_async,
+                TypedArguments(name, function),
+                queue,
+                name,
+                connection,
+                describe=lambda error: failure_of(error, self.registration(name)),
+                options={"handler_version": options.get("version")},
+            )
+            guarded = calls.guarded()
+            self.handler(name, **options)(calls.handler(guarded))
+            return guarded
 
         return register
 
@@ -297,10 +360,7 @@ class Handlers(Mapping[str, Handler]):
         if not callable(function):
             raise TypeError("on_dead and on_event take no name: the function's own is used")
         name = function.__name__
-        try:
-            _signature(function).bind("event")
-        except TypeError as error:
-            raise TypeError(f"handler {name!r} cannot be called with one event: {error}") from None
+        _check_call(f"handler {name!r}", function, "one event")
         self.handler(name)(as_handler(function, expected))
 
     def around(self, hook: K) -> K:
@@ -343,6 +403,33 @@ class Handlers(Mapping[str, Handler]):
             self._registrations[handler.name] = replace(handler, hooks=self._hooks)
         return hook
 
+    def after(self, hook: A) -> A:
+        """Register a plain function that takes a `Task` and the `Report` of its attempt.
+
+        It is called once the database has recorded a success or a failure, also that of a callback.
+        Register it before you create the runner. Registering it again changes nothing.
+
+        **In detail:**
+
+        - It runs at most once for an attempt, and not if the runner dies first or the database's
+          answer is lost. It does not run for a released task, a lost lease, or a death without a
+          report, as by a deadline or a cancel. `on_dead` is durable.
+        - Hooks share one thread, in the order of their registration and outside those of `around`.
+          While they are 1,000 attempts behind, the runner claims nothing. A runner that stops gives
+          them its grace period, and up to ten seconds more.
+        - An exception of a hook is logged by its type, and changes nothing else.
+
+        :raises TypeError: `hook` is not such a function.
+        """
+        _check_call(f"hook {name_of(hook)!r}", hook, "a task", "a report")
+        if _is_async(hook) or inspect.isgeneratorfunction(hook) or inspect.isasyncgenfunction(hook):
+            raise TypeError(f"hook {name_of(hook)!r} runs in a thread: give a plain function")
+        if hook not in self._after:
+            self._after += (hook,)
+        for handler in self.registrations():
+            self._registrations[handler.name] = replace(handler, keeps_error=True)
+        return hook
+
     def registration(self, name: str) -> Registration:
         """Return a handler with its options.
 
@@ -370,6 +457,11 @@ class Handlers(Mapping[str, Handler]):
 
     def __len__(self) -> int:
         return len(self._registrations)
+
+
+def after_hooks(handlers: Handlers) -> tuple[AfterHook, ...]:
+    """Return the hooks of `Handlers.after`."""
+    return handlers._after
 
 
 def load(source: str) -> Handlers:
@@ -412,39 +504,31 @@ def _is_async(function: Handler) -> bool:
     )
 
 
-def _signature(function: Handler) -> inspect.Signature:
-    if sys.version_info >= (3, 14):
-        import annotationlib
-
-        # By default annotations are evaluated, and their names may exist only for type checkers.
-        return inspect.signature(function, annotation_format=annotationlib.Format.STRING)
-    return inspect.signature(function)
+def _refuse_generator(name: str, function: Handler) -> None:
+    for candidate in (function, type(function).__call__):
+        if inspect.isgeneratorfunction(candidate) or inspect.isasyncgenfunction(candidate):
+            raise TypeError(f"handler {name!r} is a generator, which nobody would run")
 
 
 def _check_function(handler: Registration, *, takes_payload: bool) -> None:
-    for candidate in (handler.function, type(handler.function).__call__):
-        if inspect.isgeneratorfunction(candidate) or inspect.isasyncgenfunction(candidate):
-            raise TypeError(f"handler {handler.name!r} is a generator, which nobody would run")
-    try:
-        signature = _signature(handler.function)
-    except ValueError:  # some builtins have no signature
-        return
+    _refuse_generator(handler.name, handler.function)
     arguments = (
         ["one task"] + ["a payload"] * takes_payload + ["a connection"] * handler.transactional
     )
+    with suppress(ValueError):  # some builtins have no signature
+        _check_call(f"handler {handler.name!r}", handler.function, *arguments)
+
+
+def _check_call(who: str, function: Handler, *arguments: str) -> None:
     try:
-        signature.bind(*arguments)
+        signature_of(function).bind(*arguments)
     except TypeError as error:
-        what = " and ".join(arguments)
-        raise TypeError(f"handler {handler.name!r} cannot be called with {what}: {error}") from None
+        raise TypeError(f"{who} cannot be called with {' and '.join(arguments)}: {error}") from None
 
 
 def _check_hook(hook: Hook) -> None:
     name = name_of(hook)
-    try:
-        _signature(hook).bind("task")
-    except TypeError as error:
-        raise TypeError(f"hook {name!r} cannot be called with one task: {error}") from None
+    _check_call(f"hook {name!r}", hook, "one task")
     if _is_async(hook) or inspect.isgeneratorfunction(hook) or inspect.isasyncgenfunction(hook):
         raise TypeError(
             f"hook {name!r} does not return a context manager: let it yield once, and put"

@@ -42,7 +42,7 @@ async def enter_async(hooks: Sequence[Hook], task: Task) -> AbstractAsyncContext
         return stack.pop_all()
 
 
-def name_of(hook: Hook) -> str:
+def name_of(hook: object) -> str:
     """Return the name of a hook, for messages."""
     return getattr(hook, "__name__", type(hook).__name__)
 

@@ -14,7 +14,7 @@ of the queue decide, in the database.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from types import MappingProxyType
 from typing import Any, Final, Literal, TypeVar, TypeVarTuple, cast
@@ -189,6 +189,7 @@ class Failure:
     :param still_running: the handler has not ended, and keeps its place in its lane.
     :param chains: the facts from which the database decides the class and the wait.
     :param is_answer: the chains have an HTTP response.
+    :param error: the exception itself, if a hook of `Handlers.after` waits for it. Never stored.
     """
 
     type: str
@@ -202,6 +203,7 @@ class Failure:
     still_running: bool = False
     chains: Json = None
     is_answer: bool = False
+    error: BaseException | None = field(default=None, repr=False, compare=False)
 
     def document(self) -> dict[str, Json]:
         """Return the failure in the form that ``rdq.report`` takes. What is None is left out."""
@@ -223,7 +225,9 @@ class Failure:
     def minimal(self) -> "Failure":
         """Return the failure without any text of the handler, for a database that refuses it."""
         kind = self.type.encode("ascii", "replace").decode()
-        return Failure(kind, error_class=self.error_class, still_running=self.still_running)
+        return Failure(
+            kind, error_class=self.error_class, still_running=self.still_running, error=self.error
+        )
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ No message quotes a payload, because messages are shown to roles that may not se
 import re
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache, partial
-from typing import TYPE_CHECKING, Any, Final, get_origin
+from typing import TYPE_CHECKING, Any, Final, NewType, get_origin
 
 from rdq_runner.tasks.calls import named_after
 from rdq_runner.tasks.differences import Comparison, Path, Private
@@ -51,12 +51,12 @@ def written(kind: Any, value: object) -> bytes:
     adapter = _adapter(kind)
     # Pydantic's warnings quote values, and reading the payload again finds the same mistakes.
     content = adapter.dump_json(value, by_alias=True, round_trip=True, warnings=False)
-    read = _read(kind, content, ValueError)
-    for path, given, arrives in _differences(kind, value, read):
+    back = _read(kind, content, ValueError)
+    for path, given, arrives in _differences(kind, value, back):
         # A private attribute that each object makes anew, such as a lock, is no data.
         if Private in map(type, path) and any(
             path == other
-            for other, *_ in _differences(kind, read, _read(kind, content, ValueError))
+            for other, *_ in _differences(kind, back, _read(kind, content, ValueError))
         ):
             continue
         advice = (
@@ -72,8 +72,13 @@ def written(kind: Any, value: object) -> bytes:
     return content
 
 
+def read(kind: Any, task: Task) -> Any:
+    """Return the payload of a task as this type, or raise `MalformedPayload`."""
+    return _read(kind, task.payload, MalformedPayload)
+
+
 def _call(function: Callable[..., object], kind: Any, task: Task, *connection: object) -> object:
-    return function(task, _read(kind, task.payload, MalformedPayload), *connection)
+    return function(task, read(kind, task), *connection)
 
 
 @cache
@@ -83,7 +88,8 @@ def _adapter(kind: Any) -> "TypeAdapter[Any]":
     except ImportError as error:
         raise ImportError(f"payload= needs an extra: {install_command('pydantic')}") from error
     try:
-        return TypeAdapter(kind)
+        config = vars(kind).get("adapter_config") if type(kind) is NewType else None
+        return TypeAdapter(kind, config=config)
     except PydanticUserError as error:
         raise TypeError(f"{_name(kind)} cannot be the type of a payload: {error}") from None
 

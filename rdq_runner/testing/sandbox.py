@@ -16,13 +16,15 @@ from rdq_runner.database import conninfo
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.queue_policies import Policies
 from rdq_runner.database.recovery import Spare
+from rdq_runner.database.rows import ReportResult
 from rdq_runner.database.sessions import Database
 from rdq_runner.database.version import check_schema
 from rdq_runner.execution.functions import FunctionExecutor
 from rdq_runner.producers.submit import Payload, TaskOptions, encoded, submit
-from rdq_runner.tasks.handlers import Handlers
+from rdq_runner.tasks.handlers import Handlers, after_hooks
 from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens
 from rdq_runner.tasks.outcomes import Failure, Release, Success
+from rdq_runner.tasks.reports import call_hooks
 from rdq_runner.tasks.task import Task
 from rdq_runner.testing import statements
 from rdq_runner.testing.statements import Attempt
@@ -158,9 +160,11 @@ class Sandbox:
             return None
         executor.run([lease])
         self._leases.wait_for(lambda: lease.outcome is not None, _LEASE.total_seconds())
-        self._report(lease)
+        result = self._report(lease)
         cursor = self.connection.cursor(row_factory=class_row(Attempt))
         [attempt] = cursor.execute(statements.ATTEMPT, [lease.task.id, lease.task.attempt_no])
+        if not isinstance(lease.outcome, Release):
+            call_hooks(after_hooks(handlers), lease, result)
         return attempt
 
     def _executor(self, handlers: Handlers) -> FunctionExecutor:
@@ -190,17 +194,19 @@ class Sandbox:
                 )
         return self._leases.take(claims, asked_at=0.0)[0] if claims else None
 
-    def _report(self, lease: Lease) -> None:
+    def _report(self, lease: Lease) -> ReportResult | None:
         """Report an outcome, unless the handler's own transaction has completed the task."""
         ids, tokens = ids_and_tokens([lease])
+        results = []
         match lease.outcome:
             case Success():
-                self._rdq.report(ids, tokens, [None])
+                results = self._rdq.report(ids, tokens, [None])
             case Failure() as failure:
-                self._rdq.report(ids, tokens, [failure.document()])
+                results = self._rdq.report(ids, tokens, [failure.document()])
             case Release(reason, delay):
                 self._rdq.release(ids, tokens, reason, timedelta(seconds=delay))
         self._leases.settle([lease])
+        return results[0] if results else None
 
 
 def _check_name(name: str) -> None:

@@ -186,9 +186,10 @@ class Claims(Loop):
             # Set before the call, so that a tick that fails is not repeated at once.
             self._tick_at = now + (self._tuning.tick_seconds or FAILED_TICK_SECONDS)
             pause = self._tick(rdq)
+            began_at, now = now, time.monotonic()
             if not pause and self._schedule.more_is_due:
                 # Ticks that follow each other leave half of the time to claims.
-                pause = 2 * (time.monotonic() - now)
+                pause = now - began_at
             self._tick_at = now + pause
             self._refresh(rdq)
         longest = self._tuning.handlers_first_seconds if self._exhausted else math.inf

@@ -29,6 +29,7 @@ from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens
 from rdq_runner.tasks.outcomes import Committed, Failure, Release
 from rdq_runner.text.logs import say, say_each
 from rdq_runner.text.storable import Json
+from rdq_runner.worker.after_hooks import AfterHooks
 from rdq_runner.worker.claim_schedule import ClaimSchedule
 from rdq_runner.worker.claims import Claims, Successes
 from rdq_runner.worker.heartbeat import Heartbeat
@@ -69,6 +70,7 @@ class Reports(Loop):
         tells it, and that the backlog of outcomes has become shorter.
     :param heartbeat: renews leases that a failed report had locked.
     :param claims: claims in the same call that reports successes in lanes.
+    :param after: gets each attempt that the database has recorded.
     """
 
     def __init__(
@@ -80,6 +82,7 @@ class Reports(Loop):
         schedule: ClaimSchedule,
         heartbeat: Heartbeat,
         claims: Claims,
+        after: AfterHooks,
     ) -> None:
         super().__init__(session, wake)
         self._leases = leases
@@ -87,6 +90,7 @@ class Reports(Loop):
         self._schedule = schedule
         self._heartbeat = heartbeat
         self._claims = claims
+        self._after = after
         self._alone: dict[Lease, _Retry] = {}
         """The leases that are reported one by one."""
         self._stopped: deque[Lease] = deque()
@@ -233,6 +237,7 @@ class Reports(Loop):
 
     def _succeeded(self, leases: Sequence[Lease]) -> list[_Settled]:
         self._metrics.succeeded(leases)
+        self._after.add(leases, {})
         return [(lease, _SUCCEEDED) for lease in leases]
 
     def _ended(self, leases: list[Lease], results: Mapping[int, ReportResult]) -> list[_Settled]:
@@ -259,6 +264,7 @@ class Reports(Loop):
             settled.append((lease, fields))
         for kind, group in alike.items():
             self._metrics.ended(group, *kind)
+        self._after.add(leases, results)
         return settled
 
     def _find_refused(

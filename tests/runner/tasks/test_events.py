@@ -34,6 +34,7 @@ def test_every_kind_that_the_database_makes_has_its_class_with_all_keys(db):
           "on_event": {"queue": "alerts", "handler": "h"}}');
         select rdq.submit('q', 'h', 'x', lane => 'a');
         select rdq.fail(task_id, claim_token, 'E') from rdq.claim('{q}', 'w');
+        select rdq.tick();
         select rdq.resume_lane('q', 'a');
         select rdq.note_cause('q', fingerprint, 'RESOLVED') from rdq.dead;
         select rdq.redrive_where('q', canary => 1);
@@ -70,11 +71,10 @@ def test_the_news_of_a_known_cause_has_its_class_with_all_keys(db):
         select rdq.submit('q', 'h', 'x', lane => 'a') from generate_series(1, 5);
         select rdq.fail(task_id, claim_token, 'E', error_class => 'PERMANENT')
         from rdq.claim('{q}', 'w', 5);
-        update rdq.told_cause set told_at = told_at - interval '2 days';
         select rdq.tick();
-        update rdq.attempt set started_at = now() - interval '1 hour';
-        update rdq.told_cause set failed_at = now() - interval '1 hour';
-        delete from rdq.incident_log;
+        update rdq.incident_record set announced_at = now() - interval '2 days', review_at = now();
+        select rdq.tick();
+        update rdq.incident_record set failed_at = now() - interval '1 hour';
         select rdq.submit('q', 'h', 'x', lane => 'a');
         select rdq.complete(task_id, claim_token) from rdq.claim('{q}', 'w');
         select rdq.tick();

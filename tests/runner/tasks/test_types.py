@@ -14,7 +14,7 @@ from datetime import timedelta
 from typing import assert_type
 from uuid import UUID
 
-from rdq_runner import Handlers, Task, submit
+from rdq_runner import Handed, Handlers, Task, submit
 
 handlers = Handlers()
 
@@ -37,6 +37,24 @@ def plain(task: Task) -> None: ...
 
 @handlers.handler("other", payload=Order)  # arg-type
 def other(task: Task, order: str) -> None: ...
+
+@handlers.function("pay", queue="payments", connection=print, timeout=30)
+def pay(order: int, *, note: str = "") -> str:
+    return note
+
+@handlers.function("mail", queue="mails", connection=print)
+async def mail(to: str) -> int:
+    return 1
+
+async def call(db: object) -> None:
+    assert_type(pay(1, note="x"), str | Handed)
+    assert_type(await mail.using(lane=7)("ada"), int | Handed)
+    assert_type(pay.using(delay=5).submit(db, order=1), UUID)
+    pay("1")  # arg-type
+    pay(1).upper()  # union-attr
+    pay.submit(db)  # call-arg
+    pay.using(lnae=1)  # call-arg
+    await mail.submit_async(db, 1)  # arg-type
 
 async def produce(db: object, task: Task) -> None:
     assert_type(charge.submit(db, Order(1), delay=timedelta(minutes=5)), UUID)

@@ -1,0 +1,153 @@
+"""Makes a plain function its own handler and guard, for `Handlers.function`."""
+
+import inspect
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass, replace
+from functools import wraps
+from traceback import walk_stack
+from typing import Any, ParamSpec, Protocol, Self, TypeVar, Unpack, overload
+from uuid import UUID
+
+from rdq_runner.producers.guard import Handed, submit_failed, submit_failed_async
+from rdq_runner.producers.guarded_work import GuardedWork
+from rdq_runner.producers.submit import JSON, TaskOptions, check_names
+from rdq_runner.tasks.arguments import TypedArguments
+from rdq_runner.tasks.calls import not_run
+from rdq_runner.tasks.outcomes import Failure
+from rdq_runner.tasks.task import Task
+
+P = ParamSpec("P")
+R = TypeVar("R")
+R_co = TypeVar("R_co", covariant=True)
+
+
+class GuardedFunction(Protocol[P, R_co]):
+    """What `Handlers.function` makes of a function. ``__wrapped__`` is the function without rdq.
+
+    A call returns the function's result, or `Handed` if it has failed and is now a task. If that
+    task cannot be stored, the call raises, as a `guard` does. So does a call that the function
+    makes of itself in the same thread or asyncio task: only the outermost is stored.
+
+    Arguments follow the rules of a `QueuedHandler`'s payload. One that would not come back equal is
+    a `ValueError` before the function runs, so that you do not first learn of it in an outage.
+    Bytes are stored as URL-safe Base64, and ``*args`` and ``**kwargs`` under their own names.
+    A datetime keeps its offset, but not the name of its zone.
+    """
+
+    __name__: str
+    __qualname__: str
+    __wrapped__: Callable[P, Any]
+
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co: ...
+
+    def submit(self, connection: object, /, *args: P.args, **kwargs: P.kwargs) -> UUID:
+        """Leave the call to a runner: submit it in the connection's transaction."""
+        ...
+
+    async def submit_async(self, connection: object, /, *args: P.args, **kwargs: P.kwargs) -> UUID:
+        """Submit the call like `submit`, on an asynchronous connection."""
+        ...
+
+    def using(self, **options: Unpack[TaskOptions]) -> Self:
+        """Return a copy whose tasks have these options, whether they are submitted or have failed.
+
+        A call still runs at once, whatever its delay, its dedupe key or the state of its lane.
+        """
+        ...
+
+
+class FunctionDecorator(Protocol):
+    """Tells type checkers that a coroutine function gives its `Handed` when it is awaited."""
+
+    @overload
+    def __call__(
+        self, function: Callable[P, Coroutine[Any, Any, R]], /
+    ) -> GuardedFunction[P, Coroutine[Any, Any, R | Handed]]: ...
+
+    @overload
+    def __call__(self, function: Callable[P, R], /) -> GuardedFunction[P, R | Handed]: ...
+
+
+@dataclass(frozen=True)
+class Calls:
+    """The calls of one function: now, later, and in a runner."""
+
+    function: Callable[..., Any]
+    is_async: bool
+    arguments: TypedArguments
+    queue: str
+    name: str
+    connection: object
+    describe: Callable[[Exception], Failure]
+    options: TaskOptions
+
+    def guarded(self) -> Any:
+        """Return the `GuardedFunction`. It is a real function, because frameworks inspect those."""
+
+        def call(*args: Any, **kwargs: Any) -> object:
+            work = self._work(args, kwargs)
+            try:
+                result = self.function(*args, **kwargs)
+            except Exception as error:
+                if work.belongs_to_attempt() or self._is_recursive():
+                    raise
+                if handed := submit_failed(self.connection, work, error, self.describe(error)):
+                    return handed
+                raise
+            if inspect.iscoroutine(result):  # it would fail outside the guard
+                raise not_run(result)
+            return result
+
+        async def call_async(*args: Any, **kwargs: Any) -> object:
+            work = self._work(args, kwargs)
+            try:
+                return await self.function(*args, **kwargs)
+            except Exception as error:
+                if work.belongs_to_attempt() or self._is_recursive():
+                    raise
+                failure = self.describe(error)
+                if handed := await submit_failed_async(self.connection, work, error, failure):
+                    return handed
+                raise
+
+        guarded = wraps(self.function)(call_async if self.is_async else call)
+        vars(guarded).update(submit=self.submit, submit_async=self.submit_async, using=self.using)
+        return guarded
+
+    def handler(self, guarded: Any) -> Callable[[Task], object]:
+        """Return the handler. A child process imports it as an attribute of `guarded`."""
+
+        def run(task: Task) -> Any:
+            call = self.arguments.read(task)
+            return self.function(*call.args, **call.kwargs)
+
+        async def run_async(task: Task) -> object:
+            return await run(task)
+
+        guarded._handler = handler = run_async if self.is_async else run
+        handler.__module__ = guarded.__module__
+        handler.__qualname__ = f"{guarded.__qualname__}._handler"
+        return handler
+
+    def submit(self, connection: object, /, *args: Any, **kwargs: Any) -> UUID:
+        """See `GuardedFunction.submit`."""
+        return self._work(args, kwargs).send(connection)
+
+    async def submit_async(self, connection: object, /, *args: Any, **kwargs: Any) -> UUID:
+        """See `GuardedFunction.submit_async`."""
+        return await self._work(args, kwargs).send_async(connection)
+
+    def using(self, **options: Unpack[TaskOptions]) -> Any:
+        """See `GuardedFunction.using`."""
+        check_names(options, TaskOptions)
+        given: Any = {name: value for name, value in options.items() if value is not None}
+        return replace(self, options=self.options | given).guarded()
+
+    def _is_recursive(self) -> bool:
+        # Not a context variable: an asyncio task that nobody awaits inherits it, and would be lost.
+        code = getattr(inspect.unwrap(self.function), "__code__", None)
+        return any(frame.f_code is code for frame, _ in walk_stack(inspect.currentframe()))
+
+    def _work(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> GuardedWork:
+        payload = self.arguments.written(args, kwargs)
+        return GuardedWork(self.queue, self.name, payload, {"content_type": JSON, **self.options})

@@ -1,0 +1,131 @@
+"""The arguments of a call as a JSON object by their names, which a filter or a patch can use."""
+
+import inspect
+import sys
+from collections import abc
+from collections.abc import Callable, Iterator
+from importlib.util import find_spec
+from inspect import BoundArguments, Parameter, Signature
+from types import GenericAlias, SimpleNamespace
+from typing import Any, Final, NewType, cast, get_args, get_origin, get_type_hints
+
+from rdq_runner.tasks import payload_types
+from rdq_runner.tasks.outcomes import MalformedPayload
+from rdq_runner.tasks.task import Task
+from rdq_runner.text.extras import install_command
+
+_VARIADIC: Final[dict[object, type]] = {Parameter.VAR_POSITIONAL: list, Parameter.VAR_KEYWORD: dict}
+_JSON_FORMS: Final = {
+    "ser_json_bytes": "base64",
+    "val_json_bytes": "base64",
+    "ser_json_inf_nan": "strings",
+}
+
+
+def signature_of(function: Callable[..., object]) -> Signature:
+    """Return a signature, even if its annotations name what exists only for type checkers."""
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        return inspect.signature(function, annotation_format=Format.FORWARDREF)
+    return inspect.signature(function)
+
+
+def stored_call(signature: Signature, task: Task) -> BoundArguments:
+    """Return the arguments of a task as JSON values.
+
+    :raises MalformedPayload: they are not those of the signature.
+    """
+    values = task.json()
+    if not isinstance(values, dict):
+        raise MalformedPayload("the payload is not a JSON object of arguments")
+    # A key that no argument could have had is data, which a message must not quote.
+    unknown = {key if key.isidentifier() else "*" for key in values.keys() - signature.parameters}
+    problems = [f"{key}: no such argument" for key in sorted(unknown)]
+    for name, parameter in signature.parameters.items():
+        if shape := _VARIADIC.get(parameter.kind):
+            if not isinstance(values.get(name, shape()), shape):
+                problems.append(f"{name}: not a {shape.__name__}")
+        elif name not in values and parameter.default is parameter.empty:
+            problems.append(f"{name}: missing")
+    if problems:
+        raise MalformedPayload(f"the payload does not fit {task.handler}: {'; '.join(problems)}")
+    call = signature.bind_partial()
+    call.arguments.update(values)
+    for later in [*signature.parameters.values()][len(call.args) :]:
+        if later.name in values and later.kind in (later.POSITIONAL_ONLY, later.VAR_POSITIONAL):
+            call.apply_defaults()  # a patch has removed an argument before this one
+    return call
+
+
+class TypedArguments:
+    """Writes and reads the arguments of a function, with the types of its annotations.
+
+    :raises TypeError: an argument cannot be stored.
+    :raises ImportError: Pydantic is missing.
+    """
+
+    def __init__(self, name: str, function: Callable[..., object]) -> None:
+        if not find_spec("pydantic"):
+            raise ImportError(f"function {name!r} needs an extra: {install_command('pydantic')}")
+        self._signature = signature_of(function)
+        scope = getattr(inspect.unwrap(function), "__globals__", {})
+        fields = {}
+        for key, parameter in self._signature.parameters.items():
+            try:
+                fields[key] = _type_of(parameter, scope)
+                default = {} if parameter.default is parameter.empty else {key: parameter.default}
+                payload_types.written(_object_type(name, {key: fields[key]}), default)
+            except (NameError, RuntimeError, TypeError, ValueError) as error:
+                reason = str(error).partition(". Set `arbitrary")[0]  # an option that rdq lacks
+                raise TypeError(f"function {name!r} cannot store {key!r}: {reason}") from None
+        self._kind = _object_type(name, fields)
+
+    def written(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
+        """Return the payload of a call, with the defaults written out."""
+        call = self._signature.bind(*args, **kwargs)
+        call.apply_defaults()
+        return payload_types.written(self._kind, call.arguments)
+
+    def read(self, task: Task) -> BoundArguments:
+        """Return the arguments of a task, or raise `MalformedPayload`."""
+        call = stored_call(self._signature, task)
+        call.arguments.update(payload_types.read(self._kind, task))
+        return call
+
+
+def _object_type(name: str, fields: dict[str, Any]) -> Any:
+    # Unlike a model, a TypedDict reserves no names. Before Python 3.12, Pydantic needs this one.
+    from typing_extensions import TypedDict
+
+    # Pydantic 2.10 writes bytes by the adapter's configuration, and refuses one for a TypedDict.
+    kind = cast(Any, NewType)(name, cast(Any, TypedDict)(name, fields, total=False))
+    kind.adapter_config = _JSON_FORMS
+    return kind
+
+
+def _type_of(parameter: Parameter, scope: dict[str, Any]) -> Any:
+    from pydantic import Secret, SecretBytes, SecretStr
+
+    if parameter.annotation is parameter.empty:
+        if parameter.name in ("self", "cls"):
+            raise TypeError("a runner has no object to call a method on; use a plain function")
+        raise TypeError("it has no annotation; give its type, or Any for plain JSON")
+    holder = SimpleNamespace(__annotations__={"it": parameter.annotation})
+    kind = get_type_hints(holder, scope, include_extras=True)["it"]
+    secrets = (Secret, SecretBytes, SecretStr)
+    for part in _parts(kind):
+        # Pydantic validates these, but what it writes of them cannot be read back.
+        if part in (abc.Callable, abc.Generator, abc.Iterable, type, *secrets):
+            raise TypeError(f"{part.__name__} does not come back from JSON")
+        if getattr(part, "serialization_alias", None) or getattr(part, "validation_alias", None):
+            raise TypeError("an argument is stored by its name, so it cannot have an alias")
+    if parameter.kind is parameter.VAR_POSITIONAL:
+        return GenericAlias(tuple, (kind, ...))
+    return GenericAlias(dict, (str, kind)) if parameter.kind is parameter.VAR_KEYWORD else kind
+
+
+def _parts(kind: Any) -> Iterator[Any]:
+    yield get_origin(kind) or kind
+    for argument in get_args(kind):
+        yield from _parts(argument)

@@ -1,0 +1,58 @@
+"""What a hook of `Handlers.after` learns, and how it is called."""
+
+import logging
+from collections.abc import Callable, Sequence
+from contextvars import Context
+from dataclasses import dataclass, field
+
+from rdq_runner.database.rows import ReportResult
+from rdq_runner.tasks.calls import Fence
+from rdq_runner.tasks.hooks import name_of
+from rdq_runner.tasks.leases import Lease
+from rdq_runner.tasks.outcomes import Failure
+from rdq_runner.tasks.task import Task
+from rdq_runner.text.logs import say
+
+
+@dataclass(frozen=True, kw_only=True)
+class Report:
+    """How an attempt ended, and what the database has made of its task."""
+
+    status: str
+    """``SUCCEEDED``, ``PENDING`` if a retry follows, or ``DEAD``."""
+    dead_reason: str | None = None
+    """Set only if this attempt made the task a dead letter. So it is None, although the status is
+    ``DEAD``, when recovery has tried a dead letter in vain."""
+    error: BaseException | None = field(default=None, repr=False)
+    """The exception, if one was raised in this process. A timeout, a callback and a failure in a
+    child process have only the next three fields."""
+    error_type: str | None = None
+    message: str | None = field(default=None, repr=False)
+    stack: str | None = field(default=None, repr=False)
+
+
+AfterHook = Callable[[Task, Report], object]
+
+
+def call_hooks(hooks: Sequence[AfterHook], lease: Lease, result: ReportResult | None) -> None:
+    """Call the hooks for a reported attempt. A plain success has no `result`."""
+    if result and (result.stale or not result.status):
+        return
+    report = Report(status="SUCCEEDED")
+    if result and isinstance(failure := lease.outcome, Failure):
+        report = Report(
+            status=str(result.status),
+            dead_reason=result.dead_reason,
+            error=failure.error,
+            error_type=failure.type,
+            message=failure.message,
+            stack=failure.stack,
+        )
+        failure.error = None  # its frames refer to the lease, and would wait for the collector
+    for hook in hooks:
+        try:
+            with Fence():
+                Context().run(hook, lease.task, report)
+        except BaseException as error:
+            fields = {**lease.labels, "hook": name_of(hook), "error_type": type(error).__name__}
+            say(logging.ERROR, "hook failed after the report", **fields)

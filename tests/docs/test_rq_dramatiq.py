@@ -1,0 +1,85 @@
+"""The snippets for RQ and Dramatiq, with their real workers on a real Redis."""
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from redis import from_url
+from rq import Queue
+
+from tests.docs.test_shell import Shell
+from tests.support.commands import ROOT
+from tests.support.documents import blocks, paste, statements
+from tests.support.projects import environment
+from tests.support.waiting import wait_until
+from tools.brokers.redis import Redis
+
+PAGE = "docs/guides/rq-dramatiq.md"
+CHARGE = """
+def charge(order, currency):
+    with open("calls", "a") as calls:
+        print(order, currency, file=calls)
+    if currency != "EUR":
+        raise ValueError("unknown currency")
+"""
+JOBS = {
+    "RQ": """
+import redis, rq
+def send():
+    queue = rq.Queue(connection=redis.from_url(URL))
+    queue.enqueue(charge, 42, currency="euro", retry=rq.Retry(max=1))
+""",
+    "Dramatiq": """
+import dramatiq.brokers.redis
+dramatiq.set_broker(dramatiq.brokers.redis.RedisBroker(url=URL))
+charge = dramatiq.actor(charge, max_retries=1, min_backoff=1)
+def send():
+    charge.send(42, currency="euro")
+""",
+}
+
+
+@pytest.mark.parametrize("library", JOBS)
+def test_a_job_that_is_given_up_is_one_dead_letter_and_runs_again(library, database, db, tmp_path):
+    shell, (redrive, run) = Shell(database, tmp_path), blocks(PAGE, "sh")[0].splitlines()
+    paste(database, statements(PAGE))
+    (tmp_path / "dead_jobs.py").write_text(blocks(PAGE, "python", library)[0])
+    [start] = re.findall(f"{library}'s workers with `(.*?)`", (ROOT / PAGE).read_text())
+    program, *arguments = start.split()
+    with Redis() as redis:
+        arguments += ["--url", redis.url] if library == "RQ" else ["--processes", "1"]
+        (tmp_path / "jobs.py").write_text(f"URL = {redis.url!r}{CHARGE}{JOBS[library]}")
+        shell.type("python -c 'import jobs; jobs.send()'")
+        command = [Path(sys.executable).with_name(program), *arguments]
+        with subprocess.Popen(command, cwd=tmp_path, env=environment(RDQ_DSN=database)) as worker:
+            try:
+                wait_until(lambda: db.execute("select from rdq.dead").rowcount)
+            finally:
+                worker.terminate()
+        told = "select error_type, message from rdq.dead"
+        assert db.execute(told).fetchall() == [("ValueError", "unknown currency")]
+        shell.type(f"{redrive} --yes\n{run} --until-idle")
+    assert db.execute("select status from rdq.tasks").fetchall() == [("SUCCEEDED",)]
+    assert (tmp_path / "calls").read_text().splitlines() == ["42 euro", "42 euro", "42 EUR"]
+
+
+def test_rq_keeps_the_job_with_its_own_error_if_rdq_refuses_it(database, tmp_path):
+    shell = Shell(database, tmp_path)  # without the queue
+    (tmp_path / "dead_jobs.py").write_text(blocks(PAGE, "python", "RQ")[0])
+    with Redis() as redis:
+        (tmp_path / "jobs.py").write_text(f"URL = {redis.url!r}{CHARGE}{JOBS['RQ']}")
+        shell.type("python -c 'import jobs; jobs.send()'")
+        start = f"worker --exception-handler dead_jobs.keep --url {redis.url}"
+        command = [Path(sys.executable).with_name("rq"), *start.split()]
+        with (
+            from_url(redis.url) as connection,
+            subprocess.Popen(command, cwd=tmp_path, env=environment(RDQ_DSN=database)) as worker,
+        ):
+            queue = Queue(connection=connection)
+            try:
+                [failed] = wait_until(queue.failed_job_registry.get_job_ids)
+            finally:
+                worker.kill()
+            assert "unknown currency" in queue.fetch_job(failed).latest_result().exc_string

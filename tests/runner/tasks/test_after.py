@@ -1,0 +1,117 @@
+"""The hooks that run after the report."""
+
+import sys
+from threading import Event
+
+import pytest
+import sentry_sdk
+from sentry_sdk.transport import Transport
+
+from rdq_runner import Handlers, Runner, Transient
+from rdq_runner.worker import after_hooks
+from tests.support.documents import blocks
+from tests.support.waiting import wait_until
+
+
+def work(task, *_):
+    if task.text == "bad":
+        raise Transient("down")
+
+
+async def work_async(task, *_):
+    work(task)
+
+
+@pytest.mark.parametrize("transactional", [False, True])
+@pytest.mark.parametrize("function", [work, work_async])
+def test_a_hook_learns_what_is_recorded_although_another_fails(rdq, function, transactional):
+    rdq.create_queue("q", max_attempts=2, backoff_base="1 millisecond")
+    handlers, seen = Handlers(), []
+    handlers.handler("h", transactional=transactional)(function)
+    handlers.after(lambda *_: sys.exit())
+
+    @handlers.after
+    @handlers.after
+    def note(task, report):
+        assert report.status in ("PENDING", rdq.status(task.id))
+        seen.append((report.status, bool(report.dead_reason), repr(report.error)))
+
+    with Runner(rdq.dsn, queues=["q"], handlers=handlers):
+        rdq.submit("q", "h", "good", lane="a")
+        wait_until(lambda: seen)
+        bad = rdq.submit("q", "h", "bad")
+        wait_until(lambda: rdq.status(bad) == "DEAD")
+    error = "Transient('down')"
+    assert seen == [("SUCCEEDED", False, "None"), ("PENDING", False, error), ("DEAD", True, error)]
+
+
+@pytest.mark.parametrize("payload", ["good", "bad"])
+def test_a_hook_does_not_hear_of_an_attempt_that_no_longer_counts(rdq, db, payload):
+    handlers, seen = Handlers(), []
+    handlers.after(lambda _, report: seen.append(report))
+    handlers.handler("h")(lambda task: work(task, db.execute("select rdq.cancel(%s)", [task.id])))
+    rdq.submit("q", "h", payload)
+    assert rdq.run_one(handlers).status == "DEAD"
+    assert seen == []
+
+
+def test_a_slow_hook_holds_up_claims_but_no_report(rdq, monkeypatch, caplog):
+    monkeypatch.setattr(after_hooks, "BACKLOG", 2)
+    handlers, seen, go = Handlers(), [], Event()
+    handlers.handler("h")(work)
+    handlers.after(lambda task, _: go.wait() and seen.append(task.id))
+    ids = []
+    with Runner(rdq.dsn, queues=["q"], handlers=handlers) as runner:
+        for _ in range(3):
+            ids.append(rdq.submit("q", "h", "good"))
+            wait_until(lambda: rdq.status(ids[-1]) == "SUCCEEDED")
+        wait_until(lambda: not runner._schedule.has_room() and "slow hooks" in caplog.text)
+        ids.append(rdq.submit("q", "h", "good"))
+        wait_until(lambda: runner._schedule._held_up)
+        go.set()
+        wait_until(lambda: seen == ids)
+
+
+def test_a_hook_that_could_not_be_called_is_refused():
+    for hook in (work_async, lambda task: None, lambda task, report: (yield)):
+        with pytest.raises(TypeError, match="hook '"):
+            Handlers().after(hook)
+
+
+def test_the_guide_tells_sentry_once_of_each_death_and_not_of_retries_or_probes(rdq):
+    events, ended = [], Event()
+
+    class Local(Transport):
+        def capture_envelope(self, envelope):
+            events.extend(filter(None, [envelope.get_event()]))
+
+    handlers = Handlers()
+    exec(
+        *blocks("docs/guides/handlers.md", "python", "Report the last failure"),
+        {"handlers": handlers},
+    )
+    handlers.handler("h")(work)
+    handlers.handler("slow", timeout=0.01)(lambda task: ended.wait())
+    rdq.create_queue("q", max_attempts=2, recover=True)
+    bad = rdq.submit("q", "h", "bad")
+    rdq.submit("q", "h", "good")
+    rdq.submit("q", "slow", "", max_attempts=1)
+    client = sentry_sdk.Client(
+        "http://key@127.0.0.1/1", transport=Local, default_integrations=False
+    )
+    sentry_sdk.get_global_scope().set_client(client)
+    attempts = []
+    try:
+        for _ in range(5):
+            attempts += rdq.drain(handlers)
+            rdq.advance(400)
+            rdq.connection.execute("select rdq.tick()")
+    finally:
+        ended.set()
+        client.close()
+        sentry_sdk.get_global_scope().set_client(None)
+    assert sum(attempt.task_id == bad for attempt in attempts) > 2
+    timeout, failure = sorted(events, key=lambda event: "exception" in event)
+    assert "TimedOut" in timeout["message"]
+    assert failure["tags"]["task"] == str(bad)
+    assert failure["exception"]["values"][0]["stacktrace"]["frames"][-1]["function"] == "work"
