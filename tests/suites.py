@@ -24,6 +24,7 @@ HEAVY = (
     "cluster/citus",
     "deploy",
     "docs/test_http.py",
+    "docs/test_rq_dramatiq.py",
     "docs/test_site.py",
     "examples",
     "proof/test_chaos.py",
@@ -57,6 +58,7 @@ HEAVY = (
     # They take long.
     "acceptance",
     "docs/test_administration.py",
+    "docs/test_database_webhooks.py",
     "docs/test_dead_letters.py",
     "docs/test_help_examples.py",
     "docs/test_psql.py",

@@ -29,7 +29,7 @@ Names are imported from `rdq_runner`, unless their entry names another module. T
 <!-- `make reference` writes this page, from the docstrings. -->"""
 
 SECTIONS = {
-    "Writing handlers": "Handlers QueuedHandler Task",
+    "Writing handlers": "Handlers QueuedHandler GuardedFunction Task Report",
     "Exceptions": "tasks.outcomes.HandlerError Transient Permanent Ambiguous MalformedPayload"
     " Cancelled TimedOut ChildDied VersionMismatch",
     "Events": "Event DeadEvent FailingEvent CauseEvent MoreCausesEvent RedriveEvent BreakerEvent",
@@ -41,10 +41,13 @@ SECTIONS = {
     "Tracing": "otel.instrument",
     "Migrations": "migrate database.migrate.MigrationReport MigrationError alembic.install_schema"
     " alembic.include_name",
-    "Django": "django django.ConnectionCleanup django.dsn",
+    "Django": "django django.Backend django.register_tasks django.ConnectionCleanup django.dsn",
     "The server": "rdq_server.app",
 }
 FOR_THE_RUNNER = {
+    "Backend.check",
+    "Backend.enqueue",
+    "Backend.validate_task",
     "Handlers.limits",
     "Handlers.registration",
     "Handlers.registrations",

@@ -1,4 +1,4 @@
-"""The app for Django: migrations, the command ``manage.py rdq``, and care for connections.
+"""The app for Django: migrations, ``manage.py rdq``, a backend for tasks, and care for connections.
 
 - **Database.** ``manage.py rdq`` takes every command of ``rdq-runner``. It connects to the
   ``--database`` that you name before the command, else to ``RDQ_DSN``, else to ``default``, and
@@ -22,6 +22,21 @@
   the label ``rdq``. Migrating backwards removes nothing.
 """
 
+from typing import TYPE_CHECKING
+
 from rdq_runner.django.databases import ConnectionCleanup, dsn
 
+if TYPE_CHECKING:
+    from rdq_runner.django.backend import Backend as Backend
+    from rdq_runner.django.task_handlers import register_tasks as register_tasks
+
 __all__ = ["ConnectionCleanup", "dsn"]
+
+
+def __getattr__(name: str) -> object:
+    # These need Django 6 or the backport, and the rest of the app does not.
+    if name in ("Backend", "register_tasks"):
+        from rdq_runner.django import task_handlers
+
+        return getattr(task_handlers, name)
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

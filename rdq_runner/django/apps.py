@@ -1,8 +1,16 @@
-"""Gives the app its label, which would otherwise be "django"."""
+"""Gives the app its label, which would otherwise be "django", and its check."""
+
+from importlib import import_module
 
 from django.apps import AppConfig
+from django.conf import settings
 
 
 class RdqConfig(AppConfig):
     name = "rdq_runner.django"
     label = "rdq"
+
+    def ready(self) -> None:
+        # Django checks its backends only if something has imported its package for tasks.
+        if "rdq_runner.django.Backend" in str(getattr(settings, "TASKS", "")):
+            import_module("rdq_runner.django.backend")

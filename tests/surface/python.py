@@ -23,6 +23,8 @@ MODULES = (
 # Documented, but in no __all__.
 OTHERS = (
     "rdq_runner.database.migrate.MigrationReport",
+    "rdq_runner.django.Backend",
+    "rdq_runner.django.register_tasks",
     "rdq_runner.producers.submit.TaskOptions",
     "rdq_server.application.Application",
     "rdq_server.settings.Settings",

@@ -13,6 +13,7 @@ from django.db import DEFAULT_DB_ALIAS, connections
 from rdq_runner.cli import main
 from rdq_runner.cli.caller import Caller
 from rdq_runner.django.databases import dsn
+from rdq_runner.tasks.handlers import Handlers
 
 
 class Command(BaseCommand):
@@ -44,7 +45,7 @@ class Command(BaseCommand):
                 "rdq",
                 *(["--database", database] if database else []),
             ]
-            caller = Caller(self._owns_process, own, shlex.join(program))
+            caller = Caller(self._owns_process, own, shlex.join(program), _add_tasks)
             main(arguments, prog_name="manage.py rdq", obj=caller)
         except ImproperlyConfigured as error:
             raise CommandError(error) from error
@@ -56,3 +57,11 @@ class Command(BaseCommand):
                 os.environ.pop("RDQ_DSN", None)
             else:
                 os.environ["RDQ_DSN"] = before
+
+
+def _add_tasks(handlers: Handlers) -> None:
+    try:
+        from rdq_runner.django.task_handlers import register_tasks
+    except ImportError:  # before Django 6, a project without the backport has no tasks
+        return
+    register_tasks(handlers)

@@ -1,0 +1,83 @@
+"""The backend for Django's tasks, in real projects. On Django 6 the backport is tried as well."""
+
+from pathlib import Path
+
+import django
+import pytest
+
+from rdq_runner.testing import Sandbox
+from tests.support.documents import blocks
+
+GUIDE = "docs/guides/django-tasks.md"
+PACKAGES = ["django.tasks"] * (django.VERSION >= (6,)) + ["django_tasks"]
+
+SETTINGS = """# mysite/settings.py
+import os
+
+SECRET_KEY, USE_TZ = "x", True
+INSTALLED_APPS = ["shop"]
+DATABASES = {
+    "default": {"ENGINE": "django.db.backends.postgresql", "NAME": os.environ["PGDATABASE"]}
+}
+"""
+MANAGE = """# manage.py
+from django.core.management import execute_from_command_line
+
+execute_from_command_line()
+"""
+BANK = f"""# shop/bank.py
+import os
+from urllib.error import HTTPError
+from {PACKAGES[0]}.signals import task_finished
+
+task_finished.connect(lambda task_result, **_: print("heard", task_result.status), weak=False)
+
+def charge(order, currency):
+    if "DOWN" in os.environ or currency != "EUR":
+        raise HTTPError("http://bank.test", 503 if "DOWN" in os.environ else 422, "no", {{}}, None)
+"""
+
+
+@pytest.fixture(autouse=True)
+def site(project):
+    project.type("mkdir mysite shop; touch shop/__init__.py")
+    project.environment["DJANGO_SETTINGS_MODULE"] = "mysite.settings"
+    for file in (SETTINGS, MANAGE, BANK, *blocks(GUIDE, "python")):
+        project.write(file.replace("django.tasks", PACKAGES[0]))
+
+
+def test_the_task_of_the_guide_is_mended_by_a_patch_and_outlasts_an_outage(project, database):
+    start, redrive = blocks(GUIDE, "sh")
+    run = start.splitlines()[-1]
+    printed = project.type(start)
+    assert "(rdq.W001) TASKS['default'] cannot enqueue to the queue 'default'" in printed
+    assert printed.count("heard FAILED") == 1
+    with Sandbox(database) as rdq:
+        [task] = rdq.submitted()
+        assert (task.handler, task.json()["order"]) == ("shop.tasks.charge", 42)
+        assert "HTTP Error 422" in project.type(f"python manage.py rdq dlq run {task.id} || true")
+        assert "heard SUCCESSFUL" in project.type(redrive + run)
+
+        rdq.create_queue("default", max_attempts=1, recover=True)
+        enqueue = start.splitlines()[2].replace("euro", "EUR")
+        assert "heard FAILED" in project.type(f"{enqueue}\nDOWN=1 {run}")
+        for _ in range(2):
+            rdq.advance(400)
+            rdq.connection.execute("select rdq.tick()")
+        assert "heard SUCCESSFUL" in project.type(run)
+        assert [rdq.status(task.id) for task in rdq.submitted()] == ["SUCCEEDED"] * 2
+
+
+@pytest.mark.parametrize("package", PACKAGES)
+def test_the_backend_does_what_djangos_manual_says(project, package):
+    project.write("# shop/tasks.py\n" + Path(__file__).with_name("django_cases.py").read_text())
+    other = {"BACKEND": f"{package}.backends.immediate.ImmediateBackend"}
+    project.write(f"# mysite/settings.py, at the end\nTASKS['now'] = {other}\n")
+    run = "import django, unittest; django.setup(); unittest.main('shop.tasks')"
+    assert "Ran 12 tests" in project.type(f'PACKAGE={package} python -c "{run}"')
+
+
+def test_the_check_passes_without_a_database(project):
+    assert "no issues" in project.type("PGDATABASE=missing python manage.py check")
+    project.write("# mysite/settings.py, at the end\nDATABASES = {}\n")
+    assert "no issues" in project.type("python manage.py check")
