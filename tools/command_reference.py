@@ -20,7 +20,8 @@ PATH = FOLDER / "commands.md"
 HEAD = """\
 # Commands
 
-These are all commands of `rdq-runner`, as `--help` describes them.
+These are the commands of `rdq-runner`, as `--help` describes them. The older groups `redrive` and
+`purge` still work, and do what `runs` does.
 [Command line](command-line.md) has the conventions that they share.
 
 <!-- `make reference` writes this page, from the help of each command. -->"""
@@ -51,6 +52,8 @@ def write() -> None:
 def _below(parent: click.Context) -> Iterator[click.Context]:
     if isinstance(parent.command, click.Group):
         for name, command in sorted(parent.command.commands.items()):
+            if command.hidden:
+                continue
             context = click.Context(command, parent, name, **command.context_settings)
             yield context
             yield from _below(context)

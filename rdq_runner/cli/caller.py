@@ -1,9 +1,12 @@
 """Who has called the command line: a shell, or Python code that goes on afterwards."""
 
 import re
+from collections.abc import Callable
 from dataclasses import dataclass
 
 import click
+
+from rdq_runner.tasks.handlers import Handlers
 
 
 @dataclass(frozen=True)
@@ -13,11 +16,13 @@ class Caller:
     :param owns_process: the process exists only for the command, which may tune it and end it.
     :param dsn: what the caller has put into ``RDQ_DSN``, with the means to renew it.
     :param program: what the user types in place of ``rdq-runner``.
+    :param add_handlers: adds the caller's own handlers to those of ``--handlers``.
     """
 
     owns_process: bool = False
     dsn: str | None = None
     program: str = "rdq-runner"
+    add_handlers: Callable[[Handlers], object] | None = None
 
     def renewable(self, dsn: str) -> str:
         """Return the caller's connection string if this is its text, and otherwise `dsn`."""

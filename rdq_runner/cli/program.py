@@ -45,8 +45,28 @@ COMMANDS = OnDemand(
     **{"certify-worker": "rdq_runner.cli.certify:certify_worker"},
 )
 
+_PURPOSES = {
+    "Install or upgrade": "migrate, cluster, completion, uninstall",
+    "Configure or pause": "apply, queue, lane, token",
+    "Try your handlers": "dev, submit",
+    "Work on tasks": "run",
+    "Take in a broker's dead letters": "intake",
+    "See what is wrong": "causes, doctor, top, console, exporter",
+    "Find a task, or ask why it waits": "task, retries",
+    "Hurry or stop retries": "retry-now, recovery",
+    "Inspect, redrive or purge the dead": "dlq",
+    "Follow a redrive or purge": "runs",
+    "See who did what, or erase a person": "audit, erase",
+    "Test a database or a worker": "certify, certify-worker",
+}
+
 
 class _Program(Unambiguous, Program):
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the commands by what a person wants to do."""
+        with formatter.section("Commands"):
+            formatter.write_dl([*_PURPOSES.items()], col_max=40)
+
     def main(self, args: Sequence[str] | None = None, *more: Any, **options: Any) -> Any:
         """Run a command. It owns the process if its arguments are those of the process."""
         options.setdefault("obj", Caller(owns_process=args is None))
@@ -60,8 +80,7 @@ class _Program(Unambiguous, Program):
 def main() -> None:
     """Durable retries and dead letters in PostgreSQL.
 
-    'rdq-runner run' works on tasks. The other commands install rdq, submit tasks, and show and
-    manage queues, lanes, dead letters and redrives.
+    To learn about a command: rdq-runner COMMAND --help
     """
     warn_of_misspelt_variables(_leaves(main))
 

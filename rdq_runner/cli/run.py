@@ -196,7 +196,7 @@ def run(
             # Before the handlers are imported, so that their modules can set another threshold.
             gc.set_threshold(COLLECTOR_THRESHOLD)
         try:
-            registered = import_handlers(handlers) if handlers else Handlers()
+            registered = import_handlers(handlers)
         except RuntimeError as error:
             # Once the log has its thread, a patch breaks the very import that makes it.
             if greenlets.is_patched_late():
@@ -226,14 +226,18 @@ def run(
         context.exit(code)
 
 
-def import_handlers(source: str) -> Handlers:
+def import_handlers(source: str | None) -> Handlers:
     """Return the handlers of ``--handlers``. Like ``python -m``, look in the current folder too."""
-    with suppress(FileNotFoundError):  # the folder was deleted
-        sys.path.insert(0, str(Path.cwd()))
+    if source:
+        with suppress(FileNotFoundError):  # the folder was deleted
+            sys.path.insert(0, str(Path.cwd()))
     try:
-        return load(source)
+        handlers = load(source) if source else Handlers()
     except HandlersError as error:
         raise refusal(error) from error
+    if add := click.get_current_context().ensure_object(Caller).add_handlers:
+        add(handlers)
+    return handlers
 
 
 @contextmanager

@@ -115,7 +115,9 @@ def cancelled_in_lane(queue: str, lane: str) -> Statement:
 
 def task(task_id: UUID) -> Statement:
     """Return the status of a task."""
+    until = "select max(recover_until) as recover_until from rdq.recovering_tasks"
     rows = f"rdq.tasks t, rdq.attempt_limit(t.task_id), {_ATTEMPT}"
+    rows += f", ({until} where task_id = %(id)s) u"
     return Statement(f"select * from {rows} where task_id = %(id)s", {"id": task_id}, "task")
 
 

@@ -122,7 +122,7 @@ async def redrive_task(call: Call, task_id: UUID, body: Edit) -> Task:
 
 @route("POST", "/tasks/{task_id}/cancel", {200: Task}, errors=[409])
 async def cancel_task(call: Call, task_id: UUID, body: Reason) -> Task:
-    """Make a dead letter of a task that waits or is running."""
+    """Cancel a task that waits or runs, or a dead letter that recovery may still send."""
     cancel = statements.call("cancel", task_id=task_id, reason=body.reason)
     _, [row] = await call.run(cancel, queries.task(task_id))
     return shaped(Task, row)

@@ -34,6 +34,7 @@ class CauseStanding(Struct):
 class Recovery(Struct):
     """A row of `rdq.recoveries`. `state` is `RESTING`, `PROBING`, `SENDING`, `PAUSED` or `STOPPED`.
     `tasks` are those that it still has to deliver; with `at_least`, there may be more.
+    Behind a broker, `delivered` counts those that were sent back and have not returned.
     """
 
     queue: str

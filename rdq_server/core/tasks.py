@@ -58,10 +58,14 @@ class Task(Struct):
 
 
 class TaskDetails(Task):
-    """A task, with what was submitted beside its payload."""
+    """A task, with what was submitted beside its payload.
+
+    With `recover_until`, rdq keeps trying it by itself until then, even if it is `DEAD`.
+    """
 
     content_type: str
     headers: dict[str, str] | None
+    recover_until: Time | None
 
 
 class Edit(Reason):

@@ -17,11 +17,13 @@ from rdq_runner.cli.failing_runners import mention_failing_runners
 from rdq_runner.cli.flags import filter_options
 from rdq_runner.cli.on_demand import OnDemand
 from rdq_runner.cli.options import after_option, limit_option
-from rdq_runner.cli.output.results import Output
+from rdq_runner.cli.output.results import Output, say
+from rdq_runner.cli.output.times import absolute
 from rdq_runner.cli.runs.previews import show_contents
 from rdq_runner.cli.session import CommandSession, Row
 from rdq_runner.cli.sources import mention_way_back
 from rdq_runner.cli.typed import Word, duration
+from rdq_runner.operations import queries
 from rdq_runner.operations.parsing.payloads import unframed
 from rdq_runner.operations.statements import Arguments, filtered
 from rdq_runner.operations.wording import origins, stacks
@@ -216,6 +218,10 @@ def _show(session: CommandSession, output: Output, task_id: UUID, payload: bool)
             envelope["at_broker"] = "\n".join(visible(f"{name}: {value}") for name, value in pairs)
         _describe(envelope, last_attempts(session, task_id), output, session.now)
         mention_way_back(session, task_id)
+        for task in session.rows(queries.task(task_id)):
+            if until := task["recover_until"]:
+                say(f"rdq keeps trying it by itself until {absolute(until)}")
+                click.echo(f"to end that: rdq-runner task cancel {task_id}", err=True)
     else:
         output.record(session.call("envelope", task_id=task_id), session.now)
 
@@ -316,7 +322,7 @@ def _describe(envelope: Row, attempts: list[Row], output: Output, now: datetime)
     if last and shown["reason"] != "UNROUTABLE":
         # A task that waits has no dead letter, and a dead letter only the start of the message.
         shown |= {name: last[name] for name in ("error_class", "message")}
-        shown["error_type"] = shown["error_type"] or last["error_type"]
+        shown["error_type"] = last["error_type"] or shown["error_type"]
     for name in ("dead", "payload", "envelope_version"):
         shown.pop(name, None)
     shown["message"] = shown["message"] or _presumption(last)
@@ -326,6 +332,8 @@ def _describe(envelope: Row, attempts: list[Row], output: Output, now: datetime)
         shown["blame"] = why
     if extra := extra_attempt(last.get("detail")):
         shown["last_attempt"] = extra
+        if dead := envelope["dead"]:
+            shown["died_of"] = ": ".join(filter(None, [dead["error_type"], dead["message"]]))
     shown["attempts"] = attempts[-1]["attempt_no"] if attempts else 0
     shown["payload"] = readable(payload_of(envelope)) if "payload" in envelope else _HIDDEN
     shown |= {n: datetime.fromisoformat(v) for n, v in shown.items() if v and n.endswith("_at")}

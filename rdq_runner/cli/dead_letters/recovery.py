@@ -11,7 +11,7 @@ from rdq_runner.cli.flags import flag, given_as
 from rdq_runner.cli.options import limit_option, reason_option
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.session import CommandSession, Row
-from rdq_runner.operations import recovery
+from rdq_runner.operations import queries, recovery
 from rdq_runner.operations.statements import Arguments
 
 _COLUMNS: Final = (
@@ -38,14 +38,15 @@ def recovery_group() -> None:
 def _list(session: CommandSession, output: Output, filter_: Arguments, limit: int) -> None:
     """List what is being recovered, by cause and lane.
 
-    'tasks' are those that are still to be delivered. A recovery that has ended is in the audit.
+    'tasks' are those that are still to be sent. A recovery that has ended is in the audit.
 
     \b
     Example:
       rdq-runner recovery list --queue webhooks
     """
     rows = session.rows(recovery.listed(filter_, limit))
-    output.table(*table(rows, output), session.now)
+    sources = session.rows(queries.sources()) if output.is_table else []
+    output.table(*table(rows, output, sources), session.now)
     output.offer_higher_limit(rows, limit)
 
 
@@ -58,9 +59,10 @@ def _stop(
 ) -> None:
     """Stop the recovery of a cause until you resume it.
 
-    It stops in all lanes; 'lane pause' stops one. The dead letters stay dead, and failing tasks
-    keep their own retries. CAUSE is as 'rdq-runner causes' shows it, or a fingerprint. With
-    --all-nodes, it stops on the nodes that have this cause now.
+    It stops in all lanes, and in later outages too. To keep only some letters dead, use
+    'task cancel', 'lane cancel' or 'dlq archive' instead. Failing tasks keep their own retries.
+    CAUSE is as 'rdq-runner causes' shows it, or a fingerprint. With --all-nodes, it stops on the
+    nodes that have this cause now.
 
     \b
     Example:
@@ -93,8 +95,20 @@ def _resume(
     output.answer({"queue": queue, "cause": cause, "stopped": False}, session.now, said)
 
 
-def table(rows: Sequence[Row], output: Output) -> tuple[Sequence[Row], Sequence[str]]:
+def table(
+    rows: Sequence[Row], output: Output, sources: Sequence[Row]
+) -> tuple[Sequence[Row], Sequence[str]]:
     """Return the rows and columns of the table of recoveries."""
     if output.is_table and any(row["at_least"] for row in rows):
         rows = [{**row, "tasks": f"{row['tasks']}{'+' * row['at_least']}".rjust(6)} for row in rows]
+    returning = {source["queue"] for source in sources if source["returns"]}
+    if output.is_table and any(row["queue"] in returning for row in rows):
+        # Behind a broker, a success is only presumed.
+        names = ["not_returned" if row["queue"] in returning else "delivered" for row in rows]
+        rows = [
+            {**row, "delivered": None, "not_returned": None, name: row["delivered"]}
+            for row, name in zip(rows, names, strict=True)
+        ]
+        place = _COLUMNS.index("delivered")
+        return rows, (*_COLUMNS[:place], *sorted({*names}), *_COLUMNS[place + 1 :])
     return rows, _COLUMNS

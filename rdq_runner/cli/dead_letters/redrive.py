@@ -46,7 +46,7 @@ def redrive_dead_letters(
     protects a service that has just recovered.
 
     --patch edits each task when it is sent. With --patch or --ids-from, slow start is the default
-    in scripts too. 'redrive revert' takes back what has not run.
+    in scripts too. 'runs revert' takes back what has not run.
 
     \b
     Example:

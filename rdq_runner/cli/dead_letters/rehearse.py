@@ -13,6 +13,7 @@ from uuid import UUID
 import click
 import psycopg
 
+from rdq_runner.cli.caller import Caller
 from rdq_runner.cli.configuration.options import connection_options, option
 from rdq_runner.cli.dead_letters.browse import last_attempts, payload_of, without_history
 from rdq_runner.cli.development import screen
@@ -40,12 +41,11 @@ _AS_IF_COMMITTED: Final = "savepoint rehearsed; set constraints all immediate"
 @option(
     "--handlers",
     "RDQ_HANDLERS",
-    required=True,
-    help="Module with your handlers: package.module[:attribute].",
+    help="Module with your handlers: package.module[:attribute]. Django's tasks need none.",
 )
 @click.option("--pdb", "debug", is_flag=True, help="Open the debugger where the handler fails.")
 @connection_options
-def rehearse(task_id: UUID, handlers: str, debug: bool, dsn: str) -> None:
+def rehearse(task_id: UUID, handlers: str | None, debug: bool, dsn: str) -> None:
     """Run a dead letter here, and record nothing.
 
     The task stays as it is, and the transaction of a transactional handler is rolled back.
@@ -61,6 +61,8 @@ def rehearse(task_id: UUID, handlers: str, debug: bool, dsn: str) -> None:
       rdq-runner dlq run 01980000-0000-7000-8000-000000000000 \\
         --handlers myapp.handlers --pdb
     """
+    if not (handlers or click.get_current_context().ensure_object(Caller).add_handlers):
+        raise click.MissingParameter(param_hint="'--handlers'", param_type="option")
     try:
         with connected(dsn, actor=None, show_sql=False, needs="inspector") as session:
             task = _task(without_history(session, task_id), last_attempts(session, task_id))
@@ -91,11 +93,11 @@ def _task(envelope: Row, attempts: list[Row]) -> Task:
     )
 
 
-def _handler(source: str, task: Task) -> Registration:
+def _handler(source: str | None, task: Task) -> Registration:
     handlers = import_handlers(source)
     if task.handler not in handlers:
         raise CommandError(
-            f"{source} has no handler {task.handler!r}; nothing was run",
+            f"{source or 'the project'} has no handler {task.handler!r}; nothing was run",
             hint=f"It has: {', '.join(sorted(handlers)) or 'none'}.",
         )
     return handlers.registration(task.handler)

@@ -210,7 +210,8 @@ def _cancel(
 ) -> Exit:
     """Cancel the tasks that wait in a lane.
 
-    It shows how many there are, and asks for confirmation. They become dead letters.
+    It shows how many there are, and asks for confirmation. They become dead letters. It also takes
+    the dead letters that recovery may still send, which then stay dead.
 
     \b
     Example:

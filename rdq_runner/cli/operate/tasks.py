@@ -21,7 +21,7 @@ from rdq_runner.cli.options import (
 )
 from rdq_runner.cli.output.results import Output
 from rdq_runner.cli.output.tables import broken, console, is_screen
-from rdq_runner.cli.output.times import relative
+from rdq_runner.cli.output.times import absolute, relative
 from rdq_runner.cli.runs.act import act
 from rdq_runner.cli.runs.request import Request, request_options
 from rdq_runner.cli.session import CommandSession, Row
@@ -42,7 +42,14 @@ _TIMES: Final = {
 _STATES: Final = {"PENDING": ["waiting", "retrying"], "IN_FLIGHT": ["running"]}
 _LAST_ERROR: Final = ("last_error_type", "last_message")
 _RUNNING: Final = ("attempt_age", "handler", "attempts", "runner", "lease_expires_at")
-_IF_SET: Final = ("sent_at", "presumed", "destination", "claimed_at", "attempt_age")
+_IF_SET: Final = (
+    "sent_at",
+    "presumed",
+    "destination",
+    "claimed_at",
+    "attempt_age",
+    "recover_until",
+)
 
 
 @click.group()
@@ -147,6 +154,13 @@ def _why(session: CommandSession, output: Output, task_id: UUID) -> None:
             causes = [{"cause": "sent", "until": None, "detail": {"words": words}}]
             if words := session.call("awaited", task_id=task_id):
                 causes.append({"cause": "awaited", "until": None, "detail": {"words": words}})
+        if row["recover_until"] and row["status"] != "IN_FLIGHT":
+            detail = {"time": absolute(row["recover_until"])}
+            causes = [*causes, {"cause": "recovering", "until": None, "detail": detail}]
+        elif row["status"] == "DEAD" and not causes:
+            recover = session.row(queries.queue_settings(row["queue"]))["recover"]
+            names = ("DEAD", "not_recovering") if recover else ()
+            causes = [{"cause": name, "until": None, "detail": {}} for name in names]
         click.echo(f"\n{_explanation(row, causes, session.now)}")
     else:
         output.table(causes, (), session.now)
@@ -189,10 +203,11 @@ def _cancel(
     request: Request,
     status: str | None,
 ) -> Exit | None:
-    """Cancel tasks that wait or are running.
+    """Cancel tasks that may still run.
 
     They become dead letters. A worker that runs such a task loses its claim. A message that is
-    back at its broker is not recalled.
+    back at its broker is not recalled. Dead letters that recovery may still send count as
+    retrying, and then stay dead.
 
     With a filter, it shows how many tasks match and asks for confirmation. Tasks that are submitted
     after that are not cancelled. With --lane, running tasks are left alone unless you ask for them.

@@ -96,7 +96,7 @@ def _show_live(
 
 
 def _print(session: CommandSession, output: Output) -> None:
-    snapshot = _snapshot(session) | _troubles(session)
+    snapshot = _for_people(session)
     for name, rows, columns in _tables(snapshot, output):
         click.echo(name)
         output.table(rows, columns, session.now)
@@ -137,7 +137,7 @@ def _tables(
     if snapshot.get("lanes"):
         yield "lanes that are stopped or failing", snapshot["lanes"], lanes.COLUMNS
     if snapshot["recoveries"]:
-        yield "recoveries", *recovery_table(snapshot["recoveries"], output)
+        yield "recoveries", *recovery_table(snapshot["recoveries"], output, snapshot["sources"])
 
 
 def _view(snapshot: Snapshot, output: Output, now: datetime, screen_width: int) -> "RenderableType":

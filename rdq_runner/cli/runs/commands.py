@@ -1,6 +1,6 @@
 """``rdq-runner runs``: shows and steers the runs of all verbs.
 
-The groups ``redrive`` and ``purge`` have the same commands, for the runs of one verb.
+The hidden groups ``redrive`` and ``purge`` have the same commands, for the runs of one verb.
 """
 
 from copy import copy
@@ -324,7 +324,7 @@ def _steer(
 
 
 def _group_of(verb: str, text: str, *names: str) -> click.Group:
-    group = click.Group(verb, help=text)
+    group = click.Group(verb, help=f"{text}\n\nSuperseded by 'runs'.", hidden=True)
     for name in names:
         twin = copy(runs_group.commands[name])
         twin.help = (twin.help or "").replace("rdq-runner runs", f"rdq-runner {verb}")

@@ -94,9 +94,8 @@ def answer(session: CommandSession, output: Output, run: Row) -> None:
 
 
 def offer(run: Row, subcommand: str, purpose: str | None = None) -> None:
-    """Print a command for this run: "to watch it: rdq-runner redrive watch ID"."""
-    group = "redrive" if run["verb"] == "redrive" else "runs"
-    words = f"rdq-runner {group} {subcommand} {run['run_id']}"
+    """Print a command for this run: "to watch it: rdq-runner runs watch ID"."""
+    words = f"rdq-runner runs {subcommand} {run['run_id']}"
     click.echo(f"to {purpose or f'{subcommand} it'}: {words}", err=True)
 
 

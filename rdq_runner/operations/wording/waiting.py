@@ -75,6 +75,16 @@ _EXPLANATIONS: Final = {
         "It is a dead letter ({dead_reason}), and runs only if you redrive it. To see why it died:",
         "dlq show {task_id}",
     ),
+    "not_recovering": (
+        "Recovery is on, but does not take such a letter, has given it up, or was stopped. See:",
+        "causes --queue {queue}",
+    ),
+    "recovering": (
+        "It has failed, but rdq keeps trying it by itself until {time}. To see the next probe:",
+        "recovery list --queue {queue}",
+        "To keep it from running:",
+        "task cancel {task_id}",
+    ),
     "archived": (
         "It is a dead letter in the archive, which bulk redrives leave out. To bring it back:",
         "dlq restore {task_id}",

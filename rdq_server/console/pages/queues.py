@@ -58,8 +58,8 @@ async def lanes(page: Page) -> View:
     """List the worst lanes, or show one. A lane's name can be any text, so it is in the query."""
     if page.get("lane"):
         name, lane = await _lane(page)
-        [row] = await page.rows(queries.lane(name, lane))
-        row |= {"queue": name, "lane": lane}
+        [row], [queue] = await page.read(queries.lane(name, lane), queries.queue_settings(name))
+        row |= {"queue": name, "lane": lane, "recovers": queue["recover"] is not None}
         waiting = await page.rows(queries.lane_tasks(name, lane, ROWS + 1, page.get("after")))
         return View("lane.html", lane, live=5, lane=row, **paged(waiting))
     if page.get("queue"):

@@ -41,6 +41,7 @@ async def outlook(page: Page, filters: Row, since: datetime | None = None) -> Ro
         "recoveries_at": listed and listed.at,
         "is_cut": len(recoveries) == MOST_LISTED or any(row["is_cut"] for row in ended),
         "ended": ended,
+        "returning": await _returning(page) if recoveries or ended else set(),
         "by_lane": [*lanes.values()],
         "only_lane": await _only_lane(page, standing),
     }
@@ -52,7 +53,9 @@ async def of_causes(page: Page, queue: str, causes: list[Row]) -> list[Row]:
     async def read(some: list[Row], most: int) -> list[Row]:
         fingerprints = [each for cause in some for each in cause["fingerprints"]]
         which = {"queue": queue, "fingerprints": fingerprints, "lane": page.get("lane")}
-        return await _counted(page, recovery.listed(which, most))
+        found = await _counted(page, recovery.listed(which, most))
+        is_presumed = bool(found) and queue in await _returning(page)
+        return [{**row, "is_presumed": is_presumed} for row in found]
 
     rows = await read(causes, MOST_LISTED)
     if len(rows) < MOST_LISTED:
@@ -83,6 +86,11 @@ async def _counted(page: Page, statement: Statement) -> list[Row]:
     return counted.rows if counted else []
 
 
+async def _returning(page: Page) -> set[str]:
+    """Name the queues whose successes are only presumed."""
+    return {row["queue"] for row in await page.rows(queries.sources()) if row["returns"]}
+
+
 async def _only_lane(page: Page, standing: list[Row]) -> Row | None:
     """Return the status of the lane that has all tasks of the cause, if one has."""
     match [row for row in standing if row["dead_letters"] or row["retrying"]]:
@@ -110,6 +118,5 @@ def _ended(which: Row, since: datetime) -> Statement:
 
 
 ROUTES: Final[Routes] = {
-    "POST /causes/{fingerprint}/stop-recovery": stop,
     "POST /causes/{fingerprint}/resume-recovery": resume,
 }

@@ -12,7 +12,7 @@ from starlette.responses import Response
 
 from rdq_runner.operations.statements import bulk
 from rdq_server.console.page import Handler, Page, Routes, View
-from rdq_server.console.pages import previews, runs
+from rdq_server.console.pages import previews, recovery, runs
 from rdq_server.console.selections import options, selection
 from rdq_server.http.problems import Problem
 
@@ -95,5 +95,6 @@ ROUTES: Final[Routes] = {
     "POST /archive/new": _implying(previews.start, verb="archive"),
     "POST /archive/restore": _implying(previews.start, verb="restore"),
     "POST /retries/{fingerprint}/now": _implying(_retry, verb="redrive", states="retrying"),
+    "POST /causes/{fingerprint}/stop-recovery": recovery.stop,
     "POST /lanes/cancel": _implying(_cancel_lane, verb="cancel", states="waiting,retrying"),
 }

@@ -73,5 +73,13 @@ def test_the_script_that_tries_the_commands_has_every_command_in_valid_examples(
     assert left_out <= {("task", "show"), ("queue", "drop"), ("runs", "show")}
 
 
+def test_the_first_page_fits_a_screen_and_has_all_but_the_superseded_commands() -> None:
+    shown = CliRunner().invoke(main, ["--help"], terminal_width=78).output
+    assert len(shown.splitlines()) <= 24
+    rows = shown.partition("Commands:\n")[2].splitlines()
+    listed = [name for row in rows for name in row.rpartition("  ")[2].split(", ")]
+    assert sorted([*listed, "redrive", "purge"]) == sorted(main.commands)
+
+
 def test_every_exit_status_has_a_meaning() -> None:
     assert set(MEANINGS) == set(Exit)

@@ -271,13 +271,13 @@ def test_a_failing_part_of_a_tick_is_reported_while_the_others_work(
 ) -> None:
     watched = watch()
     watched.site.wait_for(0, "rdq_upkeep_failures_total")
-    queue.db.execute("alter function rdq._retain rename to retain_away")
+    queue.db.execute("alter function rdq._past_retention rename to retain_away")
     wait_until(lambda: watched.site.scrape().value("rdq_upkeep_failures_total") >= 2)
     queue.wait_for("SUCCEEDED", queue.submit("ok"))
     watched.process.stop()
     [line] = [e for e in watched.process.events if e["event"] == "upkeep fails"]
     assert (line["level"], line["part"]) == ("warning", "retention")
-    assert "_retain" in line["reason"]
+    assert "_past_retention" in line["reason"]
 
 
 def test_an_unknown_dead_reason_is_counted() -> None:

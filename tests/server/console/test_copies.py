@@ -41,7 +41,6 @@ VARIANTS = (
 # By the address of its form: the page that has the button, and what is typed besides a reason.
 BUTTONS: dict[str, tuple[str, dict[str, str]]] = {
     "/causes/{fingerprint}/note": (CAUSE, {"note": AWKWARD, "state": "OPEN"}),
-    "/causes/{fingerprint}/stop-recovery": (CAUSE, {}),
     "/causes/{fingerprint}/resume-recovery": (CAUSE, {}),
     "/runs/redrive/new": ("/runs/redrive/new?queue={queue}", {"per_second": "0.01", "review": ""}),
     "/runs/cancel/new": ("/runs/cancel/new?queue={queue}&lane=charge", {}),
@@ -74,7 +73,6 @@ select rdq.report(array[task_id], array[claim_token], array[
 """
 RECOVER = "select rdq.alter_queue('{queue}', jsonb_build_object('recover', true));"
 BEFORE = {
-    f"{CAUSE}/stop-recovery": RECOVER + FAIL_AGAIN + "; select rdq.tick(queues => '{{{queue}}}')",
     f"{CAUSE}/resume-recovery": RECOVER + "select rdq.stop_recovery('{queue}', '{fingerprint}')",
     f"{TASK}/retry-now": FAIL_AGAIN,
     "/runs/restore/new": "select rdq.archive('{task_id}')",

@@ -27,7 +27,9 @@ def test_a_cause_shows_each_lane_while_it_is_down_recovering_and_over(console: A
     outage.until(lambda: outage.states() == ["RESTING"], "12 minutes")
     half = shown(console, outage.cause)
     assert "12 delivered, 30 to go" in half
-    assert re.search(r"globex It goes on: .* Recovering; next probe in \d+ \w+\. 0 30 0", half)
+    assert re.search(
+        r"globex It goes on: .* Recovering; next probe in .* until [^.]*\. 0 30 0", half
+    )
     assert re.search(r"acme Probably over: .* Recovery ended .* 0 0 12", half)
 
     outage.down.clear()
@@ -36,7 +38,7 @@ def test_a_cause_shows_each_lane_while_it_is_down_recovering_and_over(console: A
     assert 'class="notice good" id="verdict"' in over.text
     assert "It is probably over in 2 lanes. No task of it is dead or failing." in words(over)
     assert re.search("Recovery ended [^:]*: 42 delivered", words(over))
-    assert "Stop recovery" not in words(over)
+    assert "Cancel these" not in words(over)
 
     audit = visitor(console, "viewer").get(f"/audit?queue={outage.queue}")
     assert f"Recovery ended: 30 delivered {outage.queue} globex recovery" in words(audit)
@@ -67,9 +69,10 @@ def test_a_cause_of_which_no_task_has_died_says_that_it_is_over_too(console: Api
 
 def test_an_operator_stops_a_recovery_and_resumes_it(console: Api) -> None:
     outage, ada = Outage(console.site, {None: 3}), visitor(console, "operator")
-    assert "Stop recovery" not in shown(console, outage.cause)
     recovering = ada.get(outage.cause)
-    stopped = send(ada, recovering, "Stop this recovery", reason="sent by hand")
+    stopped = ada.post(
+        outage.cause.replace("?", "/stop-recovery?"), data={"reason": "sent by hand"}
+    )
     pages = recovering, stopped
     assert ['<a class="button primary"' in page.text for page in pages] == [False, True]
     assert outage.states() == ["STOPPED"]
@@ -79,6 +82,22 @@ def test_an_operator_stops_a_recovery_and_resumes_it(console: Api) -> None:
     assert outage.states() == ["RESTING"]
     audit = shown(console, f"/audit?queue={outage.queue}")
     assert re.search("Recovery resumed .* Recovery stopped .* sent by hand ada", audit)
+
+
+def test_an_operator_cancels_a_letter_and_a_lane_that_rdq_keeps_trying(console: Api) -> None:
+    outage, ada = Outage(console.site, {"globex": 3, "acme": 2}), visitor(console, "operator")
+    task = outage.value("select task_id from rdq.dead_letters(%s) where lane = 'globex' limit 1")
+    assert "rdq keeps trying it by itself until 2" in words(page := ada.get(f"/tasks/{task}"))
+    assert "keeps trying" not in words(send(ada, page, "Cancel this task"))
+
+    assert "Cancel these tasks" not in shown(console, outage.cause)
+    lane = ada.get(f"/lanes?queue={outage.queue}&lane=globex")
+    assert "Cancel 2 tasks" in words(ada.get(link(lane, "Cancel what waits")))
+    preview = ada.get(link(ada.get(f"{outage.cause}&lane=globex"), "Cancel these tasks"))
+    send(ada, preview, "Cancel 2 tasks", reason="it has left")
+    outage.down.clear()
+    outage.until(lambda: not outage.states())
+    assert outage.value("select array_agg(lane) from rdq.dead_letters(%s)") == ["globex"] * 3
 
 
 def test_a_queue_shows_the_setting_and_a_task_its_probes(console: Api) -> None:

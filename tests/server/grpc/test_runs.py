@@ -131,7 +131,11 @@ def test_a_recovery_is_found_stopped_and_resumed(stub, site):
     which = {"queue": scene["queue"], "cause": scene["recovery"]}
     [lane] = call("FindCauseStanding", filter=which).cause_standings
     assert (lane.standing, lane.dead_letters) == (lane.ONGOING, 1)
+    letter = "select task_id::text from rdq.dead where queue = %s and fingerprint = %s"
+    task = site.value(letter, *which.values())
+    assert call("GetTask", task_id=task).HasField("recover_until")
     call("StopRecovery", **which, reason="why")
+    assert not call("GetTask", task_id=task).HasField("recover_until")
     [found] = call("FindRecoveries", filter=which).recoveries
     assert (found.state, found.tasks, found.stop_reason) == (found.STOPPED, 1, "why")
     call("ResumeRecovery", **which)

@@ -57,7 +57,27 @@ def test_a_history_says_which_attempt_was_a_probe(rdq: Rdq, dead: Dead, db: Conn
     [(task_id,)] = db.execute("select task_id from rdq.dead")
     _, own, probe = rdq("dlq", "history", task_id).stdout.splitlines()
     assert ("probe" in own, probe.endswith("(a probe of recovery) Bad Gateway")) == (False, True)
-    assert "a probe of recovery" in rdq("dlq", "show", task_id).stdout
+    db.execute("update rdq.attempt set error_type = 'Slow', message = 'late' where extra > ''")
+    shown = " ".join(rdq("dlq", "show", task_id).stdout.split())
+    assert re.search("error_type Slow .*a probe of recovery died_of .*: Bad Gateway", shown)
+
+
+def test_it_says_until_when_rdq_keeps_trying_unless_the_lane_is_cancelled(
+    rdq: Rdq, dead: Dead, db: Connection
+) -> None:
+    def said() -> list[bool]:
+        preview = rdq("dlq", "redrive", "--dry-run", "--task", task_id, exits=3)
+        results = rdq("task", "why", task_id), rdq("dlq", "show", task_id), preview
+        texts = (" ".join(result.output.split()) for result in results)
+        return [bool(re.search(r"keeps trying .* until \d{4}-", text)) for text in texts]
+
+    dead.outage(3, lane="globex")
+    [(task_id,)] = db.execute("select task_id from rdq.dead limit 1")
+    assert said() == [True] * 3
+    result = rdq("lane", "cancel", "payments", "globex", "--yes", "--json")
+    assert json.loads(result.stdout)["cancelled"] == 3
+    assert said() == [False] * 3
+    assert "Recovery is on, but does not take" in rdq("task", "why", task_id).stdout
 
 
 def test_a_person_stops_and_resumes_a_recovery(rdq: Rdq, dead: Dead) -> None:

@@ -245,7 +245,7 @@ def test_the_options_set_the_pace_of_a_bulk_redrive(rdq: Rdq, dead: Dead, db: Co
     assert (begun["state"], begun["matched"], begun["sent"]) == ("RUNNING", 30, 5)
     assert (begun["per_second"], begun["canary"]) == (10, 5)
     assert (begun["halt_at"], begun["halt_min"]) == (0.125, 7)
-    assert f"rdq-runner redrive watch {begun['redrive_id']}" in done.stderr
+    assert f"rdq-runner runs watch {begun['redrive_id']}" in done.stderr
     rdq("dlq", "redrive", "--queue", "payments", "--halt-at", "never", "--spread", "10m", "--yes")
     [(halt_at, spread)] = db.execute(
         "select halt_at, matched / per_second from rdq.redrives order by began_at desc limit 1"

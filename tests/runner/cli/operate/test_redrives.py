@@ -63,7 +63,7 @@ def test_a_watch_ends_with_6_when_it_halts_and_says_why(rdq: Rdq, dead: Dead, be
     row = json.loads(done.stdout)
     assert (row["state"], row["died"], row["sent"]) == ("HALTED", 2, 2)
     assert f"the redrive is HALTED: {row['state_reason']}" in done.stderr
-    assert f"to continue it: rdq-runner redrive resume {redrive_id}" in done.stderr
+    assert f"to continue it: rdq-runner runs resume {redrive_id}" in done.stderr
 
 
 @pytest.mark.parametrize("word", ["pause", "cancel"])
@@ -100,7 +100,7 @@ def test_ctrl_c_stops_the_watching_but_not_the_redrive(
         terminal.expect("RUNNING")
         terminal.interrupt()
         assert terminal.ended() == 130
-        assert f"to watch it: rdq-runner redrive watch {redrive_id}" in terminal.output
+        assert f"to watch it: rdq-runner runs watch {redrive_id}" in terminal.output
     assert db.execute("select state from rdq.redrives").fetchone() == ("RUNNING",)
 
 
