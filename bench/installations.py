@@ -148,6 +148,8 @@ def _compiled(folder: Path) -> str:
     built = shutil.ignore_patterns("build", "dist", "node_modules")
     shutil.rmtree(folder, ignore_errors=True)
     shutil.copytree(ROOT / "sdks" / "typescript", folder, ignore=built)
+    folder.with_name("go").mkdir(exist_ok=True)
+    shutil.copy(ROOT / "sdks/go/rdq.sql", folder.with_name("go"))
     for arguments in (["ci", "--prefer-offline", "--no-audit", "--no-fund"], ["run", "build"]):
         _run([binaries / "npm", *arguments], folder, before_path=binaries)
     return str(binaries / "node")

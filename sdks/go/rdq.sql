@@ -23,9 +23,9 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.12', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.15', 'dev', '-1.') || '.0', '.')::integer[]
   then
-    set local rdq.upgrade_tables = '{}';
+    set local rdq.upgrade_tables = '{dedupe}';
     set local rdq.upgrade_functions = on;
     execute $rdq_files$-- Begin: what every way of installing does first. It waits for other installations, and takes all locks.
 --
@@ -131,6 +131,8 @@ begin
         -- A call of 0.2.0 would fail if it waited for us inside a function that step 0039 corrects. It takes a ticket before that.
         when c.relname in ('due', 'lease') and loads_functions and 'redriven' = any (tables)
           and current_setting('rdq.version_before') like '0.2.0%' then 'exclusive'
+        -- A redrive of 0.4.0 would take a wait for the keys for a key that is held. It locks its dead letter before that.
+        when c.relname = 'dead' and 'dedupe' = any (tables) and to_regclass('rdq.dedupe_with_suffix') is null then 'exclusive'
         when c.relname = 'access' then 'share update exclusive'  -- the mutex of grants, which change the same catalogue rows
         when c.relname in ('redrive_run', 'purge_run') and loads_functions then 'exclusive'  -- adopt.sql moves their rows
         when c.relkind = 'v' and loads_functions then 'view'
@@ -1421,6 +1423,147 @@ alter table rdq.source add column if not exists problem text collate "C";
 -- The open trip whose record a Kafka letter names.
 create index if not exists trip_by_offset on rdq.trip (queue, (locator -> 'offset')) where sent_at is not null and locator ? 'offset';
 $rdq_files$; end if;
+    execute $rdq_files$-- The periodic work that has failed or was slow: see sql/upkeep/faults.sql.
+create table if not exists rdq.upkeep_fault (
+  part text collate "C" not null,
+  subject text collate "C" not null,
+  at timestamptz not null,
+  took interval not null,
+  code text collate "C" not null,
+  message text collate "C" not null,
+  may_log boolean not null,
+  primary key (part, subject, at)
+);
+
+-- The holders of a key that an insert of its bare hash does not meet: see _holder_with_suffix().
+create index if not exists dedupe_with_suffix on rdq.dedupe (substr(key_hash, 1, 32)) where length(key_hash) > 32;
+
+-- The engine's notes, the record of incidents, and what recovery follows. sql/tables.sql explains the columns.
+create table if not exists rdq.outcome (
+  queue text collate "C" not null,
+  at timestamptz not null,
+  id uuid not null default gen_random_uuid(),
+  kind text collate "C" not null,
+  ticket_at timestamptz,
+  task_ids uuid[] not null,
+  lane_ids uuid[],
+  errors text[] collate "C",
+  primary key (queue, at, id)
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+
+create table if not exists rdq.key_end (
+  queue text collate "C" not null,
+  at timestamptz not null,
+  id uuid not null default gen_random_uuid(),
+  key_hash bytea not null,
+  created_at timestamptz not null,
+  primary key (queue, at, id)
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+
+create table if not exists rdq.incident_lock (
+  queue text collate "C" primary key,
+  looked_at timestamptz not null default '-infinity'
+) with (fillfactor = 50);
+
+create table if not exists rdq.incident_record (
+  incident_id uuid primary key,
+  queue text collate "C" not null,
+  fingerprint text collate "C" not null,
+  destination uuid not null,
+  lane text collate "C",
+  handler text collate "C" not null,
+  error_type text collate "C",
+  message text collate "C",
+  cause text collate "C" not null,
+  outage_id uuid,
+  blames_destination boolean,
+  began_at timestamptz not null,
+  failed_at timestamptz not null,
+  reported_at timestamptz not null,
+  task_id uuid,
+  died_at timestamptz,
+  retrying uuid[] not null default '{}',
+  versions text[] collate "C" not null default '{}',
+  streak integer not null default 0,
+  streak_since timestamptz not null default '-infinity',
+  had_worked boolean,
+  down_at timestamptz,
+  healed_at timestamptz,
+  healed_under text collate "C",
+  worked_at timestamptz,
+  worked_under text collate "C",
+  failed_again_at timestamptz,
+  fix_version text collate "C",
+  fix_tried integer,
+  fix_failed integer,
+  fix_failed_at timestamptz,
+  fix_was_probed boolean,
+  announced text[] collate "C" not null default '{}',
+  announced_at timestamptz,
+  review_at timestamptz,
+  is_resolving boolean not null default false,
+  resolved_at timestamptz,
+  relapses integer not null default 0,
+  expires_at timestamptz not null,
+  state text collate "C" check (state in ('RESTING', 'PROBING', 'PROVEN', 'SENDING')),
+  stream_id uuid,
+  run_id uuid,
+  probe_at timestamptz,
+  not_before timestamptz,
+  news_at timestamptz,
+  probes bigint not null default 0,
+  delivered bigint not null default 0,
+  given_up bigint not null default 0,
+  lost bigint not null default 0,
+  unparked bigint not null default 0
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+
+create table if not exists rdq.recovery_task (
+  task_id uuid primary key,
+  incident_id uuid not null,
+  queue text collate "C" not null,
+  since timestamptz not null,
+  life integer not null,
+  failed_at timestamptz not null,
+  due_at timestamptz,
+  last_try_at timestamptz not null,
+  backoff integer not null,
+  news_left integer not null,
+  tries_left integer not null,
+  lot integer not null
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+
+create table if not exists rdq.probe_stream (
+  stream_id uuid primary key,
+  queue text collate "C" not null,
+  paused_until timestamptz not null,
+  probe_at timestamptz not null,
+  failures bigint not null default 0
+) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+
+-- "if not exists" would lock the tables at each installation.
+do $$
+begin
+  if to_regclass('rdq.probe_stream_by_time') is null then
+    create index key_end_by_key on rdq.key_end (key_hash, created_at);
+    create index incident_by_fingerprint on rdq.incident_record (fingerprint, queue, reported_at);
+    create index incident_by_cause on rdq.incident_record (cause, queue, reported_at);
+    create index incident_by_destination on rdq.incident_record (destination, reported_at);
+    create index incident_by_expiry on rdq.incident_record (queue, expires_at);
+    create index incident_failing on rdq.incident_record (queue, destination)
+    where (worked_at > greatest(failed_at, failed_again_at)) is not true;
+    create index incident_to_review on rdq.incident_record (queue, review_at) where review_at is not null;
+    create index incident_announced on rdq.incident_record (cause, queue, is_resolving) where announced_at is not null;
+    create index incident_recovering on rdq.incident_record (queue, state, probe_at) where state is not null;
+    create index incident_by_turn on rdq.incident_record (stream_id, state, probe_at) where stream_id is not null;
+    create index incident_by_start on rdq.incident_record (stream_id, began_at) where stream_id is not null;
+    create index recovery_task_by_turn on rdq.recovery_task (incident_id, due_at, lot);
+    create index recovery_task_by_age on rdq.recovery_task (queue, since);
+    create index probe_stream_by_time on rdq.probe_stream (queue, probe_at);
+  end if;
+end
+$$;
+$rdq_files$;
     execute $rdq_files$-- Reshape: drops the functions of early schemas whose result is another today, since these cannot be replaced. The
 -- results of all later functions are on record in tests/surface and cannot change, so this list is final.
 --
@@ -1517,7 +1660,7 @@ begin
     return;
   end if;
 
-  -- What is known of a cause in one lane, for causes/standing.sql. A time is when an attempt began.
+  -- What is known of a cause in one lane, for incidents/standing.sql. A time is when an attempt began.
   create type rdq._evidence as (
     queue text collate "C", fingerprints text[] collate "C", handler text collate "C", error_type text collate "C",
     -- The tasks that have it, and the one that failed of it last.
@@ -1532,6 +1675,27 @@ begin
     failed_versions text[] collate "C", old_runners bigint,
     -- The latest version that has not, with its attempts and successes in the whole queue.
     new_version text collate "C", new_at timestamptz, new_attempts bigint, new_successes bigint
+  );
+end
+$$;
+
+do $$
+begin
+  if to_regtype('rdq._fact') is not null then
+    return;
+  end if;
+
+  -- What an attempt says about an incident: its task has "failed" of it, is "healed" of it, or has "changed" to another error.
+  create type rdq._fact as (
+    incident_id uuid, destination uuid, fingerprint text collate "C", handler text collate "C", lane text collate "C", task_id uuid,
+    is_event boolean, kind text collate "C", outcome text collate "C",
+    -- The attempt.
+    at timestamptz, reported_at timestamptz, code_version text collate "C", life integer, is_extra boolean, died_at timestamptz,
+    -- The task's failures of this cause. own_no numbers the last that was no extra attempt.
+    failed_at timestamptz, versions text[] collate "C", error_class text collate "C", error_type text collate "C",
+    message text collate "C", blames_destination boolean, own_no integer,
+    -- Whether it had the cause before this attempt, and before a redrive; and the version of the attempt before.
+    is_repeat boolean, was_redriven boolean, version_before text collate "C"
   );
 end
 $$;
@@ -1685,11 +1849,14 @@ begin
     select jsonb_object_agg(f.key, case f.key
       when 'detail' then rdq._clip_detail(failure -> 'detail')
       when 'chains' then failure -> 'chains'
+      when 'gave_up' then failure -> 'gave_up'
       else to_jsonb(f.clipped)
     end)
     from (
       select k.key, rdq._clip_stack(c.content) as clipped
-      from unnest('{type,message,stack,cause,class,at,retry_after,hold_lane,still_running,unless_running,detail,chains}'::text[]) k (key)
+      from unnest(
+        '{type,message,stack,cause,class,at,retry_after,hold_lane,still_running,unless_running,detail,chains,gave_up}'::text[]
+      ) k (key)
       cross join lateral (select case when k.key not in ('detail', 'chains') then failure ->> k.key end as content offset 0) c
       where failure ? k.key
     ) f
@@ -1741,6 +1908,12 @@ language sql immutable
 return regexp_replace(words collate "C", '[{]([^|]*)[|]([^}]*)[}]', case count when 1 then E'\\1' else E'\\2' end, 'g');
 
 comment on function rdq._inflected(text, bigint) is 'Chooses the singular or the plural of each "{is|are}" in a text.';
+
+create or replace function rdq._utc_minute(moment timestamptz) returns text
+language sql stable
+return to_char(moment at time zone 'UTC', 'YYYY-MM-DD HH24:MI "UTC"');
+
+comment on function rdq._utc_minute(timestamptz) is 'Returns a time as sentences have it.';
 
 -- Commit on Citus: a submit or a completion commits together with the application's distributed writes, or is refused.
 --
@@ -2025,21 +2198,25 @@ begin
   if rdq._is_owner() then
     return null;
   end if;
-  return array(
-    select rdq._like(pattern.glob)
-    from rdq.access a
-    cross join unnest(a.queues) as pattern (glob)
-    -- No joins, which are slower: this runs in every call of a role that is not the owner.
-    where a.capability = any (array(
-        select c.capability from rdq._capabilities() c where _queue_patterns.capability collate "C" = any (c.includes)
-      ))
-      and pg_has_role(caller, a.role::oid, 'usage')
-  );
+  return array(select g.pattern from rdq._granted(caller, capability) g (pattern));
 end
 $$;
 
 comment on function rdq._queue_patterns(text) is
 'Returns the queues in which the caller has a capability, as LIKE patterns; null for the owner, who may act in all.';
+
+create or replace function rdq._granted(role_name name, capability text) returns setof text
+language sql stable
+as $$
+  select rdq._like(pattern.glob)
+  from rdq.access a
+  cross join unnest(a.queues) as pattern (glob)
+  -- No joins, which are slower: this is inlined into every call of a role that is not the owner.
+  where a.capability = any (array(select c.capability from rdq._capabilities() c where _granted.capability collate "C" = any (c.includes)))
+    and pg_has_role(role_name, a.role::oid, 'usage')
+$$;
+
+comment on function rdq._granted(name, text) is 'Returns the queues in which a role was granted a capability, as LIKE patterns.';
 
 create or replace function rdq._is_owner() returns boolean
 language sql stable
@@ -2110,6 +2287,20 @@ return count between 1 and 10000;
 
 comment on function rdq._is_count(integer) is
 'Tells whether one call accepts this number of rows or tasks; null for null.';
+
+create or replace function rdq._check_choice(argument text, value text, choices text[]) returns void
+language plpgsql immutable
+as $$
+begin
+  if (value collate "C" = any (choices)) is not true then
+    raise sqlstate 'RD002' using
+      message = format('%s is unknown: %s', argument, coalesce(left(value, 60), 'null')),
+      hint = format('Give %s or %s.', array_to_string(trim_array(choices, 1), ', '), choices[cardinality(choices)]);
+  end if;
+end
+$$;
+
+comment on function rdq._check_choice(text, text, text[]) is 'Refuses (RD002) a value that is none of the choices.';
 
 create or replace function rdq._check_name(argument text, name text) returns void
 language plpgsql immutable
@@ -2462,7 +2653,8 @@ begin
   end if;
   raise sqlstate 'RD007' using
     message = format('rdq.audit is append only; %s is not permitted', lower(tg_op collate "C")),
-    hint = 'The audit cannot be changed. To delete old rows, call rdq.purge_audit; to remove a person''s data, rdq.erase_many.';
+    hint = 'The audit cannot be changed. To delete old rows, call rdq.purge_audit; to remove a person''s data, rdq.erase_many. '
+      'In tests, leave out the schemas rdq and rdq_migrations: see "Dumps and test databases" in docs/operate/install.md.';
   return null;
 end
 $$;
@@ -2484,7 +2676,8 @@ begin
   ) then
     raise sqlstate 'RD007' using
       message = 'rdq.audit is append only; delete is not permitted',
-      hint = 'To delete old rows, call rdq.purge_audit, which records that it did so.';
+      hint = 'To delete old rows, call rdq.purge_audit, which records that it did so. '
+        'In tests, leave out the schemas rdq and rdq_migrations: see "Dumps and test databases" in docs/operate/install.md.';
   end if;
   return null;
 end
@@ -3138,6 +3331,14 @@ $$;
 
 comment on function rdq._printable(text, integer) is 'Returns a text of an answer, cut and without control characters.';
 
+create or replace function rdq._refuses(status text) returns boolean
+language sql immutable
+-- A 303 says that the work was done.
+return case when status in ('301', '302', '307', '308', '405') then null else (status in ('401', '403', '404')) is true end;
+
+comment on function rdq._refuses(text) is
+'Tells whether an HTTP status is a refusal. Null for those of a maintenance page, which are refusals only during an outage.';
+
 create or replace function rdq._reports_refusal(failure jsonb) returns boolean
 language plpgsql stable
 as $$
@@ -3148,7 +3349,7 @@ declare
 begin
   if (jsonb_typeof(failure -> 'chains') = 'array' and failure -> 'chains' @? deciding) is not true then
     -- The type is that of the root cause. If the stack shows an error around it, the class is that error's.
-    return (failure ->> 'type' in ('http.401', 'http.403', 'http.404')) is true
+    return rdq._refuses(substring(failure ->> 'type' from '^http[.](...)$'))
       and (failure ->> 'class' is not null and strpos(failure ->> 'stack', E'\nCaused by: ') > 0) is not true;
   elsif failure ->> 'class' is not null then
     -- The handler, or a response rule of the endpoint, has overruled the answer.
@@ -3156,8 +3357,8 @@ begin
   end if;
   for place in 0 .. jsonb_array_length(failure -> 'chains') - 1 loop
     link := jsonb_path_query_first(failure -> 'chains' -> place, deciding);
-    if link ->> 'class' is null and link -> 'status' in ('401', '403', '404') then
-      is_refusal := true;
+    if link ->> 'class' is null and rdq._refuses(link ->> 'status') is not false then
+      is_refusal := case when is_refusal is not null then rdq._refuses(link ->> 'status') end;
     elsif rdq._classify_chain(failure -> 'chains' -> place, '[]') <> 'TRANSIENT' then
       -- Another error that came with it is the task's own, or may have had its effect.
       return false;
@@ -3168,7 +3369,7 @@ end
 $$;
 
 comment on function rdq._reports_refusal(jsonb) is
-'Tells whether a PERMANENT failure, as a worker reports it, has that class only because of a 401, 403 or 404.';
+'Tells whether a PERMANENT failure, as a worker reports it, has that class only because of a refusal; null as in _refuses().';
 
 create or replace function rdq._is_refusal(attempt rdq.attempt) returns boolean
 language sql immutable parallel safe
@@ -3177,6 +3378,47 @@ return attempt.is_refusal is true;
 comment on function rdq._is_refusal(rdq.attempt) is
 'Tells whether an attempt has failed for good because of a 401, 403 or 404. That may be the fault of the destination, and not
 of the task. It is false for a failure that was submitted or imported.';
+
+create or replace function rdq._may_be_refusal(attempt rdq.attempt, settings rdq.queue) returns boolean
+language plpgsql immutable
+as $$
+declare
+  status constant text := coalesce(attempt.detail ->> 'status', substr(attempt.error_type, 6));
+begin
+  -- Some receivers redirect after they have acted.
+  return coalesce(attempt.is_refusal, attempt.error_class = 'PERMANENT' and attempt.started_at is not null and rdq._refuses(status) is null
+    and (status = '405' or settings.ambiguous_attempts is distinct from 1), false);
+end
+$$;
+
+comment on function rdq._may_be_refusal(rdq.attempt, rdq.queue) is 'Tells whether an attempt is a refusal if its destination is down.';
+
+create or replace function rdq._is_classified(failure jsonb) returns boolean
+language sql immutable
+return failure @? '$ ? (@.class != null || @.chains[*][*].class != null || @.chains[*][*].status != null)';
+
+comment on function rdq._is_classified(jsonb) is 'Tells whether a worker has reported a failure with a class or an HTTP status.';
+
+create or replace function rdq._blames_destination(attempt rdq.attempt, settings rdq.queue) returns boolean
+language plpgsql stable
+as $$
+begin
+  return case attempt.error_class
+    when 'TRANSIENT' then true
+    when 'PERMANENT' then rdq._may_be_refusal(attempt, settings)
+    when 'AMBIGUOUS' then attempt.is_refusal is not null
+      -- How common libraries name a timeout or a lost connection. The name of a package does not count.
+      or attempt.error_type ~ '^(http|grpc)[.][0-9A-Z_]+$|^httpx[.](Read|Write)Error$|(^|[.])(ECONN[A-Z]+|EPIPE|ETIMEDOUT)$'
+      or attempt.error_type in ('io.EOF', 'io.ErrUnexpectedEOF', 'java.io.EOFException')
+      or split_part(attempt.error_type, '.', -1)
+        ~ '[Tt]imed?[Oo]ut|[Dd]eadlineExceeded|Connect(?!or)|Disconnected|Socket|BrokenPipe|RemoteProtocol|Client(OS|Payload)|Chunked'
+      or rdq._classify(null, attempt.error_type, settings.error_rules || '{"match": "*"}') is not null
+  end is true;
+end
+$$;
+
+comment on function rdq._blames_destination(rdq.attempt, rdq.queue) is
+'Tells whether an error speaks of its destination. One that is AMBIGUOUS only by default does not: it may be a bug after the effect.';
 
 -- Policy: every decision about a failure. These functions decide its class, the wait before the next attempt, and
 -- whether the task is dead. What an HTTP answer means is in answer.sql.
@@ -3482,7 +3724,7 @@ return E'\x10';
 
 comment on function rdq._message_mark() is 'Returns the character that stands for the message in a template.';
 
-create or replace function rdq._marked(stack text, message text) returns text
+create or replace function rdq._padded_template(stack text, message text) returns text
 language plpgsql immutable strict parallel safe
 as $$
 declare
@@ -3500,12 +3742,12 @@ begin
 end
 $$;
 
-comment on function rdq._marked(text, text) is
+comment on function rdq._padded_template(text, text) is
 'Returns the _template() between a space and a line break. That is enough to compare templates, and counts no characters, which is slow.';
 
 create or replace function rdq._template(stack text, message text) returns text
 language sql immutable parallel safe
-return left(substr(rdq._marked(stack, message), 2), -1);
+return left(substr(rdq._padded_template(stack, message), 2), -1);
 
 comment on function rdq._template(text, text) is 'Returns a long stack with a mark in place of its message, or null if it is to be stored whole.';
 
@@ -4094,118 +4336,42 @@ $$;
 comment on function rdq._root_cause(text) is
 'Returns the type and message of the error with which a chain of errors began; null if the stack shows no chain.';
 
--- Queues: named sets of settings.
---
--- Settings are read when they are applied, so a change also affects the tasks that are already in the queue. The audit
--- records each change, with the settings before and after.
-
-create or replace function rdq.create_queue(queue text, settings jsonb default '{}') returns void
-language plpgsql security definer
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-  perform rdq._check_name('queue', queue);
-  perform rdq._require('admin', queue);
-  perform rdq._configure(queue, settings, 'create_queue');
-end
-$$;
-
-comment on function rdq.create_queue(text, jsonb) is
-'Creates a queue with these settings, and the defaults of the others. The view `rdq.queue_settings` shows them
-all. If the queue exists, the call changes the settings that are given and keeps the others. The queue that
-`on_dead` or `on_event` names must exist, and you need the right to submit to it.
-
-Errors: RD001, RD002, RD007, RD010.';
-
-create or replace function rdq.alter_queue(queue text, settings jsonb) returns void
-language plpgsql security definer
-set search_path = pg_catalog, pg_temp
-as $$
-begin
-  perform rdq._require('admin', queue);
-  perform rdq._configure(queue, settings, 'alter_queue');
-end
-$$;
-
-comment on function rdq.alter_queue(text, jsonb) is
-'Changes the settings that are given; null resets a setting to its default. The change applies at once, also to
-tasks that are already in the queue. Errors: RD001, RD002, RD007, RD010.';
-
-create or replace function rdq.drop_queue(queue text) returns void
-language plpgsql security definer
-set search_path = pg_catalog, pg_temp
-set lock_timeout = '5s'
-set intervalstyle = 'postgres'
-set extra_float_digits = 1
+create or replace function rdq._causes_of(handlers text[], attempts rdq.attempt[], reasons text[] default null) returns text[]
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
 as $$
 declare
-  before jsonb;
+  frames jsonb;
 begin
-  perform rdq._require('admin', queue);
-  before := to_jsonb(rdq._queue(queue)) || rdq._other_settings(queue);
-  if current_setting('transaction_isolation') not in ('read committed', 'read uncommitted') then
-    raise sqlstate 'RD004' using
-      message = format('queue "%s" cannot be dropped in a %s transaction', queue, current_setting('transaction_isolation')),
-      hint = 'Such a transaction does not see tasks that were submitted after it began. Use a read committed transaction.';
+  if cardinality(attempts) = 1 then
+    return array[rdq._cause_of(handlers[1], attempts[1], reasons[1], null)];
   end if;
-  -- A submit holds one of these two locks. So no submit to this queue is running, and none can start before we commit.
-  if not pg_try_advisory_xact_lock(rdq._queue_lock_class(), rdq._queue_lock(queue))
-    or (select q.queue from rdq.queue q where q.queue = drop_queue.queue collate "C" for update skip locked) is null
-  then
-    raise sqlstate 'RD004' using
-      message = format('queue "%s" is in use by a transaction that has not ended', queue),
-      hint = 'Stop the producers of the queue, and try again. To see who uses it: select * from rdq.doctor();';
-  end if;
-  if exists (select from rdq.task t where t.queue = drop_queue.queue collate "C") then
-    raise sqlstate 'RD004' using
-      message = format('queue "%s" is not empty', queue),
-      hint = format('Only an empty queue can be dropped. To see what is left: select status, count(*) from rdq.tasks where '
-        'queue = %1$L group by status. Cancel live tasks with rdq.start_run(''cancel'', ...), and delete dead letters with '
-        'rdq.start_run(''purge'', ...), archived ones after rdq.start_run(''restore'', ...). '
-        'To delete the succeeded tasks: select rdq.alter_queue(%1$L, ''{"keep_succeeded": 0}''), '
-        'and then call rdq.tick() until it purges none.', queue);
-  end if;
-  perform rdq.drop_endpoint(e.queue, e.handler) from rdq.endpoint e where e.queue = drop_queue.queue collate "C";
-  delete from rdq.cause_note n where n.queue = drop_queue.queue collate "C";
-  -- A tick may replace counts by their sum while the delete waits for them.
-  while exists (select from rdq.death_count c where c.queue = drop_queue.queue collate "C") loop
-    delete from rdq.death_count c where c.queue = drop_queue.queue collate "C";
-  end loop;
-  delete from rdq.event_target s where s.queue = drop_queue.queue collate "C";
-  delete from rdq.queue_setting s where s.queue = drop_queue.queue collate "C";
-  delete from rdq.recovery_queue r where r.queue = drop_queue.queue collate "C";
-  delete from rdq.recovery_cause r where r.queue = drop_queue.queue collate "C";
-  delete from rdq.recovery r where r.queue = drop_queue.queue collate "C";
-  delete from rdq.recoverable r where r.queue = drop_queue.queue collate "C";
-  delete from rdq.recovery_inbox r where r.queue = drop_queue.queue collate "C";
-  delete from rdq.outbox o where o.queue = drop_queue.queue collate "C";
-  delete from rdq.incident i where i.queue = drop_queue.queue collate "C";
-  delete from rdq.told_cause t where t.queue = drop_queue.queue collate "C";
-  delete from rdq.incident_log l where l.queue = drop_queue.queue collate "C";
-  delete from rdq.lane l where l.queue = drop_queue.queue collate "C";
-  delete from rdq.turn t where t.queue = drop_queue.queue collate "C";
-  delete from rdq.gate g where g.queue = drop_queue.queue collate "C";
-  delete from rdq.stopping s where s.queue = drop_queue.queue collate "C";
-  delete from rdq.spared s where s.queue = drop_queue.queue collate "C";
-  delete from rdq.streak s where s.queue = drop_queue.queue collate "C";
-  delete from rdq.source s where s.queue = drop_queue.queue collate "C";
-  delete from rdq.retraction x where x.queue = drop_queue.queue collate "C";
-  -- A claim may still hold tasks of other queues.
-  update rdq.claim_request r
-  set queue = coalesce((select min((o.lease).queue) from rdq._leases_of(r) o), r.queue)
-  where r.queue = drop_queue.queue collate "C";
-  delete from rdq.claim_request r where r.queue = drop_queue.queue collate "C";
-  delete from rdq.low_water w where w.queue = drop_queue.queue collate "C";
-  delete from rdq.queue q where q.queue = drop_queue.queue collate "C";
-  perform rdq._audit('drop_queue', queue => queue, before => before);
-exception when lock_not_available then
-  perform rdq._refuse_busy(format('what is kept of queue "%s"', queue));
+  select rdq._frames_by_key(array_agg(a.queue), array_agg(a.stack)) into frames from unnest(attempts) a;
+  return array(
+    select max(f.fingerprint) over (partition by f.kind)
+    from (
+      select g.place, rank() over alike as kind, case when row_number() over alike = rank() over alike then
+        rdq._cause_of(g.handler, g.a, g.reason, frames ->> (g.a).stack)
+      end collate "C" as fingerprint
+      from (select unnest(handlers), unnest(attempts), unnest(reasons), generate_subscripts(attempts, 1)) g (handler, a, reason, place)
+      window alike as (
+        order by (g.a).stack collate "C", (g.a).message collate "C", (g.a).error_type, (g.a).outcome,
+          (g.a).detail ->> 'rdq_cause' collate "C", g.handler collate "C", (g.a).queue, g.reason collate "C"
+      )
+    ) f
+    order by f.place
+  );
 end
 $$;
 
-comment on function rdq.drop_queue(text) is
-'Drops a queue that holds no task, neither live nor ended. Its endpoints are dropped too, each with a row in the
-audit. Errors: RD001, RD004, RD007, RD010.';
+comment on function rdq._causes_of(text[], rdq.attempt[], text[]) is
+'Returns the fingerprints of many attempts, in their order. Equal failures get one, and the frames of a stack are read once.
+The attempts are held in memory, so give it about a thousand at a time.';
+
+-- Queues: named sets of settings. Here they are read, paused and held; admin/queue.sql creates, changes and drops them.
 
 create or replace function rdq.pause_queue(queue text, reason text default null) returns void
 language plpgsql security definer
@@ -4363,71 +4529,6 @@ $$;
 comment on function rdq._hold_queue_row(text) is
 'Locks the row of a queue, so that the queue is not dropped. If it is being dropped, waits up to five seconds and
 then refuses (RD010).';
-
-create or replace function rdq._configure(queue text, settings jsonb, action text) returns void
-language plpgsql
-set lock_timeout = '5s'
-set intervalstyle = 'postgres'
-set extra_float_digits = 1
-as $$
-declare
-  checked constant jsonb := rdq._checked_settings(settings);
-  before rdq.queue;
-  after rdq.queue := jsonb_populate_record(null::rdq.queue, rdq._default_settings() || checked);
-  others_before jsonb;
-begin
-  loop
-    if action = 'create_queue' then
-      after.queue := queue;
-      after.created_at := clock_timestamp();
-      insert into rdq.queue select after.* on conflict do nothing;
-      if found then
-        perform rdq._check_keep_dead(settings, null, after.keep_dead), rdq._check_together(after), rdq._set_other_settings(queue, checked);
-        perform rdq._audit(action, queue => queue, after => to_jsonb(after) || rdq._other_settings(queue));
-        return;
-      end if;
-    end if;
-    -- Nobody else can change the queue once it is locked, so what others have set in the meantime is kept.
-    select q.* into before from rdq.queue q where q.queue = _configure.queue collate "C" for no key update;
-    exit when found;
-    if action <> 'create_queue' then
-      perform rdq._queue(queue);
-    end if;
-  end loop;
-  after := jsonb_populate_record(before, checked);
-  others_before := rdq._other_settings(queue);
-  if not rdq._set_other_settings(queue, checked) and after is not distinct from before then
-    return;
-  end if;
-  perform rdq._check_keep_dead(settings, before.keep_dead, after.keep_dead), rdq._check_together(after);
-  perform rdq._refuse_breaker(queue) where after.breaker is not null and rdq._returns(queue);
-  execute format('update rdq.queue q set %s where q.queue = ($1).queue', (
-    select string_agg(format('%1$I = ($1).%1$I', r.key), ', ') from rdq._setting_rules() r where not others_before ? r.key
-  )) using after;
-  if rdq._waits_for_dead(before) and not rdq._waits_for_dead(after) then
-    perform rdq._pass_dead(after.queue);
-  end if;
-  if rdq._flow_settings(after) <> rdq._flow_settings(before) then
-    perform rdq._plan_sweep(after.queue), rdq._wake_workers(array[after.queue]);
-  end if;
-  perform rdq._audit(action, queue => queue,
-    before => to_jsonb(before) || others_before, after => to_jsonb(after) || rdq._other_settings(queue));
-exception when lock_not_available then
-  perform rdq._refuse_busy(format('queue "%s"', queue));
-end
-$$;
-
-comment on function rdq._configure(text, jsonb, text) is
-'Creates a queue or changes its settings. Every change of settings goes through this function.';
-
-create or replace function rdq._flow_settings(settings rdq.queue) returns jsonb
-language sql stable
-return jsonb_build_array(
-  settings.max_running, settings.lane_max_running, settings.lane_per_second, settings.lane_burst, settings.lane_order,
-  settings.lane_on_dead, settings.breaker
-);
-
-comment on function rdq._flow_settings(rdq.queue) is 'Returns the settings of a queue that can hold tasks back.';
 
 create or replace function rdq._returns(queue text) returns boolean
 language sql stable
@@ -4750,30 +4851,6 @@ $$;
 
 comment on function rdq._other_settings(text) is 'Returns the settings of a queue that have no column in rdq.queue, as an object.';
 
-create or replace function rdq._set_other_settings(queue text, settings jsonb) returns boolean
-language plpgsql
-as $$
-declare
-  has_new_targets constant boolean := rdq._set_event_targets(queue, settings);
-begin
-  if settings -> 'recover' <> 'null' and rdq._other_settings(queue) -> 'recover' = 'null' then
-    perform rdq._refuse_recover(s.queue) from rdq.source s where s.queue = _set_other_settings.queue collate "C";
-    insert into rdq.recovery_queue (queue, since) values (_set_other_settings.queue, clock_timestamp())
-    on conflict on constraint recovery_queue_pkey do update set since = excluded.since;
-  end if;
-  insert into rdq.queue_setting (queue, setting, value)
-  select _set_other_settings.queue, was.key, settings -> was.key
-  from jsonb_each(rdq._other_settings(queue) - '{on_dead,on_event}'::text[]) was
-  where settings -> was.key <> was.value
-  on conflict on constraint queue_setting_pkey do update set value = excluded.value;
-  return found or has_new_targets;
-end
-$$;
-
-comment on function rdq._set_other_settings(text, jsonb) is
-'Stores those of the checked settings that _other_settings() returns, and tells whether one has changed. The caller has locked
-the queue.';
-
 create or replace function rdq._dedupes_waiting(queues text[]) returns text[]
 language plpgsql stable
 set enable_seqscan = off
@@ -4798,18 +4875,6 @@ as $$
 $$;
 
 comment on function rdq._recover_setting(text) is 'Returns the setting "recover" of a queue, or no row if it is off.';
-
-create or replace function rdq._refuse_recover(queue text) returns void
-language plpgsql
-as $$
-begin
-  raise sqlstate 'RD002' using
-    message = format('queue "%s" cannot both have the setting recover and be the source of a broker', queue),
-    hint = 'rdq cannot know that a message has succeeded at its broker, so a probe would prove nothing. Set recover to false.';
-end
-$$;
-
-comment on function rdq._refuse_recover(text) is 'Refuses (RD002) the setting "recover" in a source.';
 
 -- Task: what a new task may be, and the form in which rdq.task stores it.
 --
@@ -4987,6 +5052,20 @@ select a.* from rdq.archived a;
 
 comment on view rdq._all_dead is 'The tickets of all tasks that are DEAD, archived or not, for a search by id.';
 
+create or replace function rdq._latest_deaths(queue text, since timestamptz, most integer) returns setof rdq.dead
+language sql stable
+-- Inlined into its callers. Reads dead_by_queue backwards. With "=", dead_by_time would have the order too, and through that a quiet
+-- queue would read all the others.
+as $$
+  select d.*
+  from rdq.dead d
+  where d.queue = any (array[_latest_deaths.queue collate "C"]) and d.dead_at > since
+  order by d.queue desc, d.dead_at desc
+  limit most
+$$;
+
+comment on function rdq._latest_deaths(text, timestamptz, integer) is 'Returns the newest dead letters of a queue that died after a time.';
+
 create or replace function rdq._sent_span() returns interval
 language sql immutable parallel safe
 -- Not infinity, which many drivers cannot read. In hours, because the length of a day depends on the time zone.
@@ -5112,7 +5191,8 @@ begin
   select
     a.attempt_no, a.life, a.outcome, a.error_class, a.error_type, a.message, rdq._stack(a),
     -- Earlier versions stored a detail at any depth.
-    rdq._marked(rdq._clip_detail(a.detail), a.extra), a.runner, a.code_version, a.started_at, a.finished_at, a.late_outcome, a.late_at
+    rdq._tagged_detail(rdq._clip_detail(a.detail), a.extra), a.runner, a.code_version, a.started_at, a.finished_at,
+    a.late_outcome, a.late_at
   from rdq.attempt a
   -- Attempt numbers have no gaps.
   where a.task_id = history.task_id and a.attempt_no between coalesce(last_no - max_rows + 1, 0) and last_no
@@ -5354,19 +5434,12 @@ comment on function rdq._last_success(text, uuid, text, timestamptz, timestamptz
 --
 --   setting   kind            when
 --   on_dead   dead            a task is buried
---   on_event  new_cause       it is the only dead letter of its cause in its lane; causes/incident.sql decides,
---                             and adds cause_failing and more_causes
---             cause_over      it works again; causes/ending.sql decides, and adds cause_ongoing
---             cause_returned  it is the first to reopen a resolved cause
+--   on_event  about causes    a tick decides: incidents/notify.sql
 --             redrive_halted  a bulk redrive halts
 --             breaker_opened  a closed breaker opens
 --
 -- An event never makes that transaction fail or wait. If the target refuses it, it goes to rdq.outbox, from which rdq.tick
 -- submits it later, and the doctor reports that.
---
--- Several workers may each bury the first task of a cause. With a unique key they would wait for each other. So each
--- writes to the outbox, and whoever can lock the setting without waiting decides: it submits one cause_returned for each
--- key, and reviews the rows whose setting is "candidate". That is usually the burial itself, and otherwise the next tick.
 --
 -- An event task has the header rdq.event, which no producer can set. Its death is no event.
 
@@ -5374,115 +5447,19 @@ create or replace function rdq._tell_deaths(task_ids uuid[]) returns void
 language plpgsql
 -- Runs with the settings of _bury().
 as $$
-declare
-  batch record;
 begin
-  for batch in
-    select s.hook, array_agg(d.letter order by i.place) as letters, array_agg(distinct (d.letter).dead_at) as times
-    from unnest(task_ids) with ordinality as i (id, place)
-    cross join lateral (select d as letter from rdq.dead d where d.task_id = i.id limit 1) d
-    cross join lateral (
-      select s as hook from rdq.event_target s where s.queue = (d.letter).queue and s.target is not null offset 0
-    ) s
-    where (select t.headers ? 'rdq.event' from rdq.task t where t.id = i.id) is not true
-    group by s.hook
-  loop
-    if (batch.hook).setting = 'on_dead' then
-      perform rdq._emit(batch.hook, array(select rdq._death_event('dead', l) from unnest(batch.letters) l));
-    elsif rdq._note_news(batch.letters, batch.times) then
-      begin
-        -- To fold takes milliseconds, so in a flood it is left to the tick.
-        if rdq._logged((batch.hook).queue, 'REVIEWED', '10 minutes') < 5 then
-          perform rdq._review_deaths(batch.hook, 200);
-        end if;
-        perform rdq._send_outbox(batch.hook, 1000);
-      exception when others then
-        null;  -- The tick tries again, and reports the error.
-      end;
-    end if;
-  end loop;
+  perform rdq._emit(s.hook, array_agg(rdq._death_event('dead', d.letter) order by i.place))
+  from unnest(task_ids) with ordinality as i (id, place)
+  cross join lateral (select d as letter from rdq.dead d where d.task_id = i.id limit 1) d
+  cross join lateral (
+    select s as hook from rdq.event_target s where s.queue = (d.letter).queue and s.setting = 'on_dead' and s.target is not null offset 0
+  ) s
+  where (select t.headers ? 'rdq.event' from rdq.task t where t.id = i.id) is not true
+  group by s.hook;
 end
 $$;
 
 comment on function rdq._tell_deaths(uuid[]) is 'Submits the events of tasks that _bury() has just buried and counted.';
-
-create or replace function rdq._note_news(letters rdq.dead[], burial_times timestamptz[]) returns boolean
-language plpgsql
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-begin
-  with noted as materialized (
-    select l.*, k.key, n.resolved_at is not null and (select true from rdq.outbox o where o.key = k.key limit 1) is null as has_returned
-    from (
-      select distinct on (l.fingerprint, l.lane_id, l.code_version) l as letter, l.queue, l.fingerprint, l.lane_id
-      from unnest(letters) l
-      where l.reason <> 'CANCELLED'
-      order by l.fingerprint, l.lane_id, l.code_version, l.dead_at desc
-    ) l
-    left join lateral (
-      select n.* from rdq.cause_note n where n.queue = l.queue and n.fingerprint = l.fingerprint and n.resolved_at <= (l.letter).dead_at limit 1
-    ) n on true
-    cross join concat_ws('/', l.queue, l.fingerprint, coalesce(extract(epoch from n.resolved_at)::text, 'candidate')) k (key)
-    where array_position(n.old_versions, (l.letter).code_version) is null
-  ),
-  candidate as materialized (
-    select n.*, row_number() over (partition by n.fingerprint) as place
-    from noted n
-    where not n.has_returned
-      -- The deaths of this very burial have its times. Reads at most 100 others, from dead_by_cause or dead_by_lane_cause.
-      -- They do not count once the end of their cause has been announced.
-      and (
-        select true
-        from (
-          (
-            select d.reason from rdq.dead d
-            where n.lane_id is null and d.queue = n.queue and d.fingerprint = n.fingerprint and d.dead_at <> all (burial_times)
-            order by d.reason desc, d.error_class desc
-          ) union all (
-            select d.reason from rdq.dead d
-            where d.lane_id = n.lane_id and d.queue = n.queue and d.fingerprint = n.fingerprint and d.dead_at <> all (burial_times)
-            order by d.code_version, d.handler
-          )
-          limit 100
-        ) d
-        where d.reason <> 'CANCELLED' and (
-          select t.ended_at from rdq.told_cause t
-          where t.queue = n.queue and t.fingerprint = n.fingerprint and t.lane_id = coalesce(n.lane_id, rdq._lane_id(n.queue, ''))
-        ) is null
-        limit 1
-      ) is null
-      -- A redriven task that dies as it did before was never repaired.
-      and case when (n.letter).life = 0 then true else n.fingerprint is distinct from (
-        select rdq._cause_of((n.letter).handler, a, null)
-        from rdq.attempt a
-        where a.task_id = (n.letter).task_id and a.life < (n.letter).life and a.outcome <> 'RELEASED'
-        order by a.attempt_no desc
-        limit 1
-      ) end
-  )
-  insert into rdq.outbox (queue, setting, key, event)
-  (select distinct on (n.key) n.queue, 'on_event', n.key, rdq._death_event('cause_returned', n.letter) from noted n where n.has_returned)
-  union all
-  select c.queue, 'candidate', c.key, rdq._death_event('new_cause', c.letter) || jsonb_build_object('again', (
-    select true from rdq._counts_of_cause(c.queue, c.fingerprint, '-infinity') k
-    where k.last_at <> all (burial_times) and k.reason <> 'CANCELLED' limit 1
-  ))
-  from candidate c
-  -- Five lanes mute a cause. More would only fill the outbox of a queue that has a lane for each task.
-  where case when c.place <= 5 then c.place + (
-    select count(distinct o.event ->> 'lane') from (select o.event from rdq.outbox o where o.key = c.key and not o.sent limit 50) o
-  ) <= 5 end;
-  return found;
-end
-$$;
-
-comment on function rdq._note_news(rdq.dead[], timestamptz[]) is
-'Writes into the outbox those new dead letters of a queue that reopen a resolved cause, or are candidates for new_cause. Tells
-whether there were any. A cancel is neither, and nor is a death under a version that is known to lack the fix.';
 
 create or replace function rdq._tell_breaker(gate rdq.gate, reason text) returns void
 language plpgsql
@@ -5564,7 +5541,7 @@ begin
     kind, letter.queue,
     case kind when 'dead' then '/tasks/' || letter.task_id else format('/causes/%s?queue=%s', letter.fingerprint, letter.queue) end,
     format(case letter.reason when 'CANCELLED' then '%s task of `%s` was cancelled in queue `%s`%s.' else '%s task of `%s` died in queue `%s`%s (%s).%s' end,
-      case kind when 'dead' then 'A' when 'new_cause' then 'New cause: a' else 'A resolved cause has returned: a' end,
+      case kind when 'dead' then 'A' else 'A resolved cause has returned: a' end,
       letter.handler, letter.queue, ', lane ' || rdq._quoted_for_chat(lane), letter.reason,
       E'\n' || rdq._quoted_for_chat(nullif(concat_ws(': ', letter.error_type, letter.message), ''))),
     jsonb_build_object(
@@ -5927,6 +5904,12 @@ comment on function rdq._not_past(timestamptz) is
 'Returns the due time to store in a new ticket: never more than a second ago, because the low water depends on
 that. Call it only after the transaction has written something.';
 
+create or replace function rdq._statement_timeout() returns interval
+language sql stable
+return nullif(pg_catalog.current_setting('statement_timeout')::interval, '0');
+
+comment on function rdq._statement_timeout() is 'Returns the statement_timeout of this session; null for none.';
+
 create or replace function rdq._is_serializable() returns boolean
 language sql stable
 return pg_catalog.current_setting('transaction_isolation') = 'serializable';
@@ -5994,6 +5977,43 @@ comment on function rdq._check_conserved(uuid[], bigint) is
 'Raises an error if a transition would lose a ticket. A ticket whose task does not exist is dropped, with a row in
 the audit.';
 
+-- Outcomes: the engine leaves a note of what has ended, and a tick reads it once (incidents/facts.sql). Notes are only added, so
+-- nobody waits for anybody. A first attempt that succeeds leaves none.
+--
+--   kind            its tasks                                       errors         ticket_at
+--   FAILED          have failed, and wait for a retry               hashed types   the last due time
+--   EXTRA           have failed an extra attempt
+--   SUCCEEDED       have succeeded after earlier attempts
+--   a dead reason   have died; _bury() writes these                 fingerprints   the first time of death
+--   SEEN            have run before there were notes                fingerprints, of those that are dead
+--   MOVED, ADOPTED  likewise, and are for recovery. If adopted, a refusal is known to count.
+
+create or replace function rdq._note_outcomes(kind text, tickets rdq._ticket[], errors text[] default null) returns void
+language plpgsql
+as $$
+begin
+  insert into rdq.outcome (queue, at, kind, ticket_at, task_ids, lane_ids, errors)
+  select t.queue, clock_timestamp(), _note_outcomes.kind, max(t.due_at), array_agg(t.task_id), array_agg(t.lane_id),
+    array_agg(hashtext(t.error)::text)
+  from unnest(errors, tickets) t (error)
+  group by t.queue;
+end
+$$;
+
+comment on function rdq._note_outcomes(text, rdq._ticket[], text[]) is 'Leaves a note in each queue of some tasks.';
+
+create or replace function rdq._note_again(queue text, kind text, task_ids uuid[]) returns void
+language sql
+as $$
+  insert into rdq.outcome (queue, at, kind, ticket_at, task_ids, errors)
+  select _note_again.queue, clock_timestamp(), _note_again.kind, min(d.dead_at), array_agg(g.id), array_agg(d.fingerprint)
+  from unnest(task_ids) with ordinality g (id, place)
+  left join lateral (select d.dead_at, d.fingerprint from rdq.dead d where d.task_id = g.id limit 1) d on true
+  group by g.place / 200
+$$;
+
+comment on function rdq._note_again(text, text, uuid[]) is 'Leaves notes of tasks whose last attempts have none.';
+
 -- Failure: turns what a worker has reported, or a producer submitted, into the columns of an attempt.
 --
 -- In an outage, hundreds of tasks fail alike. So each failure of a batch is read once, and each stack is stored once.
@@ -6023,7 +6043,7 @@ begin
       group by 1, 2
     ) g
     cross join lateral (select f.* from rdq._read_failure(g.failure, g.queue) f offset 0) f
-    cross join lateral (select rdq._marked(f.stack, f.message) offset 0) m (stack)
+    cross join lateral (select rdq._padded_template(f.stack, f.message) offset 0) m (stack)
     order by g.queue, is_marked, shared
   loop
     if (given.queue = last_queue and given.is_marked = was_marked and given.shared = last_shared) is not true then
@@ -6035,6 +6055,9 @@ begin
         when are_submitted and rdq._is_serializable() then rdq._copy_stack(given.queue, stack, given.message)
         else rdq._store_stack(given.queue, stack, given.message)
       end;
+    end if;
+    if are_submitted and failures[given.number] @> '{"class": "PERMANENT", "gave_up": {}}' then
+      given.error_class := rdq._class_for_recovery(failures[given.number] -> 'gave_up', given.queue);
     end if;
     failure := row(
       given.error_class, given.error_type, given.message, stack, given.detail,
@@ -6081,6 +6104,17 @@ $$;
 comment on function rdq._read_failure(jsonb, text) is
 'Returns one row with the class of a failure, and its texts cut to their limits.';
 
+create or replace function rdq._class_for_recovery(gave_up jsonb, queue text) returns text
+language sql stable
+as $$
+  select coalesce(min(f.error_class), 'PERMANENT')
+  from rdq._recover_setting(queue), rdq._read_failure(gave_up, queue) f
+  where f.error_class = 'TRANSIENT' or f.error_class = 'AMBIGUOUS' and gave_up -> 'retried' = 'true'
+$$;
+
+comment on function rdq._class_for_recovery(jsonb, text) is
+'Returns the own class of an error on which a producer has given up, if recovery may repeat that work; otherwise PERMANENT.';
+
 create or replace function rdq._not_before(queue text, failure jsonb, give_up_at timestamptz, moment timestamptz)
 returns timestamptz
 language plpgsql
@@ -6123,6 +6157,7 @@ declare
   keyed uuid[];
   lane_ids uuid[];
   has_redriven boolean;
+  has_history boolean;
 begin
   -- There is nothing to decide, so this reads nothing for a first attempt, unless its lease is from before an upgrade. If
   -- somebody has deleted the task by hand, its attempt is recorded, and retention deletes it.
@@ -6141,14 +6176,19 @@ begin
     array_agg(l.task_id) filter (where l.has_key is not false),
     -- A run may also have ended the backoff of a task in its first life.
     bool_or(l.life > 0 or l.attempt_no > 1 and (select true from rdq.redriven r where r.task_id = l.task_id limit 1)),
-    array_agg(l.lane_id) filter (where l.lane_id is not null)
-  into keyed, has_redriven, lane_ids
+    array_agg(l.lane_id) filter (where l.lane_id is not null), max(l.attempt_no) > 1
+  into keyed, has_redriven, lane_ids, has_history
   from unnest(leases) l;
+  if has_history then
+    perform rdq._note_outcomes('SUCCEEDED', array_agg(rdq._new_ticket(l.task_id, l.queue, null, null, null, l.lane_id, null)))
+    from unnest(leases) l
+    where l.attempt_no > 1;
+  end if;
   if lane_ids is not null then
     perform rdq._review_breakers(lane_ids, has_failed => false);
   end if;
   if keyed is not null then
-    perform rdq._free_keys(keyed);
+    perform rdq._end_keys(keyed);
   end if;
   if has_redriven then
     perform rdq._end_redriven(array_agg(l.task_id), array_agg(l.life), array_agg('SUCCEEDED'::text))
@@ -6174,6 +6214,7 @@ declare
   stored rdq._failure[];
   retries rdq._ticket[];
   retry_classes text[];
+  retry_types text[];
   deaths rdq.dead[];
   death_classes text[];
   extras rdq.redriven[];
@@ -6195,7 +6236,10 @@ begin
       e.detail, e.runner, e.code_version, e.started_at, e.finished_at, e.claim_token, e.give_up_at, e.not_before, n.next_at,
       x.sent, (x.sent).task_id is not null and forced_reason is null as is_extra,
       rdq._lane_id(e.queue, t.lane) as lane_id, t.seq, q.breaker is not null as has_breaker,
-      case when c.error_class = 'PERMANENT' then rdq._reports_refusal(failures[e.failure_no]) end as is_refusal,
+      case c.error_class
+        when 'PERMANENT' then rdq._reports_refusal(failures[e.failure_no])
+        when 'AMBIGUOUS' then nullif(not rdq._is_classified(failures[e.failure_no]), true)
+      end as is_refusal,
       coalesce(forced_reason, rdq._verdict(
         e.outcome, c.error_class,
         rdq._spent(
@@ -6246,7 +6290,7 @@ begin
       j.task_id, j.next_no, j.life, j.queue, j.outcome, j.error_class, j.is_refusal, j.error_type, j.message, j.stack, j.detail,
       j.runner, j.code_version, j.started_at, j.finished_at, j.claim_token,
       case (j.sent).redrive_id = (j.sent).recovery_id when true then 'probe' when false then 'run' end,
-      j.not_before, case when j.life > 0 then j.give_up_at end,
+      j.not_before, case when j.life > 0 or (j.sent).task_id is not null then j.give_up_at end,
       case when j.outcome <> 'RELEASED' and j.started_at is not null then j.lane_id end
     from judged j
   )
@@ -6254,13 +6298,14 @@ begin
     array_agg(rdq._new_ticket(j.task_id, j.queue, j.next_at, j.life, j.give_up_at, j.lane_id, j.seq))
       filter (where j.verdict is null and not j.is_extra),
     array_agg(j.error_class) filter (where j.verdict is null and not j.is_extra),
+    array_agg(j.error_type) filter (where j.verdict is null and not j.is_extra),
     array_agg(rdq._death(j.task_id, j.queue, j.life, j.verdict)) filter (where j.verdict is not null and not j.is_extra),
     array_agg(j.error_class) filter (where j.verdict is not null and not j.is_extra),
     array_agg(j.sent) filter (where j.is_extra),
     array_agg(j.task_id) filter (where j.next_no % 32 = 0),
     array_agg(j.life) filter (where j.next_no % 32 = 0),
     array_agg(j.lane_id) filter (where j.has_breaker and j.started_at is not null)
-  into retries, retry_classes, deaths, death_classes, extras, to_tally, their_lives, guarded_lanes
+  into retries, retry_classes, retry_types, deaths, death_classes, extras, to_tally, their_lives, guarded_lanes
   from judged j;
 
   concluded := coalesce(cardinality(retries), 0) + coalesce(cardinality(deaths), 0) + coalesce(cardinality(extras), 0);
@@ -6275,13 +6320,18 @@ begin
   -- Write the next tickets.
   if retries is not null then
     -- Not announced: the runner that reported them knows when they are due.
-    perform rdq._schedule(retries, ahead => '0');
+    perform rdq._schedule(retries, ahead => '0'), rdq._note_outcomes('FAILED', retries, retry_types);
   end if;
   if deaths is not null then
     perform rdq._bury(deaths);
   end if;
   if extras is not null then
     return query select x.* from rdq._end_extras(extras) x;
+  end if;
+  if '{"type": "DoesNotFit"}' <@ any (failures) then
+    perform rdq._undo_misfit(e.task_id)
+    from unnest(endings, stored) e
+    where e.error_type = 'DoesNotFit' and e.error_class = 'PERMANENT' and rdq._returns(e.queue);
   end if;
   if guarded_lanes is not null then
     perform rdq._review_breakers(guarded_lanes, has_failed => true);
@@ -6375,14 +6425,18 @@ declare
   lane_ids uuid[];
   has_events boolean;
   has_redriven boolean;
+  keyed uuid[];
 begin
-  with dying as materialized (
-    select d.task_id, d.queue, d.life, d.dead_at, d.reason, t.handler, t.lane, t.seq, a.attempt, a.stack
+  with dying as (
+    select
+      array_agg(d::rdq.dead) as deaths, array_agg(t.handler) as handlers, array_agg(rdq._lane_id(d.queue, t.lane)) as lane_ids,
+      array_agg(t.seq) as seqs, array_agg(a.attempt) as attempts, array_agg(d.reason) as reasons,
+      array_agg(d.task_id) filter (where t.dedupe_key is not null) as keyed
     from unnest(deaths) d
-    cross join lateral (select t.handler, t.lane, t.seq from rdq.task t where t.id = d.task_id limit 1) t
+    cross join lateral (select t.handler, t.lane, t.seq, t.dedupe_key from rdq.task t where t.id = d.task_id limit 1) t
     -- The last attempt that says something about the cause. A release counts only if releases were the cause.
     left join lateral (
-      select a as attempt, a.stack
+      select a as attempt
       from rdq.attempt a
       where a.task_id = d.task_id
         and (a.outcome <> 'RELEASED' or d.reason = 'UNROUTABLE')
@@ -6390,26 +6444,23 @@ begin
       limit 1
     ) a on true
     where d.fingerprint is null
+    having count(*) > 0
   ),
   judged as (
     select
-      d.task_id, d.queue, d.life, d.dead_at, d.reason, d.handler, rdq._lane_id(d.queue, d.lane) as lane_id, d.seq, (d.attempt).error_class,
-      (d.attempt).code_version, left((d.attempt).message, 200) as message,
-      coalesce((d.attempt).error_type, nullif((d.attempt).outcome, 'FAILED')) as error_type,
-      -- A fingerprint takes longer than all the rest, so only the first of equal failures gets one here.
-      rank() over alike as kind, case when row_number() over alike = rank() over alike then rdq._cause_of(d.handler, d.attempt, d.reason, (
-        select rdq._frames_by_key(array_agg(k.queue), array_agg(k.stack)) from dying k where rdq._is_template_key(k.stack) having count(*) > 1
-      ) ->> d.stack) end collate "C" as fingerprint
-    from dying d
-    window alike as (
-      order by d.stack collate "C", (d.attempt).message collate "C", (d.attempt).error_type, (d.attempt).outcome,
-        (d.attempt).detail ->> 'rdq_cause' collate "C", d.handler, d.queue, d.reason
-    )
+      (d.death).task_id, (d.death).queue, (d.death).life, (d.death).dead_at, (d.death).reason, d.handler, d.lane_id, d.seq,
+      (d.attempt).error_class, (d.attempt).code_version, left((d.attempt).message, 200) as message,
+      coalesce((d.attempt).error_type, nullif((d.attempt).outcome, 'FAILED')) as error_type, d.fingerprint, false as is_new
+    from (
+      select unnest(d.deaths), unnest(d.handlers), unnest(d.lane_ids), unnest(d.seqs), unnest(d.attempts),
+        unnest(rdq._causes_of(d.handlers, d.attempts, d.reasons)) collate "C"
+      from dying d
+    ) d (death, handler, lane_id, seq, attempt, fingerprint)
     union all
     select
       d.task_id, d.queue, d.life, d.dead_at, d.reason, d.handler, d.lane_id, d.seq, d.error_class, d.code_version, left(d.message, 200),
-      d.error_type, -d.ordinality, d.fingerprint
-    from unnest(deaths) with ordinality d
+      d.error_type, d.fingerprint, true
+    from unnest(deaths) d
     where d.fingerprint is not null
   ),
   buried as (
@@ -6419,9 +6470,9 @@ begin
     )
     select
       d.task_id, d.queue, d.handler, d.life, coalesce(d.dead_at, moment), d.reason, d.error_class, d.error_type, d.message,
-      max(d.fingerprint) over (partition by d.kind), d.code_version,
+      d.fingerprint, d.code_version,
       -- A task that dies of a submitted failure is new. Any other may belong to a run, also in its first life.
-      case when d.life > 0 or d.kind > 0 then (
+      case when d.life > 0 or not d.is_new then (
         select r.redrive_id
         from rdq.redriven r
         where r.task_id = d.task_id and r.life = d.life and r.outcome is null and r.recovery_id is null
@@ -6442,20 +6493,16 @@ begin
     from buried b
     group by 5, 6, 7, 8, 9, 10, 11, date_bin('1 hour', b.dead_at, 'epoch')
   ),
-  noted as (
-    insert into rdq.recovery_inbox (queue, at, task_id, has_died, recovery_id)
-    select b.queue, moment, b.task_id, true, x.recovery_id
-    from buried b
-    left join lateral rdq._extra(b.task_id, b.life) x on true
-    where (select true from rdq.recovery_queue r where r.queue = b.queue)
-      and (b.reason in ('EXHAUSTED', 'AMBIGUOUS', 'PERMANENT') or x.recovery_id is not null)
-    returning recovery_id
-  ),
   -- One notification for each queue, handler and reason, so that many deaths at once need only a few.
   kind as (
-    select b.queue, b.handler, b.reason, count(*) as size, min(b.task_id::text) as sample
+    select b.queue, b.handler, b.reason, count(*) as size, min(b.task_id::text) as sample, min(b.dead_at) as first_at,
+      array_agg(b.task_id) as task_ids, array_agg(b.lane_id) as lane_ids, array_agg(b.fingerprint) as fingerprints
     from buried b
     group by b.queue, b.handler, b.reason
+  ),
+  noted as (
+    insert into rdq.outcome (queue, at, kind, ticket_at, task_ids, lane_ids, errors)
+    select k.queue, moment, k.reason, k.first_at, k.task_ids, k.lane_ids, k.fingerprints from kind k
   )
   select
     coalesce(sum(k.size), 0),
@@ -6464,13 +6511,16 @@ begin
     )::text) filter (where q.notify),
     (select array_agg(b.queue) from buried b where b.lane_id is not null),
     (select array_agg(b.lane_id) from buried b where b.lane_id is not null),
-    bool_or((select true from rdq.event_target s where s.queue = k.queue and s.target is not null limit 1)),
-    exists (select from buried b where b.redrive_id is not null) or exists (select from noted n where n.recovery_id is not null)
-  into buried, notices, lane_queues, lane_ids, has_events, has_redriven
+    bool_or((select true from rdq.event_target s where s.queue = k.queue and s.setting = 'on_dead' and s.target is not null limit 1)),
+    exists (select from rdq.redriven r where r.task_id = any (array(select d.task_id from unnest(deaths) d where d.fingerprint is null))),
+    (select d.keyed from dying d)
+  into buried, notices, lane_queues, lane_ids, has_events, has_redriven, keyed
   from kind k
   left join lateral (select q.notify from rdq.queue q where q.queue = k.queue limit 1) q on true;
   perform rdq._check_conserved(array(select d.task_id from unnest(deaths) d), buried);
-  perform rdq._free_keys(array_agg(d.task_id)) from unnest(deaths) d where d.fingerprint is null having count(*) > 0;
+  if keyed is not null then
+    perform rdq._free_keys(array(select d.task_id from unnest(deaths) d where d.reason = 'CANCELLED')), rdq._end_keys(keyed);
+  end if;
   perform rdq._end_redriven(
     array_agg(d.task_id), array_agg(d.life), array_agg(case d.reason when 'CANCELLED' then 'CANCELLED' else 'DEAD' end)
   )
@@ -6524,8 +6574,7 @@ comment on function rdq._deaths_kept_since() is 'Returns the time before which c
 -- To put a letter back is no death, so it is neither counted nor announced. Only a failure that recovery would never take makes a
 -- new dead letter.
 --
--- Nothing here waits for a tick or locks one of its rows. Recovery learns of a success from rdq.redriven, and of all else from
--- rdq.recovery_inbox, to which rows are only added.
+-- Nothing here waits for a tick or locks one of its rows.
 
 create or replace function rdq._extra(task_id uuid, life integer) returns setof rdq.redriven
 language sql stable
@@ -6581,7 +6630,7 @@ declare
 begin
   if attempt.error_class = 'AMBIGUOUS' and settings.ambiguous_attempts = 1 then
     return 'AMBIGUOUS';
-  elsif attempt.error_class = 'PERMANENT' and not rdq._is_refusal(attempt) then
+  elsif attempt.error_class = 'PERMANENT' and not rdq._may_be_refusal(attempt, settings) then
     return 'PERMANENT';
   elsif letter.task_id is null then
     -- Its own attempts will show the rest.
@@ -6591,10 +6640,12 @@ begin
     return case when not exists (
       select from rdq.attempt a where a.task_id = attempt.task_id and a.attempt_no > attempt.attempt_no - in_a_row and a.outcome <> 'LEASE_EXPIRED'
     ) then 'VANISHED' end;
-  elsif attempt.error_class = 'PERMANENT' and letter.fingerprint <> rdq._cause_of(letter.handler, attempt, null) then
+  elsif attempt.is_refusal and letter.fingerprint <> rdq._cause_of(letter.handler, attempt, null) then
     -- A proxy refuses everything while its service comes up. Only where something has succeeded may the task be at fault.
-    success := rdq._last_success(letter.queue, letter.lane_id, letter.handler, letter.dead_at, 'infinity', 'infinity');
-    return case when success.at is not null or success.is_unknown or settings.keep_succeeded < interval '1 hour' then 'PERMANENT' end;
+    success := rdq._last_success(letter.queue, letter.lane_id, letter.handler,
+      (select a.finished_at from rdq.attempt a where a.task_id = attempt.task_id and a.attempt_no = attempt.attempt_no - 1),
+      'infinity', 'infinity');
+    return case when success.at is not null then 'PERMANENT' end;
   end if;
   return null;
 end
@@ -6640,10 +6691,7 @@ comment on function rdq._end_extras(rdq.redriven[]) is
 
 create or replace function rdq._return(sent rdq.redriven[], outcome text) returns void
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of its callers.
 as $$
 declare
   letters uuid[];
@@ -6678,10 +6726,10 @@ begin
   set outcome = _return.outcome
   where r.task_id = any (array(select s.task_id from unnest(sent) s))
     and (r.outcome is null and (r.recovery_id is not null or r.task_id in (select unnest(letters)))) is true;
-  insert into rdq.recovery_inbox (queue, at, task_id, has_died, recovery_id)
-  select t.queue, clock_timestamp(), s.task_id, false, s.recovery_id
+  perform rdq._note_outcomes('EXTRA', array_agg(rdq._new_ticket(s.task_id, t.queue, null, null, null, null, null)))
   from unnest(sent) s
-  cross join lateral (select t.queue from rdq.task t where t.id = s.task_id limit 1) t;
+  cross join lateral (select t.queue from rdq.task t where t.id = s.task_id limit 1) t
+  where _return.outcome = 'DEAD';
 end
 $$;
 
@@ -6691,8 +6739,9 @@ failed, and CANCELLED if it says nothing.';
 
 create or replace function rdq._deadline(life integer, submitted timestamptz, last rdq.attempt) returns timestamptz
 language sql immutable
--- Only the ticket has the deadline that a redrive has given, so the attempts of later lives repeat it.
-return case when life > 0 and last.life = life then last.life_deadline else submitted end;
+-- Only the ticket has the deadline that a redrive has given, so the attempts of later lives repeat it. In the first life, they
+-- repeat the "expires" of work that its producer gave up, which binds recovery and no redrive.
+return case when life = 0 then least(last.life_deadline, submitted) when last.life = life then last.life_deadline else submitted end;
 
 comment on function rdq._deadline(integer, timestamptz, rdq.attempt) is
 'Returns the deadline of a task that has no live ticket, from its last attempt. Without one in this life, it is that of the submit.';
@@ -6748,281 +6797,216 @@ $$;
 comment on function rdq._bury_waiting(rdq.dead[]) is
 'Buries waiting tasks that will not run, as _bury() does. A dead letter that has waited for an extra attempt is put back instead.';
 
-create or replace function rdq._marked(detail jsonb, extra text) returns jsonb
+create or replace function rdq._tagged_detail(detail jsonb, extra text) returns jsonb
 language sql stable
 return case when extra is null then detail else
   case when jsonb_typeof(detail) = 'object' then detail when detail is null then '{}' else jsonb_build_object('detail', detail) end
   || jsonb_build_object('rdq_recovery', extra)
 end;
 
-comment on function rdq._marked(jsonb, text) is 'Returns the detail of an attempt as histories show it, with the mark of an extra one.';
+comment on function rdq._tagged_detail(jsonb, text) is 'Returns the detail of an attempt as histories show it: an extra one is marked.';
 
--- Dedupe: which live task of a queue holds a key. join.sql says what a submit does that finds its key held.
+create or replace function rdq._is_out(task_id uuid) returns boolean
+language sql stable
+return exists (
+  select from rdq.redriven o where o.task_id = _is_out.task_id and o.outcome is null and o.recovery_id is not null and (o.letter).task_id is not null
+);
+
+comment on function rdq._is_out(uuid) is 'Tells whether a task is a dead letter that recovery has taken out for an extra attempt.';
+
+-- Dedupe: which live tasks of a queue hold a key. rdq's own work never competes for a key, and a submit never ends a task.
 --
--- Concurrent submits with the same key wait for each other in rdq.dedupe, and all of them return an id. A holder that can
--- never run again is buried, so that no work joins it.
+-- An insert into a unique index cannot skip a lock. So a redrive decides by a plain read, and then writes a row that nobody else
+-- can want. A race may therefore leave a key with several holders, which claims keep apart (apart.sql). In rdq.dedupe, each has
+-- the 32 bytes of the key's hash, and then:
+--
+--   nothing    a submit under "live", or at serializable (join.sql)
+--   16 bytes   what was redriven or imported, or has passed over a holder under "live"
+--   32 bytes   a submit under "waiting", for which 0.4.0 wrote 20 or none
 
-create or replace function rdq._hold_key(queue text, key_hash bytea, task_id uuid) returns uuid
-language plpgsql
+create or replace function rdq._key_hash(dedupe_key text) returns bytea
+language sql stable
+return sha256(convert_to(dedupe_key, 'UTF8'));
+
+comment on function rdq._key_hash(text) is 'Returns the hash of a dedupe key.';
+
+create or replace function rdq._key_in_lane(key_hash bytea, lane_id uuid) returns bytea
+language sql immutable
+return key_hash || coalesce(substr(uuid_send(lane_id), 1, 8), int8send(0));
+
+comment on function rdq._key_in_lane(bytea, uuid) is 'Returns how the rows of _give_keys() begin for all holders in one lane.';
+
+create or replace function rdq._past(prefix bytea) returns bytea
+language sql immutable
+return prefix || decode(repeat('ff', 32), 'hex');
+
+comment on function rdq._past(bytea) is 'Returns an upper bound for each key_hash that has a prefix.';
+
+create or replace function rdq._holders(queue text, key_hash bytea) returns setof rdq.dedupe
+language sql stable
+-- Inlined into its callers. Reads dedupe_pkey.
 as $$
-declare
-  -- A serializable transaction looks for lenders only where a redrive makes them. To miss one costs a repeat, and no task.
-  may_be_lent constant boolean := not rdq._is_serializable() or rdq._waits_for_dead(rdq._queue(queue));
-  holder uuid;
-  is_lent boolean;
+  select d.*
+  from rdq.dedupe d
+  where d.queue = _holders.queue collate "C" and d.key_hash between _holders.key_hash and rdq._past(_holders.key_hash)
+$$;
+
+comment on function rdq._holders(text, bytea) is 'Returns the rows of the live tasks that hold a dedupe key.';
+
+create or replace function rdq._give_keys(task_ids uuid[]) returns void
+language plpgsql
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
 begin
-  loop
-    insert into rdq.dedupe (queue, key_hash, task_id)
-    values (_hold_key.queue, _hold_key.key_hash, _hold_key.task_id)
-    on conflict do nothing
-    returning (select true from rdq._lenders(_hold_key.queue, _hold_key.key_hash) where may_be_lent limit 1) into is_lent;
-    if found and (is_lent is null or not rdq._return_key(queue, key_hash, task_id)) then
-      return null;
-    end if;
-    -- If the holder has ended in the meantime, the key is free, and the next round takes it. A row with the same id and
-    -- another key means that the same task is being submitted concurrently.
-    select d.task_id into holder
-    from rdq.dedupe d
-    where (d.queue = _hold_key.queue collate "C" and d.key_hash = _hold_key.key_hash) or d.task_id = _hold_key.task_id
-    order by d.task_id = _hold_key.task_id desc
-    limit 1;
-    -- A holder that can never run again is buried. If somebody else has buried it while we waited, the row is gone.
-    if found and not rdq._bury_doomed(holder) and exists (select from rdq.dedupe d where d.task_id = holder) then
-      return holder;
-    end if;
-  end loop;
+  insert into rdq.dedupe (queue, task_id, key_hash)
+  select t.queue, t.id,
+    rdq._key_in_lane(rdq._key_hash(t.dedupe_key), rdq._lane_id(t.queue, t.lane)) || substr(sha256(uuid_send(t.id)), 25)
+  from rdq.task t
+  where t.id = any (task_ids) and t.dedupe_key is not null
+  on conflict do nothing;
 end
 $$;
 
-comment on function rdq._hold_key(text, bytea, uuid) is
-'Takes a dedupe key for a task, and returns null; or returns the id of the live task that has the key. Waits for a
-transaction that has submitted the same key and not ended yet.';
+comment on function rdq._give_keys(uuid[]) is 'Makes stored tasks holders of their dedupe keys, beside any others.';
 
 create or replace function rdq._free_keys(task_ids uuid[]) returns void
 language plpgsql
 set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
-  -- A task that has lent its key gets it back, unless it is ending too: then its row is among these, or locked. Waiting
-  -- would let an open cancel hold up claims. If that cancel rolls back, _return_key() makes up for it.
-  with freed as (
-    delete from rdq.dedupe d where d.task_id = any (task_ids) returning d.*
-  )
-  update rdq.dedupe d
-  set key_hash = f.key_hash
-  from freed f
-  cross join lateral (
-    select o.ctid as row
-    from rdq.dedupe o
-    where o.queue = f.queue and o.key_hash = rdq._lent_key(f.key_hash, f.task_id) and o.task_id <> all (task_ids)
-    for update skip locked
-  ) lender
-  where d.ctid = lender.row;
+  delete from rdq.dedupe d where d.task_id = any (task_ids);
 end
 $$;
 
-comment on function rdq._free_keys(uuid[]) is
-'Releases the dedupe keys of these tasks. A key that was borrowed by _borrow_key() goes back to its lender.';
+comment on function rdq._free_keys(uuid[]) is 'Releases the dedupe keys of these tasks.';
 
-create or replace function rdq._lenders(queue text, key_hash bytea) returns setof rdq.dedupe
-language sql stable
--- Inlined into its callers. Reads dedupe_pkey, where a lent key follows the key itself.
-as $$
-  select d.*
-  from rdq.dedupe d
-  where d.queue = _lenders.queue collate "C" and d.key_hash > _lenders.key_hash
-    and d.key_hash <= rdq._lent_key(_lenders.key_hash, 'ffffffff-ffff-ffff-ffff-ffffffffffff')
-$$;
-
-comment on function rdq._lenders(text, bytea) is 'Returns the rows of the live tasks that have lent a dedupe key.';
-
-create or replace function rdq._return_key(queue text, key_hash bytea, task_id uuid) returns boolean
+create or replace function rdq._end_keys(task_ids uuid[]) returns void
 language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  lender uuid;
+  ended rdq.dedupe[];
 begin
-  -- Waits for those who are ending a lender, so that the next statement sees who is left.
-  perform from rdq._lenders(queue, key_hash) l join rdq.dedupe d on d.task_id = l.task_id order by d.task_id for update of d;
-  select l.task_id into lender
-  from rdq._lenders(queue, key_hash) l
-  where (select true from rdq.dedupe b where b.task_id = encode(substring(l.key_hash from 33), 'hex')::uuid) is null
-  limit 1;
-  if not found then
-    return false;
+  with freed as (delete from rdq.dedupe d where d.task_id = any (task_ids) returning d as holder, d.queue)
+  select array_agg(f.holder) into ended from freed f where (select true from rdq._recover_setting(f.queue));
+  if ended is not null then
+    insert into rdq.key_end (queue, at, key_hash, created_at)
+    select e.queue, clock_timestamp(), substr(e.key_hash, 1, 8), t.created_at
+    from unnest(ended) e
+    cross join lateral (select t.created_at from rdq.task t where t.id = e.task_id limit 1) t;
   end if;
-  delete from rdq.dedupe d where d.task_id = _return_key.task_id;
-  update rdq.dedupe d set key_hash = _return_key.key_hash where d.task_id = lender;
-  return true;
 end
 $$;
 
-comment on function rdq._return_key(text, bytea, uuid) is
-'Passes a key that a task has just taken on to a lender whose borrower has ended. Returns whether there was one.';
+comment on function rdq._end_keys(uuid[]) is
+'Releases the keys of tasks that have succeeded or died. A queue that recovers notes them, because the tasks may soon be deleted.';
 
-create or replace function rdq._bury_doomed(task_id uuid) returns boolean
+create or replace function rdq._is_superseded(task_id uuid) returns boolean
+language plpgsql stable
+-- Runs with the settings of its callers. Reads key_end_by_key.
+as $$
+begin
+  return exists (
+    select
+    from (select t.queue, t.dedupe_key, t.created_at from rdq.task t where t.id = task_id limit 1) t
+    join rdq.key_end e on e.key_hash = substr(rdq._key_hash(t.dedupe_key), 1, 8) and e.created_at > t.created_at
+    where (e.queue = t.queue) is true
+  );
+end
+$$;
+
+comment on function rdq._is_superseded(uuid) is 'Tells whether a newer task of the same key has ended, in a queue that recovers.';
+
+create or replace function rdq._duplicates(task_ids uuid[], to_queue text default null) returns uuid[]
 language plpgsql
 set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
 set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return array(
+    select k.id
+    from (
+      select t.id, t.dedupe_key, q.queue, row_number() over (
+        partition by q.queue, t.dedupe_key order by coalesce(t.seq, rdq._seq_at(t.created_at)), t.id
+      ) as place
+      from rdq.task t
+      cross join lateral (select coalesce(to_queue collate "C", t.queue)) q (queue)
+      where t.id = any (task_ids) and t.dedupe_key is not null
+    ) k
+    where case when (select x.blocks and x.queue = k.queue from rdq.dead x where x.task_id = k.id) is not true then
+      k.place > 1 or rdq._is_key_held(k.queue, rdq._key_hash(k.dedupe_key))
+    end
+  );
+end
+$$;
+
+comment on function rdq._duplicates(uuid[], text) is
+'Returns those tasks that must not become live, because a holder of their key, or an earlier one among them, does their work.
+A letter that its strict lane waits for is never among them: the holder may be waiting behind it.';
+
+create or replace function rdq._is_key_held(queue text, key_hash bytea) returns boolean
+language plpgsql stable
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  return exists (select from rdq._holders(queue, key_hash) h where rdq._takes_work(h.task_id));
+end
+$$;
+
+comment on function rdq._is_key_held(text, bytea) is 'Tells whether a holder of a key can do the work of another task.';
+
+create or replace function rdq._takes_work(holder uuid) returns boolean
+language plpgsql stable
+-- Runs with the settings of its callers.
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  in_life constant integer := rdq._doomed_life(task_id, moment);
-  ticket rdq.due;
-  held rdq.lease;
 begin
-  if in_life is null then
-    return false;
-  end if;
-  -- As a claim does it.
-  delete from rdq.due d where d.task_id = _bury_doomed.task_id and d.life = in_life returning d.* into ticket;
-  if found then
-    perform rdq._bury_unfit(array[ticket], moment);
-    return true;
-  end if;
-  -- As a reclaim does it. Skips a locked lease, because somebody is ending or renewing it. Waiting could deadlock with
-  -- a report, which locks in the order of ids, while we go in the order of keys.
-  select l.* into held
-  from rdq.lease l
-  where l.task_id = _bury_doomed.task_id and l.life = in_life and l.expires_at <= moment
-  for update skip locked;
-  if not found then
-    return false;
-  end if;
-  perform rdq._expire(rdq._take_leases(array[held.task_id], array[held.claim_token]), moment);
-  return true;
+  -- It may have no ticket, because the caller is a claim that has taken it.
+  return coalesce(
+    (select true from rdq.redriven r
+      where r.task_id = holder and (r.recovery_id is not null and r.outcome is null and (r.letter).task_id is not null) is true limit 1),
+    (select rdq._is_unfit(d, moment) from rdq.due d where d.task_id = holder),
+    (select l.expires_at <= moment and l.give_up_at <= moment from rdq.lease l where l.task_id = holder)
+  ) is not true;
 end
 $$;
 
-comment on function rdq._bury_doomed(uuid) is
-'Buries a live task that can never run again, as decided by _doomed_life(). Returns whether it did.';
+comment on function rdq._takes_work(uuid) is
+'Tells whether work may be left to a holder: not if it can never run again, or is a dead letter that has only an extra attempt.';
 
-create or replace function rdq._doomed_life(task_id uuid, moment timestamptz) returns integer
-language sql stable
--- Inlined into its callers. The limits make the planner look up the task by its key.
+create or replace function rdq._is_unfit(ticket rdq.due, moment timestamptz) returns boolean
+language plpgsql stable
+-- Runs with the settings of its callers.
 as $$
-  select coalesce(
-    (
-      select d.life
-      from (select d.* from rdq.due d where d.task_id = _doomed_life.task_id limit 1) d
-      cross join lateral (select t.max_attempts from rdq.task t where t.id = d.task_id limit 1) t
-      cross join lateral (select q.max_attempts, q.max_releases from rdq.queue q where q.queue = d.queue limit 1) q
-      cross join lateral rdq._tally(d.task_id, d.life, d.has_history) h
-      where d.give_up_at <= moment or rdq._spent(h.runs, h.releases, q.max_releases) >= coalesce(t.max_attempts, q.max_attempts)
-        or d.has_history and exists (select from rdq._extra(d.task_id, d.life) x where (x.letter).task_id is not null)
-    ),
-    (
-      select l.life
-      from (select l.* from rdq.lease l where l.task_id = _doomed_life.task_id limit 1) l
-      where l.expires_at <= moment and l.give_up_at <= moment and l.claimed_at >= rdq._claimed_from(moment)
-    )
-  )
-$$;
-
-comment on function rdq._doomed_life(uuid, timestamptz) is
-'Returns the current life of a task if it can never run again: it waits, and its deadline has passed or its budget
-is used up; or its lease has expired, and its deadline has passed. A dead letter that waits for an extra attempt counts too, because
-work that joined it would get no other. Otherwise returns null.';
-
-create or replace function rdq._blocked_by_key(task_ids uuid[], to_queue text default null) returns uuid[]
-language plpgsql
--- Takes the keys in the order of their hashes, as submit_many() does. But a step calls this many times, and a producer may submit
--- one by one, so the two can wait for each other. This gives up early, to end before PostgreSQL looks for a deadlock and rolls back
--- the producer. Each locked key still costs a millisecond, so that fails if one step meets about a thousand.
-set lock_timeout = '200ms'
-as $$
-declare
-  step constant integer := 500;
-  this_statement constant text := extract(epoch from statement_timestamp());
-  keys rdq.dedupe[];
-  batch rdq.dedupe[];
-  keyed rdq.dedupe;
-  last_sent rdq.dedupe;
-  taken uuid[];
-  holder uuid;
-  blocked uuid[] := '{}';
 begin
-  if current_setting('rdq.waited_for_key_in', true) = this_statement then
-    perform set_config('lock_timeout', '1ms', true);
-  end if;
-  keys := array(
-    select jsonb_populate_record(null::rdq.dedupe, jsonb_build_object('queue', k.queue, 'key_hash', k.key_hash, 'task_id', k.id))
-    from (
-      select coalesce(to_queue, t.queue) as queue, sha256(convert_to(t.dedupe_key, 'UTF8')) as key_hash, t.id, t.seq, t.created_at
-      from unnest(task_ids) g (task_id)
-      cross join lateral (select t.id, t.queue, t.dedupe_key, t.seq, t.created_at from rdq.task t where t.id = g.task_id limit 1) t
-    ) k
-    -- Of several tasks with one key, the earliest gets it.
-    order by k.key_hash, coalesce(k.seq, rdq._seq_at(k.created_at)), k.id
+  return (ticket.give_up_at <= moment) is true or exists (
+    select
+    from (select t.max_attempts from rdq.task t where t.id = ticket.task_id limit 1) t
+    cross join (select q.max_attempts, q.max_releases from rdq.queue q where q.queue = ticket.queue limit 1) q
+    cross join rdq._tally(ticket.task_id, ticket.life, ticket.has_history) h
+    where case when rdq._spent(h.runs, h.releases, q.max_releases) >= coalesce(t.max_attempts, q.max_attempts) then
+      not rdq._is_extra(ticket.task_id, ticket.life)
+    end
   );
-  for place in 1 .. cardinality(keys) by step loop
-    batch := keys[place : place + step - 1];
-    -- Takes a whole batch at once, because a savepoint for each key would use a transaction number each.
-    begin
-      with given as (
-        insert into rdq.dedupe (queue, key_hash, task_id)
-        select k.queue, k.key_hash, k.task_id
-        from unnest(batch) with ordinality k
-        where (select true from rdq._lenders(k.queue, k.key_hash) limit 1) is null
-        order by k.ordinality
-        on conflict do nothing
-        returning dedupe.task_id
-      )
-      select array_agg(g.task_id) into taken from given g;
-    exception when lock_not_available or deadlock_detected then
-      taken := null;
-    end;
-    -- Then, one by one, the keys that another task has or has lent, or all if one of them was locked.
-    foreach keyed in array batch loop
-      -- A repeat of the task before it needs no savepoint, because no other transaction sees that task's key.
-      if (case
-        when keyed.task_id = any (taken) then true
-        when keyed.key_hash = last_sent.key_hash then rdq._follow_key(keyed, last_sent.task_id)
-      end) then
-        last_sent := keyed;
-        continue;
-      end if;
-      begin
-        holder := rdq._hold_key(keyed.queue, keyed.key_hash, keyed.task_id);
-        if holder is null or rdq._borrow_key(keyed, holder) or rdq._follow_key(keyed, holder) then
-          last_sent := keyed;
-        else
-          blocked := blocked || keyed.task_id;
-        end if;
-      exception when lock_not_available or deadlock_detected then
-        blocked := blocked || keyed.task_id;
-        -- Once in a statement is enough: the same producer probably holds the next key too, and may be waiting for one of ours.
-        perform set_config('lock_timeout', '1ms', true), set_config('rdq.waited_for_key_in', this_statement, true);
-      end;
-    end loop;
-  end loop;
-  return blocked;
 end
 $$;
 
-comment on function rdq._blocked_by_key(uuid[], text) is
-'Takes the dedupe keys of tasks, in the queue that they go to. Returns the tasks whose key another task has, or is
-about to take.';
+comment on function rdq._is_unfit(rdq.due, timestamptz) is 'Tells whether a claim would bury a task, for its deadline or its budget.';
 
 -- Join: a submit whose dedupe key is held returns the holder, and that task does the work of both.
 --
 -- So the holder must not start before the joiner has committed, or it would miss what the joiner has written. The joiner
 -- locks the holder's ticket "for key share". Claims skip a locked ticket, and any number of joiners share the lock.
 --
--- A holder that runs may have read its data already. The queue's dedupe_while says what happens then:
+-- A holder that cannot be locked at once may be reading its data already. The queue's dedupe_while says what happens then:
 --
---   live      the submit joins it all the same
---   waiting   the submit stores another task, which holds the key under the next number (_numbered_key()). A claim starts
---             only one task of a key at a time: see apart.sql.
---
--- A submit never writes or locks a row of a task that runs, because that task's report would then wait for the producer.
+--   live      the submit joins it all the same. Producers that find nothing to join compete for one row, and so get one task.
+--   waiting   the submit stores another task, under a row of its own. So it waits for nobody.
 
 create or replace function rdq._join_by_key(
   tasks rdq._submission[],
@@ -7040,7 +7024,6 @@ declare
   holder uuid;
   last_hash bytea;
 begin
-  perform set_config('rdq.has_submitted_keys', 'on', true);  -- for _admit_batch()
   ids := array(select t.id from unnest(tasks) t);
   -- In the order of the hashes, so that two bulk submits with the same keys wait for each other and do not deadlock.
   for keyed in
@@ -7048,17 +7031,14 @@ begin
       t.id, t.queue, h.key_hash, t.ordinality,
       t.error is not null and (select f.error_class from rdq._read_failure(t.error, t.queue) f) = 'PERMANENT' as dies_at_once
     from unnest(errors, tasks) with ordinality as t (error)
-    cross join lateral (select sha256(convert_to(t.dedupe_key, 'UTF8')) as key_hash) h
+    cross join lateral (select rdq._key_hash(t.dedupe_key) as key_hash) h
     where t.dedupe_key is not null
       and case when is_serializable then t.id <> all (known) else (select k.id from rdq.task k where k.id = t.id) is null end
     order by h.key_hash, t.ordinality
   loop
     -- A key that comes again has the same holder, which may have no ticket yet.
     if holder is null or keyed.key_hash <> last_hash then
-      holder := case
-        when only_waiting then rdq._join_waiting(keyed.queue, keyed.key_hash, case when not keyed.dies_at_once then keyed.id end)
-        else rdq._join_live(keyed.queue, keyed.key_hash, case when not keyed.dies_at_once then keyed.id end)
-      end;
+      holder := rdq._join(keyed.queue, keyed.key_hash, case when not keyed.dies_at_once then keyed.id end, only_waiting);
       if holder is null and not keyed.dies_at_once then
         holder := keyed.id;
         taken_keys := taken_keys || holder;
@@ -7074,110 +7054,141 @@ comment on function rdq._join_by_key(rdq._submission[], jsonb[]) is
 'Returns for each task of one queue the id of the task that it joins, otherwise its own id. Takes the keys that are free, and
 returns the ids for which it did.';
 
-create or replace function rdq._join_live(queue text, key_hash bytea, taker uuid) returns uuid
-language plpgsql
-as $$
-declare
-  holder uuid;
-begin
-  if taker is not null then
-    holder := rdq._hold_key(queue, key_hash, taker);
-  elsif not rdq._is_serializable() or rdq._probe_key(queue, key_hash) then
-    select d.task_id into holder from rdq.dedupe d where d.queue = _join_live.queue collate "C" and d.key_hash = _join_live.key_hash;
-    if found and rdq._bury_doomed(holder) then
-      return null;
-    end if;
-  end if;
-  if holder is not null then
-    perform rdq._hold_until_commit(holder);
-  end if;
-  return holder;
-end
-$$;
-
-comment on function rdq._join_live(text, bytea, uuid) is
-'Joins the live task that has a key, and returns its id. Otherwise gives the key to taker, unless that is null, and returns null.';
-
-create or replace function rdq._join_waiting(queue text, key_hash bytea, taker uuid) returns uuid
+create or replace function rdq._join(queue text, key_hash bytea, taker uuid, only_waiting boolean) returns uuid
 language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  passed uuid[] := '{}';
+  -- A key may have thousands of holders in a strict lane, and one is enough.
+  reach integer := 64;
+  holders uuid[];
   holder uuid;
-  number integer := 0;
+  slot bytea;
 begin
-  -- A serializable submit avoids this read, and may so store a task that it could have joined.
-  if taker is null or not rdq._is_serializable() then
-    for holder in
-      select k.task_id
-      from rdq._holders(queue, key_hash) k
-      -- The one that starts first; but of several that are due, the last, so that the others can start.
-      left join lateral (select d.due_at from rdq.due d where d.task_id = k.task_id limit 1) d on true
-      order by d.due_at is null, greatest(d.due_at, (select clock_timestamp())), d.due_at desc
-    loop
-      if not rdq._bury_doomed(holder) and rdq._hold_until_commit(holder) then
-        return holder;
+  loop
+    slot := key_hash;
+    if not rdq._is_serializable() or rdq._probe_key(queue, key_hash) or rdq._holder_with_suffix(key_hash) is not null then
+      holders := array(select h.task_id from rdq._holders(queue, key_hash) h order by h.key_hash limit reach);
+      if holders <> '{}' then
+        holder := rdq._join_one(holders, only_waiting);
+        exit when holder is not null;
+        if cardinality(holders) = reach then
+          reach := 8 * reach;
+          continue;
+        end if;
+        -- The same for all who have passed over these holders, and never a row that somebody may be deleting.
+        slot := key_hash || substr(sha256(array_send(holders)), 1, 16);
       end if;
-      passed := passed || holder;
-    end loop;
-  end if;
-  while taker is not null loop
-    holder := rdq._hold_key(queue, rdq._numbered_key(key_hash, number), taker);
-    if holder is null or holder = taker or (holder <> all (passed) and rdq._hold_until_commit(holder)) then
-      return holder;
+      if only_waiting then
+        -- Sorts after the rows that a call of 0.4.0 would change.
+        slot := key_hash || decode(repeat('ff', 16), 'hex') || uuid_send(taker);
+      end if;
     end if;
-    number := number + 1;
+    exit when taker is null;
+    insert into rdq.dedupe (queue, key_hash, task_id) values (queue, slot, taker) on conflict do nothing;
+    exit when found;
+    -- Another producer has won, with this key or this id.
+    select d.task_id into holder from rdq.dedupe d where d.task_id = taker;
+    exit when found;
+  end loop;
+  return holder;
+end
+$$;
+
+comment on function rdq._join(text, bytea, uuid, boolean) is
+'Joins a holder of a key, and returns its id. Otherwise makes taker a holder, unless that is null, and returns null.';
+
+create or replace function rdq._join_one(holders uuid[], only_waiting boolean) returns uuid
+language plpgsql
+-- Runs with the settings of _join().
+as $$
+declare
+  -- A savepoint takes a transaction number. Only an old snapshot, or the claim of another holder, makes a lock fail or wait.
+  in_savepoint constant boolean := cardinality(holders) > 1 or current_setting('transaction_isolation') <> 'read committed';
+  holder record;
+  unlocked uuid[] := '{}';
+begin
+  for holder in
+    -- One joiner after another would keep a task from ever starting. Nobody has locked a row whose xmax is 0.
+    select h.id, case when d.xmax <> '0' and d.due_at < clock_timestamp() - interval '10 seconds' then not rdq._is_next(d.ticket)
+      else d.due_at is not null end as may_be_held
+    from unnest(holders) h (id)
+    left join lateral (select d as ticket, d.due_at, d.seq, d.give_up_at, d.xmax from rdq.due d where d.task_id = h.id limit 1) d on true
+    where (d.give_up_at <= clock_timestamp()) is not true
+    -- The one that starts first; but of several that are due, the last, so that the others can start.
+    order by d.due_at is null, case when not only_waiting then d.seq end, greatest(d.due_at, (select clock_timestamp())), d.due_at desc
+  loop
+    continue when not rdq._takes_work(holder.id);
+    if holder.may_be_held and rdq._hold_back(holder.id, by_ticket => true, in_savepoint => in_savepoint) then
+      return holder.id;
+    elsif holder.may_be_held or not only_waiting then
+      unlocked := unlocked || holder.id;
+    end if;
+  end loop;
+  -- Not a holder that somebody is ending. Under "waiting", one without others is starting.
+  for holder in select k.task_id from rdq.dedupe k where k.task_id = any (unlocked) and k.xmax = '0' order by k.task_id desc loop
+    if not only_waiting or cardinality(holders) > 1 and rdq._hold_back(holder.task_id, by_ticket => false, in_savepoint => true) then
+      return holder.task_id;
+    end if;
   end loop;
   return null;
 end
 $$;
 
-comment on function rdq._join_waiting(text, bytea, uuid) is
-'Does what _join_live() does, but joins only a task that will start after this transaction has ended.';
+comment on function rdq._join_one(uuid[], boolean) is 'Joins one of the holders of a key, and returns its id; null if none will do.';
 
-create or replace function rdq._hold_until_commit(task_id uuid) returns boolean
+create or replace function rdq._hold_back(holder uuid, by_ticket boolean, in_savepoint boolean) returns boolean
 language plpgsql
-set enable_seqscan = off
-set plan_cache_mode = force_generic_plan
--- Less than PostgreSQL waits before it looks for a deadlock.
-set lock_timeout = '500ms'
+-- Runs with the settings of _join().
 as $$
-declare
-  waiting record;
-  waits_left integer := 3;
 begin
-  loop
-    -- Nobody has locked a row whose xmax is 0.
-    select d as ticket, d.xmax <> '0' and d.due_at < clock_timestamp() - interval '10 seconds' as is_overdue into waiting
-    from rdq.due d
-    where d.task_id = _hold_until_commit.task_id;
-    -- One joiner after another would keep the task from ever starting. A task that others are ahead of just waits its turn.
-    if not found or waits_left = 0 or (waiting.is_overdue and rdq._is_next(waiting.ticket)) then
-      return false;
-    end if;
-    -- Only a wait or an error needs a savepoint, which takes a transaction number.
-    if current_setting('transaction_isolation') = 'read committed' then
-      perform from rdq.due d where d.task_id = _hold_until_commit.task_id for key share skip locked;
-      exit when found;
-    end if;
-    begin
-      -- Usually a claim has the ticket. It may put the task back, under a new ticket that only the next round can see.
-      perform from rdq.due d where d.task_id = _hold_until_commit.task_id for key share;
-      exit when found;
-    exception when lock_not_available or serialization_failure then
-      return false;
-    end;
-    waits_left := waits_left - 1;
-  end loop;
-  return true;
+  if in_savepoint then
+    return rdq._hold_back_in_savepoint(holder, by_ticket);
+  elsif by_ticket then
+    perform from rdq.due d where d.task_id = holder for key share skip locked;
+    return found;
+  end if;
+  -- While one holder runs, claims keep replacing the tickets of the others. If submits passed over those, they would pile up.
+  perform from rdq.task t where t.id = holder for share skip locked;
+  return found and exists (select from rdq.due d where d.task_id = holder)
+    and exists (select from rdq.dedupe k where k.task_id = holder and k.xmax = '0' and length(k.key_hash) = 64);
 end
 $$;
 
-comment on function rdq._hold_until_commit(uuid) is
-'Keeps a waiting task from starting until this transaction has ended, and returns true. Returns false if the task does not
-wait, if somebody is taking its ticket, or if joiners seem to have kept it from starting for ten seconds.';
+comment on function rdq._hold_back(uuid, boolean, boolean) is
+'Keeps a waiting task from starting until this transaction has ended, by a lock on its ticket or on the task. Returns false if
+it cannot do so at once.';
+
+create or replace function rdq._hold_back_in_savepoint(holder uuid, by_ticket boolean) returns boolean
+language plpgsql
+-- "for key share" follows the newer versions of a row, and waits for their locks in spite of "skip locked".
+set lock_timeout = '1ms'
+as $$
+begin
+  return rdq._hold_back(holder, by_ticket, in_savepoint => false);
+exception when serialization_failure or lock_not_available then
+  return false;
+end
+$$;
+
+comment on function rdq._hold_back_in_savepoint(uuid, boolean) is 'Calls _hold_back() for rows that may have changed since the snapshot.';
+
+create or replace function rdq._close_to_joiners(task_ids uuid[]) returns uuid[]
+language plpgsql
+-- Runs with the settings of claim().
+as $$
+declare
+  free constant uuid[] := array(select t.id from rdq.task t where t.id = any (task_ids) for no key update skip locked);
+begin
+  -- This sets xmax, which even a joiner with an old snapshot can see.
+  update rdq.dedupe d set queue = d.queue where d.task_id = any (free) and length(d.key_hash) = 64;
+  return array(select unnest(task_ids) except select unnest(free));
+end
+$$;
+
+comment on function rdq._close_to_joiners(uuid[]) is
+'Lets _hold_back() know that these tasks start. Returns those that must not, because it has locked them.';
 
 create or replace function rdq._is_next(ticket rdq.due) returns boolean
 language plpgsql stable
@@ -7203,28 +7214,6 @@ end
 $$;
 
 comment on function rdq._is_next(rdq.due) is 'Tells whether a ticket is the first that claims would take from its lane, or of those without a lane.';
-
-create or replace function rdq._numbered_key(key_hash bytea, number integer) returns bytea
-language sql immutable
--- Sorts after the rows of those who have lent the key.
-return case number when 0 then key_hash else key_hash || decode(repeat('ff', 16), 'hex') || int4send(number) end;
-
-comment on function rdq._numbered_key(bytea, integer) is
-'Returns what the row of a task in rdq.dedupe has instead of the hash if other tasks hold its key under the lower numbers.';
-
-create or replace function rdq._holders(queue text, key_hash bytea) returns setof rdq.dedupe
-language sql stable
--- Inlined into its callers. Reads dedupe_pkey twice.
-as $$
-  select d.* from rdq.dedupe d where d.queue = _holders.queue collate "C" and d.key_hash = _holders.key_hash
-  union all
-  select d.*
-  from rdq.dedupe d
-  where d.queue = _holders.queue collate "C"
-    and d.key_hash between rdq._numbered_key(_holders.key_hash, 1) and rdq._numbered_key(_holders.key_hash, 2147483647)
-$$;
-
-comment on function rdq._holders(text, bytea) is 'Returns the rows of the live tasks that hold a dedupe key, under any number.';
 
 -- A probe finds a row without a read that _is_serializable() warns of: it inserts with "on conflict", and takes that back.
 
@@ -7254,19 +7243,32 @@ comment on function rdq._probe_ids(rdq._submission[]) is 'Returns the ids of tho
 
 create or replace function rdq._probe_key(queue text, key_hash bytea) returns boolean
 language plpgsql
+set lock_timeout = '1ms'
 as $$
 declare
-  is_held boolean;
+  is_held boolean := true;
 begin
   insert into rdq.dedupe (queue, key_hash, task_id) values (queue, key_hash, gen_random_uuid()) on conflict do nothing;
   is_held := not found;
   raise no_data_found;
-exception when no_data_found then
+exception when no_data_found or serialization_failure or lock_not_available then
   return is_held;
 end
 $$;
 
-comment on function rdq._probe_key(text, bytea) is 'Tells whether a live task has a dedupe key.';
+comment on function rdq._probe_key(text, bytea) is 'Tells whether a row has the bare hash of a key, or somebody is writing one.';
+
+create or replace function rdq._holder_with_suffix(hash bytea) returns uuid
+language plpgsql stable
+-- Runs with the settings of _join().
+as $$
+begin
+  -- Reads dedupe_with_suffix. Asking for task_id rules out a scan of the whole primary key, to which every submit writes.
+  return (select d.task_id from rdq.dedupe d where length(d.key_hash) > 32 and substr(d.key_hash, 1, 32) = hash limit 1);
+end
+$$;
+
+comment on function rdq._holder_with_suffix(bytea) is 'Returns a holder of a key, in any queue, that _probe_key() would miss.';
 
 -- Admission: stores checked tasks, each with its first ticket.
 --
@@ -7324,36 +7326,6 @@ $$;
 
 comment on function rdq._insert_new(rdq._submission[], boolean) is
 'Stores tasks of one queue whose ids are new, and that have neither a dedupe key nor a failure. Returns their ids in order.';
-
-create or replace function rdq._admit_batch(tasks rdq._submission[], run_ats timestamptz[], errors jsonb[])
-returns table (task_id uuid, outcome text)
-language plpgsql
-as $$
-declare
-  admitted record;
-begin
-  -- Only this call's keys can be given back. So a transaction also gets one savepoint at most, which takes a transaction number.
-  if cardinality(tasks) > 1 and current_setting('rdq.has_submitted_keys', true) is distinct from 'on' then
-    if (select count(t.dedupe_key) > 1 from unnest(tasks) t) then
-      for try in 1 .. 3 loop
-        begin
-          admitted := rdq._admit(tasks, run_ats, errors, is_batch => true);
-          return query select unnest(admitted.answers), unnest(admitted.outcomes);
-          return;
-        exception when deadlock_detected then
-          -- Lets the others take the keys that have just become free.
-          perform pg_sleep(0.05);
-        end;
-      end loop;
-    end if;
-  end if;
-  return query select unnest(a.answers), unnest(a.outcomes) from rdq._admit(tasks, run_ats, errors, is_batch => true) a;
-end
-$$;
-
-comment on function rdq._admit_batch(rdq._submission[], timestamptz[], jsonb[]) is
-'Admits a batch. One that takes the first dedupe keys of its transaction begins again if PostgreSQL finds it in a deadlock. Two things
-break the order of keys: a run, and a submit that goes back to a key whose holder has died during the call.';
 
 create or replace function rdq._admit(
   tasks rdq._submission[],
@@ -7477,27 +7449,40 @@ declare
     errors, numbers, array_fill(settings.queue, array[cardinality(numbers)]), are_submitted => true
   );
   retries rdq._ticket[];
+  their_types text[];
   verdicts text[];
   deaths rdq.dead[];
 begin
   with failed as materialized (
-    select t.*, case when rdq._may_wait(errors[t.number]) then rdq._not_before(t.queue, errors[t.number], t.give_up_at, moment) end as not_before
+    select t.*,
+      case when rdq._may_wait(errors[t.number]) then rdq._not_before(t.queue, errors[t.number], t.give_up_at, moment) end as not_before,
+      case when errors[t.number] ->> 'class' <> t.error_class then errors[t.number] -> 'gave_up' end as gave_up
     from unnest(numbers, tickets, stored) t (number)
   ),
   recorded as (
-    insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at, asked_until)
-    select t.task_id, 1, 0, t.queue, 'FAILED', t.error_class, t.error_type, t.message, t.stack, t.detail, least(t.failed_at, moment), t.not_before
+    insert into rdq.attempt (
+      task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at, asked_until, is_refusal,
+      life_deadline
+    )
+    select t.task_id, 1, 0, t.queue, 'FAILED', t.error_class, t.error_type, t.message, t.stack, t.detail, least(t.failed_at, moment),
+      t.not_before, case when rdq._is_classified(coalesce(t.gave_up, errors[t.number])) then false end,
+      rdq._zoned_time('error.gave_up.expires', t.gave_up ->> 'expires')
     from failed t
   )
   select
     array_agg(rdq._new_ticket(t.task_id, t.queue, t.next_at, 0, t.give_up_at, t.lane_id, t.seq)) filter (where v.verdict is null),
-    array_agg(v.verdict)
-  into retries, verdicts
+    array_agg(t.error_type) filter (where v.verdict is null), array_agg(v.verdict)
+  into retries, their_types, verdicts
   from (select t.*, greatest(t.due_at, moment + rdq._jittered(delay, settings.jitter), t.not_before) as next_at from failed t) t
   -- The attempt ran outside rdq, so it uses up no budget.
-  cross join lateral (select rdq._verdict('FAILED', t.error_class, 0, null, 0, null, 0, null, t.next_at, t.give_up_at) as verdict) v;
+  cross join lateral (
+    select case
+      when t.gave_up is not null then 'EXHAUSTED'
+      else rdq._verdict('FAILED', t.error_class, 0, null, 0, null, 0, null, t.next_at, t.give_up_at)
+    end as verdict
+  ) v;
   if retries is not null then
-    perform rdq._schedule(retries, ahead => '0');
+    perform rdq._schedule(retries, ahead => '0'), rdq._note_outcomes('FAILED', retries, their_types);
   end if;
 
   if cardinality(retries) is distinct from cardinality(tickets) then
@@ -7526,7 +7511,7 @@ begin
     into deaths
     from dying d
     join cause c on (c.number, c.handler, c.verdict) = (d.number, d.handler, d.verdict);
-    perform rdq._free_keys(array_agg(d.task_id)) from unnest(deaths) d where d.task_id in (select unnest(taken_keys)) having count(*) > 0;
+    perform rdq._end_keys(array_agg(d.task_id)) from unnest(deaths) d where d.task_id in (select unnest(taken_keys)) having count(*) > 0;
     perform rdq._bury(deaths);
   end if;
 end
@@ -7559,10 +7544,10 @@ begin
   for item in
     select
       t.ordinality, t.id, nullif(k.queue, t.queue) as other_queue, case when t.joined_id = t.id then k.difference end as difference,
-      -- The known task has been purged in the meantime, or the task with the same key has died, perhaps by its own error in
-      -- this very call.
+      -- The known task has been purged in the meantime, or the task with the same key has died in this very call. One that has
+      -- died at a worker stays joined: to go back to its key would break the order of keys.
       (select j.id from rdq.task j where j.id = t.joined_id) is null
-        or (t.joined_id <> t.id and (select d.task_id from rdq.dead d where d.task_id = t.joined_id) is not null) as is_gone
+        or t.joined_id <> t.id and (select d.task_id = any (taken_keys) from rdq.dead d where d.task_id = t.joined_id) as is_gone
     from unnest(ids, tasks) with ordinality as t (joined_id)
     left join lateral (
       select k.queue, case
@@ -7754,7 +7739,7 @@ $$;
 comment on function rdq.hand_over(text, text, bytea, jsonb, timestamptz, timestamptz, integer, text, text, jsonb, uuid, text, text) is
 'Submits one task as `rdq.submit` does, and returns one row with its `task_id` and the `outcome`:
 
-- `new`: this call has stored the task. Of concurrent calls with one id or one dedupe key, exactly one is told so.
+- `new`: this call has stored the task. Of concurrent calls with one id, or one new dedupe key under `live`, exactly one is told so.
 - `known`: a task with this `task_id` was submitted before, and nothing has changed
 - `joined`: a live task has this `dedupe_key`; the id is that of this task, and nothing has changed
 - `running`: only if `error` has `"unless_running": true`, as that of a guard does. The handler is a callback, and a task of it
@@ -7814,10 +7799,12 @@ A task may run more than once, so its handler must be idempotent.
 - `max_attempts`: the budget of this task; by default the queue''s
 - `dedupe_key`: while a live task of the queue has the same key, its id is returned and nothing is submitted.
   If that task waits, it starts only after your transaction. If it runs, and the queue''s `dedupe_while` is `waiting`, the
-  submit stores another task, which runs afterwards
+  submit stores another task, which runs afterwards. So it may in a race, as with a cancel or a redrive
 - `handler_version`: the version of the handler that the task was made for
 - `error`: the failure that made you submit this work, as `{"type", "message", "stack", "class", "at", "detail",
-  "retry_after"}`. It becomes attempt 1 and does not use up the budget.
+  "retry_after"}`. It becomes attempt 1 and does not use up the budget. If its class is `PERMANENT` only because your own retries
+  are over, add `"gave_up": {"type", "class", "retried", "expires"}`. In a queue with `recover`, the letter is then `EXHAUSTED` if that
+  error is `TRANSIENT`, or `AMBIGUOUS` and `retried`, and recovery may send it until `expires`.
 - `task_id`: an id of your own. If a task of the queue has it already, the call returns the id and changes
   nothing, so you can safely repeat a submit. If that task was submitted with another handler or payload, the call
   is refused (RD011). Payloads are compared byte by byte; the other arguments are not compared.
@@ -8174,13 +8161,13 @@ begin
   perform rdq._require('producer', queue), rdq._commit_together() and rdq._hold_queue(queue);
   settings := rdq._queue(queue);
   begin
-    select p.* into tasks, run_ats, errors, are_new from rdq._read_tasks(items, handlers, payloads, content_types, settings) p;
+    select p.* into tasks, run_ats, errors, are_new from rdq._parse_submissions(items, handlers, payloads, content_types, settings) p;
   exception when others then
     perform rdq._refuse_item(items, handlers, payloads, content_types, settings);
     raise;
   end;
   if not are_new then
-    return query select a.* from rdq._admit_batch(tasks, run_ats, errors) a;
+    return query select unnest(a.answers), unnest(a.outcomes) from rdq._admit(tasks, run_ats, errors, is_batch => true) a;
   else
     return query select unnest(rdq._insert_new(tasks, settings.notify)), 'new';
   end if;
@@ -8191,7 +8178,7 @@ comment on function rdq._submit_many(text, jsonb[], text[], bytea[], text[]) is
 'Does the work of submit_many(). Handlers, payloads and content types are in the items, or in their own arrays. Of a JSON
 payload that is in both, the array has the bytes as they were written.';
 
-create or replace function rdq._read_tasks(
+create or replace function rdq._parse_submissions(
   items jsonb[],
   handlers text[],
   payloads bytea[],
@@ -8278,7 +8265,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_tasks(jsonb[], text[], bytea[], text[], rdq.queue) is
+comment on function rdq._parse_submissions(jsonb[], text[], bytea[], text[], rdq.queue) is
 'Reads and checks the tasks of _submit_many(). are_new says that none has an id, a dedupe key or a failure. Its errors do
 not name the item; _refuse_item() does that.';
 
@@ -8301,7 +8288,7 @@ $$;
 
 comment on function rdq._check_item(jsonb) is
 'Returns true, or refuses (RD002) an item that is no object, or has an unknown key, a value of the wrong kind or two
-payloads. _read_tasks() checks the values that may be "any" here.';
+payloads. _parse_submissions() checks the values that may be "any" here.';
 
 create or replace function rdq._refuse_item(items jsonb[], handlers text[], payloads bytea[], content_types text[], settings rdq.queue)
 returns void
@@ -8317,7 +8304,7 @@ begin
   loop
     begin
       perform rdq._check_item(given.item) where given.item <> 'null';
-      perform rdq._read_tasks(
+      perform rdq._parse_submissions(
         array[given.item], case when handlers is not null then array[given.handler] end, array[given.bytes],
         array[given.content_type], settings
       );
@@ -8357,6 +8344,226 @@ $$;
 
 comment on function rdq._refuse_text(text) is
 'Raises the error of the first item that is valid JSON but cannot be converted to jsonb, and names the item.';
+
+-- Submit a row: a trigger that makes a task of each change of a table, with the access of the table's owner.
+--
+-- The trigger runs with the rights of rdq's owner, so it must run nobody else's code. But to_jsonb() calls a type's cast to json,
+-- which the type's owner can create at any moment: a look at pg_cast would come too early. So to_jsonb() gets only types that
+-- nobody else can give a cast. Nor is a value ever cast to text, or to a domain, whose checks are code too.
+
+create or replace function rdq.submit_row() returns trigger
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+-- The payload must not depend on the writer's session.
+set timezone = 'UTC'
+set datestyle = 'ISO'
+set intervalstyle = 'postgres'
+set extra_float_digits = 1
+set bytea_output = 'hex'
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  argument text;
+  lane_column text;
+  sent_columns text[];
+  needed_columns text[];
+  unsent_columns text[];
+  names text[] := array[tg_table_schema, tg_table_name];
+  source record;
+  settings rdq.queue;
+  new_row jsonb;
+  old_row jsonb;
+  lane text;
+  task rdq._submission;
+  ids uuid[];
+begin
+  -- Before the write, another trigger or "on conflict" could still change the row or skip it.
+  if tg_when <> 'AFTER' or tg_level <> 'ROW' or tg_nargs < 2 then
+    perform rdq._refuse_trigger(tg_name, tg_relid, 'must run after the write, for each row, and name a queue and a handler');
+  end if;
+  foreach argument in array tg_argv[2:] loop
+    if argument like 'lane=_%' and lane_column is null then
+      lane_column := substr(argument, 6);
+    elsif argument like 'columns=_%' and sent_columns is null then
+      sent_columns := string_to_array(replace(substr(argument, 9), ', ', ','), ',');
+    else
+      perform rdq._refuse_trigger(tg_name, tg_relid, format('has an unknown or repeated argument: %L', left(argument, 60)));
+    end if;
+  end loop;
+
+  -- The owner of a partition counts, and not that of its parent, because it can add triggers of its own.
+  -- The write has locked the table, but an older snapshot may show other columns than the row has. Then an xmax is set.
+  select pg_get_userbyid(c.relowner) as owner, c.relnatts, c.xmax = '0' and not exists (
+    select from pg_attribute a
+    where a.attrelid = tg_relid and a.attnum > 0 and (
+      a.xmax <> '0' or a.attgenerated = 'v' or sent_columns is not null and a.atttypid in ('json'::regtype, 'json[]'::regtype)
+      or not (rdq._is_built_in(a.atttypid) or rdq._is_trusted(a.atttypid))
+    )
+  ) as is_plain
+  into source
+  from pg_class c
+  where c.oid = tg_relid;
+  -- has_column_privilege() is null for a column that does not exist now, whatever the snapshot shows.
+  if not found or not source.is_plain and has_column_privilege(tg_relid, source.relnatts + 1::smallint, 'select') is not null then
+    raise serialization_failure using message = format('table %s is newer than the snapshot of this transaction', tg_relid::regclass);
+  elsif not pg_has_role(source.owner, current_user, 'usage') then
+    if not exists (select from rdq._granted(source.owner, 'producer') g (pattern) where tg_argv[0] collate "C" like g.pattern) then
+      raise sqlstate 'RD007' using
+        message = format('role "%s", which owns table %s, is not permitted to act as producer in queue "%s"',
+          source.owner, tg_relid::regclass, left(tg_argv[0], 240)),
+        hint = 'The owner or an admin of rdq can permit it with rdq.grant_access.';
+    end if;
+  end if;
+
+  -- The whole row is quickest. But a column that is not sent must not fail the write by being large, or json that jsonb refuses.
+  if source.is_plain and (sent_columns is null or greatest(pg_column_size(new), pg_column_size(old)) < 8192) then
+    new_row := to_jsonb(new);
+    old_row := to_jsonb(old);
+  else
+    needed_columns := case when sent_columns is null then '{}' else sent_columns || lane_column end;
+    new_row := rdq._row_to_jsonb(new, tg_relid, needed_columns, is_locked => true);
+    old_row := rdq._row_to_jsonb(old, tg_relid, needed_columns, is_locked => true);
+  end if;
+  foreach argument in array sent_columns || lane_column loop
+    if not coalesce(new_row, old_row) ? argument then
+      perform rdq._refuse_trigger(tg_name, tg_relid, format('names the column "%s", which is missing or virtual', left(argument, 63)));
+    end if;
+  end loop;
+  lane := nullif(coalesce(new_row, old_row) ->> lane_column, '');
+  if sent_columns is not null then
+    unsent_columns := array(select jsonb_object_keys(coalesce(new_row, old_row) - sent_columns));
+    new_row := new_row - unsent_columns;
+    old_row := old_row - unsent_columns;
+  end if;
+  if pg_partition_root(tg_relid) is not null then
+    names := (pg_identify_object_as_address('pg_class'::regclass, pg_partition_root(tg_relid), 0)).object_names;
+  end if;
+
+  -- hand_over() would ask for the access of the writer.
+  if rdq._commit_together() and rdq._hold_queue(tg_argv[0]) then
+    settings := rdq._queue(tg_argv[0]);
+  end if;
+  lane := rdq._lane_of(lane, tg_argv[1], settings.lane_by);
+  task := rdq._new_submission(
+    id => rdq.uuid_v7(), queue => settings.queue, handler => tg_argv[1], content_type => 'application/json', created_at => moment,
+    payload => convert_to(
+      jsonb_build_object('operation', tg_op, 'schema', names[1], 'table', names[2], 'new', new_row, 'old', old_row)::text, 'UTF8'
+    ),
+    give_up_at => rdq._default_deadline(moment, settings.give_up_after),
+    lane => lane, seq => rdq._last_seq(settings.queue, lane, settings.lane_order, moment) + 1
+  );
+  if rdq._is_plain(task.handler, task.payload, null, settings.max_payload_bytes, num_nonnulls(lane)) is not true then
+    perform rdq._check_task(task, null, null, settings.max_payload_bytes);
+  end if;
+  ids := rdq._insert_new(array[task], settings.notify);  -- "perform" would start a query
+  return null;
+end
+$$;
+
+comment on function rdq.submit_row() is
+'A trigger function that submits a task for each row that is inserted, updated or deleted, in the transaction of the write. The
+trigger must be `after` and `for each row`. Its arguments are the queue, the handler, and any of these:
+
+- `''lane=customer''`: the column whose value is the lane; that of the new row, if there is one. Null or an empty text gives none.
+- `''columns=id,total''`: the columns to send; by default all but virtual ones. Names are case-sensitive and have no quotes.
+
+The payload is a JSON object with `operation` (`INSERT`, `UPDATE` or `DELETE`), `schema`, `table`, `new` and `old`. A row that the
+operation does not have is null. A partition goes by the name of its partitioned table. Values are those of `to_jsonb`, with times
+in UTC. A cast to `json` is used only if its type belongs to a superuser or to the owner of rdq.
+
+The owner of the table, or of the partition, must be a producer of the queue. The role that writes needs no access to rdq.
+If the task is refused, the write fails.
+
+Errors: RD001, RD002, RD006, RD007, RD010.';
+
+create or replace function rdq._refuse_trigger(trigger_name name, relation regclass, problem text) returns void
+language plpgsql
+as $$
+begin
+  raise sqlstate 'RD002' using
+    message = format('trigger "%s" on %s %s', trigger_name, relation, problem),
+    hint = 'Write: create or replace trigger ... after insert or update or delete on ... for each row execute function '
+      'rdq.submit_row(''QUEUE'', ''HANDLER''). You can add ''lane=COLUMN'' and ''columns=COLUMN,COLUMN''.';
+end
+$$;
+
+comment on function rdq._refuse_trigger(name, regclass, text) is 'Refuses (RD002) a write whose trigger is declared wrongly.';
+
+create or replace function rdq._is_built_in(type_id oid) returns boolean
+language sql immutable
+return type_id < 16384;
+
+comment on function rdq._is_built_in(oid) is 'Tells whether a type is below FirstNormalObjectId, where to_jsonb() looks for no cast.';
+
+create or replace function rdq._is_trusted(type_id oid) returns boolean
+language plpgsql stable
+as $$
+begin
+  perform from pg_type t where t.oid = type_id and case
+    when t.typtype = 'd' then rdq._is_built_in(t.typbasetype) and t.typbasetype not in ('json'::regtype, 'json[]'::regtype)
+    else t.typtype not in ('c', 'p') and t.typelem = 0 and pg_has_role(t.typowner, current_user, 'usage')
+  end;
+  return found;
+end
+$$;
+
+comment on function rdq._is_trusted(oid) is
+'Tells whether a type is a domain over a built-in type but json, or a scalar whose owner has the rights of rdq''s owner anyway.';
+
+create or replace function rdq._row_to_jsonb(value anyelement, relation oid, names text[], is_locked boolean) returns jsonb
+language plpgsql stable strict
+as $$
+declare
+  fields record;
+begin
+  -- coalesce() takes a domain down to its base type. ($1).name would copy the row for each column, and call a function if the
+  -- column is gone. A virtual column has no value in a trigger.
+  execute format('select %s from coalesce($1)', array_to_string(array(
+    select format(case
+      when is_locked and a.xmax = '0' and rdq._is_built_in(a.atttypid) then '%I'
+      when (select t.typtype = 'e' and not pg_has_role(t.typowner, current_user, 'usage') from pg_type t where t.oid = a.atttypid)
+        and is_locked and a.xmax = '0' then 'enum_out(%1$I) as %1$I'
+      else 'rdq._to_jsonb(coalesce(%1$I, null)) as %1$I'
+    end, a.attname)
+    from pg_attribute a
+    where a.attrelid = relation and a.attnum > 0 and not a.attisdropped and a.attgenerated <> 'v'
+      and (names = '{}' or a.attname = any (names)) and (a.xmax = '0' or has_column_privilege(relation, a.attnum, 'select') is not null)
+  ), ',')) into fields using value;
+  return to_jsonb(fields);
+end
+$$;
+
+comment on function rdq._row_to_jsonb(anyelement, oid, text[], boolean) is
+'Does what _to_jsonb() does, for the named columns or else for all. In a locked table, the types in the catalogue are sure to hold.';
+
+create or replace function rdq._to_jsonb(value anyelement) returns jsonb
+language plpgsql stable strict
+as $$
+declare
+  its_type record;
+begin
+  if rdq._is_built_in(pg_typeof(value)) and pg_typeof(value) <> 'record'::regtype then
+    return to_jsonb(value);
+  end if;
+  select t.typrelid, t.typinput = 'array_in'::regproc as is_array into its_type from pg_type t where t.oid = pg_typeof(value);
+  if not found then
+    raise serialization_failure using message = format('type %s is newer than the snapshot of this transaction', pg_typeof(value));
+  elsif its_type.typrelid <> 0 then
+    return rdq._row_to_jsonb(value, its_type.typrelid, '{}', is_locked => false);
+  elsif not its_type.is_array then
+    return case when rdq._is_trusted(pg_typeof(value)) then to_jsonb(value) else to_jsonb(format('%s', value)) end;
+  end if;
+  perform 'pragma:disable:check';  -- plpgsql_check takes the value for an integer
+  if array_ndims(value) > 1 then
+    return to_jsonb(format('%s', value)::text[]);
+  end if;
+  return to_jsonb(array(select rdq._to_jsonb(coalesce(value[i], null)) from generate_subscripts(value, 1) i));
+end
+$$;
+
+comment on function rdq._to_jsonb(anyelement) is 'Does what to_jsonb() does, but gives the text of a scalar whose type is not trusted.';
 
 -- Low water: where a claim or a reclaim starts to search for the tickets of a queue.
 --
@@ -8695,8 +8902,8 @@ begin
       where case when s.spent < coalesce(t.max_attempts, budgets[q.place]) then true else rdq._is_extra(d.task_id, d.life) end
         and (d.give_up_at is null or d.give_up_at > moment)
         -- One call for the whole batch, and none unless a task may have to stay apart from another.
-        and case when s.has_vanished or (t.dedupe_key is not null and (select rdq._dedupes_waiting(open_queues) <> '{}')) then
-          d.task_id <> all ((select rdq._put_back(tickets, claim.runner, rdq._dedupes_waiting(open_queues)))::uuid[])
+        and case when s.has_vanished or t.dedupe_key is not null then
+          d.task_id <> all ((select rdq._keep_apart(tickets, claim.runner, open_queues, moment))::uuid[])
         else true end
     ),
     written as (
@@ -8843,8 +9050,7 @@ and those in which the caller may not act (RD007).';
 
 create or replace function rdq._bury_unfit(tickets rdq.due[], moment timestamptz) returns void
 language plpgsql
-set enable_seqscan = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of claim().
 as $$
 begin
   perform rdq._bury_waiting(array_agg(
@@ -8860,7 +9066,8 @@ end
 $$;
 
 comment on function rdq._bury_unfit(rdq.due[], timestamptz) is
-'Buries the tasks of a claim that got no lease and were not put back: their deadline has passed or their budget is used up.';
+'Buries the tasks of a claim that got no lease and were not put back: their deadline has passed or their budget is used up.
+A dead letter that was out for an extra attempt is as it was.';
 
 create or replace function rdq._check_claim(
   queues text[],
@@ -9072,20 +9279,75 @@ comment on function rdq._take_within(text[], integer, integer) is
 
 -- Apart: a claim puts back a task that must not start beside one that runs. There are two such rules:
 --
---   one task of a dedupe key at a time, if the queue's dedupe_while is "waiting"   here
---   few suspects on one worker                                                     suspect.sql
+--   one task of a dedupe key at a time   here
+--   few suspects on one worker           suspect.sql
 --
 -- The task gets a new ticket and is due again half a second later; one of many suspects waits longer. That is no attempt,
 -- and needs nobody to wake it. These functions run with the settings of claim().
 
-create or replace function rdq._put_back(tickets rdq.due[], runner text, keyed_queues text[]) returns uuid[]
+create or replace function rdq._keep_apart(tickets rdq.due[], runner text, queues text[], moment timestamptz) returns uuid[]
 language plpgsql
 as $$
 declare
-  keyed constant uuid[] := case when keyed_queues <> '{}' then rdq._beside_their_key(tickets, keyed_queues) else '{}' end;
-  task_ids constant uuid[] := keyed || rdq._beside_suspects(array(select t from unnest(tickets) t where t.task_id <> all (keyed)), runner);
+  keyed record;
+  last_key text collate "C";
+  starting uuid[];
+  needless uuid[] := '{}';
+  later uuid[] := '{}';
 begin
-  if task_ids <> '{}' then
+  for keyed in
+    select d::rdq.due as ticket, d.task_id, d.queue, d.life, k.*, h.*, d.queue || k.key_hash::text as key,
+      exists (select from rdq._extra(d.task_id, d.life)) as is_sent
+    from unnest(tickets) d
+    cross join lateral (
+      select rdq._key_hash(t.dedupe_key) as key_hash, (t.dedupe_key in (
+        select (select o.dedupe_key from rdq.task o where o.id = s.task_id)
+        from rdq.stopping s
+        where s.queue = any (queues collate "C") and s.expires_at > moment
+      )) is true as may_be_stopping
+      from rdq.task t
+      where t.id = d.task_id and t.dedupe_key is not null
+      limit 1
+    ) k
+    cross join lateral (
+      select bool_or(h.task_id <> d.task_id) as has_others, bool_or(length(h.key_hash) > 32) as has_suffix
+      from (select h.* from rdq._holders(d.queue, k.key_hash) h order by h.key_hash desc limit 2) h
+    ) h
+    where k.may_be_stopping or h.has_others or h.has_suffix
+    order by d.queue, k.key_hash, d.due_at
+  loop
+    if keyed.may_be_stopping or keyed.has_others or keyed.is_sent then
+      -- A letter that recovery has sent gives way to a newer task, by the rule of _duplicates().
+      if rdq._is_unfit(keyed.ticket, moment) or (
+        select rdq._is_key_held(keyed.queue, keyed.key_hash) or rdq._is_superseded(keyed.task_id)
+        from rdq._extra(keyed.task_id, keyed.life) x
+        where (x.letter).task_id is not null and (x.letter).blocks is not true
+      ) then
+        needless := needless || keyed.task_id;
+        continue;
+      elsif (keyed.key = last_key) is true or not rdq._lock_other_holders(keyed.ticket, keyed.key_hash) then
+        later := later || keyed.task_id;
+      -- With a newer snapshot, because a lease may have been cancelled in the meantime.
+      elsif rdq._stopping_with_key(keyed.task_id) is not null then
+        later := later || keyed.task_id;
+      end if;
+      last_key := keyed.key;
+    end if;
+    if keyed.has_suffix and keyed.task_id is distinct from later[cardinality(later)] then
+      starting := starting || keyed.task_id;
+    end if;
+  end loop;
+  if starting is not null then
+    later := later || rdq._close_to_joiners(starting);
+  end if;
+  later := later || (
+    select rdq._beside_suspects(array_agg(t::rdq.due), runner)
+    from unnest(tickets) t
+    where (select a.outcome = 'LEASE_EXPIRED' and t.task_id <> all (needless || later) from rdq.attempt a
+      where a.task_id = t.task_id order by a.attempt_no desc limit 1)
+    having count(*) > 0
+  );
+  if later <> '{}' then
     -- The times differ, so that two claims which have each taken a task of one key do not meet again.
     perform rdq._schedule(
       array_agg(rdq._new_ticket(
@@ -9096,74 +9358,65 @@ begin
     from unnest(tickets) t
     -- So claims see about sixteen suspects of a crash in a second, however many there are.
     left join lateral rdq._vanished_before(t.task_id, t.life, (select max(a.attempt_no) + 1 from rdq.attempt a where a.task_id = t.task_id)) v on true
-    where t.task_id = any (task_ids);
+    where t.task_id = any (later);
   end if;
-  return task_ids;
+  return needless || later;
 end
 $$;
 
-comment on function rdq._put_back(rdq.due[], text, text[]) is
-'Writes new tickets for those tasks of a claim that must not start now on this worker, and returns their ids. Each of
-them has vanished at its last attempt or has a dedupe key in one of keyed_queues: the claim relies on that.';
+comment on function rdq._keep_apart(rdq.due[], text, text[], timestamptz) is
+'Returns those tasks of a claim that must not start now on this worker. It writes their new tickets, or leaves them to _bury_unfit().
+Each of them has vanished at its last attempt or has a dedupe key: the claim relies on that.';
 
-create or replace function rdq._beside_their_key(tickets rdq.due[], queues text[]) returns uuid[]
+create or replace function rdq._lock_other_holders(ticket rdq.due, key_hash bytea) returns boolean
 language plpgsql
 as $$
 declare
-  ours constant uuid[] := array(select t.task_id from unnest(tickets) t);
-  keyed record;
-  blocked uuid[] := '{}';
+  in_lane constant bytea := rdq._key_in_lane(key_hash, ticket.lane_id);
+  -- A strict lane keeps its own tasks apart, and a redrive may have put thousands with one key there. Their rows are not read.
+  strict_lane constant uuid := case (rdq._queue(ticket.queue)).lane_order when 'strict' then ticket.lane_id end;
+  go_on_at constant bytea := case when strict_lane is null then in_lane else rdq._past(in_lane) end;
+  others constant uuid[] := array(
+    select h.task_id
+    from (values (key_hash, in_lane), (go_on_at, rdq._past(key_hash))) r (low, high)
+    cross join lateral (select h.task_id from rdq.dedupe h where h.queue = ticket.queue and h.key_hash between r.low and r.high offset 0) h
+    where (select (d.lane_id = strict_lane) is not true from rdq.due d where d.task_id = h.task_id)
+      or (select true from rdq.lease l where l.task_id = h.task_id)
+  );
   written bigint;
 begin
-  for keyed in
-    with keyed as materialized (
-      select
-        d.task_id, d.queue, t.dedupe_key, sha256(convert_to(t.dedupe_key, 'UTF8')) as key_hash,
-        case q.lane_order when 'strict' then d.lane_id end as strict_lane, row_number() over (partition by d.queue, t.dedupe_key order by d.due_at) > 1 as is_second
-      from unnest(tickets) d
-      cross join lateral (select q.lane_order from rdq.queue q where q.queue = d.queue limit 1) q
-      cross join lateral (select t.dedupe_key from rdq.task t where t.id = d.task_id and t.dedupe_key is not null limit 1) t
-      where d.queue = any (queues collate "C")
-    ),
-    -- The handler of a task that was cancelled or has timed out may still run.
-    stopping as materialized (
-      select s.queue, (select t.dedupe_key from rdq.task t where t.id = s.task_id)
-      from rdq.stopping s
-      where s.queue = any (array(select distinct k.queue from keyed k)) and s.expires_at > clock_timestamp()
-    ),
-    judged as materialized (
-      select
-        k.task_id, k.is_second or ((k.queue, k.dedupe_key) in (select s.* from stopping s)) is true as is_blocked,
-        array(
-          select h.task_id
-          from (select * from rdq._holders(k.queue, k.key_hash) union all select * from rdq._lenders(k.queue, k.key_hash)) h
-          where case when h.task_id <> k.task_id then h.task_id <> all (ours) and (
-            -- A strict lane keeps its own tasks apart, and a redrive may have put thousands with one key there.
-            (select (d.lane_id = k.strict_lane) is not true from rdq.due d where d.task_id = h.task_id)
-            or (select true from rdq.lease l where l.task_id = h.task_id)
-          ) end
-        ) as others
-      from keyed k
-    )
-    select j.* from judged j where j.is_blocked or j.others <> '{}'
-  loop
-    if not keyed.is_blocked then
-      -- All others must wait, and go on waiting until our lease can be seen. Writing their tickets makes a claim with an
-      -- older snapshot fail. A joiner's lock is not in the way.
-      update rdq.due d
-      set life = d.life
-      where d.ctid = any (array(select o.ctid from rdq.due o where o.task_id = any (keyed.others) for no key update skip locked));
-      get diagnostics written = row_count;
-      continue when written = cardinality(keyed.others);
-    end if;
-    blocked := blocked || keyed.task_id;
-  end loop;
-  return blocked;
+  if exists (select from rdq.lease l where l.task_id = any (others)) then
+    return false;
+  end if;
+  -- Writing their tickets makes a claim with an older snapshot fail. A joiner's lock is not in the way.
+  update rdq.due d
+  set life = d.life
+  where d.ctid = any (array(select o.ctid from rdq.due o where o.task_id = any (others) for no key update skip locked));
+  get diagnostics written = row_count;
+  return written = cardinality(others);
 end
 $$;
 
-comment on function rdq._beside_their_key(rdq.due[], text[]) is
-'Returns those tasks of a claim that could run beside another task with their dedupe key, in these queues.';
+comment on function rdq._lock_other_holders(rdq.due, bytea) is
+'Keeps the holders of a key that this claim has not taken waiting until it commits. Returns false if one runs, or is being taken.';
+
+create or replace function rdq._stopping_with_key(task_id uuid) returns uuid
+language plpgsql stable
+as $$
+begin
+  return (
+    select s.task_id
+    from (select t.id, t.queue, t.dedupe_key from rdq.task t where t.id = _stopping_with_key.task_id limit 1) t
+    join rdq.stopping s on s.queue = t.queue and s.expires_at > clock_timestamp()
+    where (select o.dedupe_key from rdq.task o where o.id = s.task_id) = t.dedupe_key
+      and (s.task_id <> t.id or rdq._dedupes_waiting(array[t.queue]) <> '{}')
+    limit 1
+  );
+end
+$$;
+
+comment on function rdq._stopping_with_key(uuid) is
+'Returns a task with the dedupe key of this one whose handler outlives its attempt. Under "waiting", that may be the task itself.';
 
 -- Suspects: a task that kills its worker takes all other tasks of that worker with it. Only the culprit may die of that.
 --
@@ -9210,7 +9463,7 @@ begin
     from (select s.runner, min(s.claimed_at) as began_at, max(s.expires_at) as ended_at from suspect s group by s.runner) s
     cross join lateral rdq._company(s.runner, s.began_at, s.ended_at, leases) c
   )
-  select s.task_id, rdq._findings(s.vanished, s.vanish_limit, c.tasks - 1, c.repeaters - (s.vanished > 1)::integer, s.before)
+  select s.task_id, rdq._crash_verdict(s.vanished, s.vanish_limit, c.tasks - 1, c.repeaters - (s.vanished > 1)::integer, s.before)
   from suspect s
   join crash c on c.runner = s.runner;
 end
@@ -9219,7 +9472,7 @@ $$;
 comment on function rdq._suspicions(rdq.lease[]) is
 'Returns the findings about those tasks whose expired lease makes them suspects, or ends them. The caller has taken the leases.';
 
-create or replace function rdq._findings(vanished bigint, vanish_limit integer, others bigint, other_repeaters bigint, before jsonb)
+create or replace function rdq._crash_verdict(vanished bigint, vanish_limit integer, others bigint, other_repeaters bigint, before jsonb)
 returns jsonb
 language sql immutable parallel safe
 return case
@@ -9236,7 +9489,7 @@ return case
   )
 end;
 
-comment on function rdq._findings(bigint, integer, bigint, bigint, jsonb) is
+comment on function rdq._crash_verdict(bigint, integer, bigint, bigint, jsonb) is
 'Decides whether a task is the culprit or a suspect, and returns that for the detail of its attempt. vanished includes this
 attempt, and before is the detail of the one before it. other_repeaters are those of the others that had vanished before.';
 
@@ -9254,7 +9507,7 @@ as $$
     union all
     select l.task_id, l.life, l.attempt_no, l.claimed_at from unnest(taken) l where l.runner = _company.runner
     union all
-    select l.task_id, l.life, l.attempt_no, l.claimed_at from rdq._held_by(_company.runner) l
+    select l.task_id, l.life, l.attempt_no, l.claimed_at from rdq._worker_leases(_company.runner) l
   ) c
   where c.started_at <= ended_at
 $$;
@@ -9262,7 +9515,7 @@ $$;
 comment on function rdq._company(text, timestamptz, timestamptz, rdq.lease[]) is
 'Counts the tasks that a worker has held between two times and not reported, and those of them that had vanished before.';
 
-create or replace function rdq._held_by(runner text) returns setof rdq.lease
+create or replace function rdq._worker_leases(runner text) returns setof rdq.lease
 language sql stable
 -- Inlined into its callers. Reads lease_by_expiry in each queue, without the messages that are at a broker.
 as $$
@@ -9271,12 +9524,13 @@ as $$
   cross join lateral (
     select l.*
     from rdq.lease l
-    where l.queue = w.queue and l.expires_at >= w.expires_from and l.expires_at < rdq._sent_from() and l.runner = _held_by.runner collate "C"
+    where l.queue = w.queue and l.expires_at >= w.expires_from and l.expires_at < rdq._sent_from()
+      and l.runner = _worker_leases.runner collate "C"
     offset 0
   ) l
 $$;
 
-comment on function rdq._held_by(text) is 'Returns the leases of a worker, in all queues.';
+comment on function rdq._worker_leases(text) is 'Returns the leases of a worker, in all queues.';
 
 create or replace function rdq._vanished_before(task_id uuid, life integer, attempt_no integer) returns table (detail jsonb, most integer)
 language sql stable
@@ -9320,7 +9574,7 @@ begin
       limit 1
     ) is not null) then
       select count(*), min(v.most) into held, most
-      from rdq._held_by(runner) l
+      from rdq._worker_leases(runner) l
       cross join lateral rdq._vanished_before(l.task_id, l.life, l.attempt_no) v
       where l.attempt_no > 1;
     end if;
@@ -9499,7 +9753,7 @@ declare
 begin
   delete from rdq.runner r where r.runner = runner_gone.runner collate "C" and rdq._may_change_runner(r) returning r.* into gone;
   if found then
-    perform rdq._wake_others(gone.queues);
+    perform rdq.wake_workers(gone.queues);
   end if;
 exception when lock_not_available then
   perform rdq._refuse_busy(format('the entry of runner "%s"', left(runner, 60)));
@@ -9513,19 +9767,6 @@ role is removed only if it has not been seen for 30 seconds. Errors: RD010.';
 create or replace function rdq.wake_workers(queues text[]) returns void
 language plpgsql security definer
 set search_path = pg_catalog, pg_temp
-as $$
-begin
-  perform rdq._wake_others(queues collate "C");
-end
-$$;
-
-comment on function rdq.wake_workers(text[]) is
-'Wakes the idle workers of those of these queues in which tasks wait; null means all. A report announces neither a
-retry nor a free place in a lane, because its worker claims again. So call this after each report once you have stopped
-claiming. Queues that do not exist, or in which you may not work, are left out.';
-
-create or replace function rdq._wake_others(queues text[]) returns void
-language plpgsql
 set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
@@ -9536,12 +9777,16 @@ begin
     select q.queue
     from rdq.queue q
     cross join lateral rdq._oldest(q.queue) o
-    where coalesce(q.queue = any (queues), true) and rdq._permitted(q.queue, patterns) and coalesce(o.due_at, o.turn_at) is not null
+    where coalesce(q.queue = any (queues collate "C"), true) and rdq._permitted(q.queue, patterns)
+      and coalesce(o.due_at, o.turn_at) is not null
   ));
 end
 $$;
 
-comment on function rdq._wake_others(text[]) is 'Does the work of wake_workers().';
+comment on function rdq.wake_workers(text[]) is
+'Wakes the idle workers of those of these queues in which tasks wait; null means all. A report announces neither a
+retry nor a free place in a lane, because its worker claims again. So call this after each report once you have stopped
+claiming. Queues that do not exist, or in which you may not work, are left out.';
 
 -- alive comes first, so that a new column of rdq.runner can be added at the end.
 create or replace view rdq._runner as
@@ -9666,7 +9911,7 @@ begin
       perform rdq._end_streak(streak);
     elsif moment >= streak.at + streak.pause
       and (select least(o.due_at, o.turn_at) from rdq._oldest(streak.queue) o) <= moment
-      and not exists (select from rdq._held_by(runner) l where l.queue = streak.queue and l.claimed_at > streak.at)
+      and not exists (select from rdq._worker_leases(runner) l where l.queue = streak.queue and l.claimed_at > streak.at)
     then
       has_probe := true;
     else
@@ -10812,7 +11057,8 @@ request, or as the request of a unary gRPC call. If the endpoint exists, the cal
 - `url`: an http or https URL, or `grpc://` or `grpcs://host:port/package.Service/Method`. If an HTTP URL is a secret, as
   that of a chat is, give `env:NAME`: a variable of the runner whose name ends in `WEBHOOK_URL`
 - `timeout`: how long the whole exchange may take
-- `headers`: header fields, or gRPC metadata, to send along
+- `headers`: header fields, or gRPC metadata, to send along. For a secret value, give `env:NAME`: a variable of the runner whose
+  name ends in `WEBHOOK_TOKEN`
 - `secret`: `env:NAME`, the name of an environment variable of the runner. The variable holds a Standard Webhooks
   secret: `whsec_` and at least 24 bytes in base64.
 - `response_rules`: what a response status means, where you want to change the default. The first rule that matches
@@ -10934,6 +11180,14 @@ begin
       array['headers is not valid',
         'Give a flat object of strings without control characters, at most 16 KiB. Content-Type, Content-Length, Host, '
         'Idempotency-Key, webhook-* and rdq-* are set by the runner.']
+    -- A tag such as env:prod is text.
+    when exists (
+      select from jsonb_each_text(headers) as field (name, value)
+      where field.value collate "C" ~ '^([Bb]earer )?env:[a-z0-9]*[A-Z_][A-Za-z0-9_]*$|env:.*WEBHOOK_TOKEN'
+        and field.value collate "C" !~ '^env:[A-Za-z0-9_]*WEBHOOK_TOKEN$'
+    ) then
+      array['headers names a variable that a runner would not read',
+        'Give env:NAME as the whole value, with a name that ends in WEBHOOK_TOKEN. Put a word such as Bearer into the variable.']
     when is_grpc and exists (
       select from jsonb_each_text(headers) as field (name, value)
       where lower(field.name collate "C") !~ '^(?!grpc-|te$|.*-bin$)[a-z0-9_.-]+$' or strpos(field.value collate "C", E'\t') > 0
@@ -11043,6 +11297,56 @@ $$;
 
 comment on function rdq._renew_idempotency_key(rdq.task, bytea) is
 'Gives a task the key for the payload that is about to replace its own. The caller has taken its ticket.';
+
+-- Undoing an edit: gives a task the payload that the audit has kept.
+--
+-- A revert does that, and so does the report of an intake that cannot encode an edit. Nothing was sent then, and patches add up, so the
+-- edit would spoil its own correction. The task dies in the same transaction, so the old payload is never sent in its place.
+
+create or replace function rdq._restore_payload(edit rdq.audit, reason text) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+declare
+  original constant bytea := decode(edit.before ->> 'payload', 'base64');
+begin
+  perform rdq._renew_idempotency_key(rdq._task(edit.task_id), original);
+  update rdq.task t set payload = original where t.id = edit.task_id;
+  perform rdq._audit('revert', edit.queue, edit.task_id, filter => edit.filter, reason => reason,
+    before => jsonb_build_object('payload', edit.after -> 'payload'), after => jsonb_build_object('payload', edit.before -> 'payload'));
+end
+$$;
+
+comment on function rdq._restore_payload(rdq.audit, text) is 'Undoes the edit of a payload. The caller has taken the task''s ticket.';
+
+create or replace function rdq._undo_misfit(task_id uuid) returns void
+language plpgsql
+-- Runs with the settings of _conclude().
+as $$
+declare
+  payload constant bytea := (rdq._task(task_id)).payload;
+  edit rdq.audit := (
+    select a from rdq.audit a
+    where a.task_id = _undo_misfit.task_id
+      and (a.action = 'redrive' and a.before ->> 'payload' <> a.after ->> 'payload' and decode(a.after ->> 'payload', 'base64') = payload)
+        is true
+    order by a.at desc, a.id desc
+    limit 1
+  );
+begin
+  -- An edit that has reached the broker did fit. It is the source that has changed since.
+  if edit.task_id is not null and not exists (
+    select from rdq.attempt a
+    where a.task_id = edit.task_id and a.started_at > edit.at
+      and (a.outcome = 'SUCCEEDED' or a.outcome = 'FAILED' and a.error_type not in ('DoesNotFit', 'Unroutable', 'Rejected'))
+  ) then
+    edit.filter := coalesce(edit.filter, '{}') || '{"error_type": "DoesNotFit"}';
+    perform rdq._restore_payload(edit, 'the edit does not fit the schema of the record');
+  end if;
+end
+$$;
+
+comment on function rdq._undo_misfit(uuid) is 'Undoes the edit that made the payload of a letter which has just died of DoesNotFit.';
 
 -- Ahead: due times that were computed while the database's clock was ahead. upkeep/clock.sql finds all such times in a queue.
 
@@ -11357,27 +11661,30 @@ $$;
 
 comment on function rdq._lane_name(uuid) is 'Returns the name of a lane, from one of its tasks; null if none is left.';
 
-create or replace function rdq._waiting_lanes(queue text, after uuid default null, most integer default null) returns uuid[]
+create or replace function rdq._lanes_with(kind text, queue text, after uuid default null, most integer default null) returns uuid[]
 language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of its callers.
 as $$
 declare
   first_id constant uuid := greatest(after, rpad(rdq._lane_prefix(queue), 32, '0')::uuid);
   last_id constant uuid := rpad(rdq._lane_prefix(queue), 32, 'f');
 begin
-  -- Jumps from lane to lane in the index, and reads one ticket of each.
+  -- Jumps from lane to lane in due_by_lane, dead_by_lane or dead_blocking, and reads one ticket of each.
   return array(
     with recursive hop (lane_id, is_ours) as (
       select first_id, false
       union all
-      select n.lane_id, n.queue = _waiting_lanes.queue collate "C"
+      select n.lane_id, n.queue = _lanes_with.queue collate "C"
       from hop h
       cross join lateral (
-        select d.lane_id, d.queue from rdq.due d where d.lane_id > h.lane_id and d.lane_id <= last_id order by d.lane_id limit 1
+        (select d.lane_id, d.queue from rdq.due d
+        where kind = 'waiting' and d.lane_id > h.lane_id and d.lane_id <= last_id order by d.lane_id limit 1)
+        union all
+        (select x.lane_id, x.queue from rdq.dead x
+        where kind = 'dead' and x.lane_id > h.lane_id and x.lane_id <= last_id order by x.lane_id limit 1)
+        union all
+        (select x.lane_id, x.queue from rdq.dead x
+        where kind = 'blocking' and x.blocks and x.lane_id > h.lane_id and x.lane_id <= last_id order by x.lane_id, x.seq limit 1)
       ) n
     )
     select h.lane_id from hop h where h.is_ours limit most
@@ -11385,8 +11692,9 @@ begin
 end
 $$;
 
-comment on function rdq._waiting_lanes(text, uuid, integer) is
-'Returns the lanes of a queue in which tasks wait, in the order of their ids: all, or the next ones after an id.';
+comment on function rdq._lanes_with(text, text, uuid, integer) is
+'Returns the lanes of a queue that have a "waiting" task, a "dead" letter or a "blocking" one, in the order of their ids: all, or the
+next ones after an id.';
 
 -- Turns: how a claim finds the lanes that can run, without reading those that cannot.
 --
@@ -11610,7 +11918,7 @@ declare
   last_id constant uuid := rpad(rdq._lane_prefix(queue), 32, 'f');
   -- Gates count too: an exchange that has not committed may have written a ticket, and used up its turn.
   lane_ids constant uuid[] := array(
-    select unnest(rdq._waiting_lanes(queue, first_id, step))
+    select unnest(rdq._lanes_with('waiting', queue, first_id, step))
     union (
       select g.lane_id
       from rdq.gate g
@@ -11826,6 +12134,9 @@ comment on function rdq._next_token_at(timestamptz, double precision, integer) i
 --
 -- Each claim that starts tasks writes the gate, even if nothing in it changes. So a claim at REPEATABLE READ whose
 -- snapshot misses a lease fails with 40001 when it locks the gate.
+--
+-- An old snapshot keeps every version of a gate, and an insert reads them all. So under a low-water mark a lane in use keeps its
+-- gate between tasks. Claims look for the newest version first: with "=" instead of "between", the planner would ignore "desc".
 
 create or replace function rdq._room(
   settings rdq.queue,
@@ -11849,22 +12160,21 @@ as $$
       when gate.open_until > moment then gate.open_until
       when b.blocked_by in ('dead_head', 'order') then case when starting = 0 or f.head_status = 'IN_FLIGHT' then f.head_at end
       when b.blocked_by = 'rate' then rdq._next_token_at(rdq._tat_after(gate.tat, per_second, burst, moment, 0), per_second, burst)
-      when max_running is not null or gate.cooldown is not null then (
-        select min(s.expires_at) from rdq.stopping s where s.queue = settings.queue and s.lane_id = _room.lane_id and s.expires_at > moment
-      )
+      else f.kept_until
     end,
     least(f.slots, f.ramp_slots), f.tokens, f.head_id, f.head_ticket
   from (
     select
-      h.task_id as head_id, h.status as head_status, h.due_at as head_at, h.ticket as head_ticket,
-      case
-        when settings.lane_order = 'strict' then 1
-        when max_running is not null then max_running - starting - (select count(*) from rdq._running(settings.queue, _room.lane_id, moment))
-      end::integer as slots,
+      h.task_id as head_id, h.status as head_status, h.due_at as head_at, h.ticket as head_ticket, r.kept_until,
+      case when settings.lane_order = 'strict' then 1 else max_running - starting - r.running end::integer as slots,
       -- A gate has a cooldown until its lane has recovered from an open breaker.
       case when gate.cooldown is not null then rdq._ramp_slots(settings, gate, moment) - starting end as ramp_slots,
       case when per_second is not null then rdq._tokens(gate.tat, per_second, burst, moment) end as tokens
-    from (select) one
+    from (
+      select count(*) as running, min(r.kept_until) as kept_until
+      from rdq._running(settings.queue, _room.lane_id, moment) r
+      where max_running is not null and settings.lane_order <> 'strict' or gate.cooldown is not null
+    ) r
     left join (select h.* from rdq._head_of(settings, _room.lane_id) h where settings.lane_order = 'strict' offset 0) h on true
     offset 0
   ) f
@@ -11940,10 +12250,12 @@ begin
       from unnest(visits) v
       cross join lateral rdq._lane_settings(settings, v.lane_id) r
       left join lateral (
-        select true as is_stored, (select o from rdq.gate o where o.lane_id = g.lane_id for update skip locked) as gate
+        select true as is_stored, (
+          select o from rdq.gate o where o.lane_id between g.lane_id and g.lane_id order by o.lane_id desc limit 1 for update skip locked
+        ) as gate
         from rdq.gate g
-        where g.lane_id = v.lane_id
-        limit 1
+        where g.lane_id between v.lane_id and v.lane_id
+        order by g.lane_id desc limit 1
       ) g on true
       offset 0
     ) l;
@@ -12054,6 +12366,25 @@ $$;
 
 comment on function rdq._write_gate(rdq.gate) is 'Stores a gate that the caller has locked.';
 
+create or replace function rdq._keep_gate_until(lane_id uuid, moment timestamptz) returns timestamptz
+language plpgsql stable
+-- Runs with the settings of claim(). Reads attempt_by_lane backwards.
+as $$
+begin
+  -- Not a fixed time: each task deletes the turn for it, and claims pass the deleted turns that are in the future.
+  return rdq._later(max(a.at) + (max(a.at) - min(a.at)) + interval '250 ms', moment)
+  from (
+    select a.finished_at as at from rdq.attempt a
+    where a.lane_id = _keep_gate_until.lane_id and a.finished_at between moment - interval '10 minutes' and moment
+    order by a.finished_at desc limit 10
+  ) a
+  having count(*) = 10;
+end
+$$;
+
+comment on function rdq._keep_gate_until(uuid, timestamptz) is
+'Returns until when an empty lane keeps its gate under a low-water mark, or null: for as long as its last ten attempts took.';
+
 create or replace function rdq._retire_gates(lane_ids uuid[]) returns rdq._visit[]
 language plpgsql
 -- Runs with the settings of claim().
@@ -12113,7 +12444,7 @@ breaker or kept slot still needs the gate.';
 -- breaker, and zero in one with a breaker, where the lane probes and ramps up afterwards. A service may ask for that every
 -- second, so a hold is neither in the audit nor an event.
 
-create or replace function rdq._judged(settings rdq.queue, gate rdq.gate, moment timestamptz, hold_until timestamptz)
+create or replace function rdq._evaluate_breaker(settings rdq.queue, gate rdq.gate, moment timestamptz, hold_until timestamptz)
 returns rdq.gate
 language plpgsql stable
 as $$
@@ -12123,6 +12454,7 @@ declare
   first_cooldown constant interval := breaker ->> 'cooldown';
   health record;
   is_stopping boolean := false;
+  early double precision;
 begin
   if gate.cooldown is not null and not rdq._is_half_open(gate, moment) then
     gate.open_until := null;
@@ -12165,8 +12497,11 @@ begin
     end if;
   end if;
   if is_stopping then
+    -- Equal cooldowns could meet a partner that flaps in the same phase each time.
+    early := case when gate.cooldown = (breaker ->> 'cap')::interval
+      then 0.2 * (date_part('microseconds', moment)::integer % 1000) / 1000 else 0 end;
     gate.cooldown := least(coalesce(2 * nullif(gate.cooldown, '0'), first_cooldown), (breaker ->> 'cap')::interval);
-    gate.open_until := moment + gate.cooldown;
+    gate.open_until := moment + gate.cooldown * (1 - early);
   elsif gate.cooldown is null then
     gate.refusals := null;
   end if;
@@ -12175,7 +12510,7 @@ begin
 end
 $$;
 
-comment on function rdq._judged(rdq.queue, rdq.gate, timestamptz, timestamptz) is
+comment on function rdq._evaluate_breaker(rdq.queue, rdq.gate, timestamptz, timestamptz) is
 'Returns a gate with its breaker in the state that the last attempts, or a Retry-After, call for. Writes nothing.';
 
 create or replace function rdq._has_doubled(before bigint, after bigint, sample integer) returns boolean
@@ -12215,8 +12550,8 @@ as $$
     count(*), count(*) filter (where a.has_failed), count(*) filter (where a.is_refusal),
     count(*) - count(*) filter (where a.has_failed) - count(*) filter (where a.is_refusal), min(a.started_at), max(a.finished_at)
   from (
-    select a.outcome = 'LEASE_EXPIRED' or a.error_class <> 'PERMANENT' as has_failed, rdq._is_refusal(a) as is_refusal,
-      a.started_at, a.finished_at
+    select a.outcome = 'LEASE_EXPIRED' or a.error_class <> 'PERMANENT' as has_failed, a.started_at, a.finished_at,
+      rdq._is_refusal(a) or a.error_class = 'PERMANENT' and rdq._is_tripped(gate) and rdq._may_be_refusal(a, settings) as is_refusal
     from rdq.attempt a
     where a.lane_id = gate.lane_id and a.started_at >= (select coalesce(gate.judged_from, '-infinity'))
       -- Before keep_succeeded, retention has deleted the successes and left the failures.
@@ -12361,7 +12696,7 @@ returns rdq.gate
 language plpgsql
 as $$
 declare
-  after rdq.gate := rdq._judged(settings, gate, moment, hold_until);
+  after rdq.gate := rdq._evaluate_breaker(settings, gate, moment, hold_until);
 begin
   if after is distinct from gate then
     after.lane := coalesce(gate.lane, rdq._lane_name(gate.lane_id));
@@ -12409,7 +12744,7 @@ begin
       select g as stored from rdq.gate g where g.lane_id = i.lane_id and (has_failed or g.open_until is not null) limit 1
     ) g
     cross join lateral (select q as settings from rdq.queue q where q.queue = (g.stored).queue and q.breaker is not null limit 1) q
-    where (rdq._judged(q.settings, g.stored, clock_timestamp(), null)).open_until is distinct from (g.stored).open_until
+    where (rdq._evaluate_breaker(q.settings, g.stored, clock_timestamp(), null)).open_until is distinct from (g.stored).open_until
   loop
     gate := rdq._lock_gate(lane.lane_id);
     if gate.lane_id is not null then
@@ -12560,10 +12895,6 @@ Refuses (RD002) invalid values.';
 --
 -- A dead letter stays the head until it is redriven, skipped or purged, unless the queue's lane_on_dead is "skip". So
 -- a redrive can send dead letters in any order and at any pace: none overtakes an earlier one.
---
--- A dead letter has no dedupe key, so a later task of the lane may take it, and cannot end before the dead letter has. A
--- redrive then borrows the key for the earlier task, and both run in their order. If the later task has died too, as a
--- parked one has, its redrive lends the key at once. So the tasks with one key form a chain, along which the key is passed.
 
 create or replace function rdq.skip(task_id uuid, reason text default null) returns void
 language plpgsql security definer
@@ -12766,111 +13097,6 @@ $$;
 
 comment on function rdq._is_behind(rdq.dead) is
 'Tells whether a dead letter would have to wait for an earlier one of its lane if it were redriven.';
-
-create or replace function rdq._may_borrow_key(task_id uuid, holder uuid) returns boolean
-language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-begin
-  -- The holder may be in another lane, because two lanes can each have the key of the other's dead head.
-  return exists (
-    select
-    from (select x.queue, x.seq from rdq.dead x where x.task_id = _may_borrow_key.task_id and x.blocks limit 1) x
-    cross join (select d.queue, d.lane_id, d.seq from rdq.due d where d.task_id = holder limit 1) d
-    where d.queue = x.queue and d.seq > x.seq and rdq._waits_for_dead(rdq._queue(x.queue))
-      and d.seq > (select h.seq from rdq.dead h where h.lane_id = d.lane_id and h.blocks order by h.seq limit 1)
-  );
-end
-$$;
-
-comment on function rdq._may_borrow_key(uuid, uuid) is
-'Tells whether a dead letter that its strict lane waits for may take its dedupe key from the holder. It may if the
-holder came later and waits behind a dead letter, because waiting for such a task to end could take for ever.';
-
-create or replace function rdq._lent_key(key_hash bytea, borrower uuid) returns bytea
-language sql immutable
-return substring(key_hash from 1 for 32) || uuid_send(borrower);
-
-comment on function rdq._lent_key(bytea, uuid) is
-'Returns what the row of a task in rdq.dedupe has instead of the hash while another task has borrowed its key.';
-
-create or replace function rdq._borrow_key(wanted rdq.dedupe, holder uuid) returns boolean
-language plpgsql
-as $$
-begin
-  if not rdq._may_borrow_key(wanted.task_id, holder) then
-    return false;
-  end if;
-  update rdq.dedupe d set key_hash = rdq._lent_key(d.key_hash, wanted.task_id) where d.task_id = holder and d.key_hash = wanted.key_hash;
-  return rdq._hold_key(wanted.queue, wanted.key_hash, wanted.task_id) is null;
-end
-$$;
-
-comment on function rdq._borrow_key(rdq.dedupe, uuid) is
-'Gives a dead letter that is being redriven the dedupe key of a later task, if _may_borrow_key() allows it. The
-later task stays live, and gets the key back when the earlier one ends.';
-
-create or replace function rdq._may_follow_key(task_id uuid, holder uuid, queue text) returns boolean
-language plpgsql stable
-set enable_seqscan = off
-set plan_cache_mode = force_generic_plan
-as $$
-begin
-  -- Reads the holder's task, because a redrive writes its tickets after it has taken the keys.
-  return exists (
-    select
-    from (select x.queue, x.lane_id, x.seq, x.blocks from rdq.dead x where x.task_id = _may_follow_key.task_id limit 1) x
-    cross join (select t.queue, t.lane, t.seq from rdq.task t where t.id = holder limit 1) h
-    where x.blocks and x.queue = _may_follow_key.queue collate "C" and rdq._waits_for_dead(rdq._queue(x.queue))
-      and rdq._lane_id(h.queue, h.lane) = x.lane_id and h.seq < x.seq
-  );
-end
-$$;
-
-comment on function rdq._may_follow_key(uuid, uuid, text) is
-'Tells whether a dead letter that its strict lane waits for may be redriven to this queue although the holder has its dedupe
-key. It may if the holder is an earlier task of that lane: the two never run together, and the lane would stop at the letter.';
-
-create or replace function rdq._follow_key(wanted rdq.dedupe, ahead uuid) returns boolean
-language plpgsql
-set enable_seqscan = off
-set plan_cache_mode = force_generic_plan
--- Its caller may have stopped waiting for keys, but this also waits while the table is extended.
-set lock_timeout = '200ms'
-as $$
-declare
-  its_seq constant bigint := (select t.seq from rdq.task t where t.id = wanted.task_id);
-  behind record;
-begin
-  if not rdq._may_follow_key(wanted.task_id, ahead, wanted.queue) then
-    return false;
-  end if;
-  loop
-    select d.task_id, (select t.seq from rdq.task t where t.id = d.task_id) as seq into behind
-    from rdq.dedupe d
-    where d.queue = wanted.queue and d.key_hash = rdq._lent_key(wanted.key_hash, ahead);
-    exit when (behind.seq < its_seq) is not true;
-    ahead := behind.task_id;
-  end loop;
-  -- The task ahead is not locked, because its report would wait for us. If it ends now, _return_key() makes up for that.
-  update rdq.dedupe d
-  set key_hash = rdq._lent_key(wanted.key_hash, wanted.task_id)
-  where d.task_id = behind.task_id
-    and not exists (select from rdq.dedupe o where o.queue = d.queue and o.key_hash = rdq._lent_key(wanted.key_hash, wanted.task_id));
-  insert into rdq.dedupe (queue, key_hash, task_id)
-  values (wanted.queue, rdq._lent_key(wanted.key_hash, ahead), wanted.task_id)
-  on conflict do nothing;
-  return found;
-end
-$$;
-
-comment on function rdq._follow_key(rdq.dedupe, uuid) is
-'Puts a dead letter that is being redriven into the chain of its dedupe key, if _may_follow_key() allows it. ahead is a task
-in that chain, from which the search for its place starts. It gets the key when those before it have ended.';
 
 create or replace function rdq._lane_after_redrive(lane text, handler text, to_handler text, lane_by text) returns text
 language sql immutable parallel safe
@@ -13121,7 +13347,7 @@ begin
     update rdq.gate g
     set tat = n.tat
     from unnest(gate_ids, tats) n (lane_id, tat)
-    where g.ctid = (select o.ctid from rdq.gate o where o.lane_id = n.lane_id);
+    where g.ctid = (select o.ctid from rdq.gate o where o.lane_id between n.lane_id and n.lane_id order by o.lane_id desc limit 1);
   end if;
 end
 $$;
@@ -13158,7 +13384,7 @@ begin
     select l.*, case
       when l.blocked_by = 'paused' then rdq._pause_end(l.lane_id, l.until)
       when l.blocked_by is not null then l.until
-      else (
+      else coalesce((
         -- Reads one entry of due_by_lane. A due ticket that we wanted and did not get is locked.
         select case
           when d.due_at <= served_at and l.started = 0 and not is_claim_full then clock_timestamp() + rdq._locked_delay()
@@ -13168,7 +13394,7 @@ begin
         where d.lane_id = l.lane_id and d.due_at >= laned_from
         order by d.due_at
         limit 1
-      )
+      ), case when l.is_gate_unused and laned_from > '-infinity' then rdq._keep_gate_until(l.lane_id, served_at) end)
     end as next_at
     from unnest(lanes) l
     offset 0
@@ -13257,7 +13483,7 @@ begin
     return;
   end if;
   settings := rdq._queue(ticket.queue);
-  is_behind_key := rdq._dedupes_waiting(array[ticket.queue]) <> '{}' and rdq._running_with_key(ticket.task_id) is not null;
+  is_behind_key := rdq._running_with_key(ticket.task_id) is not null;
   return query
   select c.cause, c.until
   from (
@@ -13289,19 +13515,14 @@ comment on function rdq._causes_of_waiting(uuid) is 'Returns the causes of why_w
 create or replace function rdq._running_with_key(task_id uuid) returns uuid
 language sql stable
 as $$
-  select o.task_id
-  from rdq.task t
-  cross join lateral (
+  select coalesce((
     select h.task_id
-    from rdq._holders(t.queue, sha256(convert_to(t.dedupe_key, 'UTF8'))) h
+    from rdq._holders(t.queue, rdq._key_hash(t.dedupe_key)) h
     where (select true from rdq.lease l where l.task_id = h.task_id)
-    union all
-    select s.task_id
-    from rdq.stopping s
-    where s.queue = t.queue and s.expires_at > clock_timestamp() and (select k.dedupe_key from rdq.task k where k.id = s.task_id) = t.dedupe_key
-  ) o
-  where t.id = _running_with_key.task_id
-  limit 1
+    limit 1
+  ), rdq._stopping_with_key(t.id))
+  from rdq.task t
+  where t.id = _running_with_key.task_id and t.dedupe_key is not null
 $$;
 
 comment on function rdq._running_with_key(uuid) is 'Returns a task that has the dedupe key of this one, and whose handler may be running.';
@@ -13330,7 +13551,7 @@ as $$
 declare
   framed bytea;
 begin
-  if rdq._is_framed(original) and rdq._as_jsonb(original) is not null then
+  if rdq._is_framed(original) and rdq._readable_jsonb(original) is not null then
     framed := substr(original, 1, 5) || btrim(payload, decode('20090a0d', 'hex'));
   end if;
   return case when rdq._is_framed(framed) then framed else payload end;
@@ -13345,11 +13566,14 @@ as $$
 declare
   zero constant bytea := decode('00', 'hex');
 begin
-  return (
-    task.headers ? 'schema_id' and substr(rdq._framed_like(task.payload, payload), 1, 1) <> zero and rdq._returns(task.queue)
-    -- Without the zero byte, the id is in a header of the record.
-    and (substr(task.payload, 1, 1) = zero or rdq._as_jsonb(task.payload) is null and rdq._as_jsonb(payload) is not null)
-  ) is true;
+  return (rdq._returns(task.queue) and case
+    when task.headers ? 'schema_id' then substr(rdq._framed_like(task.payload, payload), 1, 1) <> zero
+      -- Without the zero byte, the id is in a header of the record.
+      and (substr(task.payload, 1, 1) = zero or rdq._readable_jsonb(task.payload) is null and rdq._readable_jsonb(payload) is not null)
+    -- Any other binary value, such as one of AWS Glue. What begins like JSON is only damaged.
+    else task.content_type = 'application/octet-stream' and substr(rdq._unframed(task.payload), 1, 1) not in ('{', '[')
+      and rdq._as_text(task.payload) collate "C" ~ E'[\x01-\x08\x0e-\x1a]' is not false and rdq._readable_jsonb(payload) is not null
+  end) is true;
 end
 $$;
 
@@ -13459,6 +13683,36 @@ $$;
 
 comment on function rdq._as_jsonb(bytea) is 'Returns a payload as jsonb, or null if it is none.';
 
+create or replace function rdq._mark_escapes(content text, mark text) returns text
+language sql immutable
+-- JSON has no raw control character, so one can stand for the backslashes that stay: escaped ones, and those of surrogate pairs.
+return case when content collate "C" !~ E'\\\\u(0000|[dD])' or strpos(content collate "C", chr(1)) > 0 then content else replace(
+  regexp_replace(
+    regexp_replace(
+      replace(content collate "C", E'\\\\', E'\x01\x01'), E'\\\\(u[dD][89abAB]..)\\\\(u[dD][c-fC-F]..)', E'\x01\\1\x01\\2', 'g'
+    ),
+    E'\\\\u(0000|[dD][89a-fA-F][0-9a-fA-F]{2})', mark || E'\\1', 'g'
+  ),
+  chr(1), E'\\'
+) end;
+
+comment on function rdq._mark_escapes(text, text) is
+'PostgreSQL cannot take JSON apart that has an escaped NUL or half a surrogate pair. Replaces the backslash and u of those with a mark.
+A random mark is in no payload, so it can be replaced back.';
+
+create or replace function rdq._readable_jsonb(payload bytea) returns jsonb
+language plpgsql immutable strict
+as $$
+begin
+  return coalesce(rdq._as_jsonb(payload), case when position(E'\\\\u'::bytea in payload) > 0
+    then rdq._as_jsonb(convert_to(rdq._mark_escapes(rdq._as_text(payload), E'\\\\ufffd'), 'UTF8'))
+  end);
+end
+$$;
+
+comment on function rdq._readable_jsonb(bytea) is
+'As _as_jsonb(), but a character that jsonb cannot hold becomes U+FFFD and its code. For comparing, and never for storing.';
+
 -- This is no security barrier, because a join could then not look tasks up by id, and would parse every payload in the table.
 -- Instead, each column checks the right itself, so a reader's condition never gets a hidden value. Nor does it get the rows of
 -- other queues: conditions run in the order of their costs, and a subscript costs nothing. The statistics of the ids are not guarded.
@@ -13526,18 +13780,20 @@ language plpgsql stable
 as $$
 declare
   document json;
+  mark text;
 begin
   if cardinality(paths) = 0 then
     return null;
   end if;
   if octet_length(payload) <= 1048576 then
-    document := convert_from(rdq._unframed(payload), 'UTF8')::json;
+    mark := 'x' || gen_random_uuid();
+    document := rdq._mark_escapes(convert_from(rdq._unframed(payload), 'UTF8'), mark)::json;
   end if;
   -- A bare string may be JSON that was encoded twice. Commas and brackets bound the number of values, each of which may
   -- take a call of _hide(); a megabyte of empty objects would take many seconds.
   if json_typeof(document) in ('object', 'array') and length(document::text) - length(translate(document::text, ',[{', '')) <= 20000 then
     return case when rdq._is_framed(payload) then substr(payload, 1, 5) else '' end
-      || convert_to(rdq._hide(document, array(select rdq._path_steps(p.path) from unnest(paths) p (path)), 0), 'UTF8');
+      || convert_to(replace(rdq._hide(document, array(select rdq._path_steps(p) from unnest(paths) p), 0), mark, E'\\u'), 'UTF8');
   end if;
   raise data_exception;
 exception when data_exception or program_limit_exceeded then
@@ -13610,18 +13866,6 @@ comment on function rdq._check_move(text, text) is
 --
 -- It is also found as programs write it: escaped in JSON, encoded in a URL, quoted for a chat, or in the origin of a broker's letter.
 -- A regular expression knows all these spellings, but is slow. So _has() first looks for the term's letters and digits with LIKE.
-
-create or replace function rdq._check_term(term text) returns void
-language plpgsql immutable
-as $$
-begin
-  if (octet_length(term) between 1 and 1024) is not true then
-    raise sqlstate 'RD002' using message = 'term is empty, or longer than 1024 bytes', hint = 'Give an id, a key or a few words.';
-  end if;
-end
-$$;
-
-comment on function rdq._check_term(text) is 'Refuses (RD002) a term that is empty or too long. No error repeats a term, because errors are logged.';
 
 create or replace function rdq._spellings(sign text) returns text[]
 language plpgsql stable strict
@@ -13900,7 +14144,7 @@ language plpgsql immutable
 as $$
 declare
   typed constant text collate "C" := value;
-  spelt constant jsonb := rdq._as_jsonb(convert_to(typed, 'UTF8'));
+  spelt constant jsonb := rdq._readable_jsonb(convert_to(typed, 'UTF8'));
 begin
   if typed is null or typed like '"%' and spelt is null or typed ~ E'^[`\\u00ab\\u00bb\\u2018-\\u201f]' then
     perform rdq._refuse_where(format('the value of %s %s', left(field, 80), case
@@ -14153,7 +14397,8 @@ declare
   payload jsonb;
   headers jsonb;
 begin
-  select rdq._as_jsonb(case q.redact when '{}' then t.payload else coalesce(rdq._redacted(t.payload, q.redact), t.payload) end), t.headers
+  select rdq._readable_jsonb(case q.redact when '{}' then t.payload else coalesce(rdq._redacted(t.payload, q.redact), t.payload) end),
+    t.headers
   into payload, headers
   from rdq.task t
   join rdq.queue q on q.queue = t.queue
@@ -14314,9 +14559,7 @@ language plpgsql stable
 as $$
 begin
   fingerprint := rdq._pasted_fingerprint(fingerprint);
-  if error_class is not null then
-    perform rdq._check_class('error_class', error_class);
-  end if;
+  perform rdq._check_class('error_class', error_class);
   if dead_reason is not null and dead_reason collate "C" <> all (rdq._dead_reasons()) then
     raise sqlstate 'RD002' using
       message = format('dead_reason is unknown: %s', left(dead_reason, 60)),
@@ -14569,30 +14812,6 @@ return case when filter ?| '{dead_reason,task_ids}' then filter else filter || '
 
 comment on function rdq._redrivable(jsonb) is
 'Narrows a filter to what a redrive takes: no cancelled task, unless the filter asks for it by reason or id.';
-
-create or replace function rdq._count_selected(filter jsonb, patterns text[], died_until timestamptz, expected bigint default null)
-returns bigint
-language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
-as $$
-declare
-  -- Without a limit of time, dead_by_cause can count alone.
-  limited constant jsonb := rdq._without_idle_bounds(rdq._until(filter, died_until + interval '1 microsecond'));
-  matched constant bigint := (select count(*) from rdq._dead_matching(limited, patterns));
-begin
-  if matched <> expected then
-    raise sqlstate 'RD004' using
-      message = format('the number of dead letters that match is %s, not %s; nothing was changed', matched, expected),
-      hint = 'Somebody else may have acted on them, or more may have died. Look at them again, and give the new number.';
-  end if;
-  return matched;
-end
-$$;
-
-comment on function rdq._count_selected(jsonb, text[], timestamptz, bigint) is
-'Counts the matching dead letters. Refuses (RD004) another number than the expected one, if that is given.';
 
 create or replace function rdq._oldest_dead(filter jsonb, patterns text[], max_rows integer) returns setof uuid
 language plpgsql stable
@@ -15279,6 +15498,7 @@ declare
   selection constant jsonb := rdq._visible_filter(filter);
   patterns constant text[] := rdq._queue_patterns('viewer');
   last constant record := rdq._page_end(after);
+  counted jsonb;
   letter record;
   bytes bigint := 0;
   listed integer := 0;
@@ -15286,7 +15506,9 @@ begin
   if after is null and archived then
     select count(*) into matched from rdq._archived_matching(selection, patterns);
   elsif after is null then
-    matched := rdq._count_selected(selection, patterns, 'infinity');
+    -- Without a limit of time, dead_by_cause can count alone.
+    counted := rdq._without_idle_bounds(selection);
+    select count(*) into matched from rdq._dead_matching(counted, patterns);
   end if;
   for letter in
     select d.task_id, d.dead_at from rdq._newest_dead(selection, patterns, 1000, last.at, last.task_id) d where archived is not true
@@ -15382,8 +15604,7 @@ begin
   -- It has a broker's raw keys and headers, which the setting redact cannot hide.
   if origin.task_id is not null and rdq._permitted(task.queue, rdq._queue_patterns('admin')) then
     fields := fields || jsonb_build_object('origin', jsonb_build_object(
-      'content', translate(encode(origin.content, 'base64'), E'\n', ''),
-      'likeness', translate(encode(origin.likeness, 'base64'), E'\n', '')
+      'content', rdq._base64(origin.content), 'likeness', rdq._base64(origin.likeness)
     ));
   elsif origin.task_id is not null then
     withheld := withheld || 'origin'::text;
@@ -15420,7 +15641,6 @@ declare
   envelope jsonb;
   queues text[] := '{}';
   stored uuid[] := '{}';
-  each_queue record;
   code text;
   message text;
   hint text;
@@ -15456,16 +15676,12 @@ begin
       raise using errcode = code, message = concat('envelopes[' || place || ']: ', message), hint = hint;
   end;
   perform rdq._check_imported(stored), rdq._rejoin_lanes(stored) where stored <> '{}';
-  for each_queue in
-    select t.queue, count(*) as tasks, case when count(*) = 1 then (array_agg(t.id))[1] end as id, jsonb_agg(t.id) as ids
-    from rdq.task t
-    where t.id = any (stored)
-    group by t.queue
-    order by t.queue
-  loop
-    perform rdq._audit('import_tasks', queue => each_queue.queue, task_id => each_queue.id, affected => each_queue.tasks, reason => reason,
-      filter => jsonb_build_object('task_ids', each_queue.ids));
-  end loop;
+  perform rdq._audit('import_tasks', t.queue, case when count(*) = 1 then (array_agg(t.id))[1] end,
+    filter => jsonb_build_object('task_ids', jsonb_agg(t.id)), affected => count(*), reason => reason)
+  from rdq.task t
+  where t.id = any (stored)
+  group by t.queue
+  order by t.queue;
 end
 $$;
 
@@ -15623,14 +15839,12 @@ $$;
 
 comment on function rdq._enveloped_bytes(jsonb, text[]) is 'Decodes a value of an envelope. Refuses (RD002) what is not base64.';
 
-create or replace function rdq._enveloped_task(envelope jsonb) returns rdq.task
+create or replace function rdq._import_task(envelope jsonb) returns boolean
 language plpgsql
+-- Runs with the settings of import_tasks().
 as $$
 declare
-  given rdq._submission;
-  task rdq.task;
-begin
-  given := rdq._new_submission(
+  task constant rdq._submission := rdq._new_submission(
     (envelope ->> 'id')::uuid, envelope ->> 'queue', envelope ->> 'handler', envelope ->> 'handler_version',
     rdq._enveloped_bytes(envelope, '{payload}'), envelope ->> 'content_type',
     -- rdq's own headers, which no producer may give, are checked like the others.
@@ -15638,28 +15852,12 @@ begin
     (envelope ->> 'max_attempts')::integer, (envelope ->> 'give_up_at')::timestamptz, envelope ->> 'dedupe_key',
     (envelope ->> 'created_at')::timestamptz, (envelope ->> 'run_at')::timestamptz, envelope ->> 'lane', (envelope ->> 'seq')::bigint
   );
-  -- The task was accepted once, so the queue's max_payload_bytes does not apply.
-  perform rdq._check_task(given, null, null, null);
-  select given.* into
-    task.id, task.queue, task.handler, task.handler_version, task.payload, task.content_type, task.headers, task.max_attempts,
-    task.give_up_at, task.dedupe_key, task.created_at, task.run_at, task.lane, task.seq;
-  task.headers := envelope -> 'headers';
-  task.first_handler := envelope #>> '{edited,first_handler}';
-  task.first_payload_hash := decode(envelope #>> '{edited,first_payload_sha256}', 'hex');
-  return task;
-end
-$$;
-
-comment on function rdq._enveloped_task(jsonb) is 'Returns the task of a checked envelope. Refuses (RD002) one that cannot be stored.';
-
-create or replace function rdq._import_task(envelope jsonb) returns boolean
-language plpgsql
--- Runs with the settings of import_tasks().
-as $$
-declare
-  task constant rdq.task := rdq._enveloped_task(envelope);
+  first_handler constant text := envelope #>> '{edited,first_handler}';
+  first_payload_hash constant bytea := decode(envelope #>> '{edited,first_payload_sha256}', 'hex');
   known rdq.task;
 begin
+  -- The task was accepted once, so the queue's max_payload_bytes does not apply.
+  perform rdq._check_task(task, null, null, null);
   -- A known task may be purged between the two statements.
   while known.id is null loop
     insert into rdq.task (
@@ -15668,8 +15866,8 @@ begin
     )
     values (
       task.id, task.queue, task.handler, task.handler_version, task.payload, rdq._stored_type(task.content_type),
-      nullif(task.headers, '{}'), task.max_attempts, task.give_up_at, task.dedupe_key, task.created_at, task.run_at, task.lane,
-      task.seq, task.first_handler, task.first_payload_hash
+      nullif(envelope -> 'headers', '{}'), task.max_attempts, task.give_up_at, task.dedupe_key, task.created_at, task.run_at, task.lane,
+      task.seq, first_handler, first_payload_hash
     )
     on conflict on constraint task_pkey do nothing;
     if found then
@@ -15680,9 +15878,9 @@ begin
   -- A redrive here or there may have moved or edited the task, so this compares what was submitted.
   if not rdq._permitted(known.queue, rdq._queue_patterns('admin')) then
     perform rdq._refuse_id(task.id, known.queue, null, null);
-  elsif coalesce(known.first_handler, known.handler) <> coalesce(task.first_handler, task.handler) then
+  elsif coalesce(known.first_handler, known.handler) <> coalesce(first_handler, task.handler) then
     perform rdq._refuse_id(task.id, null, 'handler', null);
-  elsif coalesce(known.first_payload_hash, sha256(known.payload)) <> coalesce(task.first_payload_hash, sha256(task.payload)) then
+  elsif coalesce(known.first_payload_hash, sha256(known.payload)) <> coalesce(first_payload_hash, sha256(task.payload)) then
     perform rdq._refuse_id(task.id, null, 'payload', null);
   end if;
   perform rdq._await_standby();
@@ -15691,7 +15889,7 @@ end
 $$;
 
 comment on function rdq._import_task(jsonb) is
-'Stores the task of an envelope, or returns false if it exists. Refuses (RD005, RD011) an id that belongs to other work.';
+'Stores the task of an envelope, or returns false if it exists. Refuses (RD002, RD005, RD011) an invalid task, or the id of other work.';
 
 create or replace function rdq._import_state(envelope jsonb, allow_pending boolean) returns void
 language plpgsql
@@ -15766,15 +15964,15 @@ language plpgsql
 -- Runs with the settings of import_tasks().
 as $$
 declare
-  blocked constant uuid[] := rdq._blocked_by_key(array(
-    select t.id from rdq.due d join rdq.task t on t.id = d.task_id where d.task_id = any (task_ids) and t.dedupe_key is not null
-  ));
+  waiting constant uuid[] := array(select d.task_id from rdq.due d where d.task_id = any (task_ids));
+  blocked constant uuid[] := rdq._duplicates(waiting);
 begin
   if blocked <> '{}' then
     raise sqlstate 'RD004' using
       message = format('task %s has a dedupe key that a live task has', blocked[1]),
       hint = 'That task does its work. Leave this one out, or wait until the other has ended.';
   end if;
+  perform rdq._give_keys(waiting);
 end
 $$;
 
@@ -15992,11 +16190,7 @@ declare
   listed bigint;
 begin
   perform rdq._check_count('max_rows', max_rows);
-  if (key in ('error_type', 'handler', 'code_version', 'lane', 'runner')) is not true then
-    raise sqlstate 'RD002' using
-      message = format('group_by is unknown: %s', coalesce(left(group_by, 60), 'null')),
-      hint = 'Give error_type, handler, code_version, lane or runner.';
-  end if;
+  perform rdq._check_choice('group_by', group_by, '{error_type,handler,code_version,lane,runner}');
   return query
   with counted as materialized (
     select
@@ -16421,7 +16615,7 @@ begin
     from (
       select case when count(*) = 1 then min(f.form) else m.form end as form, min(f.example) as example, sum(f.count) as count
       from unnest(forms, examples, counts) f (form, example, count)
-      cross join lateral (select case when k.kept >= 0.5 then k.form else f.form end from rdq._masked(f.form, frequent) k) m (form)
+      cross join lateral (select case when k.kept >= 0.5 then k.form else f.form end from rdq._message_pattern(f.form, frequent) k) m (form)
       group by m.form
     ) f;
   end loop;
@@ -16476,7 +16670,7 @@ $$;
 comment on function rdq._frequent_words(text[], double precision[], double precision) is
 'Returns the words that occur at least so often in some messages, each with its count. A message without a count occurs once.';
 
-create or replace function rdq._masked(message text, frequent jsonb) returns table (form text, kept numeric)
+create or replace function rdq._message_pattern(message text, frequent jsonb) returns table (form text, kept numeric)
 language sql immutable
 -- Inlined.
 as $$
@@ -16484,7 +16678,7 @@ as $$
   from unnest(rdq._words(message)) w (word)
 $$;
 
-comment on function rdq._masked(text, jsonb) is
+comment on function rdq._message_pattern(text, jsonb) is
 'Returns a message with <*> for each word that is not frequent, and the share of its words that are kept.';
 
 create or replace function rdq._pattern(form text) returns text
@@ -16708,13 +16902,54 @@ create or replace function rdq.dead_letter_trends(
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
 set timezone = 'UTC'
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
 as $$
-  select t.*
-  from rdq._trend_buckets(since, until, bucket) b
-  cross join lateral rdq._dead_letter_trends(
-    rdq._redrivable(rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, null, null))),
-    rdq._pasted_fingerprints(fingerprints) collate "C", b.since_at, b.buckets, bucket, group_by collate "C", max_rows
-  ) t
+  select
+    rdq._check_count('max_rows', max_rows), rdq._check_fingerprints(rdq._pasted_fingerprints(fingerprints) collate "C"),
+    rdq._check_choice('group_by', group_by, '{fingerprint,queue,code_version}');
+
+  with span as materialized (
+    select s.* from rdq._trend_buckets(since, until, bucket) s
+  ),
+  point as (
+    select
+      case group_by collate "C" when 'queue' then c.queue when 'code_version' then c.code_version else c.fingerprint end as name,
+      date_bin(bucket, c.last_at, s.since_at) as at, sum(c.deaths)::bigint as deaths,
+      min(c.first_at) as first_at, max(c.last_at) as last_at,
+      bool_or(case
+        when rdq._is_growing(c.last_at) and c.reason <> 'CANCELLED' then rdq._is_growing(rdq._last_still_dead(c.queue, c.fingerprint))
+      end) is true as growing,
+      min(c.handler) filter (where group_by collate "C" = 'fingerprint') as handler,
+      min(c.error_type) filter (where group_by collate "C" = 'fingerprint') as error_type
+    from span s
+    cross join lateral rdq._death_counts(
+      rdq._redrivable(rdq._visible(rdq._filter(queue, handler, error_type, error_class, dead_reason, fingerprint, null, null))),
+      rdq._pasted_fingerprints(fingerprints) collate "C", s.since_at, s.since_at + s.buckets * bucket
+    ) c
+    group by 1, 2
+  ),
+  line as (
+    select
+      p.name, min(p.handler) as handler, min(p.error_type) as error_type, sum(p.deaths)::bigint as total,
+      min(p.first_at) as first_at, max(p.last_at) as last_at, bool_or(p.growing) as growing,
+      array_agg(p.at) as times, array_agg(p.deaths) as deaths, count(*) over () > max_rows as cut
+    from point p
+    group by p.name
+    order by 7 desc, 4 desc, 1
+    limit max_rows
+  )
+  select
+    l.name, l.handler, l.error_type, l.total, l.first_at, l.last_at, l.growing, s.since_at,
+    array(
+      select coalesce(l.deaths[array_position(l.times, s.since_at + b.place * bucket)], 0)
+      from generate_series(0, s.buckets - 1) b (place)
+    ),
+    l.cut
+  from line l
+  cross join span s
+  order by l.growing desc, l.total desc, l.name;
 $$;
 
 comment on function rdq.dead_letter_trends(
@@ -16770,77 +17005,6 @@ $$;
 
 comment on function rdq._trend_buckets(timestamptz, timestamptz, interval) is
 'Returns when the first bucket of a time range starts, and how many it has. Refuses (RD002) too short and too many ones.';
-
-create or replace function rdq._dead_letter_trends(
-  filter jsonb,
-  fingerprints text[],
-  since_at timestamptz,
-  buckets integer,
-  bucket interval,
-  group_by text,
-  max_rows integer
-) returns table (
-  name text,
-  handler text,
-  error_type text,
-  count bigint,
-  first_dead_at timestamptz,
-  last_dead_at timestamptz,
-  growing boolean,
-  first_bucket_at timestamptz,
-  counts bigint[],
-  cut boolean
-)
-language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
-as $$
-begin
-  perform rdq._check_count('max_rows', max_rows), rdq._check_fingerprints(fingerprints);
-  if (group_by in ('fingerprint', 'queue', 'code_version')) is not true then
-    raise sqlstate 'RD002' using
-      message = format('group_by is unknown: %s', coalesce(left(group_by, 60), 'null')),
-      hint = 'Give fingerprint, queue or code_version.';
-  end if;
-  return query
-  with point as (
-    select
-      case group_by when 'queue' then c.queue when 'code_version' then c.code_version else c.fingerprint end as name,
-      date_bin(bucket, c.last_at, since_at) as at, sum(c.deaths)::bigint as deaths,
-      min(c.first_at) as first_at, max(c.last_at) as last_at,
-      bool_or(case
-        when rdq._is_growing(c.last_at) and c.reason <> 'CANCELLED' then rdq._is_growing(rdq._last_still_dead(c.queue, c.fingerprint))
-      end) is true as growing,
-      min(c.handler) filter (where group_by = 'fingerprint') as handler,
-      min(c.error_type) filter (where group_by = 'fingerprint') as error_type
-    from rdq._death_counts(filter, fingerprints, since_at, since_at + buckets * bucket) c
-    group by 1, 2
-  ),
-  line as (
-    select
-      p.name, min(p.handler) as handler, min(p.error_type) as error_type, sum(p.deaths)::bigint as total,
-      min(p.first_at) as first_at, max(p.last_at) as last_at, bool_or(p.growing) as growing,
-      array_agg(p.at) as times, array_agg(p.deaths) as deaths, count(*) over () > max_rows as cut
-    from point p
-    group by p.name
-    order by 7 desc, 4 desc, 1
-    limit max_rows
-  )
-  select
-    l.name, l.handler, l.error_type, l.total, l.first_at, l.last_at, l.growing, since_at,
-    array(
-      select coalesce(l.deaths[array_position(l.times, since_at + b.place * bucket)], 0)
-      from generate_series(0, buckets - 1) b (place)
-    ),
-    l.cut
-  from line l
-  order by l.growing desc, l.total desc, l.name;
-end
-$$;
-
-comment on function rdq._dead_letter_trends(jsonb, text[], timestamptz, integer, interval, text, integer) is
-'Does the work of dead_letter_trends() for a filter without time limits.';
 
 create or replace function rdq._last_still_dead(queue text, fingerprint text) returns timestamptz
 language plpgsql stable
@@ -17099,11 +17263,8 @@ create or replace function rdq._check_note(state text, ticket_url text, note tex
 language plpgsql immutable
 as $$
 begin
-  if state not in ('OPEN', 'ACKNOWLEDGED', 'RESOLVED') then
-    raise sqlstate 'RD002' using
-      message = format('state is unknown: %s', left(state, 60)),
-      hint = 'Give OPEN, ACKNOWLEDGED or RESOLVED.';
-  elsif resolved_in is not null and state <> 'RESOLVED' then
+  perform rdq._check_choice('state', coalesce(state, 'OPEN'), '{OPEN,ACKNOWLEDGED,RESOLVED}');
+  if resolved_in is not null and state <> 'RESOLVED' then
     raise sqlstate 'RD002' using
       message = format('resolved_in is given, but state is %s', state),
       hint = 'Only a resolved cause has a version with the fix. Leave out one of the two.';
@@ -17189,7 +17350,6 @@ comment on function rdq._noted(rdq.cause_note) is 'Returns what the audit keeps 
 --   trends               the counts of these deaths move along, so the sums of a queue stay the same
 --   notes                the new cause gets a copy, unless it has a note; the old note stays. A note whose dead letters
 --                        were all gone is found when its cause has come back, by the rule of 0.2.0.
---   redrives and purges  one that selects by fingerprint would take other tasks than it showed, so it must end first
 --
 -- It waits for no ticket and no count: what another transaction has locked stays as it is.
 
@@ -17231,7 +17391,6 @@ begin
       'notes', notes
     ))
     from (select l.fingerprint, l.new, count(*) as size from unnest(fingerprints, letters) as l (new) group by 1, 2) m;
-    -- Last, so that it also sees a run without preconditions, which has started meanwhile.
   end if;
   return next;
 exception when lock_not_available then
@@ -17358,7 +17517,7 @@ comment on function rdq._cause_today(rdq.dead) is
 
 create or replace function rdq._needs_regroup(queue text) returns boolean
 language sql stable
--- Runs with the settings of _doctor_ended(), and reads dead_by_queue from both ends as that does.
+-- Runs with the settings of _doctor_ended(), and reads dead_by_queue from both ends.
 as $$
   select exists (
     select
@@ -17501,52 +17660,6 @@ and versions may be missing. If no attempt was found then, one row with zeros sa
 
 Errors: RD001, RD002, RD007.';
 
-create or replace function rdq.fix_evidence(filter jsonb, code_version text)
-returns table (queue text, lane text, dead_letters bigint, succeeded_at timestamptz)
-language plpgsql stable security definer
-set search_path = pg_catalog, pg_temp
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  visible constant jsonb := rdq._visible_filter(filter);
-begin
-  return query
-  select l.queue, rdq._clip(t.lane, 1024), l.size, (
-    -- Reads attempt_by_lane from its upper end. The lanes share 20,000 looks.
-    select a.finished_at
-    from (select a.* from rdq.attempt a where a.lane_id = l.lane_id order by a.finished_at desc limit 20000 / l.lanes) a
-    where a.outcome = 'SUCCEEDED' and a.code_version = fix_evidence.code_version collate "C"
-      and (select k.handler from rdq.task k where k.id = a.task_id) = any (l.handlers)
-    limit 1
-  )
-  from (
-    select
-      d.queue, d.lane_id, count(*) as size, array_agg(distinct d.handler) as handlers, (array_agg(d.task_id))[1] as task_id,
-      least(count(*) over (), 1000) as lanes
-    from rdq._newest_dead(visible, rdq._queue_patterns('viewer'), 10000) d
-    where d.lane_id is not null
-    group by d.queue, d.lane_id
-    order by count(*) desc, d.lane_id
-    limit 1000
-  ) l
-  cross join lateral (select t.lane from rdq.task t where t.id = l.task_id limit 1) t
-  order by 3 desc, 1, 2;
-end
-$$;
-
-comment on function rdq.fix_evidence(jsonb, text) is
-'Says whether a code version has worked in the lanes in which tasks have died: successes in other lanes prove nothing
-about them. `filter` is that of `rdq.dlq_list`.
-
-It returns a row for each lane of the latest 10,000 matching dead letters, the largest first, up to 1,000. `succeeded_at`
-is when their handler last succeeded in that lane under `code_version`, or null if it is not among the lane''s latest
-attempts. It reads 20,000 attempts at most, an equal part in each lane.
-
-Errors: RD001, RD002, RD003, RD007.';
-
 create or replace function rdq._latest_tasks(
   queue_name text,
   since timestamptz,
@@ -17616,16 +17729,16 @@ set enable_sort = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 -- Asks the runners first, because they know what is deployed now, and then what ended last in the queue.
-return (
-  select s.code_version
-  from (
-    (select r.code_version, 1 as rank
+return coalesce(
+  (
+    select r.code_version
     from rdq.runner r
     where r.code_version is not null and (r.queues is null or _newest_code_version.queue = any (r.queues))
     order by r.started_at desc
-    limit 1)
-    union all
-    (select s.code_version, 2
+    limit 1
+  ),
+  (
+    select s.code_version
     from (
       (select a.code_version, a.finished_at as seen_at
       from rdq.attempt a
@@ -17633,22 +17746,11 @@ return (
       order by a.finished_at desc
       limit 1)
       union all
-      -- Only dead_by_queue has this order. Through dead_by_time, a quiet queue would read all the others.
-      select d.code_version, d.dead_at
-      from (
-        select d.queue, d.code_version, d.dead_at
-        from rdq.dead d
-        where (d.queue, d.dead_at) <= (_newest_code_version.queue, 'infinity')
-        order by d.queue desc, d.dead_at desc
-        limit 1
-      ) d
-      where d.queue = _newest_code_version.queue
+      select d.code_version, d.dead_at from rdq._latest_deaths(queue, '-infinity', 1) d
     ) s
     order by s.seen_at desc
-    limit 1)
-  ) s
-  order by s.rank
-  limit 1
+    limit 1
+  )
 );
 
 comment on function rdq._newest_code_version(text) is
@@ -17663,10 +17765,7 @@ comment on function rdq._newest_code_version(text) is
 create or replace function rdq._sample_tickets(queues text[], lane text, most integer)
 returns table (task_id uuid, queue text, lane_id uuid, due_at timestamptz, life integer, weight double precision)
 language plpgsql stable
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of its callers.
 as $$
 begin
   return query
@@ -17725,7 +17824,7 @@ begin
   -- No index knows has_history. TABLESAMPLE passes over a million rows in a twentieth of the time that reading them takes.
   select least(most / (count(*) + 1.0), 100) into percent from rdq._some_tickets(queue, only_lane, 1);
   -- It could miss a small lane, or a few retries beside a backlog. So these are read whole, from the indexes.
-  lanes := coalesce(lanes, null::uuid || rdq._waiting_lanes(queue, most => 100));
+  lanes := coalesce(lanes, null::uuid || rdq._lanes_with('waiting', queue, most => 100));
   return query
   with small as materialized (
     select f.tickets
@@ -18112,7 +18211,7 @@ begin
     ),
     n.finished_at, n.due_at, h.held_by, n.weight, n.is_sample
   from named n
-  cross join lateral rdq._held_by(n.queue, n.lane_id) h (held_by)
+  cross join lateral rdq._hold_reason(n.queue, n.lane_id) h (held_by)
   where starts_with(n.fingerprint collate "C", coalesce(filter ->> 'fingerprint', ''))
     and (not filter ? 'fingerprints' or n.fingerprint = any (
       (select rdq._selected_fingerprints(filter, array_agg(n.fingerprint), array_agg(n.task_id)) from named n)::text[]
@@ -18124,18 +18223,18 @@ comment on function rdq._retrying(jsonb) is
 'Returns the retrying tasks that match a filter in the queues that the caller may see, or a sample of about 1,000.
 is_sample says that tasks which may have the same cause were left out.';
 
-create or replace function rdq._held_by(queue text, lane_id uuid) returns setof text
+create or replace function rdq._hold_reason(queue text, lane_id uuid) returns setof text
 language sql stable
 -- Inlined into its callers.
 as $$
   select case
-    when (select q.paused_at from rdq.queue q where q.queue = _held_by.queue) is not null then 'queue_paused'
-    when (select l.paused_until from rdq.lane l where l.lane_id = _held_by.lane_id) > clock_timestamp() then 'paused'
-    when (select g.open_until from rdq.gate g where g.lane_id = _held_by.lane_id) > clock_timestamp() then 'breaker'
+    when (select q.paused_at from rdq.queue q where q.queue = _hold_reason.queue) is not null then 'queue_paused'
+    when (select l.paused_until from rdq.lane l where l.lane_id = _hold_reason.lane_id) > clock_timestamp() then 'paused'
+    when (select g.open_until from rdq.gate g where g.lane_id = _hold_reason.lane_id) > clock_timestamp() then 'breaker'
   end
 $$;
 
-comment on function rdq._held_by(text, uuid) is
+comment on function rdq._hold_reason(text, uuid) is
 'Returns one row: the pause or open breaker that stops a task even when it is due, or null. Limits only slow it down.';
 
 create or replace function rdq._count_holds(holds text[], weights double precision[] default null) returns jsonb
@@ -18150,7 +18249,7 @@ return (
   ) c
 );
 
-comment on function rdq._count_holds(text[], double precision[]) is 'Counts the results of _held_by(), such as {"breaker": 3}.';
+comment on function rdq._count_holds(text[], double precision[]) is 'Counts the results of _hold_reason(), such as {"breaker": 3}.';
 
 -- Folding: fingerprints that differ only by a name are shown as one cause.
 --
@@ -18225,7 +18324,7 @@ begin
         having count(*) >= 5
       ) c
       cross join lateral (select rdq._frequent_words(c.messages, null, cardinality(c.messages)) offset 0) w (shared)
-      cross join lateral rdq._masked(c.messages[1], w.shared) p
+      cross join lateral rdq._message_pattern(c.messages[1], w.shared) p
     );
   end loop;
   select jsonb_object_agg(m.member, c.cause - 'members') into causes
@@ -18978,1381 +19077,6 @@ Conditions on `task_id`, `queue` and `status` use indexes. `cause` and `fingerpr
 costs a look at the causes of the queue, and 0.2 ms for each retrying task. So add `status = ''DEAD''` if you want no others. If the queue has a
 folded cause, the first fingerprint that its sample has missed makes the query read all its retrying tasks once.';
 
--- Evidence: what the latest attempts show about a cause. standing.sql judges it.
---
--- Attempts have no fingerprint and no index by cause, because every task would pay for them. So they are found through a limited
--- number of tasks: the latest that have the cause, the latest of its lane and queue, and those that runs and recovery have sent.
--- What lies further back is not seen, and then less is claimed.
-
-create or replace function rdq._evidence_by_lane(filter jsonb, queue text, fingerprints text[], most integer)
-returns table (lane text, known rdq._evidence, at_least boolean, lanes bigint)
-language plpgsql stable
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  name constant text collate "C" := queue;
-  only_lane constant uuid := rdq._lane_id(name, filter ->> 'lane');
-  narrowing constant jsonb := filter - '{queue,cause,fingerprint,fingerprints,lane}'::text[];
-  letters rdq.dead[];
-  waiting record;
-  shared rdq._evidence;
-  latest uuid[];
-begin
-  select l.letters, l.is_cut into letters, at_least from rdq._latest_letters(name, fingerprints, only_lane, 10000) l;
-  select
-    array_agg(r.task_id order by r.failed_at desc) as ids, array_agg(r.weight order by r.failed_at desc) as weights,
-    bool_or(r.is_sample) as is_sample, min(r.handler) as handler, min(r.error_type) as error_type
-  into waiting
-  from rdq._retrying(filter || jsonb_build_object('queue', name)) r
-  where not filter ?| '{dead_reason,redrive_id,task_ids}' and not rdq._is_out(r.task_id);
-  at_least := at_least or waiting.is_sample is true;
-  select name, fingerprints, k.handler, k.error_type, 0, 0 into shared
-  from (
-    select l.handler, l.error_type from unnest(letters[:1]) l
-    union all select waiting.handler, waiting.error_type where waiting.handler is not null
-    union all select c.handler, c.error_type from unnest(fingerprints) f (print), rdq._counts_of_cause(name, f.print, '-infinity') c
-    union all select null, null where filter ? 'queue'
-    limit 1
-  ) k;
-  if not found then
-    return;
-  end if;
-  latest := rdq._lately_run(shared, 500);
-  shared := rdq._with_versions(shared, latest);
-  return query
-  with member (task_id, lane_id, dead, retrying, place) as materialized (
-    select l.task_id, l.lane_id, 1, 0::double precision, row_number() over (partition by l.lane_id order by l.dead_at desc)
-    from unnest(letters) l
-    where narrowing = '{}' or rdq._matches(l, narrowing, null)
-    union all
-    select w.id, d.lane_id, 0, w.weight, row_number() over (partition by d.lane_id order by w.place)
-    from unnest(waiting.ids, waiting.weights) with ordinality w (id, weight, place)
-    cross join lateral (select d.lane_id from rdq.due d where d.task_id = w.id limit 1) d
-    union all
-    select t.task_id, t.lane_id, 0, 0, 0
-    from rdq._traces(shared, rdq._ran_again(latest)) t
-    where t.had_cause and (only_lane is null or t.lane_id = only_lane)
-  ),
-  place as materialized (
-    select m.lane_id, sum(m.dead) as dead, round(sum(m.retrying))::bigint as retrying, array_agg(m.task_id) filter (where m.place <= 20) as ids,
-      count(*) over () as lanes
-    from member m
-    group by m.lane_id
-    order by sum(m.dead + m.retrying) desc, m.lane_id
-    limit most
-  )
-  select
-    (select rdq._clip(t.lane, 1024) from rdq.task t where t.id = p.ids[1]),
-    rdq._in_lane(shared, p.lane_id, p.ids, greatest(1000 / p.lanes, 20)::integer, p.dead, p.retrying), at_least, p.lanes
-  from place p;
-  if not found then
-    return query select null::text, shared, at_least, 0::bigint;
-  end if;
-end
-$$;
-
-comment on function rdq._evidence_by_lane(jsonb, text, text[], integer) is
-'Returns the evidence of a cause in its largest lanes in one queue. If no lane is found, it has one row whose lanes is 0; but none
-for a queue that the filter does not name, and that has never had the cause.';
-
-create or replace function rdq._latest_letters(queue text, fingerprints text[], only_lane uuid, most integer, out letters rdq.dead[], out is_cut boolean)
-language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  name constant text collate "C" := queue;
-  share constant integer := greatest(most / cardinality(fingerprints), 1);
-  seen uuid[];
-begin
-  if only_lane is not null then
-    letters := array(select l from rdq._letters_in(name, fingerprints, only_lane, most) l);
-    is_cut := cardinality(letters) = most;
-  else
-    select array_agg(l.letter) filter (where (l.letter).queue = name and (l.letter).reason <> 'CANCELLED'), coalesce(max(l.place) = share, false)
-    into letters, is_cut
-    from unnest(fingerprints) f (print)
-    -- The walk passes the letters of every queue, so dead_by_cause first tells whether this one has any.
-    cross join lateral (
-      select d.fingerprint from rdq.dead d where d.queue = name and d.fingerprint = f.print collate "C" order by d.reason limit 1
-    ) k
-    cross join lateral (select d as letter, row_number() over () as place from rdq._newest_of_cause(k.fingerprint, 'infinity', share) d) l;
-  end if;
-  -- A flood in one lane, or in another queue, would hide the rest. These read dead_by_lane_cause and dead_by_cause.
-  if is_cut and only_lane is null then
-    seen := array(select distinct l.lane_id from unnest(letters) l where l.lane_id is not null);
-    letters := letters || array(
-      select l
-      from (select unnest(rdq._lanes_with_letters(name, least(share, 500))) except select unnest(seen)) o (lane_id)
-      cross join lateral rdq._letters_in(name, fingerprints, o.lane_id, 20) l
-      union all
-      select l.letter
-      from unnest(fingerprints) f (print)
-      cross join lateral (
-        select d as letter from rdq.dead d
-        where letters is null and d.queue = name and d.fingerprint = f.print collate "C" order by d.reason desc, d.error_class desc limit share
-      ) l
-      where (l.letter).lane_id is null and (l.letter).reason <> 'CANCELLED'
-    );
-  end if;
-  -- Reads redriven_extra.
-  letters := letters || array(
-    select o.letter
-    from (select o.letter from rdq.redriven o where o.recovery_id is not null and o.outcome is null order by o.recovery_id limit most) o
-    where (o.letter).queue = name and (o.letter).fingerprint = any (fingerprints collate "C") and (only_lane is null or (o.letter).lane_id = only_lane)
-  );
-end
-$$;
-
-comment on function rdq._latest_letters(text, text[], uuid, integer) is
-'Returns the latest dead letters of some fingerprints, an equal part of most for each, with some of the lanes that these leave out, and
-those that are out for an extra attempt. is_cut says that there may be more.';
-
-create or replace function rdq._letters_in(queue text, fingerprints text[], lane_id uuid, most integer) returns setof rdq.dead
-language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  name constant text collate "C" := queue;
-begin
-  -- Reads dead_by_lane_cause, or for tasks without a lane dead_by_fingerprint.
-  return query
-  select d.*
-  from unnest(fingerprints) f (print)
-  cross join lateral (
-    (
-      select d.* from rdq.dead d
-      where d.lane_id = _letters_in.lane_id and d.queue = name and d.fingerprint = f.print collate "C" order by d.code_version desc, d.handler desc limit most
-    )
-    union all
-    select d.*
-    from rdq._newest_of_cause(f.print, 'infinity', greatest(most, 1000 / cardinality(fingerprints))) d
-    where _letters_in.lane_id is null and d.lane_id is null and d.queue = name
-  ) d
-  where d.reason <> 'CANCELLED'
-  limit most;
-end
-$$;
-
-comment on function rdq._letters_in(text, text[], uuid, integer) is 'Returns some dead letters of a cause in a lane, or of those without a lane.';
-
-create or replace function rdq._lanes_with_letters(queue text, most integer) returns uuid[]
-language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  last_id constant uuid := rpad(rdq._lane_prefix(queue), 32, 'f');
-begin
-  -- Jumps from lane to lane in dead_by_lane.
-  return array(
-    with recursive hop (lane_id, is_ours) as (
-      select rpad(rdq._lane_prefix(queue), 32, '0')::uuid, false
-      union all
-      select n.lane_id, n.queue = _lanes_with_letters.queue collate "C"
-      from hop h
-      cross join lateral (select x.lane_id, x.queue from rdq.dead x where x.lane_id > h.lane_id and x.lane_id <= last_id order by x.lane_id limit 1) n
-    )
-    select h.lane_id from hop h where h.is_ours limit most
-  );
-end
-$$;
-
-comment on function rdq._lanes_with_letters(text, integer) is 'Returns the first lanes of a queue that have dead letters.';
-
-create or replace function rdq._is_out(task_id uuid) returns boolean
-language sql stable
-return exists (
-  select from rdq.redriven o where o.task_id = _is_out.task_id and o.outcome is null and o.recovery_id is not null and (o.letter).task_id is not null
-);
-
-comment on function rdq._is_out(uuid) is 'Tells whether a task is a dead letter that recovery has taken out for an extra attempt.';
-
-create or replace function rdq._lately_run(known rdq._evidence, most integer) returns uuid[]
-language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-begin
-  return (rdq._latest_tasks(known.queue, '-infinity', most)).task_ids || array(
-    -- Tasks that are scheduled far ahead would hide the retries of a run. Reads run_open and redriven_undecided.
-    (
-      select o.task_id
-      from (select r.run_id, r.filter from rdq.run r where r.settled_at is null order by r.began_at desc limit 20) r
-      cross join lateral (select o.task_id from rdq.redriven o where o.redrive_id = r.run_id and o.outcome is null limit most) o
-      where coalesce(r.filter ->> 'queue', known.queue) = known.queue
-      limit most
-    )
-    -- A letter that was probed keeps its time of death. Reads recovery_by_cause and recoverable_in_turn.
-    union all (
-      select k.task_id
-      from unnest(known.fingerprints[:most]) f (print)
-      cross join lateral (
-        select r.recovery_id from rdq.recovery r where r.queue = known.queue and r.fingerprint = f.print order by r.state, r.probe_at limit most
-      ) r
-      cross join lateral (
-        select k.task_id from rdq.recoverable k where k.recovery_id = r.recovery_id and k.tried_at > '-infinity' order by k.tried_at desc limit 3
-      ) k
-      limit most
-    )
-  );
-end
-$$;
-
-comment on function rdq._lately_run(rdq._evidence, integer) is
-'Returns tasks of a queue that may have run lately: up to most in each state, and as many that runs and recovery have sent.';
-
-create or replace function rdq._ran_again(task_ids uuid[]) returns uuid[]
-language sql stable
-return array(
-  select t.id from unnest(task_ids) t (id) where (select true from rdq.attempt a where a.task_id = t.id and a.attempt_no > 1 limit 1)
-);
-
-comment on function rdq._ran_again(uuid[]) is 'Returns those of some tasks that have more than one attempt.';
-
-create or replace function rdq._with_versions(known rdq._evidence, latest uuid[]) returns rdq._evidence
-language plpgsql stable
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-begin
-  known.failed_versions := array(
-    select c.code_version
-    from (
-      select c.code_version, c.last_at
-      from unnest(known.fingerprints) f (print)
-      cross join lateral rdq._counts_of_cause(known.queue, f.print, '-infinity') c
-      where c.reason <> 'CANCELLED'
-      limit 5000
-    ) c
-    where c.code_version is not null
-    group by c.code_version
-    order by max(c.last_at)
-  );
-  known.old_runners := (select count(*) from rdq._versioned_runners(known.queue) r where r.code_version = any (known.failed_versions));
-  select s.code_version, max(s.at), count(s.outcome), count(*) filter (where s.outcome = 'SUCCEEDED')
-  into known.new_version, known.new_at, known.new_attempts, known.new_successes
-  from (
-    select a.code_version, a.started_at, a.outcome
-    from (select distinct l.id from unnest(latest) l (id)) l
-    cross join lateral (select a.* from rdq.attempt a where a.task_id = l.id and a.outcome <> 'RELEASED' order by a.attempt_no desc limit 1) a
-    where a.started_at is not null and known.handler = (select t.handler from rdq.task t where t.id = l.id)
-    union all (
-      -- Old code may have failed after the new had started. Once it is gone, the new version counts from now.
-      select r.code_version, case when known.old_runners = 0 then clock_timestamp() else r.started_at end, null
-      from rdq._versioned_runners(known.queue) r
-      order by r.started_at desc
-      limit 1
-    )
-  ) s (code_version, at, outcome)
-  where s.code_version <> all (known.failed_versions) and s.code_version is not null
-  group by s.code_version
-  order by max(s.at) desc
-  limit 1;
-  return known;
-end
-$$;
-
-comment on function rdq._with_versions(rdq._evidence, uuid[]) is
-'Adds the versions under which a cause has killed, and the latest other one that runners have or that ran one of the latest tasks.';
-
-create or replace function rdq._traces(known rdq._evidence, task_ids uuid[])
-returns table (
-  task_id uuid, handler text, lane_id uuid, began_at timestamptz, failed_at timestamptz, versions text[], had_cause boolean,
-  at timestamptz, has_succeeded boolean, code_version text, is_extra boolean, tries_fix boolean
-)
-language plpgsql stable
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-begin
-  return query
-  with task as materialized (
-    select i.id, t.handler, t.lane, z.attempt_no, z.life, z.outcome, z.extra, z.code_version, coalesce(z.started_at, z.finished_at, d.dead_at) as at,
-      d.dead_at is not null as is_letter
-    from (select distinct i.id from unnest(task_ids) i (id)) i
-    cross join lateral (select t.queue, t.handler, t.lane from rdq.task t where t.id = i.id limit 1) t
-    left join lateral (select a.* from rdq.attempt a where a.task_id = i.id and a.outcome <> 'RELEASED' order by a.attempt_no desc limit 1) z on true
-    -- Its fingerprint may be of an older rule, or of a death without an attempt.
-    left join lateral (select d.dead_at from rdq.dead d where d.task_id = i.id and d.fingerprint = any (known.fingerprints) limit 1) d on true
-    where t.queue = known.queue and t.handler = coalesce(known.handler, t.handler)
-  ),
-  -- Of each history: the first attempt, the last two, and the last before a redrive or recovery sent it.
-  failure as materialized (
-    select k.id, k.handler, a::rdq.attempt as attempt, rank() over alike as kind, row_number() over alike = rank() over alike as is_first
-    from task k
-    cross join lateral (
-      select a.*
-      from rdq.attempt a
-      where a.task_id = k.id and a.attempt_no = any (array[1, k.attempt_no, k.attempt_no - 1, (
-        select o.attempt_no
-        from rdq.attempt o
-        where o.task_id = k.id and o.attempt_no between k.attempt_no - 200 and k.attempt_no - 1 and o.outcome <> 'RELEASED' and o.extra is null
-          and (o.life < k.life or k.extra is not null or k.life = 0)
-        order by o.attempt_no desc
-        limit 1
-      )])
-      offset 0
-    ) a
-    where a.outcome in ('FAILED', 'LEASE_EXPIRED') and (a.error_type <> known.error_type) is not true
-    window alike as (order by a.stack collate "C", a.message collate "C", a.error_type, a.outcome, a.detail ->> 'rdq_cause' collate "C", k.handler)
-  ),
-  -- A fingerprint is dear, so only the first of equal failures gets one.
-  ours as materialized (
-    select f.id, (f.attempt).attempt_no, (f.attempt).life, (f.attempt).code_version, coalesce((f.attempt).started_at, (f.attempt).finished_at) as at
-    from (
-      select f.*, bool_or(case when f.is_first then rdq._cause_of(f.handler, f.attempt, null) = any (known.fingerprints) end) over (partition by f.kind) as is_ours
-      from failure f
-    ) f
-    where f.is_ours
-  )
-  select
-    k.id, min(k.handler), rdq._lane_id(known.queue, min(k.lane)), coalesce(min(k.our_at), min(k.at)), coalesce(max(k.our_at), min(k.at)),
-    array_agg(k.our_version) filter (where k.our_version is not null), bool_or(k.our_no < k.attempt_no) is true,
-    min(k.at), bool_or(k.outcome = 'SUCCEEDED') is true, min(k.code_version), bool_or(k.extra is not null),
-    bool_or(k.our_no < k.attempt_no and (k.life > k.our_life or k.extra is not null) and k.code_version <> k.our_version) is true
-  from (
-    select k.id, k.handler, k.lane, k.attempt_no, k.life, k.outcome, k.extra, k.code_version, k.at, k.is_letter,
-      null::integer as our_no, null::integer as our_life, null::text as our_version, null::timestamptz as our_at
-    from task k
-    where k.is_letter
-    union all
-    select k.*, o.attempt_no, o.life, o.code_version, o.at from ours o join task k on k.id = o.id
-  ) k
-  group by k.id;
-end
-$$;
-
-comment on function rdq._traces(rdq._evidence, uuid[]) is
-'Returns those of some tasks that have failed of a cause: when first and last, under which versions, and whether before their last
-attempt. The other columns describe that attempt. It tries a fix if it was sent, and ran under another version than such a failure.';
-
-create or replace function rdq._in_lane(known rdq._evidence, lane_id uuid, task_ids uuid[], looks integer, dead_letters bigint, retrying bigint)
-returns rdq._evidence
-language plpgsql stable
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  seen record;
-  kept_since constant timestamptz := coalesce(clock_timestamp() - (rdq._queue(known.queue)).keep_succeeded, '-infinity');
-begin
-  known.dead_letters := dead_letters;
-  known.retrying := retrying;
-  task_ids := task_ids || array(
-    select a.task_id from rdq._attempts_in(known.queue, lane_id, null, looks) a where a.outcome <> 'SUCCEEDED' or a.attempt_no > 1
-  );
-  with trace as materialized (
-    select t.* from rdq._traces(known, task_ids) t where t.lane_id is not distinct from _in_lane.lane_id
-  )
-  select
-    count(*) as tasks, min(t.handler) as handler, (array_agg(t.task_id order by t.failed_at desc))[1] as task_id, max(t.failed_at) as failed_at,
-    max(t.at) filter (where t.has_succeeded) as healed_at,
-    (array_agg(t.code_version order by t.at desc) filter (where t.has_succeeded))[1] as healed_under,
-    max(t.at) filter (where t.had_cause and not t.has_succeeded) as failed_again_at,
-    min(x.at) as fix_failed_at, min(x.code_version) as fix_version, bool_or(x.is_extra) as fix_was_probed,
-    count(*) filter (where t.had_cause and t.code_version = x.code_version) as fix_tried,
-    count(*) filter (where t.had_cause and t.code_version = x.code_version and not t.has_succeeded) as fix_failed,
-    array_agg(t.began_at order by t.failed_at desc) as beginnings,
-    array_agg(case when t.has_succeeded then t.failed_at else t.at end order by t.failed_at desc) as ends,
-    array(select v.name from trace o, unnest(o.versions) v (name) group by v.name order by max(o.failed_at), v.name = min(o.code_version)) as versions
-  into seen
-  from trace t
-  left join (select x.* from trace x where x.tries_fix and not x.has_succeeded order by x.at desc limit 1) x on true;
-  known.handler := seen.handler;
-  select
-    seen.task_id, seen.failed_at, seen.healed_at, seen.healed_under, seen.failed_again_at,
-    seen.fix_failed_at, seen.fix_version, seen.fix_was_probed, seen.fix_tried, seen.fix_failed
-  into
-    known.task_id, known.failed_at, known.healed_at, known.healed_under, known.failed_again_at,
-    known.fix_failed_at, known.fix_version, known.fix_was_probed, known.fix_tried, known.fix_failed;
-
-  -- Tasks that only retry are in no count of deaths.
-  if not seen.versions <@ known.failed_versions then
-    known.failed_versions := known.failed_versions || array(select v.name from unnest(seen.versions) v (name) where v.name <> all (known.failed_versions));
-    known.old_runners := (select count(*) from rdq._versioned_runners(known.queue) r where r.code_version = any (known.failed_versions));
-  end if;
-  if known.new_version = any (known.failed_versions) or known.failed_versions = '{}' then
-    known.new_version := null;
-    known.new_at := null;
-  end if;
-
-  select a.started_at, a.code_version into known.worked_at, known.worked_under
-  from rdq._attempts_in(known.queue, lane_id, null, greatest(looks, 200)) a
-  where a.outcome = 'SUCCEEDED' and known.handler = (select t.handler from rdq.task t where t.id = a.task_id)
-  limit 1;
-  -- An outage may end raggedly, so ten earlier tasks can show it as well as the last five. Fewer than five show nothing, unless
-  -- the handler has never worked in the lane until a new version came.
-  known.was_down := case when known.worked_at > known.failed_at then exists (
-    select
-    from (values (1, 5), (11, 20)) r (first, last)
-    cross join lateral (select min(s.began), max(s.ended) from unnest(seen.beginnings[r.first:r.last], seen.ends[r.first:r.last]) s (began, ended)) s (began, ended)
-    where case
-      when (s.began > kept_since) is not true then false
-      when seen.tasks >= r.last then rdq._never_worked(known, lane_id, s.began, s.ended)
-      when r.first = 1 and known.failed_versions <> '{}' and known.worked_under <> all (known.failed_versions)
-        then rdq._never_worked(known, lane_id, '-infinity', s.ended)
-    end
-  ) end;
-  return known;
-end
-$$;
-
-comment on function rdq._in_lane(rdq._evidence, uuid, uuid[], integer, bigint, bigint) is
-'Adds what some tasks and the last attempts of a lane show about a cause there. lane_id is null for the tasks without a lane.';
-
-create or replace function rdq._versioned_runners(queue text) returns setof rdq.runner
-language sql stable
-as $$
-  select r.*
-  from rdq.runner r
-  where r.seen_at > clock_timestamp() - interval '30 seconds' and r.code_version is not null
-    and (r.queues is null or _versioned_runners.queue collate "C" = any (r.queues))
-$$;
-
-comment on function rdq._versioned_runners(text) is 'Returns the live runners of a queue that have given a code version.';
-
-create or replace function rdq._never_worked(known rdq._evidence, lane_id uuid, since timestamptz, until timestamptz) returns boolean
-language sql stable
-as $$
-  select count(*) filter (where a.is_success and a.started_at between since and until and known.handler = (
-      select t.handler from rdq.task t where t.id = a.task_id and (t.lane is null) = (_never_worked.lane_id is null)
-    )) = 0
-    -- If other handlers fill all that is read, a success may lie beyond it.
-    and (count(*) < 2000 or max(a.finished_at) > until or not bool_or(a.is_success))
-  from (select a.*, a.outcome = 'SUCCEEDED' as is_success from rdq._attempts_in(known.queue, lane_id, since, 2000) a) a
-$$;
-
-comment on function rdq._never_worked(rdq._evidence, uuid, timestamptz, timestamptz) is
-'Tells whether no attempt of the handler that began in a lane within a span has succeeded, as far as 2,000 attempts show.';
-
-create or replace function rdq._attempts_in(queue text, lane_id uuid, since timestamptz, most integer)
-returns table (task_id uuid, attempt_no integer, outcome text, code_version text, started_at timestamptz, finished_at timestamptz)
-language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  name constant text collate "C" := queue;
-begin
-  -- Reads attempt_by_lane or attempt_by_success, in either direction.
-  return query
-  select a.task_id, a.attempt_no, a.outcome, a.code_version, a.started_at, a.finished_at
-  from (
-    (select a.* from rdq.attempt a where since is null and a.lane_id = _attempts_in.lane_id order by a.finished_at desc limit most)
-    union all
-    (select a.* from rdq.attempt a where a.lane_id = _attempts_in.lane_id and a.finished_at >= since order by a.finished_at limit most)
-    union all (
-      select a.* from rdq.attempt a
-      where _attempts_in.lane_id is null and since is null and a.queue = name and a.outcome = 'SUCCEEDED' order by a.finished_at desc limit most
-    ) union all (
-      select a.* from rdq.attempt a
-      where _attempts_in.lane_id is null and a.queue = name and a.outcome = 'SUCCEEDED' and a.finished_at >= since order by a.finished_at limit most
-    )
-  ) a
-  where since is not null or a.lane_id is not distinct from _attempts_in.lane_id;
-end
-$$;
-
-comment on function rdq._attempts_in(text, uuid, timestamptz, integer) is
-'Returns the first attempts of a lane since a time, or without a time the last, the latest first. Without a lane there is only an
-index of successes: it returns the first of the whole queue, or those of the last that have no lane.';
-
--- Standing: whether a cause goes on in a lane, is probably over, or has survived a fix. The evidence, strongest first:
---
---   1  A task that had failed of it has run again, and succeeded or failed.
---   2  The handler had been failing every task in that lane, and succeeds there. A few bad payloads never look like that.
---   3  A new code version runs. That is a reason to try, and no proof.
---
--- evidence.sql gathers it, _finding() decides, and _standing() words the finding. The tasks of a cause that have no lane count
--- as one lane; they have one handler, because a fingerprint includes it.
-
-create or replace function rdq.cause_standing(filter jsonb, max_rows integer default 100)
-returns table (
-  queue text,
-  lane text,
-  standing text,
-  evidence text,
-  finding text,
-  summary text,
-  dead_letters bigint,
-  retrying bigint,
-  at_least boolean,
-  code_version text,
-  at timestamptz,
-  failed_versions text[],
-  old_runners bigint,
-  lanes bigint
-)
-language plpgsql stable security definer
-set search_path = pg_catalog, pg_temp
-as $$
-declare
-  visible constant jsonb := rdq._visible_filter(filter);
-  prints constant text[] collate "C" := case when visible ? 'fingerprint' then array[visible ->> 'fingerprint'] else rdq._fingerprints(visible) end;
-  queues constant text[] collate "C" := coalesce(
-    rdq._queues_within(visible, rdq._queue_patterns('viewer')), array(select q.queue from rdq.queue q)
-  );
-begin
-  perform rdq._check_count('max_rows', max_rows);
-  if prints = '{}' then
-    raise sqlstate 'RD002' using message = 'filter names no cause', hint = 'Give queue and cause, or a fingerprint, as rdq.causes shows them.';
-  end if;
-  return query
-  with found as materialized (
-    select l.* from unnest(queues) q (queue) cross join lateral rdq._evidence_by_lane(visible, q.queue, prints, least(greatest(max_rows, 100), 1000)) l
-  )
-  select
-    (f.known).queue, f.lane, s.standing, s.evidence, d.finding, s.summary, (f.known).dead_letters, (f.known).retrying, f.at_least,
-    s.code_version, s.at, (f.known).failed_versions, (f.known).old_runners,
-    (select coalesce(sum(q.lanes), 0)::bigint from (select max(o.lanes) as lanes from found o group by (o.known).queue) q)
-  from found f
-  cross join rdq._finding(f.known, statement_timestamp()) d (finding)
-  cross join lateral rdq._standing(d.finding, f.known, statement_timestamp()) s
-  where f.lanes > 0 or not exists (select from found o where o.lanes > 0)
-  order by
-    array_position('{FIX_FAILED,ONGOING,UNKNOWN,OVER}', s.standing), (f.known).dead_letters + (f.known).retrying desc, 1, f.lane collate "C"
-  limit max_rows;
-end
-$$;
-
-comment on function rdq.cause_standing(jsonb, integer) is
-'Says how a cause stands in each of its lanes, the worst first. `filter` is that of `rdq.dlq_list`, and must have `cause`,
-`fingerprint` or `fingerprints`. `lane` is null for the tasks that have none, and in the one row of a cause of which nothing is
-left. `summary` is a sentence for people, made from `finding`, which is the first of these that applies:
-
-| `finding` | `standing` | `evidence` | meaning |
-| --- | --- | --- | --- |
-| `fix_failed` | `FIX_FAILED` | `task_failed` | a redrive or recovery has sent one of its tasks, which failed of any cause under a new version |
-| `old_code_runs` | `UNKNOWN` | `new_version` | a new version runs, but so does one that has the cause |
-| `task_succeeded` | `OVER` | `task_succeeded` | one of its tasks has succeeded since its last failure |
-| `lane_works` | `OVER` | `lane_works` | the handler had been failing every task in the lane, and has succeeded there since |
-| `version_untried` | `UNKNOWN` | `new_version` | runners have a new version, which has not run the handler |
-| `version_fails` | `UNKNOWN` | `new_version` | it has run the handler, but never with success |
-| `version_unproven` | `UNKNOWN` | `new_version` | it has succeeded, but not in this lane |
-| `version_works` | `UNKNOWN` | `new_version` | it has succeeded here, but so did the old one |
-| `task_failed` | `ONGOING` | `task_failed` | one of its tasks has run again and failed |
-| `gone` | `UNKNOWN` | null | none of its tasks is dead or retrying |
-| `still_failing` | `ONGOING` | `still_failing` | tasks wait for a retry, or one has failed within an hour |
-| `others_succeed` | `UNKNOWN` | null | other tasks succeed, as they did before |
-| `silent` | `UNKNOWN` | null | nothing has run since |
-
-`OVER` means probably over. `at` and `code_version` are those of the evidence. `failed_versions` are known to have the cause, the
-latest last, and `old_runners` counts the live runners that have one of them. `lanes` counts the lanes that were found.
-
-It finds lanes among the latest 10,000 dead letters, up to 500 other lanes, the sample of `rdq.retry_groups`, and the queue''s latest tasks; `at_least`
-says that the counts may be too low. It judges the largest `max_rows` lanes of a queue, but at least 100 and at most 1,000.
-
-Errors: RD001, RD002, RD003, RD007.';
-
-create or replace function rdq._finding(known rdq._evidence, moment timestamptz) returns text
-language sql stable
-as $$
-  select case
-    -- A redrive in which some tasks fail and others succeed has not repaired the cause, whichever came last.
-    when known.fix_failed_at is not null
-      and (known.new_at > known.fix_failed_at and known.new_version <> known.fix_version) is not true
-      and (known.healed_at > known.fix_failed_at and (
-        known.fix_was_probed or known.healed_under <> known.fix_version or known.healed_at > known.fix_failed_at + interval '1 minute'
-      )) is not true
-      then 'fix_failed'
-    when known.old_runners > 0 and case when t.has_healed then known.healed_under <> all (known.failed_versions)
-      when t.works then known.worked_under <> all (known.failed_versions) else t.is_new end
-      then 'old_code_runs'
-    when t.has_healed then 'task_succeeded'
-    when t.works then 'lane_works'
-    when t.is_new and t.has_tasks then case
-      when known.new_attempts = 0 then 'version_untried'
-      when known.new_successes = 0 then 'version_fails'
-      when known.worked_under is distinct from known.new_version then 'version_unproven'
-      else 'version_works'
-    end
-    when known.failed_again_at is not null and not coalesce(t.is_new, false) then 'task_failed'
-    when not t.has_tasks then 'gone'
-    when known.retrying > 0 or known.failed_at > moment - interval '1 hour' then 'still_failing'
-    when known.worked_at > known.failed_at then 'others_succeed'
-    else 'silent'
-  end
-  from (
-    select
-      known.healed_at > known.failed_at as has_healed,
-      known.was_down and known.worked_at > greatest(known.failed_at, known.failed_again_at) as works,
-      known.new_at > greatest(known.failed_at, known.failed_again_at) as is_new,
-      known.dead_letters + known.retrying > 0 as has_tasks
-  ) t
-$$;
-
-comment on function rdq._finding(rdq._evidence, timestamptz) is 'Decides how a cause stands in a lane. cause_standing() lists the codes.';
-
-create or replace function rdq._standing(finding text, known rdq._evidence, moment timestamptz)
-returns table (standing text, evidence text, at timestamptz, code_version text, summary text)
-language sql stable
-as $$
-  select
-    s.standing, s.evidence, s.at, s.code_version,
-    format(s.words, rdq._one_line(s.code_version), rdq._in_words(moment - s.at), case when known.worked_at > known.failed_at then ', while others succeed' end)
-  from (
-    values
-      ('fix_failed', 'FIX_FAILED', 'task_failed', known.fix_failed_at, known.fix_version,
-        format('the fix has failed: %s of %s that ran again under %%1$s failed', known.fix_failed, rdq._with_noun(known.fix_tried, 'task', 'tasks', known.fix_tried))),
-      ('old_code_runs', 'UNKNOWN', 'new_version', known.new_at, coalesce(known.new_version, known.healed_under, known.worked_under),
-        'not known: %1$s runs, but the old code is still on ' || rdq._with_noun(known.old_runners, 'runner', 'runners')),
-      ('task_succeeded', 'OVER', 'task_succeeded', known.healed_at, known.healed_under,
-        'probably over: a task that had failed of it succeeded %2$s ago'),
-      ('lane_works', 'OVER', 'lane_works', known.worked_at, known.worked_under,
-        'probably over: the handler had been failing every task, and succeeded %2$s ago'),
-      ('version_untried', 'UNKNOWN', 'new_version', known.new_at, known.new_version,
-        'not known: runners have %1$s, but nothing shows yet that it is the fix'),
-      ('version_fails', 'UNKNOWN', 'new_version', known.new_at, known.new_version,
-        'not known: %1$s runs, but none of its attempts has succeeded'),
-      ('version_unproven', 'UNKNOWN', 'new_version', known.new_at, known.new_version,
-        'not known: %1$s runs, but has no recent success in the lane that failed'),
-      ('version_works', 'UNKNOWN', 'new_version', known.new_at, known.new_version,
-        'not known: %1$s runs other tasks, but has run none that failed of this cause'),
-      ('task_failed', 'ONGOING', 'task_failed', known.failed_again_at, known.failed_versions[cardinality(known.failed_versions)],
-        'it goes on: a task ran again and failed %2$s ago%3$s'),
-      ('gone', 'UNKNOWN', null, null, null, 'no task of this cause is dead or retrying'),
-      ('still_failing', 'ONGOING', 'still_failing', known.failed_at, known.failed_versions[cardinality(known.failed_versions)],
-        'it goes on: a task failed %2$s ago%3$s'),
-      ('others_succeed', 'UNKNOWN', null, known.worked_at, known.worked_under,
-        'not known: other tasks succeed, but none that failed of this cause has run again'),
-      ('silent', 'UNKNOWN', null, known.failed_at, null, 'not known: nothing has succeeded since the last failure, %2$s ago')
-  ) s (finding, standing, evidence, at, code_version, words)
-  where s.finding = _standing.finding
-$$;
-
-comment on function rdq._standing(text, rdq._evidence, timestamptz) is 'Returns one row: what a finding means, and its sentence.';
-
--- Incidents: which causes a queue announces, and when. A cause may be folded, and is followed apart for each kind:
---
---   kind           found by                               is over when
---   cause_failing  a look, every 20 seconds               the task last seen with it has ended, and a minute has passed;
---                                                         if that task died, two hours after the last failure
---   new_cause      a burial, which leaves a candidate     the task last seen with it is no dead letter any more
---
--- Both also end when ending.sql announces that the cause is over. A letter that is out for an extra attempt counts as dead.
---
--- A cause strikes when it begins, reaches another lane, or turns out to be one of many that look alike. A strike is
--- announced, within two limits. The action is that of rdq.incident_log:
---
---   SENT    it is announced
---   MUTED   the cause has struck five times within an hour, and its last message said that no more follow
---   HELD    the queue has sent five in ten minutes; the next more_causes counts it, and it becomes COUNTED
---
--- The log also has each look (LOOKED), each review of candidates (REVIEWED) and each more_causes (SUMMED).
--- Only the holder of the row of on_event decides. Nobody waits for that row: a later tick does what was skipped.
-
-create or replace function rdq._watch_incidents(max_tasks integer, queues text[]) returns void
-language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  hook rdq.event_target;
-  findings jsonb[];
-  examined integer := 0;
-begin
-  -- In random order, because the looks end once they have examined max_tasks.
-  for hook in select s.* from rdq.event_target s where s.queue = any (queues) and s.setting = 'on_event' order by random() loop
-    perform rdq._review_deaths(hook, max_tasks);
-    continue when hook.target is null or examined >= max_tasks or rdq._logged(hook.queue, 'LOOKED', '20 seconds') > 0;
-    continue when not rdq._lock_hook(hook);
-    -- Another tick may have looked before we had the lock.
-    continue when rdq._logged(hook.queue, 'LOOKED', '20 seconds') > 0;
-    insert into rdq.incident_log (queue, action, kind) values (hook.queue, 'LOOKED', 'cause_failing');
-    findings := rdq._find_failing(hook.queue);
-    examined := examined + cardinality(findings);
-    perform rdq._review_causes(hook.queue, 'cause_failing', findings, 10);
-    -- To judge a lane costs as much as to examine some fifty tasks.
-    examined := examined + 50 * rdq._follow_causes(hook.queue, findings);
-    perform rdq._count_held(hook.queue);
-    delete from rdq.incident_log l
-    where l.queue = hook.queue and l.action = any ('{LOOKED,REVIEWED,SENT,MUTED,COUNTED,SUMMED}')
-      and l.at < statement_timestamp() - interval '1 hour';
-  end loop;
-end
-$$;
-
-comment on function rdq._watch_incidents(integer, text[]) is 'Writes the announcements of queues with on_event into the outbox.';
-
-create or replace function rdq._logged(queue text, action text, span interval) returns bigint
-language sql volatile
-return (
-  select count(*)
-  from (
-    select
-    from rdq.incident_log l
-    where l.queue = _logged.queue collate "C" and l.action = _logged.action collate "C"
-      and l.at between statement_timestamp() - span and statement_timestamp() + span
-    limit 5
-  ) l
-);
-
-comment on function rdq._logged(text, text, interval) is 'Counts how often a queue has done something within a span, up to five.';
-
-create or replace function rdq._find_failing(queue text) returns jsonb[]
-language plpgsql
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  name constant text collate "C" := queue;
-  moment constant timestamptz := clock_timestamp();
-  marks record;
-  lanes constant uuid[] := rdq._waiting_lanes(name, rdq._lane_id(name, moment::text), 50) || rdq._waiting_lanes(name, most => 50);
-begin
-  select m.due_from, m.laned_from into marks from rdq._low_water_marks(array[name]) m;
-  -- The sample of rdq.causes passes over the whole table. This one reads the indexes by time from now on and from now back, so
-  -- that neither a backlog nor what is scheduled hides retries. It also reads the end of 50 lanes, so that a flood hides no lane.
-  return array(
-    with ticket as (
-      select d.task_id, d.life
-      from (
-        (select d.* from rdq.due d where d.queue = name and d.lane_id is null and d.due_at > moment order by d.due_at limit 1000)
-        union all
-        (select d.* from rdq.due d where d.queue = name and d.lane_id is not null and d.due_at > moment order by d.due_at limit 1000)
-        union all (
-          select d.* from rdq.due d
-          where d.queue = name and d.lane_id is null and d.due_at between marks.due_from and moment order by d.due_at desc limit 500
-        ) union all (
-          select d.* from rdq.due d
-          where d.queue = name and d.lane_id is not null and d.due_at between marks.laned_from and moment order by d.due_at desc limit 500
-        ) union all
-        select d.*
-        from unnest(lanes[:50]) l (id)
-        cross join lateral (
-          select d.* from rdq.due d
-          where d.lane_id = l.id and d.due_at between marks.laned_from and moment + interval '2 hours' order by d.due_at desc limit 20
-        ) d
-      ) d
-      where d.has_history
-      group by 1, 2
-    ),
-    -- A fingerprint is dear, so 500 get one: ten at a time from each lane, handler and type, in an order that changes.
-    drawn as materialized (
-      select d.*, t.handler, t.lane
-      from ticket d
-      cross join lateral rdq._last_failure(d.task_id, d.life) a
-      cross join lateral (select t.handler, t.lane, t.headers from rdq.task t where t.id = d.task_id limit 1) t
-      where (t.headers ? 'rdq.event') is not true and not rdq._is_out(d.task_id)
-      window alike as (partition by t.lane, t.handler, a.error_type)
-      order by (row_number() over alike - 1) / 10, count(*) over alike < 10, hashtext(concat(t.lane, t.handler, a.error_type, moment))
-      limit 500
-    )
-    select jsonb_build_object(
-      'task_id', d.task_id, 'handler', d.handler, 'lane', d.lane, 'fingerprint', p.fingerprint,
-      'error_class', a.error_class, 'error_type', coalesce(a.error_type, nullif(a.outcome, 'FAILED')), 'message', left(a.message, 200),
-      'code_version', a.code_version
-    )
-    from drawn d
-    cross join lateral rdq._last_failure(d.task_id, d.life) a
-    cross join lateral (select rdq._cause_of(d.handler, a, null) collate "C" as fingerprint offset 0) p
-    -- What failed before the end of its cause was announced is no news.
-    where (a.finished_at <= (
-      select t.ended_at from rdq.told_cause t where t.queue = name and t.fingerprint = p.fingerprint and t.lane_id = rdq._lane_id(name, coalesce(d.lane, ''))
-    )) is not true
-    order by a.finished_at desc
-  );
-end
-$$;
-
-comment on function rdq._find_failing(text) is
-'Describes the tasks of a queue that wait for a retry, the latest failure first: all, or 500 from at most 4,000 tickets.';
-
-create or replace function rdq._review_deaths(hook rdq.event_target, most integer) returns void
-language plpgsql
--- Runs with the settings of _watch_incidents() or _bury().
-as $$
-declare
-  findings jsonb[];
-begin
-  if not exists (select from rdq.outbox o where o.queue = hook.queue and o.setting = 'candidate' and not o.sent) then
-    return;
-  elsif rdq._lock_hook(hook) then
-    with taken as (
-      delete from rdq.outbox o
-      where o.ctid = any (array(
-        select c.ctid from rdq.outbox c where c.queue = hook.queue and c.setting = 'candidate' and not c.sent order by c.at limit most
-      ))
-      returning o.at, o.event
-    )
-    select array_agg(t.event order by t.at) into findings from taken t;
-    insert into rdq.incident_log (queue, action, kind) values (hook.queue, 'REVIEWED', 'new_cause');
-    perform rdq._review_causes(hook.queue, 'new_cause', findings, 1);
-  end if;
-end
-$$;
-
-comment on function rdq._review_deaths(rdq.event_target, integer) is 'Decides on the oldest candidates that burials have left in the outbox.';
-
-create or replace function rdq._review_causes(queue text, kind text, findings jsonb[], enough integer) returns void
-language plpgsql
--- Runs with the settings of _watch_incidents() or _bury().
-as $$
-declare
-  name constant text collate "C" := queue;
-begin
-  delete from rdq.incident i
-  where i.queue = name and case i.kind
-    when 'new_cause' then (select d.fingerprint from rdq.dead d where d.task_id = i.task_id) is distinct from i.fingerprint and not rdq._is_out(i.task_id)
-    else i.seen_at < statement_timestamp() - interval '1 minute'
-      and (select true from rdq.due d where d.task_id = i.task_id) is null and (select true from rdq.lease l where l.task_id = i.task_id) is null
-      -- In a quiet queue, the tasks that fail during one outage may be now more and now fewer than ten.
-      and not ((select true from rdq.dead d where d.task_id = i.task_id and d.reason <> 'CANCELLED') is not null and exists (
-        select from rdq.told_cause t where t.queue = name and t.fingerprint = i.fingerprint and t.failed_at > statement_timestamp() - interval '2 hours'
-      ))
-  end;
-  -- What is known is folded along, because look-alikes may come one at a time.
-  perform rdq._announce_cause(name, kind, c.findings, enough, c.members, c.pattern)
-  from (
-    with seen as (
-      select f.finding ->> 'fingerprint' as fingerprint, (f.finding ->> 'task_id')::uuid as task_id, f.finding, f.place
-      from unnest(findings) with ordinality f (finding, place)
-      union all
-      (select i.fingerprint, i.task_id, null, null from rdq.incident i where i.queue = name and i.lane = '' order by i.seen_at desc limit 200)
-    )
-    select
-      array_agg(s.finding || jsonb_build_object('cause', f.cause) order by s.place) filter (where s.finding is not null) as findings,
-      array_agg(distinct s.fingerprint) as members, min(f.pattern) as pattern
-    from (select array_agg(s.fingerprint), array_agg(s.task_id) from seen s having cardinality(findings) >= enough) a (prints, ids)
-    cross join lateral rdq._fold_each(a.prints, a.ids) f
-    join seen s on s.fingerprint = f.fingerprint collate "C"
-    group by f.cause
-    having count(s.finding) >= enough
-    order by count(s.finding) desc, min(s.place)
-  ) c;
-  delete from rdq.incident i where i.ctid = any (array(select o.ctid from rdq.incident o where o.queue = name order by o.seen_at desc offset 1000));
-end
-$$;
-
-comment on function rdq._review_causes(text, text, jsonb[], integer) is
-'Forgets the incidents that are over, and all but the last 1,000. Then decides on each cause that enough of the findings have.';
-
-create or replace function rdq._announce_cause(queue text, kind text, findings jsonb[], enough integer, members text[], pattern text)
-returns void
-language plpgsql
--- Runs with the settings of _watch_incidents() or _bury().
-as $$
-#variable_conflict use_variable
-declare
-  known record;
-  lanes text[];
-  reached text[];
-  strikes integer;
-  earlier bigint;
-  standing bigint;
-  action text;
-  event jsonb;
-begin
-  select
-    count(*) filter (where i.kind = kind) > 0 as is_open, bool_or(i.is_folded) filter (where i.kind = kind) as is_folded,
-    array_agg(i.lane) filter (where i.kind = kind) as lanes,
-    count(distinct i.lane) filter (where i.kind = 'cause_failing' and i.lane <> '') as failing_lanes
-  into known
-  from rdq.incident i
-  where i.queue = queue collate "C" and i.kind = any ('{cause_failing,new_cause}') and i.fingerprint = any (members collate "C");
-  lanes := array(
-    select l.lane
-    from (select left(f.finding ->> 'lane', 200) collate "C" from unnest(findings) f (finding)) l (lane)
-    where l.lane is not null
-    group by l.lane
-    having count(*) >= enough or not known.is_open
-    order by count(*) desc, l.lane
-  );
-  -- ending.sql follows the cause from here. A lane in which it was over counts again only if it is announced again.
-  with followed as (
-    insert into rdq.told_cause as t (queue, fingerprint, lane_id, lane, cause, handler, error_type, message, task_id, failed_at, told_at)
-    select distinct on (2, 3)
-      queue, f.fingerprint, rdq._lane_id(queue, coalesce(f.lane, '')), left(f.lane, 200), f.cause, f.handler, f.error_type,
-      left(coalesce(pattern, f.message), 200), f.task_id, coalesce((
-        select coalesce(a.started_at, a.finished_at) from rdq.attempt a where a.task_id = f.task_id and a.outcome in ('FAILED', 'LEASE_EXPIRED')
-        order by a.attempt_no desc limit 1
-      ), clock_timestamp()),
-      -- Another lane is no message about the cause.
-      coalesce((select max(o.told_at) from rdq.told_cause o where o.queue = queue collate "C" and o.cause = findings[1] ->> 'cause'), clock_timestamp())
-    from jsonb_to_recordset(to_jsonb(findings)) f (fingerprint text, lane text, cause text, handler text, error_type text, message text, task_id uuid)
-    order by 2, 3, 10 desc
-    on conflict on constraint told_cause_pkey do update
-    set
-      task_id = excluded.task_id, failed_at = greatest(t.failed_at, excluded.failed_at), ended_at = null,
-      cause = case when pattern is null then t.cause else excluded.cause end, message = coalesce(left(pattern, 200), t.message),
-      began_at = case when t.ended_at is null then t.began_at else excluded.began_at end,
-      relapses = case when t.ended_at is null then t.relapses when t.ended_at > excluded.began_at - interval '1 hour' then t.relapses + 1 else 0 end
-    where case when t.ended_at is null then excluded.failed_at > t.failed_at else t.lane is null or t.lane = any (lanes) end
-  )
-  insert into rdq.incident (seen_at, task_id, is_folded, queue, kind, fingerprint, lane)
-  select distinct on (6, 7)
-    clock_timestamp(), (f.finding ->> 'task_id')::uuid, pattern is not null, queue, kind, f.finding ->> 'fingerprint', l.lane
-  from unnest(findings) with ordinality f (finding, place)
-  cross join lateral (values (''), (left(f.finding ->> 'lane', 200))) l (lane)
-  where l.lane = any (lanes || ''::text)
-  order by 6, 7, f.place
-  on conflict on constraint incident_pkey do update set seen_at = excluded.seen_at, task_id = excluded.task_id, is_folded = excluded.is_folded;
-
-  reached := array(select l.lane from unnest(lanes) l (lane) where array_position(known.lanes, l.lane collate "C") is null);
-  strikes := greatest(cardinality(reached), (not known.is_open or pattern is not null and not known.is_folded)::integer);
-  if strikes = 0 then
-    return;
-  end if;
-  select coalesce(sum(l.strikes), 0) into earlier
-  from unnest(members) m (fingerprint)
-  cross join lateral (
-    select l.strikes
-    from rdq.incident_log l
-    where l.fingerprint = m.fingerprint collate "C" and l.queue = queue collate "C" and l.kind = kind collate "C"
-      and l.at > statement_timestamp() - interval '1 hour'
-    limit 5
-  ) l;
-  -- The lanes of an outage go on counting for the deaths that follow it, hours later. They do so for failures too if they are
-  -- many, because a look then misses some, which would seem new later.
-  standing := case when kind = 'new_cause' or known.failing_lanes >= 25 then known.failing_lanes else 0 end;
-  action := case
-    when earlier >= 5 or known.is_open and earlier + standing >= 5 then 'MUTED'
-    when rdq._logged(queue, 'SENT', '10 minutes') >= 5 then 'HELD'
-    else 'SENT'
-  end;
-  event := rdq._cause_event(
-    queue, kind, coalesce((select f.finding from unnest(findings) f (finding) where left(f.finding ->> 'lane', 200) = reached[1] limit 1), findings[1])
-      -- Of burials that are reviewed together, all but the first have found earlier deaths.
-      || jsonb_build_object('again', (select bool_and(f.finding @> '{"again": true}') from unnest(findings) f (finding))),
-    reached, pattern, known.is_open, is_last => earlier + standing + strikes >= 5
-  );
-  with told as (
-    update rdq.told_cause t
-    set
-      told_at = case action when 'MUTED' then t.told_at else clock_timestamp() end,
-      cause = case when pattern is null then t.cause else findings[1] ->> 'cause' end
-    where t.queue = queue collate "C" and t.fingerprint = any (members collate "C") and (action <> 'MUTED' or pattern is not null and t.cause <> findings[1] ->> 'cause')
-  )
-  insert into rdq.incident_log (queue, action, kind, strikes, fingerprint, text)
-  values (queue, action, kind, strikes, event ->> 'fingerprint', case action when 'HELD' then event ->> 'text' end);
-  insert into rdq.outbox (queue, setting, event) select queue, 'on_event', event where action = 'SENT';
-end
-$$;
-
-comment on function rdq._announce_cause(text, text, jsonb[], integer, text[], text) is
-'Records the findings of one cause, whose fingerprints are members, and announces it if it has struck. Another lane needs enough findings.';
-
-create or replace function rdq._cause_event(queue text, kind text, finding jsonb, lanes text[], pattern text, is_open boolean, is_last boolean)
-returns jsonb
-language plpgsql
-as $$
-declare
-  again constant boolean := is_open or finding @> '{"again": true}';
-begin
-  return rdq._event(
-    kind, queue, format('/causes/%s?queue=%s', finding ->> 'fingerprint', queue),
-    concat(
-      case when is_open then 'A cause has spread' when again then 'A cause is back' when kind = 'new_cause' then 'New cause' else 'Failing' end,
-      format(case kind when 'new_cause' then ': a task of `%s` died' else ': ten or more tasks of `%s` wait for a retry' end, finding ->> 'handler'),
-      format(' in queue `%s`', queue), rdq._lanes_for_chat(lanes),
-      ' (' || (finding ->> 'dead_reason') || ')', '.',
-      E'\n' || rdq._quoted_for_chat(nullif(concat_ws(': ', finding ->> 'error_type', coalesce(pattern, finding ->> 'message')), '')),
-      case when is_last then E'\nIt keeps spreading or coming back. While it does, it is not announced again.' end
-    ),
-    finding - '{kind,at,queue,url,text,cause}'::text[]
-      || jsonb_build_object('message', rdq._without_paths(finding ->> 'message'), 'lanes', lanes[:100], 'again', again)
-  );
-end
-$$;
-
-comment on function rdq._cause_event(text, text, jsonb, text[], text, boolean, boolean) is
-'Returns the event of a cause that has struck in these lanes, with the keys of one task that has it.';
-
-create or replace function rdq._lanes_for_chat(lanes text[]) returns text
-language sql stable
-return case cardinality(lanes) when 1 then ', lane ' else ', lanes ' end
-  || (select string_agg(rdq._quoted_for_chat(l.lane), ', ') from unnest(lanes[:5]) l (lane))
-  || case when cardinality(lanes) > 5 then ' and more' else '' end;
-
-comment on function rdq._lanes_for_chat(text[]) is 'Names up to five lanes, to follow the name of their queue; null if there are none.';
-
-create or replace function rdq._count_held(queue text) returns void
-language plpgsql
--- Runs with the settings of _watch_incidents().
-as $$
-begin
-  with held as (
-    update rdq.incident_log l
-    set action = 'COUNTED'
-    where l.queue = _count_held.queue collate "C" and l.action = 'HELD' and (select rdq._logged(_count_held.queue, 'SUMMED', '10 minutes')) = 0
-    returning l.at, l.fingerprint, l.text
-  )
-  insert into rdq.outbox (queue, setting, event)
-  select _count_held.queue, 'on_event', rdq._event(
-    'more_causes', _count_held.queue, '/causes?queue=' || _count_held.queue,
-    format(E'Queue `%s` has held back %s, since it sends five in ten minutes.%s\n%s',
-      _count_held.queue, rdq._with_noun(count(*), 'announcement', 'announcements', count(*)), case when count(*) > 3 then ' The first three:' end,
-      array_to_string((array_agg(h.text order by h.at))[:3], E'\n')),
-    jsonb_build_object('count', count(*), 'fingerprints', (array_agg(distinct h.fingerprint))[:100])
-  )
-  from held h
-  having count(*) > 0;
-  if found then
-    insert into rdq.incident_log (queue, action, kind) values (_count_held.queue, 'SUMMED', 'more_causes');
-  end if;
-end
-$$;
-
-comment on function rdq._count_held(text) is 'Announces how many announcements were held back, at most once in ten minutes.';
-
--- Ending: a cause that was announced is followed in each of its lanes, until the chat has been told that it is over.
---
---   cause_over     standing.sql finds it over in a lane, and it has not failed there for a while: see _has_calmed()
---   cause_ongoing  it has failed a day or more after the last message about it, in whichever lane
---
--- Each look of incident.sql judges five lanes, in turn. Lanes that work again at the same time share a message. A cause with more
--- than five lanes sends one an hour, and a lane with no task left waits for the others; the last lane never waits.
--- Where recovery follows a cause, it tells the end itself, through _tell_cause().
---
--- The end of a cause also ends its incident, so that it is news when it comes back. Its row of rdq.told_cause stays for a week:
--- that tells new failures from the tasks that still wait or are dead. Only the holder of the row of on_event writes that table.
-
-create or replace function rdq._tell_cause(
-  queue text, kind text, fingerprint text, lane text, text text, fields jsonb, only_if_announced boolean default false
-) returns boolean
-language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-#variable_conflict use_variable
-declare
-  its_id constant uuid := rdq._lane_id(queue, coalesce(lane, ''));
-  hook rdq.event_target;
-  told rdq.told_cause;
-begin
-  select s.* into hook from rdq.event_target s where s.queue = queue collate "C" and s.setting = 'on_event' and s.target is not null;
-  if not found then
-    return true;
-  elsif not rdq._lock_hook(hook) then
-    return false;
-  end if;
-  select t.* into told from rdq.told_cause t where t.queue = hook.queue and t.fingerprint = fingerprint collate "C" and t.lane_id = its_id;
-  -- The end of a cause that flaps is left to _follow_causes(), which waits until it has been calm.
-  if only_if_announced and (told.queue is null or told.ended_at is not null)
-    or kind = 'cause_over' and told.relapses > 0 and told.ended_at is null and not rdq._has_calmed(told)
-  then
-    return true;
-  end if;
-  perform rdq._send_about_cause(hook.queue, kind, fingerprint, coalesce(told.cause, fingerprint), text, jsonb_build_object('lane', lane) || fields);
-  perform rdq._end_incidents(hook.queue, array[fingerprint], array[its_id]) where kind = 'cause_over';
-  return true;
-end
-$$;
-
-comment on function rdq._tell_cause(text, text, text, text, text, jsonb, boolean) is
-'Announces something about a cause in a lane or in none, if the queue has on_event. With only_if_announced, the chat must have heard
-of it there, and not of its end. Returns false, and does nothing, if another transaction has the setting.';
-
-create or replace function rdq._send_about_cause(queue text, kind text, fingerprint text, cause text, text text, fields jsonb) returns void
-language plpgsql
--- Runs with the settings of _watch_incidents() or _tell_cause().
-as $$
-#variable_conflict use_variable
-declare
-  is_held constant boolean := rdq._logged(queue, 'SENT', '10 minutes') >= 5;
-begin
-  insert into rdq.incident_log (queue, action, kind, fingerprint, text)
-  values (queue, case when is_held then 'HELD' else 'SENT' end, kind, fingerprint, case when is_held then text end);
-  insert into rdq.outbox (queue, setting, event)
-  select queue, 'on_event', rdq._event(
-    kind, queue, format('/causes/%s?queue=%s', cause, queue), text, jsonb_build_object('fingerprint', fingerprint, 'cause', cause) || fields
-  )
-  where not is_held;
-  update rdq.told_cause t set told_at = clock_timestamp()
-  where t.queue = queue collate "C" and t.cause = cause collate "C" and t.told_at < statement_timestamp() - interval '1 minute';
-end
-$$;
-
-comment on function rdq._send_about_cause(text, text, text, text, text, jsonb) is
-'Writes an event about a cause into the outbox, or holds it back if the queue has sent five in ten minutes.';
-
-create or replace function rdq._end_incidents(queue text, fingerprints text[], lane_ids uuid[]) returns void
-language plpgsql
--- Runs with the settings of _watch_incidents() or _tell_cause().
-as $$
-declare
-  name constant text collate "C" := queue;
-  prints constant text[] collate "C" := fingerprints;
-  lanes text[] collate "C";
-begin
-  with ended as (
-    update rdq.told_cause t
-    set ended_at = clock_timestamp()
-    where t.queue = name and t.fingerprint = any (prints) and t.lane_id = any (lane_ids)
-    returning t.lane
-  )
-  select array_agg(e.lane) into lanes from ended e;
-  delete from rdq.incident i
-  where i.queue = name and i.fingerprint = any (prints) and (i.lane = any (lanes) or i.lane = '' and not exists (
-    select from rdq.told_cause t where t.queue = name and t.fingerprint = i.fingerprint and t.ended_at is null
-  ));
-end
-$$;
-
-comment on function rdq._end_incidents(text, text[], uuid[]) is 'Notes that the end of a cause in some lanes has been told.';
-
-create or replace function rdq._has_calmed(told rdq.told_cause) returns boolean
-language sql stable
-return told.failed_at <= statement_timestamp() - ('{1 minute,15 minutes,1 hour,4 hours}'::interval[])[least(told.relapses, 3) + 1];
-
-comment on function rdq._has_calmed(rdq.told_cause) is
-'Tells whether a cause has not failed for long enough. That is longer each time that it came back within an hour of its end.';
-
-create or replace function rdq._follow_causes(queue text, findings jsonb[]) returns integer
-language plpgsql
--- Runs with the settings of _watch_incidents().
-as $$
-declare
-  name constant text collate "C" := queue;
-  judged integer;
-begin
-  delete from rdq.told_cause t
-  where t.queue = name and (greatest(t.failed_at, t.told_at) < statement_timestamp() - interval '7 days' or t.ctid = any (array(
-    select o.ctid from rdq.told_cause o where o.queue = name order by o.ended_at is null desc, o.failed_at desc offset 1000
-  )));
-  perform rdq._judge_told(p.told, p.prints, p.task_ids, findings)
-  from (
-    select p.*
-    from (
-      select
-        (array_agg(t))[1] as told, array_agg(t.fingerprint) as prints, (array_agg(t.task_id order by t.failed_at desc))[:20] as task_ids,
-        min(t.checked_at) as checked_at
-      from rdq.told_cause t
-      where t.queue = name and t.ended_at is null
-      group by t.cause, t.lane_id
-      -- What has not failed for long has its turn less often.
-      order by min(t.checked_at) + least((statement_timestamp() - max(t.failed_at)) / 100, interval '10 minutes'), t.cause
-      offset 0
-    ) p
-    -- Nothing has changed in a lane whose last attempt failed before its last turn; the minute is for reports that commit late.
-    where (
-      select a.outcome <> 'SUCCEEDED' and a.finished_at < p.checked_at - interval '1 minute'
-      from rdq.attempt a
-      where a.lane_id = (p.told).lane_id
-      order by a.finished_at desc
-      limit 1
-    ) is not true
-    limit 5
-  ) p;
-  get diagnostics judged = row_count;
-
-  perform
-    case when cardinality(c.over) = c.places or cardinality(c.over) > 0 and (c.places <= 5 or c.told_at <= statement_timestamp() - interval '1 hour')
-      then rdq._tell_end(c.told, c.prints, c.over, cardinality(c.over) = c.places, findings) end,
-    case when c.failed_at >= c.told_at + interval '1 day' then rdq._tell_ongoing(c.told, c.prints, findings) end
-  from (
-    select
-      (array_agg(p.told order by p.failed_at desc))[1] as told, count(*) as places, max(p.told_at) as told_at,
-      array_agg(p.lane_id) filter (where p.is_over) as over, max(p.failed_at) filter (where not p.works) as failed_at,
-      array(select distinct o.fingerprint from rdq.told_cause o where o.queue = name and o.cause = p.cause) as prints
-    from (
-      select
-        t.cause, t.lane_id, (array_agg(t order by t.failed_at desc))[1] as told, max(t.failed_at) as failed_at, max(t.told_at) as told_at,
-        bool_and((t.works_at > t.failed_at) is true) as works,
-        bool_and(case when t.works_at > t.failed_at and rdq._has_calmed(t) then not rdq._is_recovering(t) else false end) as is_over
-      from rdq.told_cause t
-      where t.queue = name and t.ended_at is null
-      group by t.cause, t.lane_id
-    ) p
-    group by p.cause
-    having bool_or(p.is_over) or max(p.failed_at) filter (where not p.works) >= max(p.told_at) + interval '1 day'
-    order by random()
-    limit 5
-  ) c;
-  return judged;
-end
-$$;
-
-comment on function rdq._follow_causes(text, jsonb[]) is
-'Judges the next lanes of the causes that a queue has announced, and returns how many. Then announces the ends and the daily
-reminders that are due. findings are those of _find_failing().';
-
-create or replace function rdq._is_recovering(told rdq.told_cause) returns boolean
-language sql stable
-return exists (
-  select from rdq.recovery r where r.queue = told.queue and r.fingerprint = told.fingerprint and told.lane is null and r.lane_id is null
-) or exists (
-  select from rdq.recovery r where r.destination = told.lane_id and (r.fingerprint = told.fingerprint) is true
-);
-
-comment on function rdq._is_recovering(rdq.told_cause) is 'Tells whether recovery follows a cause in its lane.';
-
-create or replace function rdq._judge_told(told rdq.told_cause, fingerprints text[], task_ids uuid[], findings jsonb[]) returns void
-language plpgsql
--- Runs with the settings of _watch_incidents().
-as $$
-declare
-  its_id constant uuid := case when told.lane is not null then told.lane_id end;
-  letters constant uuid[] := array(select l.task_id from rdq._letters_in(told.queue, fingerprints, its_id, 20) l);
-  waiting constant uuid[] := rdq._waiting_in(findings, told.queue, fingerprints, array[told.lane_id]);
-  known rdq._evidence;
-begin
-  select told.queue, fingerprints, told.handler, told.error_type into known;
-  if its_id is null then
-    task_ids := task_ids || rdq._ran_again(rdq._lately_run(known, 20));
-  end if;
-  -- A new version is never an end, so none is looked for.
-  known := rdq._in_lane(rdq._with_versions(known, '{}'), its_id, task_ids || letters || waiting[:20], 20, cardinality(letters), cardinality(waiting));
-  update rdq.told_cause t
-  set
-    checked_at = clock_timestamp(), failed_at = greatest(t.failed_at, known.failed_at),
-    task_id = case when known.failed_at > t.failed_at then known.task_id else t.task_id end,
-    works_at = case s.standing when 'OVER' then s.at when 'UNKNOWN' then case when s.evidence is null then t.works_at end end
-  from rdq._standing(rdq._finding(known, statement_timestamp()), known, statement_timestamp()) s
-  where t.queue = told.queue and t.fingerprint = any (fingerprints collate "C") and t.lane_id = told.lane_id;
-end
-$$;
-
-comment on function rdq._judge_told(rdq.told_cause, text[], uuid[], jsonb[]) is
-'Notes when a cause last failed in a lane, and when it was seen to work there. That stands if its evidence has only gone out of sight.';
-
-create or replace function rdq._waiting_in(findings jsonb[], queue text, fingerprints text[], lane_ids uuid[]) returns uuid[]
-language sql stable
-return array(
-  select (f.finding ->> 'task_id')::uuid
-  from unnest(findings) f (finding)
-  where case when f.finding ->> 'fingerprint' = any (fingerprints)
-    then rdq._lane_id(queue, coalesce(f.finding ->> 'lane', '')) = any (lane_ids) end
-);
-
-comment on function rdq._waiting_in(jsonb[], text, text[], uuid[]) is 'Returns the tasks among the findings that have a cause in some lanes.';
-
-create or replace function rdq._left_of(told rdq.told_cause, fingerprints text[], lane_ids uuid[], findings jsonb[], out fields jsonb, out words text, out place text)
-language plpgsql stable
--- Runs with the settings of _watch_incidents().
-as $$
-declare
-  waiting constant bigint := cardinality(rdq._waiting_in(findings, told.queue, fingerprints, lane_ids));
-  is_sample constant boolean := cardinality(findings) >= 500;
-  lanes text[];
-  dead bigint;
-begin
-  -- The dead letters are counted in 100 lanes, up to 1,000.
-  with lane as materialized (
-    select t.lane_id, min(t.lane) as name, array_agg(t.fingerprint) as prints
-    from rdq.told_cause t
-    where t.queue = told.queue and t.cause = told.cause and (t.lane_id in (select unnest(lane_ids))) is true
-    group by t.lane_id
-    order by 2 nulls first
-    limit 100
-  )
-  select array(select l.name from lane l where l.name is not null), count(*) into lanes, dead
-  from (
-    select from lane l cross join lateral rdq._letters_in(told.queue, l.prints, case when l.name is not null then l.lane_id end, 1001) d limit 1001
-  ) d;
-  fields := jsonb_build_object(
-    'handler', told.handler, 'error_type', told.error_type, 'message', rdq._without_paths(told.message),
-    'lane', case cardinality(lane_ids) when 1 then lanes[1] end, 'lanes', lanes,
-    'dead_letters', dead, 'retrying', waiting, 'at_least', dead > 1000 or is_sample or cardinality(lane_ids) > 100
-  );
-  words := nullif(concat_ws(', ',
-    'Dead: ' || case when cardinality(lane_ids) > 100 and dead <= 1000 then 'at least ' else '' end || rdq._with_noun(nullif(dead, 0), 'task', 'tasks'),
-    case when dead > 0 then 'waiting' else 'Waiting' end || ' for a retry: ' || case when is_sample then 'at least ' else '' end
-      || rdq._with_noun(nullif(waiting, 0), 'task', 'tasks')
-  ), '') || '.';
-  place := format('queue `%s`%s', told.queue, rdq._lanes_for_chat(lanes)
-    || case when rdq._lane_id(told.queue, '') = any (lane_ids) then ', and without a lane' else '' end);
-end
-$$;
-
-comment on function rdq._left_of(rdq.told_cause, text[], uuid[], jsonb[]) is
-'Describes a cause in some lanes for an event: its keys, how many tasks are dead or wait (null if none), and where.';
-
-create or replace function rdq._tell_end(told rdq.told_cause, fingerprints text[], lane_ids uuid[], is_last boolean, findings jsonb[]) returns void
-language plpgsql
--- Runs with the settings of _watch_incidents().
-as $$
-declare
-  rest constant record := rdq._left_of(told, fingerprints, lane_ids, findings);
-  lane constant text collate "C" := rest.fields ->> 'lane';
-  command text;
-begin
-  if rest.words is null and not is_last then
-    return;
-  end if;
-  command := case when rest.words is not null then concat(
-    format('rdq-runner dlq redrive --queue %s --cause %s', told.queue, told.cause),
-    case
-      -- Any other name would have to be escaped, for the shell and for the chat.
-      when lane ~ '^[A-Za-z0-9_][A-Za-z0-9_:-]{0,198}$' then ' --lane ' || lane
-      when (cardinality(lane_ids) = 1 or not is_last) and rest.fields -> 'lanes' <> '[]' then ' --lane LANE'
-    end,
-    case when rest.fields -> 'retrying' <> '0' then ' --state dead --state retrying' end
-  ) end;
-  perform rdq._send_about_cause(
-    told.queue, 'cause_over', told.fingerprint, told.cause,
-    concat_ws(E'\n',
-      format('A cause is probably over: `%s` works again in %s.', told.handler, rest.place),
-      rdq._quoted_for_chat(nullif(concat_ws(': ', told.error_type, told.message), '')),
-      coalesce(rest.words || format(' To send them: `%s`', command), case when rest.fields -> 'at_least' = 'false' then 'No task is left.' end)
-    ),
-    rest.fields || jsonb_build_object('command', command)
-  );
-  perform rdq._end_incidents(told.queue, fingerprints, lane_ids);
-end
-$$;
-
-comment on function rdq._tell_end(rdq.told_cause, text[], uuid[], boolean, jsonb[]) is
-'Announces that a cause is over in some lanes, unless no task is left there and it goes on in others.';
-
-create or replace function rdq._tell_ongoing(told rdq.told_cause, fingerprints text[], findings jsonb[]) returns void
-language plpgsql
--- Runs with the settings of _watch_incidents().
-as $$
-declare
-  failing record;
-  rest record;
-begin
-  select array_agg(distinct t.lane_id) as lane_ids, min(t.began_at) as began_at into failing
-  from rdq.told_cause t
-  where t.queue = told.queue and t.cause = told.cause and t.ended_at is null and (t.works_at > t.failed_at) is not true;
-  rest := rdq._left_of(told, fingerprints, failing.lane_ids, findings);
-  perform rdq._send_about_cause(
-    told.queue, 'cause_ongoing', told.fingerprint, told.cause,
-    concat_ws(E'\n',
-      format('A cause goes on: tasks of `%s` have been failing for %s in %s.', told.handler, rdq._in_words(clock_timestamp() - failing.began_at), rest.place),
-      rdq._quoted_for_chat(nullif(concat_ws(': ', told.error_type, told.message), '')), rest.words
-    ),
-    rest.fields || jsonb_build_object('since', failing.began_at)
-  );
-end
-$$;
-
-comment on function rdq._tell_ongoing(rdq.told_cause, text[], jsonb[]) is 'Announces that a cause goes on, with all the lanes in which it does.';
-
 -- In common: which fields of payloads and headers failed tasks share.
 --
 -- Each row is a condition of the filter "where", and like it sees no redacted value. Findings are proposed from the beginning of
@@ -20457,7 +19181,7 @@ $$;
 
 comment on function rdq._documents(uuid[]) is 'Returns the documents of the first tasks: 2 MiB of them, but at least twenty.';
 
-create or replace function rdq._facts(document jsonb) returns table (field text, parent text, type text, value text)
+create or replace function rdq._field_values(document jsonb) returns table (field text, parent text, type text, value text)
 language sql immutable
 as $$
   with recursive node (field, parent, content, depth) as (
@@ -20485,7 +19209,7 @@ as $$
   ) f (type, value)
 $$;
 
-comment on function rdq._facts(jsonb) is
+comment on function rdq._field_values(jsonb) is
 'Returns for each field of a document that it is there (with a null value), its type, and its value. A redacted one is only there.';
 
 create or replace function rdq._standing_out(here jsonb[], usual jsonb[])
@@ -20498,7 +19222,7 @@ as $$
   with counted as materialized (
     select f.field, f.parent, f.type, f.value, count(*) filter (where d.is_here) as n, count(*) filter (where not d.is_here) as m
     from (select true, unnest(here) union all select false, unnest(usual)) d (is_here, document)
-    cross join lateral rdq._facts(d.document) f
+    cross join lateral rdq._field_values(d.document) f
     group by 1, 2, 3, 4
     having count(*) >= 3
   ),
@@ -20569,6 +19293,1504 @@ return hits >= 3 and hits >= 0.1 * size and 2 * usual_hits * size <= hits * usua
 comment on function rdq._stands_out(text, boolean, bigint, bigint, integer, bigint, integer) is
 'Tells whether a value, type or absence is a finding. present counts the tasks that have the field at all.';
 
+-- Facts: what the engine's notes say about causes. An attempt is a fact for its own cause, and for each that its task had before.
+--
+-- A fingerprint costs as much as a report, so a flood is thinned: of the tasks that are alike in outcome, lane and error, the first
+-- and the last are read. Some are needed whatever the flood, and then the tick lags: one death of each cause and lane, one success in
+-- each lane that has an incident, and all that recovery may follow.
+
+create or replace function rdq._destination(queue text, lane_id uuid, handler text) returns uuid
+language sql stable
+-- It looks like the id of a lane, so the destinations of a queue are neighbours in an index.
+return coalesce(lane_id, rdq._lane_id(queue, E'\n' || handler));
+
+comment on function rdq._destination(text, uuid, text) is
+'Returns the id of a lane; tasks without one count as a lane for each handler.';
+
+create or replace function rdq._incident_id(destination uuid, fingerprint text) returns uuid
+language sql stable
+return left(encode(sha256(uuid_send(destination) || convert_to(fingerprint, 'UTF8')), 'hex'), 32)::uuid;
+
+comment on function rdq._incident_id(uuid, text) is 'Returns the id of the incident of a fingerprint at a destination.';
+
+create or replace function rdq._noted_tasks(notes rdq.outcome[], every interval)
+returns table (note bigint, at timestamptz, kind text, died_at timestamptz, task_id uuid, error text, rank bigint, is_needed boolean)
+language sql stable
+-- Inlined.
+as $$
+  select e.note, e.at, e.kind, e.died_at, e.task_id, e.error, least(e.place, e.size - e.place + 1), case
+    when e.kind = 'FAILED' then e.ticket_at > e.at + every
+    when e.kind not in ('SUCCEEDED', 'CANCELLED') then e.place = 1 or e.died_at is null or every is not null
+    when every is not null and (select true from rdq.recovery_task m where m.task_id = e.task_id) then true
+    when e.place = e.size then (select true from rdq.incident_record i where i.destination = e.lane_id order by i.reported_at limit 1)
+  end is true
+  from (
+    select n.ordinality as note, n.at, n.kind, n.ticket_at, t.*, row_number() over alike as place, count(*) over alike as size,
+      case when n.kind not in ('FAILED', 'EXTRA', 'SUCCEEDED', 'SEEN', 'MOVED', 'ADOPTED') then n.ticket_at end as died_at
+    from unnest(notes) with ordinality n
+    cross join lateral (select unnest(n.task_ids), unnest(n.lane_ids), unnest(n.errors)) t (task_id, lane_id, error)
+    where t.task_id is not null
+    window alike as (partition by t.lane_id, t.error, n.kind order by n.at rows between unbounded preceding and unbounded following)
+  ) e
+$$;
+
+comment on function rdq._noted_tasks(rdq.outcome[], interval) is
+'Returns the tasks of some notes. A low rank is read first. every is that of a queue that recovers.';
+
+create or replace function rdq._take_notes(queue text, every interval, most integer, out notes rdq.outcome[], out has_more boolean)
+language plpgsql
+-- Runs with the settings of _read_outcomes().
+as $$
+declare
+  oldest record;
+  places tid[];
+  tasks integer := 0;
+  last integer;
+begin
+  for oldest in select o.ctid, o as note from rdq.outcome o where o.queue = _take_notes.queue collate "C" order by o.at loop
+    has_more := tasks >= 50 * most;
+    exit when has_more;
+    notes := array_append(notes, oldest.note);
+    places := array_append(places, oldest.ctid);
+    tasks := tasks + 2 + cardinality((oldest.note).task_ids);
+  end loop;
+  -- In a queue that recovers, to write an incident costs as much as to read five tasks.
+  select t.note into last
+  from rdq._noted_tasks(notes, every) t, generate_series(1, case when t.rank = 1 and every is not null then 5 else 1 end)
+  where t.is_needed order by 1 offset most limit 1;
+  has_more := has_more or found;
+  notes := notes[:coalesce(last, tasks)];
+  delete from rdq.outcome o where o.ctid = any (places[:cardinality(notes)]);
+  -- The rest of a long note goes back.
+  if every is not null and (select count(distinct t) from unnest(notes[last].lane_ids, notes[last].errors) t) > most / 5 then
+    most := most / 5 + 1;
+  end if;
+  if cardinality(notes[last].task_ids) > most then
+    insert into rdq.outcome (queue, at, kind, ticket_at, task_ids, lane_ids, errors)
+    select n.queue, n.at, n.kind, n.ticket_at, n.task_ids[most + 1:], n.lane_ids[most + 1:], n.errors[most + 1:]
+    from unnest(notes[last:]) n;
+    notes[last].task_ids := notes[last].task_ids[:most];
+  end if;
+end
+$$;
+
+comment on function rdq._take_notes(text, interval, integer) is
+'Deletes and returns the oldest notes of a queue, which have about `most` tasks that are needed.';
+
+create or replace function rdq._facts(queue text, notes rdq.outcome[], every interval, sample integer) returns rdq._fact[]
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  settings constant rdq.queue := rdq._queue(queue);
+begin
+  return array(
+    with drawn as (
+      select t.*, row_number() over (order by t.rank, t.at desc) as place from rdq._noted_tasks(notes, every) t where t.kind <> 'CANCELLED'
+    ),
+    task as materialized (
+      select distinct on (d.task_id, (z.last).attempt_no)
+        d.*, t.handler, t.lane, t.is_event, z.last,
+        case when d.died_at is not null or d.kind <> 'FAILED' and (z.last).extra is null then d.error end as fingerprint
+      from drawn d
+      cross join lateral (
+        select t.queue, t.handler, t.lane, t.headers ? 'rdq.event' as is_event from rdq.task t where t.id = d.task_id limit 1
+      ) t
+      left join lateral (
+        select a as last from rdq.attempt a
+        where a.task_id = d.task_id and a.finished_at <= d.at and (a.outcome <> 'RELEASED' or d.kind in ('FAILED', 'UNROUTABLE'))
+        order by a.attempt_no desc limit 1
+      ) z on true
+      where (d.is_needed or d.place <= sample) and t.queue = settings.queue
+      order by d.task_id, (z.last).attempt_no, d.died_at, d.kind
+    ),
+    -- Of a long history, the first attempt and the last ten, and the last before recovery sent it.
+    failure as materialized (
+      select k.*, a.attempt
+      from task k
+      cross join lateral (
+        select a as attempt from rdq.attempt a
+        where a.task_id = k.task_id and a.outcome in ('FAILED', 'LEASE_EXPIRED') and a.attempt_no = any (array(
+          select generate_series(greatest((k.last).attempt_no - 9, 2), (k.last).attempt_no)
+          union all select 1
+          union all select max(o.attempt_no) from rdq.attempt o
+          where (k.last).attempt_no > 10 and o.task_id = k.task_id and o.attempt_no < (k.last).attempt_no and o.extra is null
+        ))
+        offset 0
+      ) a
+      where (k.last).outcome <> 'RELEASED' and (k.fingerprint is null or (a.attempt).attempt_no < (k.last).attempt_no)
+    ),
+    printed (place, attempt, fingerprint) as (
+      select unnest(f.places), unnest(f.attempts), unnest(rdq._causes_of(f.handlers, f.attempts)) collate "C"
+      from (select array_agg(f.place), array_agg(f.attempt), array_agg(f.handler) from failure f) f (places, attempts, handlers)
+      union all
+      select k.place, k.last, k.fingerprint from task k where k.fingerprint is not null
+    ),
+    cause as (
+      select p.place, p.fingerprint, (array_agg(p.attempt order by (p.attempt).attempt_no desc))[1] as failure, count(*) as failures,
+        min((p.attempt).life) as first_life, array_remove(array_agg((p.attempt).code_version), null) as versions,
+        max((p.attempt).attempt_no) filter (where (p.attempt).extra is null) as own_no
+      from printed p
+      group by p.place, p.fingerprint
+    )
+    select row(
+      rdq._incident_id(w.destination, c.fingerprint), w.destination, c.fingerprint, k.handler, k.lane, k.task_id, k.is_event, k.kind,
+      case when w.is_last then 'failed' when (k.last).outcome = 'SUCCEEDED' then 'healed' else 'changed' end,
+      coalesce((k.last).started_at, (k.last).finished_at, k.at), coalesce((k.last).finished_at, k.at), (k.last).code_version,
+      coalesce((k.last).life, 0), (k.last).extra is not null, case when w.is_last then k.died_at end,
+      coalesce((c.failure).started_at, (c.failure).finished_at, k.at), c.versions, (c.failure).error_class,
+      coalesce((c.failure).error_type, nullif((c.failure).outcome, 'FAILED')), left((c.failure).message, 200),
+      rdq._blames_destination(c.failure, settings), c.own_no, c.failures > 1 or not w.is_last,
+      (c.first_life < (k.last).life) is true,
+      (select a.code_version from rdq.attempt a where a.task_id = k.task_id and a.attempt_no = (k.last).attempt_no - 1)
+    )::rdq._fact
+    -- Only a hash or a merge can do a full join.
+    from task k
+    full join cause c on c.place = k.place
+    cross join lateral (
+      select rdq._destination(settings.queue, rdq._lane_id(settings.queue, k.lane), k.handler) as destination,
+        (c.failure).attempt_no is not distinct from (k.last).attempt_no as is_last
+      offset 0
+    ) w
+    where num_nulls(c.place) = 0
+  );
+end
+$$;
+
+comment on function rdq._facts(text, rdq.outcome[], interval, integer) is
+'Returns the facts of the tasks that are needed, and of a sample of all.';
+
+-- Observe: an incident is what is known of a fingerprint at a destination. Standing, events and recovery all read this one row.
+--
+-- Only a tick that has the queue's row in rdq.incident_lock writes it, and no tick waits for that row. _observed() writes nothing, so a
+-- reader can add the notes that no tick has read yet. An ordinary success leaves no note, and has to be looked for.
+
+create or replace function rdq._lock_incidents(queue text, waits boolean default false) returns boolean
+language plpgsql
+as $$
+declare
+  name constant text collate "C" := queue;
+begin
+  if not exists (select from rdq.incident_lock l where l.queue = name) then
+    -- Without the mutex, this insert would wait for that of another tick.
+    perform rdq._await_mutex('rdq.incident_lock', format('queue "%s"', name)) where waits;
+    insert into rdq.incident_lock select name where rdq._try_mutex('rdq.incident_lock') on conflict do nothing;
+  end if;
+  perform from rdq.incident_lock l where l.queue = name and waits for update;
+  perform from rdq.incident_lock l where l.queue = name for update skip locked;
+  return found;
+end
+$$;
+
+comment on function rdq._lock_incidents(text, boolean) is 'Takes the right to write the incidents of a queue, and tells whether it did.';
+
+create or replace function rdq._incidents_at(destination uuid, most integer default 1000) returns setof rdq.incident_record
+language sql stable
+-- Inlined. Reads incident_by_destination backwards.
+as $$
+  select i.* from rdq.incident_record i where i.destination = _incidents_at.destination order by i.reported_at desc limit most
+$$;
+
+comment on function rdq._incidents_at(uuid, integer) is 'Returns the incidents that have failed last at a destination.';
+
+create or replace function rdq._incidents_of(queue text, cause text, most integer) returns setof rdq.incident_record
+language sql stable
+-- Inlined. Reads incident_by_cause backwards.
+as $$
+  select i.* from rdq.incident_record i
+  where i.cause = _incidents_of.cause collate "C" and i.queue = _incidents_of.queue collate "C"
+  order by i.reported_at desc limit most
+$$;
+
+comment on function rdq._incidents_of(text, text, integer) is 'Returns the incidents of a cause that have failed last.';
+
+create or replace function rdq._observed(queue text, facts rdq._fact[]) returns setof rdq.incident_record
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+declare
+  -- Before that, retention may have deleted the successes.
+  kept_since constant timestamptz := coalesce(clock_timestamp() - (rdq._queue(queue)).keep_succeeded, '-infinity');
+  next record;
+  incident rdq.incident_record;
+begin
+  for next in
+    -- Looks for a success between each failure and the one before it. Where rdq cannot know, there was one.
+    select
+      f.fact, bool_or(f.had_worked or s.at is not null or s.is_unknown) over so_far as had_worked, max(greatest(
+        '-infinity', f.streak_since, s.at, case when s.is_unknown then (f.fact).reported_at - interval '1 microsecond' end,
+        case when f.since < kept_since then kept_since end
+      )) over so_far as streak_since
+    from (
+      select f::rdq._fact as fact, i.had_worked, i.streak_since, greatest('-infinity', i.reported_at, lag(f.reported_at) over (
+        partition by f.destination, f.handler, f.outcome order by f.reported_at
+      )) as since
+      from unnest(facts) f
+      left join lateral (select i.* from rdq._incidents_at(f.destination, 50) i where i.handler = f.handler limit 1) i on true
+    ) f
+    left join lateral (
+      select s.* from rdq._last_success(
+        _observed.queue, case when (f.fact).lane is not null then (f.fact).destination end, (f.fact).handler, f.since,
+        (f.fact).reported_at, 'infinity',
+        case when (f.fact).lane is not null and f.since > '-infinity' then 20000 when (f.fact).kind = 'SEEN' then 200 else 2000 end
+      ) s
+      where (f.fact).outcome = 'failed' and f.since < (f.fact).reported_at
+      offset 0
+    ) s on true
+    window so_far as (partition by (f.fact).destination, (f.fact).handler order by (f.fact).reported_at)
+    order by (f.fact).incident_id, (f.fact).reported_at, (f.fact).outcome desc, (f.fact).died_at nulls first
+  loop
+    if incident.incident_id is distinct from (next.fact).incident_id then
+      return query select incident.* where incident.queue is not null;
+      select i.* into incident from rdq.incident_record i where i.incident_id = (next.fact).incident_id;
+      incident := case when found then incident else rdq._new_incident(queue, next.fact) end;
+    end if;
+    incident := rdq._with_fact(incident, next.fact, next.streak_since, next.had_worked);
+  end loop;
+  return query select incident.* where incident.queue is not null;
+end
+$$;
+
+comment on function rdq._observed(text, rdq._fact[]) is 'Returns the incidents that some facts concern, as they are after these.';
+
+create or replace function rdq._new_incident(queue text, fact rdq._fact) returns rdq.incident_record
+language plpgsql stable
+-- Runs with the settings of _observed().
+as $$
+begin
+  return jsonb_populate_record(null::rdq.incident_record, to_jsonb(fact) || jsonb_build_object(
+    'queue', queue, 'began_at', fact.failed_at, 'reported_at', fact.failed_at, 'expires_at', clock_timestamp() + interval '24 hours',
+    'cause', coalesce((
+      select i.cause from rdq.incident_record i
+      where i.fingerprint = fact.fingerprint and i.queue = _new_incident.queue collate "C" order by i.reported_at desc limit 1
+    ), fact.fingerprint)
+  ) || '{"retrying": [], "versions": [], "streak": 0, "streak_since": "-infinity", "announced": [], "is_resolving": false,
+    "relapses": 0, "probes": 0, "delivered": 0, "given_up": 0, "lost": 0, "unparked": 0}');
+end
+$$;
+
+comment on function rdq._new_incident(text, rdq._fact) is 'Returns an incident as it is before its first fact.';
+
+create or replace function rdq._with_fact(i rdq.incident_record, fact rdq._fact, streak_since timestamptz, had_worked boolean)
+returns rdq.incident_record
+language plpgsql immutable
+as $$
+declare
+  is_first_run constant boolean := fact.code_version is distinct from fact.version_before;
+  version text collate "C";
+begin
+  foreach version in array fact.versions loop
+    i.versions := case when version = any (i.versions) then i.versions else i.versions[cardinality(i.versions) - 18:] || version end;
+  end loop;
+  i.retrying := array_remove(i.retrying, case when not fact.is_extra then fact.task_id end);
+  if fact.outcome = 'failed' then
+    if streak_since >= i.reported_at and i.announced_at is null and i.state is null then
+      i.began_at := fact.at;
+      i.outage_id := null;
+    elsif streak_since >= i.reported_at and fact.at > i.failed_at + interval '2 hours' then
+      i.announced := array_remove(i.announced, 'cause_failing');
+    end if;
+    -- An outage may end raggedly, so a failure after a success only shortens a long streak.
+    i.streak := least(50, greatest(0, i.streak - 5 * (streak_since >= i.reported_at)::integer)
+      + (fact.reported_at > streak_since and (not fact.is_repeat or fact.kind in ('SEEN', 'MOVED', 'ADOPTED')))::integer);
+    i.streak_since := greatest(i.streak_since, streak_since);
+    i.had_worked := had_worked;
+    i.blames_destination := fact.blames_destination;
+    i.down_at := greatest(i.down_at, case when fact.blames_destination and fact.error_class <> 'PERMANENT' then fact.reported_at end);
+    i.reported_at := greatest(i.reported_at, fact.reported_at);
+    i.died_at := greatest(i.died_at, fact.died_at);
+    i.retrying := case when fact.kind = 'FAILED' and fact.is_event is not true then fact.task_id || i.retrying[:29] else i.retrying end;
+    i.is_resolving := false;
+  end if;
+  i.task_id := case when fact.failed_at >= i.failed_at then fact.task_id else i.task_id end;
+  i.failed_at := greatest(i.failed_at, fact.failed_at);
+
+  -- A task tries a fix if it was sent again, and runs under another version than one that it has failed under.
+  if fact.code_version <> any (fact.versions) and (fact.was_redriven or fact.is_extra or fact.outcome = 'healed') then
+    if i.fix_version is distinct from fact.code_version then
+      select fact.code_version, 0, 0, null into i.fix_version, i.fix_tried, i.fix_failed, i.fix_failed_at;
+    end if;
+    i.fix_tried := greatest(i.fix_tried + is_first_run::integer, 1);
+    if fact.outcome <> 'healed' then
+      i.fix_failed := greatest(i.fix_failed + is_first_run::integer, 1);
+      i.fix_failed_at := fact.at;
+      i.fix_was_probed := fact.is_extra;
+    elsif not is_first_run then
+      i.fix_failed := i.fix_failed - 1;
+    end if;
+  end if;
+  if fact.outcome <> 'healed' then
+    i.failed_again_at := greatest(i.failed_again_at, case when fact.is_repeat then fact.at end);
+    return i;
+  end if;
+  -- A redrive in which some tasks fail and others succeed has not repaired the cause, whichever came last.
+  if i.fix_failed <= 0 or fact.at > i.fix_failed_at + interval '1 minute'
+    or fact.at > i.fix_failed_at and (i.fix_was_probed or fact.code_version <> i.fix_version)
+  then
+    i.fix_failed_at := null;
+  end if;
+  -- A success under a version that had the cause says more than one under a new version.
+  if (i.healed_at > fact.at or i.healed_at > i.failed_at and (i.healed_under <> all (i.versions)) is not true
+    and fact.code_version <> all (i.versions)) is not true
+  then
+    select fact.at, fact.code_version into i.healed_at, i.healed_under;
+  end if;
+  return i;
+end
+$$;
+
+comment on function rdq._with_fact(rdq.incident_record, rdq._fact, timestamptz, boolean) is
+'Adds a fact to an incident. streak_since is the last success of its handler at its destination before that.';
+
+create or replace function rdq._observe(queue text, facts rdq._fact[], is_watched boolean) returns void
+language plpgsql
+-- Runs with the settings of _read_outcomes().
+as $$
+declare
+  name constant text collate "C" := queue;
+  changed constant rdq.incident_record[] := array(select i from rdq._observed(name, facts) i);
+  ids uuid[] := array(select c.incident_id from unnest(changed) c where c.outage_id is null);
+begin
+  delete from rdq.incident_record i where i.incident_id = any (array(select c.incident_id from unnest(changed) c));
+  insert into rdq.incident_record
+  select r.*
+  from unnest(changed) c
+  cross join jsonb_populate_record(c, jsonb_build_object('review_at', coalesce(case
+    -- Where nothing has worked, one more failure can only bring the daily reminder.
+    when c.announced_at is not null and (coalesce(c.healed_at, c.worked_at) is not null or c.failed_at >= c.announced_at + '24 hours')
+    then now()
+  end, c.review_at))) r;
+  if not is_watched or ids = '{}' then
+    return;
+  end if;
+  -- Recent incidents are folded along, because look-alikes may come one at a time.
+  with known as materialized (
+    select c.incident_id, c.fingerprint, c.task_id from unnest(changed) c
+    union all
+    (select i.incident_id, i.fingerprint, i.task_id from rdq.incident_record i where i.queue = name order by i.expires_at desc limit 200)
+  ),
+  folded as materialized (
+    select jsonb_object_agg(f.fingerprint, f) as causes
+    from (select array_agg(k.fingerprint), array_agg(k.task_id) from known k) k (prints, ids), rdq._fold_each(k.prints, k.ids) f
+    where f.pattern is not null
+  ),
+  renamed as (
+    update rdq.incident_record i
+    set cause = f.causes -> i.fingerprint ->> 'cause', message = left(f.causes -> i.fingerprint ->> 'pattern', 200)
+    from folded f
+    where i.incident_id = any (array(select k.incident_id from known k)) and i.cause <> f.causes -> i.fingerprint ->> 'cause'
+    returning i.incident_id
+  )
+  select ids || array_agg(r.incident_id) into ids from renamed r;
+  -- An outage is one cause at a destination, or all that blame it and have begun there without a success between.
+  update rdq.incident_record i
+  set outage_id = coalesce((
+    select coalesce(o.outage_id, rdq._incident_id(o.destination, o.cause))
+    from rdq._incidents_at(i.destination, 50) o
+    where i.blames_destination and o.blames_destination and o.cause <> i.cause and o.began_at > i.streak_since
+      and (o.began_at, o.cause) < (i.began_at, i.cause)
+    order by o.began_at, o.cause limit 1
+  ), rdq._incident_id(i.destination, i.cause))
+  where i.incident_id = any (ids);
+end
+$$;
+
+comment on function rdq._observe(text, rdq._fact[], boolean) is
+'Writes facts into the record. In a queue that announces or recovers, it also finds the cause and the outage of each new incident.';
+
+create or replace function rdq._success_after(incident rdq.incident_record, looks integer default 200)
+returns table (at timestamptz, code_version text)
+language plpgsql stable rows 1
+-- Runs with the settings of its callers.
+as $$
+declare
+  lane constant uuid := case when incident.lane is not null then incident.destination end;
+  since constant timestamptz := greatest(incident.failed_at, incident.failed_again_at);
+begin
+  -- Reads attempt_by_lane or attempt_by_success from both ends: later successes of other handlers cannot hide the first.
+  return query
+  with in_lane as not materialized (select a.* from rdq.attempt a where a.lane_id = lane and a.finished_at > since),
+  in_queue as not materialized (
+    select a.* from rdq.attempt a where lane is null and a.queue = incident.queue and a.outcome = 'SUCCEEDED' and a.finished_at > since
+  )
+  select s.*
+  from (
+    select a.*
+    from unnest('{true,false}'::boolean[]) e (is_first)
+    cross join lateral (
+      select a.started_at, a.code_version
+      from (
+        (select l.* from in_lane l where e.is_first order by l.finished_at limit looks)
+        union all (select l.* from in_queue l where e.is_first order by l.finished_at limit looks)
+        union all (select l.* from in_lane l where not e.is_first order by l.finished_at desc limit looks)
+        union all (select l.* from in_queue l where not e.is_first order by l.finished_at desc limit looks)
+      ) a
+      where a.outcome = 'SUCCEEDED' and a.started_at > since and a.lane_id is not distinct from lane
+        and incident.handler = (select t.handler from rdq.task t where t.id = a.task_id)
+      limit 1
+    ) a
+    union all
+    select incident.worked_at, incident.worked_under where incident.worked_at > incident.failed_at
+  ) s
+  -- After an outage, a success under the old code says most. Otherwise only new code is news.
+  order by s.started_at > since desc, (s.code_version <> all (incident.versions)) is true = (incident.streak < 5) desc, s.started_at desc
+  limit 1;
+end
+$$;
+
+comment on function rdq._success_after(rdq.incident_record, integer) is
+'Returns a success of the handler at the destination since the last failure.';
+
+create or replace function rdq._working_again(queue text, since timestamptz) returns uuid[]
+language plpgsql stable
+-- Runs with the settings of _read_outcomes().
+as $$
+declare
+  name constant text collate "C" := queue;
+  anywhere constant uuid := rdq._lane_id(name, clock_timestamp()::text);
+begin
+  -- Reads incident_failing: where tasks have succeeded since a time, and around a random place.
+  return array(
+    with failing as not materialized (
+      select i.* from rdq.incident_record i where i.queue = name and (i.worked_at > greatest(i.failed_at, i.failed_again_at)) is not true
+    ),
+    success as materialized (
+      select rdq._destination(name, a.lane_id, t.handler) as destination, t.handler, max(a.started_at) as at
+      from (
+        select a.* from rdq.attempt a
+        where a.queue = name and a.outcome = 'SUCCEEDED' and a.finished_at > since
+          and (select f.destination from failing f order by 1 limit 1) is not null
+        order by a.finished_at desc limit 200
+      ) a
+      cross join lateral (select t.handler from rdq.task t where t.id = a.task_id limit 1) t
+      group by a.lane_id, t.handler
+    ) (
+      select f.incident_id
+      from success s, lateral (select f.* from failing f where f.destination = s.destination limit 200) f
+      where f.handler = s.handler and s.at > greatest(f.failed_at, f.failed_again_at) limit 200
+    )
+    union
+    select i.incident_id
+    from (
+      (select f.* from failing f where f.destination > anywhere order by f.destination limit 10)
+      union all (select f.* from failing f where f.destination <= anywhere order by f.destination desc limit 10)
+    ) i
+    cross join lateral rdq._success_after(i::rdq.incident_record, case when i.lane is null then 3 else 20 end) s
+    where s.at is distinct from i.worked_at
+  );
+end
+$$;
+
+comment on function rdq._working_again(text, timestamptz) is
+'Returns some incidents whose handler has succeeded since they failed, unknown to the record.';
+
+create or replace function rdq._expire_incidents(queue text, most integer) returns void
+language plpgsql
+-- Runs with the settings of _read_outcomes().
+as $$
+declare
+  due constant uuid[] := array(
+    select i.incident_id from rdq.incident_record i
+    where i.queue = _expire_incidents.queue collate "C" and i.expires_at < statement_timestamp() order by i.expires_at limit most
+  );
+begin
+  update rdq.incident_record i set announced = '{}', announced_at = null, is_resolving = false
+  where i.incident_id = any (due) and i.state is null and i.announced_at < statement_timestamp() - interval '7 days'
+    and i.reported_at < statement_timestamp() - interval '7 days';
+  delete from rdq.incident_record i
+  where i.incident_id = any (due) and i.state is null and i.announced_at is null
+    and greatest(i.reported_at, i.healed_at) < statement_timestamp() - interval '24 hours'
+    and (select true from rdq.due d where d.task_id = i.task_id) is null and not exists (select from rdq._incident_letters(i, 1));
+  update rdq.incident_record i set expires_at = clock_timestamp() + interval '12 hours' where i.incident_id = any (due);
+end
+$$;
+
+comment on function rdq._expire_incidents(text, integer) is
+'Forgets incidents that have no task left, a day after their last fact. The chat waits a week for an end.';
+
+-- Evidence: what the record knows of a cause in each of its lanes, with the notes that no tick has read. standing.sql judges it.
+
+create or replace function rdq._evidence_by_lane(filter jsonb, queue text, fingerprints text[], most integer)
+returns table (lane text, known rdq._evidence, at_least boolean, lanes bigint)
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  name constant text collate "C" := queue;
+  prints constant text[] collate "C" := fingerprints;
+  only_lane constant uuid := rdq._lane_id(name, filter ->> 'lane');
+  narrowing constant jsonb := filter - '{queue,cause,fingerprint,fingerprints,lane}'::text[];
+  share constant integer := greatest(10000 / cardinality(prints), 1);
+  unread rdq.outcome[];
+  shared rdq._evidence;
+  found_here record;
+begin
+  select array_agg(o.note) into unread
+  from (
+    select o as note, sum(cardinality(o.task_ids)) over (order by o.at desc rows between unbounded preceding and 1 preceding) as later
+    from rdq.outcome o where o.queue = name order by o.at desc limit 1000
+  ) o
+  where (o.later > 5000) is not true;
+  shared.queue := name;
+  shared.fingerprints := prints;
+  for found_here in
+    with stored as materialized (
+      select i.*
+      from unnest(prints) f (print)
+      cross join lateral (
+        (
+          select i.* from rdq.incident_record i
+          where only_lane is null and i.fingerprint = f.print and i.queue = name order by i.reported_at desc limit share / 20 + 1
+        )
+        union all select i.* from rdq.incident_record i where i.incident_id = rdq._incident_id(only_lane, f.print)
+      ) i
+    ),
+    latest as materialized (
+      select d.*, count(*) over (partition by f.print) >= share as is_cut
+      from unnest(prints) f (print)
+      cross join lateral (
+        select d from rdq._newest_of_cause(f.print, 'infinity', share) d
+        where only_lane is null and exists (select from rdq._cause_letters(name, f.print, null, 1))
+        union all select d from rdq._cause_letters(name, f.print, only_lane, share) d where only_lane is not null
+      ) d (letter)
+    ),
+    letter as (
+      select (l.letter).* from latest l
+      -- A flood in one lane, or in another queue, would hide the rest.
+      union select d.* from stored s, rdq._incident_letters(s, 20) d where exists (select from latest l where l.is_cut)
+      union select o.* from rdq._letters_out(null) o where o.fingerprint = any (prints) and (only_lane is null or o.lane_id = only_lane)
+    ),
+    member (task_id, destination, fingerprint, at, dead, retrying, is_sample) as materialized (
+      select l.task_id, rdq._destination(name, l.lane_id, l.handler), l.fingerprint, l.dead_at, 1, 0::double precision, false
+      from letter l
+      where l.queue = name and l.reason <> 'CANCELLED' and (narrowing = '{}' or rdq._matches(l, narrowing, null))
+      union all
+      select r.task_id, rdq._destination(name, (select d.lane_id from rdq.due d where d.task_id = r.task_id), r.handler), r.fingerprint,
+        r.failed_at, 0, r.weight, r.is_sample
+      from rdq._retrying(filter || jsonb_build_object('queue', name)) r
+      where not filter ?| '{dead_reason,redrive_id,task_ids}' and not rdq._is_out(r.task_id)
+    ),
+    newest as materialized (
+      select m.*, (select i from rdq.incident_record i where i.incident_id = rdq._incident_id(m.destination, m.fingerprint)) as incident
+      from (
+        select m.*, dense_rank() over (order by m.size desc, m.destination) as rank
+        from (
+          select m.*, row_number() over (lane order by m.at desc) as place, sum(m.dead + m.retrying) over lane as size
+          from member m window lane as (partition by m.destination)
+        ) m
+      ) m
+      where m.rank <= most and m.place <= 10
+    ),
+    -- The record has not heard of what was imported or regrouped, and may have left out some of a flood.
+    fresh as materialized (
+      select i as incident
+      from rdq._observed(name, array(
+        select f from unnest(rdq._facts(name, unread || (
+          select jsonb_populate_record(null::rdq.outcome, jsonb_build_object(
+            'kind', 'SEEN', 'at', clock_timestamp(), 'task_ids', array_agg(n.task_id), 'errors', array_agg(n.fingerprint)
+          ))
+          from newest n
+          where (n.at <= greatest((n.incident).reported_at, (n.incident).died_at)) is not true
+        ), null, 1000)) f
+        where f.fingerprint = any (prints) and (only_lane is null or f.destination = only_lane)
+      )) i
+    ),
+    incident as (
+      select distinct on ((i.incident).incident_id) i.incident
+      from (
+        select f.incident, 1 from fresh f union all select s::rdq.incident_record, 2 from stored s
+        union all select n.incident, 2 from newest n
+      ) i (incident, age)
+      where (i.incident).queue is not null
+      order by (i.incident).incident_id, i.age
+    )
+    select
+      array_agg(p.incident order by (p.incident).reported_at desc) filter (where p.dead is null) as incidents, count(*) over () as lanes,
+      coalesce(sum(p.dead), 0) as dead, round(coalesce(sum(p.retrying), 0)) as retrying,
+      exists (select from latest l where l.is_cut) or exists (select from member m where m.is_sample) as at_least
+    from (
+      select m.destination, m.dead, m.retrying, null::rdq.incident_record as incident from member m
+      union all select (i.incident).destination, null, null, i.incident from incident i
+    ) p
+    group by p.destination
+    -- A lane without tasks counts if they have run again, and were not purged.
+    having count(p.dead) > 0 or bool_or((p.incident).healed_at > (p.incident).failed_at or (p.incident).failed_again_at is not null
+      and (select true from rdq.task t where t.id = (p.incident).task_id))
+    order by sum(p.dead + p.retrying) desc nulls last, p.destination
+    limit most
+  loop
+    if shared.handler is null then
+      shared.handler := (found_here.incidents[1]).handler;
+      shared := rdq._with_versions(shared, (rdq._latest_tasks(name, '-infinity', 500)).task_ids);
+    end if;
+    known := rdq._with_incidents(shared, found_here.incidents);
+    select rdq._clip((found_here.incidents[1]).lane, 1024), found_here.dead, found_here.retrying, found_here.at_least, found_here.lanes
+    into lane, known.dead_letters, known.retrying, at_least, lanes;
+    return next;
+  end loop;
+  if not found and (filter ? 'queue'
+    or exists (select from unnest(prints) f (print), rdq._counts_of_cause(name, f.print, '-infinity'))) then
+    known := rdq._with_versions(shared, '{}');
+    select 0, 0, false, 0 into known.dead_letters, known.retrying, at_least, lanes;
+    return next;
+  end if;
+end
+$$;
+
+comment on function rdq._evidence_by_lane(jsonb, text, text[], integer) is
+'Returns the evidence of a cause in its largest lanes in one queue. If no lane is found, it has one row whose lanes is 0; but none
+for a queue that the filter does not name, and that has never had the cause.';
+
+create or replace function rdq._with_incidents(known rdq._evidence, incidents rdq.incident_record[]) returns rdq._evidence
+language plpgsql stable
+as $$
+declare
+  whole rdq.incident_record := incidents[1];
+begin
+  select
+    max(i.failed_at), max(i.failed_again_at), max(i.worked_at), (array_agg(i.worked_under order by i.worked_at desc nulls last))[1],
+    sum(i.streak) filter (where i.reported_at > whole.streak_since or i.incident_id = whole.incident_id),
+    known.failed_versions || array(
+      select v.name from unnest(incidents) o, unnest(o.versions) with ordinality v (name, place)
+      where v.name <> all (known.failed_versions) group by v.name order by max(v.place)
+    )
+  into whole.failed_at, whole.failed_again_at, whole.worked_at, whole.worked_under, whole.streak, whole.versions
+  from unnest(incidents) i;
+  select whole.failed_at, whole.failed_again_at, whole.versions, i.healed_at, i.healed_under
+  into known.failed_at, known.failed_again_at, known.failed_versions, known.healed_at, known.healed_under
+  from unnest(incidents) i
+  order by (i.healed_at > whole.failed_at and (i.healed_under <> all (whole.versions)) is not true) is true desc,
+    i.healed_at desc nulls last;
+  select max(i.fix_failed_at), i.fix_version, bool_or(i.fix_was_probed), sum(i.fix_tried), sum(i.fix_failed)
+  into known.fix_failed_at, known.fix_version, known.fix_was_probed, known.fix_tried, known.fix_failed
+  from unnest(incidents) i
+  group by i.fix_version
+  order by 1 desc nulls last;
+  select s.at, s.code_version into known.worked_at, known.worked_under from rdq._success_after(whole) s;
+  known.old_runners := (select count(*) from rdq._versioned_runners(known.queue) r where r.code_version = any (whole.versions));
+  if whole.versions = '{}' or (known.new_version <> all (whole.versions)) is not true then
+    select known.worked_under, known.worked_at, 1, 1 into known.new_version, known.new_at, known.new_attempts, known.new_successes
+    where whole.versions <> '{}' and known.worked_under <> all (whole.versions);
+  end if;
+  -- An outage of fewer than five tasks shows nothing, unless the handler has never worked there until a new version came.
+  known.was_down := whole.streak >= 5
+    or whole.streak > 0 and whole.had_worked is not true and whole.versions <> '{}' and known.worked_under <> all (whole.versions)
+    or 5 <= (
+      select sum(o.streak) from rdq._incidents_at(whole.destination, 50) o
+      where whole.blames_destination and (o.outage_id, o.handler, o.streak_since) = (whole.outage_id, whole.handler, whole.streak_since)
+    );
+  return known;
+end
+$$;
+
+comment on function rdq._with_incidents(rdq._evidence, rdq.incident_record[]) is
+'Adds what the incidents of one cause at one destination know. The one that has failed last comes first.';
+
+create or replace function rdq._cause_letters(queue text, fingerprint text, lane_id uuid, most integer) returns setof rdq.dead
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  name constant text collate "C" := queue;
+  print constant text collate "C" := fingerprint;
+  lane constant uuid := lane_id;
+begin
+  -- Reads dead_by_lane_cause, or dead_by_cause.
+  return query
+  (select d.* from rdq.dead d where d.lane_id = lane and d.queue = name and d.fingerprint = print order by d.code_version limit most)
+  union all
+  (select d.* from rdq.dead d where lane is null and d.queue = name and d.fingerprint = print order by d.reason desc limit most);
+end
+$$;
+
+comment on function rdq._cause_letters(text, text, uuid, integer) is 'Returns some dead letters of a fingerprint, in one lane or in any.';
+
+create or replace function rdq._incident_letters(i rdq.incident_record, most integer) returns setof rdq.dead
+language sql stable
+as $$
+  select d.*
+  from rdq._cause_letters(i.queue, i.fingerprint, case when i.lane is not null then i.destination end, greatest(most, 20)) d
+  where d.reason <> 'CANCELLED' and (d.lane_id is null) = (i.lane is null)
+$$;
+
+comment on function rdq._incident_letters(rdq.incident_record, integer) is
+'Returns some dead letters of an incident, but no cancelled one.';
+
+create or replace function rdq._with_versions(known rdq._evidence, latest uuid[]) returns rdq._evidence
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  known.failed_versions := array(
+    select c.code_version
+    from (
+      select c.code_version, c.last_at
+      from unnest(known.fingerprints) f (print)
+      cross join lateral rdq._counts_of_cause(known.queue, f.print, '-infinity') c
+      where c.reason <> 'CANCELLED'
+      limit 5000
+    ) c
+    where c.code_version is not null
+    group by c.code_version
+    order by max(c.last_at)
+  );
+  known.old_runners := (select count(*) from rdq._versioned_runners(known.queue) r where r.code_version = any (known.failed_versions));
+  select s.code_version, max(s.at), count(s.outcome), count(*) filter (where s.outcome = 'SUCCEEDED')
+  into known.new_version, known.new_at, known.new_attempts, known.new_successes
+  from (
+    select a.code_version, a.started_at, a.outcome
+    from (select distinct l.id from unnest(latest) l (id)) l
+    cross join lateral (select a.* from rdq.attempt a where a.task_id = l.id and a.outcome <> 'RELEASED' order by a.attempt_no desc limit 1) a
+    where a.started_at is not null and known.handler = (select t.handler from rdq.task t where t.id = l.id)
+    union all (
+      -- Old code may have failed after the new had started. Once it is gone, the new version counts from now.
+      select r.code_version, case when known.old_runners = 0 then clock_timestamp() else r.started_at end, null
+      from rdq._versioned_runners(known.queue) r
+      order by r.started_at desc
+      limit 1
+    )
+  ) s (code_version, at, outcome)
+  where s.code_version <> all (known.failed_versions) and s.code_version is not null
+  group by s.code_version
+  order by max(s.at) desc
+  limit 1;
+  return known;
+end
+$$;
+
+comment on function rdq._with_versions(rdq._evidence, uuid[]) is
+'Adds the versions under which a cause has killed, and the latest other one that runners have or that ran one of the latest tasks.';
+
+create or replace function rdq._versioned_runners(queue text) returns setof rdq.runner
+language sql stable
+as $$
+  select r.*
+  from rdq.runner r
+  where r.seen_at > clock_timestamp() - interval '30 seconds' and r.code_version is not null
+    and (r.queues is null or _versioned_runners.queue collate "C" = any (r.queues))
+$$;
+
+comment on function rdq._versioned_runners(text) is 'Returns the live runners of a queue that have given a code version.';
+
+-- Standing: whether a cause goes on in a lane, is probably over, or has survived a fix. The evidence, strongest first:
+--
+--   1  A task that had failed of it has run again, and succeeded or failed.
+--   2  The handler had been failing every task in that lane, and succeeds there. A few bad payloads never look like that.
+--   3  A new code version runs. That is a reason to try, and no proof.
+--
+-- observe.sql records it, _finding() decides, and _standing() words the finding. The tasks of a cause that have no lane count
+-- as one lane; they have one handler, because a fingerprint includes it.
+
+create or replace function rdq.cause_standing(filter jsonb, max_rows integer default 100)
+returns table (
+  queue text,
+  lane text,
+  standing text,
+  evidence text,
+  finding text,
+  summary text,
+  dead_letters bigint,
+  retrying bigint,
+  at_least boolean,
+  code_version text,
+  at timestamptz,
+  failed_versions text[],
+  old_runners bigint,
+  lanes bigint
+)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  visible constant jsonb := rdq._visible_filter(filter);
+  prints constant text[] collate "C" := case when visible ? 'fingerprint' then array[visible ->> 'fingerprint'] else rdq._fingerprints(visible) end;
+  queues constant text[] collate "C" := coalesce(
+    rdq._queues_within(visible, rdq._queue_patterns('viewer')), array(select q.queue from rdq.queue q)
+  );
+begin
+  perform rdq._check_count('max_rows', max_rows);
+  if prints = '{}' then
+    raise sqlstate 'RD002' using message = 'filter names no cause', hint = 'Give queue and cause, or a fingerprint, as rdq.causes shows them.';
+  end if;
+  return query
+  with found as materialized (
+    select l.* from unnest(queues) q (queue) cross join lateral rdq._evidence_by_lane(visible, q.queue, prints, least(greatest(max_rows, 100), 1000)) l
+  )
+  select
+    (f.known).queue, f.lane, s.standing, s.evidence, d.finding,
+    concat_ws('; ', s.summary, rdq._left_out_in_words((f.known).queue, visible)), (f.known).dead_letters, (f.known).retrying, f.at_least,
+    s.code_version, s.at, (f.known).failed_versions, (f.known).old_runners,
+    (select coalesce(sum(q.lanes), 0)::bigint from (select max(o.lanes) as lanes from found o group by (o.known).queue) q)
+  from found f
+  cross join rdq._finding(f.known, statement_timestamp()) d (finding)
+  cross join lateral rdq._standing(d.finding, f.known, statement_timestamp()) s
+  where f.lanes > 0 or not exists (select from found o where o.lanes > 0)
+  order by
+    array_position('{FIX_FAILED,ONGOING,UNKNOWN,OVER}', s.standing), (f.known).dead_letters + (f.known).retrying desc, 1, f.lane collate "C"
+  limit max_rows;
+end
+$$;
+
+comment on function rdq.cause_standing(jsonb, integer) is
+'Says how a cause stands in each of its lanes, the worst first. `filter` is that of `rdq.dlq_list`, and must have `cause`,
+`fingerprint` or `fingerprints`. `lane` is null for the tasks that have none, and in the one row of a cause of which nothing is
+left. `summary` is a sentence for people, made from `finding`, which is the first of these that applies:
+
+| `finding` | `standing` | `evidence` | meaning |
+| --- | --- | --- | --- |
+| `fix_failed` | `FIX_FAILED` | `task_failed` | a redrive or recovery has sent one of its tasks, which failed of any cause under a new version |
+| `old_code_runs` | `UNKNOWN` | `new_version` | a new version runs, but so does one that has the cause |
+| `task_succeeded` | `OVER` | `task_succeeded` | one of its tasks has succeeded since its last failure |
+| `lane_works` | `OVER` | `lane_works` | the handler had been failing every task in the lane, and has succeeded there since |
+| `version_untried` | `UNKNOWN` | `new_version` | runners have a new version, which has not run the handler |
+| `version_fails` | `UNKNOWN` | `new_version` | it has run the handler, but never with success |
+| `version_unproven` | `UNKNOWN` | `new_version` | it has succeeded, but not in this lane |
+| `version_works` | `UNKNOWN` | `new_version` | it has succeeded here, but so did the old one |
+| `task_failed` | `ONGOING` | `task_failed` | one of its tasks has run again and failed |
+| `gone` | `UNKNOWN` | null | none of its tasks is dead or retrying |
+| `still_failing` | `ONGOING` | `still_failing` | tasks wait for a retry, or one has failed within an hour |
+| `others_succeed` | `UNKNOWN` | null | other tasks succeed, as they did before |
+| `silent` | `UNKNOWN` | null | nothing has run since |
+
+`OVER` means probably over. `at` and `code_version` are those of the evidence. `failed_versions` are known to have the cause, the
+latest last, and `old_runners` counts the live runners that have one of them. `lanes` counts the lanes that were found.
+
+It finds the 500 lanes that have failed last, and those of the latest 10,000 dead letters and of the sample of `rdq.retry_groups`.
+`at_least` says that the counts may be too low. It judges the largest `max_rows` lanes of a queue, but at least 100 and at most 1,000.
+
+Errors: RD001, RD002, RD003, RD007.';
+
+create or replace function rdq._finding(known rdq._evidence, moment timestamptz) returns text
+language sql stable
+as $$
+  select case
+    -- A redrive in which some tasks fail and others succeed has not repaired the cause, whichever came last.
+    when known.fix_failed_at is not null
+      and (known.new_at > known.fix_failed_at and known.new_version <> known.fix_version) is not true
+      and (known.healed_at > known.fix_failed_at and (
+        known.fix_was_probed or known.healed_under <> known.fix_version or known.healed_at > known.fix_failed_at + interval '1 minute'
+      )) is not true
+      then 'fix_failed'
+    when known.old_runners > 0 and (t.has_healed or t.works or t.is_new)
+      and (t.has_healed is not true or known.healed_under <> all (known.failed_versions))
+      and (t.works is not true or known.worked_under <> all (known.failed_versions))
+      then 'old_code_runs'
+    when t.has_healed then 'task_succeeded'
+    when t.works then 'lane_works'
+    when t.is_new and t.has_tasks then case
+      when known.new_attempts = 0 then 'version_untried'
+      when known.new_successes = 0 then 'version_fails'
+      when known.worked_under is distinct from known.new_version then 'version_unproven'
+      else 'version_works'
+    end
+    when known.failed_again_at is not null and not coalesce(t.is_new, false) then 'task_failed'
+    when not t.has_tasks then 'gone'
+    when known.retrying > 0 or known.failed_at > moment - interval '1 hour' then 'still_failing'
+    when known.worked_at > known.failed_at then 'others_succeed'
+    else 'silent'
+  end
+  from (
+    select
+      known.healed_at > known.failed_at as has_healed,
+      known.was_down and known.worked_at > greatest(known.failed_at, known.failed_again_at) as works,
+      known.new_at > greatest(known.failed_at, known.failed_again_at) as is_new,
+      known.dead_letters + known.retrying > 0 as has_tasks
+  ) t
+$$;
+
+comment on function rdq._finding(rdq._evidence, timestamptz) is 'Decides how a cause stands in a lane. cause_standing() lists the codes.';
+
+create or replace function rdq._standing(finding text, known rdq._evidence, moment timestamptz)
+returns table (standing text, evidence text, at timestamptz, code_version text, summary text)
+language sql stable
+as $$
+  select
+    s.standing, s.evidence, s.at, s.code_version,
+    format(s.words, rdq._one_line(s.code_version), rdq._in_words(moment - s.at), case when known.worked_at > known.failed_at then ', while others succeed' end)
+  from (
+    values
+      ('fix_failed', 'FIX_FAILED', 'task_failed', known.fix_failed_at, known.fix_version,
+        format('the fix has failed: %s of %s that ran again under %%1$s failed', known.fix_failed, rdq._with_noun(known.fix_tried, 'task', 'tasks', known.fix_tried))),
+      ('old_code_runs', 'UNKNOWN', 'new_version', known.new_at, coalesce(known.new_version, known.healed_under, known.worked_under),
+        'not known: %1$s runs, but the old code is still on ' || rdq._with_noun(known.old_runners, 'runner', 'runners')),
+      ('task_succeeded', 'OVER', 'task_succeeded', known.healed_at, known.healed_under,
+        'probably over: a task that had failed of it succeeded %2$s ago'),
+      ('lane_works', 'OVER', 'lane_works', known.worked_at, known.worked_under,
+        'probably over: the handler had been failing every task, and succeeded %2$s ago'),
+      ('version_untried', 'UNKNOWN', 'new_version', known.new_at, known.new_version,
+        'not known: runners have %1$s, but nothing shows yet that it is the fix'),
+      ('version_fails', 'UNKNOWN', 'new_version', known.new_at, known.new_version,
+        'not known: %1$s runs, but none of its attempts has succeeded'),
+      ('version_unproven', 'UNKNOWN', 'new_version', known.new_at, known.new_version,
+        'not known: %1$s runs, but has no recent success in the lane that failed'),
+      ('version_works', 'UNKNOWN', 'new_version', known.new_at, known.new_version,
+        'not known: %1$s runs other tasks, but has run none that failed of this cause'),
+      ('task_failed', 'ONGOING', 'task_failed', known.failed_again_at, known.failed_versions[cardinality(known.failed_versions)],
+        'it goes on: a task ran again and failed %2$s ago%3$s'),
+      ('gone', 'UNKNOWN', null, null, null, 'no task of this cause is dead or retrying'),
+      ('still_failing', 'ONGOING', 'still_failing', known.failed_at, known.failed_versions[cardinality(known.failed_versions)],
+        'it goes on: a task failed %2$s ago%3$s'),
+      ('others_succeed', 'UNKNOWN', null, known.worked_at, known.worked_under,
+        'not known: other tasks succeed, but none that failed of this cause has run again'),
+      ('silent', 'UNKNOWN', null, known.failed_at, null, 'not known: nothing has succeeded since the last failure, %2$s ago')
+  ) s (finding, standing, evidence, at, code_version, words)
+  where s.finding = _standing.finding
+$$;
+
+comment on function rdq._standing(text, rdq._evidence, timestamptz) is 'Returns one row: what a finding means, and its sentence.';
+
+-- Notify: an outage announces once that tasks fail, and once that they die. resolve.sql announces the rest.
+--
+-- Every event about a cause passes one rate limit. rdq.incident_log has what became of it:
+--
+--   MUTED   the cause has sent this kind five times within an hour; a start counts once for each lane
+--   HELD    the queue has sent five in ten minutes; the next more_causes (SUMMED) counts it, and it becomes COUNTED
+--   SENT    otherwise
+
+create or replace function rdq._notify_about(incident rdq.incident_record, kind text, text text, fields jsonb, weight integer default 1)
+returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+#variable_conflict use_variable
+declare
+  earlier constant bigint := rdq._notified(incident, kind, '1 hour');
+  action constant text := case
+    when earlier >= 5 then 'MUTED' when rdq._logged(incident.queue, 'SENT', '10 minutes') >= 5 then 'HELD' else 'SENT'
+  end;
+begin
+  if earlier + weight >= 5 then
+    text := text || E'\nIt keeps spreading or coming back. While it does, it is not announced again.';
+  end if;
+  insert into rdq.incident_log (queue, action, kind, strikes, fingerprint, text)
+  values (incident.queue, action, kind, weight, incident.cause, case action when 'HELD' then text end);
+  insert into rdq.outbox (queue, setting, event)
+  select incident.queue, 'on_event', rdq._event(
+    kind, incident.queue, format('/causes/%s?queue=%s', incident.cause, incident.queue), text,
+    jsonb_build_object('fingerprint', incident.fingerprint, 'handler', incident.handler, 'error_type', incident.error_type) || fields
+  )
+  where action = 'SENT';
+end
+$$;
+
+comment on function rdq._notify_about(rdq.incident_record, text, text, jsonb, integer) is
+'Writes an event about a cause into the outbox, if the rate limit allows it.';
+
+create or replace function rdq._notified(incident rdq.incident_record, kind text, span interval) returns bigint
+language sql volatile
+return (
+  select coalesce(sum(l.strikes), 0)
+  from (
+    select coalesce(l.strikes, 1) as strikes from rdq.incident_log l
+    where l.fingerprint = incident.cause and l.queue = incident.queue and l.kind = _notified.kind collate "C"
+      and l.at > clock_timestamp() - span
+    limit 5
+  ) l
+);
+
+comment on function rdq._notified(rdq.incident_record, text, interval) is 'Counts the events of a kind and cause, up to five at least.';
+
+create or replace function rdq._logged(queue text, action text, span interval) returns bigint
+language sql volatile
+return (
+  select count(*)
+  from (
+    select
+    from rdq.incident_log l
+    where l.queue = _logged.queue collate "C" and l.action = _logged.action collate "C"
+      and l.at between statement_timestamp() - span and statement_timestamp() + span
+    limit 5
+  ) l
+);
+
+comment on function rdq._logged(text, text, interval) is 'Counts how often a queue has done something within a span, up to five.';
+
+create or replace function rdq._notify_starts(queue text, facts rdq._fact[]) returns void
+language plpgsql
+-- Runs with the settings of _read_outcomes().
+as $$
+declare
+  name constant text collate "C" := queue;
+  returned uuid[];
+  cause record;
+begin
+  -- A death under a version that is known to lack the fix is no news. Any other reopens a cause that a person has resolved.
+  with death as materialized (
+    select f.*, concat_ws('/', name, f.fingerprint, extract(epoch from n.resolved_at)) as key,
+      array_position(n.old_versions, f.code_version) is not null as is_expected
+    from unnest(facts) f
+    cross join lateral (select n.* from rdq.cause_note n where n.queue = name and n.fingerprint = f.fingerprint limit 1) n
+    where n.resolved_at <= greatest(f.died_at, f.reported_at) and f.died_at is not null and f.is_event is not true
+  ),
+  sent as (
+    insert into rdq.outbox (queue, setting, key, event)
+    select distinct on (d.key) name, 'on_event', d.key, rdq._death_event('cause_returned', jsonb_populate_record(
+      null::rdq.dead, to_jsonb(d) || jsonb_build_object('queue', name, 'reason', d.kind, 'lane_id', d.destination)
+    ))
+    from death d
+    where not d.is_expected and (select true from rdq.outbox o where o.key = d.key limit 1) is null
+    returning key
+  )
+  select array_agg(d.task_id) into returned from death d where d.is_expected or d.key in (select s.key from sent s);
+
+  for cause in
+    select f.event, (array_agg(i.incident order by f.place))[1] as first, array_agg(f.incident_id order by f.place) as ids,
+      array_agg(f.fact order by f.place) as facts
+    from (
+      select distinct on (1, 2) f.incident_id, case when f.died_at is null then 'cause_failing' else 'new_cause' end as event,
+        f::rdq._fact as fact, coalesce(f.died_at, f.reported_at) as place
+      from unnest(facts) f
+      -- A redriven task that dies as it did before was never repaired, and a parked one only waits for its head.
+      where f.outcome = 'failed' and f.is_event is not true and (f.kind = 'FAILED' or f.died_at is not null and not f.was_redriven)
+        and f.kind <> 'BEHIND' and (f.task_id = any (returned)) is not true
+      order by 1, 2, 4
+    ) f
+    cross join lateral (select i as incident from rdq.incident_record i where i.incident_id = f.incident_id limit 1) i
+    where case
+      when f.event = 'cause_failing' or f.event = any ((i.incident).announced) and (i.incident).probes > 0
+        and (i.incident).state is not null then f.event <> all ((i.incident).announced)
+      when (i.incident).resolved_at is not null and f.event <> all ((i.incident).announced) then true
+      else not exists (
+        select from rdq._incident_letters(i.incident, 100) d
+        where d.dead_at < f.place or f.event = any ((i.incident).announced) and d.dead_at < (i.incident).announced_at
+      )
+    end
+    group by f.event, (i.incident).cause
+    order by min(f.place)
+  loop
+    perform rdq._notify_start(cause.event, cause.first, cause.ids, cause.facts);
+  end loop;
+end
+$$;
+
+comment on function rdq._notify_starts(text, rdq._fact[]) is
+'Announces the incidents that these facts have started. A death is news if there is no earlier letter, or the end was announced.';
+
+create or replace function rdq._still_retrying(incident rdq.incident_record) returns bigint
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return (select count(*) from unnest(incident.retrying) r (id) where (select true from rdq.due d where d.task_id = r.id));
+end
+$$;
+
+comment on function rdq._still_retrying(rdq.incident_record) is 'Counts those of the last 30 tasks of an incident that wait for a retry.';
+
+create or replace function rdq._notify_start(kind text, first rdq.incident_record, incident_ids uuid[], facts rdq._fact[]) returns void
+language plpgsql
+-- Runs with the settings of _notify_starts().
+as $$
+#variable_conflict use_variable
+declare
+  settings constant rdq.queue := rdq._queue(first.queue);
+  within constant interval := (select s.within from rdq._recover_setting(first.queue) s);
+  is_open constant boolean := kind <> all (first.announced) and exists (
+    select from rdq.incident_record i
+    where i.cause = first.cause and i.queue = first.queue and i.announced_at is not null and kind = any (i.announced)
+      and i.incident_id <> all (incident_ids)
+  );
+  fact rdq._fact;
+  lanes text[];
+  again boolean;
+begin
+  if kind = 'cause_failing' then
+    -- It takes ten tasks in all, and ten in each further lane.
+    incident_ids := array(
+      select i.incident_id
+      from (
+        select i.*, sum(i.tasks) over (partition by case when is_open then i.destination end) as total
+        from (select i.*, rdq._still_retrying(i) as tasks from rdq._incidents_of(first.queue, first.cause, 50) i) i
+      ) i
+      where i.total >= 10 and i.tasks > 0 and kind <> all (i.announced) and (i.resolved_at > i.reported_at) is not true
+    );
+  end if;
+  with started as (
+    update rdq.incident_record i
+    set announced = array_remove(i.announced, kind) || kind, announced_at = clock_timestamp(), relapses = case
+      when i.announced_at is not null then i.relapses when i.resolved_at > i.reported_at - interval '1 hour' then i.relapses + 1 else 0
+    end, review_at = case when coalesce(i.healed_at, i.worked_at, i.review_at) is not null then now() end
+    where i.incident_id = any (incident_ids)
+    returning i.*
+  )
+  select array_agg(distinct left(s.lane, 200)) into lanes
+  from (select distinct on (s.destination, s.outage_id) s.* from started s) s
+  where not exists (
+    select from rdq._incidents_at(s.destination) o
+    where (o.outage_id = s.outage_id or o.cause = s.cause) and o.incident_id <> s.incident_id and kind = any (o.announced)
+  );
+  if lanes is null then
+    return;
+  end if;
+  select f.* into fact from unnest(facts) f order by left(f.lane, 200) is distinct from lanes[1] limit 1;
+  again := is_open or exists (
+    select from rdq._counts_of_cause(first.queue, fact.fingerprint, '-infinity') c
+    where c.first_at < (facts[1]).died_at and c.reason <> 'CANCELLED'
+  );
+  perform rdq._notify_about(
+    first, kind,
+    concat(
+      case when is_open then 'A cause has spread' when again then 'A cause is back' when kind = 'new_cause' then 'New cause'
+        else 'Failing' end,
+      format(case kind when 'new_cause' then ': a task of `%s` died' else ': ten or more tasks of `%s` wait for a retry' end, fact.handler),
+      format(' in queue `%s`', first.queue), rdq._lanes_for_chat(array_remove(lanes, null)), ' (' || nullif(fact.kind, 'FAILED') || ')',
+      '.', rdq._error_for_chat(fact.error_type, case when first.cause = first.fingerprint then fact.message else first.message end),
+      case
+        when within is null then null
+        when rdq._recovery_is_stopped(first) then E'\nThe recovery of this cause is stopped, so its dead letters stay dead.'
+        when kind = 'new_cause' then E'\nrdq keeps trying until ' || (
+          select rdq._utc_minute(least(fact.died_at + within, case fact.life when 0 then t.give_up_at end)) || '.'
+          from rdq.task t
+          where t.id = fact.task_id and (select m.due_at from rdq.recovery_task m where m.task_id = t.id) is not null
+        )
+        when fact.error_class = 'TRANSIENT' or fact.error_class = 'AMBIGUOUS' and settings.ambiguous_attempts > 1
+          then format(E'\nIf they die, rdq keeps trying for up to %s.', rdq._in_words(within))
+      end
+    ),
+    jsonb_build_object(
+      'task_id', fact.task_id, 'fingerprint', fact.fingerprint, 'lane', fact.lane, 'lanes', (array_remove(lanes, null))[:100],
+      'again', again, 'error_class', fact.error_class, 'message', rdq._without_paths(fact.message), 'code_version', fact.code_version
+    ) || case kind when 'new_cause' then jsonb_build_object('dead_reason', fact.kind, 'redrive_count', fact.life) else '{}' end,
+    -- The fifth lane is the last that is announced, also if those before it had other names or had only been failing.
+    greatest(cardinality(lanes), (
+      select 5 from rdq._incidents_of(first.queue, first.cause, 50) i
+      where i.announced_at is not null and i.began_at > first.began_at - interval '1 hour' having count(distinct i.destination) >= 5
+    ))
+  );
+end
+$$;
+
+comment on function rdq._notify_start(text, rdq.incident_record, uuid[], rdq._fact[]) is
+'Marks incidents of one cause as announced, and sends one event for those whose outage has not sent this kind.';
+
+create or replace function rdq._recovery_is_stopped(incident rdq.incident_record) returns boolean
+language sql stable
+return (select c.stopped_at from rdq.recovery_cause c where c.queue = incident.queue and c.fingerprint = incident.fingerprint) is not null;
+
+comment on function rdq._recovery_is_stopped(rdq.incident_record) is 'Tells whether a person has stopped the recovery of a fingerprint.';
+
+create or replace function rdq._error_for_chat(error_type text, message text) returns text
+language sql stable
+return E'\n' || rdq._quoted_for_chat(nullif(concat_ws(': ', error_type, message), ''));
+
+comment on function rdq._error_for_chat(text, text) is 'Returns an error as a line of a message; null if there is none.';
+
+create or replace function rdq._lanes_for_chat(lanes text[]) returns text
+language sql stable
+return case cardinality(lanes) when 1 then ', lane ' else ', lanes ' end
+  || (select string_agg(rdq._quoted_for_chat(l.lane), ', ') from unnest(lanes[:5]) l (lane))
+  || case when cardinality(lanes) > 5 then ' and more' else '' end;
+
+comment on function rdq._lanes_for_chat(text[]) is 'Names up to five lanes, to follow the name of their queue; null if there are none.';
+
+create or replace function rdq._count_held(queue text) returns void
+language plpgsql
+-- Runs with the settings of _watch_incidents().
+as $$
+begin
+  with held as (
+    update rdq.incident_log l
+    set action = 'COUNTED'
+    where l.queue = _count_held.queue collate "C" and l.action = 'HELD' and (select rdq._logged(_count_held.queue, 'SUMMED', '10 minutes')) = 0
+    returning l.at, l.fingerprint, l.text
+  )
+  insert into rdq.outbox (queue, setting, event)
+  select _count_held.queue, 'on_event', rdq._event(
+    'more_causes', _count_held.queue, '/causes?queue=' || _count_held.queue,
+    format(E'Queue `%s` has held back %s, since it sends five in ten minutes.%s\n%s',
+      _count_held.queue, rdq._with_noun(count(*), 'announcement', 'announcements', count(*)), case when count(*) > 3 then ' The first three:' end,
+      array_to_string((array_agg(h.text order by h.at))[:3], E'\n')),
+    jsonb_build_object('count', count(*), 'fingerprints', (array_agg(distinct h.fingerprint))[:100])
+  )
+  from held h
+  having count(*) > 0;
+  if found then
+    insert into rdq.incident_log (queue, action, kind) values (_count_held.queue, 'SUMMED', 'more_causes');
+  end if;
+end
+$$;
+
+comment on function rdq._count_held(text) is 'Announces how many announcements were held back, at most once in ten minutes.';
+
+-- Resolve: an outage that was announced is reviewed after each change, until the chat has heard of its end.
+--
+--   cause_over        standing.sql finds it over, recovery has no task left, and it has not failed for a while
+--   cause_ongoing     it fails a day after its last message; and once if recovery has delivered all but some that keep failing
+--   recovery_gave_up  recovery has left its first letter dead
+--
+-- Lanes that work again at the same time share a message. A cause with more than five lanes sends one an hour, and one for the last.
+
+create or replace function rdq._watch_incidents(max_tasks integer, queues text[]) returns void
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  name text collate "C";
+  due rdq.incident_record[];
+begin
+  for name in select s.queue from rdq.event_target s where s.queue = any (queues) and s.setting = 'on_event' loop
+    continue when not exists (select from rdq.incident_log l where l.queue = name)
+      and not exists (select from rdq.incident_record i where i.queue = name and i.review_at <= moment);
+    continue when not rdq._lock_incidents(name);
+    due := array(
+      select i from rdq.incident_record i
+      where i.queue = name and i.review_at <= moment order by i.review_at limit max_tasks / 10 + 1
+    );
+    update rdq.incident_record i set review_at = null where i.incident_id = any (array(select d.incident_id from unnest(due) d));
+    perform rdq._review_outage(d.incident)
+    from (select distinct on (coalesce(d.outage_id, d.incident_id)) d as incident from unnest(due) d) d;
+    perform rdq._notify_end(d.incident)
+    from (
+      select distinct on (i.cause) i as incident
+      from (select distinct d.destination from unnest(due) d) d, rdq._incidents_at(d.destination) i
+      where i.is_resolving
+    ) d;
+    perform rdq._count_held(name);
+    delete from rdq.incident_log l
+    where l.queue = name and l.action <> 'HELD'
+      and l.at < moment - case l.kind when 'cause_ongoing' then interval '24 hours' else '1 hour' end;
+  end loop;
+end
+$$;
+
+comment on function rdq._watch_incidents(integer, text[]) is 'Reviews the announced incidents that have changed, in queues with on_event.';
+
+create or replace function rdq._outage(incident rdq.incident_record) returns setof rdq.incident_record
+language sql stable
+as $$
+  select i.* from rdq._incidents_at(incident.destination) i
+  where (i.outage_id = incident.outage_id or i.cause = incident.cause) and (i.announced_at is not null or i.state is not null)
+$$;
+
+comment on function rdq._outage(rdq.incident_record) is 'Returns the open incidents of the same outage, the latest first.';
+
+create or replace function rdq._review_outage(incident rdq.incident_record) returns void
+language plpgsql
+-- Runs with the settings of _watch_incidents().
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  outage constant rdq.incident_record[] := array(select i from rdq._outage(incident) i);
+  whole record;
+  cause record;
+  known rdq._evidence;
+  kind text;
+begin
+  select
+    max(i.failed_at) as failed_at, max(i.announced_at) as announced_at,
+    bool_or(i.state is not null and not rdq._recovery_is_stopped(i)) as is_recovering,
+    bool_or(i.given_up > 0) and not bool_or('recovery_gave_up' = any (i.announced)) as has_given_up,
+    bool_or(i.delivered > 0 and i.failed_at > i.healed_at + interval '1 hour') and not bool_or('cause_ongoing' = any (i.announced))
+      as has_stalled,
+    -- Each return within an hour of its end makes it wait longer.
+    max(i.failed_at) + case when max(i.relapses) = 0 and sum(i.delivered) > 0 then '0' else
+      ('{1 minute,15 minutes,1 hour,4 hours}'::interval[])[least(max(i.relapses), 3) + 1]
+    end as calm_at
+  into whole
+  from unnest(outage) i;
+  kind := case
+    when whole.has_given_up then 'recovery_gave_up'
+    when whole.has_stalled and whole.is_recovering then 'cause_ongoing'
+    when whole.failed_at >= whole.announced_at + interval '24 hours' and rdq._notified(outage[1], 'cause_ongoing', '24 hours') = 0
+      then 'cause_ongoing'
+  end;
+  if kind is not null then
+    with told as (
+      update rdq.incident_record i set announced = array_remove(i.announced, kind) || kind, announced_at = moment
+      where i.incident_id = any (array(
+        select o.incident_id from unnest(outage) o
+        union
+        select o.incident_id from rdq._incidents_of(incident.queue, incident.cause, 1000) o
+        where o.announced_at is not null and case when whole.has_given_up then o.given_up > 0 and kind <> all (o.announced)
+          else whole.has_stalled is not true and (greatest(o.healed_at, o.worked_at) > o.failed_at) is not true end
+      ))
+      returning i as incident
+    )
+    select array_agg(t.incident order by (t.incident).reported_at desc) as incidents into cause from told t;
+    perform rdq._notify_state(kind, cause.incidents, is_whole => false);
+  end if;
+
+  for cause in
+    select array_agg(i::rdq.incident_record order by i.reported_at desc) as incidents, array_agg(i.fingerprint) as prints
+    from rdq._incidents_at(incident.destination) i
+    where not whole.is_recovering and i.cause in (select o.cause from unnest(outage) o)
+    group by i.cause
+    having max(greatest(i.healed_at, i.worked_at)) > whole.failed_at
+    order by max(i.reported_at) desc
+  loop
+    select incident.queue, cause.prints into known;
+    known := rdq._with_incidents(rdq._with_versions(known, '{}'), cause.incidents);
+    select s.standing into kind from rdq._standing(rdq._finding(known, moment), known, moment) s;
+    -- Runners with old code may stop, and a new version may succeed, without any note.
+    update rdq.incident_record i
+    set is_resolving = kind = 'OVER' and whole.calm_at <= moment, review_at = case
+      when kind = 'OVER' then whole.calm_at
+      when known.failed_versions <> '{}' then moment + least((moment - whole.failed_at) / 10, '10 minutes')
+    end
+    where i.incident_id = (select o.incident_id from unnest(cause.incidents) o where o.announced_at is not null limit 1);
+    exit when kind = 'OVER';
+  end loop;
+end
+$$;
+
+comment on function rdq._review_outage(rdq.incident_record) is
+'Sends the reminders of an outage. If it is over, this marks one of its incidents for _notify_end().';
+
+create or replace function rdq._notify_end(incident rdq.incident_record) returns void
+language plpgsql
+-- Runs with the settings of _watch_incidents().
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  ended constant rdq.incident_record[] := array(
+    select o
+    from (
+      select distinct on (i.destination) i.*
+      from (
+        select i.* from rdq.incident_record i
+        where i.cause = incident.cause and i.queue = incident.queue and i.announced_at is not null and i.is_resolving limit 1000
+      ) i
+    ) i
+    cross join lateral rdq._outage(i::rdq.incident_record) o
+    order by o.is_resolving desc
+  );
+  ids constant uuid[] := array(select e.incident_id from unnest(ended) e);
+  others record;
+begin
+  select count(distinct i.destination) as lanes,
+    bool_or(i.state <> 'RESTING' or i.probe_at = '-infinity' or i.review_at <= moment) as may_follow
+  into others
+  from (
+    select i.* from rdq.incident_record i
+    where i.cause = incident.cause and i.queue = incident.queue and i.announced_at is not null and i.incident_id not in (select unnest(ids))
+    limit 1000
+  ) i;
+  if ids = '{}' or others.lanes > 0 and others.lanes + (select count(distinct e.destination) from unnest(ended) e) > 5
+    and (others.may_follow or rdq._notified(incident, 'cause_over', '1 hour') > 0)
+  then
+    update rdq.incident_record i set review_at = case i.incident_id when ids[1] then moment + interval '1 minute' end
+    where i.incident_id = any (ids) and (i.review_at is not null or i.incident_id = ids[1]);
+    return;
+  end if;
+  perform rdq._notify_state('cause_over', ended, others.lanes = 0);
+  update rdq.incident_record i
+  set announced = '{}', announced_at = null, review_at = null, is_resolving = false, resolved_at = moment, retrying = '{}'
+  where i.incident_id = any (ids);
+  update rdq.incident_record i set review_at = moment
+  where i.incident_id = (
+    select o.incident_id from rdq.incident_record o
+    where o.cause = incident.cause and o.queue = incident.queue and o.announced_at is not null and o.is_resolving limit 1
+  );
+end
+$$;
+
+comment on function rdq._notify_end(rdq.incident_record) is 'Announces the end of a cause in the lanes that are marked, unless these wait.';
+
+create or replace function rdq._success_in_words(queue text) returns text
+language sql stable
+return case when rdq._returns(queue) then 'sent back, and none returned' else 'delivered' end;
+
+comment on function rdq._success_in_words(text) is 'Says what rdq knows of the successes of a queue. Behind a broker they are presumed.';
+
+create or replace function rdq._notify_state(kind text, incidents rdq.incident_record[], is_whole boolean) returns void
+language plpgsql
+-- Runs with the settings of _watch_incidents().
+as $$
+declare
+  first constant rdq.incident_record := incidents[1];
+  s record;
+  place text;
+  lane text collate "C";
+  command text;
+begin
+  with incident as materialized (
+    select i.*, rdq._still_retrying(i) as waiting, l.most,
+      (select count(*) from rdq._incident_letters(i, l.most) d where d.blocks or not rdq._is_superseded(d.task_id)) as dead,
+      (select count(*) from (select from rdq.recovery_task m where m.incident_id = i.incident_id and m.due_at is not null limit l.most) m)
+        as followed
+    from unnest(incidents) i, (select greatest(1001 / cardinality(incidents), 20)) l (most)
+  )
+  select
+    array_remove(array_agg(distinct left(i.lane, 200)), null) as lanes, count(distinct i.destination) as places, min(i.began_at) as since,
+    array_agg(distinct i.cause) filter (where i.dead + i.waiting > 0) as causes, sum(i.dead)::bigint as dead,
+    sum(i.waiting)::bigint as waiting, bool_or(i.dead >= i.most or i.waiting >= 30) as at_least, sum(i.delivered) as delivered,
+    sum(i.given_up)::bigint as given_up, sum(i.unparked)::bigint as unparked, sum(i.followed)::bigint as followed,
+    sum(i.delivered + i.given_up + i.lost + i.followed) as tasks
+  into s
+  from incident i;
+  place := concat('queue `', first.queue, '`', rdq._lanes_for_chat(s.lanes)
+    || case when s.places > cardinality(s.lanes) then ', and without a lane' else '' end);
+  lane := case s.places when 1 then s.lanes[1] end;
+  select string_agg(concat(
+    format('rdq-runner dlq redrive --queue %s --cause %s', first.queue, c.cause),
+    case
+      -- Any other name would have to be escaped, for the shell and for the chat.
+      when lane ~ '^[A-Za-z0-9_][A-Za-z0-9_:-]{0,198}$' then ' --lane ' || lane
+      when (s.places = 1 or not is_whole) and s.lanes <> '{}' then ' --lane LANE'
+    end,
+    case when s.waiting > 0 then ' --state dead --state retrying' end
+  ), '; ')
+  into command
+  from unnest(s.causes[:10]) c (cause)
+  where kind <> 'cause_ongoing';
+  perform rdq._notify_about(
+    first, kind,
+    concat(
+      case
+        when kind = 'recovery_gave_up' then format('Recovery has given up on %s%s. Only a redrive sends %s now.',
+          rdq._with_noun(s.given_up, 'dead letter', 'dead letters', s.given_up), ' of ' || rdq._quoted_for_chat(lane),
+          rdq._inflected('{it|them}', s.given_up))
+        when kind = 'cause_ongoing' then format('A cause goes on: tasks of `%s` have been failing for %s in %s.',
+          first.handler, rdq._in_words(clock_timestamp() - s.since), place)
+        when s.delivered = 0 then format('A cause is probably over: `%s` works again in %s.', first.handler, place)
+        else coalesce(rdq._quoted_for_chat(lane) || ' is back:', format('`%s` works again:', first.handler))
+      end,
+      ' ' || nullif(s.delivered, 0) || format(' of %s %s.', s.tasks, rdq._success_in_words(first.queue)),
+      ' ' || nullif(s.unparked, 0) || rdq._inflected(' parked {task follows|tasks follow}.', s.unparked),
+      case when not rdq._recovery_is_stopped(first) then
+        ' rdq keeps trying ' || rdq._with_noun(nullif(s.followed, 0), 'task', 'tasks')
+          || case kind when 'recovery_gave_up' then ', and may give up without another message.' else '.' end
+      end,
+      case when kind <> 'cause_ongoing' and s.delivered + s.given_up > 0 then
+        format(E'\nTasks of `%s` had failed in %s.', first.handler, place)
+      end,
+      rdq._error_for_chat(first.error_type, first.message),
+      E'\n' || coalesce(nullif(concat_ws(', ',
+        'Dead: ' || case when s.at_least and s.dead <= 1000 then 'at least ' else '' end
+          || rdq._with_noun(nullif(s.dead, 0), 'task', 'tasks'),
+        case when s.dead > 0 then 'waiting' else 'Waiting' end || ' for a retry: ' || case when s.at_least then 'at least ' else '' end
+          || rdq._with_noun(nullif(s.waiting, 0), 'task', 'tasks')
+      ), '') || '.', case when kind = 'cause_over' and s.tasks = 0 then 'No task is left.' end),
+      ' To send them: `' || command || '`'
+    ),
+    jsonb_build_object(
+      'cause', first.cause, 'message', rdq._without_paths(first.message), 'lane', lane, 'lanes', s.lanes[:100], 'dead_letters', s.dead,
+      'retrying', s.waiting, 'at_least', s.at_least
+    ) || case kind when 'cause_ongoing' then jsonb_build_object('since', s.since) else jsonb_build_object('command', command) end
+      || case when s.tasks > 0 then jsonb_build_object('delivered', s.delivered, 'given_up', s.given_up, 'tasks', s.tasks) else '{}' end
+  );
+end
+$$;
+
+comment on function rdq._notify_state(text, rdq.incident_record[], boolean) is
+'Announces what some incidents have delivered, and what is left. is_whole says that their cause is open in no other lane.';
+
 -- Trips: an attempt that sends a message back to its broker. The task stays IN_FLIGHT until the trip has an outcome.
 --
 --   rdq.claim     the intake takes the task, with an ordinary lease
@@ -20598,6 +20820,9 @@ declare
   patterns constant text[] := rdq._queue_patterns('worker');
 begin
   perform rdq._check_claims(task_ids, claim_tokens);
+  if exists (select from unnest(letters) l (letter) where rdq._fans_out(l.letter)) then
+    perform rdq._withhold_fan_outs(task_ids, claim_tokens, letters);
+  end if;
   return query
   with held as materialized (
     select l.task_id, l.attempt_no, l.queue, l.claimed_at, o.likeness, o.content, g.letter
@@ -20649,7 +20874,8 @@ the header `rdq-attempt: <task_id>/<attempt_no>`.
 
 A comeback must have the `consumer` and `likeness` that the letter had in `rdq.take_in`. If your settings may have changed
 them since, call it again with `letters`, which has an object with these two fields for each task. If you would take the message in with
-another `payload` or `origin` than it has now, add those in base64.
+another `payload` or `origin` than it has now, add those in base64. Add `"fans_out": true` if other consumers would get it now.
+Unless a redrive has asked for that, its claim is then released and has no row, and you must not send it.
 
 - `origin`: as it was given to `rdq.take_in`; null if the task did not come from a broker
 - `edited`: a redrive has replaced the payload
@@ -20733,6 +20959,7 @@ comment on function rdq.settle(text, text, timestamptz, integer) is
 Call it only if the destination''s consumer was running, and you have taken in all that has failed until a window after
 `sent_before`. It never ends an attempt that was sent less than the source''s `return_window` ago, and skips locked ones.
 It also skips those of a bulk redrive during whose first window the source has filled with unmatched letters.
+In a queue that recovers, it waits longer for a day after a message has come back late.
 
 Errors: RD001, RD002, RD007.';
 
@@ -20758,7 +20985,15 @@ begin
       message = 'the destination or the time is null',
       hint = 'Give a destination as rdq.sent got it, and a time by the database''s clock.';
   end if;
-  select least(sent_before, moment - s.return_window) into until from rdq.source s where s.queue = _settle.queue collate "C";
+  -- A wrong success would start a run of recovery, so the window stretches. It has a limit: an equal message can look days late.
+  select least(sent_before, moment - s.return_window) - greatest('0', (
+    select least(1.5 * s.late_after - s.return_window, greatest(12 * s.return_window, '1 hour'))
+    from rdq._recover_setting(s.queue)
+    where s.late_at > moment - interval '1 day'
+  ))
+  into until
+  from rdq.source s
+  where s.queue = _settle.queue collate "C";
   doubted := array(select r.run_id from rdq.run r where r.settled_at is null and rdq._doubt_of(r) is not null);
   perform rdq._bury_doubted(queue, doubted) where doubted <> '{}';
   loop
@@ -20897,12 +21132,11 @@ begin
   if jsonb_typeof(listening) <> 'object' or listening @? 'strict $.* ? (@.type() != "boolean")' then
     raise sqlstate 'RD002' using message = 'listening is not an object of booleans', hint = 'Give one such as {"orders": true}, or null.';
   end if;
-  if returns and not rdq._returns(queue) or not exists (select from rdq.source s where s.queue = source_seen.queue collate "C") then
+  if returns and not rdq._returns(queue) then
     -- Takes turns with a change of the settings. The update also fails one whose snapshot is older.
     update rdq.queue q set breaker = q.breaker where q.queue = source_seen.queue collate "C";
-    perform rdq._refuse_recover(queue) from rdq._recover_setting(queue);
-    perform rdq._refuse_breaker(queue) where returns and (rdq._queue(queue)).breaker is not null;
-    perform rdq._check_only_letters(queue collate "C") where returns;
+    perform rdq._refuse_breaker(queue) where (rdq._queue(queue)).breaker is not null;
+    perform rdq._check_only_letters(queue collate "C");
   end if;
   insert into rdq.source as s (queue, broker, returns, return_window, retry_within, seen_at, listening)
   values (queue, broker, returns, rdq._in_seconds(return_window), rdq._in_seconds(retry_within), clock_timestamp(), listening)
@@ -20923,12 +21157,11 @@ at its start, and then at least every ten seconds.
 - `returns`: whether the intake sends the queue''s tasks back to the broker. Then a claim gets them only if it names the
   queue, and the queue cannot have a `breaker`. Otherwise they run like any task.
 - `return_window`: how long a returned message has to fail again, up to 30 days
-- `retry_within`: older failures are not retried unless somebody redrives them
+- `retry_within`: `error_rules` retry no older failure
 - `listening`: each destination, and whether its consumer shows life: `{"orders": true}`. It is only shown to people. Null
   keeps what was said last.
 
-A queue in which submitted tasks wait or run cannot begin to return, because the intake would take these. A source cannot have the
-setting `recover`.
+A queue in which submitted tasks wait or run cannot begin to return, because the intake would take these.
 
 Errors: RD001, RD002, RD004, RD007, RD010, 55P03.';
 
@@ -21182,7 +21415,7 @@ begin
   end if;
   -- A consumer that parses JSON into a class drops the fields that the class lacks, and writes null for those that the JSON lacks.
   return trip.digest = rdq._trip_digest(trip.queue, arrival.likeness, task.payload)
-    and (rdq._as_jsonb(task.payload) @> jsonb_strip_nulls(rdq._as_jsonb(arrival.payload))) is true;
+    and (rdq._readable_jsonb(task.payload) @> jsonb_strip_nulls(rdq._readable_jsonb(arrival.payload))) is true;
 end
 $$;
 
@@ -21251,10 +21484,10 @@ declare
   lateness interval;
 begin
   with ended as materialized (
-    select m::rdq._arrival as letter, a.row, a.is_success, m.failed_at - a.started_at as after
+    select m::rdq._arrival as letter, a.row, a.is_success, greatest(m.failed_at, a.finished_at) - a.started_at as after
     from unnest(letters) m
     cross join lateral (
-      select a.ctid as row, a.outcome = 'SUCCEEDED' as is_success, a.started_at
+      select a.ctid as row, a.outcome = 'SUCCEEDED' as is_success, a.started_at, a.finished_at
       from rdq.attempt a
       -- Without a marker it may be another message, which a task that merely lost its lease would not make up for.
       where a.task_id = m.trip_of and a.attempt_no = m.attempt_no and (m.marker is not null or a.outcome = 'SUCCEEDED') is true
@@ -21395,7 +21628,9 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  excerpt constant text := rdq._excerpt(arrival.payload, 16000);
+  -- Many messages begin alike, so that guess is only for letters that nothing else would show to be comebacks.
+  is_traceable constant boolean := arrival.letter @> '{"keeps_marker": true}' or arrival.letter ? 'locator';
+  excerpt constant text := case when not is_traceable then rdq._excerpt(arrival.payload, 16000) end;
 begin
   return exists (select from unnest(excerpts) g (sent) where strpos(excerpt, g.sent) > 0) or exists (
     select
@@ -21410,6 +21645,90 @@ comment on function rdq._may_loop(rdq.source, rdq._arrival, text[]) is
 'Tells whether an unmatched letter quotes a message that is out, or repeats a recent presumed success. That is too weak to
 fail an attempt. But if it were retried unasked, one message could get a new budget at each round, for ever.';
 
+-- Unasked: which of a broker's letters may go back without a person. Recovery then treats them as it does any other.
+--
+-- Some of that shows only when a letter arrives. So in a queue that recovers, take_in() notes it in the task's headers:
+--
+--   rdq_recovery   "allowed", or else a code of _left_out()
+--   rdq_tries      in a letter that came back after its window: how often its message was sent unasked
+--
+-- Who else reads the destination shows only when the letter is sent.
+
+create or replace function rdq._left_out(returns boolean, noted text, letter rdq.dead, failure rdq.attempt) returns text
+language sql immutable
+return case
+  when noted is null then case when returns or letter.reason = 'DEAD_LETTERED' then 'old' end
+  -- A worker has run it, so it is a task like any other.
+  when not returns and letter.reason is distinct from 'DEAD_LETTERED' then null
+  when failure.error_class = 'PERMANENT' and (returns or failure.extra is null) then 'permanent'
+  when failure.error_type in ('expired', 'terminated') and failure.error_class <> 'TRANSIENT' then 'ended'
+  when failure.error_type in ('Unaccounted', 'NotHandled') then 'unaccounted'
+  when not returns then case noted when 'old' then noted end
+  -- Nothing else gives this reason to a message that rdq has sent.
+  when letter.reason = 'DEAD_LETTERED' and failure.attempt_no > 1 and failure.finished_at <= letter.dead_at then 'fans_out'
+  else nullif(noted, 'allowed')
+end;
+
+comment on function rdq._left_out(boolean, text, rdq.dead, rdq.attempt) is
+'Returns why recovery leaves out a broker''s letter, as a code, or null. noted is its header rdq_recovery.';
+
+create or replace function rdq._earlier_tries(headers jsonb) returns integer
+language sql immutable
+return substring(headers ->> 'rdq_tries' collate "C" from '^[0-9]{1,4}$')::integer;
+
+comment on function rdq._earlier_tries(jsonb) is 'Returns how often a message was sent unasked before it came back late, or null.';
+
+create or replace function rdq._sent_before(late rdq._arrival, out is_same boolean, out task rdq.task, out tries integer)
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  select t.* into task from rdq.task t where t.id = late.trip_of;
+  is_same := task.payload = late.payload;
+  select least(task.created_at, min(a.finished_at)), coalesce(rdq._earlier_tries(task.headers), 0) + 1 + count(a.extra)
+  into task.created_at, tries
+  from rdq.attempt a
+  where a.task_id = task.id and a.outcome <> 'RELEASED'
+  having max(a.life) = 0;
+  task := case when found then task end;
+end
+$$;
+
+comment on function rdq._sent_before(rdq._arrival) is
+'Returns what a late letter inherits, so that it cannot go round for ever: the task that was sent, dated at its first failure, and its
+tries. After a person''s redrive it begins anew, and these are null.';
+
+create or replace function rdq._withhold_fan_outs(task_ids uuid[], claim_tokens uuid[], letters jsonb[]) returns void
+language plpgsql
+-- Runs with the settings of origins().
+as $$
+declare
+  leases rdq.lease[];
+begin
+  -- All in the order of their ids, because origins() goes on to lock the others.
+  perform from rdq.lease l where l.task_id = any (task_ids) and l.claim_token = any (claim_tokens) order by l.task_id for update;
+  select rdq._take_leases(array_agg(l.task_id), array_agg(l.claim_token)) into leases
+  from unnest(task_ids, claim_tokens, letters) g (task_id, claim_token, letter)
+  join rdq.lease l on l.task_id = g.task_id and l.claim_token = g.claim_token
+  -- A redrive agrees to one repeat.
+  where rdq._fans_out(g.letter) and (l.life = 0 or rdq._is_extra(l.task_id, l.life) or exists (
+    select from rdq._last_failure(l.task_id, l.life) a join rdq.trip p using (task_id, attempt_no) where p.letter_id is not null
+  ));
+  perform rdq._conclude(
+    array_agg(rdq._end_of(l, 'RELEASED', clock_timestamp())),
+    array['{"message": "other consumer groups may get it again; see allow_fan_out"}'::jsonb], r.reason
+  )
+  from unnest(leases) l, lateral (select case when not rdq._is_extra(l.task_id, l.life) then 'DEAD_LETTERED' end) r (reason)
+  group by r.reason;
+end
+$$;
+
+comment on function rdq._withhold_fan_outs(uuid[], uuid[], jsonb[]) is
+'Releases the claims that nobody has asked for, and that other consumers would get too. An extra attempt is put back, and a retry dies.';
+
 -- Take in: the dead letters of a broker become tasks, or end the attempts that sent them back.
 --
 -- The broker has accepted these messages, and would deliver a refused batch for ever. So no content is refused: what does
@@ -21417,7 +21736,7 @@ fail an attempt. But if it were retried unasked, one message could get a new bud
 --
 -- A new letter is buried: its consumer has given up already, and sending it back may fan out or break order. It is retried
 -- unasked only if the queue's error_rules call its error TRANSIENT, it failed within the source's retry_within, and it would
--- reach no consumer but its own.
+-- reach no consumer but its own. Recovery may take it later: unasked.sql.
 --
 -- Calls for one source take turns at its row, which comes before all leases in the lock order. So two intakes that hold the
 -- same letter, or equal ones, decide as one would.
@@ -21487,7 +21806,9 @@ repeated. `letters` is an array of objects, and the other two arrays have an ele
 - `marker`: the header `rdq-attempt` of a returned message
 - `keeps_marker`: true if whoever wrote the letter copies headers. Then one without a marker casts no doubt on a redrive.
 - `locator`: if the marker may be lost, a part of what `rdq.sent_to` would have got for the message. It casts no doubt on other trips.
+  Recovery sends back only letters that have one of these two.
 - `fans_out`: true if other consumers would get the message too. Then it is sent only by a redrive, and only once by each.
+- `may_differ`: true if the payload is only the consumer''s copy, which may lack fields. Recovery does not send it back.
 - `failed_at`: in seconds since 1970; now if it is missing or in the future
 - `error`: `{"type", "message", "stack", "detail", "cause"}`. With `"class": "PERMANENT"`, it is never retried unasked.
 - `destination`: where it would be sent
@@ -21629,6 +21950,8 @@ declare
   deadline constant timestamptz := rdq._default_deadline(moment, settings.give_up_after);
   -- Retention must not delete an old backlog before anybody has seen it. The attempt keeps the broker's time.
   earliest constant timestamptz := coalesce(moment - settings.keep_dead / 2, '-infinity');
+  -- Null unless the queue recovers.
+  oldest constant timestamptz := moment - (select s.within from rdq._recover_setting(source.queue) s);
   retries rdq._ending[];
   deaths rdq.dead[];
   answers jsonb;
@@ -21636,6 +21959,19 @@ begin
   with judged as materialized (
     select
       l.*, n.handler, n.lane, f.failure, c.class, (l.place - 1) * interval '1 microsecond' as nudge,
+      b.tries, coalesce(b.created_at, l.failed_at) as since, coalesce(b.created_at, moment) as created_at,
+      coalesce(b.give_up_at, deadline) as give_up_at,
+      case
+        when oldest is null then null
+        when coalesce(b.created_at, l.failed_at) < oldest then 'old'
+        when l.letter ->> 'destination' is null then 'no_destination'
+        when rdq._fans_out(l.letter) then 'fans_out'
+        when l.letter @> '{"may_differ": true}' then 'may_differ'
+        when not (l.letter @> '{"keeps_marker": true}' or l.letter ? 'locator') then 'untraceable'
+        when b.is_same then 'allowed'
+        when l.marker is not null or l.outcome is not null or rdq._may_loop(source, letters[l.ordinality], null) then 'copy'
+        else 'allowed'
+      end as recovery,
       c.class = 'TRANSIENT' and l.marker is null and l.outcome is null and l.failed_at > moment - source.retry_within
         and (not source.returns or l.letter ->> 'destination' is not null) and not rdq._fans_out(l.letter)
         and not rdq._may_loop(source, letters[l.ordinality], (select rdq._sent_excerpts(source.queue))) as is_retried
@@ -21644,6 +21980,10 @@ begin
     cross join lateral (select h.handler, rdq._lane_of(null, h.handler, settings.lane_by) as lane) n
     cross join lateral (select rdq._failure_of(l.letter) offset 0) f (failure)
     cross join lateral (select rdq._classify(f.failure ->> 'class', rdq._clip_type(f.failure ->> 'type'), settings.error_rules) offset 0) c (class)
+    left join lateral (
+      select b.is_same, b.tries, (b.task).created_at, (b.task).give_up_at from rdq._sent_before(letters[l.ordinality]) b
+      where l.outcome = 'late' and oldest is not null offset 0
+    ) b on true
   ),
   stored as (
     insert into rdq.task (id, queue, handler, payload, content_type, headers, give_up_at, created_at, lane, seq)
@@ -21653,11 +21993,10 @@ begin
         then rdq._stored_type(j.letter ->> 'content_type')
         else 'application/octet-stream'
       end,
-      case j.outcome
-        when 'new' then coalesce(rdq._letter_headers(j.letter, null), '{}') || jsonb_build_object('copy_of', j.trip_of)
-        else rdq._letter_headers(j.letter, j.trip_of)
-      end,
-      deadline + j.nudge, moment + j.nudge, j.lane, rdq._last_seq(source.queue, j.lane, settings.lane_order, moment) + j.place
+      nullif(coalesce(rdq._letter_headers(j.letter, case j.outcome when 'late' then j.trip_of end), '{}') || jsonb_strip_nulls(
+        jsonb_build_object('copy_of', case j.outcome when 'new' then j.trip_of end, 'rdq_recovery', j.recovery, 'rdq_tries', j.tries::text)
+      ), '{}'),
+      j.give_up_at + j.nudge, j.created_at + j.nudge, j.lane, rdq._last_seq(source.queue, j.lane, settings.lane_order, moment) + j.place
     from judged j
   ),
   kept as (
@@ -21677,7 +22016,7 @@ begin
   select
     array_agg(row(j.id, 1, source.queue, 0, null, null, null, deadline, 'FAILED', j.failed_at, j.ordinality, null, null)::rdq._ending)
       filter (where j.is_retried),
-    array_agg(rdq._dead_on_arrival(j.id, source.queue, rdq._after_equals(source.queue, greatest(j.failed_at, earliest)) + j.nudge))
+    array_agg(rdq._dead_on_arrival(j.id, source.queue, rdq._after_equals(source.queue, greatest(j.since, earliest)) + j.nudge))
       filter (where not j.is_retried),
     jsonb_object_agg(j.place, jsonb_build_array(j.id, coalesce(j.outcome, 'new'), 'DEAD'))
   into retries, deaths, answers
@@ -21752,7 +22091,7 @@ begin
       from (select s.* from jsonb_each_text(given) s where s.value is not null and not starts_with(s.key, 'rdq.') limit 12) s
     );
   end if;
-  return nullif(given - '{consumer,destination,late_failure_of}'::text[] || own, '{}');
+  return nullif(given - '{consumer,destination,late_failure_of,rdq_recovery,rdq_tries}'::text[] || own, '{}');
 end
 $$;
 
@@ -21968,6 +22307,7 @@ begin
         select d.ctid as ticket
         from rdq.due d
         where d.task_id = o.task_id and (d.queue = hold_back.queue collate "C" and d.due_at < moment + interval '5 seconds') is true
+          and not rdq._is_extra(d.task_id, d.life)
         for update skip locked
       ) d
       where r.settled_at is null and r.state = 'HALTED' and coalesce(r.to_queue, r.filter ->> 'queue', hold_back.queue) = hold_back.queue collate "C"
@@ -22170,8 +22510,7 @@ comment on function rdq._count_retractions(text) is
 
 create or replace function rdq._after_equals(queue text, dead_at timestamptz) returns timestamptz
 language plpgsql stable
-set enable_seqscan = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _store_letters().
 as $$
 begin
   -- Reads dead_by_queue backwards. RabbitMQ tells the time in whole seconds.
@@ -22332,7 +22671,7 @@ language sql immutable
 as $$
   values
     ('redrive', '{retrying,dead,archived}'::text[], '{retrying,dead}'::text[]),
-    ('cancel', '{waiting,retrying,running}', '{waiting,retrying,running}'),
+    ('cancel', '{dead,waiting,retrying,running}', '{waiting,retrying,running}'),
     ('archive', '{dead}', '{dead}'),
     ('restore', '{archived}', '{archived}'),
     ('purge', '{dead,archived,succeeded}', '{dead}')
@@ -22408,7 +22747,7 @@ begin
         end,
         case when state <> 'succeeded' then run.began_at end,
         -- What is left then counts as locked, and is taken later.
-        until => case when run.run_id is not null or not run.is_listed then statement_timestamp() + nullif(current_setting('statement_timeout')::interval, '0') / 2 end
+        until => case when run.run_id is not null or not run.is_listed then statement_timestamp() + rdq._statement_timeout() / 2 end
       ) p;
   end case;
   perform rdq._archive(restored, 'infinity') where cardinality(restored) > coalesce(cardinality(moved), 0);
@@ -22438,9 +22777,12 @@ declare
 begin
   return case
     when run.verb = 'archive' and letter.blocks then 'blocking'
-    when letter.dead_at > run.began_at or letter.life > 0 and rdq._was_reverted(task_id, run.began_at) then 'changed'
     when run.verb = 'cancel' and exists (select from rdq._redriven_since(array[task_id], run.began_at)) then 'changed'
-    when state = 'dead' and rdq._is_out(task_id) then 'locked'
+    when run.verb = 'cancel' and letter.task_id is not null then
+      (select case when c.verdict in ('now', 'later') then 'locked' else 'changed' end
+        from rdq._candidates(letter.queue, array[letter.task_id]) c)
+    when letter.dead_at > run.began_at or letter.life > 0 and rdq._was_reverted(task_id, run.began_at) then 'changed'
+    when (state = 'dead' or run.verb = 'cancel') and rdq._is_out(task_id) then 'locked'
     when now_in = state or run.verb = 'cancel' and now_in = any (coalesce(run.states, '{waiting,retrying,running}')) then 'locked'
     else 'changed'
   end;
@@ -22660,12 +23002,14 @@ as $$
       when run.verb = 'redrive' and criteria ? 'lane' and not run.out_of_order
         and rdq._is_out_of_order(d.task_id, run.to_queue, run.to_handler) then 'out_of_order'
     end
-  from rdq._letters_of(run, criteria, task_ids) d
+  from rdq._letters_of(run, criteria, task_ids) d where run.verb <> 'cancel'
   union all
   select l.task_id, l.queue, l.state, l.at, null, null, null
   from rdq._live(run, criteria, coalesce(task_ids, nullif(rdq._task_ids(criteria), '{}'))) l
   where run.states && '{waiting,retrying,running}' and not criteria ?| '{dead_reason,redrive_id}'
     and (not criteria ? 'task_ids' or l.task_id = any (rdq._task_ids(criteria)))
+  union all
+  select c.task_id, c.queue, 'dead', c.at, null, null, null from rdq._letters_to_cancel(run, criteria, task_ids) c where run.verb = 'cancel'
   union all
   select t.task_id, t.queue, t.state, null, null, null, null
   from rdq._states_of(coalesce(task_ids, rdq._task_ids(criteria)), run.queues) t
@@ -22677,6 +23021,20 @@ $$;
 
 comment on function rdq._selected(rdq.run, jsonb, uuid[]) is
 'Returns the tasks that match, among task_ids unless that is null. seq is set for a letter that its strict lane waits for.';
+
+create or replace function rdq._selected_ids(run rdq.run, task_ids uuid[], chosen uuid[]) returns table (task_id uuid)
+language plpgsql stable
+as $$
+declare
+  criteria constant jsonb := rdq._criteria(run);
+begin
+  run.states := array(select s.state from unnest(run.states) s (state) where chosen is null or s.state = 'dead');
+  return query select unnest(chosen) union all select s.task_id from rdq._selected(run, criteria, task_ids) s where s.left_out is null;
+end
+$$;
+
+comment on function rdq._selected_ids(rdq.run, uuid[], uuid[]) is
+'Returns the tasks that a run takes, some perhaps twice. chosen has all that are not dead, or is null. It needs the settings of _choose().';
 
 create or replace function rdq._letters_of(run rdq.run, criteria jsonb, task_ids uuid[]) returns setof rdq.archived
 language sql stable
@@ -22728,16 +23086,17 @@ as $$
 declare
   queues constant text[] := coalesce(rdq._queues_within(criteria, run.queues), array(select q.queue from rdq.queue q));
   lane_ids constant uuid[] := case when criteria ? 'lane' then rdq._lane_ids(criteria ->> 'lane') end;
+  by_cause constant boolean := criteria ?| '{fingerprint,fingerprints}';
 begin
   return query
-  with ticket as (
+  with ticket as not materialized (
     select d.task_id, d.queue, d.life, d.lane_id, d.has_history, false as runs from rdq.due d where d.lane_id is null
     union all
     select d.task_id, d.queue, d.life, d.lane_id, d.has_history, false from rdq.due d where d.lane_id is not null
     union all
     select l.task_id, l.queue, l.life, l.lane_id, true, true from rdq.lease l where 'running' = any (run.states)
   ),
-  named as (
+  named as not materialized (
     select d.task_id, d.queue, d.life, d.lane_id, d.has_history, false as runs
     from unnest(task_ids) g (id) cross join lateral (select d.* from rdq.due d where d.task_id = g.id limit 1) d
     union all
@@ -22745,9 +23104,8 @@ begin
     from unnest(task_ids) g (id) cross join lateral (select l.* from rdq.lease l where l.task_id = g.id limit 1) l
     where 'running' = any (run.states)
   ),
-  matching as materialized (
-    select k.task_id, k.queue, s.state, s.at,
-      case when criteria ?| '{fingerprint,fingerprints}' and f.failure is distinct from null then rdq._cause_of(t.handler, f.failure, null) end as fingerprint
+  candidate as not materialized (
+    select k.task_id, k.queue, s.state, s.at, t.handler, f.failure
     from (select k.* from ticket k where task_ids is null union all select k.* from named k where task_ids is not null) k
     left join lateral (select a from rdq._last_failure(k.task_id, k.life) a where k.has_history) f (failure) on true
     cross join lateral (select t.handler, t.created_at from rdq.task t where t.id = k.task_id limit 1) t
@@ -22764,12 +23122,20 @@ begin
       and rdq._failure_matches(t.handler, coalesce(f.failure, case when criteria ? 'where' then
         jsonb_populate_record(null::rdq.attempt, jsonb_build_object('task_id', k.task_id))
       end), criteria - '{since,until}'::text[])
+  ),
+  matching (task_id, queue, state, at, fingerprint) as materialized (
+    select unnest(array_agg(c.task_id)), unnest(array_agg(c.queue)), unnest(array_agg(c.state)), unnest(array_agg(c.at)),
+      unnest(rdq._causes_of(array_agg(c.handler), array_agg(c.failure)))
+    from (select c.*, row_number() over (rows unbounded preceding) as place from candidate c where c.failure is distinct from null) c
+    group by c.place / 1000
   )
+  select c.task_id, c.queue, c.state, c.at from candidate c where not by_cause
+  union all
   select m.task_id, m.queue, m.state, m.at
   from matching m
-  where (not criteria ? 'fingerprint' or m.fingerprint = criteria ->> 'fingerprint')
+  where by_cause and (not criteria ? 'fingerprint' or m.fingerprint = criteria ->> 'fingerprint')
     and (not criteria ? 'fingerprints' or m.fingerprint = any (
-      (select rdq._selected_fingerprints(criteria, array_agg(m.fingerprint), array_agg(m.task_id)) from matching m where m.fingerprint is not null)::text[]
+      (select rdq._selected_fingerprints(criteria, array_agg(m.fingerprint), array_agg(m.task_id)) from matching m)::text[]
     ));
 end
 $$;
@@ -22842,7 +23208,7 @@ key, and read all of it for each lookup.';
 -- Redrive: puts dead letters back to work with a new budget. The id, the settings and the history of a task stay.
 --
 -- This file redrives one task, with what only one can be given: a time, a deadline and headers. Like a run, it moves the ticket with
--- redrive_move.sql.
+-- redrive_move.sql. The variant that takes bytes does the work.
 
 create or replace function rdq.redrive(
   task_id uuid,
@@ -22862,11 +23228,10 @@ create or replace function rdq.redrive(
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language sql security definer
 set search_path = pg_catalog, pg_temp
-set lock_timeout = '5s'
 as $$
-  select * from rdq._redrive_one(
+  select * from rdq.redrive(
     task_id, convert_to(payload, 'UTF8'), run_at, give_up_at, reason, content_type, headers, to_queue, to_handler, to_handler_version,
-    rdq._expected_life(if_life, expected_redrive_count), out_of_order, patch
+    expected_redrive_count, out_of_order, patch, if_life
   )
 $$;
 
@@ -22907,14 +23272,68 @@ create or replace function rdq.redrive(
   patch jsonb default null,
   if_life integer default null
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
-language sql security definer
+language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
 as $$
-  select * from rdq._redrive_one(
-    task_id, payload, run_at, give_up_at, reason, content_type, headers, to_queue, to_handler, to_handler_version,
-    rdq._expected_life(if_life, expected_redrive_count), out_of_order, patch
-  )
+declare
+  task rdq.task;
+  is_plain constant boolean :=
+    num_nonnulls(payload, run_at, give_up_at, content_type, headers, to_queue, to_handler, to_handler_version, patch) = 0;
+  is_head boolean;
+  answer record;
+  change record;
+begin
+  if if_life <> expected_redrive_count then
+    raise sqlstate 'RD002' using message = 'if_life and expected_redrive_count differ', hint = 'They mean the same. Give only if_life.';
+  end if;
+  task := rdq._task(task_id, 'operator');
+  is_head := (select d.blocks and d.reason <> 'BEHIND' from rdq.dead d where d.task_id = task.id);
+  if payload is not null and patch is not null then
+    raise sqlstate 'RD002' using message = 'both payload and patch are given', hint = 'Give one of them.';
+  end if;
+  perform rdq._check_target(to_queue, to_handler, to_handler_version);
+  perform rdq._restore_one(task.id), rdq._retract(task.id), rdq._recall(array[task.id]);
+  -- _redrive() skips locked rows, but a task that was named is waited for.
+  if not rdq._lock_ticket('rdq.dead', (
+    select d.ctid
+    from rdq.dead d
+    where d.task_id = task.id and d.life = coalesce(if_life, expected_redrive_count, d.life)
+  ), task.id) then
+    -- Whoever redrives a lane letter by letter races with the ticks that send its parked letters.
+    return query select t.status, t.next_attempt_at, t.redrive_count
+    from rdq.tasks t
+    where is_plain and t.task_id = task.id and t.status <> 'DEAD' and (rdq._queue(task.queue)).lane_on_dead = 'park'
+      and exists (select from rdq.batch b where b.state = 'parked' and b.fate = 'done' and task.id = any (b.task_ids));
+    perform rdq._refuse_to_redrive(task.id) where not found;
+    return;
+  end if;
+  task := rdq._task(task.id, 'operator');
+  perform rdq._check_move(task.queue, to_queue collate "C");
+  payload := coalesce(rdq._patched(task, patch), rdq._framed_like(task.payload, payload));
+  perform rdq._check_redriven(task, to_queue, payload, content_type, headers, run_at, give_up_at);
+  select r.* into answer
+  from rdq._redrive(
+    array[task.id], array[run_at], give_up_at,
+    to_queue => to_queue, to_handler => to_handler, to_handler_version => to_handler_version, out_of_order => out_of_order
+  ) r;
+  if answer.skipped = 'out_of_order' then
+    perform rdq._refuse_out_of_order(format('task %s', task.id));
+  elsif answer.skipped = 'key_held' then
+    raise sqlstate 'RD008' using
+      message = format('task %s stays dead: a live task in queue "%s" has its dedupe key', task.id, coalesce(to_queue, task.queue)),
+      hint = 'Wait until that task has ended, or purge this one if the other does the same work.';
+  elsif answer.skipped = 'no_span' then
+    raise sqlstate 'RD002' using
+      message = format('task %s was submitted after its own deadline (%s), so a new one cannot be derived', task.id, task.give_up_at),
+      hint = 'Give the new deadline in give_up_at.';
+  end if;
+  change := rdq._edit(task, payload, content_type, headers);
+  perform rdq._audit('redrive', queue => task.queue, task_id => task.id, reason => reason,
+    before => change.before, after => change.after);
+  perform rdq._start_parked(task, reason) where is_plain and is_head;
+  return query select 'PENDING', answer.due_at, answer.life;
+end
 $$;
 
 comment on function rdq.redrive(uuid, bytea, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer) is
@@ -22938,11 +23357,10 @@ create or replace function rdq.redrive(
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language sql security definer
 set search_path = pg_catalog, pg_temp
-set lock_timeout = '5s'
 as $$
-  select * from rdq._redrive_one(
+  select * from rdq.redrive(
     task_id, convert_to(payload::text, 'UTF8'), run_at, give_up_at, reason, content_type, headers, to_queue, to_handler, to_handler_version,
-    rdq._expected_life(if_life, expected_redrive_count), out_of_order, patch
+    expected_redrive_count, out_of_order, patch, if_life
   )
 $$;
 
@@ -22967,104 +23385,15 @@ create or replace function rdq.redrive(
 ) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
 language sql security definer
 set search_path = pg_catalog, pg_temp
-set lock_timeout = '5s'
 as $$
-  select * from rdq._redrive_one(
+  select * from rdq.redrive(
     task_id, convert_to(payload::text, 'UTF8'), run_at, give_up_at, reason, content_type, headers, to_queue, to_handler, to_handler_version,
-    rdq._expected_life(if_life, expected_redrive_count), out_of_order, patch
+    expected_redrive_count, out_of_order, patch, if_life
   )
 $$;
 
 comment on function rdq.redrive(uuid, jsonb, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb, integer) is
 'Takes a new JSON payload.';
-
-create or replace function rdq._redrive_one(
-  task_id uuid,
-  payload bytea,
-  run_at timestamptz,
-  give_up_at timestamptz,
-  reason text,
-  content_type text,
-  headers jsonb,
-  to_queue text,
-  to_handler text,
-  to_handler_version text,
-  if_life integer,
-  out_of_order boolean,
-  patch jsonb
-) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
-language plpgsql
-as $$
-declare
-  task rdq.task := rdq._task(task_id, 'operator');
-  is_plain constant boolean :=
-    num_nonnulls(payload, run_at, give_up_at, content_type, headers, to_queue, to_handler, to_handler_version, patch) = 0;
-  is_head constant boolean := (select d.blocks and d.reason <> 'BEHIND' from rdq.dead d where d.task_id = task.id);
-  answer record;
-  change record;
-begin
-  if payload is not null and patch is not null then
-    raise sqlstate 'RD002' using message = 'both payload and patch are given', hint = 'Give one of them.';
-  end if;
-  perform rdq._check_target(to_queue, to_handler, to_handler_version);
-  perform rdq._restore_one(task.id), rdq._retract(task.id), rdq._recall(array[task.id]);
-  -- _redrive() skips locked rows, but a task that was named is waited for.
-  if not rdq._lock_ticket('rdq.dead', (
-    select d.ctid
-    from rdq.dead d
-    where d.task_id = task.id and (if_life is null or d.life = if_life)
-  ), task.id) then
-    -- Whoever redrives a lane letter by letter races with the ticks that send its parked letters.
-    return query select f.* from rdq._followed(task) f where is_plain;
-    perform rdq._refuse_to_redrive(task.id) where not found;
-    return;
-  end if;
-  task := rdq._task(task.id, 'operator');
-  perform rdq._check_move(task.queue, to_queue collate "C");
-  payload := coalesce(rdq._patched(task, patch), rdq._framed_like(task.payload, payload));
-  perform rdq._check_redriven(task, to_queue, payload, content_type, headers, run_at, give_up_at);
-  select r.* into answer
-  from rdq._redrive(
-    array[task.id], array[run_at], give_up_at,
-    to_queue => to_queue, to_handler => to_handler, to_handler_version => to_handler_version, out_of_order => out_of_order
-  ) r;
-  if answer.skipped = 'out_of_order' then
-    perform rdq._refuse_out_of_order(format('task %s', task.id));
-  elsif answer.skipped = 'key_held' then
-    raise sqlstate 'RD008' using
-      message = format('task %s stays dead: a live task in queue "%s" has its dedupe key', task.id, coalesce(to_queue, task.queue)),
-      hint = case when (select d.blocks from rdq.dead d where d.task_id = task.id)
-        then 'Redrive this task when that one has ended or was cancelled. Its strict lane waits for it until then.'
-        else 'Wait until that task has ended, or purge this one if the other does the same work.'
-      end;
-  elsif answer.skipped = 'no_span' then
-    raise sqlstate 'RD002' using
-      message = format('task %s was submitted after its own deadline (%s), so a new one cannot be derived', task.id, task.give_up_at),
-      hint = 'Give the new deadline in give_up_at.';
-  end if;
-  change := rdq._edit(task, payload, content_type, headers);
-  perform rdq._audit('redrive', queue => task.queue, task_id => task.id, reason => reason,
-    before => change.before, after => change.after);
-  perform rdq._start_parked(task, reason) where is_plain and is_head;
-  return query select 'PENDING', answer.due_at, answer.life;
-end
-$$;
-
-comment on function rdq._redrive_one(uuid, bytea, timestamptz, timestamptz, text, text, jsonb, text, text, text, integer, boolean, jsonb) is
-'Does the work of redrive(), with the payload as bytes.';
-
-create or replace function rdq._expected_life(if_life integer, expected_redrive_count integer) returns integer
-language plpgsql immutable
-as $$
-begin
-  if if_life <> expected_redrive_count then
-    raise sqlstate 'RD002' using message = 'if_life and expected_redrive_count differ', hint = 'They mean the same. Give only if_life.';
-  end if;
-  return coalesce(if_life, expected_redrive_count);
-end
-$$;
-
-comment on function rdq._expected_life(integer, integer) is 'Returns if_life, or its older synonym.';
 
 create or replace function rdq._refuse_to_redrive(task_id uuid) returns void
 language plpgsql
@@ -23155,8 +23484,7 @@ begin
     from unnest(task_ids, run_ats) as g (task_id, run_at);
   end if;
   -- Reads dead_pkey once, and so locks the dead letters in the order of their ids; skips those that another transaction has
-  -- locked. While a ticket is locked, nobody changes it or its task, so the next ticket is made at once. Dedupe keys are
-  -- taken before any ticket is deleted.
+  -- locked. While a ticket is locked, nobody changes it or its task, so the next ticket is made at once.
   with candidates (ctids, locked, due_again, keyed, without_span, targets) as (
     select
       array_agg(d.ctid), array_agg(d.task_id),
@@ -23196,7 +23524,7 @@ begin
     misordered := array(select l.id from unnest(locked) l (id) where l.id <> all (without_span) and rdq._is_out_of_order(l.id, to_queue, to_handler));
   end if;
   if keyed is not null then
-    key_held := rdq._blocked_by_key(array(select unnest(keyed) except select unnest(without_span || misordered)), to_queue);
+    key_held := rdq._duplicates(array(select unnest(keyed) except select unnest(without_span || misordered)), to_queue);
   end if;
   staying := key_held || without_span || misordered;
   if staying <> '{}' then
@@ -23220,6 +23548,7 @@ begin
     due_again := rdq._reroute(due_again, to_queue, to_handler, to_handler_version);
   end if;
   if due_again is not null then
+    perform rdq._give_keys(array(select unnest(keyed) except select unnest(staying))) where keyed is not null;
     perform rdq._schedule(rdq._in_source_order(due_again));
   end if;
   return query
@@ -23288,18 +23617,6 @@ comment on function rdq._span(timestamptz, timestamptz, timestamptz) is
 'Returns how long a task may take, from its earliest start to its deadline, or null if it has no deadline. A
 redrive gives it the same time again. Zero or less means that the task was submitted after its own deadline.';
 
-create or replace function rdq._has_span(task_id uuid) returns boolean
-language sql stable
--- Inlined into its callers.
-as $$
-  select (
-    select coalesce(rdq._span(t.give_up_at, t.run_at, t.created_at) > interval '0', true) from rdq.task t where t.id = _has_span.task_id
-  )
-$$;
-
-comment on function rdq._has_span(uuid) is
-'Tells whether a redrive can give a task a new deadline by itself, or the task needs none.';
-
 -- Retry now: an operator ends the backoff of retrying tasks, because their cause is fixed.
 --
 -- Only the due time changes, and only to an earlier one. So the budget, the deadline and the place in a strict lane stay,
@@ -23337,7 +23654,7 @@ begin
     perform rdq._audit('retry_now', queue => ticket.queue, task_id => task.id, reason => reason,
       before => jsonb_build_object('next_attempt_at', ticket.due_at), after => jsonb_build_object('next_attempt_at', next_attempt_at));
   end if;
-  held_by := (select h.held_by from rdq._held_by(ticket.queue, ticket.lane_id) h (held_by));
+  held_by := (select h.held_by from rdq._hold_reason(ticket.queue, ticket.lane_id) h (held_by));
   return next;
 end
 $$;
@@ -23386,7 +23703,10 @@ comment on function rdq._bring_forward(uuid[], double precision, timestamptz) is
 'Makes waiting tasks due from start_at or now on, in the given order and at a rate, and returns their new tickets. Skips
 those that are due sooner anyway, are locked, or do not wait. No id may be given twice.';
 
--- Cancel: ends a live task. It becomes a dead letter with the reason CANCELLED, so nothing is lost.
+-- Cancel: ends a task that may still run. It becomes a dead letter with the reason CANCELLED, so nothing is lost.
+--
+-- A letter that recovery may send has died before, so it is neither counted nor announced again. It gets the time of the cancel, which
+-- keeps it from a redrive that began earlier.
 
 create or replace function rdq.cancel(task_id uuid, reason text default null) returns void
 language plpgsql security definer
@@ -23400,16 +23720,17 @@ begin
   -- Each round waits for whoever has the ticket, and then looks where the ticket has gone.
   loop
     was := rdq._status(task.id);
-    if was = 'PENDING' and rdq._lock_ticket('rdq.due', (select d.ctid from rdq.due d where d.task_id = task.id), task.id)
+    if was = 'SUCCEEDED' or was = 'DEAD' and not exists (select from rdq._may_recover(task.queue, array[task.id])) then
+      raise sqlstate 'RD004' using
+        message = format('task %s is %s; nothing was changed', task.id, was),
+        hint = 'Only a task that is PENDING or IN_FLIGHT can be cancelled, or a dead letter that recovery may still send.';
+    elsif was = 'PENDING' and rdq._lock_ticket('rdq.due', (select d.ctid from rdq.due d where d.task_id = task.id), task.id)
       or was = 'IN_FLIGHT' and rdq._lock_ticket('rdq.lease', (select l.ctid from rdq.lease l where l.task_id = task.id), task.id)
+      or was = 'DEAD' and rdq._lock_ticket('rdq.dead', (select d.ctid from rdq.dead d where d.task_id = task.id), task.id)
     then
       exit when rdq._act_on_one(
         'cancel', 'waiting', task.id, reason, jsonb_build_object('status', was), '{"status": "DEAD", "dead_reason": "CANCELLED"}'
       ) = 'done';
-    elsif was in ('SUCCEEDED', 'DEAD') then
-      raise sqlstate 'RD004' using
-        message = format('task %s is %s; nothing was changed', task.id, was),
-        hint = 'Only a task that is PENDING or IN_FLIGHT can be cancelled.';
     end if;
     perform rdq._task(task.id);
   end loop;
@@ -23420,6 +23741,7 @@ comment on function rdq.cancel(uuid, text) is
 'Cancels a task that is `PENDING` or `IN_FLIGHT`: it becomes a dead letter with the reason `CANCELLED`. A worker
 that is running it loses its claim: the next heartbeat says so, and its report is stale. Until that report, or
 until the lease ends, the handler still counts for limits and strict order. `rdq.start_run` cancels many.
+It also takes a dead letter that recovery may still send, which then stays dead. Any other dead letter is refused.
 
 Errors: RD003, RD004, RD007, RD010.';
 
@@ -23434,17 +23756,19 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
+  out_ids constant uuid[] := array(select o.task_id from rdq._letters_out(pending) o);
   held uuid[];
   tokens uuid[];
   leases rdq.lease[] := '{}';
   tickets rdq.due[];
+  locked rdq.dead[];
 begin
   -- Locks the leases in the order of their ids, as _take_leases() does. Skips what is locked.
   select array_agg(l.task_id), array_agg(l.claim_token) into held, tokens
   from (
     select l.task_id, l.claim_token
     from rdq.lease l
-    where l.task_id = any (in_flight)
+    where l.task_id = any (in_flight || out_ids)
     limit max_tasks
     for update skip locked
   ) l;
@@ -23452,6 +23776,7 @@ begin
     leases := rdq._take_leases(held, tokens);
     perform rdq._keep_slots(leases);
   end if;
+  perform rdq._recall(out_ids) where out_ids <> '{}';
   with taken as (
     delete from rdq.due d
     where d.ctid = any (array(
@@ -23462,14 +23787,27 @@ begin
   select array_agg(t.ticket) into tickets from taken t;
   perform rdq._conclude(
     array_agg(rdq._end_of(l, 'RELEASED', moment, claim_token => l.claim_token)),
-    array[jsonb_build_object('message', rdq._clip_message(concat_ws(': ', 'cancelled by ' || rdq._actor(), reason)))], 'CANCELLED'
+    array[jsonb_build_object('message', rdq._clip_message(concat_ws(': ', 'cancelled by ' || rdq._actor(), reason)))], r.forced
   )
-  from unnest(leases) l
-  having count(*) > 0;
+  -- Without a forced reason, a letter that was out is put back.
+  from unnest(leases) l, lateral (select case when l.task_id <> all (out_ids) then 'CANCELLED' end) r (forced)
+  group by r.forced;
   if tickets is not null then
     perform rdq._bury(array(select rdq._death(d.task_id, d.queue, d.life, 'CANCELLED') from unnest(tickets) d));
   end if;
+  locked := array(select d from rdq.dead d where d.task_id = any (pending) and (d.reason <> 'CANCELLED') is true for update skip locked);
   return query
+  with marked as (
+    update rdq.dead d set reason = 'CANCELLED', dead_at = moment
+    where d.task_id = any (array(
+      select c.task_id
+      from (select l.queue, array_agg(l.task_id) as ids from unnest(locked) l group by 1) l, rdq._candidates(l.queue, l.ids) c
+      where c.verdict in ('now', 'later') or c.task_id = any (out_ids)
+    ))
+    returning d.queue, d.task_id
+  )
+  select m.queue, m.task_id from marked m
+  union
   select l.queue, l.task_id from unnest(leases) l
   union all
   select d.queue, d.task_id from unnest(tickets) d;
@@ -23477,8 +23815,40 @@ end
 $$;
 
 comment on function rdq._cancel_many(uuid[], uuid[], integer, text) is
-'Cancels at most max_tasks of these tasks, if they are still waiting or held. Skips those that another transaction
-has locked.';
+'Cancels these tasks if they may still run, and at most max_tasks live ones. Skips those that another transaction has locked.';
+
+create or replace function rdq._letters_to_cancel(run rdq.run, criteria jsonb, task_ids uuid[])
+returns table (task_id uuid, queue text, at timestamptz)
+language plpgsql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
+as $$
+declare
+  timeless constant jsonb := criteria - '{since,until}'::text[] || jsonb_build_object('since', (
+    select run.began_at - max(s.within) from rdq.recovery_queue q, rdq._recover_setting(q.queue) s
+    where q.queue = coalesce(criteria ->> 'queue', q.queue) and run.states && '{dead,retrying}'
+  ));
+  of_dead constant rdq.run := jsonb_populate_record(run, '{"states": ["dead"]}');
+begin
+  return query
+  select t.id, t.queue::text, t.created_at
+  from (
+    select c.task_id
+    from (select d.queue, array_agg(d.task_id) as ids from rdq._letters_of(of_dead, timeless, task_ids) d group by 1) d
+    cross join rdq._may_recover(d.queue, d.ids) c
+    where timeless ->> 'since' is not null and d.queue = any (array(select q.queue from rdq.recovery_queue q))
+    union
+    select o.task_id from rdq._letters_out(task_ids) o, rdq._state_of(o.task_id) s
+    where run.states && array['dead', 'retrying', s.state] and rdq._matches(o, timeless - 'since', run.queues)
+  ) c
+  cross join lateral (select t.id, t.queue, t.created_at from rdq.task t where t.id = c.task_id limit 1) t
+  where (t.created_at < rdq._bound(criteria, 'since') or t.created_at >= rdq._bound(criteria, 'until')) is not true;
+end
+$$;
+
+comment on function rdq._letters_to_cancel(rdq.run, jsonb, uuid[]) is
+'Returns the matching letters that recovery has sent or may send. A cancel takes them with retrying tasks, by the time of the submit.';
 
 create or replace function rdq._redriven_since(task_ids uuid[], since timestamptz) returns setof uuid
 language plpgsql stable
@@ -23491,13 +23861,14 @@ begin
   return query
   select g.id
   from unnest(task_ids) g (id)
-  where (select true from rdq.redriven o where o.task_id = g.id and (o.sent_at > since and (o.letter).task_id is not null) is true limit 1)
+  where (select true from rdq.redriven o where o.task_id = g.id and (o.sent_at > since and (o.letter).task_id is not null
+      and o.recovery_id is null) is true limit 1)
     or (select true from rdq.audit a where a.task_id = g.id and (a.at > since and a.action = 'redrive') is true limit 1);
 end
 $$;
 
 comment on function rdq._redriven_since(uuid[], timestamptz) is
-'Returns those of the tasks that have been dead letters after a time. Whoever decided then to cancel did not mean these.';
+'Returns those of the tasks that a person has redriven after a time. Whoever decided then to cancel did not mean these.';
 
 -- Archive: puts dead letters aside, and brings them back.
 --
@@ -23669,7 +24040,10 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  step constant integer := 500;
+  -- A tick sets this if the application's triggers or foreign keys can make each row slow. Each task adds a millisecond.
+  slow_at constant timestamptz := to_timestamp(nullif(current_setting('rdq.slow_at', true), '')::float8);
+  step integer := case when slow_at is null then 500 else 1 end;
+  place integer := 1;
   -- In the order of the ids, like all functions that lock many dead letters.
   ids constant uuid[] := array(select distinct t.id from unnest(task_ids) t (id) order by t.id);
   batch uuid[];
@@ -23677,9 +24051,11 @@ declare
   succeeded uuid[];
   stacks text[];
 begin
-  for place in 1 .. cardinality(ids) by step loop
-    exit when place > 1 and clock_timestamp() > until;
+  while place <= cardinality(ids) loop
+    exit when place > 1 and clock_timestamp() > least(until, slow_at + place * interval '1 ms');
     batch := ids[place : place + step - 1];
+    place := place + step;
+    step := least(2 * step, 500);
     -- A bulk purge leaves what was archived after it was chosen.
     perform from rdq._restore(batch) where died_until is null;
     dead := array(
@@ -23751,14 +24127,25 @@ the time until, and skips tasks that another transaction has locked. Every task 
 create or replace function rdq._with_edits(run rdq.run, task_ids uuid[], patches jsonb[], payloads jsonb[]) returns rdq.run
 language plpgsql stable
 as $$
+declare
+  edits constant jsonb[] := coalesce(patches, payloads);
 begin
   if num_nonnulls(run.patch, patches, payloads) > 1 then
     raise sqlstate 'RD002' using message = 'more than one of patch, payloads and patches is given', hint = 'Give one of them.';
-  elsif coalesce(patches, payloads) is not null then
+  elsif edits is not null then
     if run.verb <> 'redrive' or task_ids is null then
       raise sqlstate 'RD002' using message = 'patches and payloads need a redrive of task_ids', hint = 'Give one for each id, in the same order.';
+    elsif exists (
+      select
+      from unnest(task_ids, edits) g (task_id, edit)
+      group by g.task_id
+      having g.task_id is null or count(g.edit) < count(*) or count(distinct g.edit) > 1
+    ) then
+      raise sqlstate 'RD002' using
+        message = format('%s ids and %s edits do not give each task exactly one; nothing was changed',
+          cardinality(task_ids), cardinality(edits)),
+        hint = 'Give a payload or patch for each id, in the same order. None may be null, and a repeated id needs the same one.';
     end if;
-    perform rdq._check_pairs(task_ids, coalesce(patches, payloads));
     run.edit := case when patches is null then 'payloads' else 'patches' end;
   end if;
   -- Only a dead letter can be changed, and without the change another attempt would be in vain.
@@ -23774,25 +24161,6 @@ end
 $$;
 
 comment on function rdq._with_edits(rdq.run, uuid[], jsonb[], jsonb[]) is 'Notes in a run how it edits its tasks. Refuses (RD002) edits that do not go with it.';
-
-create or replace function rdq._check_pairs(task_ids uuid[], payloads jsonb[]) returns void
-language plpgsql stable strict
-as $$
-begin
-  if exists (
-    select
-    from unnest(task_ids, payloads) g (task_id, payload)
-    group by g.task_id
-    having g.task_id is null or count(g.payload) < count(*) or count(distinct g.payload) > 1
-  ) then
-    raise sqlstate 'RD002' using
-      message = format('%s ids and %s edits do not give each task exactly one; nothing was changed', cardinality(task_ids), cardinality(payloads)),
-      hint = 'Give a payload or patch for each id, in the same order. None may be null, and a repeated id needs the same one.';
-  end if;
-end
-$$;
-
-comment on function rdq._check_pairs(uuid[], jsonb[]) is 'Refuses (RD002) payloads or patches that do not pair up with the ids.';
 
 create or replace function rdq._check_patch(patch jsonb) returns void
 language plpgsql immutable strict
@@ -23842,8 +24210,9 @@ begin
     select case
       when p.patch is not null and edits is not null and (jsonb_typeof(p.patch) <> 'object' or p.patch @? 'strict $.**{33}')
         then 'has a patch that is no object, or is too deep'
-      when p.patch is not null and jsonb_typeof(rdq._as_jsonb(t.payload)) is distinct from 'object' then 'is not a JSON object'
-      when p.patch is null and rdq._loses_schema(t, convert_to(d.edit::text, 'UTF8')) then 'is a record of a schema registry that rdq cannot encode'
+      when p.patch is not null and jsonb_typeof(rdq._readable_jsonb(t.payload)) is distinct from 'object' then 'is not a JSON object'
+      when p.patch is null and rdq._loses_schema(t, convert_to(d.edit::text, 'UTF8'))
+      then 'is binary, or a record of a schema registry that rdq cannot encode'
       when edits is not null and strpos(d.edit::text, mark) > 0
         or p.patch is null and hidden -> d.queue <> '[]' and rdq._shown_payload(t.payload, hidden -> d.queue) <> t.payload
         then 'would lose a hidden value'
@@ -23871,10 +24240,7 @@ comment on function rdq._check_editable(rdq.run, uuid[], jsonb[]) is 'Refuses (R
 
 create or replace function rdq._apply_edits(run rdq.run, task_ids uuid[]) returns void
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _send_letters().
 as $$
 declare
   letter rdq.dead;
@@ -23909,7 +24275,7 @@ comment on function rdq._apply_edits(rdq.run, uuid[]) is 'Edits the tasks that a
 create or replace function rdq._is_same_json(one bytea, other bytea) returns boolean
 language sql immutable
 -- As jsonb, 1999.0 and 1999 are equal, but their texts are not. An exponent is lost in both, so its letter is counted too.
-return rdq._as_jsonb(one)::text = rdq._as_jsonb(other)::text
+return rdq._readable_jsonb(one)::text = rdq._readable_jsonb(other)::text
   and regexp_count(rdq._as_text(one) collate "C", '[0-9][eE]') = regexp_count(rdq._as_text(other) collate "C", '[0-9][eE]');
 
 comment on function rdq._is_same_json(bytea, bytea) is 'Tells whether two payloads have the same values, and write their numbers alike.';
@@ -23936,15 +24302,19 @@ begin
       message = format('the new payload contains %s, which would overwrite a hidden value; nothing was changed', rdq._redaction_mark()),
       hint = 'Give a patch that has only the values that you want to change.';
   end if;
+  task.content_type := coalesce(content_type, task.content_type);
   if rdq._loses_schema(task, payload) then
     raise sqlstate 'RD002' using
-      message = format('task %s is a record of a schema registry that rdq cannot encode; nothing was changed', task.id),
-      hint = 'Give the encoded bytes as the payload. Avro and Protobuf can be edited as JSON only if the intake has decoded them with a registry.';
+      message = format('task %s is binary, or a record of a schema registry that rdq cannot encode; nothing was changed', task.id),
+      hint = 'Give the encoded bytes as the payload. ' || case
+        when task.headers ? 'schema_id' then 'Avro and Protobuf can be edited as JSON only if the intake has decoded them with a registry.'
+        else 'If its consumer does read JSON, also give the content type application/json.'
+      end;
   end if;
   -- What a queue has accepted is not checked again, even if its limits have changed.
   perform rdq._check_task(rdq._new_submission(
     task.id, coalesce(to_queue, task.queue), task.handler, task.handler_version,
-    coalesce(payload, case when to_queue collate "C" <> task.queue then task.payload end, ''), coalesce(content_type, task.content_type),
+    coalesce(payload, case when to_queue collate "C" <> task.queue then task.payload end, ''), task.content_type,
     headers, give_up_at => give_up_at
   ), run_at, null, (rdq._queue(coalesce(to_queue, task.queue))).max_payload_bytes);
 end
@@ -23989,7 +24359,7 @@ $$;
 
 comment on function rdq._edit(rdq.task, bytea, text, jsonb) is
 'Replaces the payload, content type or headers of a task whose ticket the caller has taken. Returns what is
-different now. Only this function and _reroute() change what a producer has submitted.';
+different now. Only this function, _reroute() and _restore_payload() change what a producer has submitted.';
 
 create or replace function rdq._editable(task rdq.task) returns jsonb
 language sql stable
@@ -24009,12 +24379,16 @@ comment on function rdq._editable(rdq.task) is
 create or replace function rdq._patched(task rdq.task, patch jsonb) returns bytea
 language plpgsql stable
 as $$
+declare
+  mark constant text := 'x' || gen_random_uuid();
+  target json;
 begin
   if patch is null then
     return null;
   end if;
   perform rdq._check_patch(patch);
-  return rdq._framed_like(task.payload, convert_to(rdq._merge_patch(convert_from(rdq._unframed(task.payload), 'UTF8')::json, patch), 'UTF8'));
+  target := rdq._mark_escapes(convert_from(rdq._unframed(task.payload), 'UTF8'), mark)::json;
+  return rdq._framed_like(task.payload, convert_to(replace(rdq._merge_patch(target, patch), mark, E'\\u'), 'UTF8'));
 exception when data_exception or program_limit_exceeded then
   raise sqlstate 'RD002' using
     message = format('the payload of task %s is not JSON that PostgreSQL can read, so it cannot be patched', task.id),
@@ -24060,19 +24434,22 @@ return (
   -- Its strict lane has gone on without it.
   and (settings.lane_order <> 'strict' or letter.lane_id is null or letter.blocks and rdq._waits_for_dead(settings))
   and case
+    when letter.reason = 'CANCELLED' then false
     -- _verdict_of_extra() has put it back as it was.
     when failure.extra is not null and failure.finished_at > letter.dead_at then true
     -- It may kill workers.
     when failure.outcome = 'LEASE_EXPIRED' then false
-    when failure.error_class = 'PERMANENT' then letter.reason = 'PERMANENT' and rdq._is_refusal(failure)
+    when failure.error_class = 'PERMANENT'
+      then (letter.reason = 'PERMANENT' or failure.extra is not null) and rdq._may_be_refusal(failure, settings)
     when letter.task_id is null then failure.outcome = 'FAILED'
-    else letter.reason in ('EXHAUSTED', 'AMBIGUOUS', 'PERMANENT') and failure.outcome = 'FAILED' or letter.reason = 'BEHIND'
+    else letter.reason in ('EXHAUSTED', 'AMBIGUOUS', 'PERMANENT', 'DEAD_LETTERED') and failure.outcome = 'FAILED'
+      or letter.reason = 'BEHIND'
   end
 ) is true;
 
 comment on function rdq._recovers(rdq.queue, rdq.dead, rdq.attempt, boolean, boolean, boolean) is
 'Decides whether recovery may send a task, by its last failure. letter is null for a retrying one. A refusal must also be part of a
-streak (recovery/refusals.sql), and a parked letter must follow a recovered head (recovery/deliver.sql).';
+streak (recovery/follow.sql), and a parked letter must follow a recovered head (recovery/deliver.sql).';
 
 create or replace function rdq._candidates(queue text, task_ids uuid[])
 returns table (
@@ -24088,19 +24465,33 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   settings constant rdq.queue := rdq._queue(queue);
+  goes_back constant boolean := rdq._returns(queue);
+  -- RabbitMQ dates a letter by the second.
   oldest constant timestamptz := (
-    select greatest(r.since, moment - s.within) from rdq.recovery_queue r, rdq._recover_setting(r.queue) s where r.queue = settings.queue
+    select greatest(case when goes_back then date_trunc('second', r.since) else r.since end, moment - s.within)
+    from rdq.recovery_queue r, rdq._recover_setting(r.queue) s where r.queue = settings.queue
   );
 begin
   return query
   with task as materialized (
     select
-      g.id, t.handler, rdq._lane_id(t.queue, t.lane) as lane_id, l.life, t.seq, x.letter, d.due_at, f.failure, o.own,
+      g.id, t.handler, rdq._lane_id(t.queue, t.lane) as lane_id, l.life, t.seq, x.letter, d.due_at, f.failure, o.own, x.is_out, t.noted,
+      t.has_key and (settings.lane_order <> 'strict' or t.lane is null) and (x.letter).task_id is not null as may_be_stale,
       coalesce((x.letter).dead_at, (o.own).finished_at) as since,
       case when d.life is not null then d.give_up_at else rdq._deadline(l.life, t.give_up_at, f.failure) end as give_up_at
     from unnest(task_ids) g (id)
-    left join lateral (select t.queue, t.handler, t.lane, t.seq, t.give_up_at from rdq.task t where t.id = g.id and t.queue = settings.queue limit 1) t on true
-    left join lateral (select x as letter from rdq.dead x where x.task_id = g.id and t.queue is not null limit 1) x on true
+    left join lateral (
+      select t.queue, t.handler, t.lane, t.seq, t.give_up_at, t.dedupe_key is not null as has_key, t.headers ->> 'rdq_recovery' as noted
+      from rdq.task t where t.id = g.id and t.queue = settings.queue limit 1
+    ) t on true
+    left join lateral (
+      select x as letter, false as is_out from rdq.dead x where x.task_id = g.id and t.queue is not null
+      union all
+      select jsonb_populate_record(o.letter, jsonb_build_object('dead_at', case when (o.letter).life >= 0 then o.was_at end)), true
+      from rdq.redriven o
+      where o.task_id = g.id and (o.recovery_id is not null and o.outcome is null and t.queue is not null) is true
+      limit 1
+    ) x on true
     left join lateral (select d.life, d.due_at, d.give_up_at from rdq.due d where d.task_id = g.id and t.queue is not null limit 1) d on true
     cross join lateral (
       select coalesce((x.letter).life, d.life, (select l.life from rdq.lease l where l.task_id = g.id and t.queue is not null)) as life offset 0
@@ -24117,13 +24508,15 @@ begin
     t.id,
     case
       when t.life is null then 'gone'
+      when rdq._left_out(goes_back, t.noted, t.letter, t.failure) is not null then 'never'
       when not rdq._recovers(
         settings, t.letter, t.failure, t.since >= oldest, t.give_up_at <= moment, settings.ambiguous_attempts = 1 and exists (
           select from rdq.attempt a where a.task_id = t.id and a.life = t.life and (a.error_class = 'AMBIGUOUS' or a.outcome = 'LEASE_EXPIRED')
         )
       ) then 'never'
+      when t.may_be_stale and rdq._is_superseded(t.id) then 'gone'
       -- It runs, or is about to.
-      when (t.letter).task_id is null and (t.due_at > moment + interval '1 second') is not true then 'later'
+      when t.is_out or (t.letter).task_id is null and (t.due_at > moment + interval '1 second') is not true then 'later'
       -- A release may have asked for a delay too.
       when (select a.asked_until from rdq.attempt a where a.task_id = t.id order by a.attempt_no desc limit 1) > moment then 'later'
       when (t.failure).asked_until > moment then 'later'
@@ -24141,7 +24534,7 @@ end
 $$;
 
 comment on function rdq._candidates(text, uuid[]) is
-'Says of each task whether recovery may send it: now, later, never, or it is gone. since is when a letter died, or when a
+'Says of each task whether recovery may send it: now, later, never, or it is gone or superseded. since is when a letter died, or when a
 retrying task had own_failure, the last that was no extra attempt.';
 
 create or replace function rdq._runs_of_people(queue text) returns setof rdq.run
@@ -24151,6 +24544,9 @@ as $$
   select r.*
   from rdq.run r
   where r.settled_at is null and r.finished_at is null and not r.is_recovery
+    -- Slow start has only found that it was too early.
+    and not (r.state = 'HALTED' and r.window_growth is not null and r.halt_at = 0.5
+      and num_nonnulls(r.edit, r.to_queue, r.to_handler, r.to_handler_version) = 0)
     and coalesce(r.filter ->> 'queue' = queue collate "C", rdq._permitted(queue, r.queues))
 $$;
 
@@ -24184,24 +24580,15 @@ $$;
 
 comment on function rdq._lock_recovery(text) is 'Locks and returns the row of a queue that recovers; null if another transaction has it.';
 
-create or replace function rdq._is_stopped(recovery rdq.recovery) returns boolean
-language sql stable
-return (select c.stopped_at from rdq.recovery_cause c where c.queue = recovery.queue and c.fingerprint = recovery.fingerprint) is not null;
-
-comment on function rdq._is_stopped(rdq.recovery) is 'Tells whether a person has stopped the cause of a recovery.';
-
 create or replace function rdq._take_letters(task_ids uuid[]) returns uuid[]
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of its callers.
 as $$
 declare
-  key_held constant uuid[] := rdq._blocked_by_key(array(select t.id from rdq.task t where t.id = any (task_ids) and t.dedupe_key is not null));
-  taken constant uuid[] := array(select unnest(task_ids) except select unnest(key_held));
+  taken constant uuid[] := array(select unnest(task_ids) except select unnest(rdq._duplicates(task_ids)));
 begin
   delete from rdq.dead d where d.task_id = any (taken);
+  perform rdq._give_keys(taken);
   return taken;
 end
 $$;
@@ -24209,13 +24596,17 @@ $$;
 comment on function rdq._take_letters(uuid[]) is
 'Takes the tickets and dedupe keys of dead letters that the caller has locked, and returns their ids. Leaves those whose key is held.';
 
+create or replace function rdq._may_go(task rdq.recovery_task, has_news boolean) returns boolean
+language sql volatile
+return task.due_at <= clock_timestamp() and task.tries_left > 0
+  or has_news and task.due_at is not null and task.news_left > 0 and task.tries_left > 1;
+
+comment on function rdq._may_go(rdq.recovery_task, boolean) is 'Tells whether the delay of a task has passed, or news lets it go early.';
+
 create or replace function rdq._send_extra(queue text, task_ids uuid[], run_id uuid, start_at timestamptz, per_second double precision default null)
 returns uuid[]
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of its callers.
 as $$
 declare
   locked constant uuid[] := array(
@@ -24225,32 +24616,26 @@ declare
   );
   sent rdq.redriven[];
   tickets rdq._ticket[];
-  changed uuid[];
   moved uuid[];
 begin
   select
     array_agg(jsonb_populate_record(null::rdq.redriven, jsonb_build_object(
-      'task_id', c.task_id, 'life', c.life, 'redrive_id', coalesce(_send_extra.run_id, m.recovery_id), 'recovery_id', m.recovery_id,
+      'task_id', c.task_id, 'life', c.life, 'redrive_id', coalesce(_send_extra.run_id, m.incident_id), 'recovery_id', m.incident_id,
       'letter', c.letter, 'was_at', coalesce((c.letter).dead_at, c.due_at), 'sent_at', clock_timestamp()
-    ))) filter (where k.has_cause),
+    ))),
     array_agg(rdq._new_ticket(
       c.task_id, m.queue, start_at + coalesce(rdq._periods(array_position(task_ids, c.task_id) - 1, per_second), '0')
         -- The oldest goes first.
         + array_position(task_ids, c.task_id) * interval '1 microsecond',
       c.life, c.give_up_at, c.lane_id, c.seq
-    )),
-    array_agg(c.task_id) filter (where not k.has_cause)
-  into sent, tickets, changed
+    ))
+  into sent, tickets
   from rdq._candidates(_send_extra.queue, locked) c
-  cross join lateral (select m.* from rdq.recoverable m where m.task_id = c.task_id limit 1) m
-  cross join lateral (select r.* from rdq.recovery r where r.recovery_id = m.recovery_id limit 1) r
-  cross join lateral (
-    select case when m.since = c.since then true else rdq._cause_of(c.handler, c.own_failure, null) = r.fingerprint end as has_cause offset 0
-  ) k
-  -- A letter with another time has died again, and the inbox has yet to say so.
-  where c.verdict = 'now' and ((c.letter).task_id is null or m.since = c.since) and r.not_before <= clock_timestamp() and not rdq._is_stopped(r);
-  -- These retry for another cause by now. The search for failing tasks finds them again.
-  delete from rdq.recoverable m where m.task_id = any (changed);
+  cross join lateral (select m.* from rdq.recovery_task m where m.task_id = c.task_id limit 1) m
+  cross join lateral (select i.* from rdq.incident_record i where i.incident_id = m.incident_id limit 1) i
+  -- A task with other times has failed or died again, and its note is still unread.
+  where c.verdict = 'now' and (m.since, m.failed_at) = (c.since, (c.failure).finished_at) and rdq._may_go(m, has_news => true)
+    and (i.not_before > clock_timestamp()) is not true and not rdq._recovery_is_stopped(i);
   with waiting as (
     delete from rdq.due d where d.task_id = any (array(select s.task_id from unnest(sent) s)) returning d.task_id
   )
@@ -24259,13 +24644,7 @@ begin
   if moved = '{}' then
     return moved;
   end if;
-  with out as (
-    insert into rdq.redriven select s.* from unnest(sent) s where s.task_id in (select unnest(moved)) returning redriven.recovery_id
-  )
-  update rdq.recovery r
-  set sent = r.sent + (select count(*) from out o where o.recovery_id = r.recovery_id)
-  where r.recovery_id = any (array(select o.recovery_id from out o));
-  delete from rdq.recoverable m where m.task_id = any (moved);
+  insert into rdq.redriven select s.* from unnest(sent) s where s.task_id in (select unnest(moved));
   perform rdq._schedule(array(select t from unnest(tickets) t where t.task_id in (select unnest(moved))));
   return moved;
 end
@@ -24302,8 +24681,7 @@ begin
   on conflict do nothing;
   with cause as (
     update rdq.recovery_cause c
-    set (stopped_at, stopped_by, stop_reason) = (select clock_timestamp(), rdq._actor(), rdq._clip_message(reason) where is_stopped),
-      probes = 0, rests_until = null
+    set (stopped_at, stopped_by, stop_reason) = (select clock_timestamp(), rdq._actor(), rdq._clip_message(reason) where is_stopped)
     where c.queue = _set_stop.queue collate "C" and c.fingerprint = any (fingerprints collate "C") and (c.stopped_at is null) = is_stopped
     returning c.fingerprint
   )
@@ -24320,6 +24698,136 @@ $$;
 
 comment on function rdq._set_stop(text, text[], boolean, text) is
 'Stops or resumes the recovery of some causes for a person. Waits up to five seconds for a tick, then refuses (RD010).';
+
+-- Recovering tasks: which tasks may still run without a person, and until when. A cancel takes these, and people are told of them.
+
+create or replace function rdq._may_recover(queue text, task_ids uuid[])
+returns table (task_id uuid, until timestamptz, head rdq.dead)
+language sql stable
+-- Inlined. Reads dead_blocking.
+as $$
+  select c.task_id, least(c.since + s.within, c.give_up_at), coalesce(h.letter, c.letter)
+  from rdq._recover_setting(queue) s
+  cross join rdq._candidates(queue, task_ids) c
+  left join lateral (
+    select d from rdq.dead d where (c.letter).reason = 'BEHIND' and d.lane_id = c.lane_id and d.blocks order by d.seq limit 1
+  ) h (letter) on true
+  where c.verdict in ('now', 'later')
+    and ((h.letter).task_id is null or (select o.verdict in ('now', 'later') from rdq._candidates(queue, array[(h.letter).task_id]) o))
+$$;
+
+comment on function rdq._may_recover(text, uuid[]) is
+'Returns those of the tasks that recovery may yet send. head is a task''s letter or, if that is parked, the first letter of its lane.';
+
+create or replace function rdq._recover_until(queue text, task_id uuid) returns timestamptz
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  name constant text collate "C" := queue;
+begin
+  return (
+    select c.until
+    from rdq._may_recover(name, array[task_id]) c
+    left join rdq.recovery_task m on m.task_id = coalesce((c.head).task_id, c.task_id)
+    left join rdq.incident_record i on i.incident_id = m.incident_id
+    left join rdq.recovery_cause s on s.queue = name and s.fingerprint = coalesce((c.head).fingerprint, i.fingerprint)
+    where rdq._permitted(name, rdq._queue_patterns('viewer')) and s.stopped_at is null and (
+      m.due_at is not null and m.tries_left > 0
+      -- No tick has seen its death yet.
+      or (c.head).reason not in ('PERMANENT', 'BEHIND')
+        and (c.head).dead_at >= (select min(o.at) from rdq.outcome o where o.queue = name)
+      or (c.head).reason = 'BEHIND' and exists (select from rdq._letters_out(null) o where o.lane_id = (c.head).lane_id)
+    )
+  );
+end
+$$;
+
+comment on function rdq._recover_until(text, uuid) is 'Returns until when recovery tries a task that the caller may see, or null.';
+
+create or replace view rdq.recovering_tasks with (security_barrier) as
+select k.task_id, k.queue, t.handler, t.lane, k.status, u.recover_until
+from rdq.queue_setting s
+cross join lateral (
+  select d.task_id, d.queue, 'DEAD' as status from rdq.dead d where d.dead_at >= now() - (s.value ->> 'within')::interval
+  union all select d.task_id, d.queue, 'PENDING' from rdq.due d where d.has_history
+  union all select l.task_id, l.queue, 'IN_FLIGHT' from rdq.lease l
+) k
+join rdq.task t on t.id = k.task_id
+cross join lateral rdq._recover_until(s.queue, k.task_id) u (recover_until)
+where s.setting = 'recover' and s.value <> 'null' and k.queue = s.queue and u.recover_until is not null;
+
+comment on view rdq.recovering_tasks is
+'The tasks that rdq keeps trying because of the setting `recover`, in the queues that you may see. `recover_until` is the end of `within`,
+or the deadline if that is sooner. `rdq.cancel` ends it. Each row is looked up by itself; `rdq.recoveries` counts many faster.';
+
+create or replace function rdq._recovery_warnings(run rdq.run, criteria jsonb, task_ids uuid[]) returns setof text
+language sql stable
+-- Inlined. Looks up about 200 letters.
+as $$
+  select format(w.words, case when run.matched >= 200 then 'about ' end, least(w.letters * (run.matched / 200 + 1), run.matched), s.until)
+  from (
+    select count(u.until), count(*) filter (where d.blocks is not true and rdq._is_superseded(d.task_id)), rdq._utc_minute(max(u.until))
+    from rdq._letters_of(run, criteria, task_ids) d, rdq._recover_until(d.queue, d.task_id) u (until)
+    where exists (select from rdq.recovery_queue q where q.queue = coalesce(criteria ->> 'queue', q.queue))
+      and uuid_hash_extended(d.task_id, 0) % (run.matched / 200 + 1) = 0
+  ) s (tried, stale, until)
+  cross join lateral (
+    values (s.tried, 'without a redrive, rdq keeps trying %1$s%2$s of them, until %1$s%3$s'),
+      (s.stale, 'recovery has left %s%s of them dead, because a newer task had the same dedupe key; a redrive sends the old payload')
+  ) w (letters, words)
+  where w.letters > 0
+$$;
+
+comment on function rdq._recovery_warnings(rdq.run, jsonb, uuid[]) is
+'Says how many letters of a redrive recovery would send anyway, and how many it holds to be stale.';
+
+create or replace function rdq._left_out_in_words(queue text, filter jsonb) returns text
+language plpgsql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  if not exists (select from rdq._recover_setting(queue)) then
+    return null;
+  end if;
+  return (
+    select 'recovery leaves out letters ' || string_agg(distinct w.words collate "C", ', and those ')
+    from rdq.source s
+    join rdq.recovery_queue q on q.queue = s.queue
+    cross join lateral rdq._recover_setting(s.queue) r
+    cross join lateral rdq._newest_dead(filter || jsonb_build_object('queue', s.queue), null, 100) d
+    cross join lateral rdq._last_failure(d.task_id, d.life) a
+    join (
+      values
+        ('old', 'that failed before it was on, or too long ago'),
+        ('permanent', 'whose error is PERMANENT'),
+        ('ambiguous', 'that may have had an effect, as ambiguous_attempts is 1'),
+        ('ended', 'that expired or were terminated'),
+        ('unaccounted', 'whose last trip rdq could not follow'),
+        ('no_destination', 'that had no destination in return_to'),
+        ('fans_out', 'that other consumer groups may get again'),
+        ('may_differ', 'that may lack fields of a record that rdq could not read'),
+        ('untraceable', 'that rdq might not recognise if they failed again'),
+        ('copy', 'that may be copies of a message that rdq sent')
+    ) w (code, words) on w.code = coalesce(
+      rdq._left_out(s.returns, (select t.headers ->> 'rdq_recovery' from rdq.task t where t.id = d.task_id), d, a),
+      case when d.dead_at < greatest(date_trunc('second', q.since), statement_timestamp() - r.within) then 'old' end,
+      case when a.error_class = 'AMBIGUOUS' and (rdq._queue(s.queue)).ambiguous_attempts = 1 then 'ambiguous' end
+    )
+    where s.queue = _left_out_in_words.queue collate "C"
+  );
+end
+$$;
+
+comment on function rdq._left_out_in_words(text, jsonb) is
+'Says why a source that recovers leaves out some of the newest 100 dead letters of a filter, or returns null.';
 
 -- Request: reads the verb, filter and options of a run, and refuses what cannot be done before anything is changed.
 --
@@ -24458,7 +24966,7 @@ declare
 begin
   select v.* into rule from rdq._verbs() v where v.verb = _read_states.verb collate "C";
   if given is null then
-    return case when is_named then rule.takes else rule.unasked end;
+    return case when is_named and rule.verb <> 'cancel' then rule.takes else rule.unasked end;
   elsif states = '{}' or (states <@ rule.takes) is not true or 'succeeded' = any (states) and not is_named then
     raise sqlstate 'RD002' using
       message = format('states is not valid for a %s: %s', verb, left(given::text, 80)),
@@ -24574,8 +25082,9 @@ language plpgsql stable
 as $$
 declare
   other record;
+  news text;
 begin
-  for other in select o.* from rdq._rivals(run, task_ids, seen_at) o loop
+  for other in select o.* from rdq._rivals(run, task_ids, (select array_agg(p.task_id) from rdq._pending(run.run_id) p), seen_at) o loop
     raise sqlstate 'RD004' using
       column = 'seen_at',
       message = format('since you looked, %s has started a %s that takes %s of these %s; nothing was changed',
@@ -24583,19 +25092,15 @@ begin
       hint = format('Look at %s %s, and then preview again.', other.verb, other.run_id);
   end loop;
   if run.verb = 'cancel' and exists (select from rdq._redriven_since(array(select p.task_id from rdq._pending(run.run_id) p), seen_at)) then
-    raise sqlstate 'RD004' using
-      column = 'seen_count', message = 'since you looked, dead letters were redriven that match now; nothing was changed', hint = 'Preview again.';
-  end if;
+    news := 'dead letters were redriven that match now';
   -- A broker's letter keeps its own time of death.
-  if exists (select from rdq.source s where s.queue = coalesce(run.filter ->> 'queue', s.queue)) and not run.is_listed and exists (
+  elsif exists (select from rdq.source s where s.queue = coalesce(run.filter ->> 'queue', s.queue)) and not run.is_listed and exists (
     select from rdq._pending(run.run_id) p where (select t.created_at from rdq.task t where t.id = p.task_id) > seen_at
   ) then
-    raise sqlstate 'RD004' using
-      column = 'seen_count', message = 'since you looked, a broker has brought older letters that match; nothing was changed', hint = 'Preview again.';
-  end if;
-  -- These add matches that died before seen_at. The count does not show that if others have left meanwhile.
-  for other in
-    select a.actor, a.queue, v.participle
+    news := 'a broker has brought older letters that match';
+  else
+    -- These add matches that died before seen_at. The count does not show that if others have left meanwhile.
+    select format('%s has %s dead letters of queue "%s"', a.actor, v.participle, a.queue) into news
     from rdq.audit a
     join (
       values
@@ -24603,20 +25108,19 @@ begin
         ('import_tasks', 'imported', 'dead'), ('import_tasks', 'imported', 'archived'), ('archive', 'archived', 'archived')
     ) v (verb, participle, state) on v.verb = coalesce(rdq.audit_verb(a.action), a.action)
     where a.at > seen_at and v.state = any (run.states) and not run.is_listed
-      and a.queue = coalesce(run.filter ->> 'queue', a.queue) and rdq._permitted(a.queue, run.queues)
-  loop
+      and a.queue = coalesce(run.filter ->> 'queue', a.queue) and rdq._permitted(a.queue, run.queues);
+  end if;
+  if news is not null then
     raise sqlstate 'RD004' using
-      column = 'seen_count',
-      message = format('since you looked, %s has %s dead letters of queue "%s"; nothing was changed', other.actor, other.participle, other.queue),
-      hint = 'Preview again.';
-  end loop;
+      column = 'seen_count', message = format('since you looked, %s; nothing was changed', news), hint = 'Preview again.';
+  end if;
 end
 $$;
 
 comment on function rdq._check_no_newer(rdq.run, uuid[], timestamptz) is
 'Refuses (RD004) if an unfinished run that began after seen_at will take selected tasks, or if an action since then may have added some.';
 
-create or replace function rdq._rivals(run rdq.run, task_ids uuid[], began_after timestamptz)
+create or replace function rdq._rivals(run rdq.run, task_ids uuid[], chosen uuid[], began_after timestamptz)
 returns table (verb text, run_id uuid, actor text, shared bigint)
 language plpgsql stable
 set enable_nestloop = on
@@ -24624,7 +25128,6 @@ set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
 declare
-  criteria constant jsonb := rdq._criteria(run);
   others constant uuid[] := array(
     select r.run_id
     from rdq.run r
@@ -24640,7 +25143,7 @@ begin
     from (
       select b.run_id, unnest(b.task_ids) from rdq.batch b where b.run_id = any (others) and b.fate is null
       intersect
-      select unnest(others), s.task_id from rdq._selected(run, criteria, task_ids) s
+      select unnest(others), s.task_id from rdq._selected_ids(run, task_ids, chosen) s
     ) p
     where others <> '{}'
     group by p.run_id
@@ -24651,7 +25154,8 @@ begin
 end
 $$;
 
-comment on function rdq._rivals(rdq.run, uuid[], timestamptz) is 'Returns the five newest unfinished runs that will take selected tasks, and how many.';
+comment on function rdq._rivals(rdq.run, uuid[], uuid[], timestamptz) is
+'Returns the five newest unfinished runs that will take selected tasks, and how many.';
 
 create or replace function rdq._check_seen_count(matched bigint, seen_count bigint) returns void
 language plpgsql immutable
@@ -24774,24 +25278,20 @@ begin
         least(stride * count(*) filter (where t.give_up_at < clock_timestamp() and t.span > interval '0'), run.matched) as too_late,
         least(stride * count(*) filter (where t.span <= interval '0'), run.matched) as no_span,
         least(stride * count(*) filter (where t.span > interval '0' and t.span < short), run.matched) as short_span,
-        least(stride * count(k.task_id), run.matched) as key_held
-      from (select d.task_id, d.queue from rdq._letters_of(run, selection, task_ids) d where uuid_hash_extended(d.task_id, 0) % stride = 0 offset 0) d
+        least(stride * count(*) filter (
+          where t.dedupe_key is not null and (d.blocks and d.queue = coalesce(run.to_queue, d.queue)) is not true
+            and rdq._is_key_held(coalesce(run.to_queue, d.queue), rdq._key_hash(t.dedupe_key))
+        ), run.matched) as key_held
+      from (
+        select d.task_id, d.queue, d.blocks from rdq._letters_of(run, selection, task_ids) d
+        where uuid_hash_extended(d.task_id, 0) % stride = 0 offset 0
+      ) d
       cross join lateral (
         select t.give_up_at, t.dedupe_key, rdq._span(t.give_up_at, t.run_at, t.created_at) as span
         from rdq.task t
         where t.id = d.task_id
         limit 1
       ) t
-      left join lateral (
-        select k.task_id
-        from rdq.dedupe k
-        where t.dedupe_key is not null
-          and k.queue = coalesce(run.to_queue, d.queue) and k.key_hash = sha256(convert_to(t.dedupe_key, 'UTF8'))
-          -- If the holder can never run again, the redrive takes over the key. One that waits behind the task lends it.
-          and rdq._doomed_life(k.task_id, clock_timestamp()) is null
-          and not rdq._may_borrow_key(d.task_id, k.task_id) and not rdq._may_follow_key(d.task_id, k.task_id, k.queue)
-        limit 1
-      ) k on true
     ) s
     cross join (
       select count(*) as cancelled, count(*) filter (where d.blocks) as blocking
@@ -24841,23 +25341,18 @@ comment on function rdq._letter_warnings(rdq.run, uuid[], jsonb) is
 'Returns warnings about what could go wrong if a redrive started now, one sentence each. counts are those of
 _preview().';
 
-create or replace function rdq._retry_warnings(run rdq.run, task_ids uuid[]) returns text[]
+create or replace function rdq._retry_warnings(task_ids uuid[]) returns text[]
 language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
 as $$
 declare
-  criteria constant jsonb := rdq._criteria(run);
   -- Samples as _letter_warnings() does.
-  stride constant integer := greatest(ceil(run.matched / 10000.0), 1);
+  stride constant integer := greatest(ceil(cardinality(task_ids) / 10000.0), 1);
 begin
-  run.states := '{retrying}';
   return array(
     select concat(case when stride > 1 then 'about ' end, c.tasks, rdq._inflected(' {task has|tasks have} only one attempt left, and {dies|die} if that fails too', c.tasks))
     from (
-      select least(stride * count(*), run.matched) as tasks
-      from (select distinct s.task_id from rdq._selected(run, criteria, task_ids) s where uuid_hash_extended(s.task_id, 0) % stride = 0) s
+      select least(stride * count(*), cardinality(task_ids)) as tasks
+      from (select s.task_id from unnest(task_ids) s (task_id) where uuid_hash_extended(s.task_id, 0) % stride = 0) s
       cross join lateral rdq._budget(s.task_id) b
       where b.spent + 1 >= b.attempt_limit
     ) c
@@ -24866,7 +25361,8 @@ begin
 end
 $$;
 
-comment on function rdq._retry_warnings(rdq.run, uuid[]) is 'Warns of retrying tasks whose next attempt is their last, since ending a backoff resets no budget.';
+comment on function rdq._retry_warnings(uuid[]) is
+'Warns of retrying tasks whose next attempt is their last, since ending a backoff resets no budget.';
 
 create or replace function rdq._edit_warnings(run rdq.run, task_ids uuid[]) returns text[]
 language plpgsql stable
@@ -24885,11 +25381,12 @@ begin
   end if;
   return array(
     with patched as (
-      select f.field, f.value from rdq._facts(jsonb_build_object('$', run.patch)) f where f.type <> 'null' and f.field not like '%[*]'
+      select f.field, f.value from rdq._field_values(jsonb_build_object('$', run.patch)) f
+      where f.type <> 'null' and f.field not like '%[*]'
     ), stored as materialized (
       select distinct f.field, f.value
       from unnest(rdq._documents(sample)) d (document)
-      cross join lateral rdq._facts(d.document) f
+      cross join lateral rdq._field_values(d.document) f
       where f.field = any (array(select p.field from patched p))
     ) (
       -- An array in the patch counts too, because the stored one may be redacted, or outside the sample.
@@ -24934,12 +25431,12 @@ begin
   end if;
   return array(
     with letter as materialized (
-      select s.queue, t.destination, t.guessed, t.is_copy, t.hides_group
+      select s.queue, t.destination, t.guessed, t.is_copy, t.hides_group, t.record
       from (select d.task_id, d.queue from rdq._letters_of(run, selection, task_ids) d where uuid_hash_extended(d.task_id, 0) % stride = 0 offset 0) d
       join rdq.source s on s.queue = coalesce(run.to_queue, d.queue)
       left join lateral (
         select t.headers ->> 'destination' as destination, t.headers ->> 'guessed' as guessed, t.headers ? 'copy_of' as is_copy,
-          t.headers ? 'hidden_group' as hides_group
+          t.headers ? 'hidden_group' as hides_group, t.headers ->> 'record' as record
         from rdq.task t
         where t.id = d.task_id and s.returns and s.listening ? (t.headers ->> 'destination') is not false
         limit 1
@@ -24965,6 +25462,9 @@ begin
         values
           (case when l.guessed is not null then format('{does|do} not name {its|their} %s, so what rdq uses is a guess', rdq._one_line(l.guessed)) end),
           (case when l.hides_group then '{is|are} from a consumer whose group rdq cannot find: unless the source has consumer_groups, {it stays|they stay} in flight' end),
+          (case when l.record <> 'read' then format(
+            '{is|are} only what the consumer wrote, and may lack fields: the record in Kafka was %s', rdq._one_line(l.record)
+          ) end),
           (case when l.is_copy then 'may be {a copy of another task|copies of other tasks}, named in the header copy_of: the consumer would get both' end)
       ) d (words)
       where d.words is not null and l.destination is not null
@@ -25012,7 +25512,8 @@ comment on function rdq.preview_run(text, jsonb, jsonb, uuid[], jsonb[], jsonb[]
 - `matched`: how many tasks it would take; `states` counts them by state
 - `groups`: their hundred largest causes, each with its most frequent messages and lanes. For dead letters that a filter selects the
   counts are exact; otherwise they are estimated from 2,000 tasks.
-- `warnings`: about tasks that are left out, that would probably die again, or that another run is about to take
+- `warnings`: about tasks that are left out, that would probably die again, or that another run is about to take. Beyond
+  10,000 tasks, those about deadlines, dedupe keys and brokers are estimated from a sample of that size.
 - `seen_at`: give it to the start, with `matched` as `seen_count`
 
 Errors: those of `rdq.start_run`.';
@@ -25029,16 +25530,28 @@ as $$
 declare
   criteria constant jsonb := rdq._criteria(run);
   -- The pass that groups dead letters counts them too, unless some may be left out, or are out for recovery.
-  by_groups constant boolean := task_ids is null and 'dead' = any (run.states) and run.verb <> 'archive' and not (run.verb = 'redrive' and criteria ? 'lane')
+  by_groups constant boolean := task_ids is null and 'dead' = any (run.states) and run.verb not in ('archive', 'cancel')
+    and not (run.verb = 'redrive' and criteria ? 'lane')
     and not exists (select from rdq._letters_out(null) d where rdq._matches(d, criteria, run.queues));
   others rdq.run := run;
   counts jsonb;
   classes jsonb;
+  -- To select a live task may take a fingerprint, so it is done once. Dead letters are found again, in an index.
+  chosen uuid[];
+  retrying uuid[];
 begin
   perform rdq._analyze_flooded();
   others.states := array_remove(run.states, case when by_groups then 'dead' end);
-  select coalesce(jsonb_agg(c), '[]') into counts from rdq._choose(others, task_ids, 0) c where others.states <> '{}';
-  if task_ids is null and not counts @? '$[*] ? (@.state != "dead")' and 'dead' = any (run.states) or by_groups then
+  with part as materialized (
+    select c.* from rdq._choose(others, task_ids, case when others.states = '{dead}' then 0 end) c where others.states <> '{}'
+  )
+  select coalesce(jsonb_agg(c), '[]'), array(select unnest(p.ids) from part p where p.state <> 'dead' or run.verb = 'cancel'),
+    array(select unnest(p.ids) from part p where p.state = 'retrying')
+  into counts, chosen, retrying
+  from (select p.state, p.left_out, p.tasks, p.queues from part p) c;
+  if by_groups or task_ids is null and run.verb <> 'cancel' and 'dead' = any (run.states)
+    and not counts @? '$[*] ? (@.state != "dead")'
+  then
     select p.groups, p.counts into groups, classes from rdq._preview(criteria, run.queues) p;
     counts := counts || (
       select jsonb_build_object('state', 'dead', 'tasks', sum(c.size)) from jsonb_to_recordset(classes) c (size bigint) having by_groups and count(*) > 0
@@ -25061,11 +25574,11 @@ begin
   from jsonb_to_recordset(counts) c (state text, left_out text, tasks bigint)
   where c.left_out is null;
   if groups is null or states - 'dead' <> '{}' then
-    groups := rdq._sampled_groups(run, task_ids);
+    groups := rdq._sampled_groups(run, task_ids, chosen);
   end if;
-  warnings := rdq._rival_warnings(run, task_ids) || case run.verb
+  warnings := rdq._rival_warnings(run, task_ids, chosen) || case run.verb
     when 'redrive' then rdq._broker_warnings(run, task_ids) || rdq._letter_warnings(run, task_ids, classes) || rdq._edit_warnings(run, task_ids)
-      || case when states ? 'retrying' then rdq._retry_warnings(run, task_ids) end || array(
+      || case when states ? 'retrying' then rdq._retry_warnings(retrying) end || array(
       select 'nothing guards this redrive: if the fix did not work, it may send them all before it halts; slow start would try ten'
       where run.is_open and run.matched > 10
     )
@@ -25078,29 +25591,29 @@ begin
       where exists (select from rdq.queue q where rdq._waits_for_dead(q) and q.queue = coalesce(criteria ->> 'queue', q.queue)) and d.blocks
       having count(*) > 0
     )
-  end || array(select w.warning from rdq._field_warnings(run.filter) w);
+  end || array(select w.warning from rdq._field_warnings(run.filter) w)
+    || array(select w.warning from rdq._recovery_warnings(run, criteria, task_ids) w (warning) where run.verb = 'redrive');
 end
 $$;
 
 comment on function rdq._preview_run(rdq.run, jsonb, uuid[], jsonb[]) is 'Does the work of preview_run() for a requested run.';
 
-create or replace function rdq._sampled_groups(run rdq.run, task_ids uuid[]) returns jsonb
+create or replace function rdq._sampled_groups(run rdq.run, task_ids uuid[], chosen uuid[]) returns jsonb
 language plpgsql stable
 set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
 declare
-  criteria constant jsonb := rdq._criteria(run);
   weight constant numeric := greatest(run.matched / 2000.0, 1);
 begin
   return (
     with drawn as materialized (
-      select distinct uuid_hash_extended(s.task_id, 0), s.task_id from rdq._selected(run, criteria, task_ids) s where s.left_out is null order by 1 limit 2000
+      select distinct uuid_hash_extended(s.task_id, 0), s.task_id from rdq._selected_ids(run, task_ids, chosen) s order by 1 limit 2000
     ),
     sample as materialized (
       select d.fingerprint, d.handler, d.error_type, d.message, d.lane_id, d.dead_at as at
-      from rdq._letters_among(array(select s.task_id from drawn s), run.states) d
+      from rdq._letters_among(array(select s.task_id from drawn s), '{dead,archived}') d
       union all
       select f.*
       from drawn s
@@ -25132,16 +25645,17 @@ begin
 end
 $$;
 
-comment on function rdq._sampled_groups(rdq.run, uuid[]) is 'Groups up to 2,000 of the selected tasks by their last failure, as _preview() does.';
+comment on function rdq._sampled_groups(rdq.run, uuid[], uuid[]) is
+'Groups up to 2,000 of the selected tasks by their last failure, as _preview() does.';
 
-create or replace function rdq._rival_warnings(run rdq.run, task_ids uuid[]) returns text[]
+create or replace function rdq._rival_warnings(run rdq.run, task_ids uuid[], chosen uuid[]) returns text[]
 language sql stable
 return array(
   select format('%s also belong to %s %s, which has not finished: each is taken once, by whichever comes first', o.shared, o.verb, o.run_id)
-  from rdq._rivals(run, task_ids, '-infinity') o
+  from rdq._rivals(run, task_ids, chosen, '-infinity') o
 );
 
-comment on function rdq._rival_warnings(rdq.run, uuid[]) is 'Returns a warning for each run of _rivals().';
+comment on function rdq._rival_warnings(rdq.run, uuid[], uuid[]) is 'Returns a warning for each run of _rivals().';
 
 -- Batches: the ids of a run's tasks, about a thousand in a row. A row for each task would be written three times.
 --
@@ -25405,17 +25919,11 @@ return (select coalesce(sum(c.value::bigint), 0) from jsonb_each(counts) c);
 
 comment on function rdq._sum(jsonb) is 'Adds up the members of an object.';
 
-create or replace function rdq._skips_of_redrive(skipped_why jsonb) returns jsonb
-language sql stable
-return '{"key_held": 0, "no_span": 0}' || (skipped_why - '{changed,out_of_order}'::text[])
-  || jsonb_build_object('no_longer_dead', rdq._sum(skipped_why - '{key_held,no_span}'::text[]));
-
-comment on function rdq._skips_of_redrive(jsonb) is 'Returns why a redrive has skipped tasks, with the three keys that programs know.';
-
 create or replace function rdq._audited_counts(run rdq.run) returns jsonb
 language sql stable
 return case run.verb
-  when 'redrive' then rdq._skips_of_redrive(run.skipped_why) || jsonb_build_object(
+  when 'redrive' then '{"key_held": 0, "no_span": 0}' || (run.skipped_why - '{changed,out_of_order}'::text[]) || jsonb_build_object(
+    'no_longer_dead', rdq._sum(run.skipped_why - '{key_held,no_span}'::text[]),
     'state', run.state, 'matched', run.matched, 'sent', run.done, 'succeeded', run.succeeded, 'died', run.died, 'cancelled', run.cancelled
   )
   else jsonb_build_object('matched', run.matched, case run.verb when 'purge' then 'purged' else 'done' end, run.done)
@@ -25630,12 +26138,16 @@ begin
     cross join lateral (
       select d.fingerprint, d.lane_id, d.dead_at as at
       from rdq.dead d
-      where p.state = 'dead' and d.task_id = p.task_id and (not is_trial or rdq._has_span(d.task_id) and (d.lane_id is null or not rdq._is_behind(d)))
+      where p.state = 'dead' and d.task_id = p.task_id and (not is_trial or (
+        (select rdq._span(k.give_up_at, k.run_at, k.created_at) > interval '0' from rdq.task k where k.id = d.task_id) is not false
+        and (d.lane_id is null or not rdq._is_behind(d))
+      ))
       union all
       select '', d.lane_id, d.due_at from rdq.due d where p.state = 'retrying' and d.task_id = p.task_id
       limit 1
     ) t
-    where uuid_hash_extended(p.task_id, run.done + 1) % stride = 0 and (t.lane_id is null or (select h from rdq._held_by(null, t.lane_id) h) is null)
+    where uuid_hash_extended(p.task_id, run.done + 1) % stride = 0
+      and (t.lane_id is null or (select h from rdq._hold_reason(null, t.lane_id) h) is null)
   ),
   by_age as (
     select s.*, row_number() over (partition by s.fingerprint, s.lane_id, s.age order by s.lot) as place from sample s
@@ -25724,6 +26236,7 @@ declare
     select d.letter
     from unnest(task_ids) g (id)
     cross join lateral (select d as letter from rdq.dead d where d.task_id = g.id and (d.redrive_id = run.run_id and d.reason <> 'CANCELLED') is true limit 1) d
+    where not rdq._was_reverted(g.id, (d.letter).dead_at)
   );
   failing constant uuid[] := array(
     select g.id
@@ -25750,7 +26263,7 @@ $$;
 
 comment on function rdq._send_again(rdq.run, uuid[]) is
 'Starts tasks of an earlier round again: redrives those that are dead, and makes those that wait due. It leaves what somebody else has
-redriven, cancelled or archived since.';
+redriven, cancelled or archived since, and letters whose edit was undone.';
 
 -- Holds: a redrive passes the lanes and queues that cannot take its tasks now, and returns to them.
 --
@@ -25849,7 +26362,7 @@ as $$
     when h.stop is not null and not run.is_open then coalesce(holds ->> queue, 'lanes')
     else coalesce(holds ->> queue, holds ->> lane_id::text)
   end
-  from (select h.stop from rdq._held_by(queue, lane_id) h (stop) offset 0) h
+  from (select h.stop from rdq._hold_reason(queue, lane_id) h (stop) offset 0) h
 $$;
 
 comment on function rdq._hold_of(rdq.run, text, uuid, jsonb) is
@@ -26098,19 +26611,6 @@ $$;
 
 comment on function rdq._start_parked(rdq.task, text) is 'Starts a run for what is parked behind a task that was redriven without one.';
 
-create or replace function rdq._followed(task rdq.task) returns table (status text, next_attempt_at timestamptz, redrive_count integer)
-language plpgsql stable
-as $$
-begin
-  return query select t.status, t.next_attempt_at, t.redrive_count
-  from rdq.tasks t
-  where t.task_id = task.id and t.status <> 'DEAD' and (rdq._queue(task.queue)).lane_on_dead = 'park'
-    and exists (select from rdq.batch b where b.state = 'parked' and b.fate = 'done' and task.id = any (b.task_ids));
-end
-$$;
-
-comment on function rdq._followed(rdq.task) is 'Returns how a task stands if it was parked and has followed its head; otherwise no row.';
-
 -- Judge: decides whether a redrive halts.
 --
 -- A death may take hours of retries, so a redrive is also judged by its tasks that are failing. Only its current round counts. A
@@ -26122,6 +26622,8 @@ as $$
 declare
   ended constant bigint := run.round_succeeded + run.round_died;
   tried constant bigint := ended + failing + at_broker;
+  failing_share constant numeric :=
+    case when run.window_growth is not null or run.halt_at > 0.9 then run.halt_at::numeric when run.halt_at > 0 then 0.9 end;
 begin
   return case
     when not has_target then 'target_gone'
@@ -26132,18 +26634,12 @@ begin
     -- A message that is back at its broker fails within seconds, but succeeds only after minutes. So it counts as tried.
     when run.window_growth is null and ended >= run.halt_min and run.round_died >= run.halt_at * (ended + at_broker) then 'too_many_died'
     when run.window_growth is not null and run.state_code = 'dead_head' then 'behind_dead'
-    when tried >= run.halt_min and run.round_died + failing >= rdq._failing_share(run) * tried then 'too_many_failing'
+    when tried >= run.halt_min and run.round_died + failing >= failing_share * tried then 'too_many_failing'
   end;
 end
 $$;
 
 comment on function rdq._judge(rdq.run, boolean, boolean, bigint, bigint) is 'Returns why a redrive must halt, as a code, or null. Every halt is decided here.';
-
-create or replace function rdq._failing_share(run rdq.run) returns numeric
-language sql immutable
-return case when run.window_growth is not null or run.halt_at > 0.9 then run.halt_at::numeric when run.halt_at > 0 then 0.9 end;
-
-comment on function rdq._failing_share(rdq.run) is 'Returns the share of the tried tasks that halts a redrive if it is failing or dead; null if none does.';
 
 create or replace function rdq._may_halt_yet(run rdq.run) returns boolean
 language sql immutable
@@ -26417,8 +26913,6 @@ begin
         end if;
         wanted := wanted - case when part.fate = 'done' or run.per_second is not null then cardinality(part.ids) else 0 end;
         tasks_left := tasks_left - case when part.fate <> 'changed' then cardinality(part.ids) else 0 end;
-        -- The call may have waited for a producer.
-        calls_left := calls_left - case when part.fate = 'key_held' then 10 else 0 end;
       end loop;
     end if;
     run.next_due_at := run.next_due_at + coalesce(rdq._periods(taken, run.per_second), '0');
@@ -26565,7 +27059,7 @@ and `rdq.tick` the others, so a run goes on without its caller.
 | `verb` | takes by a filter | and if `states` or an id names them |
 | --- | --- | --- |
 | `redrive` | `dead` letters but no cancelled ones, and `retrying` tasks, whose backoff it ends | `archived` |
-| `cancel` | `waiting`, `retrying` and `running` tasks | |
+| `cancel` | `waiting`, `retrying` and `running` tasks; with `retrying` go the `dead` letters that recovery may still send | |
 | `archive` | `dead` letters, unless a strict lane waits for them | |
 | `restore` | `archived` letters | |
 | `purge` | `dead` letters | `archived`; `succeeded` only by id |
@@ -26589,7 +27083,8 @@ A redrive also takes:
 - `per_second` or `spread`: a ceiling, as a rate or as the time over which to send them
 - `patch`: a JSON merge patch (RFC 7396) for every payload, or the text of one. The parameters `patches` and `payloads` instead give
   one patch or new payload for each of `task_ids`. The call is refused unless all can be edited, and each is edited when it is sent.
-- `to_queue`, `to_handler`, `to_handler_version`: send the tasks to another place, permanently
+  A new payload cannot replace one of which something is hidden from you.
+- `to_queue`, `to_handler`, `to_handler_version`: send the tasks to another place, permanently. All payloads must fit that queue.
 - `out_of_order`: allows letters that their strict lane has passed. Without it they refuse the call, or are left out if the filter has a `lane`.
 
 With an edit or a target, retrying tasks are not taken. A redrive waits for paused queues. It skips a letter if a live task has its
@@ -26621,7 +27116,8 @@ begin
   run.run_id := rdq.uuid_v7();
   perform rdq._analyze_flooded();
   for chosen in select c.* from rdq._choose(run, task_ids) c loop
-    perform rdq._add_batch(run.run_id, 1000000 * array_position(run.states, chosen.state), chosen.state, chosen.ids) where chosen.left_out is null;
+    perform rdq._add_batch(run.run_id, 1000000 * coalesce(array_position(run.states, chosen.state), 0), chosen.state, chosen.ids)
+    where chosen.left_out is null;
     counts := counts || jsonb_build_object('left_out', chosen.left_out, 'tasks', chosen.tasks, 'queues', chosen.queues);
   end loop;
   run := rdq._with_counts(run, counts);
@@ -26660,7 +27156,6 @@ begin
     return found;
   exception when lock_not_available then
     perform rdq._refuse_busy(format('the %s with this request_id', run.verb));
-    return null;
   end;
 end
 $$;
@@ -26816,7 +27311,6 @@ begin
   return run;
 exception when lock_not_available then
   perform rdq._refuse_busy(format('%s %s', kind, run_id));
-  return null;
 end
 $$;
 
@@ -26838,7 +27332,11 @@ begin
       run.stepped_at := clock_timestamp();
     when 'cancel' then
       run.finished_at := clock_timestamp();
-      perform rdq._set_stop(run.filter ->> 'queue', array[run.filter ->> 'fingerprint'], true, reason) where run.is_recovery;
+      perform rdq._set_stop(run.filter ->> 'queue', run.filter ->> 'fingerprint' || array(
+        select i.fingerprint from rdq.incident_record i
+        where i.queue = run.filter ->> 'queue' and i.state = 'SENDING' and i.run_id = run.run_id
+      ), true, reason)
+      where run.is_recovery;
   end case;
   run.state := case control when 'pause' then 'PAUSED' when 'resume' then 'RUNNING' else 'CANCELLED' end;
   run.state_code := null;
@@ -26850,7 +27348,6 @@ begin
   return rdq._saved(run);
 exception when lock_not_available then
   perform rdq._refuse_busy(format('%s %s', was.verb, was.run_id));
-  return null;
 end
 $$;
 
@@ -26874,9 +27371,8 @@ declare
   run rdq.run := rdq._lock_run(run_id, 'revert');
   patterns constant text[] := rdq._queue_patterns('operator');
   -- A timeout would undo the cancel too, and the redrive would go on.
-  stop_at constant timestamptz := statement_timestamp() + nullif(current_setting('statement_timeout')::interval, '0') / 2;
+  stop_at constant timestamptz := statement_timestamp() + rdq._statement_timeout() / 2;
   sent uuid[];
-  part record;
   fates jsonb := '[]';
   counts rdq.run;
 begin
@@ -26897,10 +27393,12 @@ begin
       fates := fates || jsonb_build_object('fate', 'remaining', 'tasks', cardinality(sent) - place + 1);
       exit;
     end if;
-    for part in select t.* from rdq._take_back(run, sent[place : place + 999], patterns, reason collate "C") t loop
-      fates := fates || to_jsonb(part);
-    end loop;
+    fates := fates || to_jsonb(array(select t from rdq._take_back(run, sent[place : place + 999], patterns, reason collate "C") t));
   end loop;
+  -- _undo_misfit() cannot count in the run, whose lock it does not have.
+  select fates || jsonb_build_object('fate', 'reverted', 'tasks', count(*)) into fates
+  from rdq.dead d, rdq._last_edit(d.task_id) a
+  where run.edit is not null and d.redrive_id = run.run_id and (d.error_type = 'DoesNotFit') is true and a.filter ? 'error_type';
   loop
     counts := rdq._count_outcomes(run);
     exit when rdq._undecided(counts) = rdq._undecided(run);
@@ -27066,8 +27564,7 @@ begin
   elsif edit.filter ->> 'redrive_id' is distinct from run.run_id::text or edit.before ->> 'payload' is null then
     return 'changed';
   end if;
-  perform rdq._edit(rdq._task(task_id), decode(edit.before ->> 'payload', 'base64'), null, null);
-  perform rdq._audit('revert', edit.queue, task_id, filter => edit.filter, reason => reason, before => edit.after, after => edit.before);
+  perform rdq._restore_payload(edit, reason);
   return 'done';
 end
 $$;
@@ -27102,10 +27599,7 @@ comment on function rdq._has_edited_dead(uuid) is 'Tells whether one of the late
 
 create or replace function rdq._unreverted(task_ids uuid[], since timestamptz) returns uuid[]
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _act().
 as $$
 declare
   -- Only a task that was redriven can have been edited. The locks keep out a revert that the next statement would not see.
@@ -27126,8 +27620,7 @@ no longer have.';
 
 create or replace function rdq._was_reverted(task_id uuid, since timestamptz) returns boolean
 language plpgsql stable
-set enable_seqscan = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of its callers.
 as $$
 begin
   return exists (select from rdq.audit a where a.task_id = _was_reverted.task_id and (a.at > since and a.action = 'revert') is true);
@@ -27442,7 +27935,8 @@ comment on function rdq.run_status(uuid) is
 - `held_up_by`: what keeps its tasks from starting, with the causes of `rdq.lanes`, such as `{"breaker": 20}`. It looks at 200 tasks.
 - `cause`: what it was started for, as `rdq.cause_name` gives it
 - `setback`: such as `5 of 5 failed again: KeyError, the same cause`. `retrying` counts those that are not dead yet, among 1,000, and
-  `next_attempt_at` is when the first is due. `failures` has up to 100 of them and the latest 100 dead letters, by cause.
+  `next_attempt_at` is when the first is due. `failures` has up to 100 of them and the latest 100 dead letters, by cause, the largest
+  first: `fingerprint`, `error_type`, `message`, `dead`, `count`, `task_ids`, and `same_cause` if they had died of it before.
 - `still_dead`: how many of those that died again are dead letters of this redrive now, up to 1,000
 - `presumed`, `sent_to`, `window_ends_at`, `intake_missing`, `unheard`: for a broker''s letters, whether `ALL` or `SOME` successes are presumed,
   where messages wait and until when, whether a source lacks its intake, and the destinations whose consumer shows no life
@@ -27488,7 +27982,7 @@ declare
 begin
   if causes = '{}' and run.verb = 'redrive' and run.state = 'RUNNING' then
     causes := array(
-      select (select h.stop from rdq._held_by(s.queue, s.lane_id) h (stop))
+      select (select h.stop from rdq._hold_reason(s.queue, s.lane_id) h (stop))
       from (select b.state, b.task_ids from rdq.batch b where b.run_id = run.run_id and b.fate is null order by b.place, b.batch_id limit 200) b
       cross join lateral rdq._sort_out(run, b.state, b.task_ids[:200], '{}') s
       cross join unnest(s.ids)
@@ -27690,523 +28184,333 @@ $$;
 
 comment on function rdq._refuse_newer_stop(rdq.audit) is 'Refuses (RD004) an action because of this pause or halt.';
 
--- Follow: which tasks a recovery has. Each is a row of rdq.recoverable, which says only that the task is worth a look.
---
--- A burial leaves a note in the inbox, and so does a task that comes back from an extra attempt. A failure that is retried writes
--- nothing, so ticks walk through the waiting tasks. They look only at those whose next attempt is more than a rest away: any other
--- asks sooner by itself. Whoever redrives, cancels or purges a task leaves its row here, and recovery drops it when it gets there.
+-- Follow: which tasks recovery has, and when each may go. A row of rdq.recovery_task says only that a task is worth a look: whoever
+-- redrives, cancels or purges it leaves the row, and recovery drops that when it gets there.
 
-create or replace function rdq._destination(queue text, lane_id uuid, handler text) returns uuid
-language sql stable
--- It looks like the id of a lane, so the destinations of a queue are neighbours in an index.
-return coalesce(lane_id, rdq._lane_id(queue, E'\n' || handler));
-
-comment on function rdq._destination(text, uuid, text) is 'Returns the id of a lane; tasks without one count as a lane for each handler.';
-
-create or replace function rdq._read_inbox(queue text, most integer) returns integer
+create or replace function rdq._follow_tasks(queue text, facts rdq._fact[], every interval, within interval) returns void
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  notes rdq.recovery_inbox[];
-  refused uuid[];
-  others uuid[];
-begin
-  with taken as (
-    delete from rdq.recovery_inbox i
-    where i.ctid = any (array(select o.ctid from rdq.recovery_inbox o where o.queue = _read_inbox.queue collate "C" order by o.at limit most))
-    returning i as note
-  )
-  select array_agg(t.note) into notes from taken t;
-  if notes is null then
-    return 0;
-  end if;
-  update rdq.recovery r
-  set (sent, lost) = (select r.sent - count(*), r.lost + count(*) filter (where n.has_died) from unnest(notes) n where n.recovery_id = r.recovery_id)
-  where r.recovery_id = any (array(select n.recovery_id from unnest(notes) n where n.recovery_id is not null));
-  select array_agg(n.task_id) filter (where n.is_refused), array_agg(n.task_id) filter (where not n.is_refused) into refused, others
-  from (
-    select n.task_id, (bool_or(n.has_died) and (select d.reason from rdq.dead d where d.task_id = n.task_id) = 'PERMANENT') is true as is_refused
-    from unnest(notes) n
-    group by n.task_id
-  ) n;
-  delete from rdq.recoverable m where m.task_id = any (array(select n.task_id from unnest(notes) n));
-  perform rdq._follow(queue, others) where others is not null;
-  perform rdq._follow(queue, rdq._in_streaks(queue, refused), are_refused => true) where refused is not null;
-  return cardinality(notes);
-end
-$$;
-
-comment on function rdq._read_inbox(text, integer) is 'Follows the tasks of the oldest notes of a queue, and returns how many notes it has read.';
-
-create or replace function rdq._follow(queue text, task_ids uuid[], are_refused boolean default false) returns integer
-language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  moment constant timestamptz := clock_timestamp();
-  first_probe_at constant timestamptz := moment + rdq._rest((select s.every from rdq._recover_setting(queue) s), 0);
-  fingerprints text[];
-  followed integer;
-begin
-  with candidate as materialized (
-    select c.*, rdq._destination(_follow.queue, c.lane_id, c.handler) as destination,
-      (select k.lane from rdq.task k where k.id = c.task_id and c.lane_id is not null) as lane,
-      coalesce((c.letter).fingerprint, rdq._cause_of(c.handler, c.own_failure, null)) collate "C" as fingerprint
-    from rdq._candidates(_follow.queue, task_ids) c
-    where c.verdict in ('now', 'later') and (c.letter).reason is distinct from 'BEHIND' and not exists (select from rdq._extra(c.task_id, c.life))
-  ),
-  task as materialized (
-    select c.*, left(encode(sha256(uuid_send(c.destination) || convert_to(c.fingerprint, 'UTF8')), 'hex'), 32)::uuid as recovery_id from candidate c
-  ),
-  member as (
-    insert into rdq.recoverable as m (task_id, recovery_id, queue, since, tried_at, probed_at)
-    select t.task_id, t.recovery_id, _follow.queue, t.since, coalesce(a.tried_at, '-infinity'), coalesce(a.probed_at, '-infinity')
-    from task t
-    left join lateral (
-      select max(a.finished_at) as tried_at, max(a.finished_at) filter (where a.extra = 'probe') as probed_at
-      from rdq.attempt a
-      where (t.failure).extra is not null and a.task_id = t.task_id and a.extra is not null and a.outcome <> 'RELEASED'
-    ) a on true
-    on conflict on constraint recoverable_pkey do update set recovery_id = excluded.recovery_id, since = excluded.since
-  ),
-  recovery as (
-    insert into rdq.recovery as r (
-      recovery_id, destination, queue, fingerprint, handler, error_type, lane_id, lane, probe_at, not_before, failed_at, refused_at, has_letters
-    )
-    select
-      t.recovery_id, t.destination, _follow.queue, t.fingerprint, min(t.handler), min(coalesce((t.letter).error_type, (t.own_failure).error_type)),
-      t.lane_id, min(t.lane), first_probe_at,
-      coalesce(max((t.failure).asked_until), '-infinity'), max((t.failure).finished_at), max((t.failure).finished_at) filter (where are_refused),
-      bool_or((t.letter).task_id is not null)
-    from task t
-    group by t.recovery_id, t.destination, t.fingerprint, t.lane_id
-    on conflict on constraint recovery_pkey do update
-    set not_before = greatest(r.not_before, excluded.not_before), refused_at = greatest(r.refused_at, excluded.refused_at),
-      has_letters = r.has_letters or excluded.has_letters
-    where excluded.not_before > r.not_before or are_refused or excluded.has_letters and not r.has_letters
-  )
-  select array_agg(distinct t.fingerprint), count(*) into fingerprints, followed from task t;
-  insert into rdq.recovery_cause as c (queue, fingerprint, probe_at)
-  select _follow.queue, f.fingerprint, first_probe_at from unnest(fingerprints) f (fingerprint)
-  on conflict on constraint recovery_cause_pkey do update set probe_at = excluded.probe_at
-  where (c.probe_at <= excluded.probe_at) is not true;
-  return followed;
-end
-$$;
-
-comment on function rdq._follow(text, uuid[], boolean) is
-'Adds the tasks that recovery may send to the recoveries of their causes and lanes, and begins those that are missing. Returns how many.';
-
-create or replace function rdq._backed_off(queue text, after timestamptz, most integer) returns table (task_id uuid, due_at timestamptz, has_history boolean)
-language plpgsql stable
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _read_outcomes().
 as $$
 declare
   settings constant rdq.queue := rdq._queue(queue);
-  first_at constant timestamptz := greatest(after, clock_timestamp() + (select s.every from rdq._recover_setting(queue) s));
-  -- What is due later than any backoff lasts was scheduled, or was asked to wait.
-  last_at constant timestamptz := clock_timestamp()
-    + coalesce((select max(r.rung) from unnest(settings.ladder) r (rung)), settings.backoff_cap) * (1 + settings.jitter);
+  tasks rdq.recovery_task[];
+  dropped uuid[];
+  former uuid[];
 begin
-  -- Reads due_by_time and due_in_lanes.
-  return query
-  (
-    select d.task_id, d.due_at, d.has_history from rdq.due d
-    where d.queue = settings.queue and d.lane_id is null and d.due_at > first_at and d.due_at <= last_at
-    order by d.due_at limit most
-  ) union all (
-    select d.task_id, d.due_at, d.has_history from rdq.due d
-    where d.queue = settings.queue and d.lane_id is not null and d.due_at > first_at and d.due_at <= last_at
-    order by d.due_at limit most
+  with noted as materialized (
+    select f.task_id, array_agg(f::rdq._fact order by f.own_no desc nulls last) as facts, bool_or(f.kind = 'ADOPTED') as is_adopted
+    from unnest(facts) f
+    where f.kind not in ('SEEN', 'SUCCEEDED')
+    group by f.task_id
   )
-  order by 2 limit most;
-end
-$$;
-
-comment on function rdq._backed_off(text, timestamptz, integer) is 'Returns the next tickets after a time that are due in more than a rest.';
-
-create or replace function rdq._follow_failing(state rdq.recovery_queue, most integer, out followed integer, out walked_to timestamptz)
-language plpgsql
--- Runs with the settings of _recover().
-as $$
-declare
-  unknown uuid[];
-begin
   select
-    array_agg(d.task_id order by random()) filter (where d.has_history and (select true from rdq.recoverable m where m.task_id = d.task_id) is null),
-    -- The tasks of one report may have the same time, so those of the last time are read again, unless they fill the page.
-    case when count(*) < 2000 then '-infinity' when min(d.due_at) = max(d.due_at) then max(d.due_at) else max(d.due_at) - interval '1 microsecond' end
-  into unknown, walked_to
-  from rdq._backed_off(state.queue, state.walked_to, 2000) d;
-  followed := case when unknown is null then 0 else rdq._follow(state.queue, unknown[:most]) end;
-  if followed > 0 and cardinality(unknown) > most then
-    walked_to := greatest(state.walked_to, clock_timestamp());
+    array_agg(t.task) filter (where t.is_wanted), array_agg(c.task_id) filter (where c.verdict = 'never' and m.task_id is not null)
+  into tasks, dropped
+  from rdq._candidates(settings.queue, array(select n.task_id from noted n)) c
+  full join noted n on n.task_id = c.task_id
+  left join lateral (select m.* from rdq.recovery_task m where m.task_id = c.task_id limit 1) m on true
+  cross join lateral (
+    select coalesce(case when m.since = c.since then m.incident_id end, (
+      select f.incident_id from unnest(n.facts) f
+      where coalesce(f.fingerprint = (c.letter).fingerprint, f.own_no = (c.own_failure).attempt_no) limit 1
+    )) as id
+    offset 0
+  ) i
+  cross join lateral (
+    select
+      -- A task that retries within "every" asks by itself.
+      c.verdict in ('now', 'later') and i.id is not null and (c.letter).reason is distinct from 'BEHIND'
+        and (m.task_id is not null or (c.letter).task_id is not null or c.due_at > c.since + every or n.is_adopted) as is_wanted,
+      rdq._after_failure(
+        case when m.life = c.life then m::rdq.recovery_task end, i.id, c.since, least(c.since + within, c.give_up_at), c.failure, every,
+        is_adopted => n.is_adopted, dead_reason => (c.letter).reason,
+        is_strict => settings.lane_order = 'strict' and c.lane_id is not null, blames => rdq._blames_destination(c.failure, settings),
+        has_worked => case when (c.failure).extra is not null then
+          (rdq._last_success(settings.queue, c.lane_id, c.handler, m.failed_at, (c.failure).finished_at, 'infinity', 200)).at is not null
+        end
+      ) as task
+    offset 0
+  ) t;
+  perform rdq._unfollow(dropped) where dropped is not null;
+  if tasks is null then
+    return;
   end if;
-end
-$$;
-
-comment on function rdq._follow_failing(rdq.recovery_queue, integer) is
-'Follows the retrying tasks among the next 2,000 tickets of the walk, and says where that goes on; -infinity once it is through.';
-
--- Refusals: one 401, 403 or 404 is the fault of its task. Five in a row in a lane, with no success between, are the fault of the
--- destination, as when a key has expired.
---
--- Until a streak is that long, its letters wait in rdq.recoverable under the id of their destination, which no recovery has. Where
--- rdq cannot know that nothing has succeeded between two refusals, the streak ends.
-
-create or replace function rdq._in_streaks(queue text, task_ids uuid[]) returns uuid[]
-language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  -- Before that, retention may have deleted the successes.
-  known_from constant timestamptz := coalesce(clock_timestamp() - (rdq._queue(queue)).keep_succeeded, '-infinity');
-  lane record;
-  report record;
-  success record;
-  last_at timestamptz;
-  length integer;
-  streak uuid[];
-  proven uuid[] := '{}';
-  lone uuid[] := '{}';
-begin
-  for lane in
-    with letter as materialized (
-      select c.*, rdq._destination(_in_streaks.queue, c.lane_id, c.handler) as destination
-      from rdq._candidates(_in_streaks.queue, task_ids) c
-      where c.verdict in ('now', 'later')
-    ),
-    waiting as (
-      insert into rdq.recoverable (task_id, recovery_id, queue, since) select l.task_id, l.destination, _in_streaks.queue, l.since from letter l
-    )
-    select distinct l.destination, l.lane_id, case when l.lane_id is null then l.handler end as handler from letter l
-  loop
-    last_at := (select max(r.refused_at) from rdq.recovery r where r.destination = lane.destination and r.refused_at is not null);
-    length := case when last_at is null then 0 else 5 end;
-    streak := '{}';
-    -- The attempts of one report have one time.
-    for report in
-      select a.finished_at, min(a.started_at) as started_at, array_agg(m.task_id) as ids
-      from rdq.recoverable m
-      left join lateral (
-        select a.started_at, a.finished_at from rdq.attempt a where a.task_id = m.task_id and a.finished_at <= m.since order by a.attempt_no desc limit 1
-      ) a on true
-      where m.recovery_id = lane.destination
-      group by a.finished_at
-      order by a.finished_at nulls first
-    loop
-      -- A request that had left before a success did may have met the old key.
-      success := rdq._last_success(queue, lane.lane_id, lane.handler, coalesce(last_at, report.finished_at), report.finished_at, report.started_at);
-      if success.is_unknown or success.at > last_at or last_at < known_from or last_at is null then
-        lone := lone || streak;
-        streak := '{}';
-        length := 0;
-      end if;
-      streak := streak || report.ids;
-      length := length + case when report.finished_at >= known_from and success.at is distinct from report.finished_at then cardinality(report.ids) else 0 end;
-      last_at := greatest(last_at, report.finished_at);
-      if length >= 5 then
-        proven := proven || streak;
-        streak := '{}';
-      end if;
-    end loop;
-  end loop;
-  delete from rdq.recoverable m where m.task_id = any (lone || proven);
-  return proven;
-end
-$$;
-
-comment on function rdq._in_streaks(text, uuid[]) is
-'Takes new letters of permanent failures. Returns those of them, and of the ones that waited, that are part of a streak of refusals.';
-
--- Evidence: what lets a recovery probe before its rest is over, and with a letter that it has probed lately.
---
---   a success in a lane that had only failures    lifts the recoveries of that handler there
---   a code version that the queue has not seen    lifts one lane of each cause
---
--- Neither does so twice within "every". A lifted recovery has the probe_at -infinity. A success tells recovery nothing, so ticks
--- look for it from both sides: in the lanes of the queue's latest successes, and in some of the lanes that are down.
-
-create or replace function rdq._weigh_evidence(state rdq.recovery_queue, every interval) returns rdq.recovery_queue
-language plpgsql
--- Runs with the settings of _recover().
-as $$
-declare
-  moment constant timestamptz := clock_timestamp();
-  version constant text := rdq._newest_code_version(state.queue);
-begin
-  if version is not null and version <> all (state.versions) and state.version_at <= moment - every then
-    -- The first one is that under which the tasks have failed.
-    state.version_at := case when state.versions = '{}' then state.version_at else moment end;
-    state.versions := version || state.versions[:99];
-  end if;
-  perform rdq._lift_causes(state.queue, array(
-    select c.fingerprint
-    from rdq.recovery_cause c
-    where c.queue = state.queue and c.probe_at is not null and c.lifted_at < state.version_at
-    order by c.lifted_at
-    limit 100
-  ))
-  where state.version_at > '-infinity';
-  -- A report may commit some time after it was made.
-  perform rdq._lift_lanes(state.queue, state.looked_at - interval '10 seconds', every);
-  state.looked_at := moment;
-  return state;
-end
-$$;
-
-comment on function rdq._weigh_evidence(rdq.recovery_queue, interval) is 'Lifts the recoveries of a queue for which there is news.';
-
-create or replace function rdq._lift_causes(queue text, fingerprints text[]) returns void
-language plpgsql
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-begin
-  update rdq.recovery r
-  set probe_at = '-infinity'
-  where r.recovery_id = any (array(
-    select (
-      select o.recovery_id from rdq.recovery o
-      where o.queue = _lift_causes.queue collate "C" and o.fingerprint = f.fingerprint collate "C" and o.state = 'RESTING'
-      order by o.probe_at
-      limit 1
-    )
-    from unnest(fingerprints) f (fingerprint)
-  ));
-  update rdq.recovery_cause c
-  set probe_at = '-infinity', lifted_at = clock_timestamp()
-  where c.queue = _lift_causes.queue collate "C" and c.fingerprint = any (fingerprints collate "C");
-end
-$$;
-
-comment on function rdq._lift_causes(text, text[]) is 'Lets each of the causes probe now, in the lane whose turn it is.';
-
-create or replace function rdq._lift_lanes(queue text, since timestamptz, every interval) returns void
-language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  name constant text collate "C" := queue;
-  moment constant timestamptz := clock_timestamp();
-  first_id constant uuid := rpad(rdq._lane_prefix(name), 32, '0');
-  last_id constant uuid := rpad(rdq._lane_prefix(name), 32, 'f');
-  any_id constant uuid := rdq._lane_id(name, moment::text);
-begin
-  -- Reads attempt_by_success backwards, and recovery_down.
-  with working as materialized (
-    select distinct coalesce(a.lane_id, (select rdq._destination(name, null, t.handler) from rdq.task t where t.id = a.task_id)) as destination
-    from (
-      select a.task_id, a.lane_id from rdq.attempt a
-      where a.queue = name and a.outcome = 'SUCCEEDED' and a.finished_at > since
-      order by a.finished_at desc
-      limit 200
-    ) a
-  ),
-  down as materialized (
-    select distinct on (r.recovery_id) r.recovery_id, r.lane_id, r.handler, r.failed_at
-    from (
-      (
-        select r.* from working w
-        cross join lateral (select r.* from rdq.recovery r where r.destination = w.destination and r.is_down and r.state = 'RESTING' order by r.failed_at limit 50) r
-        limit 200
-      )
-      union all
-      (select r.* from rdq.recovery r where r.destination between any_id and last_id and r.is_down and r.state = 'RESTING' order by r.destination limit 20)
-      union all
-      (select r.* from rdq.recovery r where r.destination between first_id and any_id and r.is_down and r.state = 'RESTING' order by r.destination desc limit 20)
-    ) r
-    where r.queue = name and r.lifted_at <= moment - every
-  ),
-  lane as materialized (
-    select array_agg(d.recovery_id) as ids, array_agg(d.failed_at) as failed_ats,
-      (rdq._last_success(name, d.lane_id, d.handler, min(d.failed_at), moment, moment, 200)).at
-    from down d
-    group by d.lane_id, d.handler
-  ),
-  lifted as (
-    update rdq.recovery r
-    set probe_at = '-infinity', lifted_at = moment, is_down = false
-    where r.recovery_id = any (array(select d.id from lane l, unnest(l.ids, l.failed_ats) d (id, failed_at) where l.at > d.failed_at))
-    returning r.fingerprint
+  with replaced as (
+    delete from rdq.recovery_task m where m.task_id = any (array(select t.task_id from unnest(tasks) t)) returning m.incident_id
   )
-  update rdq.recovery_cause c set probe_at = '-infinity' where c.queue = name and c.fingerprint = any (array(select l.fingerprint from lifted l));
+  select array_agg(distinct r.incident_id) into former from replaced r;
+  insert into rdq.recovery_task select t.* from unnest(tasks) t;
+  perform rdq._begin_recovery(t.incident_id, every, min(t.due_at), max(a.asked_until))
+  from (
+    select t.incident_id, t.task_id, t.due_at from unnest(tasks) t where t.due_at is not null
+    union all
+    select p.id, null, '-infinity'
+    from (select distinct t.failed_at, t.incident_id from unnest(tasks) t where t.due_at is null order by 1) t
+    cross join lateral rdq._count_refusals(t.incident_id, t.failed_at, every) p (id)
+  ) t
+  left join lateral (select a.asked_until from rdq.attempt a where a.task_id = t.task_id order by a.attempt_no desc limit 1) a on true
+  group by t.incident_id;
+  perform rdq._end_recoveries(former);
 end
 $$;
 
-comment on function rdq._lift_lanes(text, timestamptz, interval) is 'Lifts recoveries whose handler succeeds again in their lane.';
+comment on function rdq._follow_tasks(text, rdq._fact[], interval, interval) is 'Follows the tasks of some facts that recovery may send.';
 
--- Probes: when a recovery sends one of its tasks, to learn whether the cause is over.
---
---   a recovery   rests for a sixteenth of "every", and twice as long after each failed probe, up to "every"
---   a task       is probed at most once in twelve times "every"; the head of a strict lane after each rest
---   a cause      rests as a whole after 25 probes without a success. Its lanes then take turns, one in each "every"
---   a queue      sends one probe a second, and one more for each that has succeeded
---
--- No probe comes before a Retry-After has passed, in a lane or queue that is paused, or beside those of a circuit breaker.
--- The probe_at of a cause is never later than the time at which one of its recoveries may probe.
+create or replace function rdq._after_failure(
+  task rdq.recovery_task, incident_id uuid, since timestamptz, ends_at timestamptz, failure rdq.attempt, every interval,
+  is_adopted boolean, dead_reason text, is_strict boolean, blames boolean, has_worked boolean
+) returns rdq.recovery_task
+language plpgsql
+as $$
+declare
+  is_down constant boolean := blames and has_worked is not true;
+  is_asked constant boolean := (failure.asked_until > failure.finished_at) is true;
+  is_early constant boolean := (failure.started_at < task.due_at) is true;
+  tries integer;
+begin
+  if (task.since, task.failed_at) = (since, failure.finished_at) then
+    return task;
+  elsif task.task_id is null then
+    select 1, 3, 12 - count(*) into task.backoff, task.news_left, task.tries_left
+    from rdq.attempt a
+    where a.task_id = failure.task_id and a.life = failure.life and a.attempt_no < failure.attempt_no and a.extra is not null
+      and a.outcome <> 'RELEASED' and not (is_adopted or is_strict or blames or rdq._blames_destination(a, rdq._queue(a.queue)));
+    if dead_reason = 'DEAD_LETTERED' then
+      select rdq._earlier_tries(t.headers) into tries from rdq.task t where t.id = failure.task_id;
+    end if;
+    -- A broker's letter that came back late is a new task, but goes on as after an extra attempt that has failed.
+    if tries > 0 then
+      select since, 2 ^ least(tries - 1, case when blames then 3 else 12 end), task.tries_left - case when blames then 0 else tries end
+      into task.since, task.backoff, task.tries_left;
+    end if;
+  end if;
+  task.last_try_at := ends_at - least(greatest(2 * every, '10 minutes'), (ends_at - since) / 4);
+  task.tries_left := task.tries_left - (failure.extra is not null and not blames and not is_strict)::integer;
+  if task.since = since then
+    -- An extra attempt has failed.
+    task.news_left := task.news_left - (is_early and not is_down and not is_asked)::integer;
+    if blames and (is_asked or is_early) then
+      null;
+    elsif is_strict then
+      task.backoff := case when is_down then 1 else least(2 * task.backoff, 12) end;
+    else
+      task.backoff := least(2 * task.backoff, case
+        when failure.error_class = 'TRANSIENT' then 12 when is_down then greatest(task.backoff, 12) else 100000
+      end);
+    end if;
+    task.due_at := case
+      when is_asked and blames then failure.asked_until
+      when is_strict and is_down then failure.finished_at
+      else failure.finished_at + least(task.backoff, extract(epoch from ends_at - since) / extract(epoch from every)) * every
+    end;
+  elsif dead_reason = 'PERMANENT' and not is_adopted then
+    task.due_at := null;
+  elsif dead_reason is not null or blames or task.due_at is null then
+    -- Those that were never tried go first.
+    task.due_at := case when task.due_at > '-infinity' then since else '-infinity' end;
+    task.backoff := 1;
+  end if;
+  -- Of the twelve tries, one is kept for news, and one for the end.
+  if failure.finished_at < task.last_try_at and task.due_at is not null
+    and (task.due_at > task.last_try_at or task.tries_left <= 1 + least(task.news_left, 1))
+  then
+    task.due_at := task.last_try_at;
+  end if;
+  select failure.task_id, incident_id, failure.queue, since, failure.life, failure.finished_at, floor(random() * 2147483647)
+  into task.task_id, task.incident_id, task.queue, task.since, task.life, task.failed_at, task.lot;
+  return task;
+end
+$$;
+
+comment on function rdq._after_failure(
+  rdq.recovery_task, uuid, timestamptz, timestamptz, rdq.attempt, interval, boolean, text, boolean, boolean, boolean
+) is
+'Decides when a task may go next. task is null for a new one. blames says that the error speaks of the destination, and has_worked
+that something has succeeded there since the task''s last failure.';
+
+create or replace function rdq._count_refusals(incident_id uuid, refused_at timestamptz, every interval) returns setof uuid
+language plpgsql
+-- Runs with the settings of _follow_tasks().
+as $$
+declare
+  here constant rdq.incident_record := (select i from rdq.incident_record i where i.incident_id = _count_refusals.incident_id);
+  -- Before that, retention may have deleted the successes.
+  kept_since constant timestamptz := coalesce(clock_timestamp() - (rdq._queue(here.queue)).keep_succeeded, '-infinity');
+  waiting rdq.recovery_task[];
+  down record;
+  started_at timestamptz;
+  worked_at timestamptz;
+  counted uuid[];
+begin
+  waiting := array(
+    select m.task
+    from rdq._incidents_at(here.destination, 200) i
+    cross join lateral (
+      select m as task from rdq.recovery_task m
+      where m.incident_id = i.incident_id and m.due_at is null and m.failed_at <= refused_at offset 0
+    ) m
+  );
+  if waiting = '{}' then
+    return;
+  end if;
+  -- A few failures in a busy lane are no outage, unless nothing has succeeded for a while.
+  select max(i.down_at) as at, max(least(i.down_at, refused_at - case when i.streak < 5 then every / 5 else '0' end)) as since into down
+  from rdq._incidents_at(here.destination, 200) i
+  where i.down_at is not null and i.began_at <= refused_at and (i.down_at <= refused_at or i.streak_since < refused_at);
+  select min(a.started_at) into started_at from unnest(waiting) w, rdq._last_failure(w.task_id, w.life) a where w.failed_at = refused_at;
+  -- A request that had left before a success did may have met the old key.
+  select greatest(kept_since, s.at, case when s.is_unknown then refused_at - interval '1 microsecond' end) into worked_at
+  from rdq._last_success(
+    here.queue, case when here.lane is not null then here.destination end, case when here.lane is null then here.handler end,
+    (select least(min(w.failed_at), down.since) from unnest(waiting) w), refused_at, started_at
+  ) s;
+  delete from rdq.recovery_task m where m.task_id = any (array(select w.task_id from unnest(waiting) w where w.failed_at <= worked_at));
+  if (down.since > worked_at or 5 <= (
+    select count(*) from unnest(waiting) w, rdq._last_failure(w.task_id, w.life) a where w.failed_at > worked_at and a.is_refusal
+  )) is not true then
+    -- A 405 or a redirect starts no streak.
+    delete from rdq.recovery_task m
+    where m.task_id = any (array(select w.task_id from unnest(waiting) w, rdq._last_failure(w.task_id, w.life) a
+      where a.is_refusal is null));
+    return;
+  end if;
+  with task as (
+    update rdq.recovery_task m set due_at = '-infinity' where m.task_id = any (array(select w.task_id from unnest(waiting) w))
+    returning m.incident_id
+  )
+  select array_agg(distinct t.incident_id) into counted from task t;
+  update rdq.incident_record i set down_at = greatest(i.down_at, refused_at) where i.incident_id = any (counted);
+  return query select unnest(counted);
+end
+$$;
+
+comment on function rdq._count_refusals(uuid, timestamptz, interval) is
+'One refusal is the fault of its task. Five with no success between, or any at a destination that is down, are that of the destination.
+Lets those up to a time count if so, and returns their incidents.';
+
+create or replace function rdq._unfollow(task_ids uuid[], have_succeeded boolean default false) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+declare
+  changed uuid[];
+begin
+  with dropped as (
+    delete from rdq.recovery_task m where m.task_id = any (task_ids)
+    returning m.*, (
+      select d.dead_at from rdq.dead d where d.task_id = m.task_id and d.reason <> 'CANCELLED' and not rdq._is_superseded(d.task_id)
+    ), have_succeeded or (select a.outcome = 'SUCCEEDED' from rdq.attempt a where a.task_id = m.task_id order by a.attempt_no desc limit 1)
+      as is_delivered
+  ),
+  counted as (
+    update rdq.incident_record i
+    set delivered = i.delivered + c.delivered, given_up = i.given_up + c.given_up, lost = i.lost + c.lost,
+      review_at = case when i.announced_at is not null then now() end
+    from (
+      select d.incident_id, count(*) filter (where d.is_delivered) as delivered, count(*) filter (where d.dead_at = d.since) as given_up,
+        count(*) filter (where d.dead_at <> d.since) as lost
+      from dropped d
+      where d.due_at is not null
+      group by d.incident_id
+    ) c
+    where i.ctid = (select o.ctid from rdq.incident_record o where o.incident_id = c.incident_id)
+    returning i.incident_id
+  )
+  select array_agg(c.incident_id) into changed from counted c;
+  perform rdq._end_recoveries(changed);
+end
+$$;
+
+comment on function rdq._unfollow(uuid[], boolean) is 'Stops following tasks, and counts what has become of them.';
+
+-- Streams: the incidents that take turns with their probes. An outage has one stream, whatever its fingerprints. Beyond 25 lanes,
+-- a cause has one for all of them.
+
+create or replace function rdq._begin_recovery(incident_id uuid, every interval, due_at timestamptz, not_before timestamptz) returns void
+language plpgsql
+-- Runs with the settings of _follow_tasks().
+as $$
+#variable_conflict use_variable
+declare
+  moment constant timestamptz := clock_timestamp();
+  incident rdq.incident_record;
+begin
+  update rdq.incident_record i set (probes, delivered, given_up, lost, unparked) = (0, 0, 0, 0, 0)
+  where i.incident_id = incident_id and i.state is null and i.announced_at is null and i.probes + i.delivered + i.given_up + i.lost > 0;
+  update rdq.incident_record i
+  set state = coalesce(i.state, 'RESTING'), stream_id = coalesce(i.stream_id, rdq._stream_of(i)),
+    probe_at = least(i.probe_at, greatest(due_at, moment)), not_before = greatest(i.not_before, not_before)
+  where i.incident_id = incident_id
+    and (i.state is not null and i.probe_at <= greatest(due_at, moment) and not_before is null) is not true;
+  select i.* into incident from rdq.incident_record i where i.incident_id = incident_id;
+  -- A new task shortens a long pause.
+  insert into rdq.probe_stream as s (stream_id, queue, paused_until, probe_at)
+  values (incident.stream_id, incident.queue, moment + rdq._rest(every, 0), moment + rdq._rest(every, 0))
+  on conflict on constraint probe_stream_pkey do update
+  set paused_until = least(s.paused_until, case when due_at <= moment then moment + 1.05 * every end), probe_at = moment
+  where s.probe_at > least(s.paused_until, moment + 1.05 * every);
+end
+$$;
+
+comment on function rdq._begin_recovery(uuid, interval, timestamptz, timestamptz) is
+'Tells an incident and its stream of a task that may go at a time.';
+
+create or replace function rdq._stream_of(incident rdq.incident_record) returns uuid
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+declare
+  shared constant uuid := rdq._incident_id(rdq._lane_id(incident.queue, ''), incident.cause);
+begin
+  return case
+    -- A new lane joins the others without counting them again.
+    when incident.stream_id is null and (select max(i.began_at) from rdq.incident_record i where i.stream_id = shared)
+      > incident.began_at - interval '1 minute' then shared
+    when 25 < (
+      select count(distinct i.destination) from rdq._incidents_of(incident.queue, incident.cause, 60) i
+      where i.state is not null or (i.healed_at > i.failed_at) is not true and i.reported_at > incident.reported_at - interval '1 hour'
+    ) then shared
+    else coalesce(incident.outage_id, incident.incident_id)
+  end;
+end
+$$;
+
+comment on function rdq._stream_of(rdq.incident_record) is 'Returns the stream to which an incident belongs now.';
 
 create or replace function rdq._rest(every interval, rests integer) returns interval
 language sql volatile
--- Equal rests could meet a partner that flaps in the same phase each time. These last "every" on average, and at most 5 % more.
+-- Equal pauses could meet a partner that flaps in the same phase each time. These last "every" on average, and at most 5 % more.
 return case when rests < 4 then every / 2 ^ (4 - rests) else every * (1.05 - 0.2 * random() ^ 3) end;
 
-comment on function rdq._rest(interval, integer) is 'Returns the length of a rest that follows so many others.';
+comment on function rdq._rest(interval, integer) is 'Returns the shortest pause of a stream after so many failed probes.';
 
-create or replace function rdq._probe_causes(
-  state rdq.recovery_queue, every interval, most integer, out after rdq.recovery_queue, out idle uuid[], out effort integer
-)
+create or replace function rdq._await_turn(incident rdq.incident_record, pause interval default '0', failures bigint default null)
+returns void
 language plpgsql
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of its callers.
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  -- Where no worker claims them, probes must not pile up.
-  room integer := 200 - (select count(*) from rdq.recovery r where r.queue = state.queue and r.state = 'PROBING');
-  cause rdq.recovery_cause;
-  next rdq.recovery;
-  look record;
-  may_send boolean;
 begin
-  after := state;
-  idle := '{}';
-  effort := 0;
-  for cause in select c.* from rdq.recovery_cause c where c.queue = state.queue and c.probe_at <= moment order by c.probe_at limit 100 loop
-    loop
-      select r.* into next from rdq.recovery r
-      where r.queue = cause.queue and r.fingerprint = cause.fingerprint and r.state = 'RESTING'
-      order by r.probe_at
-      limit 1;
-      next.probe_at := case when next.probe_at > '-infinity' then greatest(next.probe_at, cause.rests_until) else next.probe_at end;
-      -- Ticks come about every five seconds, so the probes of that time are sent together.
-      may_send := effort < most and room > 0 and (after.spare_probes > 0 or after.next_probe_at < moment + interval '5 seconds');
-      exit when (next.probe_at <= moment and may_send) is not true;
-      look := rdq._probe(
-        next, case when cause.stopped_at is null then every end, state.version_at,
-        case when after.spare_probes > 0 then moment else greatest(after.next_probe_at, moment) end
-      );
-      effort := least(effort + 10 + look.examined, most);
-      if not look.is_sent then
-        idle := idle || next.recovery_id;
-        continue;
-      end if;
-      room := room - 1;
-      cause.probes := least(cause.probes + 1, 25);
-      cause.rests_until := case when cause.probes = 25 then moment + rdq._rest(every, 4) end;
-      after.next_probe_at := greatest(after.next_probe_at, moment) + (after.spare_probes = 0)::integer * interval '1 second';
-      after.spare_probes := greatest(after.spare_probes - 1, 0);
-    end loop;
-    -- A cause that has more to send goes behind the others.
-    update rdq.recovery_cause c
-    set probes = cause.probes, rests_until = cause.rests_until,
-      probe_at = case when next.probe_at > '-infinity' then greatest(next.probe_at, moment) else next.probe_at end
-    where c.queue = cause.queue and c.fingerprint = cause.fingerprint;
-    perform rdq._forget_causes(cause.queue, array[cause.fingerprint]) where next.recovery_id is null;
-    exit when not may_send;
-  end loop;
+  update rdq.incident_record i
+  set state = 'RESTING', run_id = null, stream_id = incident.stream_id, probe_at = greatest(incident.probe_at, moment)
+  where i.incident_id = incident.incident_id;
+  insert into rdq.probe_stream as s (stream_id, queue, paused_until, probe_at, failures)
+  values (incident.stream_id, incident.queue, moment + pause, moment + pause, coalesce(_await_turn.failures, 0))
+  on conflict on constraint probe_stream_pkey do update
+  set paused_until = case when _await_turn.failures is null then s.paused_until else excluded.paused_until end,
+    probe_at = excluded.probe_at, failures = coalesce(_await_turn.failures, s.failures)
+  -- A run ends for a thousand incidents at once, and each version of this row would slow the next.
+  where (_await_turn.failures + s.failures = 0 and s.paused_until = s.probe_at
+    and s.probe_at between excluded.probe_at - interval '1 second' and greatest(excluded.probe_at, moment)) is not true;
+  perform rdq._end_recoveries(array[incident.incident_id]);
 end
 $$;
 
-comment on function rdq._probe_causes(rdq.recovery_queue, interval, integer) is
-'Sends the probes that are due in a queue. idle are the recoveries that had their turn, and sent none.';
+comment on function rdq._await_turn(rdq.incident_record, interval, bigint) is
+'Puts an incident at the end of its stream''s line. With a count of failed probes, the stream pauses.';
 
-create or replace function rdq._probe(
-  recovery rdq.recovery, every interval, version_at timestamptz, start_at timestamptz, out is_sent boolean, out examined integer
-)
-language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  moment constant timestamptz := clock_timestamp();
-  settings constant rdq.queue := rdq._queue(recovery.queue);
-  is_strict constant boolean := settings.lane_order = 'strict' and recovery.lane_id is not null;
-  head constant uuid := (select h.task_id from rdq._head_of(settings, recovery.lane_id) h where is_strict);
-  held_until constant timestamptz := greatest(recovery.not_before, (select g.open_until from rdq.gate g where g.lane_id = recovery.lane_id));
-  may_send constant boolean := every is not null and held_until <= moment and not rdq._is_left_alone(recovery);
-  size integer;
-  found_now record;
-begin
-  is_sent := false;
-  examined := 0;
-  -- Usually the first will do.
-  foreach size in array '{3,300}'::integer[] loop
-    select
-      count(*) as tasks, array_agg(c.task_id) filter (where c.verdict in ('gone', 'never')) as dropped,
-      max((c.failure).asked_until) as not_before, bool_or(c.verdict in ('now', 'later')) as has_any,
-      array_agg(c.task_id order by m.tried_at, m.lot) filter (where c.verdict = 'now' and case
-        when is_strict then c.task_id = head
-        else recovery.probe_at = '-infinity' or m.probed_at <= greatest(moment - 12 * every, version_at)
-      end) as ready
-    into found_now
-    from rdq._candidates(recovery.queue, array(
-      (select m.task_id from rdq.recoverable m where m.recovery_id = recovery.recovery_id order by m.tried_at, m.lot limit size)
-      union
-      select m.task_id from rdq.recoverable m where m.task_id = head and (m.recovery_id = recovery.recovery_id) is true
-    )) c
-    cross join lateral (select m.* from rdq.recoverable m where m.task_id = c.task_id limit 1) m;
-    examined := examined + found_now.tasks;
-    perform rdq._drop_tasks(found_now.dropped) where found_now.dropped is not null;
-    exit when found_now.tasks < size or found_now.ready is not null or found_now.has_any and (is_strict or not may_send);
-  end loop;
-  if may_send and found_now.ready is not null and (found_now.not_before > moment) is not true then
-    is_sent := rdq._send_extra(recovery.queue, found_now.ready[:1], null, start_at) <> '{}';
-    -- Its ticket is locked, or its dedupe key is held.
-    update rdq.recoverable m set tried_at = moment where m.task_id = found_now.ready[1] and not is_sent;
-    -- It may have waited for a producer, which a tick does only once.
-    examined := examined + case when is_sent then 0 else 10000 end;
-  end if;
-  if is_sent then
-    update rdq.recovery r set state = 'PROBING', probes = r.probes + 1 where r.recovery_id = recovery.recovery_id;
-    perform rdq._audit_recovery(recovery, 'start_recovery') where recovery.probes = 0;
-    return;
-  end if;
-  update rdq.recovery r
-  set rests = r.rests + 1, not_before = greatest(r.not_before, found_now.not_before), probe_at = case
-    when found_now.tasks >= 300 and not found_now.has_any then clock_timestamp()
-    when greatest(held_until, found_now.not_before) > moment then greatest(held_until, found_now.not_before)
-    else moment + coalesce(rdq._rest(every, r.rests + 1), '1 minute')
-  end
-  where r.recovery_id = recovery.recovery_id;
-end
-$$;
-
-comment on function rdq._probe(rdq.recovery, interval, timestamptz, timestamptz) is
-'Sends the task of a recovery that was tried least lately, or lets it rest again. Drops the tasks on the way that it will never send.
-If every is null, it does only that.';
-
-create or replace function rdq._is_paused(recovery rdq.recovery) returns boolean
-language sql stable
-return (select h.hold in ('queue_paused', 'paused') from rdq._held_by(recovery.queue, recovery.lane_id) h (hold)) is true;
-
-comment on function rdq._is_paused(rdq.recovery) is 'Tells whether a person has paused the lane or queue of a recovery.';
-
-create or replace function rdq._is_left_alone(recovery rdq.recovery) returns boolean
+create or replace function rdq._next_in_turn(stream rdq.probe_stream) returns rdq.incident_record
 language plpgsql stable
 set enable_seqscan = off
 set enable_bitmapscan = off
@@ -28214,97 +28518,88 @@ set enable_sort = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
+declare
+  chosen rdq.incident_record;
 begin
-  return rdq._is_paused(recovery) or exists (
-    select
-    from rdq.gate g
-    where g.lane_id = recovery.lane_id and rdq._is_tripped(g) and (
-      (select d.due_at from rdq.due d where d.lane_id = g.lane_id order by d.due_at limit 1) <= clock_timestamp()
-      or (select true from rdq.lease l where l.lane_id = g.lane_id order by l.seq limit 1)
-    )
-  );
+  -- Every other probe goes to one of the three that went down last: those that are gone for good would keep them waiting.
+  select i.* into chosen
+  from (select i.* from rdq.incident_record i where i.stream_id = stream.stream_id order by i.began_at desc limit 3) i
+  where stream.failures % 2 = 1 and i.state = 'RESTING' and i.probe_at <= clock_timestamp()
+  order by i.probe_at limit 1;
+  if not found then
+    select i.* into chosen from rdq.incident_record i
+    where i.stream_id = stream.stream_id and i.state = 'RESTING' order by i.probe_at limit 1;
+  end if;
+  return chosen;
 end
 $$;
 
-comment on function rdq._is_left_alone(rdq.recovery) is 'Tells whether a lane is paused, or its circuit breaker has a task to probe with.';
+comment on function rdq._next_in_turn(rdq.probe_stream) is 'Returns the resting incident of a stream that probes next, if it has any.';
 
-create or replace function rdq._conclude_probes(state rdq.recovery_queue, every interval, out after rdq.recovery_queue, out resting uuid[])
+create or replace function rdq._give_news(incident_ids uuid[], every interval) returns void
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of its callers.
+as $$
+begin
+  update rdq.incident_record i set probe_at = '-infinity', news_at = clock_timestamp()
+  where i.incident_id = any (incident_ids) and (i.state = 'RESTING') is true and (i.news_at > clock_timestamp() - every) is not true;
+end
+$$;
+
+comment on function rdq._give_news(uuid[], interval) is 'Lets incidents probe now, whatever their pauses; but not twice within "every".';
+
+create or replace function rdq._end_recoveries(incident_ids uuid[]) returns void
+language plpgsql
+-- Runs with the settings of its callers.
 as $$
 declare
-  moment constant timestamptz := clock_timestamp();
-  recovery rdq.recovery;
-  probe record;
+  incident rdq.incident_record;
 begin
-  after := state;
-  resting := '{}';
-  perform rdq._recall_unwanted(state.queue);
-  -- Reads recovery_active.
-  for recovery in select r.* from rdq.recovery r where r.queue = state.queue and r.state = 'PROBING' loop
-    delete from rdq.redriven o
-    where o.redrive_id = recovery.recovery_id and o.outcome is not null
-    returning o.outcome, coalesce((
-      select least(a.finished_at, moment) from rdq.attempt a where a.task_id = o.task_id and o.outcome = 'DEAD' order by a.attempt_no desc limit 1
-    ), moment) as at
-    into probe;
-    continue when not found;
-    if probe.outcome = 'SUCCEEDED' then
-      after.spare_probes := least(after.spare_probes + 1, 100);
-      update rdq.recovery r set state = 'PROVEN', rests = 0, is_down = false where r.recovery_id = recovery.recovery_id;
-      perform rdq._hearten(recovery, every);
-    else
-      after.spare_probes := 0;
-      resting := resting || recovery.recovery_id;
-      if probe.outcome = 'DEAD' then
-        update rdq.recovery r
-        set failed_at = probe.at, is_down = (rdq._last_success(r.queue, r.lane_id, r.handler, r.failed_at, probe.at, probe.at, 200)).at is null
-        where r.recovery_id = recovery.recovery_id;
-      end if;
-      perform rdq._let_rest(recovery, recovery.rests + 1, probe.at + rdq._rest(every, recovery.rests + 1));
-    end if;
+  for incident in
+    update rdq.incident_record i
+    set state = null, stream_id = null, probe_at = null, (announced_at, review_at) = (
+      -- What became of dead letters is announced, even if their deaths were not.
+      select coalesce(i.announced_at, clock_timestamp()), now()
+      from rdq.event_target s
+      where s.queue = i.queue and s.setting = 'on_event' and (i.announced_at is not null or i.died_at >= i.began_at and i.probes > 0)
+    )
+    where i.incident_id = any (incident_ids) and (i.state = 'RESTING') is true
+      and (select min(m.due_at) from rdq.recovery_task m where m.incident_id = i.incident_id) is null
+    returning i.*
+  loop
+    perform rdq._audit_incident(incident, 'finish_recovery') where incident.probes > 0;
   end loop;
 end
 $$;
 
-comment on function rdq._conclude_probes(rdq.recovery_queue, interval) is
-'Reads the outcomes of the probes of a queue. Returns the recoveries that rest again.';
+comment on function rdq._end_recoveries(uuid[]) is 'Ends the recovery of those of the incidents that rest, and have no task left.';
 
-create or replace function rdq._recall_unwanted(queue text) returns void
+create or replace function rdq._audit_incident(i rdq.incident_record, action text) returns void
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
 as $$
 declare
-  oldest constant timestamptz := clock_timestamp() - (select s.within from rdq._recover_setting(queue) s);
+  own_actor constant text := current_setting('rdq.actor', true);
 begin
-  -- Reads recovery_active and redriven_extra.
-  perform rdq._recall(array_agg(o.task_id))
-  from (
-    select o.task_id
-    from (
-      select r.recovery_id, oldest is null or rdq._is_paused(r) or rdq._is_stopped(r) as is_unwanted
-      from rdq.recovery r
-      where r.queue = _recall_unwanted.queue collate "C" and r.state <> 'RESTING'
-      offset 0
-    ) r
-    cross join lateral (select o.* from rdq.redriven o where o.recovery_id = r.recovery_id and o.outcome is null limit 1000) o
-    where r.is_unwanted or o.was_at < oldest and (o.letter).task_id is not null
-    limit 1000
-  ) o
-  having count(*) > 0;
+  perform set_config('rdq.actor', 'recovery', true);
+  perform rdq._audit(
+    action, i.queue, filter => jsonb_build_object('fingerprint', i.fingerprint) || jsonb_strip_nulls(rdq._lane_filter(i.lane)),
+    affected => case action when 'finish_recovery' then i.delivered else 1 end,
+    after => case action when 'finish_recovery' then jsonb_build_object(
+      'delivered', i.delivered, 'given_up', i.given_up, 'died_anew', i.lost, 'unparked', i.unparked, 'probes', i.probes
+    ) || case when rdq._returns(i.queue) then '{"presumed": true}' else '{}' end::jsonb end
+  );
+  perform set_config('rdq.actor', own_actor, true);
 end
 $$;
 
-comment on function rdq._recall_unwanted(text) is
-'Puts back what recovery has sent and no worker has claimed, after a pause, a stop, the end of "within" or the removal of the setting.';
+comment on function rdq._audit_incident(rdq.incident_record, text) is 'Audits the first probe of a recovery, or its end.';
 
-create or replace function rdq._hearten(recovery rdq.recovery, every interval) returns void
+-- Probes: a stream sends one task, to learn whether its outage is over. If that fails, it pauses for the task's delay divided by the
+-- number of its tasks, and at least for "every"; the first four pauses are shorter.
+--
+-- No probe comes before a Retry-After has passed, in a lane or queue that is paused, or beside those of a circuit breaker.
+
+create or replace function rdq._send_probes(state rdq.recovery_queue, every interval, most integer) returns void
 language plpgsql
 set enable_seqscan = off
 set enable_bitmapscan = off
@@ -28314,40 +28609,187 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-begin
-  update rdq.recovery r
-  set probe_at = moment
-  where r.recovery_id = any (array(
-    select o.recovery_id
-    from (
-      select o.recovery_id, o.failed_at from rdq.recovery o
-      where o.queue = recovery.queue and o.fingerprint = recovery.fingerprint and o.state = 'RESTING' and o.probe_at > moment
-      order by o.probe_at
-      limit 10
-    ) o
-    where o.failed_at < moment - every / 4
+  -- Probes that time out must leave workers for the healthy lanes. One that the workers pass over keeps no place.
+  passed_until constant timestamptz := greatest(moment - 12 * every, (
+    select max(a.finished_at) - every from rdq.attempt a where a.queue = state.queue and a.outcome = 'SUCCEEDED'
   ));
-  update rdq.recovery_cause c
-  set probes = 0, rests_until = null, probe_at = least(c.probe_at, moment)
-  where c.queue = recovery.queue and c.fingerprint = recovery.fingerprint;
+  room integer := state.spare_probes + greatest(1, least(3, (
+    select sum(r.concurrency) / 2 from rdq.runner r
+    where r.seen_at > moment - interval '30 seconds' and (r.queues is null or state.queue = any (r.queues))
+  ))) - (
+    select greatest(count(*) - 200, count(*) filter (
+      where o.sent_at > passed_until or (select true from rdq.lease l where l.task_id = o.task_id)
+    ))
+    from rdq.incident_record i
+    cross join lateral (select o.* from rdq.redriven o where o.redrive_id = i.incident_id and o.outcome is null limit 1) o
+    where i.queue = state.queue and i.state = 'PROBING'
+  );
+  stream rdq.probe_stream;
+  next rdq.incident_record;
+  probe record;
+begin
+  while room > 0 and most > 0 loop
+    most := most - 5;
+    select i.* into next from rdq.incident_record i
+    where i.queue = state.queue and i.state = 'RESTING' and i.probe_at = '-infinity' limit 1;
+    if not found then
+      select s.* into stream from rdq.probe_stream s where s.queue = state.queue and s.probe_at <= (select clock_timestamp())
+      order by s.probe_at limit 1;
+      exit when not found;
+      next := rdq._next_in_turn(stream);
+      if next.queue is null or greatest(next.probe_at, stream.paused_until) > clock_timestamp() then
+        update rdq.probe_stream s set probe_at = greatest(coalesce(next.probe_at, moment + every), s.paused_until)
+        where s.stream_id = stream.stream_id;
+        delete from rdq.probe_stream s
+        where s.stream_id = stream.stream_id and not exists (select from rdq.incident_record i where i.stream_id = stream.stream_id);
+        continue;
+      end if;
+    end if;
+    -- For the short pauses after a run, its successes are news.
+    probe := rdq._send_probe(next, every, next.probe_at = '-infinity' or stream.failures < 4 and next.delivered > 0);
+    most := most - probe.examined;
+    room := room - probe.is_sent::integer;
+    update rdq.probe_stream s set paused_until = moment + every, probe_at = moment + every
+    where s.stream_id = next.stream_id and probe.is_sent;
+  end loop;
 end
 $$;
 
-comment on function rdq._hearten(rdq.recovery, interval) is
-'Lets the other lanes of a cause go sooner after a probe has succeeded: it ends the rest of the cause, and those of its next ten lanes.';
+comment on function rdq._send_probes(rdq.recovery_queue, interval, integer) is 'Sends the probes that are due in a queue; first for news.';
 
-create or replace function rdq._let_rest(recovery rdq.recovery, rests integer, until timestamptz) returns void
-language sql
+create or replace function rdq._send_probe(
+  incident rdq.incident_record, every interval, has_news boolean, out is_sent boolean, out examined integer
+)
+language plpgsql
+-- Runs with the settings of _send_probes().
 as $$
-  update rdq.recovery r
-  set state = 'RESTING', run_id = null, rests = least(_let_rest.rests, 1000), probe_at = coalesce(until, clock_timestamp())
-  where r.recovery_id = recovery.recovery_id;
-  update rdq.recovery_cause c
-  set probe_at = least(c.probe_at, coalesce(until, clock_timestamp()))
-  where c.queue = recovery.queue and c.fingerprint = recovery.fingerprint;
+declare
+  moment constant timestamptz := clock_timestamp();
+  settings constant rdq.queue := rdq._queue(incident.queue);
+  is_strict constant boolean := settings.lane_order = 'strict' and incident.lane is not null;
+  head constant uuid := (select h.task_id from rdq._head_of(settings, incident.destination) h where is_strict);
+  gate constant rdq.gate := (select g from rdq.gate g where g.lane_id = incident.destination);
+  held_until constant timestamptz := rdq._later(greatest(incident.not_before, gate.open_until), moment);
+  may_send constant boolean := held_until is null and not rdq._recovery_is_paused(incident) and not rdq._recovery_is_stopped(incident)
+    -- The breaker has a task to probe with.
+    and (rdq._is_tripped(gate) and (
+      (select min(d.due_at) from rdq.due d where d.lane_id = gate.lane_id) <= moment
+      or (select min(l.seq) from rdq.lease l where l.lane_id = gate.lane_id) is not null
+    )) is not true;
+  size integer;
+  next record;
+begin
+  -- Usually the first will do.
+  foreach size in array '{3,300}'::integer[] loop
+    select
+      count(*) as tasks, min(m.due_at) filter (where m.is_wanted) as due_at, array_agg(c.task_id) filter (where not m.is_wanted) as dropped,
+      array_agg(c.task_id) filter (where (m.since, m.failed_at) <> (c.since, (c.failure).finished_at) and c.verdict = 'now') as changed,
+      array_agg(c.task_id order by m.due_at, m.lot) filter (where c.verdict = 'now' and m.may_go and (c.task_id = head or not is_strict))
+        as ready
+    into next
+    from rdq._candidates(incident.queue, array(
+      (
+        select m.task_id from rdq.recovery_task m
+        where m.incident_id = incident.incident_id and m.due_at is not null order by m.due_at, m.lot limit size
+      )
+      union select m.task_id from rdq.recovery_task m where m.task_id = head and (m.incident_id = incident.incident_id) is true
+    )) c
+    cross join lateral (
+      select m.*, rdq._may_go(m, has_news) as may_go, c.verdict in ('now', 'later') as is_wanted
+      from rdq.recovery_task m where m.task_id = c.task_id limit 1
+    ) m;
+    exit when next.tasks < size or next.ready is not null
+      or next.due_at is not null and (is_strict or not may_send or next.due_at > moment and not has_news);
+  end loop;
+  examined := next.tasks;
+  is_sent := may_send and next.ready is not null and rdq._send_extra(incident.queue, next.ready[:1], null, moment) <> '{}';
+  -- It goes to the end of the line, also if its ticket was locked or its key is held.
+  update rdq.recovery_task m set due_at = moment where m.task_id = next.ready[1] and may_send and m.due_at < moment;
+  if is_sent then
+    update rdq.incident_record i set state = 'PROBING', probe_at = moment, probes = i.probes + 1 where i.incident_id = incident.incident_id;
+    perform rdq._audit_incident(incident, 'start_recovery') where incident.probes = 0;
+  else
+    incident.probe_at := case when next.due_at is not null then
+      coalesce(held_until, rdq._later(next.due_at, moment), moment + rdq._rest(every, case when may_send then 2 else 4 end))
+    end;
+    perform rdq._await_turn(incident);
+  end if;
+  perform rdq._unfollow(next.dropped) where next.dropped is not null;
+  -- A revert leaves no note, and a flood may have hidden one.
+  perform rdq._note_again(incident.queue, 'MOVED', next.changed) where next.changed is not null;
+end
 $$;
 
-comment on function rdq._let_rest(rdq.recovery, integer, timestamptz) is 'Lets a recovery rest until a time, or until the next tick.';
+comment on function rdq._send_probe(rdq.incident_record, interval, boolean) is
+'Sends the task of an incident that has been due longest, or lets it wait again. Drops those on the way that it will never send.';
+
+create or replace function rdq._recovery_is_paused(incident rdq.incident_record) returns boolean
+language sql stable
+return (select h.hold in ('queue_paused', 'paused') from rdq._hold_reason(incident.queue, incident.destination) h (hold)) is true;
+
+comment on function rdq._recovery_is_paused(rdq.incident_record) is 'Tells whether a person has paused the lane or queue of an incident.';
+
+create or replace function rdq._read_probes(state rdq.recovery_queue, every interval) returns integer
+language plpgsql
+-- Runs with the settings of _step_recovery().
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  incident rdq.incident_record;
+  probe record;
+  failures bigint;
+  pause interval;
+  proven uuid[] := '{}';
+begin
+  for incident in select i.* from rdq.incident_record i where i.queue = state.queue and i.state = 'PROBING' loop
+    continue when exists (select from rdq.redriven o where o.redrive_id = incident.incident_id and o.outcome is null);
+    with ended as (delete from rdq.redriven o where o.redrive_id = incident.incident_id and o.outcome is not null returning o.*)
+    select e.outcome, m.backoff, case when m.failed_at > e.sent_at then m.failed_at end as failed_at into probe
+    from ended e
+    left join lateral (select m.* from rdq.recovery_task m where m.task_id = e.task_id limit 1) m on true;
+    if probe.outcome = 'SUCCEEDED' then
+      state.spare_probes := least(state.spare_probes + 2, 100);
+      update rdq.incident_record i set state = 'PROVEN'
+      where i.incident_id = any (incident.incident_id || array(
+        select o.incident_id from rdq._incidents_at(incident.destination) o
+        where o.cause = incident.cause and o.state = 'RESTING' and rdq._incident_id(incident.destination, incident.cause) <> all (proven)
+      ));
+      proven := proven || rdq._incident_id(incident.destination, incident.cause);
+      perform rdq._give_news(array(
+        (
+          select i.incident_id from rdq.incident_record i
+          where i.stream_id = incident.stream_id and i.state = 'RESTING' and i.probe_at > '-infinity' order by i.probe_at limit 10
+        )
+        union all
+        select i.incident_id from rdq._incidents_of(incident.queue, incident.cause, 25) i
+        where i.stream_id <> incident.stream_id and i.reported_at < moment - every / 4
+      ), every);
+      continue;
+    end if;
+    state.spare_probes := 0;
+    failures := 1 + coalesce((select s.failures from rdq.probe_stream s where s.stream_id = incident.stream_id), 0);
+    incident.stream_id := rdq._stream_of(incident);
+    -- No pause goes beyond a last try.
+    select least(
+      extract(epoch from every) * probe.backoff / count(*), extract(epoch from min(rdq._later(m.last_try_at, moment)) - moment), 86400
+    ) * interval '1 second' into pause
+    from (
+      select m.last_try_at
+      from rdq.incident_record i
+      cross join lateral (select m.* from rdq.recovery_task m where m.incident_id = i.incident_id and m.due_at is not null offset 0) m
+      where i.stream_id = incident.stream_id and failures >= 4
+      limit least(coalesce(probe.backoff, 0), 1000)
+    ) m
+    having count(*) > 0;
+    pause := greatest(case when pause > every then pause end, rdq._rest(every, least(failures, 4)::integer));
+    perform rdq._await_turn(incident, pause - (moment - least(probe.failed_at, moment)), failures);
+  end loop;
+  return state.spare_probes;
+end
+$$;
+
+comment on function rdq._read_probes(rdq.recovery_queue, interval) is
+'Reads the outcomes of the probes of a queue. Returns how many more may be out, because the last ones have succeeded.';
 
 -- Deliver: what follows a probe that has succeeded.
 --
@@ -28355,75 +28797,88 @@ comment on function rdq._let_rest(rdq.recovery, integer, timestamptz) is 'Lets a
 -- and of these the oldest. So letters that always fail cannot halt every run. A strict lane needs no run, because it starts one task
 -- at a time and stops at a failure. The tasks that were parked behind its head wait again, with the budgets that they had.
 
-create or replace function rdq._deliver(queue text, most integer) returns integer
+create or replace function rdq._send_proven(queue text, most integer) returns integer
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _step_recovery().
 as $$
 declare
   settings constant rdq.queue := rdq._queue(queue);
   -- Ticks continue one run at a time. Lanes that find no room join a later one.
-  room integer := 20 - (select count(distinct r.run_id) from rdq.recovery r where r.queue = settings.queue and r.state = 'SENDING');
+  room integer := 20 - (select count(distinct r.run_id) from rdq.incident_record r where r.queue = settings.queue and r.state = 'SENDING');
   cause record;
-  recovery rdq.recovery;
+  recovery rdq.incident_record;
   first record;
   effort integer := 0;
 begin
   for cause in
-    select settings.lane_order = 'strict' and r.lane_id is not null as is_strict, array_agg(r::rdq.recovery) as recoveries
-    from (select r.* from rdq.recovery r where r.queue = settings.queue and r.state = 'PROVEN' order by random() limit 100) r
-    group by 1, r.fingerprint
+    select settings.lane_order = 'strict' and r.lane is not null as is_strict, array_agg(r::rdq.incident_record) as recoveries
+    from (select r.* from rdq.incident_record r where r.queue = settings.queue and r.state = 'PROVEN' order by r.destination limit 1000) r
+    group by 1, r.cause
     order by random()
   loop
     if not cause.is_strict then
       continue when room <= 0;
       room := room - 1;
-      effort := effort + rdq._start_recovery_run(cause.recoveries) / 20;
+      effort := effort + rdq._start_delivery(cause.recoveries) / 20;
       continue;
     end if;
     foreach recovery in array cause.recoveries loop
       exit when effort >= most;
       -- The first goes alone. If it has to stay for now, those behind it would only be parked again.
-      first := rdq._unpark(recovery, 1);
-      effort := effort + 10 + case when first.tasks > 0 then (rdq._unpark(recovery, most)).tasks else 0 end;
+      first := rdq._unpark_lane(recovery, 1);
+      effort := effort + 10 + case when first.tasks > 0 then (rdq._unpark_lane(recovery, most)).tasks else 0 end;
       if first.tasks > 0 then
-        first := rdq._unpark(recovery, 0);
+        first := rdq._unpark_lane(recovery, 0);
       end if;
-      perform rdq._let_rest(recovery, 0, null) where not first.has_more;
+      perform rdq._await_turn(recovery, '0', 0) where not first.has_more;
     end loop;
   end loop;
   return effort;
 end
 $$;
 
-comment on function rdq._deliver(text, integer) is 'Sends the tasks of the proven recoveries of a queue, and returns the effort of that, in tasks.';
+comment on function rdq._send_proven(text, integer) is
+'Sends the tasks of the proven recoveries of a queue, and returns the effort of that, in tasks.';
 
-create or replace function rdq._start_recovery_run(recoveries rdq.recovery[]) returns integer
+create or replace function rdq._start_delivery(recoveries rdq.incident_record[]) returns integer
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _send_proven().
 as $$
 declare
-  first constant rdq.recovery := recoveries[1];
+  first constant rdq.incident_record := recoveries[1];
   run rdq.run := rdq._with_slow_start(rdq._new_run('redrive', 'a probe has succeeded', jsonb_strip_nulls(jsonb_build_object(
     'queue', first.queue, 'fingerprint', first.fingerprint, 'lane', case cardinality(recoveries) when 1 then first.lane end
   ))));
   task_ids uuid[];
   senders uuid[];
+  by_age boolean;
 begin
-  -- Reads recoverable_in_turn. The lanes alternate.
-  select array_agg(m.task_id order by m.place, m.recovery_id), array_agg(distinct m.recovery_id) into task_ids, senders
+  if rdq._returns(first.queue) then
+    -- Each round takes a window, and a broker may name no error, so hopeless letters can stand before those of an outage. A run
+    -- after a halt therefore begins wider. Any other keeps the order of the source, also for letters that were a probe once.
+    run := rdq._suited_to(run, array[first.queue]);
+    select coalesce(max(least(10 * u.window_first, 1000)), run.window_first), count(*) = 0
+    into run.window_first, by_age
+    from (
+      select u.* from rdq.run u
+      where u.began_at > now() - interval '1 day' and u.is_recovery and u.filter = run.filter order by u.began_at desc limit 1
+    ) u
+    where u.state_code = 'too_many_failing';
+    run.halt_min := run.window_first;
+  end if;
+  -- Reads recovery_task_by_turn. The lanes alternate.
+  select array_agg(m.task_id order by m.place, m.incident_id), array_agg(distinct m.incident_id) into task_ids, senders
   from unnest(recoveries) r
   cross join lateral (
-    select m.task_id, m.recovery_id, row_number() over (order by m.tried_at, m.since, m.task_id) as place
-    from (select m.* from rdq.recoverable m where m.recovery_id = r.recovery_id order by m.tried_at, m.lot limit 10000 / cardinality(recoveries)) m
+    select m.task_id, m.incident_id,
+      row_number() over (order by case when by_age and m.backoff <= 2 then '-infinity' else m.due_at end, m.since, m.task_id) as place
+    from (
+      select m.* from rdq.recovery_task m where m.incident_id = r.incident_id order by m.due_at, m.lot limit 10000 / cardinality(recoveries)
+    ) m
+    where rdq._may_go(m, has_news => true)
   ) m
-  where not rdq._is_stopped(first);
-  perform rdq._let_rest(r, 0, null) from unnest(recoveries) r where (r.recovery_id = any (senders)) is not true;
+  where not rdq._recovery_is_stopped(r);
+  perform rdq._await_turn(r, '0', 0) from unnest(recoveries) r where (r.incident_id = any (senders)) is not true;
   if task_ids is null then
     return 0;
   end if;
@@ -28434,62 +28889,57 @@ begin
   run.matched := cardinality(task_ids);
   run.in_order := true;
   perform rdq._add_batch(run.run_id, 0, 'recoverable', task_ids), rdq._store_run(rdq._begin_round(run));
-  update rdq.recovery r set state = 'SENDING', run_id = run.run_id where r.recovery_id = any (senders);
+  update rdq.incident_record r set state = 'SENDING', run_id = run.run_id where r.incident_id = any (senders);
   return run.matched;
 end
 $$;
 
-comment on function rdq._start_recovery_run(rdq.recovery[]) is
+comment on function rdq._start_delivery(rdq.incident_record[]) is
 'Stores a run with slow start for proven recoveries of one cause, and returns its size. The tick then does its first step.';
 
-create or replace function rdq._conclude_runs(queue text, every interval) returns uuid[]
+create or replace function rdq._read_runs(queue text, every interval) returns void
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _step_recovery().
 as $$
 declare
   ended record;
-  resting uuid[] := '{}';
 begin
   for ended in
     select r as recovery, coalesce(u.settled_at, clock_timestamp()) as ended_at, u.state = 'DONE' and u.succeeded > 0 and exists (
-      select from rdq.recoverable m where m.recovery_id = r.recovery_id and m.tried_at = '-infinity'
+      select from rdq.recovery_task m where m.incident_id = r.incident_id and m.due_at = '-infinity'
     ) as has_more
-    from rdq.recovery r
+    from rdq.incident_record r
     cross join lateral (select u.state, u.state_code, u.succeeded, u.settled_at from rdq.run u where u.run_id = r.run_id limit 1) u
-    where r.queue = _conclude_runs.queue collate "C" and r.state = 'SENDING' and case
+    where r.queue = _read_runs.queue collate "C" and r.state = 'SENDING' and case
       when u.settled_at is not null then true
       -- A lane that is through does not wait for the slow ones of its run.
       when u.state in ('DONE', 'CANCELLED') or u.state_code in ('lanes', 'outcomes') then
-        (select true from rdq.redriven o where o.recovery_id = r.recovery_id and o.outcome is null limit 1) is null
+        (select true from rdq.redriven o where o.recovery_id = r.incident_id and o.outcome is null limit 1) is null
         and (u.state = 'CANCELLED' or (
-          select true from rdq.batch b where b.run_id = r.run_id and b.lane_id = r.lane_id and b.waits_for is not null limit 1
+          select true from rdq.batch b where b.run_id = r.run_id and b.lane_id = r.destination and b.waits_for is not null limit 1
         ) is null)
     end
   loop
-    perform rdq._let_rest(ended.recovery, 0, case when not ended.has_more then ended.ended_at + rdq._rest(every, 0) end);
-    resting := resting || (ended.recovery).recovery_id;
+    perform rdq._await_turn(
+      ended.recovery, case when ended.has_more then '0' else ended.ended_at + rdq._rest(every, 0) - clock_timestamp() end, 0
+    );
   end loop;
-  return resting;
 end
 $$;
 
-comment on function rdq._conclude_runs(text, interval) is 'Lets the recoveries of a queue rest whose runs have nothing left for them, and returns them.';
+comment on function rdq._read_runs(text, interval) is 'Lets the recoveries of a queue rest whose runs have nothing left for them.';
 
-create or replace function rdq._unpark(recovery rdq.recovery, most integer, out tasks integer, out has_more boolean)
+create or replace function rdq._unpark_lane(recovery rdq.incident_record, most integer, out tasks integer, out has_more boolean)
 language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _send_proven().
 as $$
 declare
   -- Reads dead_blocking.
-  next constant uuid[] := array(select d.task_id from rdq.dead d where d.lane_id = recovery.lane_id and d.blocks order by d.seq limit greatest(most, 1));
+  next constant uuid[] := array(select d.task_id from rdq.dead d
+    where d.lane_id = recovery.destination and d.blocks order by d.seq limit greatest(most, 1));
   locked constant uuid[] := array(
-    select d.task_id from rdq.dead d where d.task_id = any (next[:most]) and not rdq._is_stopped(recovery) order by d.task_id for update skip locked
+    select d.task_id from rdq.dead d
+    where d.task_id = any (next[:most]) and not rdq._recovery_is_stopped(recovery) order by d.task_id for update skip locked
   );
   tickets rdq._ticket[];
   taken uuid[] := '{}';
@@ -28507,217 +28957,59 @@ begin
   if tickets is not null then
     taken := rdq._take_letters(array(select t.task_id from unnest(tickets) t));
     perform rdq._schedule(array(select t from unnest(tickets) t where t.task_id in (select unnest(taken))));
-    update rdq.recovery r set unparked = r.unparked + cardinality(taken) where r.recovery_id = recovery.recovery_id;
+    update rdq.incident_record r set unparked = r.unparked + cardinality(taken) where r.incident_id = recovery.incident_id;
   end if;
   tasks := cardinality(taken);
 end
 $$;
 
-comment on function rdq._unpark(rdq.recovery, integer) is
+comment on function rdq._unpark_lane(rdq.incident_record, integer) is
 'Lets up to `most` parked letters of a strict lane wait again, and returns how many. has_more says that the first letter of the lane
 was one that follows, now or later.';
 
--- The end of a recovery: it gives up a task after "within", and ends when it has none left.
---
--- It says once that it has begun to give up. It says what it has delivered at its end, or earlier if all that is left has failed again
--- and a few more probes have failed too: hopeless letters would otherwise keep the good news back for days.
-
-create or replace function rdq._expire_tasks(queue text, most integer, out tasks integer, out recoveries uuid[])
-language plpgsql
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  oldest constant timestamptz := coalesce(clock_timestamp() - (select s.within from rdq._recover_setting(queue) s), 'infinity');
-  -- Reads recoverable_by_age.
-  old constant uuid[] := array(
-    select m.task_id from rdq.recoverable m where m.queue = _expire_tasks.queue collate "C" and m.since < oldest order by m.since limit most
-  );
-begin
-  tasks := cardinality(old);
-  recoveries := case when tasks > 0 then rdq._drop_tasks(old) else '{}' end;
-end
-$$;
-
-comment on function rdq._expire_tasks(text, integer) is 'Drops the tasks of a queue that are too old, or any if it does not recover any more.';
-
-create or replace function rdq._drop_tasks(task_ids uuid[]) returns uuid[]
-language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  recoveries uuid[];
-begin
-  with dropped as (
-    delete from rdq.recoverable m where m.task_id = any (task_ids)
-    returning m.recovery_id, (select d.dead_at from rdq.dead d where d.task_id = m.task_id) = m.since as stays_dead
-  ),
-  counted as materialized (
-    select d.recovery_id, count(*) filter (where d.stays_dead) as letters from dropped d group by d.recovery_id
-  ),
-  noted as (
-    update rdq.recovery r
-    set given_up = r.given_up + c.letters
-    from counted c
-    where r.ctid = (select o.ctid from rdq.recovery o where o.recovery_id = c.recovery_id and c.letters > 0)
-  )
-  select array_agg(c.recovery_id) into recoveries from counted c;
-  return recoveries;
-end
-$$;
-
-comment on function rdq._drop_tasks(uuid[]) is 'Stops following tasks, counts those that stay dead as given up, and returns their recoveries.';
-
-create or replace function rdq._wind_up(queue text, recovery_ids uuid[], every interval) returns void
-language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  recovery rdq.recovery;
-  tried_at timestamptz;
-  ended text[];
-begin
-  for recovery in select r.* from rdq.recovery r where r.recovery_id = any (recovery_ids) and (r.state = 'RESTING') is true loop
-    tried_at := (select m.tried_at from rdq.recoverable m where m.recovery_id = recovery.recovery_id order by m.tried_at limit 1);
-    -- If an event cannot be decided now, the next turn of the recovery comes here again.
-    if every is not null and recovery.given_up > 0 and not recovery.has_told_giving_up then
-      continue when not rdq._tell_recovery(recovery, 'recovery_gave_up');
-      update rdq.recovery r set has_told_giving_up = true where r.recovery_id = recovery.recovery_id;
-    end if;
-    if recovery.sent > recovery.told and not (recovery.is_down and recovery.given_up > 0) and (tried_at is null or tried_at > '-infinity' and recovery.rests >= 4) then
-      continue when not rdq._tell_recovery(recovery, 'cause_over');
-      update rdq.recovery r set told = r.sent where r.recovery_id = recovery.recovery_id;
-    end if;
-    if tried_at is null then
-      delete from rdq.recovery r where r.recovery_id = recovery.recovery_id;
-      perform rdq._audit_recovery(recovery, 'finish_recovery') where recovery.probes > 0;
-      ended := ended || recovery.fingerprint;
-    end if;
-  end loop;
-  perform rdq._forget_causes(queue, ended) where ended is not null;
-end
-$$;
-
-comment on function rdq._wind_up(text, uuid[], interval) is 'Announces what resting recoveries have to say, and ends those that have no task left.';
-
-create or replace function rdq._forget_causes(queue text, fingerprints text[]) returns void
-language plpgsql
-set enable_seqscan = off
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-begin
-  delete from rdq.recovery_cause c
-  where c.queue = _forget_causes.queue collate "C" and c.fingerprint = any (fingerprints collate "C") and c.stopped_at is null
-    and (select r.state from rdq.recovery r where r.queue = c.queue and r.fingerprint = c.fingerprint order by r.state limit 1) is null;
-end
-$$;
-
-comment on function rdq._forget_causes(text, text[]) is 'Deletes the rows of causes that have no recovery, unless a person has stopped them.';
-
-create or replace function rdq._tell_recovery(recovery rdq.recovery, kind text) returns boolean
-language plpgsql
--- Runs with the settings of _wind_up().
-as $$
-declare
-  remaining constant bigint := (select count(*) from (select from rdq.recoverable m where m.recovery_id = recovery.recovery_id limit 100000) m);
-  tasks constant bigint := recovery.sent + recovery.lost + recovery.given_up + remaining;
-  lane constant text := rdq._quoted_for_chat(recovery.lane);
-begin
-  return rdq._tell_cause(
-    recovery.queue, kind, recovery.fingerprint, recovery.lane,
-    concat(
-      case kind
-        when 'cause_over' then concat(
-          coalesce(lane || ' is back', format('`%s` works again', recovery.handler)), format(': %s of %s delivered.', recovery.sent, tasks),
-          ' ' || nullif(recovery.unparked, 0) || rdq._inflected(' parked {task follows|tasks follow}.', recovery.unparked)
-        )
-        else format('Recovery has given up on %s%s. Only a redrive sends %s now.',
-          rdq._with_noun(recovery.given_up, 'dead letter', 'dead letters', recovery.given_up), ' of ' || lane, rdq._inflected('{it|them}', recovery.given_up))
-      end,
-      ' ' || nullif(remaining, 0) || case kind
-        when 'cause_over' then rdq._inflected(' still {fails|fail}, and {is|are} probed further.', remaining)
-        else rdq._inflected(' more {is|are} still probed, and may follow without another message.', remaining)
-      end,
-      format(E'\nTasks of `%s` had failed in queue `%s`%s.', recovery.handler, recovery.queue, ' with ' || rdq._quoted_for_chat(recovery.error_type))
-    ),
-    jsonb_build_object(
-      'handler', recovery.handler, 'error_type', recovery.error_type, 'delivered', recovery.sent, 'given_up', recovery.given_up, 'tasks', tasks
-    ),
-    only_if_announced => not recovery.has_letters
-  );
-end
-$$;
-
-comment on function rdq._tell_recovery(rdq.recovery, text) is 'Submits the event cause_over or recovery_gave_up. Returns false if that has to wait.';
-
-create or replace function rdq._audit_recovery(recovery rdq.recovery, action text) returns void
-language sql
-as $$
-  select rdq._audit(
-    action, recovery.queue, filter => jsonb_build_object('fingerprint', recovery.fingerprint) || jsonb_strip_nulls(rdq._lane_filter(recovery.lane)),
-    affected => case action when 'finish_recovery' then recovery.sent else 1 end,
-    after => case action when 'finish_recovery' then jsonb_build_object(
-      'delivered', recovery.sent, 'given_up', recovery.given_up, 'died_anew', recovery.lost, 'unparked', recovery.unparked, 'probes', recovery.probes
-    ) end
-  )
-$$;
-
-comment on function rdq._audit_recovery(rdq.recovery, text) is 'Writes the row of the audit for the first probe of a recovery, or for its end.';
-
 -- Recovery: an outage that ends by itself needs nobody. rdq asks once for all, and sends the rest when the answer is good.
 --
--- In a queue with the setting "recover", a recovery follows the dead letters and failing tasks of one cause in one lane:
+-- In a queue with the setting "recover", an incident that has dead letters or failing tasks is in one of these states:
 --
---   RESTING   until probe_at; then it sends one task                                       probe.sql
---   PROBING   that task is out. If it fails, the recovery rests again                      probe.sql
+--   RESTING   until its turn comes, or news; then it sends one task                        stream.sql, probe.sql
+--   PROBING   that task is out. If it fails, the incident rests again                      probe.sql
 --   PROVEN    it has succeeded                                                             deliver.sql
---   SENDING   a run with slow start sends the others. When that ends, the recovery rests   deliver.sql
+--   SENDING   a run with slow start sends the others. When that ends, the incident rests   deliver.sql
 --
--- It ends when it has no task left (end.sql). follow.sql finds its tasks, and evidence.sql cuts a rest short. What is sent gets one
--- extra attempt (engine/extra.sql), and actions/recover.sql says what is never sent.
---
--- Only the holder of the queue's row in rdq.recovery_queue decides, and no tick waits for that row. Each step is bounded and
--- begins at the end of an index, so none costs more if there are more dead letters or more lanes.
+-- follow.sql finds its tasks, and their delays. What is sent gets one extra attempt (engine/extra.sql), and actions/recover.sql says
+-- what is never sent. News is a successful probe, a success where all had failed, or a new code version.
 
 create or replace function rdq._recover(max_tasks integer, queues text[]) returns interval
 language plpgsql
 set enable_seqscan = off
+set enable_bitmapscan = off
 set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
   own_actor constant text := current_setting('rdq.actor', true);
-  effort_left integer := max_tasks;
+  busy constant text[] := array(
+    select r.queue from rdq.recovery_queue r
+    left join lateral rdq._recover_setting(r.queue) s on true
+    where r.queue = any (queues) and (
+      s.within is null or (select min(p.probe_at) from rdq.probe_stream p where p.queue = r.queue) is not null or least(
+        (select min(m.since) from rdq.recovery_task m where m.queue = r.queue),
+        (select min(e.at) from rdq.key_end e where e.queue = r.queue)
+      ) < clock_timestamp() - s.within
+    )
+  );
   again_in interval;
   name text;
   state rdq.recovery_queue;
-  step record;
 begin
-  for name in select r.queue from rdq.recovery_queue r where r.queue = any (queues) order by random() loop
-    continue when rdq._has_nothing_to_recover(name);
-    exit when effort_left <= 0;
+  foreach name in array busy loop
+    continue when not rdq._lock_incidents(name);
     state := rdq._lock_recovery(name);
     continue when state.queue is null;
     perform set_config('rdq.actor', 'recovery', true);
-    if state.looked_at > clock_timestamp() + interval '1 minute' then
-      state := rdq._follow_the_clock(name);
-    end if;
-    step := rdq._recover_queue(state, (effort_left + 1) / 2);
+    again_in := least(again_in, rdq._step_recovery(state, max_tasks / cardinality(busy) + 1));
     perform set_config('rdq.actor', own_actor, true);
-    effort_left := effort_left - step.effort;
-    again_in := least(again_in, step.again_in);
   end loop;
   return again_in;
 end
@@ -28726,116 +29018,86 @@ $$;
 comment on function rdq._recover(integer, text[]) is
 'Does a step of the recoveries of some queues, which handles about max_tasks tasks in all. Returns how soon there is more to do.';
 
-create or replace function rdq._has_nothing_to_recover(queue text) returns boolean
-language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  name constant text collate "C" := queue;
-begin
-  return exists (select from rdq._recover_setting(name))
-    and (select i.at from rdq.recovery_inbox i where i.queue = name order by i.at limit 1) is null
-    and (select m.since from rdq.recoverable m where m.queue = name order by m.since limit 1) is null
-    and (select r.state from rdq.recovery r where r.queue = name order by r.fingerprint limit 1) is null
-    and not exists (select from rdq._backed_off(name, '-infinity', 1));
-end
-$$;
-
-comment on function rdq._has_nothing_to_recover(text) is 'Tells whether recovery has nothing to do in a queue, so that a tick writes nothing for it.';
-
-create or replace function rdq._follow_the_clock(queue text) returns rdq.recovery_queue
-language sql
-as $$
-  update rdq.recovery r
-  set probe_at = least(r.probe_at, clock_timestamp()), failed_at = least(r.failed_at, clock_timestamp()), lifted_at = '-infinity'
-  where r.queue = _follow_the_clock.queue collate "C";
-  update rdq.recovery_cause c
-  set probe_at = clock_timestamp(), rests_until = null, lifted_at = clock_timestamp()
-  where c.queue = _follow_the_clock.queue collate "C";
-  update rdq.recovery_queue r
-  set since = least(r.since, clock_timestamp()), next_probe_at = '-infinity', looked_at = '-infinity', version_at = '-infinity'
-  where r.queue = _follow_the_clock.queue collate "C"
-  returning r;
-$$;
-
-comment on function rdq._follow_the_clock(text) is
-'Ends the rests of a queue after the clock was set back, which would otherwise lengthen them by as much.';
-
-create or replace function rdq._recover_queue(state rdq.recovery_queue, most integer, out effort integer, out again_in interval)
+create or replace function rdq._step_recovery(state rdq.recovery_queue, most integer) returns interval
 language plpgsql
 -- Runs with the settings of _recover().
 as $$
 declare
-  every constant interval := (select s.every from rdq._recover_setting(state.queue) s);
-  -- To follow a task takes several times as long as to move it.
-  portion constant integer := (most + 2) / 3;
-  concluded record := rdq._conclude_probes(state, every);
-  touched uuid[] := concluded.resting || rdq._conclude_runs(state.queue, every);
-  -- After the outcomes were read, so that it has each task that has come back with them.
-  read constant integer := rdq._read_inbox(state.queue, portion);
-  expired constant record := rdq._expire_tasks(state.queue, portion);
-  walked record;
-  probed record;
-begin
-  state := concluded.after;
-  effort := 3 * (read + expired.tasks) + 10 * cardinality(touched);
-  touched := touched || expired.recoveries;
-  if every is not null then
-    walked := rdq._follow_failing(state, portion);
-    state.walked_to := walked.walked_to;
-    effort := effort + 3 * walked.followed;
-    again_in := case when walked.followed > 0 and walked.walked_to > '-infinity' then interval '0' end;
-    state := rdq._weigh_evidence(state, every);
-  end if;
-  effort := effort + rdq._deliver(state.queue, most);
-  probed := rdq._probe_causes(state, every, most);
-  state := probed.after;
-  effort := effort + probed.effort;
-  -- While the inbox has more, a recovery that seems to have no task may get one back.
-  perform rdq._wind_up(state.queue, touched || probed.idle, every) where read < portion;
-
-  update rdq.recovery_queue r
-  set (next_probe_at, spare_probes, walked_to, looked_at, versions, version_at) = (
-    state.next_probe_at, state.spare_probes, state.walked_to, state.looked_at, state.versions, state.version_at
-  )
-  where r.queue = state.queue;
-  if every is null and expired.tasks = 0 and read = 0 and not exists (select from rdq.recovery r where r.queue = state.queue) then
-    delete from rdq.recovery_cause c where c.queue = state.queue;
-    delete from rdq.recovery_queue r where r.queue = state.queue and not exists (select from rdq._recover_setting(state.queue));
-  end if;
-  again_in := least(again_in, case when greatest(read, expired.tasks) >= portion then interval '0' end, rdq._next_look_in(state));
-end
-$$;
-
-comment on function rdq._recover_queue(rdq.recovery_queue, integer) is
-'Does a step of the recoveries of a queue that the caller has locked. If the setting was removed, it sends nothing, and forgets them.';
-
-create or replace function rdq._next_look_in(state rdq.recovery_queue) returns interval
-language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
   moment constant timestamptz := clock_timestamp();
-  probe_at constant timestamptz := (
-    select c.probe_at from rdq.recovery_cause c where c.queue = state.queue and c.probe_at is not null order by c.probe_at limit 1
-  );
+  every constant interval := coalesce((select s.every from rdq._recover_setting(state.queue) s), '0');
+  oldest constant timestamptz := coalesce(moment - (select s.within from rdq._recover_setting(state.queue) s), 'infinity');
+  version constant text := rdq._newest_code_version(state.queue);
+  expired uuid[];
+  forgotten integer;
 begin
-  return case
-    when state.next_probe_at > moment - interval '3 seconds' then interval '1 second'
-    when probe_at is not null then greatest(probe_at, moment + interval '1 second') - moment
-  end;
+  if state.looked_at > moment + interval '1 minute' then
+    -- The clock was set back, which would lengthen every wait by as much.
+    update rdq.probe_stream s set paused_until = moment, probe_at = moment where s.queue = state.queue;
+    update rdq.incident_record i set probe_at = moment, news_at = null where i.queue = state.queue and i.state = 'RESTING';
+    update rdq.recovery_task m set due_at = m.due_at - (state.looked_at - moment) where m.queue = state.queue and isfinite(m.due_at);
+    state.since := least(state.since, moment);
+  end if;
+  -- Puts back what no worker has claimed, after a pause, a stop, the end of "within" or the removal of the setting.
+  perform rdq._recall(array(
+    select o.task_id
+    from (
+      select (r.i).incident_id, oldest = 'infinity' or rdq._recovery_is_paused(r.i) or rdq._recovery_is_stopped(r.i) as is_unwanted
+      from unnest('{PROBING,SENDING}'::text[]) s (name)
+      cross join lateral (select i from rdq.incident_record i where i.queue = state.queue and i.state = s.name offset 0) r offset 0
+    ) i
+    cross join lateral (select o.* from rdq.redriven o where o.recovery_id = i.incident_id and o.outcome is null limit 1000) o
+    where i.is_unwanted or o.was_at < oldest and (o.letter).task_id is not null
+    limit 1000
+  ));
+  expired := array(
+    select m.task_id
+    from (select m.task_id from rdq.recovery_task m where m.queue = state.queue and m.since < oldest order by m.since limit most) m
+    where not rdq._is_out(m.task_id)
+  );
+  -- Without the setting, nothing counts as given up.
+  update rdq.recovery_task m set since = '-infinity' where m.task_id = any (expired) and oldest = 'infinity';
+  perform rdq._unfollow(expired) where expired <> '{}';
+  delete from rdq.key_end e
+  where e.ctid = any (array(select o.ctid from rdq.key_end o where o.queue = state.queue and o.at < oldest order by o.at limit 10 * most));
+  get diagnostics forgotten = row_count;
+
+  state.spare_probes := rdq._read_probes(state, every);
+  perform rdq._read_runs(state.queue, every), rdq._send_proven(state.queue, most);
+  if oldest = 'infinity' then
+    if expired = '{}' and forgotten = 0 and not exists (select from rdq.incident_record i where i.queue = state.queue and i.state > '') then
+      delete from rdq.probe_stream s where s.queue = state.queue;
+      delete from rdq.recovery_cause c where c.queue = state.queue;
+      delete from rdq.recovery_queue r where r.queue = state.queue;
+    end if;
+    return null;
+  end if;
+  if version is not null and version <> all (state.versions) and state.version_at not between moment - every and moment then
+    state.version_at := case when state.versions = '{}' then state.version_at else moment end;
+    state.versions := version || state.versions[:99];
+    perform rdq._give_news(array(
+      select i.incident_id
+      from (select s from rdq.probe_stream s where s.queue = state.queue order by s.probe_at desc limit 1000) s, rdq._next_in_turn(s.s) i
+      where version <> all (i.versions)
+    ), '0');
+  end if;
+  perform rdq._send_probes(state, every, most);
+  -- Successes let more probes go only while these follow each other.
+  if not exists (select from rdq.incident_record i where i.queue = state.queue and i.state = 'PROBING') then
+    state.spare_probes := 0;
+  end if;
+  update rdq.recovery_queue r
+  set (since, spare_probes, looked_at, versions, version_at) = (state.since, state.spare_probes, moment, state.versions, state.version_at)
+  where r.queue = state.queue;
+  return case when greatest(cardinality(expired), forgotten / 10) >= most then '0' else greatest(interval '1 second', coalesce(
+    (select moment from rdq.incident_record i
+      where i.queue = state.queue and i.state = 'PROBING' and i.probe_at > moment - interval '3 s' order by i.probe_at limit 1),
+    (select min(s.probe_at) from rdq.probe_stream s where s.queue = state.queue), moment + every
+  ) - moment) end;
 end
 $$;
 
-comment on function rdq._next_look_in(rdq.recovery_queue) is 'Returns how soon the outcome of a probe may be in, or the next one is due.';
+comment on function rdq._step_recovery(rdq.recovery_queue, integer) is
+'Does a step of recovery in a queue that the caller has locked. If the setting was removed, it sends nothing, and forgets all.';
 
 -- What people see of recovery, and how their word wins.
 
@@ -28861,82 +29123,80 @@ begin
   filter := rdq._visible_filter(filter);
   return query
   with chosen as materialized (
-    select c as cause, r.recovery, s.every, q.version_at
+    select q.queue, r.*, s.*
     from rdq.recovery_queue q
     cross join lateral rdq._recover_setting(q.queue) s
-    join rdq.recovery_cause c on c.queue = q.queue
-    left join lateral (select r as recovery from rdq.recovery r where r.queue = c.queue and r.fingerprint = c.fingerprint offset 0) r on true
+    cross join lateral (
+      select i.fingerprint, i, (select c from rdq.recovery_cause c where c.queue = q.queue and c.fingerprint = i.fingerprint) as stop
+      from rdq.incident_record i
+      where i.queue = q.queue and i.state is not null and (filter ->> 'lane' is null or i.lane = filter ->> 'lane')
+        and i.handler = coalesce(filter ->> 'handler', i.handler)
+      union all
+      select c.fingerprint, null, c from rdq.recovery_cause c
+      where c.queue = q.queue and c.stopped_at is not null
+        and not exists (select from rdq.incident_record i where i.fingerprint = c.fingerprint and i.queue = c.queue and i.state is not null)
+    ) r
     where q.queue = coalesce(filter ->> 'queue', q.queue) and rdq._permitted(q.queue, patterns)
-      and starts_with(c.fingerprint, coalesce(filter ->> 'fingerprint', ''))
-      and (not filter ? 'fingerprints' or c.fingerprint in (select unnest(rdq._fingerprints(filter))))
-      and case
-        when (r.recovery).queue is null then c.stopped_at is not null
-        else (filter ->> 'lane' is null or (r.recovery).lane = filter ->> 'lane') and (r.recovery).handler = coalesce(filter ->> 'handler', (r.recovery).handler)
-      end
-    order by (r.recovery).state = 'RESTING', (r.recovery).began_at, (r.recovery).recovery_id, c.queue, c.fingerprint
+      and starts_with(r.fingerprint, coalesce(filter ->> 'fingerprint', ''))
+      and (not filter ? 'fingerprints' or r.fingerprint in (select unnest(rdq._fingerprints(filter))))
+    order by (r.i).state = 'RESTING', (r.i).began_at, (r.i).incident_id, q.queue, r.fingerprint
     limit max_rows
-  ),
-  returned as materialized (
-    select i.recovery_id, count(*) as tasks, count(*) filter (where not i.has_died) as unchanged
-    from (select distinct (c.cause).queue from chosen c) q
-    cross join lateral (select i.* from rdq.recovery_inbox i where i.queue = q.queue order by i.at desc limit 5000) i
-    group by i.recovery_id
   ),
   counted as materialized (
     select
-      c.cause, c.recovery, w.run, m.tasks + o.tasks + coalesce(b.unchanged, 0) as tasks, m.at_least,
-      greatest((c.recovery).sent - o.tasks - coalesce(b.tasks, 0), 0) as delivered,
+      c.*, m.*, w.run, (c.i).incident_id <> (rdq._next_in_turn(s)).incident_id as is_behind,
       case
-        when (c.cause).stopped_at is not null then 'STOPPED'
-        when rdq._is_paused(c.recovery) or w.run is not null then 'PAUSED'
-        else replace((c.recovery).state, 'PROVEN', 'SENDING')
+        when (c.stop).stopped_at is not null then 'STOPPED'
+        when rdq._recovery_is_paused(c.i) or w.run is not null then 'PAUSED'
+        else replace((c.i).state, 'PROVEN', 'SENDING')
       end as state,
-      greatest(moment, (c.recovery).not_before, (select g.open_until from rdq.gate g where g.lane_id = (c.recovery).lane_id), case
-        when (c.recovery).probe_at > '-infinity' then greatest(
-          (c.recovery).probe_at, (c.cause).rests_until,
-          case when m.probed_at > c.version_at and (rdq._queue((c.cause).queue)).lane_order <> 'strict' then m.probed_at + 12 * c.every end
-        )
+      greatest(moment, (c.i).not_before, (select g.open_until from rdq.gate g where g.lane_id = (c.i).destination), case
+        when (c.i).probe_at > '-infinity'
+          then greatest((c.i).probe_at, s.paused_until, case when s.failures >= 4 or (c.i).delivered = 0 then m.due_at end)
       end) as probe_at
     from chosen c
     cross join lateral (select greatest(50000 / greatest(count(*), 1), 20) as most from chosen) l
+    -- Only the first are looked up, for the share that somebody has taken away.
     cross join lateral (
-      select count(*) filter (where m.is_there) as tasks, count(*) = l.most as at_least, min(m.probed_at) as probed_at
+      select coalesce(round(count(*) * avg(case when m.place <= l.most / 100 + 5 then exists (
+        select from rdq.dead d where d.task_id = m.task_id and d.reason <> 'CANCELLED'
+        union all select from rdq.due d where d.task_id = m.task_id union all select from rdq.lease d where d.task_id = m.task_id
+      )::integer end)), 0)::bigint as tasks, count(*) = l.most as at_least, min(m.due_at) as due_at,
+        max(least(m.since + c.within, m.last_try_at + least(greatest(2 * c.every, '10 minutes'), (m.last_try_at - m.since) / 3)))
+          as until,
+        (array_agg(m.task_id) filter (where m.place = 1))[1] as next_id, min(m.since) as since
       from (
-        select m.probed_at, (select true from rdq.dead d where d.task_id = m.task_id union all select true from rdq.due d where d.task_id = m.task_id limit 1) as is_there
-        from rdq.recoverable m
-        where m.recovery_id = (c.recovery).recovery_id
-        limit l.most
+        select m.*, row_number() over (order by m.due_at, m.lot rows current row) as place from rdq.recovery_task m
+        where m.incident_id = (c.i).incident_id and m.due_at is not null limit l.most
       ) m
     ) m
-    cross join lateral (
-      select count(*) as tasks from rdq.redriven o
-      where o.redrive_id = coalesce((c.recovery).run_id, (c.recovery).recovery_id) and o.outcome is null and o.recovery_id = (c.recovery).recovery_id
-    ) o
-    cross join lateral (select case when (c.recovery).state = 'RESTING' then rdq._run_in_the_way(c.recovery) end as run offset 0) w
-    left join returned b on b.recovery_id = (c.recovery).recovery_id
+    left join lateral (select s.* from rdq.probe_stream s where s.stream_id = (c.i).stream_id limit 1) s on true
+    left join lateral (
+      select format('%s %s, which is %s', r.verb, r.run_id, r.state) as run from rdq._runs_of_people(c.queue) r
+      where (c.i).state = 'RESTING' and exists (select from rdq._wanted_by(r, array[m.next_id], array[m.since])) limit 1
+    ) w on true
   )
   select
-    (c.cause).queue::text, (c.cause).fingerprint::text, (c.recovery).handler::text, (c.recovery).error_type::text, rdq._clip((c.recovery).lane, 1024),
-    c.state,
+    c.queue::text, c.fingerprint::text, (c.i).handler::text, (c.i).error_type::text, rdq._clip((c.i).lane, 1024), c.state,
     case c.state
-      when 'STOPPED' then format('recovery was stopped by %s', (c.cause).stopped_by)
+      when 'STOPPED' then format('recovery was stopped by %s', (c.stop).stopped_by)
       when 'PAUSED' then 'recovery waits for ' || coalesce(c.run, 'the end of a pause')
       when 'PROBING' then 'recovering; a probe is under way'
-      when 'SENDING' then format('recovering; %s of %s%s delivered', c.delivered, case when c.at_least then 'at least ' end, c.delivered + c.tasks)
+      when 'SENDING' then
+        format('recovering; %s of %s%s %s', (c.i).delivered, case when c.at_least then 'at least ' end, (c.i).delivered + c.tasks,
+          rdq._success_in_words(c.queue))
       else 'recovering; ' || case
         when c.tasks = 0 then 'no task is left'
         when c.probe_at < moment + interval '1 second' then 'a probe is due'
-        when (c.cause).rests_until is not null and exists (
-          select from rdq.recovery o
-          where o.queue = (c.cause).queue and o.fingerprint = (c.cause).fingerprint and o.state = 'RESTING' and o.probe_at < (c.recovery).probe_at
-        ) then 'its lanes take turns, and another is probed first'
+        when c.is_behind then 'it takes turns with others, and another is probed first'
         else 'next probe in ' || rdq._in_words(c.probe_at - moment)
       end
-    end,
-    c.tasks, c.at_least, c.delivered, coalesce((c.recovery).given_up, 0), coalesce((c.recovery).probes, 0), (c.recovery).began_at,
-    case c.state when 'RESTING' then c.probe_at end, (c.recovery).run_id, (c.cause).stopped_at, (c.cause).stopped_by, (c.cause).stop_reason
+    end || coalesce(case when c.state <> 'STOPPED' and rdq._returns(c.queue) then rdq._wait_at_broker(c.i) end, '')
+      || case when c.state in ('RESTING', 'PROBING') and c.tasks > 0 then '; keeps trying until ' || rdq._utc_minute(c.until) else '' end,
+    c.tasks, c.at_least, coalesce((c.i).delivered, 0), coalesce((c.i).given_up, 0), coalesce((c.i).probes, 0), (c.i).began_at,
+    case c.state when 'RESTING' then c.probe_at end, (c.i).run_id, (c.stop).stopped_at, (c.stop).stopped_by, (c.stop).stop_reason
   from counted c
-  order by (c.recovery).state = 'RESTING', (c.recovery).began_at, (c.recovery).recovery_id, 1, 2;
+  order by (c.i).state = 'RESTING', (c.i).began_at, (c.i).incident_id, 1, 2;
   get diagnostics listed = row_count;
   perform rdq._say_if_cut(listed, max_rows);
 end
@@ -28949,33 +29209,12 @@ without a lane count as one lane for each handler. `filter` has any of `queue`, 
 - `state`: `RESTING` until `next_probe_at` at the earliest; `PROBING`; `SENDING`, with the run `run_id`; `PAUSED` with its lane or queue, or
   while a person''s unfinished run has its tasks; or `STOPPED` by a person. `summary` says so in words.
 - `tasks`: the dead letters and failing tasks that it has yet to deliver. One call counts 50,000, and `at_least` says that there are more.
+- `delivered`: those that have succeeded. Behind a broker that is presumed: they were sent back, and none returned.
 - `given_up`: the letters that it has left alone, because `within` or their deadline has passed
 
 A recovery that has ended has no row; the audit has its counts, as `finish_recovery`. A stopped cause keeps one row until it is resumed.
 
 Errors: RD001, RD002, RD007.';
-
-create or replace function rdq._run_in_the_way(recovery rdq.recovery) returns text
-language plpgsql stable
--- Runs with the settings of recoveries().
-as $$
-declare
-  next rdq.recoverable;
-begin
-  if not exists (select from rdq._runs_of_people(recovery.queue)) then
-    return null;
-  end if;
-  select m.* into next from rdq.recoverable m where m.recovery_id = recovery.recovery_id order by m.tried_at, m.lot limit 1;
-  return (
-    select format('%s %s, which is %s', r.verb, r.run_id, r.state)
-    from rdq._runs_of_people(recovery.queue) r
-    where exists (select from rdq._wanted_by(r, array[next.task_id], array[next.since]))
-    limit 1
-  );
-end
-$$;
-
-comment on function rdq._run_in_the_way(rdq.recovery) is 'Names the run of a person that has the next task of a recovery, if there is one.';
 
 create or replace function rdq.stop_recovery(queue text, cause text, reason text default null) returns void
 language plpgsql security definer
@@ -28987,8 +29226,8 @@ begin
   perform rdq._set_stop(queue, fingerprints, true, reason collate "C");
   perform rdq._recall_sent(s.sender)
   from (
-    select distinct coalesce(r.run_id, r.recovery_id) as sender
-    from rdq.recovery r
+    select distinct coalesce(r.run_id, r.incident_id) as sender
+    from rdq.incident_record r
     where r.queue = stop_recovery.queue collate "C" and r.state <> 'RESTING' and r.fingerprint = any (fingerprints collate "C")
   ) s;
 end
@@ -29012,12 +29251,45 @@ declare
   );
 begin
   perform rdq._set_stop(queue, stopped, false, reason collate "C");
-  perform rdq._lift_causes(queue, stopped), rdq._forget_causes(queue, stopped);
+  delete from rdq.recovery_cause c where c.queue = resume_recovery.queue collate "C" and c.fingerprint = any (stopped collate "C");
+  perform rdq._give_news(array(
+    select i.incident_id from rdq.incident_record i
+    where i.fingerprint = any (stopped collate "C") and i.queue = resume_recovery.queue collate "C" and i.state = 'RESTING' limit 25
+  ), '0')
+  where rdq._lock_incidents(queue);
 end
 $$;
 
 comment on function rdq.resume_recovery(text, text, text) is
 'Lets a stopped recovery go on, with a probe at the next tick. Errors: RD001, RD002, RD003, RD004, RD007, RD010.';
+
+create or replace function rdq._wait_at_broker(incident rdq.incident_record) returns text
+language plpgsql stable
+-- Runs with the settings of recoveries().
+as $$
+begin
+  return coalesce(
+    (
+      select '; it waits for ' || coalesce(rdq.awaited(o.task_id), case
+        when (select true from rdq.lease l where l.task_id = o.task_id) then 'its window to pass' else 'an intake'
+      end)
+      from rdq.redriven o where o.recovery_id = incident.incident_id and o.outcome is null limit 1
+    ),
+    -- A probe that was released is at the end of the line of those that are due.
+    (
+      select '; the last was not sent: ' || rdq._one_line(a.message)
+      from (
+        select m.task_id from rdq.recovery_task m
+        where m.incident_id = incident.incident_id and m.due_at <= (select clock_timestamp()) order by m.due_at desc limit 20
+      ) m
+      cross join lateral (select a.* from rdq.attempt a where a.task_id = m.task_id order by a.attempt_no desc limit 1) a
+      where a.outcome = 'RELEASED' and a.finished_at > greatest(incident.failed_again_at, incident.healed_at, incident.began_at) limit 1
+    )
+  );
+end
+$$;
+
+comment on function rdq._wait_at_broker(rdq.incident_record) is 'Says what keeps the recovery of a broker''s letters, or returns null.';
 
 create or replace function rdq._recovered_cause(queue text, cause text) returns text[]
 language plpgsql stable
@@ -29033,7 +29305,9 @@ begin
       hint = format('To turn it on: select rdq.alter_queue(%L, ''{"recover": true}'');', queue);
   end if;
   perform rdq._check_cause(filter)
-  where not exists (select from rdq.recovery_cause c where c.queue = _recovered_cause.queue collate "C" and c.fingerprint = filter ->> 'cause');
+  where not exists (select from rdq.recovery_cause c
+    where c.queue = _recovered_cause.queue collate "C" and c.fingerprint = filter ->> 'cause')
+    and not exists (select from rdq.incident_record i where i.fingerprint = filter ->> 'cause' and i.queue = filter ->> 'queue');
   return rdq._fingerprints(filter);
 end
 $$;
@@ -29084,6 +29358,88 @@ $$;
 comment on function rdq._give_up(integer, text[]) is
 'Buries waiting tasks whose deadline has passed, also in paused queues.';
 
+-- Outcomes: a tick reads each of the engine's notes once, into the record of incidents, and then tells recovery and the chat.
+
+create or replace function rdq._read_outcomes(max_tasks integer, queues text[]) returns interval
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  -- To read a task takes several times as long as to move it.
+  portion constant integer := max_tasks / 5 + 1;
+  next record;
+  working uuid[];
+  taken record;
+  facts rdq._fact[];
+  again_in interval;
+begin
+  for next in
+    select q.queue, s.every, s.within,
+      exists (select from rdq.event_target e where e.queue = q.queue and e.setting = 'on_event' and e.target is not null) as announces,
+      o.at is not null or i.expires_at < statement_timestamp() as has_work, coalesce(l.looked_at, '-infinity') as looked_at, (
+        select max(a.finished_at) from rdq.attempt a where a.queue = q.queue and a.outcome = 'SUCCEEDED'
+      ) as succeeded_at
+    from unnest(queues collate "C") q (queue)
+    cross join lateral (select min(o.at) from rdq.outcome o where o.queue = q.queue) o (at)
+    cross join lateral (select min(i.expires_at) from rdq.incident_record i where i.queue = q.queue) i (expires_at)
+    left join rdq.incident_lock l on l.queue = q.queue
+    left join lateral rdq._recover_setting(q.queue) s on true
+    where coalesce(o.at, i.expires_at) is not null
+    order by o.at
+  loop
+    if max_tasks <= 0 then
+      return '0';
+    end if;
+    continue when not next.has_work and (next.succeeded_at <> next.looked_at) is not true
+      and rdq._working_again(next.queue, null) = '{}';
+    continue when not rdq._lock_incidents(next.queue);
+    taken := rdq._take_notes(next.queue, next.every, portion);
+    if taken.notes is not null then
+      facts := rdq._facts(next.queue, taken.notes, next.every, portion);
+      perform rdq._observe(next.queue, facts, next.announces or next.every is not null);
+      if next.every is not null then
+        perform rdq._unfollow(array(select unnest(n.task_ids) from unnest(taken.notes) n where n.kind = 'CANCELLED'));
+        perform rdq._follow_tasks(next.queue, facts, next.every, next.within);
+        perform rdq._unfollow(array(select unnest(n.task_ids) from unnest(taken.notes) n where n.kind = 'SUCCEEDED'), true);
+        -- A broker's letter that comes back late takes its success back.
+        update rdq.incident_record i set delivered = greatest(i.delivered - l.letters, 0)
+        from (
+          select f.incident_id, count(*) as letters from unnest(facts) f
+          where f.kind = 'DEAD_LETTERED' and (select t.headers ? 'rdq_tries' from rdq.task t where t.id = f.task_id) group by 1
+        ) l
+        where i.ctid = (select o.ctid from rdq.incident_record o where o.incident_id = l.incident_id);
+      end if;
+      perform rdq._notify_starts(next.queue, facts) where next.announces;
+      max_tasks := max_tasks - cardinality(facts);
+      again_in := case when taken.has_more then '0' else again_in end;
+    end if;
+    update rdq.incident_lock l set looked_at = next.succeeded_at where l.queue = next.queue and l.looked_at <> next.succeeded_at;
+    -- A report may commit a little after it was made.
+    working := rdq._working_again(next.queue, next.looked_at - interval '1 second');
+    with worked as (
+      update rdq.incident_record i
+      set (worked_at, worked_under) = (select s.* from rdq._success_after(i) s),
+        review_at = case when i.announced_at is not null then now() end
+      where i.incident_id = any (working)
+      returning i.*
+    )
+    select array_agg(w.incident_id) into working
+    from worked w
+    -- It is news only where all had failed.
+    where w.streak_since < w.began_at or w.streak >= 5 or w.blames_destination and w.streak_since < w.failed_again_at - next.every;
+    perform rdq._give_news(working, next.every), rdq._expire_incidents(next.queue, 10 * portion);
+  end loop;
+  return again_in;
+end
+$$;
+
+comment on function rdq._read_outcomes(integer, text[]) is
+'Brings the incidents of some queues up to date. Returns zero if notes are left.';
+
 -- Retention: deletes ended tasks after keep_succeeded or keep_dead.
 
 create or replace function rdq._keep_succeeded(settings rdq.queue) returns interval
@@ -29101,7 +29457,8 @@ comment on function rdq._keep_succeeded(rdq.queue) is
 'Returns how long a queue keeps its successes. In a broker''s source the default means two weeks, because a success is only
 presumed there, and rdq may have the last copy of the message.';
 
-create or replace function rdq._retain(max_tasks integer, queues text[]) returns bigint
+create or replace function rdq._past_retention(queues text[], each_most integer, most integer)
+returns table (queue text, task_ids uuid[], setting text)
 language plpgsql
 set enable_seqscan = off
 set enable_bitmapscan = off
@@ -29111,126 +29468,94 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
-  ended record;
-  taken integer;
-  total bigint := 0;
-  bytes_left bigint := greatest(max_tasks, 1000) * 65536::bigint;
 begin
   -- Reads attempt_by_success, dead_by_queue and archived_by_queue from their lower ends, for one queue at a time.
-  for ended in
-    select q.queue, e.task_ids, e.setting
-    from rdq.queue q
-    cross join lateral (select rdq._keep_succeeded(q) offset 0) k (keep)
-    cross join lateral (
-      select 'keep_succeeded', array(
-        select a.task_id
-        from rdq.attempt a
-        where a.queue = q.queue and a.outcome = 'SUCCEEDED' and a.finished_at < moment - k.keep
-          -- Deletes in batches, because each batch is a row of the audit.
-          and moment - k.keep - least(k.keep / 24, interval '1 hour') > (
-            select o.finished_at
-            from rdq.attempt o
-            where o.queue = q.queue and o.outcome = 'SUCCEEDED'
-            order by o.finished_at
-            limit 1
-          )
-        order by a.finished_at
-        limit max_tasks
-        for update skip locked
-      )
-      union all
-      select 'keep_dead', array(
-        select d.task_id
-        from rdq.dead d
-        where d.queue = q.queue and d.dead_at < moment - q.keep_dead
-          -- A redrive that is not finished may still send older ones.
-          and d.dead_at > (select rdq._redriving_until(q.queue))
-        order by d.dead_at
-        limit max_tasks
-        for update skip locked
-      )
-      union all
-      select 'keep_dead', array(
-        select a.task_id
-        from rdq.archived a
-        where a.queue = q.queue and a.dead_at < moment - q.keep_dead
-        order by a.dead_at
-        limit max_tasks
-        for update skip locked
-      )
-    ) e (setting, task_ids)
-    where q.queue = any (queues) and e.task_ids <> '{}'
-  loop
-    select w.tasks, bytes_left - w.bytes into taken, bytes_left from rdq._within_bytes(ended.task_ids[:max_tasks - total], bytes_left) w;
-    select count(*) into taken from rdq._purge(ended.task_ids[:taken]);
-    perform rdq._audit('retention', ended.queue, affected => taken, reason => ended.setting || ' has passed') where taken > 0;
-    total := total + taken;
-    exit when total >= max_tasks or bytes_left <= 0;
-  end loop;
-  return total;
+  return query
+  select q.queue, e.task_ids, e.setting
+  from rdq.queue q
+  cross join lateral (select rdq._keep_succeeded(q) offset 0) k (keep)
+  cross join lateral (
+    select 'keep_succeeded', array(
+      select a.task_id
+      from rdq.attempt a
+      where a.queue = q.queue and a.outcome = 'SUCCEEDED' and a.finished_at < moment - k.keep
+        -- Deletes in batches, because each batch is a row of the audit.
+        and moment - k.keep - least(k.keep / 24, interval '1 hour') > (
+          select o.finished_at
+          from rdq.attempt o
+          where o.queue = q.queue and o.outcome = 'SUCCEEDED'
+          order by o.finished_at
+          limit 1
+        )
+      order by a.finished_at
+      limit each_most
+      for update skip locked
+    )
+    union all
+    select 'keep_dead', array(
+      select d.task_id
+      from rdq.dead d
+      where d.queue = q.queue and d.dead_at < moment - q.keep_dead
+        -- A redrive that is not finished may still send older ones.
+        and d.dead_at > (select rdq._redriving_until(q.queue))
+      order by d.dead_at
+      limit each_most
+      for update skip locked
+    )
+    union all
+    select 'keep_dead', array(
+      select a.task_id
+      from rdq.archived a
+      where a.queue = q.queue and a.dead_at < moment - q.keep_dead
+      order by a.dead_at
+      limit each_most
+      for update skip locked
+    )
+  ) e (setting, task_ids)
+  where q.queue = any (queues) and e.task_ids <> '{}'
+  limit most;
 end
 $$;
 
-comment on function rdq._retain(integer, text[]) is
+comment on function rdq._past_retention(text[], integer, integer) is 'Locks and returns up to most batches that retention may delete.';
+
+create or replace function rdq._retain_queue(queue text, max_tasks integer, inout bytes_left bigint, out total integer)
+language plpgsql
+as $$
+declare
+  until constant timestamptz := clock_timestamp() + rdq._statement_timeout() / 4;
+  ended record;
+  taken integer;
+begin
+  total := 0;
+  for ended in select e.* from rdq._past_retention(array[queue], max_tasks, null) e loop
+    exit when total >= max_tasks or bytes_left <= 0;
+    select w.tasks, bytes_left - w.bytes into taken, bytes_left from rdq._within_bytes(ended.task_ids[:max_tasks - total], bytes_left) w;
+    select count(*) into taken from rdq._purge(ended.task_ids[:taken], until => until);
+    perform rdq._audit('retention', queue, affected => taken, reason => ended.setting || ' has passed') where taken > 0;
+    total := total + taken;
+  end loop;
+end
+$$;
+
+comment on function rdq._retain_queue(text, integer, bigint) is
 'Deletes ended tasks whose retention has passed, with a row of the audit for each batch of a queue. Succeeded tasks
 are deleted in batches, at most one hour late. Dead letters are deleted only if keep_dead is set, and not while an
 unfinished redrive of their queue may still send them.';
 
--- Runs: chooses those that a tick continues.
+-- Runs: which ones a tick continues, and how soon again.
 
-create or replace function rdq._continue_runs(verbs text[], max_tasks integer, out handled bigint, out verb text, out again_in interval)
-language plpgsql
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
+create or replace function rdq._next_step_in(run rdq.run, handled bigint) returns interval
+language sql
 as $$
-declare
-  patterns constant text[] := rdq._queue_patterns('upkeep');
-  id uuid;
-  step record;
-  tries_left integer := 10;
-begin
-  handled := 0;
-  -- First a redrive that is stopped, to count the tasks that have ended.
-  perform rdq._advance(s.run_id, max_tasks)
-  from (
-    select r.run_id
-    from rdq.run r
-    where r.settled_at is null and r.state <> 'RUNNING' and r.verb = any (verbs) and rdq._serves_run(r.queues, r.filter, patterns)
-      and (select o.redrive_id from rdq.redriven o where o.redrive_id = r.run_id and o.outcome is not null limit 1) is not null
-    order by random()
-    limit 1
-    for update skip locked
-  ) s;
-  -- Then those that run, until one gets on. Only one may in a transaction: each locks its tickets in the order of
-  -- ids, and two of them together would not.
-  foreach id in array array(
-    select r.run_id
-    from rdq.run r
-    where r.settled_at is null and r.state = 'RUNNING' and r.verb = any (verbs) and rdq._serves_run(r.queues, r.filter, patterns)
-    -- Runs of different queues have the same chance, however many of them each queue has.
-    order by row_number() over (partition by r.queues, r.filter ->> 'queue' order by random()), random()
-  ) loop
-    step := rdq._advance(id, max_tasks);
-    continue when step.handled is null;
-    handled := step.handled;
-    verb := (step.run).verb;
-    again_in := least(again_in, case
-      when (step.run).state = 'RUNNING' and (step.run).state_code is null then interval '0'
-      when handled > 0 or (step.run).state_code in ('window', 'workers', 'outcomes') and (step.run).backlog > 0 then interval '1 second'
-      when (step.run).state_code = 'lanes' and (step.run).sent_at > clock_timestamp() - interval '10 seconds' then interval '1 second'
-    end);
-    tries_left := tries_left - 1;
-    exit when handled > 0 or again_in = '0' or tries_left = 0;
-  end loop;
-end
+  select case
+    when run.state = 'RUNNING' and run.state_code is null then interval '0'
+    when handled > 0 or run.state_code in ('window', 'workers', 'outcomes') and run.backlog > 0 then interval '1 second'
+    when run.state_code = 'lanes' and run.sent_at > clock_timestamp() - interval '10 seconds' then interval '1 second'
+  end
 $$;
 
-comment on function rdq._continue_runs(text[], integer) is
-'Does a step of one running run of these verbs, chosen at random among those of the caller''s queues. If that one has to wait, it tries
-others. Returns how many tasks it handled, and how soon there may be more to do.';
+comment on function rdq._next_step_in(rdq.run, bigint) is 'Returns how soon a run may have more to do, after a step of so many tasks.';
 
 create or replace function rdq._serves_run(queues text[], filter jsonb, patterns text[]) returns boolean
 language sql stable
@@ -29386,28 +29711,15 @@ begin
     where s.claimed_at > future
     limit most
   )
+  union all
+  select 'dead letter', x.task_id, x.dead_at from rdq._latest_deaths(name, future, most) x
   union all (
-    -- Compared as rows, so that only dead_by_queue fits. Such a lower bound would not end the scan within the queue.
-    select 'dead letter', x.task_id, x.dead_at
-    from (
-      select x.task_id, x.queue, x.dead_at
-      from rdq.dead x
-      where (x.queue, x.dead_at) <= (name, 'infinity'::timestamptz)
-      order by x.queue desc, x.dead_at desc
-      limit most
-    ) x
-    where x.queue = name and x.dead_at > future
-  )
-  union all (
+    -- With "= any", only archived_by_queue has this order.
     select 'archived letter', a.task_id, a.dead_at
-    from (
-      select a.task_id, a.queue, a.dead_at
-      from rdq.archived a
-      where (a.queue, a.dead_at) <= (name, 'infinity'::timestamptz)
-      order by a.queue desc, a.dead_at desc
-      limit most
-    ) a
-    where a.queue = name and a.dead_at > future
+    from rdq.archived a
+    where a.queue = any (array[name]) and a.dead_at > future
+    order by a.queue desc, a.dead_at desc
+    limit most
   )
   union all (
     -- A breaker opens after an attempt, and for no longer than its cooldown or the longest Retry-After.
@@ -29466,6 +29778,241 @@ $$;
 comment on function rdq._doctor_clock(text[], boolean) is
 'Finds queues with times that were stored while the clock was ahead. Without deep, it examines the last 20 of each kind.';
 
+-- Faults: where a part of a tick fails, times out or is slow, that queue or run is set aside. It is then tried alone, after all
+-- other work, until it succeeds, so that it undoes nothing else. After a timeout, or where the application has triggers or foreign keys
+-- on rdq's tables, each try waits for a backoff, so that it takes about a tenth of one worker's time.
+
+create or replace function rdq._faults_in(queues text[]) returns rdq.upkeep_fault[]
+language plpgsql
+as $$
+declare
+  fault rdq.upkeep_fault;
+  faults rdq.upkeep_fault[] := '{}';
+begin
+  -- Reads rdq.run only for the fault of a run, because no handler would catch a lock timeout here.
+  for fault in select f.* from rdq.upkeep_fault f order by f.at loop
+    if fault.code = '57014' and fault.at = statement_timestamp() then
+      -- A timeout fires only once, so nothing else would end a loop of ticks.
+      raise query_canceled using message = fault.message;
+    elsif fault.subject = '' or fault.part not in ('redrives', 'runs') then
+      continue when fault.subject <> all (queues || ''::text);
+    else
+      perform from rdq.run r where r.run_id = fault.subject::uuid and rdq._serves_run(r.queues, r.filter, rdq._queue_patterns('upkeep'));
+      continue when not found;
+    end if;
+    faults := faults || fault;
+  end loop;
+  return faults;
+end
+$$;
+
+comment on function rdq._faults_in(text[]) is 'Returns the faults of these queues and of the caller''s runs, the oldest first.';
+
+create or replace function rdq._fault(part text, subject text, began_at timestamptz, code text, message text) returns rdq.upkeep_fault
+language sql
+as $$
+  select part, subject, statement_timestamp(), clock_timestamp() - began_at, code, rdq._clip(message, 1024), true
+$$;
+
+comment on function rdq._fault(text, text, timestamptz, text, text) is 'Returns a fault that has just happened.';
+
+create or replace function rdq._note_fault(fault rdq.upkeep_fault) returns boolean
+language plpgsql
+as $$
+begin
+  perform rdq._clear_fault(fault.part, fault.subject), rdq._clear_fault(fault.part, '');
+  insert into rdq.upkeep_fault select fault.*;
+  return true;
+exception when others then
+  return false;
+end
+$$;
+
+comment on function rdq._note_fault(rdq.upkeep_fault) is 'Stores a fault. Returns false if it cannot, as in a read-only transaction.';
+
+create or replace function rdq._clear_fault(part text, subject text) returns boolean
+language sql
+as $$
+  delete from rdq.upkeep_fault f
+  where f.ctid = any (array(select o.ctid from rdq.upkeep_fault o where (o.part, o.subject) = ($1, $2) for update skip locked))
+  returning true
+$$;
+
+comment on function rdq._clear_fault(text, text) is 'Deletes a fault. Returns null if it is gone, or if another tick is trying it again.';
+
+create or replace function rdq._has_host_triggers() returns boolean
+language sql stable
+as $$
+  select exists (
+    select from pg_trigger t
+    where t.tgrelid = any ('{rdq.task,rdq.attempt,rdq.due,rdq.lease,rdq.dead,rdq.archived,rdq.run,rdq.audit}'::text[]::regclass[])
+      and (select p.pronamespace from pg_proc p where p.oid = t.tgfoid) <> to_regnamespace('rdq')
+  )
+$$;
+
+comment on function rdq._has_host_triggers() is 'Tells whether a tick may fire triggers or foreign keys of the application.';
+
+create or replace function rdq._undefer_constraints() returns void
+language plpgsql
+as $$
+begin
+  set constraints all immediate;
+exception when others then
+  null;  -- the caller has yet to satisfy one
+end
+$$;
+
+comment on function rdq._undefer_constraints() is 'Lets a deferred key fail in its part. At the commit, it would undo the whole tick.';
+
+create or replace function rdq._doctor_faults(patterns text[]) returns table (severity text, subject text, finding text, advice text)
+language sql stable
+as $$
+  select distinct
+    'warning', coalesce(r.verb || ' ' || r.run_id, q.queue, 'upkeep'),
+    format('upkeep fails in %s: %s%s', f.part, rdq._one_line(f.message), ' (' || nullif(f.code, '01000') || ')'),
+    'select problems from rdq.tick();  -- is null within five minutes after you remove the cause, such as a foreign key'
+  from rdq.upkeep_fault f
+  left join rdq.queue q on q.queue = f.subject
+  left join lateral (select r.* from rdq.run r where r.settled_at is null and r.run_id::text = f.subject limit 1) r on true
+  where case f.subject
+    when '' then patterns is null or '%' = any (patterns)
+    when q.queue then rdq._permitted(q.queue, patterns)
+    when r.run_id::text then rdq._may_see_redrive(r.queues, r.filter, patterns)
+  end
+  union all
+  select
+    'warning', c.conrelid::regclass::text,
+    format('its foreign key %I refers to %s, and can stop or slow down retention and purges', c.conname, c.confrelid::regclass),
+    format('alter table %s drop constraint %I;  -- the column can stay', c.conrelid::regclass, c.conname)
+  from pg_constraint c
+  where c.contype = 'f' and c.conparentid = 0 and (patterns is null or '%' = any (patterns))
+    and (select t.relnamespace from pg_class t where t.oid = c.confrelid) = to_regnamespace('rdq')
+$$;
+
+comment on function rdq._doctor_faults(text[]) is 'Finds the faults of ticks, and foreign keys into rdq, which are their usual cause.';
+
+-- Part: one kind of periodic work, such as retention, which succeeds or fails by itself. Its subjects are queues or runs.
+
+create or replace function rdq._try_part(
+  part text, retried text, queues text[], faults rdq.upkeep_fault[], max_tasks integer, spare interval, slow_after interval,
+  out began_at timestamptz, out handled integer, out purged integer, out again_in interval, out fault rdq.upkeep_fault
+)
+language plpgsql
+as $$
+declare
+  aside constant text[] := array_remove(array(select f.subject from unnest(faults) f where f.part = _try_part.part), retried);
+  scope text[] collate "C" := case when aside = '{}' then queues else array(select unnest(queues) except select unnest(aside)) end;
+  -- One subtransaction serves all subjects. Variables outlive it, so these tell which one has failed.
+  subject text := coalesce(retried, '');
+  subject_at timestamptz := clock_timestamp();
+  bytes_left bigint := greatest(max_tasks, 1000) * 65536::bigint;
+  step record;
+  violated text;
+begin
+  began_at := subject_at;
+  if (case when '' = any (aside) then true when retried is not null then rdq._clear_fault(part, retried) is null end) then
+    return;
+  end if;
+  select 0, 0 into handled, purged;
+  perform set_config('rdq.slow_at', extract(epoch from began_at + slow_after)::text, true) where slow_after is not null;
+  foreach subject in array rdq._tick_subjects(part, retried, scope, aside, max_tasks) loop
+    subject_at := clock_timestamp();
+    scope := case subject when '' then scope else array[subject] end;
+    case part
+      when 'upgrade' then perform rdq._adopt_runs(), rdq._adopt_incidents();
+      when 'recovery' then again_in := least(again_in, rdq._recover(max_tasks, scope));
+      when 'redrives', 'runs' then
+        step := rdq._advance(subject::uuid, max_tasks);
+        handled := coalesce(step.handled, 0);
+        purged := case (step.run).verb when 'purge' then handled else 0 end;
+        again_in := least(again_in, rdq._next_step_in(step.run, handled));
+      when 'leases' then
+        handled := handled + (select count(*) from rdq._reclaim(max_tasks - handled, scope, spare));
+        perform rdq._forget_slots(max_tasks, scope), rdq._forget_spared(scope), rdq._forget_streaks(scope);
+      when 'deadlines' then handled := handled + rdq._give_up(max_tasks - handled, scope);
+      when 'retention' then
+        select handled + r.total, r.bytes_left into handled, bytes_left from rdq._retain_queue(subject, max_tasks - handled, bytes_left) r;
+        purged := handled;
+      -- These rows are cheap to delete, and may come as fast as claims do.
+      when 'claim requests' then perform rdq._forget_claims(10 * max_tasks, scope);
+      -- A count is much less work than a task, and one tick has to keep up with many workers.
+      when 'trends' then perform rdq._fold_deaths(10 * max_tasks, scope);
+      when 'incidents' then again_in := least(again_in, rdq._read_outcomes(max_tasks, scope));
+      when 'events' then perform rdq._watch_incidents(max_tasks, scope), rdq._send_outboxes(max_tasks, scope);
+      when 'old runs' then perform rdq._forget_runs(max_tasks);
+      when 'stacks' then perform rdq._collect_loose_stacks(10 * max_tasks);
+      when 'low water' then perform rdq._raise_low_water(scope);
+    end case;
+    if handled > 0 and subject <> '' and clock_timestamp() > began_at + slow_after + handled * interval '1 ms' then
+      fault := rdq._fault(part, subject, subject_at, '01000', 'it is slow, probably from a trigger or a foreign key without an index');
+      return;
+    end if;
+    -- Only one run gets on: each locks its tickets in the order of ids, and two together would not.
+    exit when handled >= max_tasks or bytes_left <= 0 or part in ('redrives', 'runs') and (handled > 0 or again_in = '0');
+  end loop;
+exception when others or query_canceled then
+  -- A person's cancel has the code of a timeout, and messages may be translated. Runners cancel after 20 seconds.
+  if sqlstate = '57014' and sqlerrm not like '%statement timeout' and clock_timestamp() < began_at + interval '15 seconds'
+    and (sqlerrm like '%user request' or (clock_timestamp() >= statement_timestamp() + 0.98 * rdq._statement_timeout()) is not true)
+  then
+    raise;
+  end if;
+  get stacked diagnostics violated = constraint_name;
+  select 0, 0 into handled, purged;
+  fault := rdq._fault(part, subject, subject_at, sqlstate, sqlerrm);
+  fault.may_log := sqlstate in ('57014', '55P03') or sqlstate !~ '^(22|P0)' and (violated <> '' or slow_after is null);
+end
+$$;
+
+comment on function rdq._try_part(text, text, text[], rdq.upkeep_fault[], integer, interval, interval) is
+'Does a part for all subjects without a fault, or for the one that is retried. handled is null if it was not tried.';
+
+create or replace function rdq._tick_subjects(part text, retried text, queues text[], aside text[], most integer) returns text[]
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+begin
+  if retried <> '' then
+    return array[retried];
+  elsif part = 'retention' then
+    return array(select distinct e.queue from rdq._past_retention(queues, 1, most) e);
+  elsif part = 'deadlines' then
+    -- Reads due_by_deadline from its lower end.
+    return array(
+      select q.queue from unnest(queues) q (queue)
+      where (select min(d.give_up_at) from rdq.due d where d.queue = q.queue) <= clock_timestamp()
+    );
+  elsif part in ('redrives', 'runs') then
+    return array(
+      with run as (
+        select r.run_id, r.state, r.queues, r.filter ->> 'queue' as queue
+        from (select rdq._queue_patterns('upkeep') offset 0) p (patterns)
+        join rdq.run r on rdq._serves_run(r.queues, r.filter, p.patterns)
+        where r.settled_at is null and (r.verb = 'redrive') = (part = 'redrives') and r.run_id::text <> all (aside)
+      ) (
+        -- First one that is stopped, to count the tasks that have ended.
+        select r.run_id::text from run r
+        where r.state <> 'RUNNING' and (select true from rdq.redriven o where o.redrive_id = r.run_id and o.outcome is not null limit 1)
+        order by random() limit 1
+      ) union all (
+        -- Runs of different queues have the same chance, however many of them each queue has.
+        select r.run_id::text from run r
+        where r.state = 'RUNNING'
+        order by row_number() over (partition by r.queues, r.queue order by random()), random() limit 10
+      )
+    );
+  end if;
+  return case when retried = '' and part not in ('upgrade', 'old runs', 'stacks') then queues else array[''] end;
+end
+$$;
+
+comment on function rdq._tick_subjects(text, text, text[], text[], integer) is
+'Returns the queues or the ids of the runs that a part takes one by one. An empty text stands for all queues at once.';
+
 -- Tick: one limited step of all periodic work.
 --
 -- Workers call it through rdq.upkeep; psql or a scheduler can do so too. It can run in any number of sessions at once,
@@ -29491,14 +30038,16 @@ comment on function rdq.tick(integer, text[], interval) is
 - continues the runs of the caller''s queues: one redrive, and one of another verb,
 - forgets the `request_id` of claims that have ended, up to ten times `max_tasks` of them,
 - adds up the counts of deaths, which keeps `rdq.dead_letter_trends` fast,
-- looks for causes that fail, go on or are over in the queues that have `on_event`, in each at most every 20 seconds,
+- records what has failed or works again, and announces that in the queues that have `on_event`,
 - submits the events of `on_dead` and `on_event` that could not be submitted at once,
 - deletes ended tasks whose retention has passed, and the stacks that a purge had to leave.
 
 It returns how many tasks each part changed. `max_tasks` limits each part, and `spare` is that of `rdq.claim`.
 
-If one part fails, its changes are undone and the other parts still run. `problems` then has an element such as
-`retention: message (SQLSTATE)`; otherwise it is null.
+If a part fails, times out or is slow in a queue or a run, all other work goes on; after a timeout, with the next call. What has
+failed is tried again later. Until it succeeds, `rdq.doctor` reports it, and `problems` has an element such as
+`retention: message (SQLSTATE)`; otherwise that is null. A timeout, or a cancel of a part that has hung for 15 seconds, thus ends the
+tick without an error. So give a tick a statement of its own.
 
 Errors: RD001, RD002, RD007.';
 
@@ -29511,44 +30060,78 @@ set lock_timeout = '2s'
 as $$
 declare
   chosen constant text[] collate "C" := rdq._chosen_queues(queues, 'upkeep');
-  part text;
+  has_triggers constant boolean := rdq._has_host_triggers();
+  faults rdq.upkeep_fault[] := rdq._faults_in(chosen);
+  -- For how long faults may hold up a tick.
+  budget constant interval := least('500 ms', rdq._statement_timeout() / 4);
+  wasted interval := '0';
+  parts text[] := '{upgrade,leases,deadlines,incidents,recovery,redrives,retention,claim requests,trends,events,runs,old runs,stacks,'
+    'low water}';
+  retries rdq.upkeep_fault[] := '{}';
+  -- A part, and the subject of the fault that it tries again, if any.
+  job rdq.upkeep_fault;
+  done record;
+  totals jsonb := '{}';
 begin
   perform rdq._check_count('max_tasks', max_tasks);
-  reclaimed := 0;
-  given_up := 0;
-  redriven := 0;
+  perform rdq._undefer_constraints() where has_triggers;
   purged := 0;
-  -- Recovery and redrives come first, because they take dedupe keys, and the other parts release some. A submit that waits for a
-  -- released key may hold one that a redrive needs.
-  foreach part in array '{upgrade,recovery,redrives,leases,deadlines,retention,claim requests,trends,incidents,events,runs,old runs,stacks,low water}'::text[] loop
-    begin
-      case part
-        when 'upgrade' then perform rdq._adopt_runs();
-        when 'recovery' then other_in := rdq._recover(max_tasks, chosen);
-        when 'redrives' then select r.handled, r.again_in into redriven, redrive_in from rdq._continue_runs('{redrive}', max_tasks) r;
-        when 'leases' then
-          reclaimed := (select count(*) from rdq._reclaim(max_tasks, chosen, spare));
-          perform rdq._forget_slots(max_tasks, chosen), rdq._forget_spared(chosen), rdq._forget_streaks(chosen);
-        when 'deadlines' then given_up := rdq._give_up(max_tasks, chosen);
-        when 'retention' then purged := rdq._retain(max_tasks, chosen);
-        -- These rows are cheap to delete, and may come as fast as claims do.
-        when 'claim requests' then perform rdq._forget_claims(10 * max_tasks, chosen);
-        -- A count is much less work than a task, and one tick has to keep up with many workers.
-        when 'trends' then perform rdq._fold_deaths(10 * max_tasks, chosen);
-        when 'incidents' then perform rdq._watch_incidents(max_tasks, chosen);
-        when 'events' then perform rdq._send_outboxes(max_tasks, chosen);
-        when 'runs' then
-          select purged + case r.verb when 'purge' then r.handled else 0 end, least(other_in, r.again_in) into purged, other_in
-          from rdq._continue_runs(array_remove(rdq._verb_names(), 'redrive'), max_tasks) r;
-        when 'old runs' then perform rdq._forget_runs(max_tasks);
-        when 'stacks' then perform rdq._collect_loose_stacks(10 * max_tasks);
-        when 'low water' then perform rdq._raise_low_water(chosen);
-      end case;
-    exception when others then
-      -- If one part fails, the others still run.
-      problems := problems || format('%s: %s (%s)', part, rdq._clip(sqlerrm, 1024), sqlstate);
-    end;
+  foreach job in array faults loop
+    if has_triggers or job.code = '57014' then
+      continue when clock_timestamp() between job.at and job.at + least(10 * job.took - interval '1 second', '5 minutes');
+    elsif job.subject = '' then
+      -- Probably a lock that has passed, so the part keeps its place.
+      perform rdq._clear_fault(job.part, '');
+      faults := array_remove(faults, job);
+      continue;
+    end if;
+    retries := retries || job;
   end loop;
+  while parts <> '{}' or retries <> '{}' and wasted < budget loop
+    if parts <> '{}' then
+      select parts[1], null, parts[2:] into job.part, job.subject, parts;
+    else
+      job := retries[1];
+      retries := retries[2:];
+    end if;
+    done := rdq._try_part(
+      job.part, job.subject, chosen, faults, greatest(max_tasks - coalesce((totals ->> job.part)::integer, 0), 1), spare,
+      -- Only the application makes a part slow: rdq's own work is bounded by max_tasks.
+      slow_after => case when has_triggers then budget end
+    );
+    continue when done.handled is null;
+    totals := totals || jsonb_build_object(job.part, done.handled + coalesce((totals ->> job.part)::integer, 0));
+    purged := purged + done.purged;
+    redrive_in := least(redrive_in, case when job.part = 'redrives' then done.again_in end);
+    other_in := least(other_in, case when job.part <> 'redrives' then done.again_in end);
+    if job.subject is not null then
+      faults := array(select f from unnest(faults) f where (f.part, f.subject) <> (job.part, job.subject));
+    end if;
+    continue when (done.fault).code is null;
+
+    faults := faults || done.fault;
+    wasted := wasted + (clock_timestamp() - done.began_at);
+    if rdq._note_fault(done.fault) and (done.fault).subject is distinct from job.subject then
+      -- A new fault. The part begins again without that subject, or queue by queue to find it.
+      job.subject := case (done.fault).subject when '' then '' end;
+      retries := job || retries;
+      -- If this tick will not get to it, the next is due, and no worker is idle.
+      redrive_in := case when (done.fault).code = '57014' or wasted >= budget then '0' else redrive_in end;
+    end if;
+    -- A timeout fires only once, so nothing would end the next part.
+    exit when (done.fault).code = '57014';
+  end loop;
+
+  if has_triggers then
+    set constraints all deferred;
+    perform set_config('rdq.slow_at', '', true);
+  end if;
+  reclaimed := coalesce(totals ->> 'leases', '0');
+  given_up := coalesce(totals ->> 'deadlines', '0');
+  redriven := coalesce(totals ->> 'redrives', '0');
+  select array_agg(distinct format('%s: %s (%s)', f.part, case when f.may_log then f.message else 'see rdq.doctor()' end, f.code))
+  into problems
+  from unnest(faults) f;
 end
 $$;
 
@@ -29563,20 +30146,25 @@ set search_path = pg_catalog, pg_temp
 as $$
 declare
   batch constant integer := 1000;
+  t constant record := rdq._tick(batch, queues, spare);
 begin
   return query
-  select t.reclaimed, t.given_up, t.redriven, t.purged, t.problems, case
-    when greatest(t.reclaimed, t.given_up, t.redriven, t.purged) >= batch then interval '0'
-    -- Workers that have started together drift apart.
-    else least(t.redrive_in, t.other_in, rdq._jittered('5 seconds', 0.2))
-  end
-  from rdq._tick(batch, queues, spare) t;
+  select t.reclaimed, t.given_up, t.redriven, t.purged, t.problems, greatest(
+    case
+      when greatest(t.reclaimed, t.given_up, t.redriven, t.purged) >= batch then interval '0'
+      -- Workers that have started together drift apart.
+      else least(t.redrive_in, t.other_in, rdq._jittered('5 seconds', 0.2))
+    end,
+    -- Faults that follow each other leave most of the time to claims.
+    (select least(2 * sum(f.took), '10 s') from rdq.upkeep_fault f where f.at = statement_timestamp() having sum(f.took) > '100 ms')
+  );
 end
 $$;
 
 comment on function rdq.upkeep(text[], interval) is
 'Does an `rdq.tick`, and says in `again_in` when to call it next: at once while there is a backlog, in a second while a
-redrive has tasks waiting or a probe is out, and otherwise in about five seconds. Go on claiming and reporting between the calls.
+redrive has tasks waiting or a probe is out, and otherwise in about five seconds. After a slow failure, it is up to ten.
+Go on claiming and reporting between the calls.
 
 Errors: RD001, RD002, RD007.';
 
@@ -29720,6 +30308,285 @@ end
 $$;
 
 comment on function rdq._adopt_tasks(rdq.run, timestamptz, uuid) is 'Stores the ids that an unfinished run of an earlier revision has yet to get to.';
+
+-- Adopt incidents: moves what revisions up to 12 knew of outages into the record, and their tasks into notes.
+--
+-- The upgrade calls it, and so does each tick, because a call that began before the upgrade may write more.
+
+create or replace function rdq._adopt_incidents() returns void
+language plpgsql
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  name text collate "C";
+  task_ids uuid[];
+  kinds text[];
+  senders uuid[];
+begin
+  for name in
+    select t.queue from rdq.told_cause t union select i.queue from rdq.incident i union select r.queue from rdq.recovery r
+    union select m.queue from rdq.recoverable m union select i.queue from rdq.recovery_inbox i
+    union select s.queue from rdq.event_target s where exists (select from rdq.outbox o where o.queue = s.queue and o.setting = 'candidate')
+  loop
+    -- An older tick has one of the last two while it writes.
+    continue when not rdq._lock_incidents(name)
+      or exists (select from rdq.recovery_queue r where r.queue = name and (rdq._lock_recovery(name)).queue is null)
+      or (select not rdq._lock_hook(s) from rdq.event_target s where s.queue = name and s.setting = 'on_event');
+    -- 0.3.0 knew only what it had announced.
+    insert into rdq.told_cause (queue, fingerprint, lane_id, lane, cause, handler, task_id, failed_at)
+    select name, i.fingerprint, rdq._lane_id(name, coalesce(t.lane, '')), t.lane, i.fingerprint, t.handler, t.id, i.seen_at
+    from rdq.incident i join rdq.task t on t.id = i.task_id where i.queue = name
+    on conflict do nothing;
+    insert into rdq.key_end (queue, at, key_hash, created_at)
+    select name, clock_timestamp(), substr(rdq._key_hash(t.dedupe_key), 1, 8), max(t.created_at)
+    from rdq.task t
+    where t.queue = name and t.dedupe_key is not null and not exists (select from rdq.dedupe k where k.task_id = t.id)
+      and not exists (select from rdq.dead d where d.task_id = t.id and d.reason = 'CANCELLED')
+      and exists (select from rdq.recoverable m where m.queue = name and (select k.dedupe_key > '' from rdq.task k where k.id = m.task_id))
+    group by t.dedupe_key
+    having count(*) > 1;
+    with
+      member as (delete from rdq.recoverable m where m.queue = name returning m.*),
+      inbox as (delete from rdq.recovery_inbox i where i.queue = name returning i.*),
+      candidate as (delete from rdq.outbox o where o.queue = name and o.setting = 'candidate' returning o.event)
+    select array_agg(n.task_id), array_agg(n.kind), array_agg(n.sender) filter (where n.sender is not null) into task_ids, kinds, senders
+    from (
+      select m.task_id, coalesce((select 'ADOPTED' from rdq.recovery r where r.recovery_id = m.recovery_id), 'MOVED'), null from member m
+      union all select i.task_id, case when i.has_died then 'MOVED' else 'ADOPTED' end, i.recovery_id from inbox i
+      union all select (c.event ->> 'task_id')::uuid, c.event ->> 'dead_reason', null from candidate c
+      union all select o.task_id, 'ADOPTED', o.recovery_id
+      from rdq.recovery r join rdq.redriven o on o.recovery_id = r.recovery_id and o.outcome is null where r.queue = name
+    ) n (task_id, kind, sender);
+    perform rdq._note_again(name, n.kind, array_agg(n.task_id)) from unnest(task_ids, kinds) n (task_id, kind) group by n.kind;
+    with
+      kind as (delete from rdq.incident i where i.queue = name returning i.*),
+      told as (
+        delete from rdq.told_cause t where t.queue = name
+        returning t.*, rdq._destination(name, case when t.lane is not null then t.lane_id end, t.handler) as destination
+      ),
+      recovery as (delete from rdq.recovery r where r.queue = name returning r.*),
+      stream as (
+        insert into rdq.probe_stream (stream_id, queue, paused_until, probe_at, failures)
+        select r.recovery_id, name, now(), now(), r.rests from recovery r where r.state <> 'RESTING'
+        on conflict do nothing
+      )
+    insert into rdq.incident_record (
+      incident_id, queue, fingerprint, destination, lane, handler, error_type, message, cause, task_id, began_at, failed_at, reported_at,
+      expires_at, healed_at, announced, announced_at, review_at, resolved_at, relapses, state, stream_id, run_id, probe_at, down_at,
+      probes, delivered, given_up, lost, unparked
+    )
+    select
+      rdq._incident_id(destination, fingerprint), name, fingerprint, destination, coalesce(r.lane, t.lane), handler,
+      coalesce(r.error_type, t.error_type), t.message, coalesce(t.cause, fingerprint), t.task_id, least(r.began_at, t.began_at),
+      greatest(r.failed_at, t.failed_at), greatest(r.failed_at, t.failed_at), now() + interval '24 hours', t.works_at, array(
+        select k.kind from kind k where k.fingerprint = t.fingerprint and k.lane = coalesce(t.lane, '')
+        union all select 'recovery_gave_up' where r.has_told_giving_up
+      ),
+      case when t.ended_at is null then t.told_at end, case when t.ended_at is null then t.told_at end, t.ended_at, coalesce(t.relapses, 0),
+      nullif(r.state, 'RESTING'), case when r.state <> 'RESTING' then r.recovery_id end, r.run_id, now(), r.refused_at,
+      coalesce(r.probes, 0),
+      greatest(r.sent - coalesce(cardinality(array_positions(senders, r.recovery_id)), 0), 0),
+      coalesce(r.given_up, 0), coalesce(r.lost, 0), coalesce(r.unparked, 0)
+    from told t
+    full join recovery r using (destination, fingerprint, handler)
+    on conflict do nothing;
+  end loop;
+end
+$$;
+
+comment on function rdq._adopt_incidents() is 'Empties the tables in which earlier revisions kept announcements and recoveries.';
+
+-- Creating, changing and dropping a queue, which concerns every layer that keeps something about it.
+--
+-- Settings are read when they are applied, so a change also affects the tasks that are already in the queue. The audit
+-- records each change, with the settings before and after.
+
+create or replace function rdq.create_queue(queue text, settings jsonb default '{}') returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  perform rdq._check_name('queue', queue);
+  perform rdq._require('admin', queue);
+  perform rdq._configure(queue, settings, 'create_queue');
+end
+$$;
+
+comment on function rdq.create_queue(text, jsonb) is
+'Creates a queue with these settings, and the defaults of the others. The view `rdq.queue_settings` shows them
+all. If the queue exists, the call changes the settings that are given and keeps the others. The queue that
+`on_dead` or `on_event` names must exist, and you need the right to submit to it.
+
+Errors: RD001, RD002, RD007, RD010.';
+
+create or replace function rdq.alter_queue(queue text, settings jsonb) returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  perform rdq._require('admin', queue);
+  perform rdq._configure(queue, settings, 'alter_queue');
+end
+$$;
+
+comment on function rdq.alter_queue(text, jsonb) is
+'Changes the settings that are given; null resets a setting to its default. The change applies at once, also to
+tasks that are already in the queue. Errors: RD001, RD002, RD007, RD010.';
+
+create or replace function rdq.drop_queue(queue text) returns void
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set intervalstyle = 'postgres'
+set extra_float_digits = 1
+as $$
+declare
+  before jsonb;
+  kept_in text;
+begin
+  perform rdq._require('admin', queue);
+  before := to_jsonb(rdq._queue(queue)) || rdq._other_settings(queue);
+  if current_setting('transaction_isolation') not in ('read committed', 'read uncommitted') then
+    raise sqlstate 'RD004' using
+      message = format('queue "%s" cannot be dropped in a %s transaction', queue, current_setting('transaction_isolation')),
+      hint = 'Such a transaction does not see tasks that were submitted after it began. Use a read committed transaction.';
+  end if;
+  -- This comes first, because the tick that it waits for may yet submit an event to the queue.
+  perform rdq._lock_incidents(queue, waits => true);
+  -- A submit holds one of these two locks. So no submit to this queue is running, and none can start before we commit.
+  if not pg_try_advisory_xact_lock(rdq._queue_lock_class(), rdq._queue_lock(queue))
+    or (select q.queue from rdq.queue q where q.queue = drop_queue.queue collate "C" for update skip locked) is null
+  then
+    raise sqlstate 'RD004' using
+      message = format('queue "%s" is in use by a transaction that has not ended', queue),
+      hint = 'Stop the producers of the queue, and try again. To see who uses it: select * from rdq.doctor();';
+  end if;
+  if exists (select from rdq.task t where t.queue = drop_queue.queue collate "C") then
+    raise sqlstate 'RD004' using
+      message = format('queue "%s" is not empty', queue),
+      hint = format('Only an empty queue can be dropped. To see what is left: select status, count(*) from rdq.tasks where '
+        'queue = %1$L group by status. Cancel live tasks with rdq.start_run(''cancel'', ...), and delete dead letters with '
+        'rdq.start_run(''purge'', ...), archived ones after rdq.start_run(''restore'', ...). '
+        'To delete the succeeded tasks: select rdq.alter_queue(%1$L, ''{"keep_succeeded": 0}''), '
+        'and then call rdq.tick() until it purges none.', queue);
+  end if;
+  perform rdq.drop_endpoint(e.queue, e.handler) from rdq.endpoint e where e.queue = drop_queue.queue collate "C";
+  -- A tick may replace counts by their sum while the delete waits for them.
+  while exists (select from rdq.death_count c where c.queue = drop_queue.queue collate "C") loop
+    delete from rdq.death_count c where c.queue = drop_queue.queue collate "C";
+  end loop;
+  delete from rdq.upkeep_fault f where f.subject = drop_queue.queue collate "C";
+  -- A claim may still hold tasks of other queues.
+  update rdq.claim_request r
+  set queue = coalesce((select min((o.lease).queue) from rdq._leases_of(r) o), r.queue)
+  where r.queue = drop_queue.queue collate "C";
+  foreach kept_in in array '{
+    cause_note, event_target, queue_setting, recovery_queue, recovery_cause, recovery, recoverable, recovery_inbox, outbox, incident,
+    told_cause, incident_log, outcome, key_end, incident_record, incident_lock, recovery_task, probe_stream,
+    lane, turn, gate, stopping, spared, streak, source, retraction, claim_request, low_water, queue
+  }'::text[] loop
+    execute format('delete from rdq.%I where queue = $1 collate "C"', kept_in) using queue;
+  end loop;
+  perform rdq._audit('drop_queue', queue => queue, before => before);
+exception when lock_not_available then
+  perform rdq._refuse_busy(format('what is kept of queue "%s"', queue));
+end
+$$;
+
+comment on function rdq.drop_queue(text) is
+'Drops a queue that holds no task, neither live nor ended. Its endpoints are dropped too, each with a row in the
+audit. Errors: RD001, RD004, RD007, RD010.';
+
+create or replace function rdq._configure(queue text, settings jsonb, action text) returns void
+language plpgsql
+set lock_timeout = '5s'
+set intervalstyle = 'postgres'
+set extra_float_digits = 1
+as $$
+declare
+  checked constant jsonb := rdq._checked_settings(settings);
+  before rdq.queue;
+  after rdq.queue := jsonb_populate_record(null::rdq.queue, rdq._default_settings() || checked);
+  others_before jsonb;
+begin
+  loop
+    if action = 'create_queue' then
+      after.queue := queue;
+      after.created_at := clock_timestamp();
+      insert into rdq.queue select after.* on conflict do nothing;
+      if found then
+        perform rdq._check_keep_dead(settings, null, after.keep_dead), rdq._check_together(after), rdq._set_other_settings(queue, checked);
+        perform rdq._audit(action, queue => queue, after => to_jsonb(after) || rdq._other_settings(queue));
+        return;
+      end if;
+    end if;
+    -- Nobody else can change the queue once it is locked, so what others have set in the meantime is kept.
+    select q.* into before from rdq.queue q where q.queue = _configure.queue collate "C" for no key update;
+    exit when found;
+    if action <> 'create_queue' then
+      perform rdq._queue(queue);
+    end if;
+  end loop;
+  after := jsonb_populate_record(before, checked);
+  others_before := rdq._other_settings(queue);
+  if not rdq._set_other_settings(queue, checked) and after is not distinct from before then
+    return;
+  end if;
+  perform rdq._check_keep_dead(settings, before.keep_dead, after.keep_dead), rdq._check_together(after);
+  perform rdq._refuse_breaker(queue) where after.breaker is not null and rdq._returns(queue);
+  execute format('update rdq.queue q set %s where q.queue = ($1).queue', (
+    select string_agg(format('%1$I = ($1).%1$I', r.key), ', ') from rdq._setting_rules() r where not others_before ? r.key
+  )) using after;
+  if rdq._waits_for_dead(before) and not rdq._waits_for_dead(after) then
+    perform rdq._pass_dead(after.queue);
+  end if;
+  if rdq._flow_settings(after) <> rdq._flow_settings(before) then
+    perform rdq._plan_sweep(after.queue), rdq._wake_workers(array[after.queue]);
+  end if;
+  perform rdq._audit(action, queue => queue,
+    before => to_jsonb(before) || others_before, after => to_jsonb(after) || rdq._other_settings(queue));
+exception when lock_not_available then
+  perform rdq._refuse_busy(format('queue "%s"', queue));
+end
+$$;
+
+comment on function rdq._configure(text, jsonb, text) is
+'Creates a queue or changes its settings. Every change of settings goes through this function.';
+
+create or replace function rdq._flow_settings(settings rdq.queue) returns jsonb
+language sql stable
+return jsonb_build_array(
+  settings.max_running, settings.lane_max_running, settings.lane_per_second, settings.lane_burst, settings.lane_order,
+  settings.lane_on_dead, settings.breaker
+);
+
+comment on function rdq._flow_settings(rdq.queue) is 'Returns the settings of a queue that can hold tasks back.';
+
+create or replace function rdq._set_other_settings(queue text, settings jsonb) returns boolean
+language plpgsql
+as $$
+declare
+  has_new_targets constant boolean := rdq._set_event_targets(queue, settings);
+begin
+  if settings -> 'recover' <> 'null' and rdq._other_settings(queue) -> 'recover' = 'null' then
+    insert into rdq.recovery_queue (queue, since) values (_set_other_settings.queue, clock_timestamp())
+    on conflict on constraint recovery_queue_pkey do update set since = excluded.since;
+  end if;
+  insert into rdq.queue_setting (queue, setting, value)
+  select _set_other_settings.queue, was.key, settings -> was.key
+  from jsonb_each(rdq._other_settings(queue) - '{on_dead,on_event}'::text[]) was
+  where settings -> was.key <> was.value
+  on conflict on constraint queue_setting_pkey do update set value = excluded.value;
+  return found or has_new_targets;
+end
+$$;
+
+comment on function rdq._set_other_settings(text, jsonb) is
+'Stores those of the checked settings that _other_settings() returns, and tells whether one has changed. The caller has locked
+the queue.';
 
 -- Views: what people look at.
 --
@@ -30151,6 +31018,7 @@ begin
     coalesce(p.task_id, '00000000-0000-0000-0000-000000000000')
   into after_at, after_id
   from rdq._page_end(after) p;
+  perform rdq._check_choice('status', status, '{PENDING,IN_FLIGHT,SUCCEEDED,DEAD}');
   case status
     when 'PENDING' then
       return query
@@ -30179,16 +31047,50 @@ begin
     when 'DEAD' then
       return query
       select d.task_id, d.dead_at from rdq._newest_dead(filter, rdq._queue_patterns('viewer'), max_rows, after_at, after_id) d;
-    else
-      raise sqlstate 'RD002' using
-        message = format('status is unknown: %s', coalesce(left(status, 60), 'null')),
-        hint = 'Give PENDING, IN_FLIGHT, SUCCEEDED or DEAD.';
   end case;
 end
 $$;
 
 comment on function rdq._task_keys(text, text, integer, text) is
 'Returns the ids of a page of rdq.tasks(), in its order, each with the time by which it is sorted.';
+
+-- Help: today's public functions and views, for somebody in psql. \df would also list the private and the superseded ones.
+
+create or replace view rdq.help with (security_barrier) as
+select t.topic, o.name || o.mark as name, regexp_replace(s.clause, '^(?=.{77})(.{1,73}) .*', E'\\1...') as summary
+from (
+  (
+    select distinct on (1) p.proname::text, '()', obj_description(p.oid, 'pg_proc')
+    from pg_proc p where p.pronamespace = to_regnamespace('rdq') order by 1, length(obj_description(p.oid, 'pg_proc')) desc
+  )
+  union all
+  select c.relname, '', obj_description(c.oid, 'pg_class') from pg_class c where c.relnamespace = to_regnamespace('rdq') and c.relkind = 'v'
+) o (name, mark, comment)
+cross join translate(substring(o.comment from E'^(.*?)[.:;](?:\\s|$)'), E'\n`', ' ') s (clause)
+left join lateral (
+  select t.place, t.topic
+  from (
+    values
+      (1, 'submit', '^(submit|hand_over|max_payload|uuid)'),
+      (2, 'causes', 'cause|^fail(ures|ing)|fingerprint|in_common|regroup|code_versions|recover'),
+      (3, 'runs', '(^|_)runs?($|_)'),
+      (4, 'dead letters', '^(dlq|dead|archive|import)|^(redrive|restore|purge|skip)$'),
+      (5, 'tasks', '^(tasks|running|retry|payload|history|envelope|search|full_id|why|attempt|cancel|erase)'),
+      (6, 'queues', '(?<!refused_)queue|endpoint|retention|correct_times'),
+      (7, 'lanes', 'lane'),
+      (8, 'installation', 'doctor|help|version|revision|access|grants|token|audit|runners'),
+      (9, 'workers', 'claim|runner|worker|callbacks|exchange|heartbeat|complete|fail|report|release|hand_back|tick|upkeep'),
+      (9, 'workers', 'next_due|idle|unless|refused|policies|redelivery'),
+      (10, 'brokers', '^(source|take_in|origin|sent|settle|unread|sighted|hold_back|awaited)'),
+      (11, 'servers', 'authenticate|session|known')
+  ) t (place, topic, names)
+  where o.name ~ t.names
+  order by t.place limit 1
+) t on true
+where o.name !~ '^_' and o.comment !~ 'Superseded by '
+order by t.place, o.name, o.mark;
+
+comment on view rdq.help is 'Today''s functions and views by topic, a line each. The name of a function ends with `()`.';
 
 -- Hit: in which part of a task a search finds a term, and what it says of that task.
 
@@ -30225,7 +31127,7 @@ comment on function rdq._parts_with(uuid, text, text, jsonb, bytea, boolean, jso
 
 create or replace function rdq._excerpts(task_id uuid, sieves bytea[], pattern text) returns jsonb
 language plpgsql stable
--- Runs with the settings of _read_tasks().
+-- Runs with the settings of _scan_tasks().
 as $$
 declare
   mark constant text := chr(1);
@@ -30307,7 +31209,7 @@ declare
 begin
   return case task.status
     when 'SUCCEEDED' then
-      concat(case when task.presumed then 'presumably ' end, 'delivered ', to_char(task.finished_at at time zone 'UTC', 'YYYY-MM-DD HH24:MI "UTC"'))
+      concat(case when task.presumed then 'sent back, and not returned by ' else 'delivered ' end, rdq._utc_minute(task.finished_at))
     when 'PENDING' then concat(
       coalesce(
         (
@@ -30319,7 +31221,7 @@ begin
       ),
       (
         select case h.hold when 'queue_paused' then ', but its queue is paused' when 'paused' then ', but its lane is paused' when 'breaker' then ', but its lane is held' end
-        from rdq._held_by(task.queue, rdq._lane_id(task.queue, task.lane)) h (hold)
+        from rdq._hold_reason(task.queue, rdq._lane_id(task.queue, task.lane)) h (hold)
       ),
       '; failed with ' || error
     )
@@ -30368,10 +31270,15 @@ declare
   known jsonb;
   reach record;
 begin
-  perform rdq._check_count('max_rows', max_rows), rdq._check_term(term), rdq._visible(jsonb_strip_nulls(jsonb_build_object('queue', queue)));
+  perform rdq._check_count('max_rows', max_rows);
+  -- No error repeats a term, because errors are logged.
+  if (octet_length(term) between 1 and 1024) is not true then
+    raise sqlstate 'RD002' using message = 'term is empty, or longer than 1024 bytes', hint = 'Give an id, a key or a few words.';
+  end if;
+  perform rdq._visible(jsonb_strip_nulls(jsonb_build_object('queue', queue)));
   known := rdq._look_up(term collate "C", queue collate "C", max_rows);
   hits := case when after is null then known else '[]' end;
-  reach := rdq._read_tasks(
+  reach := rdq._scan_tasks(
     term collate "C", queue collate "C", status collate "C", reads_all, max_rows - jsonb_array_length(hits), after,
     array(select (k.hit ->> 'id')::uuid from jsonb_array_elements(known) k (hit) where k.hit ->> 'kind' = 'task')
   );
@@ -30505,7 +31412,7 @@ begin
       union all
       select 'task', k.task_id::text, k.queue, 'dedupe_key'
       from unnest(queues) q (queue)
-      cross join lateral rdq._holders(q.queue, sha256(convert_to(term, 'UTF8'))) k
+      cross join lateral rdq._holders(q.queue, rdq._key_hash(term)) k
       union all
       select 'task', t.id::text, t.queue, 'id' from rdq.task t where t.id between lowest and highest and t.queue = any (queues)
       limit max_rows
@@ -30531,7 +31438,7 @@ $$;
 
 comment on function rdq._look_up(text, text, integer) is 'Returns the hits of a search that indexes can find.';
 
-create or replace function rdq._read_tasks(
+create or replace function rdq._scan_tasks(
   term text, queue text, status text, reads_all boolean, max_hits integer, after text, known uuid[],
   out hits jsonb, out tasks_read integer, out payloads_read integer, out payloads_cut integer, out read_until timestamptz, out page text
 )
@@ -30644,7 +31551,7 @@ begin
 end
 $$;
 
-comment on function rdq._read_tasks(text, text, text, boolean, integer, text, uuid[]) is
+comment on function rdq._scan_tasks(text, text, text, boolean, integer, text, uuid[]) is
 'Reads a page of tasks for rdq.search, at least one. Those that are known have been looked up, and are no hits again.';
 
 create or replace function rdq._id_between(higher uuid, lower uuid) returns uuid
@@ -30836,9 +31743,9 @@ begin
   union
   select n.lane
   from (
-    select unnest(rdq._waiting_lanes(name))
+    select unnest(rdq._lanes_with('waiting', name))
     union select l.lane_id from rdq.lease l where l.queue = name and l.lane_id is not null
-    union select unnest(rdq._lanes_with_dead(name)) where rdq._waits_for_dead(rdq._queue(name))
+    union select unnest(rdq._lanes_with('blocking', name)) where rdq._waits_for_dead(rdq._queue(name))
     union select unnest(rdq._dying_lanes(rdq._queue(name)))
   ) i (lane_id)
   cross join lateral rdq._lane_name(i.lane_id) n (lane)
@@ -30850,26 +31757,17 @@ comment on function rdq._lane_names(text) is 'Returns the lanes that rdq.lanes s
 
 create or replace function rdq._dying_lanes(settings rdq.queue) returns uuid[]
 language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of _lane_names().
 as $$
 declare
-  lanes constant uuid[] := rdq._lanes_with_letters(settings.queue, 500);
+  lanes constant uuid[] := rdq._lanes_with('dead', settings.queue, most => 500);
 begin
-  -- If these may not be all, it adds the lanes of the latest deaths, from dead_by_queue.
+  -- If these may not be all, it adds the lanes of the latest deaths.
   return array(
     select l.lane_id
     from (
       select d.lane_id
-      from (
-        select d.lane_id from rdq.dead d
-        where (d.queue, d.dead_at) >= (settings.queue, statement_timestamp() - interval '1 day') and d.queue between settings.queue and settings.queue
-        order by d.queue desc, d.dead_at desc
-        limit 1000
-      ) d
+      from rdq._latest_deaths(settings.queue, statement_timestamp() - interval '1 day', 1000) d
       where cardinality(lanes) = 500
       union select unnest(lanes)
     ) l
@@ -30938,7 +31836,7 @@ comment on function rdq.why_waiting(uuid) is
 'Says why a task is not running: a row for each cause, and none if the task is not `PENDING`. `until` is the time at
 which the cause ends by itself, if that is known. The causes are those of `blocked_by` in the view `rdq.lanes`, and:
 
-- `key`: another task with its dedupe key is running, in a queue whose `dedupe_while` is `waiting`
+- `key`: another task with its dedupe key is running
 - `scheduled`: its `run_at` has not come
 - `backoff`: it waits for its next attempt
 - `ready`: nothing holds it back, and it waits for a worker
@@ -30968,7 +31866,7 @@ begin
       q.queue,
       (select count(*) from rdq.gate g where g.queue = q.queue and g.open_until is not null and (g.open_until > moment or rdq._is_half_open(g, moment))),
       (select count(*) from rdq.lane o where o.queue = q.queue and o.paused_until > moment),
-      case when rdq._waits_for_dead(q) then cardinality(rdq._lanes_with_dead(q.queue, 1000)) else 0 end::bigint,
+      case when rdq._waits_for_dead(q) then cardinality(rdq._lanes_with('blocking', q.queue, most => 1000)) else 0 end::bigint,
       w.waiting, w.blocked
     from rdq.queue q
     cross join lateral (select rdq._queue_block(q) as blocked_by offset 0) whole
@@ -30978,7 +31876,7 @@ begin
         coalesce(jsonb_object_agg(c.cause, c.lanes) filter (where c.cause is not null), '{}') as blocked
       from (
         select coalesce((rdq._lane_block(q, l.id)).blocked_by, whole.blocked_by) as cause, count(*) as lanes
-        from unnest(rdq._waiting_lanes(q.queue, most => 200)) l (id)
+        from unnest(rdq._lanes_with('waiting', q.queue, most => 200)) l (id)
         group by 1
       ) c
     ) w
@@ -30997,39 +31895,6 @@ comment on function rdq.lane_stats() is
 - `dead_heads`: strict lanes that a dead letter stops, or will stop when they reach it; counted up to 1000
 - `waiting`: lanes in which tasks wait. If there are more than 200, it looks at a sample of 200.
 - `blocked`: how many of those can start no task now, by the causes of `rdq.lanes`, such as `{"rate": 3}`';
-
-create or replace function rdq._lanes_with_dead(queue text, most integer default null) returns uuid[]
-language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
-as $$
-declare
-  last_id constant uuid := rpad(rdq._lane_prefix(queue), 32, 'f');
-begin
-  -- Jumps from lane to lane in dead_blocking.
-  return array(
-    with recursive hop (lane_id, is_ours) as (
-      select rpad(rdq._lane_prefix(queue), 32, '0')::uuid, false
-      union all
-      select n.lane_id, n.queue = _lanes_with_dead.queue collate "C"
-      from hop h
-      cross join lateral (
-        select x.lane_id, x.queue
-        from rdq.dead x
-        where x.blocks and x.lane_id > h.lane_id and x.lane_id <= last_id
-        order by x.lane_id, x.seq
-        limit 1
-      ) n
-    )
-    select h.lane_id from hop h where h.is_ours limit most
-  );
-end
-$$;
-
-comment on function rdq._lanes_with_dead(text, integer) is 'Returns lanes of a queue that have a dead letter that blocks.';
 
 -- Running: how long the attempts in flight have taken so far, and which of them seem to hang.
 --
@@ -31237,15 +32102,19 @@ running or a probe of recovery is due, since these need `rdq.tick`. Tasks that a
 
 create or replace function rdq._recovery_needs_tick(queue text) returns boolean
 language plpgsql stable
--- Runs with the settings of recent_queue_stats(). Reads recovery_cause_by_time, recovery_active and the key of the inbox.
+-- Runs with the settings of recent_queue_stats().
 as $$
 declare
   name constant text collate "C" := queue;
 begin
+  if not exists (select from rdq.recovery_queue r where r.queue = name) then
+    return false;
+  end if;
   return coalesce(
-    (select true from rdq.recovery_cause c where c.queue = name and c.probe_at <= statement_timestamp() and c.stopped_at is null order by c.probe_at limit 1),
-    (select true from rdq.recovery r where r.queue = name and r.state <> 'RESTING' order by r.state limit 1),
-    (select true from rdq.recovery_inbox i where i.queue = name order by i.at limit 1),
+    (select true from rdq.probe_stream s where s.queue = name and s.probe_at <= statement_timestamp() order by s.probe_at limit 1),
+    (select true from rdq.incident_record i where i.queue = name and i.state in ('PROBING', 'PROVEN', 'SENDING') limit 1),
+    (select true from rdq.incident_record i where i.queue = name and i.state = 'RESTING' and i.probe_at = '-infinity' limit 1),
+    (select true from rdq.outcome o where o.queue = name order by o.at limit 1),
     false
   );
 end
@@ -31336,11 +32205,7 @@ comment on function rdq.queue_health(boolean) is
 
 create or replace function rdq._count_dead(queue text, out failed bigint, out cancelled bigint, out oldest_failed_at timestamptz)
 language plpgsql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set jit = off
-set plan_cache_mode = force_generic_plan
+-- Runs with the settings of its callers.
 as $$
 begin
   -- Reads only dead_by_cause, because no other index has this order.
@@ -31605,14 +32470,8 @@ begin
     select d.task_id from rdq._tried_tasks(queue collate "C", statement_timestamp(), 500) d
     union all
     select l.task_id from (select l.* from rdq._renewed_leases(queue collate "C") l limit 500) l where l.attempt_no > 1
-    union all (
-      -- Only dead_by_queue has this order.
-      select d.task_id
-      from rdq.dead d
-      where d.queue = any (array[queue collate "C"]) and d.dead_at > since
-      order by d.queue desc, d.dead_at desc
-      limit 500
-    )
+    union all
+    select d.task_id from rdq._latest_deaths(queue, since, 500) d
   ) k
   cross join lateral (select t.handler from rdq.task t where t.id = k.task_id limit 1) t
   cross join lateral (select a.* from rdq.attempt a where a.task_id = k.task_id order by a.attempt_no desc limit 5) a
@@ -31678,6 +32537,7 @@ as $$
     union all select * from rdq._doctor_lanes(v.patterns, deep)
     union all select * from rdq._doctor_clock(v.patterns, deep)
     union all select * from rdq._doctor_upkeep(v.patterns)
+    union all select * from rdq._doctor_faults(v.patterns)
     union all select * from rdq._doctor_ended(v.patterns)
     union all select * from rdq._doctor_outages(v.patterns)
     union all select * from rdq._doctor_unroutable(v.patterns)
@@ -31687,7 +32547,7 @@ as $$
     union all select * from rdq._doctor_redrives(v.patterns)
     union all select * from rdq._doctor_events(v.patterns)
     union all select * from rdq._doctor_sources(v.patterns)
-    union all select * from rdq._doctor_runners(v.patterns)
+    union all select * from rdq._doctor_versions()
     union all select * from rdq._doctor_access() where v.patterns is null or '%' = any (v.patterns)
     union all select * from rdq._doctor_readers() where v.patterns is null or '%' = any (v.patterns)
     union all select * from rdq._doctor_settings()
@@ -31698,6 +32558,7 @@ as $$
     union all select * from rdq._doctor_snapshots()
     union all select * from rdq._doctor_vacuum()
     union all select * from rdq._doctor_bloat()
+    union all select * from rdq._doctor_multixacts(rdq._multixact_members())
   ) f
   order by array_position(array['error', 'warning', 'info'], f.severity), f.subject, f.finding
 $$;
@@ -31963,20 +32824,13 @@ set enable_incremental_sort = off
 set jit = off
 set plan_cache_mode = force_custom_plan
 as $$
-  -- Reads dead_by_queue and attempt_by_success from their lower ends. The condition on the queue is not an equality,
-  -- because dead_by_time would have the right order then too, and might be chosen.
+  -- Reads dead_by_queue and attempt_by_success from their lower ends. The view counts only what is selected.
   with queue as materialized (
     select
       q.queue, q.keep_dead, rdq._keep_succeeded(q) as keep_succeeded,
-      statement_timestamp() - d.dead_at as dead_for, statement_timestamp() - a.finished_at as succeeded_for
+      statement_timestamp() - d.oldest_dead_at as dead_for, statement_timestamp() - a.finished_at as succeeded_for
     from rdq.queue q
-    left join lateral (
-      select t.queue, t.dead_at
-      from rdq.dead t
-      where (t.queue, t.dead_at) >= (q.queue, '-infinity'::timestamptz)
-      order by t.queue, t.dead_at
-      limit 1
-    ) d on d.queue = q.queue
+    join rdq._queue_counts d on d.queue = q.queue
     left join lateral (
       select t.finished_at from rdq.attempt t where t.queue = q.queue and t.outcome = 'SUCCEEDED' order by t.finished_at limit 1
     ) a on true
@@ -32037,14 +32891,7 @@ as $$
   from rdq.queue q
   cross join lateral (
     select d.handler, min(coalesce(d.error_type, 'an error')) as error_type, count(*) as letters
-    from (
-      -- Reads dead_by_queue backwards, as _sample_tasks() does.
-      select x.*
-      from rdq.dead x
-      where (x.queue, x.dead_at) > (q.queue, statement_timestamp() - interval '3 days') and (x.queue, x.dead_at) <= (q.queue, 'infinity'::timestamptz)
-      order by x.queue desc, x.dead_at desc
-      limit 100
-    ) d
+    from rdq._latest_deaths(q.queue, statement_timestamp() - interval '3 days', 100) d
     where d.reason in ('EXHAUSTED', 'AMBIGUOUS') and (d.error_class = 'TRANSIENT' or q.ambiguous_attempts > 1)
     group by d.fingerprint, d.handler
     having count(*) >= 20
@@ -32163,16 +33010,10 @@ $$;
 
 comment on function rdq._doctor_events(text[]) is 'Finds settings on_dead and on_event whose target does not take their events.';
 
-create or replace function rdq._doctor_runners(patterns text[])
+create or replace function rdq._doctor_versions()
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
 as $$
-  with seen as (
-    select r.code_version
-    from rdq._runner r
-    where r.alive
-      and (patterns is null or r.queues is null or exists (select from unnest(r.queues) q where q like any (patterns)))
-  )
   select
     'info', 'runners',
     format('%s code versions run at once: %s%s', count(*),
@@ -32181,14 +33022,14 @@ as $$
     'select runner, code_version, started_at from rdq.runners where alive;  -- normal during a deploy'
   from (
     select rdq._one_line(s.code_version) as version, count(*) as runners, row_number() over (order by rdq._one_line(s.code_version)) as place
-    from seen s
-    where s.code_version is not null
+    from rdq.runners s
+    where s.alive and s.code_version is not null
     group by 1
   ) c
   having count(*) > 1
 $$;
 
-comment on function rdq._doctor_runners(text[]) is
+comment on function rdq._doctor_versions() is
 'Finds live runners with different versions of your code. Their version of rdq does not matter: a runner refuses an older
 schema itself, and works with every newer one.';
 
@@ -32291,31 +33132,10 @@ for an endpoint.';
 
 create or replace function rdq._sample_tasks(queue text) returns setof rdq.task
 language sql stable
--- Inlined into its caller. Reads dead_by_queue as in _doctor_ended().
+-- Inlined into its caller.
 as $$
   select t.*
-  from (
-    (select d.task_id from rdq.due d where d.queue = _sample_tasks.queue and d.lane_id is null order by d.due_at desc limit 10)
-    union all
-    (select d.task_id from rdq.due d where d.queue = _sample_tasks.queue and d.lane_id is not null order by d.due_at desc limit 10)
-    union all
-    (select l.task_id from rdq.lease l where l.queue = _sample_tasks.queue order by l.expires_at desc limit 10)
-    union all (
-      select a.task_id
-      from rdq.attempt a
-      where a.queue = _sample_tasks.queue and a.outcome = 'SUCCEEDED' and a.finished_at > statement_timestamp() - interval '1 day'
-      order by a.finished_at desc
-      limit 10
-    )
-    union all (
-      select x.task_id
-      from rdq.dead x
-      where (x.queue, x.dead_at) > (_sample_tasks.queue, statement_timestamp() - interval '1 day')
-        and (x.queue, x.dead_at) <= (_sample_tasks.queue, 'infinity'::timestamptz)
-      order by x.queue desc, x.dead_at desc
-      limit 10
-    )
-  ) s
+  from unnest((rdq._latest_tasks(queue, statement_timestamp() - interval '1 day', 10)).task_ids) s (task_id)
   cross join lateral (select t.* from rdq.task t where t.id = s.task_id limit 1) t
 $$;
 
@@ -32596,7 +33416,7 @@ as $$
       else 'select rdq.start_run(''redrive'', jsonb_build_object(''queue'', queue, ''lane'', lane)) from rdq.tasks where task_id = %1$L;'
         '  -- fix the cause first; or go on without it: select rdq.skip(%1$L);'
     end, h.task_id)
-  from unnest(rdq._lanes_with_dead(settings.queue, 100)) l (id)
+  from unnest(rdq._lanes_with('blocking', settings.queue, most => 100)) l (id)
   cross join lateral rdq._head_of(settings, l.id) h
   where rdq._waits_for_dead(settings) and h.status = 'DEAD'
   order by h.task_id
@@ -32693,7 +33513,7 @@ as $$
     -- The tasks of such a lane soon are the oldest, unless those of a blocked lane are older still.
     (select d.lane_id from rdq.due d where d.queue = settings.queue and d.lane_id is not null order by d.due_at limit 50)
     union
-    select unnest(rdq._waiting_lanes(settings.queue, most => case when deep then null else 50 end))
+    select unnest(rdq._lanes_with('waiting', settings.queue, most => case when deep then null else 50 end))
   ) l (id)
   cross join lateral rdq._overdue_in_lane(l.id) d
   -- A sweep gives the lane a turn, and so does the end of an attempt.
@@ -32985,23 +33805,22 @@ as $$
     'warning', 'session ' || a.pid,
     format('%s%s: what was removed since then cannot be cleaned up',
       case when a.datid is null then 'a standby' else 'a transaction' end
-        || coalesce(' of ' || rdq._one_line(nullif(s.name, '')), ''),
+        || coalesce(' of ' || rdq._one_line(nullif(a.name, '')), ''),
       coalesce(' has been open for ' || rdq._in_words(statement_timestamp() - a.began_at), format(' holds a snapshot that is %s transactions old', a.age))),
     case when a.datid is null
       then 'select pid, query, xact_start from pg_stat_activity order by xact_start;  -- on that standby: a long query there, by hot_standby_feedback'
       else format('select pg_terminate_backend(%s);  -- or end it where it runs', a.pid)
     end
   from (
-    select a.pid, a.datid, coalesce(a.xact_start, g.began_at) as began_at, greatest(age(a.backend_xmin), age(a.backend_xid)) as age
+    select a.pid, a.datid, g.name, coalesce(a.xact_start, g.began_at) as began_at, greatest(age(a.backend_xmin), age(a.backend_xid)) as age
     from pg_stat_activity a
-    left join jsonb_to_recordset(sessions) g (pid integer, began_at timestamptz) on g.pid = a.pid
+    left join jsonb_to_recordset(sessions) g (pid integer, name text, began_at timestamptz) on g.pid = a.pid
     where a.pid <> pg_backend_pid() and a.leader_pid is null
       -- Background processes, such as autovacuum, have no user. A vacuum does not hold anything back.
       and a.usesysid is not null
       and not exists (select from pg_stat_progress_vacuum v where v.pid = a.pid)
       and (a.datid is null or a.datname = current_database())
   ) a
-  left join jsonb_to_recordset(sessions) s (pid integer, name text) on s.pid = a.pid
   where a.age is not null and (a.age > held_xids or a.began_at < statement_timestamp() - held_for)
 $$;
 
@@ -33156,6 +33975,36 @@ comment on function rdq._table_facts() is
 'Returns what the server knows about each table: its live and dead rows, after how many dead rows autovacuum
 starts, and when it last ran.';
 
+-- Doctor, multixacts: submits that join one task at the same time share a row lock, and each new sharer makes PostgreSQL store
+-- the list of all of them. It has room for 2^32 such members until a vacuum has frozen every table of the server.
+
+create or replace function rdq._doctor_multixacts(members numeric)
+returns table (severity text, subject text, finding text, advice text)
+language sql stable
+as $$
+  select
+    'warning', 'multixacts',
+    format('shared row locks fill about %s %% of the server''s multixact members: ', (100 * members / 2 ^ 32)::bigint)
+      || 'overlapping submits of one dedupe key make them, as foreign keys do, and fail once there is no room',
+    format('alter system set autovacuum_multixact_freeze_max_age = %s;  -- then restart; autovacuum will free them sooner',
+      (select greatest(max(mxid_age(d.datminmxid)) / 4, 1000000) from pg_database d))
+  where members > 2 ^ 30
+$$;
+
+comment on function rdq._doctor_multixacts(numeric) is 'Warns well before autovacuum begins to freeze in a hurry, which it does at half.';
+
+create or replace function rdq._multixact_members() returns numeric
+language sql stable
+as $$
+  -- PostgreSQL tells only how many multixacts there are. Their mean size follows from the pages that it has begun for both,
+  -- of which those for members hold a fifth fewer entries.
+  select (select max(mxid_age(d.datminmxid)) from pg_database d) * 0.8 * sum(s.blks_zeroed) filter (where s.name ~* 'member')
+    / (1 + sum(s.blks_zeroed) filter (where s.name ~* 'offset'))
+  from pg_stat_slru s
+$$;
+
+comment on function rdq._multixact_members() is 'Estimates how many members the multixacts of the server have.';
+
 -- Doctor, the sources: finds intakes that are missing or unsafe, and windows that are too short.
 
 create or replace function rdq._doctor_sources(patterns text[])
@@ -33229,10 +34078,24 @@ as $$
     format('select * from rdq.sources where queue = %L;  -- let the publisher give each message a message_id', s.queue)
   from source s
   where s.random_id_at > statement_timestamp() - interval '1 day'
+  union all
+  select 'info', s.queue, f.what || rdq._one_line(mode() within group (order by f.why collate "C")), s.advice
+  from source s
+  join lateral rdq._latest_deaths(s.queue, '-infinity', 100) d on s.broker = 'kafka'
+  cross join lateral (select t.headers from rdq.task t where t.id = d.task_id limit 1) t
+  cross join lateral (
+    values
+      ('some of the newest letters are stored as bytes: ', t.headers ->> 'undecoded'),
+      ('some of the newest letters may lack fields: ', case when t.headers ->> 'record' = 'forbidden' and t.headers ? 'destination'
+        then 'the intake cannot read their records in ' || (t.headers ->> 'consumer')
+      end)
+  ) f (what, why)
+  where f.why is not null
+  group by s.queue, s.advice, f.what
 $$;
 
 comment on function rdq._doctor_sources(text[]) is
-'Finds sources whose letters are not read, not sent or not settled, come back after their window, or have no identity.';
+'Finds sources whose letters are not read, not decoded, not sent or not settled, come back after their window, or have no identity.';
 
 -- Terms: masks a person's terms in what rdq keeps for people to read. Without terms, the pattern is null and nothing is read.
 --
@@ -33299,9 +34162,7 @@ comment on function rdq._mask_columns(text, text[], bytea[], text, text[]) is 'M
 
 create or replace function rdq._lanes_named_after(terms text[], task_ids uuid[]) returns text[]
 language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 declare
   word constant text := rdq._term_regex(terms, 'word');
@@ -33340,9 +34201,7 @@ in the one and end in the other.';
 
 create or replace function rdq._tasks_quoting(sieves bytea[], pattern text, patterns text[]) returns uuid[]
 language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 begin
   return array(
@@ -33363,9 +34222,7 @@ comment on function rdq._tasks_quoting(bytea[], text, text[]) is 'Returns the id
 
 create or replace function rdq._mask_history(quoting uuid[], sieves bytea[], pattern text, patterns text[]) returns jsonb
 language plpgsql
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 declare
   counts jsonb[];
@@ -33413,9 +34270,7 @@ comment on function rdq._mask_history(uuid[], bytea[], text, text[]) is 'Masks t
 
 create or replace function rdq._mask_state(sieves bytea[], pattern text, patterns text[]) returns jsonb
 language plpgsql
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 declare
   counts jsonb;
@@ -33440,10 +34295,7 @@ begin
       and (r.state in ('DONE', 'CANCELLED') or not exists (select from rdq.task t where t.id = e.task_id))
     returning 1
   ),
-  -- The name of a lane is part of these keys, so it cannot be masked.
-  incidents as (
-    delete from rdq.incident i where rdq._permitted(i.queue, patterns) and rdq._has(i.lane, sieves, pattern) returning 1
-  ),
+  -- The name of a lane is part of this key, so it cannot be masked.
   lanes as (
     delete from rdq.lane l
     where rdq._permitted(l.queue, patterns) and rdq._has(l.lane, sieves, pattern)
@@ -33455,7 +34307,7 @@ begin
     update rdq.token t set note = rdq._masked(t.note, pattern) where rdq._permitted('', patterns) and rdq._has(t.note, sieves, pattern) returning 1
   )
   select jsonb_build_object(
-    'run', (select count(*) from runs), 'run_edit', (select count(*) from edits), 'incident', (select count(*) from incidents),
+    'run', (select count(*) from runs), 'run_edit', (select count(*) from edits),
     'lane', (select count(*) from lanes), 'token', (select count(*) from tokens)
   )
   into counts;
@@ -33464,7 +34316,7 @@ begin
     from (
       values
         ('cause_note', '{note, ticket_url}'::text[]), ('event_target', '{problem}'), ('incident_log', '{text}'),
-        ('told_cause', '{lane, error_type, message}'), ('recovery_cause', '{stop_reason}'), ('recovery', '{lane, error_type}'),
+        ('incident_record', '{lane, error_type, message}'), ('recovery_cause', '{stop_reason}'),
         ('gate', '{lane}'), ('lane', '{pause_reason}'), ('queue', '{pause_reason}')
     ) m (relation, columns)
   ));
@@ -33477,9 +34329,7 @@ comment on function rdq._mask_state(bytea[], text, text[]) is 'Masks the terms i
 
 create or replace function rdq._events_about(task_ids uuid[]) returns uuid[]
 language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 begin
   -- An event may have been moved to any queue, so this reads all tasks.
@@ -33496,9 +34346,7 @@ comment on function rdq._events_about(uuid[]) is 'Returns the ids of the events 
 
 create or replace function rdq._quotes_of(task_ids uuid[]) returns text[]
 language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 begin
   return array(
@@ -33506,7 +34354,7 @@ begin
     from (
       select a.error_type, left(a.message, 200) collate "C" from rdq.attempt a where a.task_id = any (task_ids)
       union
-      select t.error_type, t.message from rdq.told_cause t where t.task_id = any (task_ids)
+      select t.error_type, t.message from rdq.incident_record t where t.task_id = any (task_ids)
     ) e (error_type, message)
     where e.message <> ''
   );
@@ -33532,9 +34380,7 @@ comment on function rdq._without_quotes(text, text[]) is 'Masks these quotes in 
 
 create or replace function rdq._mask_events(quotes text[], queues text[], sieves bytea[], pattern text, patterns text[]) returns jsonb
 language plpgsql
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 declare
   counts jsonb;
@@ -33561,14 +34407,14 @@ begin
   ),
   -- A cause keeps the message of its first task, also when it has gone on to name another.
   followed as (
-    update rdq.told_cause t
+    update rdq.incident_record t
     set message = null
     where t.queue = any (queues) and t.message <> '' and rdq._quoted_for_chat(concat_ws(': ', t.error_type, t.message)) in (select unnest(quotes))
     returning 1
   )
   select jsonb_build_object(
     'task', (select count(*) from sent), 'outbox', (select count(*) from waiting), 'incident_log', (select count(*) from held),
-    'told_cause', (select count(*) from followed)
+    'incident_record', (select count(*) from followed)
   )
   into counts;
   return counts;
@@ -33597,9 +34443,7 @@ comment on function rdq._masked_event(jsonb, text[], text[], text, text[]) is 'R
 
 create or replace function rdq._erase_copies(task_ids uuid[]) returns jsonb
 language plpgsql
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 declare
   counts jsonb;
@@ -33627,9 +34471,7 @@ comment on function rdq._erase_copies(uuid[]) is 'Removes the unsent events of t
 
 create or replace function rdq._erase_patches(task_ids uuid[]) returns jsonb
 language plpgsql
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 declare
   changed bigint;
@@ -33685,9 +34527,7 @@ comment on function rdq._erased_values(jsonb, boolean, text) is 'Does the work o
 
 create or replace function rdq._entries_to_erase(task_ids uuid[], sieves bytea[], pattern text, patterns text[]) returns bigint[]
 language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of its callers.
 as $$
 begin
   return array(
@@ -33753,9 +34593,7 @@ comment on function rdq._erase_entries(bigint[], uuid[], text, text[]) is 'Chang
 
 create or replace function rdq._kept_tasks(sieves bytea[], word text, whole text, but_for uuid[], patterns text[]) returns jsonb
 language plpgsql stable
-set enable_nestloop = on
-set jit = off
-set plan_cache_mode = force_custom_plan
+-- Runs with the settings of _erase().
 as $$
 begin
   return to_jsonb(array(
@@ -33950,18 +34788,23 @@ begin
   pattern := rdq._term_regex(terms || rdq._lanes_named_after(terms, traced), 'whole');
   quoting := rdq._tasks_quoting(sieves, word, patterns);
   told := rdq._events_about(traced);
-  perform rdq._adopt_runs();
+  perform rdq._adopt_runs(), rdq._adopt_incidents();
   -- A task that only quotes a term is locked too, or it could take its error along to another table while that is masked.
   perform rdq._lock_tasks(traced || quoting || told);
   ids := rdq._lock_tasks(traced);
   queues := array(select (select t.queue from rdq.task t where t.id = g.id) from unnest(ids) with ordinality g (id) order by g.ordinality);
-  concerned := queues || array(select t.queue from rdq.told_cause t where t.task_id = any (traced));
+  concerned := queues || array(select t.queue from rdq.incident_record t where t.task_id = any (traced));
+  perform rdq._lock_incidents(q.queue, waits => true)
+  from (select q.queue from rdq.queue q order by 1) q
+  where q.queue = any (concerned) or pattern is not null and rdq._permitted(q.queue, patterns);
   perform from rdq.event_target s
   where s.queue = any (concerned) or pattern is not null and rdq._permitted(s.queue, patterns)
   order by s.queue, s.setting
   for no key update;
   quotes := rdq._quotes_of(traced);
 
+  -- The message of a trigger may quote any payload. The next try writes it again.
+  update rdq.upkeep_fault f set message = 'its message was erased' where not f.may_log;
   perform rdq._remove_tasks(ids);
   -- After the cancel, which has submitted events of its own.
   told := rdq._lock_tasks(rdq._events_about(traced));
@@ -34139,9 +34982,13 @@ declare
 begin
   perform rdq._recall(task_ids);
   followed := array(
-    select m.task_id from rdq.recoverable m where m.task_id = any (task_ids)
-    union all
-    select i.task_id from rdq.recovery_inbox i where i.task_id = any (task_ids)
+    select f.id
+    from (
+      select m.task_id from rdq.recovery_task m where m.task_id = any (_take_out.task_ids)
+      union select unnest(o.task_ids) from rdq.recovery_queue r join rdq.outcome o on o.queue = r.queue
+      where o.task_ids && _take_out.task_ids
+    ) f (id)
+    where not rdq._is_superseded(f.id)
   );
   foreach locked in array array(
     with
@@ -34221,9 +35068,7 @@ begin
     stored := stored || id;
     perform rdq._go_on_recovering(envelope ->> 'queue', id, recover_since) where recover_since is not null;
     -- Both tasks with one key were acknowledged, so both run.
-    if envelope ->> 'status' = 'PENDING' and envelope ->> 'dedupe_key' is not null then
-      perform rdq._share_key(envelope ->> 'queue', sha256(convert_to(envelope ->> 'dedupe_key', 'UTF8')), id);
-    end if;
+    perform rdq._give_keys(array[id]) where envelope ->> 'status' = 'PENDING';
   end loop;
   perform rdq._audit('drain', queue => t.queue, affected => t.tasks, reason => 'moved here from another node')
   from (select t.queue, count(*) as tasks from rdq.task t where t.id = any (stored) group by t.queue) t;
@@ -34239,8 +35084,7 @@ as $$
   -- A new node has had the setting only since it was added.
   update rdq.recovery_queue r set since = _go_on_recovering.since
   where r.queue = _go_on_recovering.queue collate "C" and r.since > _go_on_recovering.since;
-  insert into rdq.recovery_inbox (queue, at, task_id, has_died)
-  select r.queue, clock_timestamp(), _go_on_recovering.task_id, true from rdq.recovery_queue r where r.queue = _go_on_recovering.queue collate "C";
+  select rdq._note_again(queue, 'MOVED', array[task_id]);
 $$;
 
 comment on function rdq._go_on_recovering(text, uuid, timestamptz) is 'Lets recovery follow a task that it has followed on its old node.';
@@ -34278,26 +35122,6 @@ as $$
 $$;
 
 comment on function rdq._receive_state(text, jsonb) is 'Stores a row of _queue_state(). What this node has stays, except that a stop wins.';
-
-create or replace function rdq._share_key(queue text, key_hash bytea, task_id uuid) returns void
-language plpgsql
-as $$
-declare
-  holder uuid := rdq._hold_key(queue, key_hash, task_id);
-  number integer := 0;
-begin
-  while holder <> task_id and rdq._dedupes_waiting(array[queue]) <> '{}' loop
-    number := number + 1;
-    holder := rdq._hold_key(queue, rdq._numbered_key(key_hash, number), task_id);
-  end loop;
-  if holder is not null then
-    insert into rdq.dedupe (queue, key_hash, task_id) values (queue, rdq._lent_key(key_hash, holder), task_id) on conflict do nothing;
-  end if;
-end
-$$;
-
-comment on function rdq._share_key(text, bytea, uuid) is
-'Gives a moved task its dedupe key. If another task has that, it gets the next number, or else the key when the holder ends.';
 
 -- State: what operators have set on one node, and how another node takes it over.
 --
@@ -34540,11 +35364,7 @@ as $$
 $$;
 
 comment on function rdq.dead_letter_totals(text, text, text, text, text, text, text, timestamptz, timestamptz, integer, uuid) is
-'Superseded by `rdq.dlq_totals`.
-
-Does what `rdq.dlq_totals` does, with the filter of `rdq.dead_letters`.
-
-Errors: RD001, RD002, RD003, RD007.';
+'Superseded by `rdq.dlq_totals`, which does the same with the filter as one object.';
 
 create or replace function rdq.dead_letter_timeline(
   queue text default null,
@@ -34579,11 +35399,7 @@ as $$
 $$;
 
 comment on function rdq.dead_letter_timeline(text, text, text, text, text, text, timestamptz, timestamptz, interval, integer, uuid) is
-'Superseded by `rdq.dlq_timeline`.
-
-Does what `rdq.dlq_timeline` does, with the filter of `rdq.dead_letters`.
-
-Errors: RD001, RD002, RD003, RD007.';
+'Superseded by `rdq.dlq_timeline`, which does the same with the filter as one object.';
 
 -- The released calls that start a redrive or a purge. They start a run, of dead letters only, and without slow start unless it is asked for.
 -- A canary is a window that is on trial (actions/window.sql), and fail_fast lets it halt early.
@@ -34615,55 +35431,19 @@ $$;
 comment on function rdq.dlq_redrive(jsonb, jsonb) is
 'Superseded by `rdq.start_run` and `rdq.preview_run`.
 
-Starts a bulk redrive: puts back every dead letter that matches the filter now, and none that dies later. `filter` is that of
-`rdq.dlq_list`; an empty one is refused. The call itself sends the first batch, at most 10,000 tasks, and `rdq.tick` the others.
-`rdq.redrive_status` shows the progress. Cancelled tasks do not match, unless you ask for them with `dead_reason` or `task_ids`.
-`options` has any of:
+Starts a redrive as `rdq.start_run` does, with its options and errors, but of dead letters only, and with a first step of up
+to 10,000. `slow_start` is false by default, so without a canary or a pace, all may be sent before any has failed. A known
+`request_id` with another `patch` is another request. `rdq.redrive_status` shows the progress.
 
-- `reason`: for the audit
-- `dry_run`: changes nothing; returns how many dead letters match, their largest groups with the most frequent messages
-  and lanes of each, and warnings about those that are left out, that would probably die again, or that an unfinished
-  redrive or purge is about to take. If more than 10,000 match, the warnings about deadlines and dedupe keys are estimated
-  from a sample of that size. So are those that say where a broker''s letters will be sent, and how many cannot be.
-- `spread` or `per_second`: sends the tasks evenly over this time, or at this rate. It sends nothing while a task
-  that it has sent is more than two seconds overdue.
-- `canary`: sends this many tasks first, some of each cause, and the rest only when they have succeeded
+The option `dry_run` changes nothing, and returns `matched`, `groups` and `warnings` of `rdq.preview_run`. These options
+cannot be given with `slow_start`:
+
+- `canary`: sends this many tasks first, some of each cause, and the rest only when they have succeeded. The redrive halts
+  when one of them has died, which can take hours of retries.
+- `fail_fast`: halts the redrive at the first failed attempt of its canary, within seconds
 - `halt_at`, `halt_min` (0.5 and 20): halts the redrive when this share of the finished tasks has died again, but only after at
   least `halt_min` have finished. It also halts when `halt_min` tasks were tried and nine in ten of them, or a larger
-  `halt_at`, are failing or dead. A null `halt_at` never halts.
-- `to_queue`, `to_handler`, `to_handler_version`: send the tasks to another place, permanently. If a payload is larger
-  than the `max_payload_bytes` of `to_queue`, none is sent.
-- `out_of_order`: allows a redrive into strict lanes that have not waited for these tasks
-- `patch`: edits every payload, as in `rdq.redrive_many`. It is an object, or the text of one.
-- `request_id`: any text of up to 240 bytes. If your role has already started a redrive with it, the call returns that
-  one as it is now, and changes nothing. So a request whose answer was lost can be sent again. With another `patch`, it
-  is another request.
-
-Without a canary or a pace, all may be sent before any has failed; `slow_start` prevents that. The redrive halts too if
-a task of the canary dies. It waits while a queue that its next tasks go to is paused. It
-skips a dead letter if a live task has its dedupe key, or if it was submitted after its own deadline. If another
-transaction has locked a dead letter, it is sent after that transaction has ended. `NOTIFY rdq_redrive` announces
-every change of state. The tasks run within the limits, the breaker and the order of their lanes.
-
-With the option `"slow_start": true`, the redrive may have ten tasks out, and one more for each that has succeeded. A task
-is out from when it is sent until it succeeds. The first ten are spread over causes, lanes and ages; if a queue has strict
-lanes or is the source of a broker, they are the oldest. In a source each success allows ten more. Once ten were tried and
-half of those tried are failing or dead, the redrive halts. It is `DONE` when everything is sent and it can no longer halt.
-`per_second` and `spread` remain as a ceiling; `canary`, `fail_fast`, `halt_at` and `halt_min` cannot be given with it.
-
-Two options refuse the call if things have changed since you looked:
-
-- `seen_at`: the time of your dry run. What died later is left alone. The call is refused if a redrive or purge has begun
-  since then, has not finished, and will take some of the same dead letters; and after a restore or regroup in the queue.
-- `seen_count`: how many matched in your dry run. The call is refused if more match now, or none.
-
-The option `"fail_fast": true` halts the redrive at the first failed attempt of its canary, within seconds. Without it, the
-redrive halts when a task of the canary has died, which can take hours of retries.
-
-Calls with preconditions take turns in each queue, so of two at the same moment only one starts.
-
-Errors: RD001, RD002, RD003, RD004 (a precondition fails, or a task would run out of order), RD006, RD007, RD010, RD011
-(`request_id` was used with another filter or target).';
+  `halt_at`, are failing or dead. A null `halt_at` never halts.';
 
 create or replace function rdq.redrive_where(
   queue text default null,
@@ -34749,7 +35529,7 @@ begin
     select
       coalesce(sum(c.tasks) filter (where c.left_out is null), 0)::bigint as matched,
       coalesce(jsonb_object_agg(c.left_out, c.tasks) filter (where c.left_out is not null), '{}') as left_out,
-      rdq._rival_warnings(run, task_ids) || rdq._edit_warnings(run, task_ids) as warnings
+      rdq._rival_warnings(run, task_ids, null) || rdq._edit_warnings(run, task_ids) as warnings
     into seen
     from rdq._choose(run, task_ids, 0) c;
   end if;
@@ -34792,13 +35572,7 @@ start: `retried` counts those. `redrive_id` is null in a dry run, and if no task
 
 - `dry_run`: changes nothing, and raises the warnings of a redrive as notices. It cannot run on a standby.
 - `per_second`: a ceiling, for each of the two kinds. A retry that is due sooner by itself keeps its time.
-- `patch`: a JSON merge patch (RFC 7396) for every payload: objects are merged, arrays and other values replaced, and null removes one
-- `patches`: instead, a patch for each id, in the same order
-- `payloads`: instead, a new payload for each id. It cannot replace one of which something is hidden from you.
-- `out_of_order`: allows a redrive into strict lanes that have not waited for these tasks
-
-An edit is applied when its task is sent, and `rdq.revert_redrive` undoes it. If it cannot be applied to all dead letters, the
-call is refused. With an edit, retrying tasks are skipped.
+- `patch`, `patches`, `payloads`, `out_of_order`: as in `rdq.start_run`
 
 `skipped_why` counts the other ids by their reason. `repeated` ones were given before, and `unknown` ones are no task of a queue in
 which you are an operator. `changed` tasks were locked or moved by somebody else meanwhile. The rest are in a state that the verb
@@ -34834,20 +35608,12 @@ $$;
 comment on function rdq.dlq_purge(jsonb, jsonb) is
 'Superseded by `rdq.start_run` and `rdq.preview_run`.
 
-Starts a bulk purge: deletes every dead letter that matches the filter now, and none that dies later. The call itself
-deletes the oldest 1,000, and `rdq.tick` the others. The view `rdq.purges` shows the progress. `filter` is that of
-`rdq.dlq_list`; an empty one is refused. `options` has any of:
+Starts a purge as `rdq.start_run` does, with its errors, but of dead letters only. The view `rdq.purges` shows the progress.
+For each queue, the audit gets a row `start_purge`, and a row `purge_batch` for each batch. `options` has any of:
 
-- `dry_run`: changes nothing. `groups` has the hundred largest causes with their messages and lanes, as `rdq.dlq_groups`
-  shows them, and `warnings` names unfinished redrives and purges of the same dead letters.
-- `reason`: for the audit
-- `expected`: the call is refused if more or fewer dead letters match
-- `seen_at`, `seen_count`: the preconditions of `rdq.dlq_redrive`
-
-A dead letter that another transaction has locked is deleted after that has ended. For each queue, the audit gets a row
-`start_purge`, and a row `purge_batch` for each batch.
-
-Errors: RD001, RD002, RD003, RD004 (`expected` or a precondition does not hold), RD007, RD010.';
+- `reason`, `seen_at`, `seen_count`: as in `rdq.start_run`
+- `dry_run`: changes nothing, and returns `matched`, `groups` and `warnings` of `rdq.preview_run`
+- `expected`: the call is refused (RD004) if more or fewer dead letters match';
 
 create or replace function rdq.start_purge(
   queue text default null,
@@ -34878,9 +35644,7 @@ $$;
 comment on function rdq.start_purge(text, text, text, text, text, text, timestamptz, timestamptz, boolean, text, uuid, uuid[], bigint) is
 'Superseded by `rdq.start_run`.
 
-Does what `rdq.dlq_purge` does, with parameters for the options, and for the filter except `lane` and `message`.
-
-Errors: RD001, RD002, RD003, RD004 (another number than `expected` matches), RD007, RD010.';
+Does what `rdq.dlq_purge` does, with parameters for the options, and for the filter except `lane` and `message`.';
 
 create or replace function rdq._released_options(options jsonb, known text[]) returns jsonb
 language plpgsql stable
@@ -35007,7 +35771,7 @@ $$;
 comment on function rdq.cancel_many(uuid[], boolean, text) is
 'Superseded by `rdq.start_run`.
 
-Cancels tasks that wait or run, as `rdq.cancel` does.
+Cancels tasks that may still run, as `rdq.cancel` does.
 It takes up to a million ids in one transaction, and counts the others as `rdq.redrive_many` does. Errors: RD002, RD010.';
 
 create or replace function rdq.dlq_archive(filter jsonb, options jsonb default '{}')
@@ -35028,7 +35792,7 @@ waits for them. `filter` is that of `rdq.dlq_list`; an empty one is refused. `op
 - `max_tasks`: how many one call takes, by default and at most 10,000
 - `dry_run`: only counts, and returns the hundred largest `groups` with their most frequent messages and lanes
 - `reason`: for the audit, which gets one row for each queue
-- `seen_at`, `seen_count`: the preconditions of `rdq.dlq_redrive`
+- `seen_at`, `seen_count`: as in `rdq.start_run`
 
 Dead letters that another transaction has locked are skipped. An unfinished bulk redrive or purge goes on without those
 that are archived.
@@ -35101,17 +35865,7 @@ $$;
 comment on function rdq.purge_where(text, text, text, text, text, text, timestamptz, timestamptz, boolean, text, integer, uuid, uuid[], bigint) is
 'Superseded by `rdq.start_run`.
 
-Deletes dead letters that match the filter, oldest first. Returns how many it deleted and how many remain. One
-call deletes at most `max_tasks` (up to 10,000), and stops after half of the `statement_timeout`: call it again,
-each time in a new transaction, until none remains. `rdq.start_purge` goes on by itself instead.
-
-The filter is that of `rdq.dead_letters`; an empty one is refused. `dry_run` only counts. Dead letters that
-another transaction has locked are skipped. The audit gets one row for each queue.
-
-- `task_ids`: only these tasks, at most 1,000. Those that are not dead letters of your queues do not match.
-- `expected`: the number of dead letters that you have seen. The call is refused if more or fewer match.
-
-Errors: RD001, RD002, RD003, RD004 (another number than `expected` matches), RD007, RD010.';
+Does what `rdq.dlq_purge_batch` does, with parameters for most keys of its filter and options.';
 
 create or replace function rdq.cancel_where(
   queue text default null,
@@ -35144,11 +35898,11 @@ $$;
 comment on function rdq.cancel_where(text, text, text, timestamptz, timestamptz, boolean, text, integer) is
 'Superseded by `rdq.start_run`.
 
-Cancels live tasks that match the filter, as `rdq.cancel` does. Returns how many it cancelled and how many remain.
+Cancels the tasks that match the filter, as `rdq.cancel` does. Returns how many it cancelled and how many remain.
 One call cancels at most `max_tasks` (up to 10,000): call it again, each time in a new transaction, until none
 remains.
 
-- `status`: `PENDING` or `IN_FLIGHT`; null means both
+- `status`: `PENDING` or `IN_FLIGHT`; null means both. With `PENDING` go the dead letters that recovery may still send.
 - `since`, `until`: limit the time of the submit
 - `dry_run`: only counts
 
@@ -35190,10 +35944,9 @@ Puts the dead letters of one lane back, and returns how many. They run within th
 lane goes on exactly where it stopped.
 
 Dead letters that a strict lane has already passed stay dead, unless `out_of_order` is true. If the queue''s
-`lane_on_dead` is `skip`, that holds for all of them, and the call is refused without it. As in `rdq.dlq_redrive`,
-a task also stays dead if a live task has its dedupe key, or if it was submitted after its own deadline. But a later
-task that waits behind a dead letter lends its key to the earlier one, and the tasks of a strict lane that have the same
-key, such as parked repeats, are all sent, and run in their order.
+`lane_on_dead` is `skip`, that holds for all of them, and the call is refused without it. As in `rdq.start_run`,
+a task also stays dead if a live task has its dedupe key, or if it was submitted after its own deadline. But the
+letters that a strict lane waits for are sent whatever their keys, and run in their order.
 
 Cancelled tasks stay dead: redrive them by id. In a strict lane, a cancelled task holds up those behind it until it
 is redriven, skipped or purged.
@@ -35248,7 +36001,7 @@ begin
   select array_agg(d.task_id order by d.task_id) filter (where d.due_at > statement_timestamp()), rdq._count_holds(array_agg(h.held_by))
   into waiting, held
   from rdq.due d
-  cross join lateral rdq._held_by(d.queue, d.lane_id) h (held_by)
+  cross join lateral rdq._hold_reason(d.queue, d.lane_id) h (held_by)
   where d.task_id = any (chosen);
   -- A ticket that has come since is of a later failure.
   chosen := array(
@@ -35439,17 +36192,9 @@ order by t.began_at desc, t.run_id desc;
 comment on view rdq.redrives is
 'Superseded by the view `rdq.runs`.
 
-The bulk redrives of the queues that you may see, newest first. `matched` dead letters matched at the start. Of
-the tasks that were `sent`, some have `succeeded`, `died` again or been `cancelled`, and the others are
-`undecided`. `skipped_why` says why dead letters were skipped:
-
-- `key_held`: a live task has the dedupe key
-- `no_span`: the task was submitted after its own deadline
-- `no_longer_dead`: somebody else redrove or purged it, or let its lane go on with `rdq.skip`
-
-`canary_out` is true while only the canary has been sent. `locked` counts the dead letters that another
-transaction has locked; they are sent when it has ended. `held_up_by` says what keeps its tasks from starting, with
-the causes of `rdq.lanes`, such as `{"breaker": 20}`; it looks at 200 tasks, and is null if none of them is held up.';
+The redrives among those runs. `sent` is their `done`. `held_up_by` and `skipped_why` are those of `rdq.run_status`, except
+that all reasons but `key_held` and `no_span` count as `no_longer_dead`. `canary_out` is true while only the canary has been
+sent. `locked` counts the dead letters that another transaction has locked; they are sent when it has ended.';
 
 create or replace view rdq.purges with (security_barrier) as
 select
@@ -35491,21 +36236,9 @@ as $$
 $$;
 
 comment on function rdq.redrive_progress(uuid) is
-'Superseded by `rdq.run_status`.
+'Superseded by `rdq.run_status`, which has these columns, and calls `summary` `setback`.
 
-Says what has gone wrong with the tasks that a bulk redrive has sent, from their first failed attempt on. It returns one
-row, which goes with that of `rdq.redrive_status`.
-
-- `cause`: the cause that the redrive was started for, as `rdq.cause_name` gives it
-- `fail_fast`: whether it halts at the first failed attempt of its canary
-- `summary`: such as `5 of 5 failed again: KeyError, the same cause`; null if no task is failing or has died
-- `retrying`: how many have failed again and are not dead yet, among 1,000 undecided tasks at most
-- `next_attempt_at`: when the first of these is due
-- `failures`: up to 100 of these tasks and the latest 100 dead letters, by cause, the largest first. Each element has
-  `fingerprint`, `error_type`, `message`, `dead`, `count`, `task_ids`, and `same_cause`: whether these tasks had died of
-  that cause before the redrive.
-
-Errors: RD003.';
+Only this function has `fail_fast`: whether the redrive halts at the first failed attempt of its canary. Errors: RD003.';
 
 create or replace function rdq.redrive_outlook(redrive_id uuid)
 returns table (still_dead bigint, presumed text, sent_to text[], window_ends_at timestamptz, intake_missing boolean, unheard text[])
@@ -35517,19 +36250,7 @@ as $$
 $$;
 
 comment on function rdq.redrive_outlook(uuid) is
-'Superseded by `rdq.run_status`.
-
-Says what is left of a bulk redrive. It returns one row, which goes with that of `rdq.redrive_status`. All columns but the
-first are null unless the redrive sends letters back to a broker.
-
-- `still_dead`: how many of the tasks that died again are dead letters of this redrive now, counted up to 1,000
-- `presumed`: `ALL` or `SOME` of its successes are presumed, because the message did not come back
-- `sent_to`, `window_ends_at`: where messages wait for their window, and the earliest time at which all of them can have
-  succeeded. It looks at 1,000 undecided tasks.
-- `intake_missing`: one of its sources has no intake, so nothing is sent or settled there
-- `unheard`: those of `sent_to` whose consumer shows no life, so that their window has not begun
-
-Errors: RD003.';
+'Superseded by `rdq.run_status`, which has the same columns among its own.';
 
 create or replace function rdq.redrive_slow_start(redrive_id uuid) returns table (slow_start boolean, max_out bigint)
 language sql stable security definer
@@ -35540,11 +36261,7 @@ as $$
 $$;
 
 comment on function rdq.redrive_slow_start(uuid) is
-'Superseded by `rdq.run_status`.
-
-Says whether a bulk redrive was started with `slow_start`. It returns one row, which goes with that of
-`rdq.redrive_status`. `max_out` is how many of its tasks may be out now, which means sent but not succeeded; it is null
-without slow start. Errors: RD003.';
+'Superseded by `rdq.run_status`, which has `slow_start` in its `options`. Here `max_out` is null without slow start.';
 
 create or replace function rdq.pause_redrive(redrive_id uuid, reason text default null) returns void
 language sql security definer
@@ -35554,10 +36271,7 @@ as $$
 $$;
 
 comment on function rdq.pause_redrive(uuid, text) is
-'Superseded by `rdq.pause_run`.
-
-Stops a running redrive until it is resumed. Tasks that it has sent continue. If a batch is being sent, the call
-waits for it, up to five seconds. Errors: RD003, RD004, RD010.';
+'Superseded by `rdq.pause_run`, which does the same.';
 
 create or replace function rdq.resume_redrive(redrive_id uuid, reason text default null) returns void
 language sql security definer
@@ -35567,13 +36281,9 @@ as $$
 $$;
 
 comment on function rdq.resume_redrive(uuid, text) is
-'Superseded by `rdq.resume_run`.
+'Superseded by `rdq.resume_run`, which does the same.
 
-Continues a paused or halted redrive where it stopped. One that had halted is judged only by what happens from now on.
-
-With `slow_start`, it begins with ten tasks again, and takes along those of its tasks that are failing or have died.
-
-Otherwise it no longer waits for its canary. But if it was started with `fail_fast` and its canary has not succeeded, the
+A halted redrive no longer waits for its canary. But if it was started with `fail_fast` and its canary has not succeeded, the
 tasks of the canary that wait for a retry are due now, and a new canary joins them. Tasks that died again stay dead: to send
 them, start a redrive with the filter `redrive_id`.
 
@@ -35587,10 +36297,7 @@ as $$
 $$;
 
 comment on function rdq.resume_redrive_as_seen(uuid, text, timestamptz) is
-'Superseded by `rdq.resume_run`.
-
-Does what `rdq.resume_redrive` does.
-Refuses (RD004) if the redrive has halted or was paused after `seen_at`, the time at which you looked.';
+'Superseded by `rdq.resume_run`, which does the same.';
 
 create or replace function rdq.cancel_redrive(redrive_id uuid, reason text default null) returns void
 language sql security definer
@@ -35600,10 +36307,7 @@ as $$
 $$;
 
 comment on function rdq.cancel_redrive(uuid, text) is
-'Superseded by `rdq.cancel_run`.
-
-Ends a redrive permanently. Tasks that it has sent continue; the others stay dead letters. Errors: RD003, RD004,
-RD010.';
+'Superseded by `rdq.cancel_run`, which does the same.';
 
 create or replace function rdq.alter_redrive(redrive_id uuid, per_second double precision, reason text default null)
 returns void
@@ -35614,10 +36318,7 @@ as $$
 $$;
 
 comment on function rdq.alter_redrive(uuid, double precision, text) is
-'Superseded by `rdq.alter_run`.
-
-Changes the pace of an unfinished redrive to `per_second` tasks a second; null means as fast as possible. Tasks that it
-has sent keep their times: its canary, and those of the next ten seconds. Errors: RD002, RD003, RD004, RD010.';
+'Superseded by `rdq.alter_run`, which does the same.';
 
 create or replace function rdq.cancel_purge(purge_id uuid, reason text default null) returns void
 language sql security definer
@@ -35627,10 +36328,7 @@ as $$
 $$;
 
 comment on function rdq.cancel_purge(uuid, text) is
-'Superseded by `rdq.cancel_run`.
-
-Ends a bulk purge. What it has deleted is gone; the others stay dead letters. If a batch is being deleted, the call
-waits for it, up to five seconds. Errors: RD003, RD004, RD010.';
+'Superseded by `rdq.cancel_run`, which does the same.';
 
 create or replace function rdq.revert_redrive(redrive_id uuid, reason text default null)
 returns table (reverted bigint, skipped bigint, skipped_why jsonb)
@@ -35641,9 +36339,57 @@ as $$
 $$;
 
 comment on function rdq.revert_redrive(uuid, text) is
-'Superseded by `rdq.revert_run`.
+'Superseded by `rdq.revert_run`, which also returns a `summary`.';
 
-Does what that does, without the column `summary`. Errors: RD003, RD010.';
+-- The older evidence for a fix, which rdq.cause_standing has replaced. It is released, so it keeps working.
+
+create or replace function rdq.fix_evidence(filter jsonb, code_version text)
+returns table (queue text, lane text, dead_letters bigint, succeeded_at timestamptz)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  visible constant jsonb := rdq._visible_filter(filter);
+begin
+  return query
+  select l.queue, rdq._clip(t.lane, 1024), l.size, (
+    -- Reads attempt_by_lane from its upper end. The lanes share 20,000 looks.
+    select a.finished_at
+    from (select a.* from rdq.attempt a where a.lane_id = l.lane_id order by a.finished_at desc limit 20000 / l.lanes) a
+    where a.outcome = 'SUCCEEDED' and a.code_version = fix_evidence.code_version collate "C"
+      and (select k.handler from rdq.task k where k.id = a.task_id) = any (l.handlers)
+    limit 1
+  )
+  from (
+    select
+      d.queue, d.lane_id, count(*) as size, array_agg(distinct d.handler) as handlers, (array_agg(d.task_id))[1] as task_id,
+      least(count(*) over (), 1000) as lanes
+    from rdq._newest_dead(visible, rdq._queue_patterns('viewer'), 10000) d
+    where d.lane_id is not null
+    group by d.queue, d.lane_id
+    order by count(*) desc, d.lane_id
+    limit 1000
+  ) l
+  cross join lateral (select t.lane from rdq.task t where t.id = l.task_id limit 1) t
+  order by 3 desc, 1, 2;
+end
+$$;
+
+comment on function rdq.fix_evidence(jsonb, text) is
+'Superseded by `rdq.cause_standing`.
+
+Says whether a code version has worked in the lanes in which tasks have died: successes in other lanes prove nothing
+about them. `filter` is that of `rdq.dlq_list`.
+
+It returns a row for each lane of the latest 10,000 matching dead letters, the largest first, up to 1,000. `succeeded_at`
+is when their handler last succeeded in that lane under `code_version`, or null if it is not among the lane''s latest
+attempts. It reads 20,000 attempts at most, an equal part in each lane.
+
+Errors: RD001, RD002, RD003, RD007.';
 
 -- Access: who may do what, and in which queues.
 --
@@ -35789,7 +36535,8 @@ returns table (capability text, includes text[], names text[])
 language sql immutable
 as $$
   values
-    ('producer', '{producer}'::text[], '{version, revision, my_access, uuid_v7, submit, submit_many, hand_over, hand_over_many, max_payload_bytes}'::text[]),
+    ('producer', '{producer}'::text[],
+      '{version, revision, my_access, uuid_v7, submit, submit_many, submit_row, hand_over, hand_over_many, max_payload_bytes}'::text[]),
     ('worker', '{worker, upkeep}',
       '{version, revision, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         upkeep, is_idle, wake_workers, unless_locked, refused_queues, hand_back,
@@ -35804,7 +36551,8 @@ as $$
         recoveries, runs, run_status, run_tasks, run_parameters, endpoints, runners, doctor,
         lanes, lane_status, lane_health, lane_stats, why_waiting, dead_letter_totals, full_id, search, retention_summary, grants,
         _lane_names, _lane_states, _held_up_by, _doctor, _queue_patterns, _spent, _may_see_redrive, _payload_fields, _visible_activity,
-        causes, failures, find_cause, _causes, _cause_names, _retry_fingerprint, _shown_filter, lane_tasks,
+        causes, failures, find_cause, _causes, _cause_names, _retry_fingerprint, _shown_filter, lane_tasks, recovering_tasks,
+        _recover_until, help,
         sources, awaited, origin_of, _sent_at, _sent_from, _sent_span, _word_characters}'),
     ('inspector', '{inspector, viewer}',
       '{payload, payload_text, payloads, in_common, dlq_in_common, _hidden_by_queue, _shown_payload, _as_jsonb, _as_text}'),
@@ -36073,7 +36821,11 @@ begin
   -- Roles that have access already get what this version has added to their capabilities.
   perform rdq._grant(r.rolname, a.capability) from rdq.access a join pg_roles r on r.oid = a.role;
 
-  perform rdq._adopt_runs();
+  perform rdq._adopt_runs(), rdq._adopt_incidents();
+  -- Revisions up to 12 have left no notes.
+  perform rdq._note_again(q.queue, 'SEEN', (rdq._latest_tasks(q.queue, '-infinity', 200)).task_ids)
+  from rdq.queue q
+  where version_before ~ '^0[.](1|2[.]([0-9]|1[0-4]))([.]|$)';
   perform rdq._set_up_citus();
   perform set_config(s.key, s.value, true) from jsonb_each_text(current_setting('rdq.citus_before')::jsonb) s;
 end

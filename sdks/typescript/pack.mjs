@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 
 // The script is a module, because a bundler would leave a file behind.
-const script = JSON.stringify(readFileSync("rdq.sql", "utf8"));
+const script = JSON.stringify(readFileSync("../go/rdq.sql", "utf8"));
 writeFileSync("dist/script.js", `export const script = ${script};\n`);
 writeFileSync("dist/cjs/script.js", `exports.script = ${script};\n`);
 // Jest loads only CommonJS, unless it is set up otherwise.

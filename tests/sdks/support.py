@@ -268,6 +268,8 @@ class TypeScriptSdk:
         shutil.copytree(
             ROOT / "sdks/fixtures", self.sources.parent / "fixtures", dirs_exist_ok=True
         )
+        self.sources.with_name("go").mkdir(exist_ok=True)
+        shutil.copy(ROOT / "sdks/go/rdq.sql", self.sources.with_name("go"))
         self.project.mkdir()
         (self.project / "package.json").write_text("{}")
         quick = {"npm_config_audit": "false", "npm_config_prefer_offline": "true"}

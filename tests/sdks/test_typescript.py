@@ -114,7 +114,7 @@ def test_a_bundle_brings_the_whole_script(
 
 def test_the_package_needs_no_symbolic_link() -> None:
     files = run("git", "ls-files", cwd=TypeScriptSdk.SOURCES).splitlines()
-    assert "rdq.sql" in files
+    assert "pack.mjs" in files
     assert [file for file in files if (TypeScriptSdk.SOURCES / file).is_symlink()] == []
 
 
