@@ -37,6 +37,22 @@ def test_a_server_is_certified(shop: str, tmp_path: Path) -> None:
     assert "fencing" in Shell(shop, tmp_path).type(line.replace("…", "/shop?service=rdq"))
 
 
+def test_a_test_database_is_built_from_a_dump_without_rdq(shop: str, tmp_path: Path) -> None:
+    shell = Shell(shop, tmp_path)
+    [dump] = blocks(INSTALL, "sh", "Dumps and test databases")
+    shell.type("rdq-runner migrate")
+    paste(shop, "create table orders (id int); create view mine as select queue from rdq.tasks")
+    shell.type(f"{dump}dropdb shop\ncreatedb shop\nrdq-runner migrate")
+    paste(shop, (tmp_path / "schema.sql").read_text())
+    paste(shop, WORK)
+    truncate = """select 'truncate ' || string_agg(relid::regclass::text, ', ') || ' cascade'
+        from pg_stat_user_tables where schemaname not in ({}) \\gexec"""
+    with pytest.raises(AssertionError, match="Dumps and test databases"):
+        paste(shop, truncate.format("''"))
+    paste(shop, truncate.format("'rdq', 'rdq_migrations'"))
+    assert "(3 rows)" in paste(shop, "table mine")
+
+
 def test_a_database_is_deployed_lost_and_restored_and_its_roles_are_dropped(
     shop: str, tmp_path: Path
 ) -> None:

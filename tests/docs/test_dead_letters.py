@@ -126,7 +126,7 @@ class Scene:
             self._db.execute(outdate, [night_page.FINGERPRINT, outdated])
         if re.search(r"dlq archive .*--lane", text):
             self._leave_one_in_a_lane()
-        if re.search(r"redrive pause|pause_run", text):
+        if re.search(r"(runs|redrive) pause|pause_run", text):
             self._begin_a_slow_one()
         if "task settle" in text:
             return text.replace(night_page.ID, self._send_one_to_its_broker())
@@ -148,7 +148,8 @@ class Scene:
             return self._db.execute(edit, [self._dead.letters(queue="mails")]).fetchall()[0][0]
         if re.search(r"--redrive|'redrive_id'", text):
             return self._let_one_die_again()
-        if re.search(r"rdq-runner redrive|(pause|resume|cancel)_run", text):
+        steers = r"rdq-runner redrive|runs (watch|show|pause|resume|cancel .*not fixed)"
+        if re.search(rf"{steers}|(pause|resume|cancel)_run", text):
             return self._one("run_id", "rdq.runs where verb = 'redrive'")
         if "runs cancel" in text:
             # So many that the runner cannot finish before the command does.

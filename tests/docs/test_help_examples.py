@@ -16,6 +16,9 @@ from tests.support.documents import blocks
 from tests.support.night_page import ID
 
 LINES = "".join(blocks("docs/reference/commands.md", "sh")).replace("\\\n", "").splitlines()
+# The superseded groups are not on that page, but their help has examples too.
+OLDER = "\n".join(each.help for path, each in EVERYTHING.items() if path[0] in ("redrive", "purge"))
+LINES += re.findall(r"(?m)^ +(rdq-runner .*)", OLDER.replace("\\\n", ""))
 FAILED = "select rdq.submit('payments', 'charge', 'x', lane => 'acme', error => '%s')"
 TIMEOUT = FAILED % json.dumps({"class": "PERMANENT", "type": "Timeout"})
 TIMEOUTS = f"{TIMEOUT} from generate_series(1, 12)"

@@ -24,7 +24,9 @@ def test_the_guide_shows_what_an_outage_does(database: str, db: Connection, tmp_
             db.execute(f"select rdq.tick(); {statement}; select rdq.tick()".encode())
 
     reader = Reader(tmp_path, database)
-    settings, apply, look, listed, (_, message), stop_and_resume = fenced("docs/guides/recovery.md")
+    settings, apply, look, listed, (_, message), (_, view), cancel = fenced(
+        "docs/guides/recovery.md"
+    )
     reader.read(*settings)
     reader.read(*apply)
     db.execute(CHAT)
@@ -33,10 +35,13 @@ def test_the_guide_shows_what_an_outage_does(database: str, db: Connection, tmp_
     )
     work(FAIL)
     [(cause,)] = db.execute("select cause from rdq.causes")
-    for language, text in (look, listed, stop_and_resume):
+    for language, text in (look, listed):
         reader.read(language, text.replace("0123456789abcdef", cause))
+    db.execute("select rdq.submit('webhooks', 'post', '', lane => 'initech')")
+    work(FAIL)
+    assert sorted(row[:2] for row in db.execute(view.encode())) == [("globex", 137), ("initech", 1)]
+    reader.read(*cancel)
     work(COMPLETE)
     assert any(message.strip() in (text or "") for (text,) in db.execute(TOLD))
-    actions = "select action from rdq.audit_log where action like '%recovery' order by at"
-    verbs = [action.removesuffix("_recovery") for (action,) in db.execute(actions)]
-    assert verbs == ["start", "stop", "resume", "finish"]
+    left = db.execute("select lane, dead_reason from rdq.dead_letters").fetchall()
+    assert left == [("initech", "CANCELLED")]

@@ -157,9 +157,9 @@ def test_the_arguments_for_containers_migrate_and_run(bare: str, tmp_path: Path)
     migrate, run = re.findall(r" myapp (\w.*)", (ROOT / "deploy/handlers.Dockerfile").read_text())
     shell = Shell(bare, tmp_path)
     shell.type(f"rdq-runner {migrate}; rdq-runner queue create payments")
-    (tmp_path / "myapp/handlers.py").write_text(blocks("README.md", "python")[0])
-    shell.type("""rdq-runner submit payments charge '{"order": 42}'""")
-    assert "charging order 42" in shell.type(f"rdq-runner {run} --until-idle")
+    (tmp_path / "myapp/handlers.py").write_text(blocks("docs/tutorial.md", "python")[-1])
+    shell.type("""rdq-runner submit payments charge '{"id": 42, "amount": "1"}'""")
+    assert "order 42: charged" in shell.type(f"rdq-runner {run} --until-idle")
 
 
 def test_the_configuration_is_applied_and_run_as_the_page_shows(
