@@ -36,5 +36,5 @@ def intake(database, letters, driver, tmp_path):
 
     with ExitStack() as stack:
         yield start
-    for process in started[-3:]:
-        print(process.output[-5000:])  # pytest shows it if the test has failed
+    for each in started[-3:]:  # pytest shows it if the test has failed
+        print(each.output[-5000:], "exit code:", each.process.returncode)

@@ -313,6 +313,7 @@ class Broker:
         return [sighting(message.locator) for message in messages]
 
     def close(self) -> None:
+        self._cluster.close()
         self._producer.purge()
         self._reader.close()
         self._consumer.close()

@@ -21,6 +21,7 @@ from rdq_brokers.adapter import (
     Progress,
     Unroutable,
 )
+from rdq_brokers.adapters.kafka.commits import Commits
 
 NEVER_ACCEPTED = {
     KafkaError.INVALID_RECORD,
@@ -45,6 +46,12 @@ class Cluster:
         self._errors: deque[KafkaError] = deque(maxlen=10)
         reporting: dict[str, Any] = {**settings, "error_cb": self._errors.append}
         self._admin = AdminClient(reporting)
+        self._settings = settings
+        self._commits: Commits | None = None
+
+    def close(self) -> None:
+        if self._commits:
+            self._commits.close()
 
     def topic(self, name: str) -> Any:
         asked = self._admin.describe_topics(kafka.TopicCollection([name]))
@@ -98,14 +105,7 @@ class Cluster:
 
     def commits(self, groups: Iterable[str]) -> dict[str, dict[Partition, int]]:
         """Return the offsets of each group; none for a group that the user may not see."""
-        asked = self._ask_commits(groups)
-        answers = {
-            group: getattr(self._answer(f), "topic_partitions", ()) for group, f in asked.items()
-        }
-        return {
-            group: {(at.topic, at.partition): at.offset for at in found if at.offset >= 0}
-            for group, found in answers.items()
-        }
+        return {group: self._answer(f) or {} for group, f in self._ask_commits(groups).items()}
 
     def offsets(self, topics: Sequence[Any], when: int) -> dict[Partition, int]:
         """Return the offsets at START, at END, or at a time in milliseconds."""
@@ -116,11 +116,8 @@ class Cluster:
         return {(at.topic, at.partition): self._answer(f).offset for at, f in asked.items()}
 
     def _ask_commits(self, groups: Iterable[str]) -> dict[str, Any]:
-        asked = {}
-        for group in groups:  # a request takes only one
-            request = [kafka.ConsumerGroupTopicPartitions(group)]
-            asked.update(self._admin.list_consumer_group_offsets(request))
-        return asked
+        self._commits = self._commits or Commits(self._settings)
+        return self._commits.ask(groups)
 
     def _is_barred(self, asked: Any) -> bool:
         barred = KafkaError.GROUP_AUTHORIZATION_FAILED
