@@ -4,10 +4,12 @@ import inspect
 import sys
 from collections import abc
 from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import is_dataclass
 from importlib.util import find_spec
 from inspect import BoundArguments, Parameter, Signature
 from types import GenericAlias, SimpleNamespace
-from typing import Any, Final, NewType, cast, get_args, get_origin, get_type_hints
+from typing import Any, ClassVar, Final, NewType, cast, get_args, get_origin, get_type_hints
 
 from rdq_runner.tasks import payload_types
 from rdq_runner.tasks.outcomes import MalformedPayload
@@ -113,11 +115,12 @@ def _type_of(parameter: Parameter, scope: dict[str, Any]) -> Any:
         raise TypeError("it has no annotation; give its type, or Any for plain JSON")
     holder = SimpleNamespace(__annotations__={"it": parameter.annotation})
     kind = get_type_hints(holder, scope, include_extras=True)["it"]
-    secrets = (Secret, SecretBytes, SecretStr)
-    for part in _parts(kind):
+    for part in _nested_parts(kind, []):
         # Pydantic validates these, but what it writes of them cannot be read back.
-        if part in (abc.Callable, abc.Generator, abc.Iterable, type, *secrets):
+        is_secret = isinstance(part, type) and issubclass(part, Secret | SecretBytes | SecretStr)
+        if is_secret or part in (abc.Callable, abc.Generator, abc.Iterable, type):
             raise TypeError(f"{part.__name__} does not come back from JSON")
+    for part in _parts(kind):
         if getattr(part, "serialization_alias", None) or getattr(part, "validation_alias", None):
             raise TypeError("an argument is stored by its name, so it cannot have an alias")
     if parameter.kind is parameter.VAR_POSITIONAL:
@@ -129,3 +132,33 @@ def _parts(kind: Any) -> Iterator[Any]:
     yield get_origin(kind) or kind
     for argument in get_args(kind):
         yield from _parts(argument)
+
+
+def _nested_parts(kind: Any, seen: list[Any]) -> Iterator[Any]:
+    """Also yield those behind type aliases, and in the fields of classes."""
+    from pydantic import PlainSerializer, WrapSerializer
+
+    parts = [*_parts(kind)]
+    if any(isinstance(part, PlainSerializer | WrapSerializer) for part in parts):
+        return  # only a call can show what that writes
+    for part in parts:
+        if not any(part is other for other in seen):
+            seen.append(part)
+            yield part
+            for inner in _inner_types(part):
+                yield from _nested_parts(inner, seen)
+
+
+def _inner_types(kind: Any) -> list[Any]:
+    if not isinstance(kind, type):
+        return [getattr(kind, key) for key in ("__value__", "__supertype__") if hasattr(kind, key)]
+    if own := getattr(kind, "__pydantic_decorators__", None):
+        if own.field_serializers or own.model_serializers:
+            return []
+        fields = cast(Any, kind).__pydantic_fields__.values()
+        return [field.rebuild_annotation() for field in fields if not field.exclude]
+    if is_dataclass(kind) or issubclass(kind, dict | tuple):
+        with suppress(NameError):  # Pydantic may know the name, or else refuses the class
+            hints = get_type_hints(kind, include_extras=True).values()
+            return [hint for hint in hints if get_origin(hint) is not ClassVar]
+    return []

@@ -7,19 +7,20 @@ import os
 import subprocess
 import sys
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, make_dataclass
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from functools import partial
 from types import SimpleNamespace
-from typing import Annotated, Any
+from typing import Annotated, Any, ClassVar, NamedTuple, NewType
 from urllib.error import HTTPError
 from uuid import UUID
 
 import psycopg
 import pytest
 from psycopg_pool import ConnectionPool
-from pydantic import Field, SecretStr
+from pydantic import BaseModel, Field, PlainSerializer, SecretStr, create_model, field_serializer
+from typing_extensions import TypeAliasType, TypedDict
 
 from rdq_runner import Handed, Handlers, Transient
 from tests.support.documents import blocks
@@ -219,6 +220,58 @@ def test_a_signature_that_cannot_be_stored_is_refused_when_it_is_declared(parame
     exec(f"def f(order: int, {parameter}): ...", names)
     with pytest.raises(TypeError, match="function 'f' cannot store 'card': "):
         declared(names["f"])
+
+
+@pytest.mark.parametrize("inner", [SecretStr, Callable[[], int]])
+@pytest.mark.parametrize(
+    "around",
+    [
+        lambda kind: make_dataclass("Card", [("it", kind)]),
+        lambda kind: create_model("Card", it=(kind, ...)),
+        lambda kind: TypedDict("Card", {"it": kind}),
+        lambda kind: NamedTuple("Card", [("it", kind)]),
+        lambda kind: TypeAliasType("Card", kind),
+        lambda kind: NewType("Card", kind),
+    ],
+)
+def test_what_cannot_be_stored_is_found_at_any_depth(around, inner):
+    def pay(card: around(list[around(inner)])): ...
+
+    with pytest.raises(TypeError, match=f"cannot store 'card': {inner.__name__} does not come"):
+        declared(pay)
+
+
+class Login(BaseModel):
+    token: SecretStr
+
+    @field_serializer("token")
+    def revealed(self, token):
+        return token.get_secret_value()
+
+
+class Card(BaseModel):
+    pin: Annotated[SecretStr, PlainSerializer(lambda pin: pin.get_secret_value())]
+    on_use: Callable[[], int] = Field(int, exclude=True)
+
+
+@dataclass
+class Wallet:
+    card: Card
+    login: Login
+    parent: "Wallet | None" = None
+    clock: ClassVar[Callable[[], int]] = int
+
+
+def test_a_class_that_writes_or_omits_such_a_field_itself_is_stored(rdq):
+    seen, given = [], Wallet(Card(pin="1234"), Login(token="abc"))
+
+    def pay(wallet: Wallet):
+        seen.append(wallet)
+
+    handlers, function = declared(pay)
+    function.submit(rdq.connection, given)
+    rdq.run_one(handlers)
+    assert seen == [given]
 
 
 def test_what_could_not_be_guarded_is_refused(db):
