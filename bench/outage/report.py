@@ -73,7 +73,7 @@ def _tables(measured: Measured) -> list[str]:
     tables = []
     for outage in dict.fromkeys(outage for outage, _ in measured.values()):
         ours = {
-            f"rdq with {variant.setting}, {variant.status}": result
+            f"rdq with {variant.setting}, {variant.error}": result
             for variant, (its_outage, result) in measured.items()
             if its_outage == outage
         }

@@ -48,7 +48,7 @@ _TOTALS: Final = """
 class Service:
     """Answers with a status until the outage ends, and notes what it sees of each order."""
 
-    def __init__(self, outage: Outage, status: int, clock: Clock) -> None:
+    def __init__(self, outage: Outage, status: int | None, clock: Clock) -> None:
         self._outage, self._status, self._clock = outage, status, clock
         self._failures: Counter[int] = Counter()
         self._waits: dict[int, float] = {}
@@ -60,6 +60,8 @@ class Service:
             self._waits.setdefault(order, wait)
             return
         self._failures[order] += 1
+        if self._status is None:
+            raise RuntimeError(f"order {order} was not accepted")
         request = httpx.Request("POST", f"https://partner.example/orders/{order}")
         httpx.Response(self._status, request=request).raise_for_status()
 
@@ -69,12 +71,12 @@ class Service:
 
 
 def live_through(
-    connection: Connection, outage: Outage, status: int, settings: Mapping[str, object]
+    connection: Connection, outage: Outage, status: int | None, settings: Mapping[str, object]
 ) -> list[Fate]:
     """Run an outage in a new queue, until each of its tasks is delivered or dead for good.
 
     :param connection: in autocommit, to a database that `clock.install` has prepared.
-    :param status: what the service answers while it is down.
+    :param status: what the service answers while it is down; None for an unclassified error.
     :raises Miscounted: it does not end, a tick has a problem, or rdq and the service disagree.
     """
     # Nothing here is a rate, so no commit needs to wait for the disk.

@@ -29,6 +29,7 @@ LONG_HOURS: Final = 48
 GAP_MINUTES: Final = 5
 RARE_GAP_MINUTES: Final = {503: 30, 502: 48}
 """The fewer tasks share the probes, the more calls each makes. At these gaps a ladder just wins."""
+SMALL_SHOP_TASKS: Final = 3
 
 
 @dataclass(frozen=True)
@@ -37,15 +38,20 @@ class Variant:
 
     hours: int
     minutes: int
-    status: int
+    status: int | None
     setting: str
+
+    @property
+    def error(self) -> str:
+        """Without a status, the handler raises an error that says nothing of an outage."""
+        return str(self.status or "an unclassified error")
 
     def outage(self, tasks: int) -> Outage:
         """Return the outage during which so many tasks arrive."""
         return Outage(tasks, self.minutes * MINUTE)
 
     def __str__(self) -> str:
-        return f"{self.hours} h of {self.status}, a task every {self.minutes} min, {self.setting}"
+        return f"{self.hours} h of {self.error}, a task every {self.minutes} min, {self.setting}"
 
 
 VARIANTS: Final = (
@@ -56,6 +62,12 @@ VARIANTS: Final = (
         for setting in SETTINGS
     ),
     *(Variant(LONG_HOURS, gap, status, RECOVER) for status, gap in RARE_GAP_MINUTES.items()),
+    *(Variant(hours, GAP_MINUTES, None, RECOVER) for hours in (SHORT_HOURS, LONG_HOURS)),
+    *(
+        Variant(hours, hours * 60 // SMALL_SHOP_TASKS, status, RECOVER)
+        for hours in (SHORT_HOURS, LONG_HOURS)
+        for status in (503, None)
+    ),
 )
 
 
