@@ -390,7 +390,7 @@ def test_the_page_explains_every_warning_of_a_dry_run(db: Connection) -> None:
     )
     explained = [
         re.sub("…", ".*", re.escape(plural(row[0].removeprefix("…"))))
-        for row in night_page.rows_of("docs/reference/tasks.md", "warning")
+        for row in night_page.rows_of("docs/reference/runs.md", "warning")
     ]
     assert len(warnings) == len(explained)
     for pattern in explained:
