@@ -13,7 +13,8 @@ from tests.brokers.intakes import PATIENCE
 from tests.brokers.kafka_driver import KafkaDriver
 from tests.support.commands import ROOT
 from tests.support.waiting import wait_until
-from tools.brokers.kafka import Kafka
+from tools.brokers.java import java, running
+from tools.brokers.kafka import LOGGING, Kafka
 from tools.brokers.registry import LOGIN, Registry
 
 PYTHON = ROOT / "build/confluent/bin/python"
@@ -73,6 +74,22 @@ def confluent(registry, tmp_path):
         return subprocess.check_output(command, input="\n".join(lines), text=True).splitlines()
 
     return run
+
+
+@pytest.fixture
+def avro(registry):
+    """Makes a record of short texts, and registers its schema."""
+
+    def record(**texts):
+        frame = b"\0" + registry.register("orders-value", schema_of(*texts)).to_bytes(4)
+        return frame + b"".join(bytes([2 * len(text)]) + text for text in texts.values())
+
+    return record
+
+
+def schema_of(*names):
+    fields = [{"name": name, "type": "string"} for name in names]
+    return json.dumps({"type": "record", "name": "Order", "fields": fields})
 
 
 def bury(driver, bodies):
@@ -162,13 +179,7 @@ def test_while_the_registry_refuses_the_intake_waits_and_says_why(
     assert "s3cret" not in process.output + check.output + letters.everything()
 
 
-def test_a_letter_with_an_older_schema_returns_as_its_record(registry, driver, intake, letters, db):
-    def avro(**texts):
-        fields = [{"name": name, "type": "string"} for name in texts]
-        schema = json.dumps({"type": "record", "name": "Order", "fields": fields})
-        frame = b"\0" + registry.register("orders-value", schema).to_bytes(4)
-        return frame + b"".join(bytes([2 * len(text)]) + text for text in texts.values())
-
+def test_a_letter_with_an_older_schema_returns_as_its_record(avro, driver, intake, letters, db):
     record = avro(currency=b"EURO", voucher=b"SPRING")
     driver.publish(driver.destination, [Message(record)], partition=0)
     letters.alter(max_attempts=1)
@@ -181,6 +192,34 @@ def test_a_letter_with_an_older_schema_returns_as_its_record(registry, driver, i
         db.execute("select rdq.redrive(%s, patch => %s)", [letter.task_id, patch])
     [got] = driver.wait_for_records(driver.destination, 1)
     assert (got.value(), letters.count()) == (avro(currency=b"EUR", voucher=b"SPRING"), 1)
+
+
+def test_a_record_keeps_the_fields_that_an_older_schema_in_spring_kafka_lacks(
+    avro, registry, driver, intake, letters, db, tmp_path
+):
+    driver.close()  # Spring is the group's only member
+    older, newer = schema_of("currency"), schema_of("voucher", "currency", "zip")
+    told = {f"schema.{registry.register('orders-value', each)}": each for each in (older, newer)}
+    told |= {"reader": registry.register("orders-value", older), "brokers": driver.kafka.address}
+    told |= {"topic": driver.destination, "group": driver.group}
+    options = [f"-D{name}={value}" for name, value in told.items()]
+    body, own = avro(voucher=b"SPRING", currency=b"EURO", zip=b"0150"), [("trace", b"abc")]
+    driver.publish(driver.destination, [Message(body, b"key", own)])
+    letters.alter(max_attempts=1)
+    with running([*java("frameworks"), *LOGGING, *options, "SpringAvroConsumer"], tmp_path / "log"):
+        intake()
+        [letter] = letters.wait_for_dead(1)
+        for patch in (None, '{"currency": "SEK"}'):
+            db.execute("select rdq.redrive(%s, patch => %s)", [letter.task_id, patch])
+            [again] = letters.wait_for_dead(1)
+    assert (again.task_id, letters.count()) == (letter.task_id, 1)
+    assert "no rate for SEK" in letters.history(letter.task_id)[2].stack
+    written = [record.value() for record in driver.wait_for_records(driver.source, 3, "of-letters")]
+    assert written == [avro(currency=each) for each in (b"EURO", b"EURO", b"SEK")]
+    _, *returned = driver.wait_for_records(driver.destination, 3, "audit")
+    patched = avro(voucher=b"SPRING", currency=b"SEK", zip=b"0150")
+    assert [record.value() for record in returned] == [body, patched]
+    assert [(record.key(), record.headers()[:-1]) for record in returned] == [(b"key", own)] * 2
 
 
 @pytest.mark.parametrize("has_letter", [False, True])
