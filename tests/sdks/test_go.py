@@ -88,8 +88,9 @@ def test_the_program_of_the_page_installs_works_and_shows_a_failure(
     runs_the_shop(database, variables, tmp_path / "log", "go", *GoSdk(tmp_path).program(source))
 
 
-def test_the_page_tests_a_handler(tmp_path: Path) -> None:
-    source, test = blocks(GoSdk.PAGE, "go")
+def test_a_handler_is_tested_without_a_database(tmp_path: Path) -> None:
+    [source] = blocks(GoSdk.PAGE, "go")
+    test = (Path(__file__).parent / "go/shop_test.go").read_text()
     project = Path(*GoSdk(tmp_path).program(source)).parent
     (project / "main_test.go").write_text(test)
     assert "PASS" in run("go", "test", "-race", "-vet=off", cwd=project)

@@ -133,11 +133,17 @@ def test_the_program_of_the_page_installs_works_and_shows_a_failure(
     runs_the_shop(database, {}, tmp_path / "log", "java", *sdk.java, "Shop", url)
 
 
-def test_the_page_tests_a_handler(sdk: JavaSdk) -> None:
-    (plain, _, junit), (shop, _, test) = blocks(sdk.PAGE, "xml"), blocks(sdk.PAGE, "java")
+def test_a_handler_is_tested_without_a_database(sdk: JavaSdk) -> None:
+    plain, shop = blocks(sdk.PAGE, "xml")[0], blocks(sdk.PAGE, "java")[0]
+    junit = """
+        <dependency>
+          <groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter</artifactId>
+          <version>6.1.3</version><scope>test</scope>
+        </dependency>
+        """
     sdk.project("tested", plain + junit, shop)
     (tests := sdk.folder / "tested/src/test/java").mkdir(parents=True)
-    (tests / "ShopTest.java").write_text(test)
+    (tests / "ShopTest.java").write_text((PROGRAMS / "ShopTest.java").read_text())
     assert "Tests run: 1, Failures: 0" in sdk.maven("test", cwd=sdk.folder / "tested")
 
 

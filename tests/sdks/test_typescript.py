@@ -138,9 +138,9 @@ def test_the_recipe_posts_events_to_a_chat(
     assert json.loads(chat.requests[1].body)["text"].startswith("New cause: a task of `charge`")
 
 
-def test_the_page_tests_a_handler(sdk: TypeScriptSdk) -> None:
-    (sdk.project / "charge.test.js").write_text(blocks(sdk.PAGE, "javascript")[0])
-    run("sh", "-euc", blocks(sdk.PAGE, "sh")[2], cwd=sdk.project)
+def test_a_handler_is_tested_without_a_database(sdk: TypeScriptSdk) -> None:
+    (sdk.project / "charge.test.js").write_text((PROGRAMS / "charge.test.js").read_text())
+    run("sh", "-euc", "npm install jest@30; npx jest", cwd=sdk.project)
 
 
 def test_the_adapters_of_the_page_join_their_transactions(
