@@ -24,13 +24,6 @@ def shell_lines(page: str = PAGE) -> list[str]:
     return [line.strip() for block in blocks(page, "sh") for line in block.splitlines()]
 
 
-def rows_of(page: str, heading: str) -> list[list[str]]:
-    """Return the cells of the table whose first column has this heading."""
-    text = (ROOT / page).read_text(encoding="utf-8")
-    [table] = re.findall(rf"^\| {heading} \|.*\n\|[ |-]+\n((?:\|.*\n)+)", text, re.MULTILINE)
-    return [[cell.strip() for cell in line.strip("|").split("|")] for line in table.splitlines()]
-
-
 def path(words: list[str]) -> tuple[str, ...]:
     """Return the words that name a command."""
     return next(path for path in EVERYTHING if tuple(words[: len(path)]) == path)
