@@ -1,7 +1,7 @@
 begin;
 \ir ../helpers/common.psql
 \ir ../helpers/consumer.psql
-select plan(22);
+select plan(27);
 
 -- Returns how many messages were sent, and what the cause says.
 create function pg_temp.fate(more jsonb) returns text
@@ -24,7 +24,6 @@ select is(pg_temp.fate(c.more::jsonb), c.fate, c.more)
 from (
   values
     ('{}', '1'),
-    ('{"keeps_marker": false, "locator": {"offset": 1}}', '1'),
     ('{"keeps_marker": false}', '0 that rdq might not recognise if they failed again'),
     ('{"marker": "of another"}', '0 that may be copies of a message that rdq sent'),
     ('{"may_differ": true}', '0 that may lack fields of a record that rdq could not read'),
@@ -34,6 +33,14 @@ from (
     ('{"error": {"type": "expired"}}', '0 that expired or were terminated'),
     ('{"error": {"type": "terminated"}}', '0 that expired or were terminated')
 ) c (more, fate);
+
+select matches(
+  pg_temp.fate(jsonb_build_object('keeps_marker', false, 'locator', '{"offset": 1}'::jsonb, 'summary', to_jsonb(c) - 'is_sent')),
+  case when c.is_sent then '^1$' else '^0 that rdq might not recognise' end, format('a locator, and a record that is %L', c.record)
+)
+from (
+  values ('read', true), ('unavailable', true), ('gone', false), ('forbidden', false), ('different', false), (null, false)
+) c (record, is_sent);
 
 select rdq.alter_queue('billing', '{"keep_dead": "2 days"}'), pg_temp.pass('5 days');
 select matches(pg_temp.fate(pg_temp.ago('4 days')), '^0 .* too long ago', 'an old backlog stays old, however it is dated');

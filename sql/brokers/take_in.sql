@@ -75,7 +75,7 @@ repeated. `letters` is an array of objects, and the other two arrays have an ele
 - `marker`: the header `rdq-attempt` of a returned message
 - `keeps_marker`: true if whoever wrote the letter copies headers. Then one without a marker casts no doubt on a redrive.
 - `locator`: if the marker may be lost, a part of what `rdq.sent_to` would have got for the message. It casts no doubt on other trips.
-  Recovery sends back only letters that have one of these two.
+  Recovery sends back only letters with `keeps_marker`, or with a `locator` and a `summary` whose `record` is `read` or `unavailable`.
 - `fans_out`: true if other consumers would get the message too. Then it is sent only by a redrive, and only once by each.
 - `may_differ`: true if the payload is only the consumer''s copy, which may lack fields. Recovery does not send it back.
 - `failed_at`: in seconds since 1970; now if it is missing or in the future
@@ -236,7 +236,9 @@ begin
         when l.letter ->> 'destination' is null then 'no_destination'
         when rdq._fans_out(l.letter) then 'fans_out'
         when l.letter @> '{"may_differ": true}' then 'may_differ'
-        when not (l.letter @> '{"keeps_marker": true}' or l.letter ? 'locator') then 'untraceable'
+        -- A locator finds only an open trip. A late letter is known by the marker in its record, which the intake must be able to read.
+        when not l.letter @> '{"keeps_marker": true}'
+          and (l.letter ? 'locator' and l.letter #>> '{summary,record}' in ('read', 'unavailable')) is not true then 'untraceable'
         when b.is_same then 'allowed'
         when l.marker is not null or l.outcome is not null or rdq._may_loop(source, letters[l.ordinality], null) then 'copy'
         else 'allowed'

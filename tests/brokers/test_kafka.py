@@ -634,6 +634,34 @@ def test_a_hand_written_letter_recovers_through_a_retry_topic(driver, intake, le
     assert letters.count() == 1
 
 
+def test_a_late_rewritten_letter_recovers_only_if_its_record_is_read(driver, intake, letters):
+    topic = driver.destination
+
+    def give_up(successes, *, is_gone=False):
+        [record] = driver.wait_for_records(topic, 1)
+        presumed = "select from rdq.trip where presumed"
+        wait_until(lambda: letters.db.execute(presumed).rowcount == successes)
+        if is_gone:
+            driver.drop()
+        place = {"topic": topic, "partition": record.partition(), "offset": record.offset()}
+        said = [("error", "down"), *((f"original_{n}", str(v)) for n, v in place.items())]
+        driver.publish(driver.source, [Message(record.value() + b", failed", b"key", said)])
+
+    letters.alter(recover={"every": "1 second"})
+    driver.publish(topic, [Message(b"order 7", b"key")])
+    give_up(0)
+    intake(window="300ms")
+    give_up(1)
+    give_up(2, is_gone=True)
+    wait_until(lambda: letters.count() == 3)
+    noted = "select headers ->> 'rdq_recovery', headers ->> 'rdq_tries' from rdq.task"
+    assert {*letters.db.execute(noted)} == {
+        ("allowed", None),
+        ("allowed", "1"),
+        ("untraceable", None),
+    }
+
+
 def test_a_refused_letter_keeps_its_lease_during_a_slow_search_for_groups(
     driver, intake, letters, tmp_path
 ):
