@@ -76,8 +76,6 @@ set enable_sort = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
-declare
-  skew constant interval := rdq._skew();
 begin
   return array(
     with letter as materialized (
@@ -122,7 +120,7 @@ begin
         cross join lateral (
           select p.task_id, p.attempt_no, p.claimed_at
           from rdq.trip p
-          where p.full_digest = e.digest and p.presumed = k.presumed and p.claimed_at <= e.last_at + skew and p.letter_id is null
+          where p.full_digest = e.digest and p.presumed = k.presumed and p.claimed_at <= e.last_at + rdq._skew() and p.letter_id is null
             and (p.presumed or p.attempt_no = (select l.attempt_no from rdq.lease l where l.task_id = p.task_id))
             and (p.task_id, p.attempt_no) not in (select m.task_id, m.attempt_no from marked m)
           order by p.claimed_at
@@ -136,7 +134,7 @@ begin
       -- Only an exact copy may be dropped as known: a consumer may have split the message.
       select m.place, m.task_id, m.attempt_no, m.outcome from marked m where m.is_exact or m.outcome is null
       union all
-      select u.place, u.task_id, u.attempt_no, null from unmarked u where u.claimed_at <= u.failed_at + skew
+      select u.place, u.task_id, u.attempt_no, null from unmarked u where u.claimed_at <= u.failed_at + rdq._skew()
     ) m
   );
 end

@@ -141,20 +141,12 @@ set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
-declare
-  leases rdq.lease[];
 begin
-  -- In the order of their ids, as _take_leases() does, which serves only workers.
-  with taken as (
-    delete from rdq.lease l
-    where l.task_id = any (array(
-      select k.task_id from rdq.lease k where k.task_id = any (task_ids) and rdq._sent_at(k.expires_at) is not null order by k.task_id for update
-    ))
-    returning l.*
-  )
-  select array_agg(t::rdq.lease) into leases from taken t;
-  perform rdq._give_turns_after(leases) where exists (select from unnest(leases) l where l.lane_id is not null);
-  return leases;
+  return (
+    select rdq._take_leases(array_agg(l.task_id), array_agg(l.claim_token))
+    from rdq.lease l
+    where l.task_id = any (task_ids) and rdq._sent_at(l.expires_at) is not null
+  );
 end
 $$;
 
