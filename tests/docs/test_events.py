@@ -131,7 +131,11 @@ def test_the_functions_get_their_events(database, db):
 
 def test_the_file_and_the_command_make_the_same_setting(database, db, tmp_path):
     file = tmp_path / "rdq.toml"
-    file.write_text(blocks(PAGE, "toml")[0])
+    file.write_text("""
+        queues.payments.on_event = { queue = "alerts", handler = "chat" }
+        queues.alerts = {}
+        endpoints.alerts.chat.url = "env:CHAT_WEBHOOK_URL"
+        """)
     changes.apply(db, config_file.load(file))
     db.execute("""select rdq.alter_queue('payments', '{"on_event": null}')""")
     setting = 'on_event={"queue": "alerts", "handler": "chat"}'

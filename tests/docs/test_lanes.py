@@ -9,10 +9,10 @@ from tests.support.documents import blocks, paste
 PAGE = "docs/guides/lanes.md"
 
 
-def follow(section: str, database: str) -> list[str]:
+def follow(section: str, database: str, then: str = "") -> list[str]:
     """Return the rows that the SQL of a section prints."""
     script = "\n".join(blocks(PAGE, "sql", section))
-    return paste(database, f"\\a\n\\t\n{script}").splitlines()
+    return paste(database, f"\\a\n\\t\n{script}{then}").splitlines()
 
 
 def test_the_three_stories_have_all_the_sql_of_the_page() -> None:
@@ -37,7 +37,8 @@ def test_a_claim_serves_the_flooding_tenant_and_the_other(database: str) -> None
 
 
 def test_the_booking_waits_for_the_dead_head(database: str) -> None:
-    rows = follow("Strict order", database)
+    redrive = "select status from rdq.redrive(:'head', out_of_order => true);"
+    rows = follow("Strict order", database, then=redrive)
     dead = rows.index("DEAD")
     assert rows[dead + 1].startswith("dead_head|")
     assert (rows[dead + 2], rows[-1]) == ("1", "PENDING")

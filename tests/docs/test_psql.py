@@ -1,5 +1,6 @@
 """An operator who is not the owner types docs/operate/psql.md, and sees what the page shows."""
 
+import re
 from contextlib import closing
 from uuid import uuid4
 
@@ -69,4 +70,9 @@ def test_the_incident_goes_as_the_page_tells(db, database, role, tmp_path, monke
             lines = psql.paste(text).splitlines()
             assert all(len(line) <= 120 for line in lines), lines
             answer = "".join(f"{line.rstrip()}\n" for line in lines)
+            if "revert_run" in text:
+                assert "10 tasks were taken back" in answer
+        assert re.search(r"new +\| +50\n", answer)
+        ended = "select succeeded, died from rdq.runs where verb = 'redrive' and state = 'DONE'"
+        assert sorted(db.execute(ended)) == [(150, 0), (300, 0)]
         psql.paste("discard temp;")

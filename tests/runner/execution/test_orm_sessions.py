@@ -1,8 +1,7 @@
 """What a handler does with a SQLAlchemy session is committed with its task, or not at all."""
 
-from collections.abc import Callable
-from contextlib import suppress
-from types import SimpleNamespace
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import psycopg
@@ -15,7 +14,6 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sess
 
 from rdq_runner import Handlers, Task, submit
 from tests.runner.ordeals import registered
-from tests.support.documents import blocks
 from tests.support.queues import Queue
 from tests.support.runners import Start
 from tests.support.waiting import wait_until
@@ -230,13 +228,24 @@ def test_a_session_cannot_be_used_after_its_attempt(queue: Queue, start: Start) 
         kept[0].execute(text("select"))
 
 
-def test_the_session_and_the_hook_of_the_guide_run(queue: Queue, start: Start) -> None:
+def test_a_hook_sees_the_failed_flush_of_a_session(queue: Queue, start: Start) -> None:
     tracked = []
-    tracker = SimpleNamespace(capture_exception=lambda error, tags: tracked.append(type(error)))
-    names = {"handlers": Handlers(), "Task": Task, "Entry": Entry, "tracker": tracker}
-    for section in ("Transactional handlers", "Hooks"):
-        exec(blocks("docs/guides/handlers.md", "python", section)[-1], names)
-    start(handlers=names["handlers"])
+    handlers = Handlers()
+
+    @handlers.handler("enter", transactional=True, session=Session)
+    def enter(task: Task, session: Session) -> None:
+        session.add(Entry(id=task.json()["order"]))
+
+    @handlers.around
+    @contextmanager
+    def track_errors(_: Task) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:
+            tracked.append(type(error))
+            raise
+
+    start(handlers=handlers)
     queue.wait_for_outcomes("SUCCEEDED", queue.submit("enter", order=42))
     queue.wait_for_outcomes("FAILED", queue.submit("enter", order=42))
     assert tracked == [IntegrityError]

@@ -347,14 +347,18 @@ def test_the_command_explains_a_taken_port_a_bad_address_and_a_missing_extra(api
 
 def test_grpcurl_types_the_guide_by_reflection(stub, site, api):
     site.value("select rdq.create_queue('payments')")
-    script, preview = blocks("docs/guides/http.md", "bash")
+    [script] = blocks("docs/guides/http.md", "bash")
     command = ["bash", "-c", script.replace("127.0.0.1:9090", api.address)]
     env = PATH | {"SHOP": stub("producer").token}
     answers = [json.loads(run(*command, env=env)) for _ in range(2)]
     assert [answer["outcome"] for answer in answers] == ["NEW", "KNOWN"]
     payload = site.value("select payload from rdq.task where id = %s", answers[0]["taskId"])
     assert payload == b'{"order": 43}'
-    preview = preview.replace("127.0.0.1:9090", api.address)
+    cancel = {"verb": "cancel", "filter": {"queue": "payments", "states": {"values": ["waiting"]}}}
+    preview = (
+        f"grpcurl -plaintext -H \"authorization: Bearer $ONCALL\" -d '{json.dumps(cancel)}'"
+        f" {api.address} rdq.v1.TaskService/PreviewRun"
+    )
     previewed = run("bash", "-c", preview, env=PATH | {"ONCALL": stub("operator").token})
     assert json.loads(previewed)["states"] == {"waiting": "1"}
     refused = subprocess.run(command, env=PATH, capture_output=True, text=True).stderr

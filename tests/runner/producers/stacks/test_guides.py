@@ -91,7 +91,32 @@ def charge(task, session):
 """,
 )
 
-ASYNCPG = """# main.py
+ASYNCPG = (
+    """# orders.py
+from rdq_runner import submit_async
+
+
+async def place_order(pool):
+    async with pool.acquire() as connection, connection.transaction():
+        order = await connection.fetchval("insert into orders default values returning id")
+        await submit_async(connection, "payments", "charge", {"order": order})
+""",
+    """# handlers.py
+import asyncpg
+
+from rdq_runner import Handlers
+
+handlers = Handlers()
+pool = None
+
+
+@handlers.handler("charge")
+async def charge(task):
+    global pool
+    pool = pool or await asyncpg.create_pool(min_size=0)
+    await pool.execute("update orders set paid = true where id = $1", task.json()["order"])
+""",
+    """# main.py
 import asyncio
 import asyncpg
 from orders import place_order
@@ -102,7 +127,8 @@ async def main():
         await place_order(pool)
 
 asyncio.run(main())
-"""
+""",
+)
 
 
 @pytest.fixture(autouse=True)
@@ -139,7 +165,7 @@ def test_alembic_installs_and_both_kinds_of_session_submit(
 
 
 def test_asyncpg_submits_and_serves_a_handler(project: Project, db: Connection) -> None:
-    project.write(ASYNCPG)
-    project.follow("asyncpg")
+    for file in ASYNCPG:
+        project.write(file)
     project.type(f"rdq-runner migrate\nrdq-runner queue create payments\npython main.py\n{RUN}")
     assert_paid(db, "orders", 1)
