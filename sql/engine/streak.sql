@@ -4,6 +4,9 @@
 -- one there is not failing. It then gets one task at a time, after a pause that doubles with each failure, until one
 -- succeeds. If all runners fail, as in an outage, none is slowed.
 --
+-- This asks "should it get the next task?", in each report, so it must be cheap and cannot wait for proof; a mistake costs a pause.
+-- Whether a runner is to blame is another question, for watch/failing_runners.sql.
+--
 -- This concerns only runners that are alive in rdq.runner. A success writes nothing here: it is found in the history. Rows
 -- of rdq.streak are replaced and never updated, so that no report or claim waits for another.
 

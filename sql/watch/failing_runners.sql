@@ -1,5 +1,8 @@
 -- Failing runners: finds a worker that fails where others succeed, as one does that lacks a certificate or a handler.
 --
+-- A person will stop that worker, so this needs proof. The streaks of engine/streak.sql, which only slow one, cannot give it:
+-- any success ends a streak, so it misses one bad handler among good ones, and it forgets a runner after two minutes.
+--
 -- Nothing is stored for this. Failed attempts have no index by time, so they are found through the latest tasks in each
 -- state. Each handler is judged by itself, in two steps:
 --
