@@ -45,7 +45,7 @@ begin
   -- Revisions up to 12 have left no notes.
   perform rdq._note_again(q.queue, 'SEEN', (rdq._latest_tasks(q.queue, '-infinity', 200)).task_ids)
   from rdq.queue q
-  where version_before ~ '^0[.](1|2[.]([0-9]|1[0-4]))([.]|$)';
+  where version_before ~ '^0[.](1|2[.]([0-9]|1[0-2]))([.]|$)';
   perform rdq._set_up_citus();
   perform set_config(s.key, s.value, true) from jsonb_each_text(current_setting('rdq.citus_before')::jsonb) s;
 end
