@@ -106,18 +106,3 @@ $$;
 
 comment on function rdq._restore(uuid[]) is
 'Moves tickets from rdq.archived to rdq.dead, and returns them as they were. Skips those that are locked.';
-
-create or replace function rdq._restore_one(task_id uuid) returns boolean
-language plpgsql
-as $$
-begin
-  return case
-    when rdq._lock_ticket('rdq.archived', (select a.ctid from rdq.archived a where a.task_id = _restore_one.task_id), task_id)
-    then exists (select from rdq._restore(array[task_id]))
-    else false
-  end;
-end
-$$;
-
-comment on function rdq._restore_one(uuid) is
-'Restores a task if it is archived, and tells whether it was. Waits for another transaction as _lock_ticket() does.';

@@ -13,7 +13,9 @@ declare
   task constant rdq.task := rdq._task(purge.task_id, 'operator');
   state text;
 begin
-  perform rdq._restore_one(task.id), rdq._recall(array[task.id]);
+  perform rdq._restore(array[task.id])
+  where rdq._lock_ticket('rdq.archived', (select a.ctid from rdq.archived a where a.task_id = task.id), task.id);
+  perform rdq._recall(array[task.id]);
   -- _purge() skips locked rows, but a task that was named is waited for.
   state := case
     when rdq._lock_ticket('rdq.dead', (select d.ctid from rdq.dead d where d.task_id = task.id), task.id) then 'dead'

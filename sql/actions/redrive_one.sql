@@ -86,7 +86,9 @@ begin
     raise sqlstate 'RD002' using message = 'both payload and patch are given', hint = 'Give one of them.';
   end if;
   perform rdq._check_target(to_queue, to_handler, to_handler_version);
-  perform rdq._restore_one(task.id), rdq._retract(task.id), rdq._recall(array[task.id]);
+  perform rdq._restore(array[task.id])
+  where rdq._lock_ticket('rdq.archived', (select a.ctid from rdq.archived a where a.task_id = task.id), task.id);
+  perform rdq._retract(task.id), rdq._recall(array[task.id]);
   -- _redrive() skips locked rows, but a task that was named is waited for.
   if not rdq._lock_ticket('rdq.dead', (
     select d.ctid

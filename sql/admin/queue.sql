@@ -168,21 +168,31 @@ create or replace function rdq._set_other_settings(queue text, settings jsonb) r
 language plpgsql
 as $$
 declare
-  has_new_targets constant boolean := rdq._set_event_targets(queue, settings);
+  was record;
+  given jsonb;
 begin
-  if settings -> 'recover' <> 'null' and rdq._other_settings(queue) -> 'recover' = 'null' then
-    insert into rdq.recovery_queue (queue, since) values (_set_other_settings.queue, clock_timestamp())
-    on conflict on constraint recovery_queue_pkey do update set since = excluded.since;
-  end if;
-  insert into rdq.queue_setting (queue, setting, value)
-  select _set_other_settings.queue, was.key, settings -> was.key
-  from jsonb_each(rdq._other_settings(queue) - '{on_dead,on_event}'::text[]) was
-  where settings -> was.key <> was.value
-  on conflict on constraint queue_setting_pkey do update set value = excluded.value;
-  return found or has_new_targets;
+  for was in
+    select s.* from jsonb_each(rdq._other_settings(queue)) s where settings -> s.key <> s.value
+    -- The targets are locked before the row of recovery.
+    order by s.key
+  loop
+    given := settings -> was.key;
+    if was.key in ('on_dead', 'on_event') then
+      perform rdq._require('producer', given ->> 'queue'), rdq._queue(given ->> 'queue') where given <> 'null';
+      insert into rdq.event_target (queue, setting, target) values (_set_other_settings.queue, was.key, nullif(given, 'null'))
+      on conflict on constraint event_target_pkey do update set target = excluded.target, problem = null;
+      continue;
+    elsif was.key = 'recover' and was.value = 'null' then
+      insert into rdq.recovery_queue (queue, since) values (_set_other_settings.queue, clock_timestamp())
+      on conflict on constraint recovery_queue_pkey do update set since = excluded.since;
+    end if;
+    insert into rdq.queue_setting (queue, setting, value) values (_set_other_settings.queue, was.key, given)
+    on conflict on constraint queue_setting_pkey do update set value = excluded.value;
+  end loop;
+  return found;
 end
 $$;
 
 comment on function rdq._set_other_settings(text, jsonb) is
 'Stores those of the checked settings that _other_settings() returns, and tells whether one has changed. The caller has locked
-the queue.';
+the queue. Refuses (RD001, RD007) a new target of events to which the caller could not submit.';

@@ -10,11 +10,16 @@ language plpgsql stable
 as $$
 begin
   perform rdq._check_keys(name, given, array(select jsonb_object_keys(kinds)));
-  return rdq._typed_members(name || '.', given, kinds);
+  return given || (
+    select coalesce(jsonb_object_agg(k.key, rdq._typed(name || '.' || k.key, k.value, given -> k.key)), '{}')
+    from jsonb_each_text(kinds) k
+    where given -> k.key <> 'null'
+  );
 end
 $$;
 
-comment on function rdq._read_object(text, jsonb, jsonb) is 'Does the work of _typed_members(), and refuses (RD002) any other key.';
+comment on function rdq._read_object(text, jsonb, jsonb) is
+'Returns an object in which _typed() has read each member but the nulls. Refuses (RD002) a key that kinds does not name.';
 
 create or replace function rdq._check_keys(name text, given jsonb, known text[]) returns void
 language plpgsql immutable
@@ -31,21 +36,6 @@ end
 $$;
 
 comment on function rdq._check_keys(text, jsonb, text[]) is 'Refuses (RD002) anything but an object with known keys.';
-
-create or replace function rdq._typed_members(path text, given jsonb, kinds jsonb) returns jsonb
-language plpgsql stable
-as $$
-begin
-  return given || (
-    select coalesce(jsonb_object_agg(k.key, rdq._typed(path || k.key, k.value, given -> k.key)), '{}')
-    from jsonb_each_text(kinds) k
-    where given -> k.key <> 'null'
-  );
-end
-$$;
-
-comment on function rdq._typed_members(text, jsonb, jsonb) is
-'Returns an object in which _typed() has read each member that kinds names. Nulls and other members stay as they are.';
 
 create or replace function rdq._typed(name text, kind text, value jsonb) returns jsonb
 language plpgsql stable strict

@@ -248,9 +248,9 @@ language plpgsql stable
 as $$
 begin
   perform rdq._check_keys('options', options, known);
-  options := '{"dry_run": false, "max_tasks": 10000}' || rdq._typed_members('options.', options, '{
+  options := '{"dry_run": false, "max_tasks": 10000}' || rdq._read_object('options', options, '{
     "dry_run": "boolean", "max_tasks": "integer", "expected": "whole number", "canary": "integer", "fail_fast": "boolean",
-    "halt_at": "number", "halt_min": "integer"
+    "halt_at": "number", "halt_min": "integer", "patch": "any"
   }' || (select jsonb_object_agg(p.name, p.kind) from rdq.run_parameters() p where p.part = 'option' and p.name <> 'patch'));
   perform rdq._check_count('max_tasks', (options ->> 'max_tasks')::integer);
   return options || jsonb_build_object(

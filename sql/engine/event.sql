@@ -181,7 +181,7 @@ end
 $$;
 
 comment on function rdq._submit_events(jsonb, jsonb[]) is
-'Submits all of the events, or none. Returns null, or why it could not. It needs no right: _set_event_targets() has
+'Submits all of the events, or none. Returns null, or why it could not. It needs no right: _set_other_settings() has
 checked that of whoever chose the target.';
 
 create or replace function rdq._lock_hook(hook rdq.event_target) returns boolean
@@ -294,37 +294,3 @@ return case jsonb_typeof(value) when 'object' then coalesce(
 ) else false end;
 
 comment on function rdq._is_event_target(jsonb) is 'Tells whether a value is valid for on_dead or on_event.';
-
-create or replace function rdq._event_settings(queue text) returns jsonb
-language sql stable
-return '{"on_dead": null, "on_event": null}' || coalesce(
-  (select jsonb_object_agg(s.setting, s.target) from rdq.event_target s where s.queue = _event_settings.queue collate "C"), '{}'
-);
-
-comment on function rdq._event_settings(text) is 'Returns on_dead and on_event of a queue, as an object.';
-
-create or replace function rdq._set_event_targets(queue text, settings jsonb) returns boolean
-language plpgsql
-as $$
-declare
-  change record;
-begin
-  for change in
-    select was.setting, nullif(settings -> was.setting, 'null') as target
-    from jsonb_each(rdq._event_settings(queue)) was (setting, target)
-    where settings -> was.setting <> was.target
-  loop
-    if change.target is not null then
-      perform rdq._require('producer', change.target ->> 'queue'), rdq._queue(change.target ->> 'queue');
-    end if;
-    insert into rdq.event_target (queue, setting, target)
-    values (_set_event_targets.queue, change.setting, change.target)
-    on conflict on constraint event_target_pkey do update set target = excluded.target, problem = null;
-  end loop;
-  return found;
-end
-$$;
-
-comment on function rdq._set_event_targets(text, jsonb) is
-'Stores on_dead and on_event, if they are among the checked settings, and returns whether one has changed. The caller has
-locked the queue. Refuses (RD001, RD007) a new target to which the caller could not submit.';

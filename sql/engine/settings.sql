@@ -72,12 +72,8 @@ begin
       message = 'settings is larger than 1 MiB',
       hint = 'Give only the settings that you want to change.';
   end if;
-  select given.key into unknown
-  from jsonb_object_keys(settings) as given (key)
-  where not exists (select from rdq._setting_rules() r where r.key = given.key)
-  order by given.key
-  limit 1;
-  if found then
+  select min(k.key) into unknown from jsonb_object_keys(settings) k (key) where not rdq._default_settings() ? k.key;
+  if unknown is not null then
     raise sqlstate 'RD002' using
       message = format('setting "%s" does not exist', left(unknown, 60)),
       hint = 'The settings are: ' || (select string_agg(r.key, ', ' order by r.key) from rdq._setting_rules() r) || '.';
@@ -236,10 +232,12 @@ comment on function rdq._check_keep_dead(jsonb, interval, interval) is
 create or replace function rdq._other_settings(queue text) returns jsonb
 language plpgsql stable
 as $$
+declare
+  name constant text collate "C" := queue;
 begin
-  return jsonb_build_object('dedupe_while', rdq._default_settings() -> 'dedupe_while', 'recover', null) || rdq._event_settings(queue) || coalesce(
-    (select jsonb_object_agg(s.setting, s.value) from rdq.queue_setting s where s.queue = _other_settings.queue collate "C"), '{}'
-  );
+  return jsonb_build_object('dedupe_while', rdq._default_settings() -> 'dedupe_while', 'recover', null, 'on_dead', null, 'on_event', null)
+    || coalesce((select jsonb_object_agg(s.setting, s.target) from rdq.event_target s where s.queue = name), '{}')
+    || coalesce((select jsonb_object_agg(s.setting, s.value) from rdq.queue_setting s where s.queue = name), '{}');
 end
 $$;
 

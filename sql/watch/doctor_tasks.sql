@@ -86,7 +86,7 @@ as $$
   where rdq._permitted(q.queue, patterns)
     -- Null is the default type of a text.
     and case when t.content_type is null and (select true from rdq.endpoint e where e.queue = q.queue and e.handler = t.handler)
-      then rdq._is_json_document(t.payload)
+      then octet_length(t.payload) <= 1048576 and jsonb_typeof(rdq._readable_jsonb(t.payload)) in ('object', 'array')
     end
   group by q.queue, t.handler
 $$;
@@ -106,18 +106,6 @@ $$;
 
 comment on function rdq._sample_tasks(text) is
 'Returns the latest tasks of a queue in each state, at most fifty. Those that ended more than a day ago are left out.';
-
-create or replace function rdq._is_json_document(payload bytea) returns boolean
-language plpgsql stable
-as $$
-begin
-  return octet_length(payload) <= 1048576 and json_typeof(convert_from(payload, 'UTF8')::json) in ('object', 'array');
-exception when data_exception or program_limit_exceeded then
-  return false;
-end
-$$;
-
-comment on function rdq._is_json_document(bytea) is 'Tells whether a payload is a JSON object or array of at most 1 MiB.';
 
 create or replace function rdq._doctor_lost_queues(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
