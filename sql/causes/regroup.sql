@@ -172,7 +172,7 @@ comment on function rdq._cause_today(rdq.dead) is
 
 create or replace function rdq._needs_regroup(queue text) returns boolean
 language sql stable
--- Runs with the settings of _doctor_ended(), and reads dead_by_queue from both ends.
+-- Runs with the settings of _doctor_finished(), and reads dead_by_queue from both ends.
 as $$
   select exists (
     select

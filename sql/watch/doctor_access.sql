@@ -19,7 +19,19 @@ as $$
     format('select rdq.grant_access(%L, %L, %L);  -- grants the same again, with what an upgrade has added', r.rolname, a.capability, a.queues)
   from rdq.access a
   join pg_roles r on r.oid = a.role
-  cross join lateral rdq._missing_privileges(r.oid, a.capability) p (name)
+  cross join lateral (
+    select 'the schema' where not has_schema_privilege(r.oid, 'rdq', 'usage')
+    union all
+    select p.oid::regprocedure::text
+    from pg_proc p
+    where p.pronamespace = 'rdq'::regnamespace and p.proname = any (rdq._capability_names(a.capability))
+      and not has_function_privilege(r.oid, p.oid, 'execute')
+    union all
+    select c.oid::regclass::text
+    from pg_class c
+    where c.relnamespace = 'rdq'::regnamespace and c.relkind = 'v' and c.relname = any (rdq._capability_names(a.capability))
+      and not has_table_privilege(r.oid, c.oid, 'select')
+  ) p (name)
   group by r.rolname, a.capability, a.queues
   union all
   select
@@ -34,25 +46,6 @@ $$;
 
 comment on function rdq._doctor_access() is
 'Finds what PUBLIC may use, roles that lack privileges of their capability, and harmful settings of roles.';
-
-create or replace function rdq._missing_privileges(role oid, capability text) returns setof text
-language sql stable
-as $$
-  select 'the schema' where not has_schema_privilege(role, 'rdq', 'usage')
-  union all
-  select p.oid::regprocedure::text
-  from pg_proc p
-  where p.pronamespace = 'rdq'::regnamespace and p.proname = any (rdq._capability_names(capability))
-    and not has_function_privilege(role, p.oid, 'execute')
-  union all
-  select c.oid::regclass::text
-  from pg_class c
-  where c.relnamespace = 'rdq'::regnamespace and c.relkind = 'v' and c.relname = any (rdq._capability_names(capability))
-    and not has_table_privilege(role, c.oid, 'select')
-$$;
-
-comment on function rdq._missing_privileges(oid, text) is
-'Returns the functions and views of a capability that a role may not use.';
 
 create or replace function rdq._doctor_readers()
 returns table (severity text, subject text, finding text, advice text)

@@ -1,9 +1,10 @@
 -- Doctor, the attempts: finds those that hang, runners that fail them, and schedules that allow fewer than they seem to.
 
-create or replace function rdq._doctor_hung(patterns text[])
+create or replace function rdq._doctor_attempts(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
 as $$
+  -- Handlers whose attempts hang: the three with the most in each queue.
   select
     'warning', q.queue,
     format('%s of handler %s %s to hang: task %s has run for %s on %s, %s', rdq._with_noun(a.attempts, 'attempt', 'attempts'), a.handler,
@@ -20,9 +21,45 @@ as $$
     limit 3
   ) a
   where rdq._permitted(q.queue, patterns)
+  union all
+  -- Runners that have failed in the last hour where others succeeded.
+  select
+    -- It may have been replaced.
+    case when f.last_failed_at > statement_timestamp() - interval '5 minutes'
+      or (select r.alive from rdq._runner r where r.runner = f.runner collate "C")
+      then 'warning' else 'info'
+    end,
+    q.queue, f.summary,
+    format('select * from rdq.history(%L);'
+      '  -- shows one failure; stop that runner, and compare its code, files and network with those of the others', f.sample_task_id)
+  from rdq.queue q
+  cross join lateral rdq._failing_runners(q.queue, statement_timestamp() - interval '1 hour') f
+  where rdq._permitted(q.queue, patterns)
+  union all
+  -- Queues with their own max_attempts or ladder, whose end a task with AMBIGUOUS failures never reaches.
+  select
+    'warning', q.queue,
+    format('its schedule has %s attempts in %s, but a 502, a 504, a timeout or any unclassified error ends a task after %s attempts in %s, '
+      'because of ambiguous_attempts', q.max_attempts, rdq._in_words(s.whole), q.ambiguous_attempts, rdq._in_words(s.reached)),
+    format('select rdq.alter_queue(%L, ''{"ambiguous_attempts": %s}'');'
+      '  -- only if a repeat does no harm, since such an attempt may have done its work', q.queue, q.max_attempts)
+  from rdq.queue q
+  cross join jsonb_to_record(rdq._default_settings()) usual (max_attempts integer, ambiguous_attempts integer)
+  cross join lateral (
+    select sum(d.delay) as whole, sum(d.delay) filter (where n.failure < q.ambiguous_attempts) as reached
+    from generate_series(1, q.max_attempts - 1) n (failure)
+    cross join rdq._delay(n.failure, q.backoff_base, q.backoff_factor, q.backoff_cap, q.ladder) d (delay)
+  ) s
+  where rdq._permitted(q.queue, patterns) and q.ambiguous_attempts < q.max_attempts
+    and (q.max_attempts <> usual.max_attempts or cardinality(q.ladder) >= q.ambiguous_attempts)
+    -- Whoever lowers the limit wants it.
+    and q.ambiguous_attempts >= usual.ambiguous_attempts
+    and (q.give_up_after <= s.reached) is not true
+    -- A rule for every error leaves none unclassified. The answers of callbacks are classified without the rules.
+    and (rdq._classify(null, null, q.error_rules) = 'AMBIGUOUS' or exists (select from rdq.endpoint e where e.queue = q.queue))
 $$;
 
-comment on function rdq._doctor_hung(text[]) is 'Finds handlers whose attempts hang: the three with the most in each queue.';
+comment on function rdq._doctor_attempts(text[]) is 'Finds attempts that hang, runners that fail them, and schedules that end early.';
 
 create or replace function rdq._advice_if_hung(queue text) returns text
 language sql stable
@@ -75,50 +112,3 @@ $$;
 comment on function rdq._held_slots(text[], text[]) is
 'Returns those of some queues whose workers spend half or more of their attempts on some that hang, or that have run for an hour
 without a precedent. More slots would not help them for long. finding continues a sentence about the tasks that wait.';
-
-create or replace function rdq._doctor_failing_runners(patterns text[])
-returns table (severity text, subject text, finding text, advice text)
-language sql stable
-as $$
-  select
-    -- It may have been replaced.
-    case when f.last_failed_at > statement_timestamp() - interval '5 minutes' or (select r.alive from rdq._runner r where r.runner = f.runner collate "C")
-      then 'warning' else 'info'
-    end,
-    q.queue, f.summary,
-    format('select * from rdq.history(%L);  -- shows one failure; stop that runner, and compare its code, files and network with those of the others', f.sample_task_id)
-  from rdq.queue q
-  cross join lateral rdq._failing_runners(q.queue, statement_timestamp() - interval '1 hour') f
-  where rdq._permitted(q.queue, patterns)
-$$;
-
-comment on function rdq._doctor_failing_runners(text[]) is 'Finds runners that have failed in the last hour where others succeeded.';
-
-create or replace function rdq._doctor_schedules(patterns text[])
-returns table (severity text, subject text, finding text, advice text)
-language sql stable
-as $$
-  select
-    'warning', q.queue,
-    format('its schedule has %s attempts in %s, but a 502, a 504, a timeout or any unclassified error ends a task after %s attempts in %s, '
-      'because of ambiguous_attempts', q.max_attempts, rdq._in_words(s.whole), q.ambiguous_attempts, rdq._in_words(s.reached)),
-    format('select rdq.alter_queue(%L, ''{"ambiguous_attempts": %s}'');'
-      '  -- only if a repeat does no harm, since such an attempt may have done its work', q.queue, q.max_attempts)
-  from rdq.queue q
-  cross join jsonb_to_record(rdq._default_settings()) usual (max_attempts integer, ambiguous_attempts integer)
-  cross join lateral (
-    select sum(d.delay) as whole, sum(d.delay) filter (where n.failure < q.ambiguous_attempts) as reached
-    from generate_series(1, q.max_attempts - 1) n (failure)
-    cross join rdq._delay(n.failure, q.backoff_base, q.backoff_factor, q.backoff_cap, q.ladder) d (delay)
-  ) s
-  where rdq._permitted(q.queue, patterns) and q.ambiguous_attempts < q.max_attempts
-    and (q.max_attempts <> usual.max_attempts or cardinality(q.ladder) >= q.ambiguous_attempts)
-    -- Whoever lowers the limit wants it.
-    and q.ambiguous_attempts >= usual.ambiguous_attempts
-    and (q.give_up_after <= s.reached) is not true
-    -- A rule for every error leaves none unclassified. The answers of callbacks are classified without the rules.
-    and (rdq._classify(null, null, q.error_rules) = 'AMBIGUOUS' or exists (select from rdq.endpoint e where e.queue = q.queue))
-$$;
-
-comment on function rdq._doctor_schedules(text[]) is
-'Finds queues with their own max_attempts or ladder, whose end a task with AMBIGUOUS failures never reaches.';

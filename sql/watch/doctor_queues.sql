@@ -245,7 +245,7 @@ $$;
 comment on function rdq._doctor_upkeep(text[]) is
 'Finds queues in which nobody ticks: tasks wait beyond their deadline, or old claim requests or counts of deaths pile up.';
 
-create or replace function rdq._doctor_ended(patterns text[])
+create or replace function rdq._doctor_finished(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
 set enable_seqscan = off
@@ -258,7 +258,7 @@ as $$
   -- Reads dead_by_queue and attempt_by_success from their lower ends. The view counts only what is selected.
   with queue as materialized (
     select
-      q.queue, q.keep_dead, rdq._keep_succeeded(q) as keep_succeeded,
+      q.queue, q.ambiguous_attempts, q.keep_dead, rdq._keep_succeeded(q) as keep_succeeded,
       statement_timestamp() - d.oldest_dead_at as dead_for, statement_timestamp() - a.finished_at as succeeded_for
     from rdq.queue q
     join rdq._queue_counts d on d.queue = q.queue
@@ -298,28 +298,15 @@ as $$
   ) e (what, keep, ended_for)
   -- A tick may delete succeeded tasks up to an hour late.
   where e.ended_for > e.keep + interval '2 hours'
-$$;
-
-comment on function rdq._doctor_ended(text[]) is
-'Finds queues that have dead letters, old fingerprints, or ended tasks that should have been deleted by now.';
-
-create or replace function rdq._doctor_outages(patterns text[])
-returns table (severity text, subject text, finding text, advice text)
-language sql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set enable_incremental_sort = off
-set jit = off
-set plan_cache_mode = force_custom_plan
-as $$
+  union all
+  -- The setting recover would have helped: twenty of the latest hundred dead letters have one cause that may pass.
   select
     'info', q.queue,
     format('at least %s tasks of handler %s have run out of attempts with %s, and stay dead when that is over', c.letters, c.handler,
       rdq._one_line(c.error_type)),
     format('select rdq.alter_queue(%L, ''{"recover": true}'');'
       '  -- rdq then sends the letters of the next outage by itself; only if a late repeat does no harm', q.queue)
-  from rdq.queue q
+  from queue q
   cross join lateral (
     select d.handler, min(coalesce(d.error_type, 'an error')) as error_type, count(*) as letters
     from rdq._latest_deaths(q.queue, statement_timestamp() - interval '3 days', 100) d
@@ -329,16 +316,16 @@ as $$
     order by 3 desc, 1, 2
     limit 1
   ) c
-  where rdq._permitted(q.queue, patterns) and not exists (select from rdq._recover_setting(q.queue))
+  where not exists (select from rdq._recover_setting(q.queue))
     and not exists (select from rdq.source s where s.queue = q.queue)
 $$;
 
-comment on function rdq._doctor_outages(text[]) is
-'Finds queues that the setting recover would have helped: twenty of their latest hundred dead letters have one cause that may pass.';
+comment on function rdq._doctor_finished(text[]) is
+'Finds queues that have dead letters, old fingerprints, or ended tasks that should have been deleted by now.';
 
 create or replace function rdq._failed_letters(queue text) returns bigint
 language plpgsql stable
--- Runs with the settings of _doctor_ended().
+-- Runs with the settings of _doctor_finished().
 as $$
 declare
   failed bigint := 0;
