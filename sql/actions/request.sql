@@ -78,7 +78,17 @@ declare
 begin
   perform rdq._run((criteria ->> 'redrive_id')::uuid, 'viewer', 'redrive') where criteria ? 'redrive_id';
   perform rdq._check_ids(task_ids) where task_ids is not null;
-  perform rdq._check_action_filter(criteria) where criteria <> '{}' or task_ids is null;
+  if criteria = '{}' and task_ids is null then
+    raise sqlstate 'RD002' using
+      message = 'the filter is empty',
+      hint = 'Give at least one condition, such as the queue. since => ''-infinity'' matches everything.';
+  elsif rdq._is_shortened(criteria ->> 'fingerprint') then
+    raise sqlstate 'RD002' using
+      message = format('fingerprint is shortened: %s', criteria ->> 'fingerprint'),
+      hint = 'To change dead letters, give all 16 digits.';
+  elsif criteria ? 'queue' then
+    perform rdq._require('operator', criteria ->> 'queue'), rdq._queue(criteria ->> 'queue');
+  end if;
   perform rdq._lock_selected_queues(criteria) where coalesce(options ->> 'seen_at', options ->> 'seen_count') is not null;
   run := rdq._new_run(verb, options ->> 'reason', rdq._until(criteria, (options ->> 'seen_at')::timestamptz));
   run.is_listed := task_ids is not null;
@@ -148,29 +158,6 @@ $$;
 comment on function rdq._read_states(text, jsonb, boolean) is
 'Returns the states that a run selects: those that are given, or else all that its verb takes of tasks that are named by their ids,
 and the usual ones of others. Refuses (RD002) a state that the verb does not take.';
-
-create or replace function rdq._check_action_filter(filter jsonb) returns void
-language plpgsql stable
-as $$
-begin
-  if filter = '{}' then
-    raise sqlstate 'RD002' using
-      message = 'the filter is empty',
-      hint = 'Give at least one condition, such as the queue. since => ''-infinity'' matches everything.';
-  end if;
-  if rdq._is_shortened(filter ->> 'fingerprint') then
-    raise sqlstate 'RD002' using
-      message = format('fingerprint is shortened: %s', filter ->> 'fingerprint'),
-      hint = 'To change dead letters, give all 16 digits.';
-  end if;
-  if filter ? 'queue' then
-    perform rdq._require('operator', filter ->> 'queue'), rdq._queue(filter ->> 'queue');
-  end if;
-end
-$$;
-
-comment on function rdq._check_action_filter(jsonb) is
-'Refuses (RD001, RD002, RD007) an empty filter, a shortened fingerprint, and a queue in which the caller may not act.';
 
 create or replace function rdq._check_no_null(filter jsonb) returns void
 language plpgsql immutable

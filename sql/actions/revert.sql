@@ -225,23 +225,6 @@ $$;
 
 comment on function rdq._last_edit(uuid) is 'Returns the row of the audit that gave a task its payload, if it was edited.';
 
-create or replace function rdq._has_edited_dead(run_id uuid) returns boolean
-language plpgsql stable
--- Runs with the settings of run_status().
-as $$
-begin
-  -- Reads dead_by_redrive.
-  return exists (
-    select
-    from (select d.task_id from rdq.dead d where d.redrive_id = run_id order by d.dead_at desc limit 1000) d
-    cross join lateral rdq._last_edit(d.task_id) a
-    where a.action <> 'revert' and a.filter ->> 'redrive_id' = run_id::text
-  );
-end
-$$;
-
-comment on function rdq._has_edited_dead(uuid) is 'Tells whether one of the latest 1,000 tasks that died again after a redrive still has its edit.';
-
 create or replace function rdq._unreverted(task_ids uuid[], since timestamptz) returns uuid[]
 language plpgsql
 -- Runs with the settings of _act().

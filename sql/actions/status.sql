@@ -57,7 +57,13 @@ as $$
     array(
       select c.control
       from rdq._controls(t.verb) c
-      where t.state = any (c.from_states) and (c.control <> 'revert' or t.undecided > 0 or r.edit is not null and rdq._has_edited_dead(r.run_id))
+      where t.state = any (c.from_states) and (c.control <> 'revert' or t.undecided > 0 or r.edit is not null and exists (
+        -- A task that died again still has its edit. Reads dead_by_redrive.
+        select
+        from (select d.task_id from rdq.dead d where d.redrive_id = r.run_id order by d.dead_at desc limit 1000) d
+        cross join lateral rdq._last_edit(d.task_id) a
+        where a.action <> 'revert' and a.filter ->> 'redrive_id' = r.run_id::text
+      ))
       union all
       -- The resume of a slow start sends them.
       select 'send_again' where o.still_dead > 0 and (r.window_growth is null or t.finished_at is not null)

@@ -117,7 +117,7 @@ begin
       after.created_at := clock_timestamp();
       insert into rdq.queue select after.* on conflict do nothing;
       if found then
-        perform rdq._check_keep_dead(settings, null, after.keep_dead), rdq._check_together(after), rdq._set_other_settings(queue, checked);
+        perform rdq._check_retention(settings, null, after), rdq._set_other_settings(queue, checked);
         perform rdq._audit(action, queue => queue, after => to_jsonb(after) || rdq._other_settings(queue));
         return;
       end if;
@@ -134,13 +134,18 @@ begin
   if not rdq._set_other_settings(queue, checked) and after is not distinct from before then
     return;
   end if;
-  perform rdq._check_keep_dead(settings, before.keep_dead, after.keep_dead), rdq._check_together(after);
+  perform rdq._check_retention(settings, before, after);
   perform rdq._refuse_breaker(queue) where after.breaker is not null and rdq._returns(queue);
   execute format('update rdq.queue q set %s where q.queue = ($1).queue', (
     select string_agg(format('%1$I = ($1).%1$I', r.key), ', ') from rdq._setting_rules() r where not others_before ? r.key
   )) using after;
   if rdq._waits_for_dead(before) and not rdq._waits_for_dead(after) then
-    perform rdq._pass_dead(after.queue);
+    -- Skips all dead letters, or they would block again if the setting is changed back. Locks in the order of the ids, as a redrive does.
+    update rdq.dead d
+    set blocks = false
+    where d.task_id = any (array(
+      select x.task_id from rdq.dead x where x.queue = after.queue and x.blocks order by x.task_id for update
+    ));
   end if;
   if rdq._flow_settings(after) <> rdq._flow_settings(before) then
     perform rdq._plan_sweep(after.queue), rdq._wake_workers(array[after.queue]);

@@ -19,7 +19,23 @@ declare
   token_id constant text collate "C" := left(encode(sha256(uuid_send(gen_random_uuid())), 'hex'), 16);
 begin
   perform rdq._require_all_queues('admin');
-  perform rdq._check_token(role, actor, expires_at);
+  perform rdq._check_role(role);
+  -- An admin of every queue can give itself whatever any other role may do in rdq.
+  if rdq._reaches_owner(rdq._role(role)) and not pg_has_role(rdq._caller(), rdq._role(role)::oid, 'member') then
+    raise sqlstate 'RD007' using
+      message = format('role "%s" is not permitted to create a token for %s, which has more rights', rdq._caller(), rdq._role(role)),
+      hint = 'Create a role for the client, give it what it needs with rdq.grant_access, and create the token for that role.';
+  end if;
+  if octet_length(actor) not between 1 and 240 then
+    raise sqlstate 'RD002' using
+      message = format('actor has %s bytes', octet_length(actor)),
+      hint = 'Give 1 to 240 bytes, or null for the name of the role and the id of the token.';
+  end if;
+  if expires_at not between clock_timestamp() and clock_timestamp() + interval '100 years' then
+    raise sqlstate 'RD002' using
+      message = format('expires_at is %s', expires_at),
+      hint = 'Give a time within the next 100 years, or null for a token that does not expire.';
+  end if;
   perform rdq._forget_lost_tokens();
   insert into rdq.token (id, secret_hash, role, role_name, as_owner, actor, note, created_at, expires_at)
   values (
@@ -167,33 +183,6 @@ end
 $$;
 
 comment on function rdq._note_use(text) is 'Writes the last use of a token, unless that would wait or fail.';
-
-create or replace function rdq._check_token(role text, actor text, expires_at timestamptz) returns void
-language plpgsql
-as $$
-begin
-  perform rdq._check_role(role);
-  -- An admin of every queue can give itself whatever any other role may do in rdq.
-  if rdq._reaches_owner(rdq._role(role)) and not pg_has_role(rdq._caller(), rdq._role(role)::oid, 'member') then
-    raise sqlstate 'RD007' using
-      message = format('role "%s" is not permitted to create a token for %s, which has more rights', rdq._caller(), rdq._role(role)),
-      hint = 'Create a role for the client, give it what it needs with rdq.grant_access, and create the token for that role.';
-  end if;
-  if octet_length(actor) not between 1 and 240 then
-    raise sqlstate 'RD002' using
-      message = format('actor has %s bytes', octet_length(actor)),
-      hint = 'Give 1 to 240 bytes, or null for the name of the role and the id of the token.';
-  end if;
-  if expires_at not between clock_timestamp() and clock_timestamp() + interval '100 years' then
-    raise sqlstate 'RD002' using
-      message = format('expires_at is %s', expires_at),
-      hint = 'Give a time within the next 100 years, or null for a token that does not expire.';
-  end if;
-end
-$$;
-
-comment on function rdq._check_token(text, text, timestamptz) is
-'Refuses (RD002, RD003, RD007) a token that is invalid, or would have more rights than the caller.';
 
 create or replace function rdq._audited_token(token rdq.token) returns jsonb
 language sql stable

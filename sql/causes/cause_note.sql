@@ -25,7 +25,19 @@ begin
   resolved_in := nullif(resolved_in collate "C", '');
   state := coalesce(state, case when resolved_in is not null then 'RESOLVED' end);
   perform rdq._check_fingerprints(array[fingerprint]), rdq._check_note(state collate "C", ticket_url, note, resolved_in);
-  before := rdq._lock_note(queue collate "C", fingerprint);
+  -- Keeps the queue from being dropped, which would leave the note to the next queue of that name.
+  perform from rdq.queue q where q.queue = note_cause.queue collate "C" for key share;
+  perform rdq._queue(queue);
+  -- Locks the note, and writes an empty one if there is none.
+  insert into rdq.cause_note as n (queue, fingerprint)
+  values (note_cause.queue, note_cause.fingerprint)
+  on conflict on constraint cause_note_pkey do update set state = n.state
+  returning n.* into before;
+  if before.noted_at is null and cardinality(rdq._versions_of_cause(before.queue, before.fingerprint)) = 0 then
+    raise sqlstate 'RD003' using
+      message = format('queue "%s" has no cause %s', queue, fingerprint),
+      hint = format('To see its causes: select * from rdq.causes where queue = %L;', queue);
+  end if;
   after := before;
   after.ticket_url := nullif(coalesce(ticket_url collate "C", before.ticket_url), '');
   after.note := nullif(coalesce(note collate "C", before.note), '');
@@ -149,31 +161,6 @@ end
 $$;
 
 comment on function rdq._check_note(text, text, text, text) is 'Refuses (RD002) what cannot be noted on a cause.';
-
-create or replace function rdq._lock_note(queue text, fingerprint text) returns rdq.cause_note
-language plpgsql
-as $$
-declare
-  locked rdq.cause_note;
-begin
-  -- Keeps the queue from being dropped, which would leave the note to the next queue of that name.
-  perform from rdq.queue q where q.queue = _lock_note.queue for key share;
-  perform rdq._queue(queue);
-  insert into rdq.cause_note as n (queue, fingerprint)
-  values (_lock_note.queue, _lock_note.fingerprint)
-  on conflict on constraint cause_note_pkey do update set state = n.state
-  returning n.* into locked;
-  if locked.noted_at is null and cardinality(rdq._versions_of_cause(queue, fingerprint)) = 0 then
-    raise sqlstate 'RD003' using
-      message = format('queue "%s" has no cause %s', queue, fingerprint),
-      hint = format('To see its causes: select * from rdq.causes where queue = %L;', queue);
-  end if;
-  return locked;
-end
-$$;
-
-comment on function rdq._lock_note(text, text) is
-'Locks and returns the note on a cause; writes an empty one if there is none. Refuses (RD001, RD003) an unknown cause.';
 
 create or replace function rdq._versions_of_cause(queue text, fingerprint text) returns text[]
 language plpgsql stable

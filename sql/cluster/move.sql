@@ -166,7 +166,9 @@ begin
     end if;
     perform rdq._import_state(envelope, true);
     stored := stored || id;
-    perform rdq._go_on_recovering(envelope ->> 'queue', id, recover_since) where recover_since is not null;
+    -- Recovery goes on following the task, although a new node has had the setting only since it was added.
+    update rdq.recovery_queue r set since = recover_since where r.queue = envelope ->> 'queue' and r.since > recover_since;
+    perform rdq._note_again(envelope ->> 'queue', 'MOVED', array[id]) where recover_since is not null;
     -- Both tasks with one key were acknowledged, so both run.
     perform rdq._give_keys(array[id]) where envelope ->> 'status' = 'PENDING';
   end loop;
@@ -177,17 +179,6 @@ $$;
 
 comment on function rdq._receive(jsonb) is
 'Stores what _take_out() has returned on another node. Refuses (RD005, RD011) an id that belongs to other work.';
-
-create or replace function rdq._go_on_recovering(queue text, task_id uuid, since timestamptz) returns void
-language sql
-as $$
-  -- A new node has had the setting only since it was added.
-  update rdq.recovery_queue r set since = _go_on_recovering.since
-  where r.queue = _go_on_recovering.queue collate "C" and r.since > _go_on_recovering.since;
-  select rdq._note_again(queue, 'MOVED', array[task_id]);
-$$;
-
-comment on function rdq._go_on_recovering(text, uuid, timestamptz) is 'Lets recovery follow a task that it has followed on its old node.';
 
 create or replace function rdq._queue_state(queues text[]) returns table (queue text, lane text, kind text, content jsonb)
 language sql stable

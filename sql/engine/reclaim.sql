@@ -10,7 +10,7 @@
 --
 -- That grace has an end for each lease, or outages that repeat would keep the task of a dead worker for ever. It cannot
 -- count from the expiry, because an outage may be long. So a reclaim that spares a lease writes the time into rdq.spared,
--- and whatever had expired by such a time is not spared for longer than _longest_grace(). A renewed lease starts afresh.
+-- and whatever had expired by such a time is not spared for longer than 20 seconds. A renewed lease starts afresh.
 
 create or replace function rdq.reclaim(max_tasks integer default 100, queues text[] default null, spare interval default null)
 returns table (task_id uuid, status text)
@@ -47,7 +47,11 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   ended_by constant timestamptz := moment - least(greatest(spare, '0'), '1 day');
-  claimed_from constant timestamptz := rdq._claimed_from(moment);
+  -- Just after a restart, leases from before it are spared, since nobody could report during the outage.
+  claimed_from constant timestamptz :=
+    case when moment < pg_postmaster_start_time() + rdq._restart_grace() then pg_postmaster_start_time() else '-infinity' end;
+  -- No expired lease is spared for longer than a runner asks for after one outage.
+  longest_grace constant interval := '20 seconds';
   reach integer := max_tasks;
   portion integer := ceil(max_tasks::numeric / greatest(cardinality(queues), 1));
   expired uuid[];
@@ -71,7 +75,7 @@ begin
       select e.task_id
       from (
         select w.queue, w.expires_from, (
-          select s.at from rdq.spared s where s.queue = w.queue and s.at <= moment - rdq._longest_grace() order by s.at desc limit 1
+          select s.at from rdq.spared s where s.queue = w.queue and s.at <= moment - longest_grace order by s.at desc limit 1
         ) as overdue_by
         from rdq._low_water_marks(queues) w
         order by random()
@@ -167,13 +171,6 @@ $$;
 
 comment on function rdq._forget_spared(text[]) is 'Deletes the rows of rdq.spared whose leases have all been renewed or taken.';
 
-create or replace function rdq._longest_grace() returns interval
-language sql immutable
--- As long as a runner asks for after one outage.
-return interval '20 seconds';
-
-comment on function rdq._longest_grace() is 'Returns for how long an expired lease is spared at most.';
-
 create or replace function rdq._restart_grace() returns interval
 language sql immutable
 -- A runner that has lost the database tries again at least every five seconds, and then reports what has ended.
@@ -181,14 +178,6 @@ return interval '15 seconds';
 
 comment on function rdq._restart_grace() is
 'Returns for how long after a start of the server the leases from before the start are not reclaimed.';
-
-create or replace function rdq._claimed_from(moment timestamptz) returns timestamptz
-language sql stable
-return case when moment < pg_postmaster_start_time() + rdq._restart_grace() then pg_postmaster_start_time() else '-infinity' end;
-
-comment on function rdq._claimed_from(timestamptz) is
-'Returns the time before which a lease must not have been claimed if it is to be reclaimed now. That is the start
-of the server if it was recent, since nobody could report during the outage.';
 
 create or replace function rdq._expire(leases rdq.lease[], moment timestamptz) returns table (task_id uuid, status text)
 language plpgsql

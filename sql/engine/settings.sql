@@ -195,11 +195,20 @@ return pg_column_size(value) <= 262144 and jsonb_typeof(value) = 'array' and not
 
 comment on function rdq._are_error_rules(jsonb) is 'Tells whether a value is a valid array of error rules.';
 
-create or replace function rdq._check_together(settings rdq.queue) returns void
+create or replace function rdq._check_retention(settings jsonb, before rdq.queue, after rdq.queue) returns void
 language plpgsql immutable
 as $$
+declare
+  seconds constant numeric := trim_scale(extract(epoch from after.keep_dead));
 begin
-  if settings.breaker is not null and settings.keep_succeeded < interval '1 minute' then
+  -- Whoever writes 3600 or 7200 means seconds. What is stored already is shown in seconds, and may be given back so.
+  if settings ->> 'keep_dead' collate "C" !~ '[A-Za-z:]' and seconds < 86400 and (seconds = 0 or seconds % 3600 <> 0)
+    and after.keep_dead is distinct from before.keep_dead
+  then
+    raise sqlstate 'RD002' using
+      message = format('setting keep_dead needs a unit: %1$s would delete dead letters after %1$s seconds', seconds),
+      hint = format('Write "%s", or "%s seconds" if you mean that.', case seconds when 0 then 'forever' else seconds || ' days' end, seconds);
+  elsif after.breaker is not null and after.keep_succeeded < interval '1 minute' then
     raise sqlstate 'RD002' using
       message = 'a queue with a breaker must keep succeeded tasks for at least a minute',
       hint = 'The breaker reads the history, and would see only failures. Raise keep_succeeded, or set breaker to null.';
@@ -207,27 +216,8 @@ begin
 end
 $$;
 
-comment on function rdq._check_together(rdq.queue) is 'Refuses (RD002) settings that are valid one by one, but not together.';
-
-create or replace function rdq._check_keep_dead(settings jsonb, before interval, after interval) returns void
-language plpgsql immutable
-as $$
-declare
-  seconds constant numeric := trim_scale(extract(epoch from after));
-begin
-  -- Whoever writes 3600 or 7200 means seconds. What is stored already is shown in seconds, and may be given back so.
-  if settings ->> 'keep_dead' collate "C" !~ '[A-Za-z:]' and seconds < 86400 and (seconds = 0 or seconds % 3600 <> 0)
-    and after is distinct from before
-  then
-    raise sqlstate 'RD002' using
-      message = format('setting keep_dead needs a unit: %1$s would delete dead letters after %1$s seconds', seconds),
-      hint = format('Write "%s", or "%s seconds" if you mean that.', case seconds when 0 then 'forever' else seconds || ' days' end, seconds);
-  end if;
-end
-$$;
-
-comment on function rdq._check_keep_dead(jsonb, interval, interval) is
-'Refuses (RD002) a keep_dead that is a small number without a unit: people mean days by 30, and no limit by 0.';
+comment on function rdq._check_retention(jsonb, rdq.queue, rdq.queue) is
+'Refuses (RD002) a new keep_dead whose bare number may have meant days, and a keep_succeeded that is too short for a breaker.';
 
 create or replace function rdq._other_settings(queue text) returns jsonb
 language plpgsql stable

@@ -20,7 +20,28 @@ set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
 as $$
 begin
-  perform rdq._check_erasure(task_ids, coalesce(terms, '{}'), dry_run);
+  if rdq._queue_patterns('admin') = '{}' then
+    perform rdq._require_all_queues('admin');
+  elsif task_ids is null or dry_run is null or cardinality(task_ids) > 10000
+    or exists (select from unnest(task_ids) t (id) where t.id is null)
+  then
+    raise sqlstate 'RD002' using
+      message = case when dry_run is null then 'dry_run is null' else 'task_ids is null, contains null, or has more than 10000 elements' end,
+      hint = 'Give up to 10,000 ids, as in array(select ...), and true or false. To mask terms alone, give ''{}''.';
+  elsif cardinality(terms) > 10 or exists (
+    select from unnest(terms) t (term) where (length(t.term) between 3 and 240 and t.term collate "C" !~ E'^\\s|\\s$') is not true
+  ) then
+    raise sqlstate 'RD002' using
+      message = 'there are more than 10 terms, or one is null, has fewer than 3 or more than 240 characters, or begins or ends with a space',
+      hint = 'Give texts that name only this person, such as an address.';
+  elsif regexp_count(array_to_string(terms, '') collate "C", '[^ -~]') > 400 then
+    raise sqlstate 'RD002' using
+      message = 'the terms have more than 400 characters beyond ASCII', hint = 'Erase with fewer terms at a time.';
+  elsif current_setting('transaction_isolation') <> 'read committed' then
+    raise sqlstate 'RD004' using
+      message = format('tasks cannot be erased in a %s transaction', current_setting('transaction_isolation')),
+      hint = 'Such a transaction does not see copies that were made after it began. Use a read committed transaction.';
+  end if;
   begin
     select e.* into erased, events, unknown, masked, kept from rdq._erase(task_ids, coalesce(terms, '{}') collate "C", reason) e;
     -- A dry run is the erasure itself, rolled back. So the two cannot disagree.
@@ -59,35 +80,6 @@ The erasure is complete only if `kept` is empty. That lists up to 100 objects wi
 A call reads all tasks, and with terms all attempts and the audit. Run it in a read committed transaction.
 
 Errors: RD002, RD004, RD007, RD010.';
-
-create or replace function rdq._check_erasure(task_ids uuid[], terms text[], dry_run boolean) returns void
-language plpgsql stable
-as $$
-begin
-  if rdq._queue_patterns('admin') = '{}' then
-    perform rdq._require_all_queues('admin');
-  elsif task_ids is null or dry_run is null or cardinality(task_ids) > 10000 or exists (select from unnest(task_ids) t (id) where t.id is null) then
-    raise sqlstate 'RD002' using
-      message = case when dry_run is null then 'dry_run is null' else 'task_ids is null, contains null, or has more than 10000 elements' end,
-      hint = 'Give up to 10,000 ids, as in array(select ...), and true or false. To mask terms alone, give ''{}''.';
-  elsif cardinality(terms) > 10 or exists (
-    select from unnest(terms) t (term) where (length(t.term) between 3 and 240 and t.term collate "C" !~ E'^\\s|\\s$') is not true
-  ) then
-    raise sqlstate 'RD002' using
-      message = 'there are more than 10 terms, or one is null, has fewer than 3 or more than 240 characters, or begins or ends with a space',
-      hint = 'Give texts that name only this person, such as an address.';
-  elsif regexp_count(array_to_string(terms, '') collate "C", '[^ -~]') > 400 then
-    raise sqlstate 'RD002' using
-      message = 'the terms have more than 400 characters beyond ASCII', hint = 'Erase with fewer terms at a time.';
-  elsif current_setting('transaction_isolation') <> 'read committed' then
-    raise sqlstate 'RD004' using
-      message = format('tasks cannot be erased in a %s transaction', current_setting('transaction_isolation')),
-      hint = 'Such a transaction does not see copies that were made after it began. Use a read committed transaction.';
-  end if;
-end
-$$;
-
-comment on function rdq._check_erasure(uuid[], text[], boolean) is 'Refuses (RD002, RD004, RD007) an erasure before it reads anything.';
 
 create or replace function rdq._erase(
   task_ids uuid[], terms text[], reason text, out erased bigint, out events bigint, out unknown bigint, out masked jsonb, out kept jsonb

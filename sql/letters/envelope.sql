@@ -17,7 +17,14 @@ declare
   state record;
 begin
   -- PostgreSQL would find out too, but only after it has used a gigabyte of memory.
-  if brief is not true and rdq._is_history_too_large(task.id) then
+  -- Texts are clipped, so that a thousand attempts always fit into a jsonb value.
+  if brief is not true and exists (select from rdq.attempt a where a.task_id = task.id and a.attempt_no = 1000) and (
+    select sum(
+      200 + coalesce(octet_length(a.message), 0) + coalesce(octet_length(rdq._stack(a)), 0) + coalesce(pg_column_size(a.detail), 0)
+    )
+    from rdq.attempt a
+    where a.task_id = task.id
+  ) >= 268435456 then
     raise program_limit_exceeded;
   end if;
   select t.status, t.attempt_count, t.redrive_count, t.next_attempt_at, t.give_up_at into state
@@ -102,7 +109,15 @@ begin
     select a.task_id, a.dead_at from rdq.archived_letters(selection, 1000, after) a where archived
     order by dead_at desc, task_id desc
   loop
-    envelope := rdq._exported(letter.task_id);
+    begin
+      envelope := rdq.envelope(letter.task_id);
+      -- An import takes no longer line. As text, a byte takes six characters at most.
+      if pg_column_size(envelope) > 40000000 and length(envelope::text) >= 250000000 then
+        raise program_limit_exceeded;
+      end if;
+    exception when program_limit_exceeded then
+      envelope := rdq.envelope(letter.task_id, brief => true);
+    end;
     is_whole := rdq._is_whole(envelope);
     page := rdq._page(letter.dead_at, letter.task_id);
     return next;
@@ -124,43 +139,6 @@ refuse the envelope. On the first page, `matched` is the number of all matches.
 
 A task that is too large for `rdq.envelope`, or for a line of 250 million characters, is not whole either: its row has the
 brief envelope, which lacks the key `attempts`. Errors: RD001, RD002, RD003, RD007.';
-
-create or replace function rdq._exported(task_id uuid) returns jsonb
-language plpgsql stable
-as $$
-declare
-  envelope jsonb;
-begin
-  envelope := rdq.envelope(task_id);
-  -- An import takes no longer line. As text, a byte takes six characters at most.
-  if pg_column_size(envelope) > 40000000 and length(envelope::text) >= 250000000 then
-    raise program_limit_exceeded;
-  end if;
-  return envelope;
-exception when program_limit_exceeded then
-  return rdq.envelope(task_id, brief => true);
-end
-$$;
-
-comment on function rdq._exported(uuid) is 'Returns the envelope of a task, or the brief one if no import could take it.';
-
-create or replace function rdq._is_history_too_large(task_id uuid) returns boolean
-language plpgsql stable
--- Runs with the settings of envelope().
-as $$
-begin
-  -- Texts are clipped, so that a thousand attempts always fit.
-  return exists (select from rdq.attempt a where a.task_id = _is_history_too_large.task_id and a.attempt_no = 1000) and (
-    select sum(
-      200 + coalesce(octet_length(a.message), 0) + coalesce(octet_length(rdq._stack(a)), 0) + coalesce(pg_column_size(a.detail), 0)
-    )
-    from rdq.attempt a
-    where a.task_id = _is_history_too_large.task_id
-  ) >= 268435456;
-end
-$$;
-
-comment on function rdq._is_history_too_large(uuid) is 'Tells whether the attempts of a task are certain not to fit into a jsonb value.';
 
 create or replace function rdq._is_whole(envelope jsonb) returns boolean
 language sql immutable

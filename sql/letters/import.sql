@@ -23,6 +23,8 @@ declare
   envelope jsonb;
   queues text[] := '{}';
   stored uuid[] := '{}';
+  waiting uuid[];
+  blocked uuid[];
   code text;
   message text;
   hint text;
@@ -57,7 +59,14 @@ begin
       get stacked diagnostics code = returned_sqlstate, message = message_text, hint = pg_exception_hint;
       raise using errcode = code, message = concat('envelopes[' || place || ']: ', message), hint = hint;
   end;
-  perform rdq._check_imported(stored), rdq._rejoin_lanes(stored) where stored <> '{}';
+  waiting := array(select d.task_id from rdq.due d where d.task_id = any (stored));
+  blocked := rdq._duplicates(waiting);
+  if blocked <> '{}' then
+    raise sqlstate 'RD004' using
+      message = format('task %s has a dedupe key that a live task has', blocked[1]),
+      hint = 'That task does its work. Leave this one out, or wait until the other has ended.';
+  end if;
+  perform rdq._give_keys(waiting), rdq._rejoin_lanes(stored) where stored <> '{}';
   perform rdq._audit('import_tasks', t.queue, case when count(*) = 1 then (array_agg(t.id))[1] end,
     filter => jsonb_build_object('task_ids', jsonb_agg(t.id)), affected => count(*), reason => reason)
   from rdq.task t
@@ -340,26 +349,6 @@ $$;
 
 comment on function rdq._import_state(jsonb, boolean) is
 'Stores the attempts and the ticket of a task that was just imported. Refuses (RD001, RD004) one that cannot be kept as it is.';
-
-create or replace function rdq._check_imported(task_ids uuid[]) returns void
-language plpgsql
--- Runs with the settings of import_tasks().
-as $$
-declare
-  waiting constant uuid[] := array(select d.task_id from rdq.due d where d.task_id = any (task_ids));
-  blocked constant uuid[] := rdq._duplicates(waiting);
-begin
-  if blocked <> '{}' then
-    raise sqlstate 'RD004' using
-      message = format('task %s has a dedupe key that a live task has', blocked[1]),
-      hint = 'That task does its work. Leave this one out, or wait until the other has ended.';
-  end if;
-  perform rdq._give_keys(waiting);
-end
-$$;
-
-comment on function rdq._check_imported(uuid[]) is
-'Takes the dedupe keys of imported tasks that wait. Refuses (RD004) if one is held.';
 
 create or replace function rdq._rejoin_lanes(task_ids uuid[]) returns void
 language plpgsql
