@@ -49,8 +49,8 @@ end
 $$;
 
 comment on function rdq.restore(uuid, text) is
-'Makes an archived task a dead letter like the others again, with its cause and its time of death. It does not run it.
-Errors: RD003, RD004, RD007, RD010.';
+'Makes an archived task a dead letter like the others again. It keeps its cause and its time of death. It does not run
+it. Errors: RD003, RD004, RD007, RD010.';
 
 create or replace function rdq._archive(task_ids uuid[], died_until timestamptz) returns setof rdq.archived
 language sql

@@ -21,7 +21,7 @@ end
 $$;
 
 comment on function rdq.preview_run(text, jsonb, jsonb, uuid[], jsonb[], jsonb[]) is
-'Says what `rdq.start_run` would do with the same arguments, and refuses what that would refuse. It changes nothing.
+'Says what `rdq.start_run` would do with the same arguments. It refuses what that would refuse. It changes nothing.
 
 - `matched`: how many tasks it would take; `states` counts them by state
 - `groups`: their hundred largest causes, each with its most frequent messages and lanes. For dead letters that a filter selects the

@@ -32,9 +32,9 @@ end
 $$;
 
 comment on function rdq.purge(uuid, text) is
-'Deletes a task that is `DEAD`, archived or not, or `SUCCEEDED`, with its payload and its history. The audit keeps its
-id, handler and status, and any payloads that were edited, until `rdq.erase_many` or `rdq.purge_audit` removes them. Errors: RD003,
-RD004, RD007, RD010.';
+'Deletes a task with its payload and its history. It must be `DEAD`, archived or not, or `SUCCEEDED`. The audit keeps its
+id, handler and status, and any payloads that were edited, until `rdq.erase_many` or `rdq.purge_audit` removes them.
+Errors: RD003, RD004, RD007, RD010.';
 
 create or replace function rdq._purge(task_ids uuid[], died_until timestamptz default null, until timestamptz default null)
 returns table (task_id uuid, queue text, status text, dead_reason text)

@@ -61,8 +61,8 @@ cross join lateral rdq._recover_until(s.queue, k.task_id) u (recover_until)
 where s.setting = 'recover' and s.value <> 'null' and k.queue = s.queue and u.recover_until is not null;
 
 comment on view rdq.recovering_tasks is
-'The tasks that rdq keeps trying because of the setting `recover`, in the queues that you may see. `recover_until` is the end of `within`,
-or the deadline if that is sooner. `rdq.cancel` ends it. Each row is looked up by itself; `rdq.recoveries` counts many faster.';
+'The tasks that rdq keeps trying because of the setting `recover`. It shows the queues that you may see. `recover_until` is the end of
+`within`, or the deadline if that is sooner. `rdq.cancel` ends it. Each row is looked up by itself; `rdq.recoveries` counts many faster.';
 
 create or replace function rdq._recovery_warnings(run rdq.run, criteria jsonb, task_ids uuid[]) returns setof text
 language sql stable

@@ -22,7 +22,7 @@ as $$
 $$;
 
 comment on function rdq.run_parameters() is
-'Lists the keys of the filter and the options of `rdq.start_run`, with the kind of their values and the verbs that take them.';
+'Lists the keys of the filter and the options of `rdq.start_run`. Each has the kind of its value and the verbs that take it.';
 
 create or replace function rdq._read_options(verb text, options jsonb) returns jsonb
 language plpgsql stable

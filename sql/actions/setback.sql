@@ -198,6 +198,6 @@ end
 $$;
 
 comment on function rdq.cause_name(jsonb) is
-'Names the cause that a filter selects by its `fingerprint` or `cause`, such as that of a redrive or a purge: `KeyError in charge:
-''amount''`. The message is that of a recent dead letter, and is left out when none is left or the cause is folded. Returns
-null if the filter has neither key, or if no task of your queues has died of it in 90 days.';
+'Names the cause that a filter selects by its `fingerprint` or `cause`: `KeyError in charge: ''amount''`. The filter may
+be that of a run. The message is that of a recent dead letter, and is left out when none is left or the cause is folded.
+Returns null if the filter has neither key, or if no task of your queues has died of it in 90 days.';

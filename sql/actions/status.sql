@@ -269,6 +269,7 @@ end
 $$;
 
 comment on function rdq.run_tasks(uuid, integer, text, text) is
-'Returns a page of the tasks of a run, in the order of their ids, until 30 days after its end. `fate` is `pending`, `done`, or why the task
-was skipped. `state` is the task''s state now; it is null if the task is gone, or in a queue that you may not see. `only_state` keeps those in one
-state, such as `succeeded`, and may have to look at all. For the next page, give the value of `page` in the last row as `after`. Errors: RD002, RD003.';
+'Returns a page of the tasks of a run, in the order of their ids. They are known until 30 days after its end. `fate` is `pending`, `done`,
+or why the task was skipped. `state` is the task''s state now; it is null if the task is gone, or in a queue that you may not see.
+`only_state` keeps those in one state, such as `succeeded`, and may have to look at all. For the next page, give the value of `page` in
+the last row as `after`. Errors: RD002, RD003.';

@@ -15,8 +15,8 @@ end
 $$;
 
 comment on function rdq.advance_run(uuid, integer) is
-'Does a step of one run, as `rdq.tick` would, and returns how many tasks it handled. It does nothing if another session is doing a
-step. Call it, each time in a new transaction, where no worker ticks. Errors: RD002, RD003.';
+'Does a step of one run, as `rdq.tick` would. Returns how many tasks it handled. It does nothing if another session is
+doing a step. Call it, each time in a new transaction, where no worker ticks. Errors: RD002, RD003.';
 
 create or replace function rdq._advance(run_id uuid, max_tasks integer, out run rdq.run, out handled bigint)
 language plpgsql

@@ -46,9 +46,9 @@ end
 $$;
 
 comment on function rdq.purge_audit(interval, text, integer) is
-'Deletes rows of the audit that are older than `older_than` (at least 1 day), oldest first, and returns how many it
-deleted. One call deletes at most `max_rows` (up to 10,000). Call it again, each time in a new transaction, until
-it returns 0. Each call that deletes rows adds one row to the audit, with the ids and times of the deleted ones.
+'Deletes rows of the audit that are older than `older_than` (at least 1 day). It takes the oldest first, and returns how
+many it deleted. One call deletes at most `max_rows` (up to 10,000). Call it again, each time in a new transaction,
+until it returns 0. Each call that deletes rows adds one row to the audit, with the ids and times of the deleted ones.
 
 Errors: RD002, RD007.';
 
@@ -61,8 +61,8 @@ return case
 end;
 
 comment on function rdq.audit_verb(text) is
-'Returns the verb that a row of the audit records, whichever call has written it: `redrive`, `cancel`, `archive`, `restore`, `purge` or `erase`. It is
-null for every other `action`, such as the pause of a run. Both the start of a run and its batches have a verb.';
+'Returns the verb of a row of the audit, whichever call has written it: `redrive`, `cancel`, `archive`, `restore`, `purge` or
+`erase`. It is null for every other `action`, such as the pause of a run. Both the start of a run and its batches have a verb.';
 
 create or replace function rdq._audit(
   action text,

@@ -23,8 +23,8 @@ end
 $$;
 
 comment on function rdq.fingerprint(text, text, text) is
-'Returns the 16 hexadecimal digits of a failure that has no stack and does not name its cause. They are computed from the
-handler, the error type, and the message, in which data is masked and codes are kept.';
+'Returns the fingerprint of a failure that has no stack and names no cause. Its 16 hexadecimal digits are computed from
+the handler, the error type, and the message, in which data is masked and codes are kept.';
 
 create or replace function rdq._fingerprint(handler text, error_type text, message text, stack text, cause text, shared_frames text)
 returns text

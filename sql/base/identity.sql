@@ -32,7 +32,7 @@ return encode(
 )::uuid;
 
 comment on function rdq.uuid_v7() is
-'Returns a new UUID of version 7 (RFC 9562, section 5.7), which sorts by time with a precision of one millisecond.';
+'Returns a new UUID of version 7 (RFC 9562, section 5.7). It sorts by time with a precision of one millisecond.';
 
 create or replace function rdq._refuse_busy(what text) returns void
 language plpgsql

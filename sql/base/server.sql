@@ -33,8 +33,8 @@ end
 $$;
 
 comment on function rdq.end_session(bytea, timestamptz) is
-'Records that somebody has signed out of the console, so that no server accepts a copy of the cookie. `id` (up to 64
-bytes) and `expires_at`, the latest end of the session, identify it together. Errors: RD002.';
+'Records that somebody has signed out of the console. No server then accepts a copy of the cookie. `id` (up to 64 bytes)
+and `expires_at`, the latest end of the session, identify it together. Errors: RD002.';
 
 create or replace function rdq.session_has_ended(id bytea, expires_at timestamptz) returns boolean
 language plpgsql stable security definer

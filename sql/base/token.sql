@@ -49,9 +49,9 @@ end
 $$;
 
 comment on function rdq.create_token(text, text, timestamptz, text) is
-'Returns a new token, `rdq_<id>_<secret>`, with which a client of the server acts as the role. It cannot be shown
-again. `actor` (up to 240 bytes) is the name that the audit records for its requests; by default, that is the role
-and the id. Without `expires_at`, the token is valid until it is revoked, or its role is renamed or dropped.
+'Returns a new token, with which a client of the server acts as the role: `rdq_<id>_<secret>`. It cannot be shown again.
+`actor` (up to 240 bytes) is the name that the audit records for its requests; by default, that is the role and the id.
+Without `expires_at`, the token is valid until it is revoked, or its role is renamed or dropped.
 
 You must be an admin of every queue. For a superuser, or a role with the rights of the schema''s owner, you must also
 be a member of that role. Errors: RD002, RD003, RD007.';

@@ -68,6 +68,6 @@ end
 $$;
 
 comment on function rdq.archived_groups(jsonb, integer) is
-'Groups the archived dead letters that match a filter by their cause, with the largest group first. `filter` is that of
+'Groups the archived dead letters that match a filter by their cause. The largest group comes first. `filter` is that of
 `rdq.dlq_list`. The sample is the one that died last. `messages` and `lanes` are as in `rdq.dlq_groups`, and count the
 `sampled` that died last; the groups share 2,000. Errors: RD001, RD002, RD003, RD007.';

@@ -52,8 +52,8 @@ end
 $$;
 
 comment on function rdq.dlq_groups(jsonb, integer, text) is
-'Groups the matching dead letters by their cause (`fingerprint`), with the largest group first. The filter is that
-of `rdq.dlq_list`.
+'Groups the matching dead letters by their cause (`fingerprint`). The largest group comes first. The filter is that of
+`rdq.dlq_list`.
 
 `share` is the group''s part of all matching dead letters, from 0 to 1. `growing` is true if one of the group died
 in the last five minutes, and not by a cancel. The sample is the one that died last.
@@ -152,9 +152,9 @@ end
 $$;
 
 comment on function rdq.dlq_totals(jsonb, text, integer) is
-'Counts the matching dead letters by `error_type`, `handler`, `code_version`, `lane` or `runner`, with the largest count first. An
-outage that hits ten handlers is ten groups in `rdq.dlq_groups`, and one error type here. The filter is that of
-`rdq.dlq_list`.
+'Counts the matching dead letters by one field, with the largest count first: `error_type`, `handler`, `code_version`,
+`lane` or `runner`. An outage that hits ten handlers is ten groups in `rdq.dlq_groups`, and one error type here. The
+filter is that of `rdq.dlq_list`.
 
 `name` is the error type, handler, code version, lane or runner; it is null for dead letters that have none. Lanes of the same
 name in two queues are two rows. `causes` counts the fingerprints, and `share` is the part of all matching dead letters,

@@ -66,8 +66,8 @@ end
 $$;
 
 comment on function rdq.note_cause(text, text, text, text, text, text) is
-'Writes or changes the note on a cause in one queue, and records that in the audit. No task changes. An argument that is
-null keeps its value, and an empty text removes it. A note that is `OPEN` and has neither link nor text is deleted.
+'Writes or changes the note on a cause in one queue. The audit records that. No task changes. An argument that is null
+keeps its value, and an empty text removes it. A note that is `OPEN` and has neither link nor text is deleted.
 
 - `state`: `OPEN`, `ACKNOWLEDGED` or `RESOLVED`. Giving it replaces `resolved_in` too.
 - `ticket_url`: an http or https link of at most 2,000 characters

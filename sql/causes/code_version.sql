@@ -55,9 +55,9 @@ end
 $$;
 
 comment on function rdq.code_versions(text, text, timestamptz, integer) is
-'Counts the attempts and successes of each code version in a queue, or of one of its handlers. The version that ran last
-comes first. `since` is by default 24 hours ago. Releases, failures that a producer handed over, and tasks that were
-purged or redriven to another queue do not count.
+'Counts the attempts and successes of each code version in a queue. `handler` narrows them to one handler. The version
+that ran last comes first. `since` is by default 24 hours ago. Releases, failures that a producer handed over, and tasks
+that were purged or redriven to another queue do not count.
 
 It reads the attempts of the queue''s latest `max_tasks` tasks (up to 10,000) in each state. If there are more, or
 retention may have deleted some, `at_least` is true: the figures may be too low, their ratio is not a rate of success,

@@ -71,9 +71,9 @@ as $$
 $$;
 
 comment on function rdq.find_cause(text, text) is
-'Returns the cause in a queue that has this name or this fingerprint, with all its fingerprints; no row if none of its tasks is
-failing or dead. The name of a folded cause also finds its archived tasks, and those that have become too few to be folded. It
-counts nothing.
+'Returns the cause in a queue that has this name or this fingerprint. It comes with all its fingerprints; there is no row
+if none of its tasks is failing or dead. The name of a folded cause also finds its archived tasks, and those that have
+become too few to be folded. It counts nothing.
 
 Errors: RD001, RD002, RD007.';
 
@@ -407,10 +407,10 @@ where (select rdq._queue_patterns('viewer')) is null
   or q.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
 
 comment on view rdq.failures is
-'A row for each task that is dead (`status` is `DEAD`) or waits for a retry (`PENDING`), in the queues that you may see. Cancelled and
-archived tasks are left out, and so is a task while it runs. `cause` is that of `rdq.causes`. The error is that of the last attempt,
-with the first 200 characters of its message. `failed_at` is when that attempt ended, or when the task died. `redrive_id` is the bulk
-redrive after which it has failed again.
+'A row for each task that is dead or waits for a retry: `status` is `DEAD` or `PENDING`. It shows the queues that you may
+see. Cancelled and archived tasks are left out, and so is a task while it runs. `cause` is that of `rdq.causes`. The
+error is that of the last attempt, with the first 200 characters of its message. `failed_at` is when that attempt ended,
+or when the task died. `redrive_id` is the bulk redrive after which it has failed again.
 
 Conditions on `task_id`, `queue` and `status` use indexes. `cause` and `fingerprint` are computed only if the query has them: that
 costs a look at the causes of the queue, and 0.2 ms for each retrying task. So add `status = ''DEAD''` if you want no others. If the queue has a

@@ -54,9 +54,9 @@ end
 $$;
 
 comment on function rdq.regroup(text, text, integer, text) is
-'Gives dead letters of a queue the fingerprints that they would get if they died today. One call examines up to
-`max_rows`, oldest first. Call it again in a new transaction, with `page` as `after`, until `page` is null. It is safe
-to repeat. Dead letters that another transaction has locked are `skipped`. One whose error an erasure has masked keeps its fingerprint.
+'Gives dead letters of a queue the fingerprints that they would get today. One call examines up to `max_rows`, oldest
+first. Call it again in a new transaction, with `page` as `after`, until `page` is null. It is safe to repeat. Dead
+letters that another transaction has locked are `skipped`. One whose error an erasure has masked keeps its fingerprint.
 
 Their deaths move to the new causes in the trends. A new cause that has no note gets a copy of the old one''s, also if
 only dead letters of the new cause are left. Each call that changes something adds a row to the audit, with the old and new

@@ -138,7 +138,7 @@ end
 $$;
 
 comment on function rdq.retry_list(jsonb, integer, text) is
-'Returns a page of the tasks that `rdq.retry_groups` counts for the same filter, in the order of their next attempts.
+'Returns a page of the tasks that `rdq.retry_groups` counts for a filter. They are in the order of their next attempts.
 `attempt_limit` and `limit_reason` are those of `rdq.attempt_limit`. If `sampled` is true, the pages have only the tasks
 of a sample; `rdq.tasks(queue, ''PENDING'')` has all.
 
@@ -154,9 +154,9 @@ as $$
 $$;
 
 comment on function rdq.attempt_limit(uuid) is
-'Returns the `attempt_count` at which a task dies if it goes on failing as it did last, and the dead reason that it
-then has: `AMBIGUOUS`, `VANISHED`, or `EXHAUSTED` if the limit is its `max_attempts`. A deadline may end it sooner.
-Returns no row for a task that does not exist, or that you may not see.';
+'Returns the `attempt_count` at which a task dies if it goes on failing alike. The dead reason is then `AMBIGUOUS`,
+`VANISHED`, or `EXHAUSTED` if the limit is its `max_attempts`. A deadline may end it sooner. Returns no row for a task
+that does not exist, or that you may not see.';
 
 create or replace function rdq._budget(task_id uuid)
 returns table (queue text, spent integer, attempt_limit integer, limit_reason text)

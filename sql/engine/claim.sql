@@ -258,8 +258,8 @@ end
 $$;
 
 comment on function rdq.next_due_at(text[]) is
-'Returns when the next task of the queues is due, which may be in the past, or null if no task is waiting. Paused
-queues are ignored. Null `queues` means every queue in which the caller may work.
+'Returns when the next task of the queues is due. That may be in the past, or null if no task is waiting. Paused queues
+are ignored. Null `queues` means every queue in which the caller may work.
 
 For a lane, it is the time at which a claim should look at it; that claim may find nothing to start. A lane that a
 claim has found full or blocked has no such time, unless its wait ends by itself.

@@ -28,8 +28,8 @@ end
 $$;
 
 comment on function rdq.abandon_claim(text, text, uuid[]) is
-'Releases the tasks of a claim whose answer could not be delivered to the worker, as `rdq.release` does, and returns
-their ids. Call it with the role, the `runner` and the `request_id` of the claim, and with all tokens of the answer.
+'Releases the tasks of a claim whose answer did not reach the worker. It works as `rdq.release` does, and returns their
+ids. Call it with the role, the `runner` and the `request_id` of the claim, and with all tokens of the answer.
 
 If the claim has been replayed, it does nothing, because the worker may have received the other answer.
 

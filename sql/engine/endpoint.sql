@@ -130,8 +130,8 @@ end
 $$;
 
 comment on function rdq.callbacks_by_protocol(text[], text[]) is
-'Returns the endpoints of the queues that have one of the `protocols`, `http` or `grpc`, for a runner. Null `queues` means
-every queue in which the caller may work. Errors: RD001, RD002, RD007.';
+'Gives a runner the endpoints of the queues that have one of the `protocols`: `http` or `grpc`. Null `queues` means every
+queue in which the caller may work. Errors: RD001, RD002, RD007.';
 
 create or replace function rdq.callbacks(queues text[])
 returns table (queue text, handler text, url text, timeout interval, headers jsonb, secret text, response_rules jsonb)

@@ -80,8 +80,8 @@ end
 $$;
 
 comment on function rdq.exchange(uuid[], uuid[], jsonb[], text[], text, integer, interval, text, timestamptz, interval, text, integer) is
-'Reports how attempts ended, as `rdq.report` does, and then claims due tasks, as `rdq.claim` does, in
-one round trip and one commit. Call it with the tasks that you have finished, and with room for the next ones.
+'Reports how attempts ended, and then claims due tasks. It does `rdq.report` and `rdq.claim` in one round trip and one
+commit. Call it with the tasks that you have finished, and with room for the next ones.
 
 - `task_ids`, `claim_tokens`: the tasks to report; empty if there are none
 - `failures`: one for each task, as in `rdq.report`; null if all have succeeded

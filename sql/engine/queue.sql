@@ -26,8 +26,8 @@ end
 $$;
 
 comment on function rdq.resume_queue(text, text) is
-'Lets workers claim tasks of a paused queue again, and wakes them, unless the queue''s `notify` is false. Errors:
-RD001, RD004 (`rdq-runner cluster drain` is moving its tasks), RD007, RD010.';
+'Lets workers claim tasks of a paused queue again. It wakes them, unless the queue''s `notify` is false. Errors: RD001,
+RD004 (`rdq-runner cluster drain` is moving its tasks), RD007, RD010.';
 
 create or replace function rdq._wake_workers(queues text[]) returns void
 language sql

@@ -24,8 +24,8 @@ end
 $$;
 
 comment on function rdq.reclaim(integer, text[], interval) is
-'Takes back tasks whose leases have expired, at most `max_tasks` of them, and returns what happened to each:
-`PENDING`, or `DEAD` if it gets no further attempt. Every claim does this too.
+'Takes back tasks whose leases have expired, at most `max_tasks` of them. Returns what happened to each: `PENDING`, or
+`DEAD` if it gets no further attempt. Every claim does this too.
 
 - `queues`: null means every queue in which the caller may work, or which it operates
 - `spare`: leases that expired within this time are not taken back yet, as in `rdq.claim`

@@ -32,8 +32,8 @@ end
 $$;
 
 comment on function rdq.redelivery(uuid, uuid) is
-'Returns what you need to send a claimed task to a service that takes idempotency keys; no row if you do not hold the
-claim. You can skip the call if `attempt_no` is 1 and `redrive_count` is 0.
+'Returns what a service that takes idempotency keys needs for a claimed task; no row if you do not hold the claim. You
+can skip the call if `attempt_no` is 1 and `redrive_count` is 0.
 
 - `idempotency_key`: the id of the task, until a redrive edits its payload. Each new payload gets a new key, and the
   payload that was submitted gets the id back.

@@ -98,11 +98,11 @@ end
 $$;
 
 comment on function rdq.report(uuid[], uuid[], jsonb[]) is
-'Reports how many attempts ended, in one round trip, and answers in the same order. A null failure is a success.
-Any other is an object `{"type", "message", "stack", "detail", "class", "retry_after"}`; `retry_after` is in
-seconds or an interval. `cause` names the cause, in up to 255 bytes: it replaces message and stack in the fingerprint, and
-is stored as the key `rdq_cause` of the detail. To send a failure only once, give the number `n` where the earlier
-`failures[n]` repeats. Two more keys may be true:
+'Reports how many attempts ended, in one round trip. It answers in the same order. A null failure is a success. Any other
+is an object `{"type", "message", "stack", "detail", "class", "retry_after"}`; `retry_after` is in seconds or an
+interval. `cause` names the cause, in up to 255 bytes: it replaces message and stack in the fingerprint, and is stored
+as the key `rdq_cause` of the detail. To send a failure only once, give the number `n` where the earlier `failures[n]`
+repeats. Two more keys may be true:
 
 - `hold_lane`: the whole lane of the task waits for `retry_after`
 - `still_running`: the handler could not be stopped, as after a timeout. It counts for limits and strict order until
@@ -131,8 +131,8 @@ as $$
 $$;
 
 comment on function rdq.release(uuid[], uuid[], text, interval) is
-'Releases claimed tasks without a result, for example because the worker stops or has no such handler. Returns
-the ids of the tasks that the caller still held.
+'Releases claimed tasks without a result. Call it, for example, if the worker stops or has no such handler. Returns the
+ids of the tasks that the caller still held.
 
 The history shows the attempt as `RELEASED`. It does not use up the budget, unless the task was released more than
 `max_releases` times since the last redrive. The task is due again after `delay`, which is at most one day;
@@ -185,8 +185,8 @@ end
 $$;
 
 comment on function rdq.hand_back(uuid[], uuid[], text, interval) is
-'Does an `rdq.release`, and says what has become of each task that the caller still held. It has a `dead_reason` if the
-release has spent its budget, or if its deadline comes before its next attempt.
+'Does an `rdq.release`, and says what has become of each task. Only those that the caller still held have a row. It has
+a `dead_reason` if the release has spent its budget, or if its deadline comes before its next attempt.
 
 Errors: RD002, 55P03.';
 
@@ -217,9 +217,9 @@ end
 $$;
 
 comment on function rdq.unless_locked(uuid[], uuid[]) is
-'Returns `task_ids`, but fails at once if another transaction is ending one of these claims, as an uncommitted cancel is.
-Give it as the `task_ids` of `rdq.exchange`, `rdq.report` or `rdq.release`, which would wait five seconds for that
-transaction, and so hold up the claims of your connection.
+'Returns `task_ids`, but fails at once if one of these claims is being ended. An uncommitted cancel in another
+transaction does that. Give it as the `task_ids` of `rdq.exchange`, `rdq.report` or `rdq.release`, which would wait five
+seconds for that transaction, and so hold up the claims of your connection.
 
 Errors: 55P03.';
 

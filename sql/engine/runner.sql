@@ -52,7 +52,7 @@ end
 $$;
 
 comment on function rdq.refused_queues(text[]) is
-'Returns those of the queues that `rdq.policies` would refuse, each with the SQLSTATE, message and hint: it does not exist
+'Returns those of the queues that `rdq.policies` would refuse. Each has the SQLSTATE, message and hint: it does not exist
 (RD001), the caller may not work in it (RD007), or its tasks go back to a broker (RD004).
 
 One such queue fails a whole call, which is right at a worker''s start. A running worker asks every few seconds, and
@@ -167,7 +167,7 @@ end
 $$;
 
 comment on function rdq.runner_gone(text) is
-'Removes a runner that has stopped from `rdq.runners`, and wakes the other workers of its queues. The entry of another
+'Removes a runner that has stopped from `rdq.runners`. It wakes the other workers of its queues. The entry of another
 role is removed only if it has not been seen for 30 seconds. Errors: RD010.';
 
 create or replace function rdq.wake_workers(queues text[]) returns void

@@ -217,7 +217,8 @@ end
 $$;
 
 comment on function rdq._check_retention(jsonb, rdq.queue, rdq.queue) is
-'Refuses (RD002) a new keep_dead whose bare number may have meant days, and a keep_succeeded that is too short for a breaker.';
+'Refuses (RD002) a keep_dead that is a small number without a unit: people mean days by 30, and no limit by 0. Also refuses
+a keep_succeeded that is too short for a breaker.';
 
 create or replace function rdq._other_settings(queue text) returns jsonb
 language plpgsql stable

@@ -111,7 +111,7 @@ end
 $$;
 
 comment on function rdq.hand_over(text, text, bytea, jsonb, timestamptz, timestamptz, integer, text, text, jsonb, uuid, text, text) is
-'Submits one task as `rdq.submit` does, and returns one row with its `task_id` and the `outcome`:
+'Submits one task as `rdq.submit` does, and returns its `task_id` and `outcome`:
 
 - `new`: this call has stored the task. Of concurrent calls with one id, or one new dedupe key under `live`, exactly one is told so.
 - `known`: a task with this `task_id` was submitted before, and nothing has changed
@@ -274,5 +274,5 @@ end
 $$;
 
 comment on function rdq.max_payload_bytes(text) is
-'Returns the size of the largest payload that a queue accepts, in bytes, so that a producer can refuse a larger one
-before it has read all of it. Errors: RD001, RD007.';
+'Returns the size of the largest payload that a queue accepts, in bytes. So a producer can refuse a larger one before it
+has read all of it. Errors: RD001, RD007.';

@@ -107,8 +107,8 @@ end
 $$;
 
 comment on function rdq.hand_over_many(text, text[], bytea[], text[], jsonb[]) is
-'Submits many tasks as `rdq.submit_many` does, and returns a row for each in the same order, with the `outcome` of
-`rdq.hand_over`. If one task is wrong, none is submitted, and the message of the error begins with its index, counted
+'Submits many tasks as `rdq.submit_many` does, and returns a row for each. These have the same order, and the `outcome`
+of `rdq.hand_over`. If one task is wrong, none is submitted, and the message of the error begins with its index, counted
 from 0, as in `tasks[2]: payload is null`.
 
 Errors: as for `rdq.submit`.';

@@ -26,13 +26,15 @@ begin
     or exists (select from unnest(task_ids) t (id) where t.id is null)
   then
     raise sqlstate 'RD002' using
-      message = case when dry_run is null then 'dry_run is null' else 'task_ids is null, contains null, or has more than 10000 elements' end,
+      message = case when dry_run is null then 'dry_run is null'
+        else 'task_ids is null, contains null, or has more than 10000 elements' end,
       hint = 'Give up to 10,000 ids, as in array(select ...), and true or false. To mask terms alone, give ''{}''.';
   elsif cardinality(terms) > 10 or exists (
     select from unnest(terms) t (term) where (length(t.term) between 3 and 240 and t.term collate "C" !~ E'^\\s|\\s$') is not true
   ) then
     raise sqlstate 'RD002' using
-      message = 'there are more than 10 terms, or one is null, has fewer than 3 or more than 240 characters, or begins or ends with a space',
+      message = 'there are more than 10 terms, or one is null, has fewer than 3 or more than 240 characters, '
+        'or begins or ends with a space',
       hint = 'Give texts that name only this person, such as an address.';
   elsif regexp_count(array_to_string(terms, '') collate "C", '[^ -~]') > 400 then
     raise sqlstate 'RD002' using
@@ -57,9 +59,9 @@ end
 $$;
 
 comment on function rdq.erase_many(uuid[], text[], text, boolean) is
-'Deletes up to 10,000 tasks of any status, and every copy that rdq has made of their payloads, headers, keys and errors: in the audit,
-in redrives, in stacks, in events, and from a broker. A live task is cancelled first, and a late report of it stores nothing. Give the id
-of a purged task too, to erase what is left of it. `rdq.search` finds the ids.
+'Deletes up to 10,000 tasks of any status, and every copy that rdq has made. That means their payloads, headers, keys and
+errors: in the audit, in redrives, in stacks, in events, and from a broker. A live task is cancelled first, and a late
+report of it stores nothing. Give the id of a purged task too, to erase what is left of it. `rdq.search` finds the ids.
 
 `terms` are up to 10 texts of 3 to 240 characters, such as an address; together, at most 400 may be beyond ASCII.
 Each is replaced by `[erased]` in reasons, notes, filters, events,

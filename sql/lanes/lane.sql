@@ -42,8 +42,8 @@ end
 $$;
 
 comment on function rdq.pause_lane(text, text, text, timestamptz) is
-'Stops workers from claiming tasks of one lane, until it is resumed or the time `until` has come. Running tasks
-continue, new tasks are accepted, and deadlines still apply. Errors: RD001, RD002, RD007, RD010.';
+'Stops workers from claiming tasks of one lane. That lasts until it is resumed or the time `until` has come. Running
+tasks continue, new tasks are accepted, and deadlines still apply. Errors: RD001, RD002, RD007, RD010.';
 
 create or replace function rdq.resume_lane(queue text, lane text, reason text default null) returns void
 language plpgsql security definer

@@ -67,5 +67,5 @@ end
 $$;
 
 comment on function rdq.archived_letters(jsonb, integer, text) is
-'Returns a page of the archived dead letters that match the filter of `rdq.archived_groups`; the one that died last comes
-first. For the next page, give the value of `page` in the last row as `after`. Errors: RD001, RD002, RD003, RD007.';
+'Returns a page of the archived dead letters that match a filter. It is that of `rdq.archived_groups`; the one that died last
+comes first. For the next page, give the value of `page` in the last row as `after`. Errors: RD001, RD002, RD003, RD007.';

@@ -132,10 +132,10 @@ end
 $$;
 
 comment on function rdq.dlq_export(jsonb, text, boolean) is
-'Returns the envelopes of the dead letters that match the filter of `rdq.dlq_list`, newest first; with `archived`, those of
-the archived ones instead. A page ends after 1,000 envelopes or 4 MiB. Give the value of `page` in its last row as
-`after`, until no row is returned. `is_whole` is false if something is hidden from you, so that `rdq.import_tasks` would
-refuse the envelope. On the first page, `matched` is the number of all matches.
+'Returns the envelopes of the dead letters that match a filter, newest first; with `archived`, those of the archived ones
+instead. The filter is that of `rdq.dlq_list`. A page ends after 1,000 envelopes or 4 MiB. Give the value of `page` in
+its last row as `after`, until no row is returned. `is_whole` is false if something is hidden from you, so that
+`rdq.import_tasks` would refuse the envelope. On the first page, `matched` is the number of all matches.
 
 A task that is too large for `rdq.envelope`, or for a line of 250 million characters, is not whole either: its row has the
 brief envelope, which lacks the key `attempts`. Errors: RD001, RD002, RD003, RD007.';

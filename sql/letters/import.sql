@@ -77,9 +77,9 @@ end
 $$;
 
 comment on function rdq.import_tasks(jsonb, boolean, text) is
-'Stores tasks with their whole history, from an array of up to 10,000 envelopes: all of them, or none. Returns for each
-whether it is `new`, or `known` by its id, in which case it stays as it is. You must be an admin of their queues. The
-audit gets a row for each queue, with the new ids. Nothing is counted as a death, and no event is sent.
+'Stores tasks with their history, from an array of up to 10,000 envelopes: all of them, or none. Returns for each whether
+it is `new`, or `known` by its id, in which case it stays as it is. You must be an admin of their queues. The audit gets
+a row for each queue, with the new ids. Nothing is counted as a death, and no event is sent.
 
 A `PENDING` task is refused unless `allow_pending` is true; it is then due at its `next_attempt_at`. These are always
 refused: an envelope that is brief, redacted, inconsistent, `IN_FLIGHT` or of a later version; an id that belongs to other

@@ -34,7 +34,7 @@ end
 $$;
 
 comment on function rdq.payload(uuid, integer) is
-'Returns the payload of a task, or its first `max_bytes` bytes, which may end within a character. `truncated` tells
+'Returns the payload of a task, or its first `max_bytes` bytes. These may end within a character. `truncated` tells
 whether there is more, and `size_bytes` how much you would get without a limit. `redacted` tells whether values were
 replaced by `"[rdq:redacted]"`, as the queue''s setting `redact` demands for everybody but its admins.
 
@@ -145,9 +145,9 @@ cross join lateral (select case when h.paths = '[]' then t.payload else rdq._sho
 where h.paths is not null;
 
 comment on view rdq.payloads is
-'The payload and headers of each task in the queues that you may inspect, redacted as by `rdq.payload`. `payload` is null if
-`jsonb` cannot hold it, and `payload_text` if it is not UTF-8 text. Join it by `task_id`, to `rdq.failures` for example. A condition on
-the payload alone reads all tasks, also those that have succeeded.';
+'The payload and headers of each task in the queues that you may inspect. They are redacted as by `rdq.payload`.
+`payload` is null if `jsonb` cannot hold it, and `payload_text` if it is not UTF-8 text. Join it by `task_id`, to
+`rdq.failures` for example. A condition on the payload alone reads all tasks, also those that have succeeded.';
 
 create or replace function rdq._base64(payload bytea) returns text
 language sql immutable

@@ -80,7 +80,7 @@ end
 $$;
 
 comment on function rdq.correct_times(text, text) is
-'Repairs a queue after the database''s clock ran ahead and was set back, and returns how many things it corrected. Call it
+'Repairs a queue after the database''s clock ran ahead and was set back. Returns how many things it corrected. Call it
 once the clock is right, and again until it returns 0: one call takes 10,000 of each kind, and skips what is locked.
 
 - A task that was submitted, failed or was redriven in the future is due now, or at its `run_at` if that is later.

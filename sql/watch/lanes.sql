@@ -63,8 +63,8 @@ end
 $$;
 
 comment on function rdq.lane_status(text, text) is
-'Returns the state of one lane, as the view `rdq.lanes` shows it, without looking at the others. It also answers for
-a lane that has no task. Errors: RD001, RD002, RD007.';
+'Returns the state of one lane, as the view `rdq.lanes` shows it. It does not look at the others. It also answers for a
+lane that has no task. Errors: RD001, RD002, RD007.';
 
 create or replace function rdq.lane_health(queue text, lane text)
 returns table (state text, attempts bigint, failed bigint, error_type text)
@@ -220,10 +220,10 @@ cross join lateral rdq.lane_status(q.queue, n.lane) s
 order by array_position('{dead_head,breaker,paused}', s.blocked_by), s.waiting desc, s.oldest_due_at, 1, 2;
 
 comment on view rdq.lanes is
-'The lanes that have live tasks, are stopped, have settings of their own, or have dead letters and are `failing`. The worst come first: those that are
-stopped, then those in which most tasks wait. `running` includes handlers that have not stopped yet after a cancel or a
-timeout. `waiting` and `dead` count up to 1000. `head_task_id` is the task that comes next, or that a strict lane waits
-for. `breaker` is `CLOSED`, `OPEN`, `PROBING` or `RAMPING`. `rdq.lane_health` says whether its attempts succeed.
+'The lanes that are in use or need attention: they have live tasks, are stopped, have settings of their own, or have dead letters and
+are `failing`. The worst come first: those that are stopped, then those in which most tasks wait. `running` includes handlers that have
+not stopped yet after a cancel or a timeout. `waiting` and `dead` count up to 1000. `head_task_id` is the task that comes next, or that
+a strict lane waits for. `breaker` is `CLOSED`, `OPEN`, `PROBING` or `RAMPING`. `rdq.lane_health` says whether its attempts succeed.
 
 `blocked_by` says why the lane can start no task now, and `blocked_until` when that ends by itself:
 

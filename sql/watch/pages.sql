@@ -47,7 +47,7 @@ as $$
 $$;
 
 comment on function rdq.tasks(text, text, integer, text) is
-'Returns a page of the tasks of a queue that have a status, with the columns of the view `rdq.tasks`.
+'Returns a page of the tasks of a queue that have a status. It has the columns of the view `rdq.tasks`.
 
 - `PENDING`: the one that is due first comes first
 - `IN_FLIGHT`: the one whose lease ends first comes first, so a heartbeat can move a task to a later page

@@ -165,8 +165,8 @@ end
 $$;
 
 comment on function rdq.queue_overview() is
-'Returns what `rdq.recent_queue_stats` does, and the last four columns of the view `rdq.queue_stats`: retrying tasks and
-recent successes. These too are of the time `counted_at`.';
+'Returns what `rdq.recent_queue_stats` does, with retries and recent successes: the last four columns of the view
+`rdq.queue_stats`. These too are of the time `counted_at`.';
 
 create or replace function rdq.queue_health(exact boolean default false)
 returns table (queue text, failed bigint, cancelled bigint, oldest_failed_age interval, oldest_attempt_age interval, hung bigint)

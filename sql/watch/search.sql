@@ -110,8 +110,8 @@ end
 $$;
 
 comment on function rdq.retention_summary(text) is
-'Says in words how long successes and dead letters are kept in `queue`, or in the queues that you may see; null if there is none.
-It explains a search that has found nothing. Errors: RD001, RD007.';
+'Says in words how long successes and dead letters are kept. It covers `queue`, or the queues that you may see, and is
+null if there is none. It explains a search that has found nothing. Errors: RD001, RD007.';
 
 create or replace function rdq._look_up(term text, queue text, max_rows integer) returns jsonb
 language plpgsql stable

@@ -25,7 +25,7 @@ select q.queue, to_jsonb(q) - '{queue,paused_at,pause_reason,created_at}'::text[
 from rdq.queues q;
 
 comment on view rdq.queue_settings is
-'All settings of each queue as one JSON object, whose keys are those of `rdq.alter_queue`. Nulls mean what they mean in
+'All settings of each queue as one JSON object. Its keys are those of `rdq.alter_queue`. Nulls mean what they mean in
 `rdq.queues`.';
 
 create or replace view rdq._queue_counts as
@@ -161,9 +161,9 @@ where (select rdq._queue_patterns('viewer')) is null
   or q.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
 
 comment on view rdq.queue_stats is
-'For each queue, how many tasks are due, scheduled for later, in flight and dead. `oldest_due_age` is the
-age of the oldest due task, and `oldest_dead_age` that of the oldest dead letter. `expired` counts the tasks in
-flight whose lease has ended and that no worker has reclaimed yet.
+'For each queue, how many tasks are due, scheduled, in flight and dead. `oldest_due_age` is the age of the oldest due
+task, and `oldest_dead_age` that of the oldest dead letter. `expired` counts the tasks in flight whose lease has ended
+and that no worker has reclaimed yet.
 
 - `retrying`: the due and scheduled tasks that have failed; `rdq.retry_groups` says why
 - `in_backoff`: those of them that are not due yet. The other `scheduled` tasks have not failed.
