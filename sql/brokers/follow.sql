@@ -31,7 +31,7 @@ end
 $$;
 
 comment on function rdq.sent_to(uuid[], uuid[], text[], jsonb[]) is
-'Does what `rdq.sent` does, and stores where the broker has put each message, as any JSON. Its key `awaits` tells people
+'Does what `rdq.sent` does, and stores where each message is, as any JSON. Its key `awaits` tells people
 what has to happen there. `rdq.settle` leaves such a trip to `rdq.unread`, `rdq.sighted` and `rdq.settle_read`.
 
 Errors: RD002, 55P03.';
@@ -47,7 +47,7 @@ end
 $$;
 
 comment on function rdq.unread(text, text, integer) is
-'Returns the oldest messages at a destination that its consumer is not known to have read, each with the locator that
+'Returns the oldest messages at a destination that may still be unread. Each has the locator that
 `rdq.sent_to` got. Errors: RD001, RD002, RD007.';
 
 create or replace function rdq.unread_behind(queue text, destination text, skip integer, max_tasks integer default 1000)
@@ -74,7 +74,7 @@ end
 $$;
 
 comment on function rdq.unread_behind(text, text, integer, integer) is
-'Does what `rdq.unread` does, but leaves out the `skip` oldest messages, which may stay unread for good. Errors: RD001, RD002, RD007.';
+'Does what `rdq.unread` does, but leaves out the `skip` oldest messages. Those may stay unread for good. Errors: RD001, RD002, RD007.';
 
 create or replace function rdq.sighted(queue text, task_ids uuid[], attempt_nos integer[], passed boolean[], kept boolean[]) returns void
 language plpgsql security definer
@@ -116,7 +116,7 @@ end
 $$;
 
 comment on function rdq.sighted(text, uuid[], integer[], boolean[], boolean[]) is
-'Says of messages from `rdq.unread` whether their consumer has `passed` them, and whether the broker has `kept` them for it.
+'Reports on messages from `rdq.unread`: whether their consumer has `passed` them, and whether the broker has `kept` them for it.
 If both hold, the window begins. If neither does, the attempt fails as `Dropped`. A message that is passed but gone, or that its
 consumer may have skipped, is not `kept`. It may not have been read, so its task dies as `AMBIGUOUS`, with the error `Unaccounted`.
 
@@ -132,7 +132,7 @@ as $$
 $$;
 
 comment on function rdq.settle_read(text, text, timestamptz, integer) is
-'Does what `rdq.settle` does, for the messages that `rdq.sighted` found read before `read_before`. Errors: RD001, RD002, RD007.';
+'Does what `rdq.settle` does, for read messages: those that `rdq.sighted` found read before `read_before`. Errors: RD001, RD002, RD007.';
 
 create or replace function rdq._take_sent(task_ids uuid[]) returns rdq.lease[]
 language plpgsql

@@ -49,7 +49,7 @@ end
 $$;
 
 comment on function rdq.hold_back(text) is
-'Puts off by a minute the due tasks of a queue whose bulk redrive is halted, and returns how many. An intake calls it before
+'Puts off by a minute the due tasks of a queue whose bulk redrive is halted. Returns how many. An intake calls it before
 each claim, so that a consumer that is not fixed gets no more of them. It spends no attempt.
 
 Errors: RD001, RD007.';

@@ -17,7 +17,7 @@ end
 $$;
 
 comment on function rdq.origin_of(uuid) is
-'Returns the key and headers of a broker''s letter, as the intake gave them to `rdq.take_in`. It is null for another task, and
+'Returns the key and headers of a broker''s letter: what the intake gave to `rdq.take_in`. It is null for another task, and
 unless you may see whole payloads in its queue: `redact` cannot hide a header. Errors: RD003.';
 
 create or replace function rdq.awaited(task_id uuid) returns text
@@ -45,7 +45,7 @@ end
 $$;
 
 comment on function rdq.awaited(uuid) is
-'Says what a message that is back at its broker waits for, apart from its window, or returns null. Errors: RD003.';
+'Says what a message that is back at its broker waits for. It is null if there is nothing apart from its window. Errors: RD003.';
 
 create or replace function rdq.settle_task(task_id uuid, succeeded boolean, reason text default null) returns text
 language plpgsql security definer
@@ -74,7 +74,7 @@ end
 $$;
 
 comment on function rdq.settle_task(uuid, boolean, text) is
-'Ends the trip of a message that is back at its broker, when you know more than the broker can tell. Returns the new status.
+'Ends the trip of a message that is back at its broker. Call it when you know more than the broker can tell. Returns the new status.
 If it has `succeeded`, it is kept like any presumed success. If not, it is a dead letter again; you can also say that of
 a presumed success, which its redrive then counts as a death.
 

@@ -45,7 +45,7 @@ end
 $$;
 
 comment on function rdq.source_seen(text, text, boolean, interval, interval, jsonb) is
-'Says that an intake fills this queue with the dead letters of a broker, and returns the database''s time. An intake calls it
+'Says that an intake fills this queue with the dead letters of a broker. Returns the database''s time. An intake calls it
 at its start, and then at least every ten seconds.
 
 - `returns`: whether the intake sends the queue''s tasks back to the broker. Then a claim gets them only if it names the
@@ -73,7 +73,7 @@ end
 $$;
 
 comment on function rdq.source_findings(text, text[]) is
-'Replaces what an intake has found unsafe at its broker, such as other groups that read a destination. The dry run of a redrive
+'Replaces what an intake has found unsafe at its broker. An example is another group on a destination. The dry run of a redrive
 shows up to 100 of these sentences. Errors: RD001, RD007, 55P03.';
 
 create or replace function rdq.source_problem(queue text, problem text) returns void
@@ -88,7 +88,7 @@ end
 $$;
 
 comment on function rdq.source_problem(text, text) is
-'Says why an intake waits although it runs, such as a schema registry that is down; null when it reads again. The doctor shows it.
+'Says why an intake waits although it runs: a schema registry may be down. Give null when it reads again. The doctor shows it.
 Errors: RD001, RD007, 55P03.';
 
 create or replace view rdq.sources with (security_barrier) as
@@ -105,7 +105,7 @@ where (select rdq._queue_patterns('viewer')) is null
   or s.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
 
 comment on view rdq.sources is
-'The queues that an intake fills with the dead letters of a broker, with the settings of `rdq.source_seen`. `alive` is true if
+'The queues that an intake fills with the dead letters of a broker. Each has the settings of `rdq.source_seen`. `alive` is true if
 an intake was seen in the last 30 seconds. `sent` counts the tasks in flight that are back at the broker and wait for their
 window, and `oldest_sent_age` says for how long the first of them has been. `unheard` names the destinations whose
 consumers show no life.';

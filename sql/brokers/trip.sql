@@ -75,7 +75,7 @@ end
 $$;
 
 comment on function rdq.origins(uuid[], uuid[], jsonb[]) is
-'Returns what an intake needs to send claimed tasks back to their broker, with a row for each claim that you still hold.
+'Returns what an intake needs to send claimed tasks back to their broker: a row for each claim that you still hold.
 Call it before you publish: it notes what is sent, so that `rdq.take_in` recognises a message that comes back. Publish with
 the header `rdq-attempt: <task_id>/<attempt_no>`.
 
@@ -160,7 +160,7 @@ as $$
 $$;
 
 comment on function rdq.settle(text, text, timestamptz, integer) is
-'Ends the attempts whose messages were sent to a destination before `sent_before`, and have not come back. They are
+'Ends the attempts whose messages have not come back: those sent to a destination before `sent_before`. They are
 `SUCCEEDED`, with `{"presumed": true}` as their detail. Returns how many it ended; call it again if that is `max_tasks`.
 
 Call it only if the destination''s consumer was running, and you have taken in all that has failed until a window after

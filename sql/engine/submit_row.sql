@@ -116,7 +116,7 @@ end
 $$;
 
 comment on function rdq.submit_row() is
-'A trigger function that submits a task for each row that is inserted, updated or deleted, in the transaction of the write. The
+'A trigger function that submits a task for each changed row. It does so in the transaction of the insert, update or delete. The
 trigger must be `after` and `for each row`. Its arguments are the queue, the handler, and any of these:
 
 - `''lane=customer''`: the column whose value is the lane; that of the new row, if there is one. Null or an empty text gives none.

@@ -1,7 +1,7 @@
 -- Help: today's public functions and views, for somebody in psql. \df would also list the private and the superseded ones.
 
 create or replace view rdq.help with (security_barrier) as
-select t.topic, o.name || o.mark as name, regexp_replace(s.clause, '^(?=.{77})(.{1,73}) .*', E'\\1...') as summary
+select t.topic, o.name || o.mark as name, s.clause as summary
 from (
   (
     select distinct on (1) p.proname::text, '()', obj_description(p.oid, 'pg_proc')
