@@ -51,8 +51,8 @@ class Python:
         binary = self.folder / "bin" / "python"
         if not (self.folder / "installed").exists():
             _run([self._interpreter(), "-m", "venv", "--clear", "--without-pip", self.folder])
-            # Our own pip installs for the other interpreter, which may have none.
-            _run([sys.executable, "-m", "pip", "--python", binary, *PIP, *self.packages])
+            # The other interpreter may have no pip, and ours may be too old to run on it.
+            _run([sys.executable, "-m", "uv", "pip", "install", "--python", binary, *self.packages])
             (self.folder / "installed").touch()
         return [str(binary)]
 
