@@ -2,6 +2,7 @@
 
 import os
 import signal
+import weakref
 from contextlib import closing, suppress
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from tests.brokers.kafka_driver import KafkaDriver
 from tests.runner.execution.test_children import is_alive
 from tests.support.waiting import wait_until
 from tools.brokers.kafka import Kafka
+from tools.postgres import free_ports
 
 
 @pytest.fixture
@@ -39,6 +41,15 @@ def test_a_coordinator_that_has_moved_is_an_error_and_no_crash(driver):
         driver.admin.delete_topics(["__consumer_offsets"])["__consumer_offsets"].result()
         with pytest.raises((ConnectionError, KafkaException), match="coordinator"):
             wait_until(lambda: not cluster.commits(["billing"]), PATIENCE)
+
+
+def test_no_request_outlives_the_close_to_expire_in_a_long_outage():
+    nobody = {"bootstrap.servers": f"127.0.0.1:{free_ports(1)[0]}", "log_level": 0}
+    with closing(Cluster(nobody)) as cluster:
+        client = weakref.ref(cluster._admin)
+        with pytest.raises(ConnectionError):
+            cluster.alive(["billing"])
+    assert client() is None
 
 
 def test_an_intake_outlives_that_crash_and_leaves_no_process_behind(driver, intake, letters):

@@ -35,6 +35,9 @@ NEVER_ACCEPTED = {
 UNREACHABLE = {KafkaError._ALL_BROKERS_DOWN, KafkaError._AUTHENTICATION}
 NO_GROUP = {KafkaError.GROUP_AUTHORIZATION_FAILED, KafkaError.GROUP_ID_NOT_FOUND}
 START, END = -2, -1  # as times, in Kafka's protocol
+# If a request expires while a group's coordinator is away, librdkafka aborts the process when the
+# coordinator is back. This is the longest life that it allows a request.
+LONGEST_SECONDS = 3600
 
 Partition = tuple[str, int]  # a topic, and a number
 
@@ -52,6 +55,7 @@ class Cluster:
     def close(self) -> None:
         if self._commits:
             self._commits.close()
+        vars(self).pop("_admin", None)  # only this ends the client, and its pending requests
 
     def topic(self, name: str) -> Any:
         asked = self._admin.describe_topics(kafka.TopicCollection([name]))
@@ -125,7 +129,9 @@ class Cluster:
 
     def _described(self, groups: Sequence[str]) -> dict[str, Any]:
         """Describe each group; None for one that the user may not see."""
-        asked = self._admin.describe_consumer_groups(list(groups)) if groups else {}
+        if not groups:
+            return {}
+        asked = self._admin.describe_consumer_groups([*groups], request_timeout=LONGEST_SECONDS)
         return {name: self._answer(future) for name, future in asked.items()}
 
     def _answer(self, future: "futures.Future[Any]", subject: str = "") -> Any:
