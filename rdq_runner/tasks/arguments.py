@@ -4,12 +4,10 @@ import inspect
 import sys
 from collections import abc
 from collections.abc import Callable, Iterator
-from contextlib import suppress
-from dataclasses import is_dataclass
 from importlib.util import find_spec
 from inspect import BoundArguments, Parameter, Signature
 from types import GenericAlias, SimpleNamespace
-from typing import Any, ClassVar, Final, NewType, cast, get_args, get_origin, get_type_hints
+from typing import Any, Final, NewType, Required, cast, get_args, get_origin, get_type_hints
 
 from rdq_runner.tasks import payload_types
 from rdq_runner.tasks.outcomes import MalformedPayload
@@ -22,6 +20,11 @@ _JSON_FORMS: Final = {
     "val_json_bytes": "base64",
     "ser_json_inf_nan": "strings",
 }
+# In Pydantic's core schemas: the types that JSON cannot hold, those whose parts may be absent or
+# converted, and the keys that lead to parts.
+_UNSTORABLE: Final = {"callable": "Callable", "generator": "Iterable", "is-subclass": "type"}
+_UNCERTAIN: Final = ("default", "nullable", "function-before", "function-wrap")
+_INNER: Final = ("schema", "lax_schema", "items_schema", "values_schema", "arguments_schema")
 
 
 def signature_of(function: Callable[..., object]) -> Signature:
@@ -78,6 +81,8 @@ class TypedArguments:
                 fields[key] = _type_of(parameter, scope)
                 default = {} if parameter.default is parameter.empty else {key: parameter.default}
                 payload_types.written(_object_type(name, {key: fields[key]}), default)
+                if not default:
+                    _check_required_parts(_object_type(name, {key: Required[fields[key]]}))
             except (NameError, RuntimeError, TypeError, ValueError) as error:
                 reason = str(error).partition(". Set `arbitrary")[0]  # an option that rdq lacks
                 raise TypeError(f"function {name!r} cannot store {key!r}: {reason}") from None
@@ -115,12 +120,11 @@ def _type_of(parameter: Parameter, scope: dict[str, Any]) -> Any:
         raise TypeError("it has no annotation; give its type, or Any for plain JSON")
     holder = SimpleNamespace(__annotations__={"it": parameter.annotation})
     kind = get_type_hints(holder, scope, include_extras=True)["it"]
-    for part in _nested_parts(kind, []):
-        # Pydantic validates these, but what it writes of them cannot be read back.
-        is_secret = isinstance(part, type) and issubclass(part, Secret | SecretBytes | SecretStr)
-        if is_secret or part in (abc.Callable, abc.Generator, abc.Iterable, type):
-            raise TypeError(f"{part.__name__} does not come back from JSON")
+    secrets = (Secret, SecretBytes, SecretStr)
     for part in _parts(kind):
+        # Pydantic validates these, but what it writes of them cannot be read back.
+        if part in (abc.Callable, abc.Generator, abc.Iterable, type, *secrets):
+            raise TypeError(f"{part.__name__} does not come back from JSON")
         if getattr(part, "serialization_alias", None) or getattr(part, "validation_alias", None):
             raise TypeError("an argument is stored by its name, so it cannot have an alias")
     if parameter.kind is parameter.VAR_POSITIONAL:
@@ -134,31 +138,25 @@ def _parts(kind: Any) -> Iterator[Any]:
         yield from _parts(argument)
 
 
-def _nested_parts(kind: Any, seen: list[Any]) -> Iterator[Any]:
-    """Also yield those behind type aliases, and in the fields of classes."""
-    from pydantic import PlainSerializer, WrapSerializer
+def _check_required_parts(kind: Any) -> None:
+    """Refuse what is nested in a type, unless it is optional or has a serializer of its own.
 
-    parts = [*_parts(kind)]
-    if any(isinstance(part, PlainSerializer | WrapSerializer) for part in parts):
-        return  # only a call can show what that writes
-    for part in parts:
-        if not any(part is other for other in seen):
-            seen.append(part)
-            yield part
-            for inner in _inner_types(part):
-                yield from _nested_parts(inner, seen)
+    Of those, only a call can show whether they come back.
+    """
+    from pydantic import TypeAdapter, types
 
-
-def _inner_types(kind: Any) -> list[Any]:
-    if not isinstance(kind, type):
-        return [getattr(kind, key) for key in ("__value__", "__supertype__") if hasattr(kind, key)]
-    if own := getattr(kind, "__pydantic_decorators__", None):
-        if own.field_serializers or own.model_serializers:
-            return []
-        fields = cast(Any, kind).__pydantic_fields__.values()
-        return [field.rebuild_annotation() for field in fields if not field.exclude]
-    if is_dataclass(kind) or issubclass(kind, dict | tuple):
-        with suppress(NameError):  # Pydantic may know the name, or else refuses the class
-            hints = get_type_hints(kind, include_extras=True).values()
-            return [hint for hint in hints if get_origin(hint) is not ClassVar]
-    return []
+    todo: list[Any] = [TypeAdapter(kind).core_schema]
+    unseen = {each["ref"]: each for each in todo[0].get("definitions", ())}
+    while todo:
+        if isinstance(part := todo.pop(), list):
+            todo += [each for each in part if isinstance(each, dict)]
+        elif writer := part.get("serialization", {}).get("function"):
+            if inspect.getmodule(writer) is types and "secret" in repr(writer).lower():
+                raise TypeError("a secret does not come back from JSON")
+        elif name := _UNSTORABLE.get(part.get("type")):
+            raise TypeError(f"{name} does not come back from JSON")
+        elif part.get("type") not in _UNCERTAIN and part.get("required", True):
+            fields = part.get("fields", [])
+            todo.append([*fields.values()] if isinstance(fields, dict) else fields)
+            todo += [part[key] for key in _INNER if key in part]
+            todo.append(unseen.pop(part.get("schema_ref"), []))

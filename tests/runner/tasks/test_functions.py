@@ -19,7 +19,15 @@ from uuid import UUID
 import psycopg
 import pytest
 from psycopg_pool import ConnectionPool
-from pydantic import BaseModel, Field, PlainSerializer, SecretStr, create_model, field_serializer
+from pydantic import (
+    BaseModel,
+    Field,
+    ImportString,
+    PlainSerializer,
+    SecretStr,
+    create_model,
+    field_serializer,
+)
 from typing_extensions import TypeAliasType, TypedDict
 
 from rdq_runner import Handed, Handlers, Transient
@@ -222,7 +230,7 @@ def test_a_signature_that_cannot_be_stored_is_refused_when_it_is_declared(parame
         declared(names["f"])
 
 
-@pytest.mark.parametrize("inner", [SecretStr, Callable[[], int]])
+@pytest.mark.parametrize(("inner", "name"), [(SecretStr, "a secret"), (Callable, "Callable")])
 @pytest.mark.parametrize(
     "around",
     [
@@ -234,14 +242,15 @@ def test_a_signature_that_cannot_be_stored_is_refused_when_it_is_declared(parame
         lambda kind: NewType("Card", kind),
     ],
 )
-def test_what_cannot_be_stored_is_found_at_any_depth(around, inner):
+def test_what_cannot_be_stored_is_found_at_any_depth(around, inner, name):
     def pay(card: around(list[around(inner)])): ...
 
-    with pytest.raises(TypeError, match=f"cannot store 'card': {inner.__name__} does not come"):
+    with pytest.raises(TypeError, match=f"cannot store 'card': {name} does not come"):
         declared(pay)
 
 
-class Login(BaseModel):
+@dataclass
+class Login:
     token: SecretStr
 
     @field_serializer("token")
@@ -252,6 +261,9 @@ class Login(BaseModel):
 class Card(BaseModel):
     pin: Annotated[SecretStr, PlainSerializer(lambda pin: pin.get_secret_value())]
     on_use: Callable[[], int] = Field(int, exclude=True)
+    check: ImportString[Callable]
+    puk: SecretStr | None
+    hooks: list[Callable] = []
 
 
 @dataclass
@@ -263,7 +275,10 @@ class Wallet:
 
 
 def test_a_class_that_writes_or_omits_such_a_field_itself_is_stored(rdq):
-    seen, given = [], Wallet(Card(pin="1234"), Login(token="abc"))
+    seen, given = (
+        [],
+        Wallet(Card(pin="1234", check="json.dumps", puk=None), Login(SecretStr("abc"))),
+    )
 
     def pay(wallet: Wallet):
         seen.append(wallet)
