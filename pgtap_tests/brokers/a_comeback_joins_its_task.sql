@@ -40,7 +40,7 @@ select is(pg_temp.story('b'), 'FAILED KeyError, LEASE_EXPIRED late FAILED', 'and
 select rdq.cancel(pg_temp.id('b'));
 
 select pg_temp.out('c', 'c'), pg_temp.out('d', 'd'), pg_temp.out('e', 'e');
-select rdq.cancel_where('billing');
+select rdq.start_run('cancel', '{"queue": "billing"}');
 select rdq.archive(pg_temp.id('d')), rdq.purge(pg_temp.id('e'));
 select is(pg_temp.take('c2', pg_temp.marker('c', 2), 'c'), 'known', 'a cancelled task still has the message');
 select is(pg_temp.take('d2', pg_temp.marker('d', 2), 'd'), 'known', 'so has an archived one');

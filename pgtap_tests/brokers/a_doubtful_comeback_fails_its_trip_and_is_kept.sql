@@ -27,7 +27,7 @@ select is(pg_temp.story('f'), 'FAILED KeyError, SUCCEEDED late FAILED', 'as the 
 select throws_ok($$ select rdq.redrive(pg_temp.id('f')) $$, 'RD004', null, 'and only the late letter can be sent again');
 
 select pg_temp.take('h', '{"summary": {"guessed": "destination", "hidden_group": "Kafka Streams"}}', 'h'), rdq.source_findings('billing', '{mailer reads orders too}');
-select r.warnings::text from rdq.dlq_redrive('{"queue": "billing"}', '{"dry_run": true}') r \gset
+select r.warnings::text from rdq.preview_run('redrive', '{"queue": "billing"}') r \gset
 select matches(:'warnings'::text, '1 does not name its destination.*3 may be copies.*mailer reads', 'a dry run names guesses, copies and findings');
 select matches(:'warnings'::text, '1 is from a consumer whose group rdq cannot find: unless the source has consumer_groups', 'asks for a group');
 select doesnt_match(:'warnings'::text, 'AMBIGUOUS', 'and does not doubt that a consumer gave up');

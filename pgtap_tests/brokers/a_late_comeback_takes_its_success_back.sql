@@ -17,7 +17,7 @@ as $$
 $$;
 
 select pg_temp.take('a' || n, pg_temp.ago('1 day'), int4send(n)) from generate_series(1, 30) n;
-select r.redrive_id as id from rdq.dlq_redrive('{"queue": "billing"}', '{"slow_start": true}') r \gset
+select r.run_id as id from rdq.start_run('redrive', '{"queue": "billing"}') r \gset
 select pg_temp.send(), pg_temp.pass('6 minutes'), pg_temp.settle();
 select pg_temp.come_back(1);
 select is(pg_temp.counts(:'id'), 'RUNNING: 9 succeeded, 1 died, 0 undecided', 'a success is taken back before any step has counted it');

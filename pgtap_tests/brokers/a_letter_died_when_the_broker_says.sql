@@ -13,7 +13,7 @@ create temporary view told as select t.headers ->> 'rdq.event' as kind from rdq.
 
 select pg_temp.take(array(select pg_temp.letter('old' || n, pg_temp.ago(n * interval '3 hours')) from generate_series(1, 3) n));
 select is(pg_temp.age('old2'), '6 hours', 'a letter keeps its time');
-select is((g.count, g.growing)::text, '(3,f)', 'so a backlog is no growing cause') from rdq.dead_letter_groups('billing') g;
+select is((g.count, g.growing)::text, '(3,f)', 'so a backlog is no growing cause') from rdq.dlq_groups('{"queue": "billing"}') g;
 select is(array_remove(t.counts, 0::bigint), '{1,1,1}', 'and each death counts in its own hour') from rdq.dead_letter_trends('billing') t;
 select rdq.tick();
 select is(string_agg(kind, ' ' order by kind), 'dead dead dead new_cause', 'deaths and new causes are told') from told;
@@ -36,9 +36,9 @@ select rdq.tick();
 select is(pg_temp.age('kept'), '5 hours', 'retention leaves an old letter for half of keep_dead');
 select ok(h.finished_at < now() - interval '300 days', 'its history has the true time') from rdq.history(pg_temp.id('kept')) h;
 
-select r.redrive_id from rdq.redrive_where('billing', canary => 0, per_second => 0.001) r \gset
+select r.run_id from rdq.start_run('redrive', '{"queue": "billing"}', '{"per_second": 0.001, "slow_start": false}') r \gset
 select pg_temp.take('during redrive', pg_temp.ago('1 hour'));
-select rdq.alter_run(:'redrive_id', null);
+select rdq.alter_run(:'run_id', null);
 select rdq.tick();
 select is(array_agg(d.task_id), array[pg_temp.id('during redrive')], 'a redrive does not take what it has not counted') from rdq.dead d;
 

@@ -10,7 +10,7 @@ from rdq.tasks t;
 select is(pg_temp.story('a'), 'FAILED KeyError', 'with its failure as the first attempt');
 select is(e -> 'headers', '{"broker": "kafka", "consumer": "orders", "destination": "orders"}', 'the headers say from where, and where to')
 from rdq.envelope(pg_temp.id('a')) e;
-select is(count(*), 1::bigint, 'the new reason is a filter') from rdq.dead_letters(dead_reason => 'DEAD_LETTERED');
+select is(count(*), 1::bigint, 'the new reason is a filter') from rdq.dlq_list('{"dead_reason": "DEAD_LETTERED"}');
 select is(pg_temp.take(array[pg_temp.letter('b'), pg_temp.letter('a'), pg_temp.letter('b')]), 'new DEAD, known, known',
   'an id counts once, also within a batch');
 select rdq.archive(pg_temp.id('a'));

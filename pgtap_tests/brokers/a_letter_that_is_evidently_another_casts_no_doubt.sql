@@ -10,7 +10,7 @@ language sql
 return jsonb_build_object('locator', jsonb_build_object('partition', 0, 'offset', place));
 
 select pg_temp.take('a' || n, pg_temp.ago('1 day'), int4send(n)) from generate_series(1, 12) n;
-select from rdq.dlq_redrive('{"queue": "billing"}', '{"slow_start": true}');
+select from rdq.start_run('redrive', '{"queue": "billing"}');
 create temporary table claimed as
 select array_agg(c.task_id) as ids, array_agg(c.claim_token) as tokens, array_agg(pg_temp.at(100 + get_byte(c.payload, 3)) -> 'locator') as places
 from rdq.claim('{billing}', 'intake', 100) c;

@@ -9,13 +9,14 @@ language plpgsql
 as $$
 begin
   perform rdq.tick();
-  return (select concat_ws(': ', r.state, r.sent, r.state_reason) from rdq.redrives r limit 1);
+  return (select concat_ws(': ', r.state, r.done, case when r.state <> 'RUNNING' then r.state_reason end)
+    from rdq.runs l, rdq.run_status(l.run_id) r);
 end
 $$;
 select length(pg_temp.take(array(
   select pg_temp.letter('m' || n, pg_temp.ago(interval '1 day' - n * interval '1 minute')) from generate_series(1, 200) n
 )));
-select rdq.dlq_redrive('{"queue": "billing"}', '{"slow_start": true}') is null;
+select rdq.start_run('redrive', '{"queue": "billing"}') is null;
 select set_eq('select task_id from rdq.due', $$ select pg_temp.id('m' || n) from generate_series(1, 10) n $$, 'the ten oldest go first');
 select pg_temp.send();
 select is(pg_temp.ticked(), 'RUNNING: 10', 'confirms earn nothing');

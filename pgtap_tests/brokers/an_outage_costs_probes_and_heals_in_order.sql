@@ -30,7 +30,7 @@ select matches(summary, 'a probe is under way; it waits for orders to be empty o
 rollback to empty;
 
 select pg_temp.lose('m', 20), rdq.tick(), rdq.alter_queue('billing', '{"ladder": ["1 day"]}');
-select rdq.dlq_redrive('{"queue": "billing"}', '{"slow_start": true}'), pg_temp.live(10, fails => '.');
+select rdq.start_run('redrive', '{"queue": "billing"}'), pg_temp.live(10, fails => '.');
 select is(state, 'HALTED', 'a person has redriven too early') from rdq.runs;
 select pg_temp.live(60);
 select is(pg_temp.handled(), '20, 0 twice', 'which does not hold back recovery');

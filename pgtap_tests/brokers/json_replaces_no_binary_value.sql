@@ -27,7 +27,7 @@ select is(d.severity, 'info', 'the doctor says why a value has stayed binary')
 from rdq.doctor() d
 where d.finding like '%stored as bytes: no schema 7';
 select alike(r::text, '%1 is only what the consumer wrote, and may lack fields: the record in Kafka was gone%', 'a dry run counts copies')
-from rdq.dlq_redrive('{"queue": "billing"}', '{"dry_run": true}') r;
+from rdq.preview_run('redrive', '{"queue": "billing"}') r;
 
 select * from finish();
 rollback;

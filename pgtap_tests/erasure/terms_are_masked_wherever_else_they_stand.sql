@@ -54,7 +54,7 @@ from unnest(array['null', $$'{null}'$$, $$'{}', '{ab}'$$, $$'{}', '{" kim"}'$$])
 rollback to empty;
 select pg_temp.order_of('kim@shop.example'), pg_temp.order_of('lee@shop.example'), pg_temp.refuse(message => 'no');
 select rdq.start_run('purge', '{"queue": "q", "where": "email=kim@shop.example and currency=(string)"}', '{"request_id": "once"}');
-select rdq.dlq_purge_batch('{"queue": "q", "where": "email=lee@shop.example"}');
+select rdq.start_run('purge', '{"queue": "q", "where": "email=lee@shop.example"}');
 select is(array_agg(l.filter ->> 'where' order by l.id), '{"email=[erased] and currency=(string)","email=[erased]"}', 'a purge records the fields of its "where"')
 from rdq.audit_log l where l.filter ? 'where';
 select is(pg_temp.copies('@shop.example'), '', 'and their values nowhere');

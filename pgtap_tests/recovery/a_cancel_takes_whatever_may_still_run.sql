@@ -42,7 +42,7 @@ select is(:seen, 0, 'a viewer of another queue sees none');
 rollback to empty;
 select pg_temp.down(422), pg_temp.lose('a');
 select throws_ok('select rdq.cancel(task_id) from rdq.dead', 'RD004', null, 'a letter that recovery never takes is refused');
-select is(c.skipped_why, '{"dead": 1}', 'or left out') from rdq.cancel_many(array(select task_id from rdq.dead)) c;
+select is(c.left_out, '{"dead": 1}', 'or left out') from rdq.start_run('cancel', task_ids => array(select task_id from rdq.dead)) c;
 select pg_temp.down(401), pg_temp.lose('b');
 select is_empty('select from rdq.recovering_tasks', 'one refusal is not tried');
 select is(p.matched, 1::bigint, 'the state dead selects no more') from rdq.preview_run('cancel', '{"queue": "q", "states": ["dead"]}') p;
@@ -55,8 +55,8 @@ select is(p.states || jsonb_build_object('in', p.groups -> 0 -> 'count'), '{"dea
 from rdq.preview_run('cancel', '{"queue": "q"}') p;
 select is(pg_temp.cancel('{"lane": "b"}') + pg_temp.cancel('{"states": ["waiting", "running"]}'), 0::bigint, 'the filter applies');
 select is(pg_temp.cancel(jsonb_build_object('since', min(d.dead_at))), 0::bigint, 'and its times are those of the submit') from rdq.dead d;
-select is(c::text, '(2,1)', 'cancel_where takes them') from rdq.cancel_where('q', max_tasks => 2) c;
-select is(c.cancelled, 1::bigint, 'and so does cancel_many') from rdq.cancel_many(array(select task_id from rdq.dead)) c;
+select is((c.done, c.matched)::text, '(2,3)', 'a filter takes them') from rdq.start_run('cancel', '{"queue": "q"}', max_tasks => 2) c;
+select is(c.done, 1::bigint, 'and so do ids') from rdq.start_run('cancel', task_ids => array(select task_id from rdq.dead)) c;
 
 rollback to dead;
 select rdq.stop_recovery('q', pg_temp.cause('http.502'));

@@ -7,8 +7,8 @@ select pg_temp.put('a', 2), pg_temp.put('_');
 select pg_temp.fail(pg_temp.start(), 'PERMANENT');
 
 select matches(pg_temp.hint_of($$ select rdq.archive(pg_temp.id('a1')) $$), 'rdq.skip', 'by id it is refused');
-select is(array[a.archived, a.remaining, a.blocking], '{1,0,1}', 'a filter leaves it, and says so')
-from rdq.dlq_archive('{"queue": "q"}', '{"seen_count": 2}') a;
+select is(array[a.done, a.matched - a.done, (a.left_out -> 'blocking')::bigint], '{1,0,1}', 'a filter leaves it, and says so')
+from rdq.start_run('archive', '{"queue": "q"}', '{"seen_count": 2}') a;
 select is(pg_temp.start(), '', 'so the lane still waits');
 
 select rdq.skip(pg_temp.id('a1'));

@@ -4,7 +4,7 @@ begin;
 select plan(14);
 
 select pg_temp.die('a', 1);
-select rdq.redrive_where('a');
+select rdq.start_run('redrive', '{"queue": "a"}', '{"slow_start": false}');
 select rdq.fail(c.task_id, c.claim_token, 'E', error_class => 'PERMANENT') from rdq.claim('{a}', 'tester', code_version => 'v2') c;
 select d.task_id as id, d.fingerprint as cause, d::text as ticket from rdq.dead d \gset
 select rdq.note_cause('a', :'cause', 'ACKNOWLEDGED', note => 'asked the partner');
@@ -13,11 +13,11 @@ select t::text as task from rdq.tasks t \gset
 select n::text as note from rdq.cause_notes() n \gset
 
 select rdq.archive(:'id', 'not now');
-select is(count(*), 0::bigint, 'it leaves the list') from rdq.dead_letters();
-select is(count(*), 0::bigint, 'the groups') from rdq.dead_letter_groups();
+select is(count(*), 0::bigint, 'it leaves the list') from rdq.dlq_list();
+select is(count(*), 0::bigint, 'the groups') from rdq.dlq_groups();
 select is(row(s.dead, s.oldest_dead_age)::text, '(0,)', 'the counts') from rdq.queue_stats s where s.queue = 'a';
-select is(r.matched, 0::bigint, 'bulk redrives') from rdq.redrive_where(task_ids => array[:'id'::uuid]) r;
-select is(p.purged, 0::bigint, 'and bulk purges') from rdq.purge_where('a') p;
+select is(r.matched, 0::bigint, 'bulk redrives') from rdq.start_run('redrive', '{"states": ["dead"]}', task_ids => array[:'id'::uuid]) r;
+select is(p.done, 0::bigint, 'and bulk purges') from rdq.start_run('purge', '{"queue": "a"}') p;
 
 select is(t::text, :'task', 'by its id it is the dead letter that it was') from rdq.tasks t;
 select is(rdq.envelope(:'id') #- '{dead,archived_at}', :'envelope'::jsonb #- '{dead,archived_at}', 'with payload and history');

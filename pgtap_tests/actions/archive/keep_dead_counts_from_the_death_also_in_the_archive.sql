@@ -7,7 +7,7 @@ select rdq.create_queue('q', '{"keep_dead": "30 days"}'), rdq.create_queue('for-
 select pg_temp.write_dead('q', 3), pg_temp.write_dead('for-ever', 1);
 select pg_temp.pass('29 days');
 select pg_temp.write_dead('q', 1);
-select rdq.dlq_archive('{"handler": "h"}');
+select rdq.start_run('archive', '{"handler": "h"}');
 select is(t.purged::bigint, 0::bigint, 'nothing goes before its time') from rdq.tick() t;
 
 select pg_temp.pass('2 days');

@@ -9,7 +9,7 @@ create function pg_temp.warnings(patch jsonb) returns text[]
 language sql
 return array(
   select w.warning
-  from rdq.dlq_redrive('{"queue": "q"}', jsonb_build_object('dry_run', true, 'patch', patch)) r, unnest(r.warnings) w (warning)
+  from rdq.preview_run('redrive', '{"queue": "q"}', jsonb_build_object('patch', patch)) r, unnest(r.warnings) w (warning)
   where w.warning like 'the patch%'
 );
 

@@ -43,12 +43,12 @@ select is(pg_temp.start(), 'a6', 'and then the lane goes on, without a tick');
 select rdq.tick();
 select is_empty('select * from rdq.stopping', 'a tick deletes what has expired');
 
-select rdq.cancel_where('q', status => 'IN_FLIGHT');
+select rdq.start_run('cancel', '{"queue": "q", "states": "running"}');
 select rdq.set_lane('q', 'a', '{"max_running": 2}');
 select is(pg_temp.start(lease => '1 day'), 'a7', 'a bulk cancel keeps places too');
 select pg_temp.pass('11 minutes');
 select is(pg_temp.start(), 'a8', 'a lane that was filled beside such a place gets it back in time');
-select rdq.cancel_where('q'), pg_temp.pass('2 days');
+select rdq.start_run('cancel', '{"queue": "q"}'), pg_temp.pass('2 days');
 
 select rdq.alter_queue('q', '{"lane_max_running": null, "lane_order": "strict"}');
 select pg_temp.put('s', 4);

@@ -20,7 +20,7 @@ select is(t.status || ' ' || t.dead_reason, 'DEAD CANCELLED', 'it is dead') from
 select ok(t.finished_at between t.created_at and clock_timestamp(), 'since now')
 from rdq.tasks t
 where t.task_id = :'due';
-select is(count(*), 3::bigint, 'each is a dead letter') from rdq.dead_letters(dead_reason => 'CANCELLED');
+select is(count(*), 3::bigint, 'each is a dead letter') from rdq.dlq_list('{"dead_reason": "CANCELLED"}');
 select is(d.message, 'm', 'with its last error') from rdq.dead_letters d where d.task_id = :'retries';
 select is(count(*), 1::bigint, 'no attempt was added') from rdq.attempt;
 select is_empty($$ select * from rdq.claim(array['q'], 'tester') $$, 'nothing can be claimed');

@@ -1,7 +1,7 @@
 begin;
 \ir ../../helpers/common.psql
 \ir ../../helpers/time.psql
-select plan(15);
+select plan(16);
 
 select rdq.create_queue('q');
 select rdq.create_queue('other');
@@ -15,22 +15,22 @@ select * from pg_temp.claim_one('q') \gset
 select rdq.complete(:'task_id', :'claim_token');
 
 select pg_temp.stored() as before \gset
-select is(array[p.purged, p.remaining], '{0,15}', 'a dry run counts')
-from rdq.purge_where(queue => 'q', dry_run => true, reason => 'r') p;
+select is(p.matched, 15::bigint, 'a dry run counts')
+from rdq.preview_run('purge', '{"queue": "q"}', '{"reason": "r"}') p;
 select is(pg_temp.stored(), :'before', 'and changes nothing');
 
 set local rdq.actor = 'ada';
-select is(array[p.purged, p.remaining], '{4,11}', 'at most max_tasks')
-from rdq.purge_where(queue => 'q', reason => 'old', max_tasks => 4) p;
+select is(array[p.done, p.matched - p.done], '{4,11}', 'at most max_tasks')
+from rdq.start_run('purge', '{"queue": "q"}', '{"reason": "old"}', max_tasks => 4) p;
 select ok(min(d.dead_at) < clock_timestamp() - interval '59 minutes', 'the oldest first')
 from rdq.dead d where d.queue = 'q';
 select is(count(*), 6::bigint, 'six of the ten older ones are left')
-from rdq.dead_letters(queue => 'q', until => clock_timestamp() - interval '30 minutes');
-select is(array[p.purged, p.remaining], '{6,0}', 'a filter bounds it')
-from rdq.purge_where(queue => 'q', until => clock_timestamp() - interval '30 minutes') p;
-select is(array[p.purged, p.remaining], '{5,0}', 'until none is left')
-from rdq.purge_where(queue => 'q', max_tasks => 5) p;
-select is(array[p.purged, p.remaining], '{0,0}', 'and then nothing') from rdq.purge_where(queue => 'q') p;
+from rdq.dlq_list(jsonb_build_object('queue', 'q', 'until', clock_timestamp() - interval '30 minutes'));
+select is(array[p.done, p.matched - p.done], '{6,0}', 'a filter bounds it')
+from rdq.start_run('purge', jsonb_build_object('queue', 'q', 'until', clock_timestamp() - interval '30 minutes')) p;
+select is(array[p.done, p.matched - p.done], '{5,0}', 'until none is left')
+from rdq.start_run('purge', '{"queue": "q"}', max_tasks => 5) p;
+select is(array[p.done, p.matched - p.done], '{0,0}', 'and then nothing') from rdq.start_run('purge', '{"queue": "q"}') p;
 
 select is(count(*), 2::bigint, 'the other queue is as it was') from rdq.dead_letters;
 select is(
@@ -39,14 +39,15 @@ select is(count(*), 2::bigint, 'no attempt is left of what is gone')
 from rdq.attempt a where a.task_id <> :'done';
 
 select pg_temp.rows_are(
-  $$ select actor, queue, filter, affected, reason from rdq.audit_log where action = 'purge_where' order by id limit 1 $$,
-  $$ values ('ada', 'q', '{"queue": "q"}'::jsonb, 4::bigint, 'old') $$,
-  'the audit says who, what, how many and why');
-select is(sum(a.affected), 15::numeric, 'all of them') from rdq.audit_log a where a.action = 'purge_where';
+  $$ select actor, queue, affected, reason from rdq.audit_log where action = 'purge_batch' order by id limit 1 $$,
+  $$ values ('ada', 'q', 4::bigint, 'old') $$,
+  'the audit says who, how many and why');
+select is(a.filter - 'purge_id', '{"queue": "q"}', 'and what') from rdq.audit_log a where a.action = 'start_purge' and a.reason = 'old';
+select is(sum(a.affected), 15::numeric, 'all of them') from rdq.audit_log a where a.action = 'purge_batch';
 
 select is(e.code, 'RD002', format('max_tasks => %s', s.given))
 from (values ('0'), ('10001')) s (given)
-cross join pg_temp.error_of(format('select * from rdq.purge_where(queue => %L, max_tasks => %s)', 'other', s.given)) e;
+cross join pg_temp.error_of(format($$select * from rdq.start_run('purge', '{"queue": "other"}', max_tasks => %s)$$, s.given)) e;
 
 select * from finish();
 rollback;

@@ -12,15 +12,17 @@ select throws_ok(format($$ select rdq.redrive(%L, to_queue => 'small') $$, :'lon
   'the payload has 10 bytes; queue "small" accepts at most 5', 'a payload that stays must fit the new queue');
 select throws_ok(format($$ select rdq.redrive(%L, '123456', to_queue => 'small') $$, :'long'), 'RD006', null, 'so must a new one');
 select throws_ok(format($$ select rdq.redrive(%L, patch => '{"a": 1}', to_queue => 'small') $$, :'long'), 'RD006', null, 'and a patched one');
-select alike(concat_ws(' ', e.code, e.message, e.hint), 'RD006 %for 2 of the dead letters%Raise max_payload_bytes to 10 %', 'in bulk, dry run ' || dry)
-from unnest('{true,false}'::text[]) dry
-cross join lateral pg_temp.error_of(format($$ select rdq.redrive_where('q', to_queue => 'small', dry_run => %s) $$, dry)) e;
+select alike(concat_ws(' ', e.code, e.message, e.hint), 'RD006 %for 2 of the dead letters%Raise max_payload_bytes to 10 %', f.name)
+from unnest('{preview_run,start_run}'::text[]) f (name)
+cross join lateral pg_temp.error_of(format($$ select rdq.%s('redrive', '{"queue": "q"}', '{"to_queue": "small"}') $$, f.name)) e;
 select is((select count(*) from rdq.dead), 3::bigint, 'nothing was sent');
 
-select is(sent, 1::bigint, 'what just fits is sent') from rdq.redrive_where('q', 'short', to_queue => 'small');
+select is(done, 1::bigint, 'what just fits is sent')
+from rdq.start_run('redrive', '{"queue": "q", "handler": "short"}', '{"to_queue": "small", "slow_start": false}');
 select is(status, 'PENDING', 'the limit of the old queue does not count') from rdq.redrive(:'long', repeat('x', 20), to_queue => 'large');
 select rdq.alter_queue('q', '{"max_payload_bytes": 1}');
-select is(matched, 1::bigint, 'a queue takes back what it has accepted') from rdq.redrive_where('q', to_queue => 'q', dry_run => true);
+select is(matched, 1::bigint, 'a queue takes back what it has accepted')
+from rdq.preview_run('redrive', '{"queue": "q"}', '{"to_queue": "q"}');
 select is(status, 'PENDING', 'one by one too') from rdq.redrive(:'other', to_queue => 'q');
 
 select * from finish();

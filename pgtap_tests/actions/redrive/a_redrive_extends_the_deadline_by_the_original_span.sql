@@ -40,7 +40,7 @@ select is(pg_temp.minutes_left(:'id'), 30, 'holds for that life only');
 select rdq.cancel(:'id');
 
 select pg_temp.pass('10 days');
-select rdq.redrive_where(task_ids => array[:'id'::uuid]);
+select rdq.start_run('redrive', jsonb_build_object('task_ids', array[:'id'::uuid]), '{"slow_start": false}');
 select is(pg_temp.minutes_left(:'id'), 30, 'in bulk');
 select rdq.cancel(:'id');
 

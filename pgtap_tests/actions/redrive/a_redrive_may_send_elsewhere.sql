@@ -13,7 +13,8 @@ select throws_ok(format('select rdq.redrive(%L, to_handler => %L)', :'id', 'No')
 select throws_ok(format('select rdq.redrive(%L, to_handler_version => %L)', :'id', ''), 'RD002', null, 'an empty version');
 select is(pg_temp.as_role('rdq_test_operator', format('select rdq.redrive(%L, to_queue => %L)', :'id', 'b')), 'RD007',
   'a queue in which the caller has no right');
-select is(pg_temp.as_role('rdq_test_operator', $$ select rdq.redrive_where('a', to_queue => 'b') $$), 'RD007',
+select is(pg_temp.as_role('rdq_test_operator',
+  $$ select rdq.start_run('redrive', '{"queue": "a"}', '{"to_queue": "b", "slow_start": false}') $$), 'RD007',
   'nor in bulk');
 select is(pg_temp.status_of(:'id'), 'DEAD', 'it stays where it is');
 
@@ -28,7 +29,7 @@ select is(concat_ws(' ', c.queue, c.handler, c.handler_version, c.attempt_no, c.
 from rdq.claim('{a,b}', 'tester') c;
 select is(rdq.submit('b', 'h', 'x', dedupe_key => 'k'), :'id', 'its key holds there');
 select isnt(rdq.submit('a', 'h', 'x', dedupe_key => 'k'), :'id', 'and no more where it was');
-select rdq.cancel_where('a');
+select rdq.start_run('cancel', '{"queue": "a"}');
 select pg_temp.rows_are(
   $$ select queue, before, after from rdq.audit_log where action = 'redrive' $$,
   $$ values ('a', '{"queue": "a", "handler": "h", "handler_version": "1"}'::jsonb,
@@ -41,8 +42,9 @@ select is(t.queue || ' ' || t.handler, 'b g', 'it stays there for good') from rd
 -- In bulk.
 select pg_temp.write_dead('a', 3);
 update rdq.task set dedupe_key = 'bulk' where id = (select task_id from rdq.dead where queue = 'a' and reason = 'PERMANENT' limit 1);
-select is(r.sent, 3::bigint, 'all of them are sent')
-from rdq.redrive_where('a', dead_reason => 'PERMANENT', to_queue => 'b', to_handler => 'bulk', to_handler_version => '3') r;
+select is(r.done, 3::bigint, 'all of them are sent')
+from rdq.start_run('redrive', '{"queue": "a", "dead_reason": "PERMANENT"}',
+  '{"to_queue": "b", "to_handler": "bulk", "to_handler_version": "3", "slow_start": false}') r;
 select is(count(*), 3::bigint, 'elsewhere')
 from rdq.tasks t
 where t.queue = 'b' and t.handler = 'bulk' and t.handler_version = '3' and t.status = 'PENDING';
@@ -50,7 +52,9 @@ select is(count(*), 3::bigint, 'with the queue of their tickets') from rdq.due d
 select is(d.queue, 'b', 'a dedupe key goes along')
 from rdq.dedupe d
 join rdq.task t on t.id = d.task_id and t.dedupe_key = 'bulk';
-select is(r.to_queue || ' ' || r.to_handler || ' ' || r.to_handler_version, 'b bulk 3', 'it is shown where to') from rdq.redrives r;
+select is(r.options - 'slow_start', '{"to_queue": "b", "to_handler": "bulk", "to_handler_version": "3"}', 'it is shown where to')
+from rdq.runs l, rdq.run_status(l.run_id) r
+where l.verb = 'redrive';
 select is(a.after, '{"to_queue": "b", "to_handler": "bulk", "to_handler_version": "3"}', 'and audited')
 from rdq.audit_log a
 where a.action = 'redrive_where';
@@ -58,13 +62,15 @@ where a.action = 'redrive_where';
 -- Where it sends to a queue that is gone, it halts.
 select rdq.create_queue('c');
 select pg_temp.write_dead('a', 30);
-select * from rdq.redrive_where('a', dead_reason => 'PERMANENT', per_second => 0.001, to_queue => 'c') \gset
-select rdq.cancel_where('c');
-select rdq.purge_where('c');
+select *
+from rdq.start_run('redrive', '{"queue": "a", "dead_reason": "PERMANENT"}',
+  '{"per_second": 0.001, "to_queue": "c", "slow_start": false}') \gset
+select rdq.start_run('cancel', '{"queue": "c"}');
+select rdq.start_run('purge', '{"queue": "c"}');
 delete from rdq.queue where queue = 'c';
 update rdq.run set next_due_at = clock_timestamp();
 select is(t.redriven, 0::bigint, 'to a queue that is gone nothing is sent') from rdq.tick() t;
-select is(s.state_reason, 'its target queue "c" no longer exists', 'it halts') from rdq.redrive_status(:'redrive_id') s;
+select is(s.state_reason, 'its target queue "c" no longer exists', 'it halts') from rdq.run_status(:'run_id') s;
 
 select * from finish();
 rollback;

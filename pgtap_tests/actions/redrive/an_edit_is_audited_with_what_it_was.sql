@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/common.psql
-select plan(9);
+select plan(8);
 
 select rdq.create_queue('q');
 select rdq.submit('q', 'h', '{"amount": "12,00"}', headers => '{"a": "1"}', error => '{"class": "PERMANENT"}') as id \gset
@@ -59,18 +59,11 @@ select is(octet_length(decode(a.after ->> 'payload', 'base64')), 1000, 'the whol
 from rdq.audit_log a order by a.id desc limit 1;
 select unalike(a.after::text, E'%\\n%', 'in one line') from rdq.audit_log a order by a.id desc limit 1;
 
--- Bulk redrive never edits.
-select is_empty(
-  $$
-    select p.oid::regprocedure
-    from pg_proc p
-    where p.pronamespace = 'rdq'::regnamespace and p.proname = 'redrive_where'
-      and p.proargnames && '{payload,content_type,headers}'::text[]
-  $$,
-  'a bulk redrive takes no edit');
+-- A run edits only if it is asked to.
 select md5(t::text) as before from rdq.task t \gset
 select rdq.cancel(:'id');
-select is(r.sent, 1::bigint, 'a bulk redrive') from rdq.redrive_where(queue => 'q', dead_reason => 'CANCELLED') r;
+select is(r.done, 1::bigint, 'a bulk redrive')
+from rdq.start_run('redrive', '{"queue": "q", "dead_reason": "CANCELLED"}', '{"slow_start": false}') r;
 select is(md5(t::text), :'before', 'does not change the task') from rdq.task t;
 
 -- The task is gone, what was edited is not.

@@ -17,10 +17,11 @@ select is(pg_temp.status_of(:'late'), 'DEAD', 'it stays dead');
 select rdq.submit('q', 'h', 'x', error => '{"class": "PERMANENT"}') as other \gset
 select ok('1 was submitted after its own deadline: it will be skipped; redrive it with rdq.redrive and a give_up_at' = any (r.warnings),
   'a dry run warns')
-from rdq.redrive_where('q', dry_run => true) r;
-select is(array[r.matched, r.sent, r.skipped], '{2,1,1}', 'it is skipped') from rdq.redrive_where('q') r;
-select is(r.state || ' ' || r.skipped_why::text, 'DONE {"no_span": 1, "key_held": 0, "no_longer_dead": 0}', 'and counted')
-from rdq.redrives r;
+from rdq.preview_run('redrive', '{"queue": "q"}') r;
+select rdq.start_run('redrive', '{"queue": "q"}', '{"slow_start": false}');
+select is(array[r.matched, r.done, r.skipped], '{2,1,1}', 'it is skipped') from rdq.runs r;
+select is(r.state || ' ' || r.skipped_why::text, 'DONE {"no_span": 1}', 'and counted')
+from rdq.runs l, rdq.run_status(l.run_id) r;
 select is(a.after -> 'task_ids' ->> 0, :'late', 'the audit names it') from rdq.audit_log a where a.action = 'skip_redrive';
 select is(pg_temp.status_of(:'late'), 'DEAD', 'it stays dead again');
 select rdq.redrive(:'late', give_up_at => clock_timestamp() + interval '1 hour');
@@ -38,28 +39,27 @@ select is(round(extract(epoch from t.give_up_at - clock_timestamp()) / 60)::inte
 from rdq.tasks t
 where t.task_id = :'planned';
 select rdq.cancel(:'planned');
-select rdq.redrive_where('q', dead_reason => 'CANCELLED');
+select rdq.start_run('redrive', '{"queue": "q", "dead_reason": "CANCELLED"}', '{"slow_start": false}');
 select is(round(extract(epoch from t.give_up_at - clock_timestamp()) / 60)::integer, 60, 'in bulk too')
 from rdq.tasks t
 where t.task_id = :'planned';
 
-
--- A canary is chosen among what can be sent; where there is none, that is no reason to halt.
-select rdq.cancel_where('q');
-select rdq.purge_where('q');
+-- The first ten are chosen among what can be sent; where there is none, that is no reason to halt.
+select rdq.start_run('cancel', '{"queue": "q"}');
+select rdq.start_run('purge', '{"queue": "q"}');
 select rdq.submit('q', 'late', 'x', give_up_at => clock_timestamp() - interval '1 minute') from generate_series(1, 5);
 select rdq.tick();
-select * from rdq.redrive_where('q', canary => 3) \gset
+select * from rdq.start_run('redrive', '{"queue": "q"}') \gset
 select rdq.tick();
-select is(array[s.state, s.skipped_why ->> 'no_span'], '{DONE,5}', 'with a canary they are skipped, too')
-from rdq.redrive_status(:'redrive_id') s;
-select rdq.submit('q', 'other', 'x', error => '{"class": "PERMANENT"}') from generate_series(1, 2);
-select * from rdq.redrive_where('q', canary => 1) \gset
-select is(array[:'state', :'sent'], '{RUNNING,1}', 'the canary is of the cause that can be sent');
-select rdq.complete(c.task_id, c.claim_token) from rdq.claim('{q}', 'tester') c;
+select is(array[s.state, s.skipped_why ->> 'no_span'], '{DONE,5}', 'with slow start they are skipped, too')
+from rdq.run_status(:'run_id') s;
+select rdq.submit('q', 'other', 'x', error => '{"class": "PERMANENT"}') from generate_series(1, 11);
+select * from rdq.start_run('redrive', '{"queue": "q"}') \gset
+select is(array[:'state', :'done'], '{RUNNING,10}', 'the first ten are of the cause that can be sent');
+select rdq.complete(c.task_id, c.claim_token) from rdq.claim('{q}', 'tester', 10) c;
 select is(t.redriven, 1::bigint, 'then the rest is') from rdq.tick() t;
-select is(array[s.state, s.sent::text, s.skipped_why ->> 'no_span'], '{DONE,2,5}', 'and what cannot is counted')
-from rdq.redrive_status(:'redrive_id') s;
+select is(array[s.state, s.done::text, s.skipped_why ->> 'no_span'], '{DONE,11,5}', 'and what cannot is counted')
+from rdq.run_status(:'run_id') s;
 
 select * from finish();
 rollback;

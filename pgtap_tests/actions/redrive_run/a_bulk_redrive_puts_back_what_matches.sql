@@ -12,9 +12,10 @@ select rdq.submit('q', 'a', 'live', run_at => '2999-01-01') as live \gset
 
 set local rdq.actor = 'ada';
 select clock_timestamp() as before \gset
-select * from rdq.redrive_where(queue => 'q', error_type => 'Timeout*', reason => 'the bank is back') \gset
+select *
+from rdq.start_run('redrive', '{"queue": "q", "error_type": "Timeout*"}', '{"reason": "the bank is back", "slow_start": false}') \gset
 select is(:'state'::text, 'DONE', 'it is done at once');
-select is(array[:matched, :sent, :skipped], array[2, 2, 0], 'with its counts');
+select is(array[:matched, :done, r.skipped], '{2,2,0}', 'with its counts') from rdq.runs r;
 select set_eq(
   $$ select queue, handler, error_type from rdq.dead_letters $$,
   $$
@@ -34,24 +35,26 @@ where t.task_id = :'live';
 
 select pg_temp.rows_are(
   format($$
-    select state, filter, matched, sent, undecided, skipped, per_second, reason, actor, finished_at >= began_at
-    from rdq.redrive_status(%L)
-  $$, :'redrive_id'),
+    select state, filter, matched, done, undecided, skipped, options -> 'per_second', reason, actor, finished_at >= began_at
+    from rdq.run_status(%L)
+  $$, :'run_id'),
   $$
-    values ('DONE', '{"queue": "q", "error_type": "Timeout*"}'::jsonb, 2::bigint, 2::bigint, 2::bigint, 0::bigint, null::float8,
-      'the bank is back', 'ada', true)
+    values ('DONE', '{"queue": "q", "error_type": "Timeout*", "states": ["retrying", "dead"]}'::jsonb,
+      2::bigint, 2::bigint, 2::bigint, 0::bigint, null, 'the bank is back', 'ada', true)
   $$,
   'its status says what, how many, why and who');
 select pg_temp.rows_are(
   $$ select actor, action, queue, redrive_id, filter, affected, reason from rdq.audit_log where action = 'redrive_where' $$,
   format($$
-    values ('ada', 'redrive_where', 'q', %L::uuid, '{"queue": "q", "error_type": "Timeout*"}'::jsonb, 2::bigint,
-      'the bank is back')
-  $$, :'redrive_id'),
+    values ('ada', 'redrive_where', 'q', %L::uuid, '{"queue": "q", "error_type": "Timeout*", "states": ["retrying", "dead"]}'::jsonb,
+      2::bigint, 'the bank is back')
+  $$, :'run_id'),
   'so does the audit');
 
-select is(array[r.matched, r.sent], '{4,4}', 'a time alone is a filter') from rdq.redrive_where(since => '-infinity') r;
-select is(array[r.matched, r.sent], '{0,0}', 'of nothing nothing') from rdq.redrive_where(queue => 'other') r;
+select is(array[r.matched, r.done], '{4,4}', 'a time alone is a filter')
+from rdq.start_run('redrive', '{"since": "-infinity"}', '{"slow_start": false}') r;
+select is(array[r.matched, r.done], '{0,0}', 'of nothing nothing')
+from rdq.start_run('redrive', '{"queue": "other"}', '{"slow_start": false}') r;
 select is(t.redriven, 0::bigint, 'nothing is left for a tick') from rdq.tick() t;
 
 select * from finish();

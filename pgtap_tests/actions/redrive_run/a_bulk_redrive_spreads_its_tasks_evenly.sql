@@ -15,7 +15,8 @@ begin
   for place in 1..10 loop
     ids := ids || rdq.submit('q', name, 'x', error => '{"class": "PERMANENT"}');
   end loop;
-  perform rdq.redrive_where(queue => 'q', handler => name, spread => due_times.spread, per_second => due_times.per_second);
+  perform rdq.start_run('redrive', jsonb_build_object('queue', 'q', 'handler', name),
+    jsonb_build_object('spread', due_times.spread, 'per_second', due_times.per_second, 'slow_start', false));
   return (
     select array_agg(round(extract(epoch from t.next_attempt_at - f.next_attempt_at) * 1000)::integer order by i.place)
     from unnest(ids) with ordinality i (id, place)

@@ -5,7 +5,7 @@ select plan(4);
 
 select rdq.create_queue('q');
 select count(rdq.submit('q', 'h' || greatest(n, 2), 'x', error => '{"class": "PERMANENT"}')) from generate_series(1, 110) n;
-select matched, groups, warnings from rdq.redrive_where('q', dry_run => true) \gset
+select matched, groups, warnings from rdq.preview_run('redrive', '{"queue": "q"}') \gset
 
 select is(:matched, 110, 'all match');
 select is(jsonb_array_length(:'groups'), 100, 'a hundred groups are shown');

@@ -10,16 +10,17 @@ cross join (values ('a'), ('a'), ('b')) h (name);
 select pg_temp.stored() as before \gset
 
 select results_eq(
-  $$ select redrive_id, state, matched, sent, skipped from rdq.redrive_where(queue => 'q', dry_run => true) $$,
-  $$ values (null::uuid, 'DRY_RUN', 3::bigint, 0::bigint, 0::bigint) $$,
+  $$ select matched, states, left_out from rdq.preview_run('redrive', '{"queue": "q"}') $$,
+  $$ values (3::bigint, '{"dead": 3}'::jsonb, '{}'::jsonb) $$,
   'a count');
 select is(r.matched, 2::bigint, 'of what the filter means')
-from rdq.redrive_where(queue => 'q', handler => 'a', spread => '1 hour', dry_run => true, reason => 'r') r;
+from rdq.preview_run('redrive', '{"queue": "q", "handler": "a"}', '{"spread": "1 hour", "reason": "r"}') r;
 select throws_ok(
-  $$ select * from rdq.redrive_where(dry_run => true) $$, 'RD002', null, 'it is as strict as the real one');
+  $$ select * from rdq.preview_run('redrive') $$, 'RD002', null, 'it is as strict as the real one');
 select is(pg_temp.stored(), :'before', 'nothing changed');
 
-select is(array[r.matched, r.sent], '{3,3}', 'the real one does exactly that') from rdq.redrive_where(queue => 'q') r;
+select is(array[r.matched, r.done], '{3,3}', 'the real one does exactly that')
+from rdq.start_run('redrive', '{"queue": "q"}', '{"slow_start": false}') r;
 
 select * from finish();
 rollback;

@@ -8,7 +8,7 @@ language plpgsql
 as $$
 begin
   perform rdq.cancel(rdq.submit('q', 'h', 'x', run_at => now() + interval '1 hour', give_up_at => now() + interval '1 hour' + span));
-  return (select r.warnings from rdq.redrive_where('q', dead_reason => 'CANCELLED', dry_run => true) r);
+  return (select r.warnings from rdq.preview_run('redrive', '{"queue": "q", "dead_reason": "CANCELLED"}') r);
 end
 $$;
 

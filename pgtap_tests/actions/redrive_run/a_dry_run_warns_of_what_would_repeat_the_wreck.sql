@@ -17,7 +17,7 @@ $$;
 create function pg_temp.warnings(name text) returns text[]
 language sql
 begin atomic
-  select r.warnings from rdq.redrive_where(queue => 'q', handler => name, dry_run => true) r;
+  select r.warnings from rdq.preview_run('redrive', jsonb_build_object('queue', 'q', 'handler', name)) r;
 end;
 
 select pg_temp.die('outage', 'TRANSIENT', 'v2') from generate_series(1, 3);
@@ -51,13 +51,13 @@ select is(
     'count', 3, 'handler', 'outage', 'error_type', 'E', 'sample_message', 'order 17 failed',
     'fingerprint', rdq.fingerprint('outage', 'E', 'order 18 failed')),
   'the groups say how many of each, the largest first')
-from rdq.redrive_where(queue => 'q', dry_run => true) r;
+from rdq.preview_run('redrive', '{"queue": "q"}') r;
 select is(
   (select sum((g ->> 'count')::integer) from jsonb_array_elements(r.groups) g), r.matched::bigint, 'together all that match')
-from rdq.redrive_where(queue => 'q', dry_run => true) r;
+from rdq.preview_run('redrive', '{"queue": "q"}') r;
 
 select is(r.groups #>> '{0,messages,0,message}', 'order 17 failed', 'each with its most frequent messages')
-from rdq.redrive_where(queue => 'q', dry_run => true) r;
+from rdq.preview_run('redrive', '{"queue": "q"}') r;
 
 select * from finish();
 rollback;

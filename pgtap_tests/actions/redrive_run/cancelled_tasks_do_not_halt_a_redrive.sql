@@ -2,36 +2,20 @@ begin;
 \ir ../../helpers/common.psql
 \ir ../../helpers/time.psql
 \ir ../../helpers/attempts.psql
-select plan(8);
+select plan(4);
 
 select rdq.create_queue('q');
 select pg_temp.write_dead('q', 60);
-select * from rdq.redrive_where('q', per_second => 3, halt_at => 0.5, halt_min => 5) \gset
-select is(c.cancelled, 20::bigint, 'many are cancelled') from rdq.cancel_where('q', max_tasks => 20) c;
+select * from rdq.start_run('redrive', '{"queue": "q"}', '{"per_second": 3, "slow_start": false}') \gset
+select is(c.done, 20::bigint, 'many are cancelled') from rdq.start_run('cancel', task_ids => array(select task_id from rdq.due limit 20)) c;
 select rdq.tick();
-select is(concat_ws(' ', s.state, s.died, s.cancelled, s.undecided), 'RUNNING 0 20 ' || s.sent - 20, 'it goes on')
-from rdq.redrive_status(:'redrive_id') s;
-select rdq.cancel_redrive(:'redrive_id');
-select rdq.cancel_where('q');
+select is(concat_ws(' ', s.state, s.died, s.cancelled, s.undecided), 'RUNNING 0 20 ' || s.done - 20, 'it goes on')
+from rdq.run_status(:'run_id') s;
+select rdq.cancel_run(:'run_id');
+select rdq.start_run('cancel', '{"queue": "q"}');
 select rdq.tick();
-select is(s.undecided, 0::bigint, 'all that was sent is counted') from rdq.redrive_status(:'redrive_id') s;
-select ok(r.settled_at is not null, 'so it is settled') from rdq.run r;
-
--- A canary of which one is cancelled goes by the others; one of which all are cancelled says nothing.
-select * from rdq.redrive_where('q', canary => 2, dead_reason => 'PERMANENT') \gset
-select rdq.cancel((select task_id from rdq.due limit 1));
-select rdq.complete(c.task_id, c.claim_token) from rdq.claim('{q}', 'tester') c;
-select rdq.tick();
-select is(concat_ws(' ', s.state, s.canary_out, s.succeeded, s.cancelled), 'DONE f 1 1', 'a success is enough')
-from rdq.redrive_status(:'redrive_id') s;
-select rdq.create_queue('p');
-select pg_temp.write_dead('p', 5);
-select * from rdq.redrive_where('p', canary => 2) \gset
-select is(c.cancelled, 2::bigint, 'the whole canary') from rdq.cancel_where('p') c;
-select rdq.tick();
-select is(s.state || ': ' || s.state_reason, 'HALTED: all 2 canary tasks were cancelled', 'it halts')
-from rdq.redrive_status(:'redrive_id') s;
-select is(s.sent, 2::bigint, 'the rest stays') from rdq.redrive_status(:'redrive_id') s;
+select is(s.undecided, 0::bigint, 'all that was sent is counted') from rdq.run_status(:'run_id') s;
+select ok(r.settled_at is not null, 'so it is settled') from rdq.run r where r.verb = 'redrive';
 
 select * from finish();
 rollback;

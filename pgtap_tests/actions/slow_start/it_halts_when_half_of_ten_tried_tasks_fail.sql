@@ -12,8 +12,8 @@ select pg_temp.work(1, 'KeyError');
 select is(pg_temp.ticked(:'id'), 'HALTED: 10 of 10 tried tasks failed again: KeyError, the same cause', 'ten halt it, before any has died');
 select is(s.dead, 990::bigint, 'the others are untouched') from rdq.queue_stats s;
 
-select rdq.cancel_redrive(:'id');
-select rdq.cancel_where('q');
+select rdq.cancel_run(:'id');
+select rdq.start_run('cancel', '{"queue": "q"}');
 select pg_temp.start_slowly() as id \gset
 select pg_temp.work(6, null), pg_temp.work(2, 'Timeout'), pg_temp.work(2, 'Timeout', 'PERMANENT');
 select is(pg_temp.ticked(:'id'), 'RUNNING', 'four of ten do not');

@@ -33,8 +33,9 @@ select is(
 
 select pg_temp.die_in('paused', 200, 'KeyError', 0), rdq.pause_queue('paused');
 select pg_temp.start_slowly(queue => 'paused') as id \gset
-select is(array[s.sent::text, s.held_up_by::text], array['0', '{"queue_paused": 200}'], 'it waits for a paused queue') from rdq.redrive_status(:'id') s;
-select rdq.cancel_redrive(r.redrive_id) from rdq.redrives r where r.redrive_id <> :'id';
+select is(array[s.done::text, s.held_up_by::text], array['0', '{"queue_paused": 200}'], 'it waits for a paused queue')
+from rdq.run_status(:'id') s;
+select rdq.cancel_run(r.run_id) from rdq.runs r where r.run_id <> :'id';
 select rdq.resume_queue('paused'), rdq.tick();
 select is(count(distinct (s.number - 1) / 20), 10::bigint, 'and then spreads them all the same') from sent s where s.queue = 'paused';
 

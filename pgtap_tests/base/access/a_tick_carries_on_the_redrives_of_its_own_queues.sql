@@ -25,24 +25,27 @@ language sql
 return array[pg_temp.taken_up_by('rdq_test_alice'), pg_temp.taken_up_by('rdq_test_bob')];
 
 select rdq.submit(q.name, 'h', 'x', error => '{"class": "PERMANENT"}') from unnest('{a,b}'::text[]) q (name) cross join generate_series(1, 3);
-select is(r.matched, 3::bigint, 'a redrive of one queue') from rdq.redrive_where('b', per_second => 0.001) r;
+select is(r.matched, 3::bigint, 'a redrive of one queue')
+from rdq.start_run('redrive', '{"queue": "b"}', '{"per_second": 0.001, "slow_start": false}') r;
 update rdq.run set next_due_at = now() - interval '1 hour';
 -- A paced redrive would wait for a task that has been due for two seconds.
 update rdq.due set due_at = now() + interval '1 hour';
 select is(pg_temp.taken_up(), '{0,1}', 'is carried on by who may work there');
-select rdq.pause_redrive(r.run_id) from rdq.run r;
+select rdq.pause_run(r.run_id) from rdq.run r;
 select is(pg_temp.taken_up(), '{0,0}', 'paused it is not');
-select rdq.cancel_redrive(r.run_id) from rdq.run r;
+select rdq.cancel_run(r.run_id) from rdq.run r;
 
-select is(r.matched, 5::bigint, 'one of all queues') from rdq.redrive_where(since => '-infinity', per_second => 0.001) r;
+select is(r.matched, 5::bigint, 'one of all queues')
+from rdq.start_run('redrive', '{"since": "-infinity"}', '{"per_second": 0.001, "slow_start": false}') r;
 update rdq.run set next_due_at = now() - interval '1 hour';
 update rdq.due set due_at = now() + interval '1 hour';
 select is(pg_temp.taken_up(), '{1,1}', 'by everybody');
 select is((select t.redriven from rdq.tick() t), 1::bigint, 'and by the owner');
-select rdq.cancel_redrive(r.run_id) from rdq.run r where r.state = 'RUNNING';
+select rdq.cancel_run(r.run_id) from rdq.run r where r.state = 'RUNNING';
 
 set local role rdq_test_bob;
-select is(r.matched > 0, true, 'one of all queues of somebody who has one') from rdq.redrive_where(since => '-infinity', per_second => 0.001) r;
+select is(r.matched > 0, true, 'one of all queues of somebody who has one')
+from rdq.start_run('redrive', '{"since": "-infinity"}', '{"per_second": 0.001, "slow_start": false}') r;
 reset role;
 update rdq.run set next_due_at = now() - interval '1 hour';
 update rdq.due set due_at = now() + interval '1 hour';
@@ -60,7 +63,7 @@ select is_empty($$ select from rdq.doctor() d where d.subject like 'redrive%' $$
 update rdq.run set filter = '{"queue": "gone"}', state = 'RUNNING', per_second = null, settled_at = null, finished_at = null;
 select rdq.grant_access('rdq_test_alice', 'worker', '{*}');
 select pg_temp.as_role('rdq_test_alice', 'select from rdq.tick()') from generate_series(1, 10);
-select is_empty($$ select from rdq.redrives r where r.state = 'RUNNING' $$, 'one whose queue is gone comes to its end');
+select is_empty($$ select from rdq.runs r where r.state = 'RUNNING' $$, 'one whose queue is gone comes to its end');
 
 select * from finish();
 rollback;

@@ -24,8 +24,8 @@ insert into sample values
   ('rdq.tick(10, array[%1$L])', 'worked operated'),
   ('rdq.history(%2$L::uuid)', 'operated viewed'),
   ('rdq.envelope(%2$L::uuid)', 'operated viewed'),
-  ('rdq.redrive_where(queue => %1$L, handler => ''other'')', 'operated'),
-  ('rdq.purge_where(queue => %1$L, handler => ''other'')', 'operated'),
+  ($$rdq.start_run('redrive', jsonb_build_object('queue', %1$L, 'handler', 'other'), '{"slow_start": false}')$$, 'operated'),
+  ($$rdq.start_run('purge', jsonb_build_object('queue', %1$L, 'handler', 'other'))$$, 'operated'),
   ('rdq.pause_queue(%1$L)', 'operated'),
   ('rdq.resume_queue(%1$L)', 'operated'),
   ('rdq.redrive(%2$L::uuid)', 'operated'),
@@ -56,7 +56,7 @@ select is(
   pg_temp.as_role('rdq_test_app', 'select array_agg(distinct queue order by queue) from rdq.tasks'), '{operated,viewed}',
   'it sees the queues that it views or operates');
 select is(
-  pg_temp.as_role('rdq_test_app', 'select array_agg(distinct queue order by queue) from rdq.dead_letters()'),
+  pg_temp.as_role('rdq_test_app', 'select array_agg(distinct queue order by queue) from rdq.dlq_list()'),
   '{operated,viewed}', 'and their dead letters');
 
 select * from finish();

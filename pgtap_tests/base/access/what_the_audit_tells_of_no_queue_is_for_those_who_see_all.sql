@@ -20,15 +20,16 @@ end;
 select is(pg_temp.seen('rdq_test_all', 'grant_access'), '3', 'who sees all queues sees who was granted what');
 select is(pg_temp.seen('rdq_test_operator', 'grant_access'), '0', 'others do not');
 
-select pg_temp.as_role('rdq_test_operator', 'select rdq.redrive_where(since => ''-infinity'', reason => ''r'')');
+select pg_temp.as_role('rdq_test_operator',
+  $$select rdq.start_run('redrive', '{"since": "-infinity"}', '{"reason": "r", "slow_start": false}')$$);
 select is(pg_temp.seen('rdq_test_operator', 'redrive_where'), '1', 'a bulk redrive of whatever its maker may: its maker');
 select is(pg_temp.seen('rdq_test_all', 'redrive_where'), '1', 'and who sees all');
 select is(pg_temp.seen('rdq_test_mailer', 'redrive_where'), '0', 'not who sees others');
 
-select rdq.redrive_where(since => '-infinity', reason => 'r');
+select rdq.start_run('redrive', '{"since": "-infinity"}', '{"reason": "r", "slow_start": false}');
 select is(pg_temp.seen('rdq_test_operator', 'redrive_where'), '1', 'that of the owner found nothing more in it');
 select is(pg_temp.seen('rdq_test_mailer', 'redrive_where'), '1', 'what it found in a queue is told there');
-select rdq.redrive_where(queue => 'mails', reason => 'r');
+select rdq.start_run('redrive', '{"queue": "mails"}', '{"reason": "r", "slow_start": false}');
 select is(pg_temp.seen('rdq_test_mailer', 'redrive_where'), '2', 'one of a queue: who sees the queue');
 
 insert into rdq.audit (at, actor, action, affected) values (now() - interval '2 years', 'nobody', 'old', 1);

@@ -14,10 +14,10 @@ select rdq.resume_queue('q');
 select rdq.submit('q', 'h', 'x', error => '{"class": "PERMANENT"}') as id \gset
 select rdq.redrive(:'id', reason => 'a reason');
 select rdq.cancel(:'id', 'a reason');
-select rdq.redrive_where(queue => 'q', dead_reason => 'CANCELLED', reason => 'a reason');
+select rdq.start_run('redrive', '{"queue": "q", "dead_reason": "CANCELLED"}', '{"reason": "a reason", "slow_start": false}');
 select rdq.cancel(:'id', 'a reason');
 select rdq.submit('q', 'other', 'x', error => '{"class": "PERMANENT"}');
-select rdq.purge_where(queue => 'q', handler => 'other', reason => 'a reason');
+select rdq.start_run('purge', '{"queue": "q", "handler": "other"}', '{"reason": "a reason"}');
 select rdq.purge(:'id', 'a reason');
 select rdq.submit('q', 'h', 'x', error => '{"class": "PERMANENT"}');
 select ok(bool_and(a.actor = 'ada' and a.at between now() and clock_timestamp()), 'who and when') from rdq.audit_log a;
@@ -40,7 +40,8 @@ select pg_temp.rows_are(
       ('cancel', 'q', 1, 'a reason'),
       ('redrive_where', 'q', 1, 'a reason'),
       ('cancel', 'q', 1, 'a reason'),
-      ('purge_where', 'q', 1, 'a reason'),
+      ('start_purge', 'q', 1, 'a reason'),
+      ('purge_batch', 'q', 1, 'a reason'),
       ('purge', 'q', 1, 'a reason'),
       ('retention', 'q', 1, 'keep_dead has passed'),
       ('grant_access', null, 1, null),

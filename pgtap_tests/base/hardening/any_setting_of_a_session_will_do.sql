@@ -46,11 +46,12 @@ begin
   end if;
   select c.* into strict claim from rdq.claim(array[name], 'tester') c;
   select f.status into states from rdq.fail(claim.task_id, claim.claim_token, 'E', 'a message', error_class => 'PERMANENT') f;
-  select d.* into strict letter from rdq.dead_letters(queue => name, error_type => 'E*', since => '-infinity') d;
-  if exists (select from rdq.dead_letters(queue => name, after => letter.page)) then
+  select d.* into strict letter from rdq.dlq_list(jsonb_build_object('queue', name, 'error_type', 'E*', 'since', '-infinity')) d;
+  if exists (select from rdq.dlq_list(jsonb_build_object('queue', name), after => letter.page)) then
     return 'shown twice';
   end if;
-  states := pg_catalog.concat_ws(' ', states, (select r.state from rdq.redrive_where(queue => name, spread => '0') r));
+  states := pg_catalog.concat_ws(' ', states,
+    (select r.state from rdq.start_run('redrive', jsonb_build_object('queue', name), '{"spread": "0", "slow_start": false}') r));
   select c.* into strict claim from rdq.claim(array[name], 'tester') c;
   states := pg_catalog.concat_ws(' ', states, claim.attempt_no, claim.lease_expires_at - claim.claimed_at = '90 seconds');
   states := pg_catalog.concat_ws(' ', states, rdq.complete(claim.task_id, claim.claim_token));

@@ -11,7 +11,7 @@ select rdq.submit_many('q', '[{"handler": "h", "payload": "y", "lane": "a", "err
 select rdq.release(array_agg(task_id), array_agg(claim_token)) from rdq.claim('{q}', 'w', 9);
 select is(array_agg(f.status), '{DEAD,DEAD}', 'tasks are submitted, released and buried')
 from rdq.claim('{q}', 'w', 9) c, rdq.fail(c.task_id, c.claim_token, 'E') f;
-select is(rdq.redrive_lane('q', 'a'), 2::bigint, 'redriven');
+select is(r.done, 2::bigint, 'redriven') from rdq.start_run('redrive', '{"queue": "q", "lane": "a"}', '{"slow_start": false}') r;
 select is(array_agg(rdq.complete(task_id, claim_token)), '{t,t}', 'and completed') from rdq.claim('{q}', 'w', 9);
 
 select * from finish();

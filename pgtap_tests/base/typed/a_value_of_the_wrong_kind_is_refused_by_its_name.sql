@@ -16,17 +16,15 @@ from (
         "content_type": [[]], "max_attempts": ["many", true, 1.5], "task_id": [false, "7"]}'::jsonb),
     ($$ rdq.submit_many('q', '[{"handler": "h", %s}]') $$, '{"payload_base64": [true]}'),
     ($$ rdq.submit_many('q', '{h}', '{x}'::text[], options => array['{%s}'::jsonb]) $$, '{"dedupe_key": [false], "lane": [{}]}'),
-    ($$ rdq.dlq_purge('{"queue": "q", %s}') $$,
+    ($$ rdq.start_run('purge', '{"queue": "q", %s}') $$,
       '{"until": ["01/02/2027", "1.2.27", "Fri 01/02/2027", "270102", "2027-01-02 14:00 UTC+2", "2027-02-30", 30, true],
         "handler": [false], "message": [true], "redrive_id": [7], "task_ids": [["x"], {"a": 1}, true]}'),
-    ($$ rdq.dlq_purge('{"queue": "q"}', '{%s}') $$,
-      '{"dry_run": ["perhaps", []], "expected": ["all"], "seen_at": ["01/02/2027"], "seen_count": [1.5], "reason": [{}]}'),
-    ($$ rdq.dlq_archive('{"queue": "q"}', '{%s}') $$, '{"max_tasks": ["all", 1e10]}'),
-    ($$ rdq.dlq_redrive('{"queue": "q"}', '{%s}') $$,
-      '{"spread": ["1,5 hours", "6M", "1h30", true], "canary": ["abc", true], "per_second": ["1,5", 1e400], "halt_at": ["50%"],
-        "halt_min": [[]], "fail_fast": ["soon"], "out_of_order": [2], "to_handler": [false], "to_handler_version": [false],
+    ($$ rdq.start_run('purge', '{"queue": "q"}', '{%s}') $$,
+      '{"seen_at": ["01/02/2027"], "seen_count": [1.5], "reason": [{}]}'),
+    ($$ rdq.start_run('redrive', '{"queue": "q"}', '{%s}') $$,
+      '{"spread": ["1,5 hours", "6M", "1h30", true], "slow_start": ["perhaps", []], "per_second": ["1,5", 1e400, true],
+        "out_of_order": [2], "to_handler": [false], "to_handler_version": [false],
         "request_id": [false, {}]}'),
-    ($$ rdq.retry_now_batch('{"queue": "q"}', '{%s}') $$, '{"per_second": [true], "reason": [[]]}'),
     ($$ rdq.retry_list('{%s}') $$, '{"until": ["01/02/2027"]}'),
     ($$ rdq.set_lane('q', 'a', '{%s}') $$, '{"burst": [false], "lane_weight": ["x"], "lease": [5], "order": ["strict"]}')
 ) c (call, members)
@@ -55,24 +53,25 @@ select is(
     from unnest(array['2020-01-31', '2020/01/31 9:00', '20200131', 'Fri, 31 Jan 2020 09:00:00 GMT', 'yesterday', '-infinity', '2999-01-31T09:00Z']) t
   ),
   '{9,9,9,9,9,9,0}', 'a time that can only mean one thing is read');
-select is(state, 'DRY_RUN', 'so is a boolean in quotes') from rdq.dlq_purge('{"queue": "q"}', '{"dry_run": "true", "expected": "9"}');
+select is(matched, 9::bigint, 'so is a boolean in quotes')
+from rdq.preview_run('redrive', '{"queue": "q", "states": ["dead"]}', '{"slow_start": "true", "seen_count": "9"}');
 
 set local datestyle = 'German';
 select is(count(*), 9::bigint, 'so is a time as the session writes it')
 from rdq.dlq_list(jsonb_build_object('until', (clock_timestamp() + '1 hour')::text));
 
 savepoint letters;
-select from rdq.dlq_redrive('{"queue": "q"}', '{"spread": "1.5 hours", "canary": "0"}');
-select round(matched / per_second)::integer as in_words from rdq.redrives \gset
+select from rdq.start_run('redrive', '{"queue": "q"}', '{"spread": "1.5 hours"}');
+select round(matched / per_second)::integer as in_words from rdq.run \gset
 rollback to letters;
-select from rdq.dlq_redrive('{"queue": "q"}', '{"spread": 90}');
-select round(matched / per_second)::integer as in_seconds from rdq.redrives \gset
+select from rdq.start_run('redrive', '{"queue": "q"}', '{"spread": 90, "slow_start": false}');
+select round(matched / per_second)::integer as in_seconds from rdq.run \gset
 rollback to letters;
 set local intervalstyle = 'sql_standard';
-select from rdq.redrive_where('q', spread => '1 month');
+select from rdq.start_run('redrive', '{"queue": "q"}', '{"spread": "1 month", "slow_start": false}');
 select is(:in_words, 5400, 'a spread is a duration');
 select is(:in_seconds, 90, 'or seconds');
-select is(round(matched / per_second)::integer, 30 * 86400, 'or an interval, however the session writes it') from rdq.redrives;
+select is(round(matched / per_second)::integer, 30 * 86400, 'or an interval, however the session writes it') from rdq.run;
 
 select * from finish();
 rollback;

@@ -23,11 +23,11 @@ select pg_temp.die('q', h.name) from unnest('{purged,redriven,redriven}'::text[]
 select pg_temp.die('other', 'redriven');
 select is(pg_temp.growing('fingerprint'), '{purged,redriven}', 'both have recent deaths');
 
-select rdq.purge_where('q', 'purged', since => clock_timestamp() - interval '5 minutes');
+select rdq.start_run('purge', jsonb_build_object('queue', 'q', 'handler', 'purged', 'since', clock_timestamp() - interval '5 minutes'));
 select is(pg_temp.growing('fingerprint'), '{redriven}', 'an old dead letter that is left does not grow');
-select rdq.redrive_where('q', 'redriven');
+select rdq.start_run('redrive', '{"queue": "q", "handler": "redriven"}', '{"slow_start": false}');
 select is(pg_temp.growing('queue'), '{other}', 'the dead letters of another queue count only there');
-select rdq.redrive_where('other');
+select rdq.start_run('redrive', '{"queue": "other"}', '{"slow_start": false}');
 select is(pg_temp.growing('fingerprint'), '{}', 'nothing grows when all were redriven');
 select is(sum(t.count), 5::numeric, 'but the deaths still count') from rdq.dead_letter_trends() t;
 

@@ -17,7 +17,8 @@ select rdq.note_cause('a', :'old', 'ACKNOWLEDGED', note => 'mixed');
 
 select plan(12);
 
-select redrive_id from rdq.redrive_where('a', fingerprint => :'old', canary => 0, per_second => 0.01) \gset
+select run_id from rdq.start_run('redrive', jsonb_build_object('queue', 'a', 'fingerprint', :'old'),
+  '{"per_second": 0.01, "slow_start": false}') \gset
 select results_eq($$ select regrouped from rdq.regroup('b') $$, '{1}'::bigint[], 'it keeps to its queue');
 select count(*) as dead, count(*) filter (where message = 'status 410') as dead_gone from rdq.dead where queue = 'a' \gset
 
@@ -45,7 +46,7 @@ select throws_ok($$ select rdq.regroup('nope') $$, 'RD001', null, 'an unknown qu
 select throws_ok($$ select rdq.regroup('a', 'x') $$, 'RD002', null, 'so is a wrong page');
 select throws_ok($$ select rdq.regroup('a', max_rows => 10001) $$, 'RD002', null, 'and too large a batch');
 
-select rdq.alter_run(:'redrive_id', null);
+select rdq.alter_run(:'run_id', null);
 select rdq.tick();
 select is(array[r.matched, r.done], '{4,4}', 'a redrive of the old fingerprint still sends all that it has counted') from rdq.runs r;
 

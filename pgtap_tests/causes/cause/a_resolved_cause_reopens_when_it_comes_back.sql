@@ -10,7 +10,7 @@ select pg_temp.die('a', 1, 'v12'), pg_temp.die('a', 1, null), pg_temp.die('b', 1
 select is(state, 'RESOLVED', 'not by stragglers, other queues or other causes') from shown;
 select pg_temp.die('a', 1, 'v13');
 select is(state, 'REOPENED v13', 'but under the version with the fix') from shown;
-select rdq.purge_where('a'), rdq.tick(), rdq.note_cause('a', :'cause', note => 'again');
+select rdq.start_run('purge', '{"queue": "a"}'), rdq.tick(), rdq.note_cause('a', :'cause', note => 'again');
 select is(state, 'REOPENED v13', 'which no purge, tick or new text hides') from shown;
 select rdq.note_cause('a', :'cause', resolved_in => 'v13');
 select is(state, 'RESOLVED', 'it can be resolved again') from shown;

@@ -12,7 +12,8 @@ create temporary table chosen as select pg_temp.largest() as filter;
 select is(pg_temp.causes(), 'Refused ~1100+0', 'an estimate is marked');
 select is(cardinality(f.fingerprints), 1000, 'the sample has missed some') from chosen c, rdq.find_cause('q', c.filter ->> 'cause') f;
 select is((select count(*) from rdq.failures f where f.cause = c.filter ->> 'cause'), 1100::bigint, 'rdq.failures has them all') from chosen c;
-select is(pg_temp.retry_all(c.filter), '{1100}', 'and so has retry now') from chosen c;
+select is(r.done, 1100::bigint, 'and so has a redrive')
+from chosen c, rdq.start_run('redrive', c.filter, '{"slow_start": false}', max_tasks => 2000) r;
 
 select pg_temp.write_dead('r', 3);
 create function pg_temp.plan_of(statement text) returns text

@@ -41,7 +41,7 @@ select pg_temp.refuse('{"to": "a"}'), pg_temp.refuse('{"to": ["a"]}'), pg_temp.r
 select is(array[pg_temp.matches('to=a'), pg_temp.matches('to[*]=a'), pg_temp.matches('to[*].x=2')], '{2,1,1}', 'a path passes arrays, but a value is no array of it');
 select throws_ok($$select pg_temp.matches('currency!=NOR')$$, 'RD002');
 select throws_ok($$select rdq.dlq_list('{"where": "a=1"}')$$, 'RD002');
-select is(p.purged, 140::bigint, 'a purge takes only the matches') from rdq.dlq_purge('{"queue": "q", "where": "currency=NOR"}') p;
+select is(p.done, 140::bigint, 'a purge takes only the matches') from rdq.start_run('purge', '{"queue": "q", "where": "currency=NOR"}') p;
 
 select * from finish();
 rollback;

@@ -29,7 +29,7 @@ select is(array(select concat_ws(' ', c.cause, c.dead, c.failing) from rdq.cause
 select is(cardinality(f.fingerprints), 4, 'and are found') from rdq.find_cause('q', :'name') f;
 select rdq.archive(d.task_id) from rdq.dlq_list(:'filter') d;
 select rdq.cancel(r.task_id) from rdq.retry_list(:'filter') r;
-select is(r.restored, 3::bigint, 'an archived cause is restored by its name') from rdq.dlq_restore(:'filter') r;
+select is(r.done, 3::bigint, 'an archived cause is restored by its name') from rdq.start_run('restore', :'filter') r;
 select rdq.purge(d.task_id) from rdq.dead_letters d where d.lane in ('shopb', 'shopg');
 select is(pg_temp.selected(:'filter'), '1 0 0', 'the last tenant keeps it');
 

@@ -44,8 +44,7 @@ select pg_temp.fail(pg_temp.start(queue => 'r'));
 select pg_temp.start(queue => 'r');
 insert into rdq.low_water (queue, due_from, expires_from, laned_from, turns_from, looked_at, bottom_at, running)
 select 'r', m.at, m.at, m.at, m.at, m.at, m.at, '{}' from (select clock_timestamp() - interval '1 second' as at) m;
-select is(pg_temp.retry_all('{"queue": "r"}', '{"after": "2000-01-01T00:00:00Z 00000000-0000-0000-0000-000000000000"}'), '{2}',
-  'a pace that began long ago goes on from now');
+select is(r.done, 2::bigint, 'a redrive makes tasks due from now') from rdq.start_run('redrive', '{"queue": "r"}') r;
 select is(pg_temp.start(queue => 'r'), 'c1 _1', 'so claims find the tasks above the low water');
 select is_empty($$ select from rdq.doctor(deep => true) d where d.severity = 'error' $$, 'nothing is lost');
 

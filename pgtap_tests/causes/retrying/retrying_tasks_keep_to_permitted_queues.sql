@@ -21,11 +21,11 @@ from (
     ('viewer', format('select count(*) from rdq.attempt_limit(%L)', :'theirs'), '0'),
     ('viewer', format('select rdq.retry_now(%L)', :'ours'), '42501'),
     ('operator', format('select rdq.retry_now(%L)', :'theirs'), 'RD003'),
-    ('operator', $$select rdq.retry_now_batch('{"queue": "r"}')$$, 'RD007')
+    ('operator', $$select rdq.start_run('redrive', '{"queue": "r"}')$$, 'RD007')
 ) c (role, statement, answer);
 
 select rdq.grant_access('rdq_test_operator', 'viewer');
-select is(pg_temp.as_role('rdq_test_operator', $$select retried from rdq.retry_now_batch('{"handler": "h"}')$$), '2',
+select is(pg_temp.as_role('rdq_test_operator', $$select done from rdq.start_run('redrive', '{"handler": "h"}')$$), '2',
   'a filter without a queue takes those that the caller may operate');
 select is(count(*), 3::bigint, 'and no other') from rdq.due d where d.queue = 'r' and d.due_at > clock_timestamp();
 

@@ -14,11 +14,12 @@ select t.task_id as conflicting from rdq.tasks t where t.dedupe_key = 'k50' \gse
 select rdq.submit('q', 'h', 'y', dedupe_key => 'k50') as twin \gset
 select rdq.submit('other', 'h', 'y', dedupe_key => 'k50');
 
-select results_eq(
-  $$ select state, matched, sent, skipped from rdq.redrive_where(queue => 'q') $$,
+select rdq.start_run('redrive', '{"queue": "q"}', '{"slow_start": false}');
+select pg_temp.rows_are(
+  $$ select state, matched, done, skipped from rdq.runs limit 1 $$,
   $$ values ('DONE', 100::bigint, 99::bigint, 1::bigint) $$,
   'ninety-nine go, one is skipped');
-select is(count(*), 1::bigint, 'one is dead') from rdq.dead_letters(queue => 'q');
+select is(count(*), 1::bigint, 'one is dead') from rdq.dlq_list('{"queue": "q"}');
 select is(pg_temp.status_of(:'conflicting'), 'DEAD', 'the one that conflicts');
 select is(count(*), 100::bigint, 'the others and the twin can be claimed')
 from rdq.claim(array['q'], 'tester', max_tasks => 200);
@@ -28,8 +29,9 @@ from rdq.claim(array['other'], 'tester', max_tasks => 200);
 select rdq.create_queue('twins');
 select rdq.submit('twins', 'h', '1', dedupe_key => 'k', error => '{"class": "PERMANENT"}');
 select rdq.submit('twins', 'h', '2', dedupe_key => 'k', error => '{"class": "PERMANENT"}');
-select results_eq(
-  $$ select state, matched, sent, skipped from rdq.redrive_where(queue => 'twins') $$,
+select rdq.start_run('redrive', '{"queue": "twins"}', '{"slow_start": false}');
+select pg_temp.rows_are(
+  $$ select state, matched, done, skipped from rdq.runs limit 1 $$,
   $$ values ('DONE', 2::bigint, 1::bigint, 1::bigint) $$,
   'of two dead letters with one key one goes');
 select is(array_agg(t.status order by t.status), '{DEAD,PENDING}', 'and one stays')

@@ -10,7 +10,7 @@ select is(rdq.submit('q', 'h', 'x', dedupe_key => 'k'), :'id', 'PENDING');
 select * from pg_temp.claim_one('q') \gset
 select is(rdq.submit('q', 'h', 'x', dedupe_key => 'k'), :'id', 'IN_FLIGHT');
 select rdq.fail(:'task_id', :'claim_token', 'E', error_class => 'PERMANENT');
-select rdq.redrive_where(queue => 'q');
+select rdq.start_run('redrive', '{"queue": "q"}', '{"slow_start": false}');
 select is(rdq.submit('q', 'h', 'x', dedupe_key => 'k'), :'id', 'redriven in bulk');
 select * from pg_temp.claim_one('q') \gset
 select rdq.complete(:'task_id', :'claim_token');

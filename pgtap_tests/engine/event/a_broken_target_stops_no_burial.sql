@@ -41,7 +41,7 @@ select rdq.alter_queue('q', '{"on_dead": null}');
 select rdq.tick();
 select is(array_agg(o.setting::text), '{on_event}', 'removing a setting discards its events') from rdq.outbox o where not o.sent;
 
-select rdq.purge_where('q');
+select rdq.start_run('purge', '{"queue": "q"}');
 select rdq.drop_queue('q');
 select is_empty($$ select from rdq.outbox union all select from rdq.event_target
   union all select from rdq.incident_record union all select from rdq.incident_log $$, 'dropping the queue leaves nothing');

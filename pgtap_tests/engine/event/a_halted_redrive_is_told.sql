@@ -6,14 +6,14 @@ create function pg_temp.halt(queue text) returns void
 language plpgsql
 as $$
 begin
-  perform rdq.redrive_where(queue, handler => 'h', canary => 1);
+  perform rdq.start_run('redrive', jsonb_strip_nulls(jsonb_build_object('queue', queue, 'handler', 'h')));
   perform rdq.tick();
-  perform rdq.fail(c.task_id, c.claim_token, 'E', error_class => 'PERMANENT') from rdq.claim('{q}', 'w') c;
+  perform rdq.fail(c.task_id, c.claim_token, 'E', error_class => 'PERMANENT') from rdq.claim('{q}', 'w', 10) c;
   perform rdq.tick(), rdq.tick();
 end
 $$;
 
-select pg_temp.die(3), pg_temp.halt('q');
+select pg_temp.die(12), pg_temp.halt('q');
 select is(pg_temp.told(), 'new_cause E, redrive_halted', 'once');
 select is(
   e.body - '{at,url}'::text[],
@@ -24,7 +24,7 @@ select is(
 from event e, rdq.run r
 where e.body ->> 'kind' = 'redrive_halted';
 
-select rdq.cancel_redrive(r.run_id) from rdq.run r;
+select rdq.cancel_run(r.run_id) from rdq.run r;
 select rdq.create_queue('other', '{"on_event": {"queue": "r", "handler": "other"}}');
 select pg_temp.halt(null);
 select is(

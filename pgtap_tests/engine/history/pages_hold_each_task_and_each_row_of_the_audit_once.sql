@@ -33,7 +33,7 @@ from rdq.tasks where queue = 'q' and status = 'DEAD';
 select throws_ok($$ select rdq.tasks('q', 'dead') $$, 'RD002', null, 'an unknown status is refused');
 select throws_ok($$ select rdq.tasks('none', 'DEAD') $$, 'RD001', null, 'so is an unknown queue');
 
-select rdq.pause_redrive(r.redrive_id) from rdq.redrive_where(handler => 'h', per_second => 0.001) r;
+select rdq.pause_run(r.run_id) from rdq.start_run('redrive', '{"handler": "h"}', '{"per_second": 0.001, "slow_start": false}') r;
 select is(array_agg(a.action), '{pause_redrive,redrive_where,create_queue}', 'the audit of a queue has the events of its redrives')
 from rdq.audit_log('q') a;
 select pg_temp.create_role('viewer', '{q}');

@@ -4,8 +4,8 @@ select plan(3);
 
 select rdq.create_queue(q.name) from (values ('a'), ('b')) q (name);
 select pg_temp.write_dead(q.name, 10003) from (values ('a'), ('b')) q (name);
-select r.redrive_id as first from rdq.redrive_where(queue => 'a') r \gset
-select r.redrive_id as second from rdq.redrive_where(queue => 'b') r \gset
+select r.run_id as first from rdq.start_run('redrive', '{"queue": "a"}', '{"slow_start": false}', max_tasks => 10000) r \gset
+select r.run_id as second from rdq.start_run('redrive', '{"queue": "b"}', '{"slow_start": false}', max_tasks => 10000) r \gset
 
 select t.redriven from rdq.tick(max_tasks => 2) t \gset
 select is(:redriven, 2, 'of two running redrives at most max_tasks tasks');
@@ -19,8 +19,8 @@ end
 $$;
 select is(
   array[f.state, s.state], '{DONE,DONE}', 'each comes to its end')
-from rdq.redrive_status(:'first') f
-cross join rdq.redrive_status(:'second') s;
+from rdq.run_status(:'first') f
+cross join rdq.run_status(:'second') s;
 
 select * from finish();
 rollback;

@@ -49,10 +49,10 @@ from rdq.fail(:'task_id', :'claim_token', 'E', error_class => 'TRANSIENT') f;
 
 select pg_temp.pass('1 day');
 select rdq.tick();
-select is(count(*), 3::bigint, 'dead letters are kept') from rdq.dead_letters(queue => 'q');
+select is(count(*), 3::bigint, 'dead letters are kept') from rdq.dlq_list('{"queue": "q"}');
 select rdq.alter_queue('q', '{"keep_dead": "12 hours"}');
 select rdq.tick();
-select is(count(*), 0::bigint, 'a retention reaches those that died before it') from rdq.dead_letters(queue => 'q');
+select is(count(*), 0::bigint, 'a retention reaches those that died before it') from rdq.dlq_list('{"queue": "q"}');
 
 select * from finish();
 rollback;

@@ -14,8 +14,8 @@ from (values
   ('rdq.claim(queues => array[%L], runner => ''r'')'),
   ('rdq.next_due_at(queues => array[%L])'),
   ('rdq.tick(queues => array[%L])'),
-  ('rdq.redrive_where(queue => %L)'),
-  ('rdq.purge_where(queue => %L)')
+  ($$rdq.start_run('redrive', jsonb_build_object('queue', %L), '{"slow_start": false}')$$),
+  ($$rdq.start_run('purge', jsonb_build_object('queue', %L))$$)
 ) s (statement)
 cross join pg_temp.error_of(format('select ' || s.statement, 'paiments')) e;
 

@@ -18,7 +18,7 @@ select rdq.redrive(:'id', 'y', to_handler => 'i');
 select rdq.cancel(:'id');
 select rdq.redrive(:'id', 'z');
 select rdq.cancel(:'id');
-select rdq.redrive_where('q', to_handler => 'j');
+select rdq.start_run('redrive', '{"queue": "q"}', '{"to_handler": "j", "slow_start": false}');
 select lives_ok($$execute again('h', 'x')$$, 'the first submit can be repeated after any number of edits');
 select throws_ok($$execute again('h', 'z')$$, 'RD011', null, 'another payload is still refused');
 select throws_ok($$execute again('j', 'x')$$, 'RD011', null, 'and another handler');

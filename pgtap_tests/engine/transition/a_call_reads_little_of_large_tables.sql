@@ -119,7 +119,7 @@ from (
     $$),
     (18, 'tick', 10, $$ select rdq.tick(10) $$),
     (19, 'history', 1, $$ select count(*) from held cross join lateral rdq.history(task_id) where place = 23 $$),
-    (20, 'a page of dead letters', 10, $$ select count(*) from rdq.dead_letters(max_rows => 10) $$)
+    (20, 'a page of dead letters', 10, $$ select count(*) from rdq.dlq_list(max_rows => 10) $$)
 ) as c (place, call, tasks, statement);
 
 -- Each task has twelve attempts.

@@ -19,7 +19,7 @@ select alike(pg_temp.hear('2 hours'), $$A cause is back: a task of 'h' died in q
 select rdq.archive(d.task_id, 'later') from rdq.dead d;
 select pg_temp.die(lane => 'a');
 select alike(pg_temp.hear('2 hours'), 'A cause is back: %', 'after an archive');
-select rdq.purge_where('q');
+select rdq.start_run('purge', '{"queue": "q"}');
 select pg_temp.die(lane => 'a');
 select alike(pg_temp.hear('2 hours'), 'A cause is back: %', 'after a purge');
 

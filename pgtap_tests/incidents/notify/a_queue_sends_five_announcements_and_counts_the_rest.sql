@@ -21,7 +21,7 @@ declare
   texts text := '';
 begin
   for i in 1 .. times loop
-    perform rdq.purge_where('q'), pg_temp.die(error_type => 'Flap');
+    perform rdq.start_run('purge', '{"queue": "q"}'), pg_temp.die(error_type => 'Flap');
     texts := texts || pg_temp.hear('5 minutes');
   end loop;
   return texts;

@@ -42,7 +42,7 @@ select pg_temp.hear('1 hour'), pg_temp.succeed('d');
 select alike(
   pg_temp.hear('1 hour'), 'A cause is probably over: %Dead: 5 tasks. % --cause ' || (select c.cause from rdq.causes c where c.error_type = 'G') || ' --lane d''',
   'a folded cause ends under its name');
-select rdq.purge_where('q'), pg_temp.pass('8 days'), pg_temp.hear();
+select rdq.start_run('purge', '{"queue": "q"}'), pg_temp.pass('8 days'), pg_temp.hear();
 select is_empty('select from rdq.incident_record', 'a week later, what has no task left is forgotten');
 
 select * from finish();

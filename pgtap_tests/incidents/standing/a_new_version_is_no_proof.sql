@@ -25,7 +25,7 @@ select pg_temp.deploy('v1 v2');
 select is(pg_temp.stands('b'), 'UNKNOWN old_code_runs', 'which is no end beside old code');
 select pg_temp.deploy('v2'), pg_temp.die(version => 'v2', lane => 'a');
 select is((s.finding, s.failed_versions)::text, '(still_failing,"{v1,v2}")', 'the new version has the cause') from standing s where s.lane = 'a';
-select rdq.purge_where('q');
+select rdq.start_run('purge', '{"queue": "q"}');
 select pg_temp.rows_are($$ select lane, standing, finding, lanes from standing $$, $$ values (null, 'UNKNOWN', 'gone', 0) $$, 'a purge is no repair');
 
 select pg_temp.die(1, 'F', 'sync tenant ' || t || ': connection refused', lane => 'one') from string_to_table('alder birch cedar elm fir', ' ') t;

@@ -14,8 +14,8 @@ select throws_ok(format('select rdq.' || call, name), 'RD002', null, format(call
 from unnest(array['', :'long' || 'x']) name, unnest(array[
   $$submit('q', 'h', 'x', lane => %L)$$,
   $$submit_many('q', '[{"handler": "h", "payload": 1, "lane": "%s"}]')$$,
-  $$set_lane('q', %L, '{}')$$, $$pause_lane('q', %L)$$, $$resume_lane('q', %L)$$, $$redrive_lane('q', %L)$$,
-  $$lane_status('q', %L)$$
+  $$set_lane('q', %L, '{}')$$, $$pause_lane('q', %L)$$, $$resume_lane('q', %L)$$, $$lane_status('q', %L)$$,
+  $$start_run('redrive', jsonb_build_object('queue', 'q', 'lane', %L))$$
 ]) call;
 select throws_ok($$ select rdq.pause_lane('q', null) $$, 'RD002', null, 'null is not a lane');
 

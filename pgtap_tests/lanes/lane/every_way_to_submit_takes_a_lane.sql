@@ -24,7 +24,7 @@ from rdq.exchange('{}', '{}', null, '{q}', 'w', 100);
 select pg_temp.put('a b c d e f g h i j k l m');
 select is(pg_temp.start(), 'm1', 'each of the tasks fills its lane');
 select pg_temp.fail('1', 'PERMANENT');
-select is(lane, 'a', 'a dead letter shows its lane') from rdq.dead_letters('q');
+select is(lane, 'a', 'a dead letter shows its lane') from rdq.dlq_list('{"queue": "q"}');
 select is(rdq.envelope(pg_temp.id('1')) ->> 'lane', 'a', 'and so does its envelope');
 
 select * from finish();

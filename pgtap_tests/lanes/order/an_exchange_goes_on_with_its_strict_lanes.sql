@@ -48,7 +48,8 @@ select rdq.alter_queue('r', '{"lane_order": "strict", "lane_on_dead": "skip"}'),
 select pg_temp.put('d e f', 5, 'r'), pg_temp.start(queue => 'r'), pg_temp.fail('d1 e1 f1', 'PERMANENT');
 select pg_temp.start(queue => 'r'), pg_temp.exchange('d2 e2 f2', queues => '{r}');
 update rdq.gate set tat = '-infinity' where queue = 'r';  -- as 0.2.1 left the gates of busy strict lanes
-select rdq.redrive_lane('r', 'd', out_of_order => true), rdq.pause_lane('r', 'e');
+select rdq.start_run('redrive', '{"queue": "r", "lane": "d"}', '{"out_of_order": true, "slow_start": false}');
+select rdq.pause_lane('r', 'e');
 select is(pg_temp.exchange('d3 e3 f3', queues => '{r}'), 'd1 f4', 'lanes with such gates start their earliest task');
 select is_empty($$ select from rdq.gate where tat is not null $$, 'and the value is gone, also where nothing has started');
 

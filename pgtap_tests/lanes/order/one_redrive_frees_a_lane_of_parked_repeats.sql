@@ -27,7 +27,8 @@ $$;
 
 select rdq.alter_queue('q', '{"lane_order": "strict", "lane_on_dead": "park"}');
 select pg_temp.pile_up('a'), pg_temp.send('a5');
-select is(rdq.redrive_lane('q', 'a'), 4::bigint, 'the redrive of the lane sends all repeats');
+select is(r.done, 4::bigint, 'the redrive of the lane sends all repeats')
+from rdq.start_run('redrive', '{"queue": "q", "lane": "a"}', '{"slow_start": false}') r;
 select pg_temp.report(pg_temp.start());
 select is(pg_temp.send('a6'), 'a2', 'the key passes from each to the next');
 select is(pg_temp.drain(), 'a2, a3, a4, a5', 'they run in their order');
@@ -41,9 +42,10 @@ select is(pg_temp.send('b5'), 'b4', 'and past a task that was cancelled');
 select pg_temp.drain();
 
 select pg_temp.pile_up('c');
-select rdq.redrive_lane('q', 'c'), pg_temp.start(), pg_temp.fail('c1', 'PERMANENT'), pg_temp.start();
+select rdq.start_run('redrive', '{"queue": "q", "lane": "c"}', '{"slow_start": false}');
+select pg_temp.start(), pg_temp.fail('c1', 'PERMANENT'), pg_temp.start();
 select is(pg_temp.dead(), 'c1 PERMANENT, c2 BEHIND, c3 BEHIND, c4 BEHIND', 'if the head dies again, they are parked again');
-select count(*) from rdq.dlq_redrive('{"queue": "q"}');
+select count(*) from rdq.start_run('redrive', '{"queue": "q"}', '{"slow_start": false}');
 select rdq.tick();
 select is(pg_temp.drain(), 'c1, c2, c3, c4', 'a bulk redrive frees the lane too');
 select is(pg_temp.dead(), '', 'no letter is left');

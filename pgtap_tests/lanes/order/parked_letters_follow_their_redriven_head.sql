@@ -50,7 +50,8 @@ select rdq.redrive(pg_temp.id('a2'));
 select is(pg_temp.runs(), null, 'but no letter that has to wait itself');
 
 rollback to parked;
-select is(r.redriving || ' ' || r.skipped, '1 0', 'redrive_many counts its own ids') from rdq.redrive_many(:'head') r;
+select is(r.matched || ' ' || r.left_out, '4 {}', 'a run counts them with its own ids')
+from rdq.start_run('redrive', task_ids => :'head') r;
 select is(pg_temp.go(), 'a1, a2, a3, a4', 'and they follow');
 
 rollback to parked;

@@ -7,10 +7,11 @@ language sql as $$ select pg_stat_get_xact_tuples_returned('rdq.dedupe_pkey'::re
 
 select rdq.alter_queue('q', '{"lane_order": "strict"}');
 select count(rdq.submit('q', 'h', 'a' || n, lane => 'a')) from generate_series(1, 1000) n;
-select rdq.cancel_where('q');
+select rdq.start_run('cancel', '{"queue": "q"}');
 update rdq.task set dedupe_key = 'k';
 update rdq.dead set reason = 'EXHAUSTED';
-select is(rdq.redrive_lane('q', 'a'), 1000::bigint, 'a thousand letters with one key are sent');
+select is(r.done, 1000::bigint, 'a thousand letters with one key are sent')
+from rdq.start_run('redrive', '{"queue": "q", "lane": "a"}', '{"slow_start": false}') r;
 
 select pg_temp.keys_read() as before \gset
 select is(pg_temp.start(), 'a1', 'the first starts');

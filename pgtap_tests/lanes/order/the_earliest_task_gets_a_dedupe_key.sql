@@ -19,28 +19,29 @@ select lives_ok($$ select rdq.redrive(pg_temp.id('a1')) $$, 'the head can be red
 select is(pg_temp.send('a4', 'k'), 'a1', 'and has the key');
 select pg_temp.start(), pg_temp.fail('a1', 'PERMANENT');
 select is(pg_temp.send('a4', 'k'), 'a3', 'which goes back if it dies again');
-select is(rdq.redrive_lane('q', 'a'), 1::bigint, 'the redrive of the lane sends it too');
+select is(r.done, 1::bigint, 'the redrive of the lane sends it too')
+from rdq.start_run('redrive', '{"queue": "q", "lane": "a"}', '{"slow_start": false}') r;
 select pg_temp.report(pg_temp.start());
 select is(pg_temp.send('a4', 'k'), 'a3', 'the key goes back after its success');
 select is(pg_temp.drain(), 'a2, a3', 'and the others run in their order');
 
 select pg_temp.send('b1', 'k'), pg_temp.start(), pg_temp.fail('b1', 'PERMANENT'), pg_temp.send('b2', 'k');
-select rdq.redrive_lane('q', 'b');
-select is(c.cancelled, 2::bigint, 'two holders can end together') from rdq.cancel_where('q') c;
+select rdq.start_run('redrive', '{"queue": "q", "lane": "b"}', '{"slow_start": false}');
+select is(c.done, 2::bigint, 'two holders can end together') from rdq.start_run('cancel', '{"queue": "q"}') c;
 select is_empty('select * from rdq.dedupe', 'and leave no key');
 
 -- The ids are in another order than the tasks.
 select rdq.alter_queue('q', '{"lane_on_dead": "park"}');
 select rdq.submit('q', 'h', 'c1', lane => 'c', dedupe_key => 'k', task_id => 'ffffffff-0000-4000-8000-000000000000');
 select pg_temp.start(), pg_temp.fail('c1', 'PERMANENT'), pg_temp.send('c2', 'k'), pg_temp.start();
-select rdq.redrive_lane('q', 'c');
+select rdq.start_run('redrive', '{"queue": "q", "lane": "c"}', '{"slow_start": false}');
 select is(pg_temp.send('c3', 'k'), 'c1', 'of two dead letters with one key, the earlier gets it');
 select is(pg_temp.drain(), 'c1, c2', 'and the later one follows');
 
 select rdq.alter_queue('q', '{"lane_on_dead": "block"}');
 select pg_temp.send('d1', 'x'), pg_temp.send('e1', 'y'), pg_temp.start(), pg_temp.fail('d1 e1', 'PERMANENT');
 select pg_temp.send('d2', 'y'), pg_temp.send('e2', 'x');
-select rdq.redrive_lane('q', 'd');
+select rdq.start_run('redrive', '{"queue": "q", "lane": "d"}', '{"slow_start": false}');
 select is(pg_temp.drain(), 'd1, d2', 'two lanes that have each other''s keys do not wait for ever');
 
 select pg_temp.send('f1', 'y'), pg_temp.start();

@@ -10,15 +10,15 @@ insert into wrong values
 
 select plan((select count(*)::integer from good) + 2 * (select count(*)::integer from wrong) + 1);
 
-select lives_ok(format('select * from rdq.dead_letter_timeline(bucket => %L)', g.bucket), g.bucket) from good g;
+select lives_ok(format($$select * from rdq.dlq_timeline(bucket => %L)$$, g.bucket), g.bucket) from good g;
 create temporary table refused as
 select w.bucket, e.*
 from wrong w
-cross join pg_temp.error_of(format('select * from rdq.dead_letter_timeline(bucket => %L)', w.bucket)) e;
+cross join pg_temp.error_of(format($$select * from rdq.dlq_timeline(bucket => %L)$$, w.bucket)) e;
 select is(r.code, 'RD002', 'bucket => ' || coalesce(r.bucket, 'null')) from refused r;
 select ok(r.message like 'bucket is %' and r.hint like '%30 minutes%', 'the message names it, the hint what can be given')
 from refused r;
-select throws_ok($$ select * from rdq.dead_letter_timeline(max_rows => 0) $$, 'RD002', null, 'max_rows => 0');
+select throws_ok($$ select * from rdq.dlq_timeline(max_rows => 0) $$, 'RD002', null, 'max_rows => 0');
 
 select * from finish();
 rollback;

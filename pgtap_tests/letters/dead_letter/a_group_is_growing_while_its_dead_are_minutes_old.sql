@@ -14,14 +14,14 @@ select pg_temp.die('stopped', 3);
 select pg_temp.pass('4 minutes');
 select pg_temp.die('grows', 1);
 select is(array_agg(g.growing order by g.handler), '{t,t}', 'each had one in the last five minutes')
-from rdq.dead_letter_groups() g;
+from rdq.dlq_groups() g;
 
 select pg_temp.pass('61 seconds');
-select is(array_agg(g.growing order by g.handler), '{t,f}', 'one has stopped') from rdq.dead_letter_groups() g;
+select is(array_agg(g.growing order by g.handler), '{t,f}', 'one has stopped') from rdq.dlq_groups() g;
 select is(array_agg(g.share order by g.handler), '{0.25,0.75}'::float8[], 'the shares are of all')
-from rdq.dead_letter_groups() g;
-select is(g.share, 1::float8, 'that match') from rdq.dead_letter_groups(handler => 'grows') g;
-select is(g.share, 0.75::float8, 'not of those that are shown') from rdq.dead_letter_groups(max_rows => 1) g;
+from rdq.dlq_groups() g;
+select is(g.share, 1::float8, 'that match') from rdq.dlq_groups('{"handler": "grows"}') g;
+select is(g.share, 0.75::float8, 'not of those that are shown') from rdq.dlq_groups(max_rows => 1) g;
 
 select * from finish();
 rollback;

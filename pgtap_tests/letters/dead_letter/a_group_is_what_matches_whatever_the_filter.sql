@@ -6,19 +6,19 @@ begin;
 
 create temporary table sample (filter text, condition text);
 insert into sample values
-  ('', 'true'),
-  ($$ queue => 'a' $$, $$ queue = 'a' $$),
-  ($$ queue => 'b', dead_reason => 'PERMANENT' $$, $$ queue = 'b' and reason = 'PERMANENT' $$),
-  ($$ handler => 'h-1' $$, $$ handler = 'h-1' $$),
-  ($$ error_type => 'E*3' $$, $$ error_type like 'E%3' $$),
-  ($$ error_class => 'PERMANENT' $$, $$ error_class = 'PERMANENT' $$),
-  ($$ dead_reason => 'EXHAUSTED' $$, $$ reason = 'EXHAUSTED' $$),
-  ($$ fingerprint => 'fp-4' $$, $$ fingerprint = 'fp-4' $$),
-  ($$ fingerprint => 'fp-4', queue => 'a' $$, $$ fingerprint = 'fp-4' and queue = 'a' $$),
-  ($$ since => '-infinity', until => 'infinity' $$, 'true'),
-  ($$ since => '2026-01-01 00:30Z' $$, $$ dead_at >= '2026-01-01 00:30Z' $$),
-  ($$ until => '2026-01-01 00:30Z' $$, $$ dead_at < '2026-01-01 00:30Z' $$),
-  ($$ queue => 'a', since => '2026-01-01 00:30Z', until => '2026-01-01 01:40Z' $$,
+  ('{}', 'true'),
+  ('{"queue": "a"}', $$ queue = 'a' $$),
+  ('{"queue": "b", "dead_reason": "PERMANENT"}', $$ queue = 'b' and reason = 'PERMANENT' $$),
+  ('{"handler": "h-1"}', $$ handler = 'h-1' $$),
+  ('{"error_type": "E*3"}', $$ error_type like 'E%3' $$),
+  ('{"error_class": "PERMANENT"}', $$ error_class = 'PERMANENT' $$),
+  ('{"dead_reason": "EXHAUSTED"}', $$ reason = 'EXHAUSTED' $$),
+  ('{"fingerprint": "fp-4"}', $$ fingerprint = 'fp-4' $$),
+  ('{"fingerprint": "fp-4", "queue": "a"}', $$ fingerprint = 'fp-4' and queue = 'a' $$),
+  ('{"since": "-infinity", "until": "infinity"}', 'true'),
+  ('{"since": "2026-01-01 00:30Z"}', $$ dead_at >= '2026-01-01 00:30Z' $$),
+  ('{"until": "2026-01-01 00:30Z"}', $$ dead_at < '2026-01-01 00:30Z' $$),
+  ('{"queue": "a", "since": "2026-01-01 00:30Z", "until": "2026-01-01 01:40Z"}',
     $$ queue = 'a' and dead_at >= '2026-01-01 00:30Z' and dead_at < '2026-01-01 01:40Z' $$);
 
 select plan(3 * count(*)::integer) from sample;
@@ -73,7 +73,8 @@ $$;
 create function pg_temp.groups(filter text) returns text
 language sql
 return format(
-  $q$ select jsonb_agg(to_jsonb(g) - 'page' || jsonb_build_object('share', round(g.share::numeric, 6))) from rdq.dead_letter_groups(%s) g $q$,
+  $q$ select jsonb_agg(to_jsonb(g) - '{page,messages,other_messages,lanes,other_lanes,sampled}'::text[]
+    || jsonb_build_object('share', round(g.share::numeric, 6))) from rdq.dlq_groups(%L) g $q$,
   filter
 );
 
@@ -97,12 +98,12 @@ select is(
   coalesce(pg_temp.expected(format('(%s) and queue <> %L', s.condition, 'a')), ''),
   'for a viewer of one of the queues:' || s.filter)
 from sample s
-where s.filter not like '%queue => ''a''%';
+where s.filter not like '%"queue": "a"%';
 select is(
   (pg_temp.error_of(format('set local role rdq_test_viewer; select pg_temp.answer(%L)', pg_temp.groups(s.filter)))).code, 'RD007',
   'of a queue that it may not see:' || s.filter)
 from sample s
-where s.filter like '%queue => ''a''%';
+where s.filter like '%"queue": "a"%';
 
 select * from finish();
 rollback;

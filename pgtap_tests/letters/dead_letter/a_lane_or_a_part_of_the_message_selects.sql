@@ -33,9 +33,9 @@ select is(
     (select coalesce(sum(count), 0) from rdq.dlq_totals(s.filter, 'handler')),
     (select coalesce(sum(count), 0) from rdq.dlq_totals(s.filter, 'lane')),
     (select coalesce(sum(count), 0) from rdq.dlq_timeline(s.filter)),
-    (select matched from rdq.dlq_redrive(s.filter, '{"dry_run": true}')),
-    (select matched from rdq.dlq_purge(s.filter, '{"dry_run": true}')),
-    (select remaining from rdq.dlq_purge_batch(s.filter, '{"dry_run": true}')),
+    (select matched from rdq.preview_run('redrive', jsonb_strip_nulls(s.filter))),
+    (select matched from rdq.preview_run('purge', jsonb_strip_nulls(s.filter))),
+    (select matched from rdq.preview_run('archive', jsonb_strip_nulls(s.filter))),
     (select count(*) from rdq.dead d where rdq._matches(d, rdq._read_filter(s.filter), null))
   ]::bigint[],
   array_fill(s.matches, '{10}'), s.why)
@@ -72,16 +72,17 @@ select rdq.grant_access('rdq_test_mailer', 'operator', '{mails}');
 select is(pg_temp.as_role('rdq_test_mailer', $$ select (count, lanes) from rdq.dlq_groups('{"lane": "acme"}') $$),
   '(2,"[{""lane"": ""acme"", ""count"": 2}]")', 'a lane leads into no queue of others');
 
-select * from rdq.dlq_redrive('{"message": "Unprocessable"}', '{"per_second": 0.001}') \gset
-select alike(p.warnings[1], '6 also belong to redrive%', 'an overlap is found by both') from rdq.dlq_purge('{"lane": "hooli"}', '{"dry_run": true}') p;
-select rdq.alter_redrive(:'redrive_id', null);
+select * from rdq.start_run('redrive', '{"message": "Unprocessable"}', '{"per_second": 0.001, "slow_start": false}') \gset
+select alike(p.warnings[1], '6 also belong to redrive%', 'an overlap is found by both')
+from rdq.preview_run('purge', '{"lane": "hooli"}') p;
+select rdq.alter_run(:'run_id', null);
 select rdq.tick();
 select is(array[count(*), count(*) filter (where message like '%Unprocessable%')], '{108,0}', 'the ticks of a redrive keep to its message')
 from rdq.dead;
 
 select pg_temp.refuse('other', 3, 'm'), pg_temp.refuse('acme', 900, 'm');
-select rdq.dlq_purge('{"queue": "hooks", "lane": "acme"}');
-select alike(p.warnings[1], '5 also belong to purge%', 'and by the lane of a purge') from rdq.dlq_purge('{"message": "m"}', '{"dry_run": true}') p;
+select rdq.start_run('purge', '{"queue": "hooks", "lane": "acme"}');
+select alike(p.warnings[1], '5 also belong to purge%', 'and by the lane of a purge') from rdq.preview_run('purge', '{"message": "m"}') p;
 select rdq.tick();
 select is(array(select concat_ws(' ', name, count) from rdq.dlq_totals('{}', 'lane')), '{"other 3", "acme 2", "1"}',
   'the ticks of a purge keep to its lane');

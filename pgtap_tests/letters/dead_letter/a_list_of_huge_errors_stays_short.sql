@@ -25,11 +25,11 @@ from (values (concat(E'\x01\x1b[31m\u202e\ufffd\uffff', E'\\x00\\ud800%s\t"<scri
 select is(count(*), 2000::bigint, 'all are listed') from rdq.dead_letters;
 select ok(max(octet_length(d::text)) < 1200, 'each in a short row: ' || max(octet_length(d::text)))
 from rdq.dead_letters d;
-select is(count(*), 3::bigint, 'in three groups') from rdq.dead_letter_groups();
-select ok(max(octet_length(g::text)) < 1200, 'as short') from rdq.dead_letter_groups() g;
-select ok(max(octet_length(t::text)) < 1200, 'as are the rows of the timeline') from rdq.dead_letter_timeline() t;
+select is(count(*), 3::bigint, 'in three groups') from rdq.dlq_groups();
+select ok(max(octet_length(g::text)) < 1200, 'as short') from rdq.dlq_groups() g;
+select ok(max(octet_length(t::text)) < 1200, 'as are the rows of the timeline') from rdq.dlq_timeline() t;
 select is(octet_length(h.stack), 65536, 'the long stack is there by id')
-from rdq.dead_letters(error_type => md5('1') || '*', max_rows => 1) d
+from rdq.dlq_list(jsonb_build_object('error_type', md5('1') || '*'), max_rows => 1) d
 cross join lateral rdq.history(d.task_id) h;
 
 -- Page after page, while as many new ones arrive.
@@ -43,7 +43,7 @@ begin
   for turn in 1 .. 40 loop
     select array_agg(d.task_id), (array_agg(d.page))[count(*)]
     into page_ids, last_page
-    from rdq.dead_letters(max_rows => 100, after => last_page) d;
+    from rdq.dlq_list(max_rows => 100, after => last_page) d;
     exit when page_ids is null;
     insert into shown select unnest(page_ids);
     perform pg_temp.die(100, '{"type": "New"}');

@@ -6,33 +6,33 @@ begin;
 
 create temporary table sample (filter text, condition text);
 insert into sample values
-  ('', 'true'),
-  ($$ queue => 'a' $$, $$ queue = 'a' $$),
-  ($$ fingerprint => 'fp-3' $$, $$ fingerprint = 'fp-3' $$),
-  ($$ fingerprint => 'rare' $$, $$ fingerprint = 'rare' $$),
-  ($$ fingerprint => 'fp-3', queue => 'b' $$, $$ fingerprint = 'fp-3' and queue = 'b' $$),
-  ($$ fingerprint => 'fp-3', dead_reason => 'PERMANENT' $$, $$ fingerprint = 'fp-3' and reason = 'PERMANENT' $$),
-  ($$ handler => 'rare' $$, $$ handler = 'rare' $$),
-  ($$ handler => 'none' $$, 'false'),
-  ($$ handler => 'old' $$, $$ handler = 'old' $$),
-  ($$ handler => 'h-1' $$, $$ handler = 'h-1' $$),
-  ($$ handler => 'old', queue => 'b' $$, $$ handler = 'old' and queue = 'b' $$),
-  ($$ handler => 'h-1', queue => 'empty' $$, 'false'),
-  ($$ error_type => 'R?re' $$, $$ error_type = 'Rare' $$),
-  ($$ error_type => '*Old*' $$, $$ error_type like '%Old%' $$),
-  ($$ error_type => '*' $$, $$ error_type is not null $$),
-  ($$ error_class => 'AMBIGUOUS' $$, $$ error_class = 'AMBIGUOUS' $$),
-  ($$ error_class => 'PERMANENT' $$, $$ error_class = 'PERMANENT' $$),
-  ($$ error_class => 'TRANSIENT' $$, $$ error_class = 'TRANSIENT' $$),
-  ($$ dead_reason => 'PERMANENT' $$, $$ reason = 'PERMANENT' $$),
-  ($$ dead_reason => 'PERMANENT', queue => 'b' $$, $$ reason = 'PERMANENT' and queue = 'b' $$),
-  ($$ dead_reason => 'UNROUTABLE' $$, $$ reason = 'UNROUTABLE' $$),
-  ($$ dead_reason => 'UNROUTABLE', handler => 'old' $$, 'false'),
-  ($$ until => '2026-01-01 01:00Z' $$, $$ dead_at < '2026-01-01 01:00Z' $$),
-  ($$ since => '2026-01-01 01:20Z' $$, $$ dead_at >= '2026-01-01 01:20Z' $$),
-  ($$ handler => 'h-1', until => '2026-01-01 01:00Z' $$, $$ handler = 'h-1' and dead_at < '2026-01-01 01:00Z' $$),
-  ($$ handler => 'old', since => '2026-01-01 00:10Z' $$, $$ handler = 'old' and dead_at >= '2026-01-01 00:10Z' $$),
-  ($$ handler => 'rare', since => '2026-01-01 00:00:02Z', until => '2026-01-01 00:00:04Z' $$,
+  ('{}', 'true'),
+  ('{"queue": "a"}', $$ queue = 'a' $$),
+  ('{"fingerprint": "fp-3"}', $$ fingerprint = 'fp-3' $$),
+  ('{"fingerprint": "rare"}', $$ fingerprint = 'rare' $$),
+  ('{"fingerprint": "fp-3", "queue": "b"}', $$ fingerprint = 'fp-3' and queue = 'b' $$),
+  ('{"fingerprint": "fp-3", "dead_reason": "PERMANENT"}', $$ fingerprint = 'fp-3' and reason = 'PERMANENT' $$),
+  ('{"handler": "rare"}', $$ handler = 'rare' $$),
+  ('{"handler": "none"}', 'false'),
+  ('{"handler": "old"}', $$ handler = 'old' $$),
+  ('{"handler": "h-1"}', $$ handler = 'h-1' $$),
+  ('{"handler": "old", "queue": "b"}', $$ handler = 'old' and queue = 'b' $$),
+  ('{"handler": "h-1", "queue": "empty"}', 'false'),
+  ('{"error_type": "R?re"}', $$ error_type = 'Rare' $$),
+  ('{"error_type": "*Old*"}', $$ error_type like '%Old%' $$),
+  ('{"error_type": "*"}', $$ error_type is not null $$),
+  ('{"error_class": "AMBIGUOUS"}', $$ error_class = 'AMBIGUOUS' $$),
+  ('{"error_class": "PERMANENT"}', $$ error_class = 'PERMANENT' $$),
+  ('{"error_class": "TRANSIENT"}', $$ error_class = 'TRANSIENT' $$),
+  ('{"dead_reason": "PERMANENT"}', $$ reason = 'PERMANENT' $$),
+  ('{"dead_reason": "PERMANENT", "queue": "b"}', $$ reason = 'PERMANENT' and queue = 'b' $$),
+  ('{"dead_reason": "UNROUTABLE"}', $$ reason = 'UNROUTABLE' $$),
+  ('{"dead_reason": "UNROUTABLE", "handler": "old"}', 'false'),
+  ('{"until": "2026-01-01 01:00Z"}', $$ dead_at < '2026-01-01 01:00Z' $$),
+  ('{"since": "2026-01-01 01:20Z"}', $$ dead_at >= '2026-01-01 01:20Z' $$),
+  ('{"handler": "h-1", "until": "2026-01-01 01:00Z"}', $$ handler = 'h-1' and dead_at < '2026-01-01 01:00Z' $$),
+  ('{"handler": "old", "since": "2026-01-01 00:10Z"}', $$ handler = 'old' and dead_at >= '2026-01-01 00:10Z' $$),
+  ('{"handler": "rare", "since": "2026-01-01 00:00:02Z", "until": "2026-01-01 00:00:04Z"}',
     $$ handler = 'rare' and dead_at >= '2026-01-01 00:00:02Z' and dead_at < '2026-01-01 00:00:04Z' $$);
 
 select plan(4 * count(*)::integer - 1) from sample;
@@ -73,10 +73,8 @@ declare
   last_page text;
 begin
   for i in 1 .. pages loop
-    execute format(
-      'select array_agg(task_id), (array_agg(page))[count(*)] from rdq.dead_letters(%s after => %L, max_rows => %s)',
-      nullif(filter, '') || ',', last_page, max_rows
-    ) into page_ids, last_page;
+    select array_agg(d.task_id), (array_agg(d.page))[count(*)] into page_ids, last_page
+    from rdq.dlq_list(filter::jsonb, max_rows, last_page) d;
     exit when page_ids is null;
     found_ids := found_ids || page_ids;
     exit when cardinality(page_ids) < max_rows;
@@ -101,11 +99,11 @@ $$;
 select is(pg_temp.pages(s.filter, 4, 3), pg_temp.expected(s.condition, 12), 'three small pages:' || s.filter) from sample s;
 select is(pg_temp.pages(s.filter, 1000, 9), pg_temp.expected(s.condition, 9000), 'all of them:' || s.filter) from sample s;
 select is(
-  pg_temp.as_role('rdq_test_viewer', format('select array(select task_id from rdq.dead_letters(%s max_rows => 30))', nullif(s.filter, '') || ',')),
+  pg_temp.as_role('rdq_test_viewer', format('select array(select task_id from rdq.dlq_list(%L, max_rows => 30))', s.filter)),
   pg_temp.expected(format('(%s) and queue <> %L', s.condition, 'a'), 30)::text,
   'a viewer of two of the queues:' || s.filter)
 from sample s
-where s.filter not like '%queue => ''a''%';
+where s.filter not like '%"queue": "a"%';
 
 -- The same again with every entry of the indexes known to be visible, as after a vacuum.
 update pg_class set relallvisible = 1000000 where oid = 'rdq.dead'::regclass;

@@ -15,7 +15,7 @@ select is(pg_temp.shown(:'lanes'), '{105 acme, 8 globex, 6 hooli, 5 initech, 4 u
 select is(array[:count, :sampled, :other_messages, :other_lanes], '{128,128,0,0}', 'and that is all');
 select alike(:'messages'::jsonb #>> '{1,example}', '%422%https://globex.test/orders/1050', 'a form has a whole message as its example');
 select is(array[p.groups #> '{0,messages}', p.groups #> '{0,lanes}'], array[:'messages', :'lanes']::jsonb[], 'a dry run shows the same')
-from rdq.dlq_purge('{"queue": "hooks"}', '{"dry_run": true}') p;
+from rdq.preview_run('purge', '{"queue": "hooks"}') p;
 
 select pg_temp.refuse('lane ' || n, 1, repeat(n::text, 3)) from generate_series(1, 6) n;
 select is(array[g.count, g.other_messages, g.other_lanes], '{134,3,6}', 'what is not among the five most frequent is counted')
@@ -43,11 +43,14 @@ select is(pg_temp.shown(rdq._frequent_messages('{a,b,b}', '{9.6,1,1}')), '{10 a,
 
 select clock_timestamp() as seen_at \gset
 select pg_temp.refuse('hooli', 2, 'later');
-select is(p.purged, 6::bigint, 'what died after the preview is not deleted')
-from rdq.dlq_purge('{"lane": "hooli"}', jsonb_build_object('seen_at', :'seen_at')) p;
-select is(p.purged, 0::bigint, 'nor by a batch') from rdq.dlq_purge_batch('{"lane": "hooli"}', jsonb_build_object('seen_at', :'seen_at')) p;
-select is(r.sent, 0::bigint, 'nor sent') from rdq.dlq_redrive('{"lane": "hooli"}', jsonb_build_object('seen_at', :'seen_at')) r;
-select throws_ok($$ select rdq.dlq_purge_batch('{"lane": "acme"}', '{"seen_count": 104}') $$, 'RD004', null, 'a batch takes no more than was shown');
+select is(p.done, 6::bigint, 'what died after the preview is not deleted')
+from rdq.start_run('purge', '{"lane": "hooli"}', jsonb_build_object('seen_at', :'seen_at')) p;
+select is(p.done, 0::bigint, 'nor by a second purge')
+from rdq.start_run('purge', '{"lane": "hooli"}', jsonb_build_object('seen_at', :'seen_at')) p;
+select is(r.done, 0::bigint, 'nor sent')
+from rdq.start_run('redrive', '{"lane": "hooli"}', jsonb_build_object('seen_at', :'seen_at', 'slow_start', false)) r;
+select throws_ok($$ select rdq.start_run('purge', '{"lane": "acme"}', '{"seen_count": 104}') $$, 'RD004', null,
+  'a purge takes no more than was shown');
 
 insert into rdq.dead (task_id, queue, handler, life, dead_at, reason, fingerprint, message)
 select gen_random_uuid(), 'mails', 'h', 0, now() - n * interval '1 second', 'PERMANENT', repeat('b', 16),

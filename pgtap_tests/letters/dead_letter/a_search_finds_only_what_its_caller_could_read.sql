@@ -9,8 +9,8 @@ select rdq.submit(q, 'h', '{"item": "kettle", "card": "secret"}'::json, '{"tenan
     error => jsonb_build_object('class', 'PERMANENT', 'type', 'GoneError', 'message', repeat('.', 300) || '410 for good')),
   rdq.submit(q, 'h', 'waiting', dedupe_key => 'key')
 from unnest('{q,r}'::text[]) q;
-select task_id, fingerprint from rdq.dead_letters('q') \gset
-select redrive_id from rdq.redrive_where('q', 'none') \gset
+select task_id, fingerprint from rdq.dlq_list('{"queue": "q"}') \gset
+select run_id from rdq.start_run('redrive', '{"queue": "q", "handler": "none"}', '{"slow_start": false}') \gset
 
 create function pg_temp.finds(capability text, term text) returns text
 language sql
@@ -20,8 +20,8 @@ return pg_temp.as_role('rdq_test_' || capability, format($$
 
 select is(pg_temp.finds('viewer', left(:'task_id', 28)), 'q task id', 'the beginning of an id');
 select is(pg_temp.finds('viewer', right(:'task_id', 8)), 'q task id', 'its end');
-select is(pg_temp.finds('viewer', d.task_id::text), '', 'but none of a hidden queue') from rdq.dead_letters('r') d;
-select is(pg_temp.finds('viewer', :'redrive_id'), 'q redrive id', 'a redrive');
+select is(pg_temp.finds('viewer', d.task_id::text), '', 'but none of a hidden queue') from rdq.dlq_list('{"queue": "r"}') d;
+select is(pg_temp.finds('viewer', :'run_id'), 'q redrive id', 'a redrive');
 select is(pg_temp.finds('viewer', :'fingerprint'), 'q cause fingerprint', 'a fingerprint');
 select is(pg_temp.finds('viewer', left(:'fingerprint', 4)), 'q cause fingerprint', 'its beginning');
 select is(pg_temp.finds('viewer', 'key'), 'q task dedupe_key, q task dedupe_key', 'the key of a live and of a dead task');

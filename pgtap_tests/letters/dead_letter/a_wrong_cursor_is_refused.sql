@@ -12,11 +12,11 @@ select rdq.create_queue('q');
 create temporary table refused as
 select s.given, e.*
 from sample s
-cross join pg_temp.error_of(format('select * from rdq.dead_letters(after => %L)', s.given)) e;
+cross join pg_temp.error_of(format($$select * from rdq.dlq_list(after => %L)$$, s.given)) e;
 select is(r.code, 'RD002', format('after => %s', quote_literal(left(r.given, 60)))) from refused r;
 select ok(r.hint like '%page%', 'the hint names the column') from refused r;
 
-select lives_ok($$ select * from rdq.dead_letters(after => null) $$, 'null is the first page');
+select lives_ok($$ select * from rdq.dlq_list(after => null) $$, 'null is the first page');
 
 select * from finish();
 rollback;

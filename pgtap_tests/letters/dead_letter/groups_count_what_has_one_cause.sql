@@ -27,7 +27,7 @@ select rdq.cancel(:'cancelled');
 select results_eq(
   $$
     select handler, error_type, count, queues, dead_reasons, error_classes, code_versions
-    from rdq.dead_letter_groups()
+    from rdq.dlq_groups()
     where error_type is not null
   $$,
   $$
@@ -37,27 +37,27 @@ select results_eq(
   $$,
   'the largest group first');
 select is(count(*), 1::bigint, 'one without any error is a group too')
-from rdq.dead_letter_groups() g where g.handler = 'refund' and g.dead_reasons = '{CANCELLED}' and g.count = 1;
+from rdq.dlq_groups() g where g.handler = 'refund' and g.dead_reasons = '{CANCELLED}' and g.count = 1;
 select is(
   array[g.first_dead_at, g.last_dead_at],
   (select array[min(d.dead_at), max(d.dead_at)] from rdq.dead_letters d where d.error_type = 'Timeout'),
   'first and last seen')
-from rdq.dead_letter_groups() g where g.error_type = 'Timeout';
+from rdq.dlq_groups() g where g.error_type = 'Timeout';
 select is(d.message, g.sample_message, 'a sample, with its message')
-from rdq.dead_letter_groups() g
+from rdq.dlq_groups() g
 join rdq.dead_letters d on d.task_id = g.sample_task_id
 where g.error_type = 'Timeout';
 select is(array_agg(distinct d.fingerprint), array_agg(distinct g.fingerprint), 'the fingerprint finds the group')
-from rdq.dead_letter_groups() g
-cross join lateral rdq.dead_letters(fingerprint => g.fingerprint) d;
-select is(sum(g.count), 5::numeric, 'every dead letter is in one group') from rdq.dead_letter_groups() g;
+from rdq.dlq_groups() g
+cross join lateral rdq.dlq_list(jsonb_build_object('fingerprint', g.fingerprint)) d;
+select is(sum(g.count), 5::numeric, 'every dead letter is in one group') from rdq.dlq_groups() g;
 
 select is(g.count, 2::bigint, 'a filter comes before the count')
-from rdq.dead_letter_groups(queue => 'eu', error_type => 'Time*') g;
+from rdq.dlq_groups('{"queue": "eu", "error_type": "Time*"}') g;
 select is(array_agg(g.error_type), '{Timeout}', 'max_rows takes the largest')
-from rdq.dead_letter_groups(max_rows => 1) g;
+from rdq.dlq_groups(max_rows => 1) g;
 select rdq.create_queue('empty');
-select is_empty($$ select * from rdq.dead_letter_groups(queue => 'empty') $$, 'none of none');
+select is_empty($$ select * from rdq.dlq_groups('{"queue": "empty"}') $$, 'none of none');
 
 select * from finish();
 rollback;

@@ -38,7 +38,7 @@ begin
   loop
     pages := pages + 1;
     rows_shown := 0;
-    for letter in select * from rdq.dead_letters(queue => 'q', max_rows => read_pages.max_rows, after => cursor_text) loop
+    for letter in select * from rdq.dlq_list('{"queue": "q"}', max_rows => read_pages.max_rows, after => cursor_text) loop
       rows_shown := rows_shown + 1;
       cursor_text := letter.page;
       insert into shown values (pages, rows_shown, letter.task_id, letter.dead_at);

@@ -33,7 +33,7 @@ select rdq.submit('a', 'charge', 'x', error => '{"class": "PERMANENT", "type": "
 update rdq.dead set dead_at = :'h'::timestamptz where task_id = :'other';
 
 select results_eq(
-  $$ select bucket_at, handler, error_type, code_version, count from rdq.dead_letter_timeline() $$,
+  $$ select bucket_at, handler, error_type, code_version, count from rdq.dlq_timeline() $$,
   format($$
     values
       (%1$L::timestamptz + interval '1 hour', 'charge', 'Down', 'v2', 4::bigint),
@@ -43,7 +43,7 @@ select results_eq(
   $$, :'h'),
   'the newest hour first, in it the largest count; a day of it');
 select results_eq(
-  $$ select bucket_at, count from rdq.dead_letter_timeline(bucket => '30 minutes', error_type => 'Down', queue => 'a') $$,
+  $$ select bucket_at, count from rdq.dlq_timeline('{"error_type": "Down", "queue": "a"}', bucket => '30 minutes') $$,
   format($$
     values
       (%1$L::timestamptz + interval '60 minutes', 4::bigint),
@@ -51,22 +51,22 @@ select results_eq(
       (%1$L::timestamptz, 1)
   $$, :'h'),
   'smaller buckets, of what matches');
-select is(count(distinct t.fingerprint), 2::bigint, 'two causes') from rdq.dead_letter_timeline() t;
+select is(count(distinct t.fingerprint), 2::bigint, 'two causes') from rdq.dlq_timeline() t;
 select is(sum(d.count), 11::numeric, 'longer buckets, of a week')
-from rdq.dead_letter_timeline(bucket => '1 day') d;
+from rdq.dlq_timeline(bucket => '1 day') d;
 select ok(bool_and(extract(epoch from d.bucket_at) % 86400 = 0), 'from midnight UTC')
-from rdq.dead_letter_timeline(bucket => '1 day') d;
+from rdq.dlq_timeline(bucket => '1 day') d;
 select is(
   array_agg(t.count), '{1}', 'a time that is given is kept to')
-from rdq.dead_letter_timeline(since => :'h'::timestamptz - interval '10 days', until => :'h'::timestamptz) t;
-select is(count(*), 2::bigint, 'at most so many rows') from rdq.dead_letter_timeline(max_rows => 2);
+from rdq.dlq_timeline(jsonb_build_object('since', :'h'::timestamptz - interval '10 days', 'until', :'h'::timestamptz)) t;
+select is(count(*), 2::bigint, 'at most so many rows') from rdq.dlq_timeline(max_rows => 2);
 select is(
-  pg_temp.as_role('rdq_test_viewer', 'select sum(count) from rdq.dead_letter_timeline()', h.by), '1',
+  pg_temp.as_role('rdq_test_viewer', 'select sum(count) from rdq.dlq_timeline()', h.by), '1',
   'a viewer sees that of his queues, by ' || h.by)
 from unnest('{role,session}'::text[]) h (by);
 select set_eq(
-  $$ select t.fingerprint from rdq.dead_letter_timeline() t $$,
-  $$ select g.fingerprint from rdq.dead_letter_groups() g $$,
+  $$ select t.fingerprint from rdq.dlq_timeline() t $$,
+  $$ select g.fingerprint from rdq.dlq_groups() g $$,
   'the fingerprints are those of the groups');
 
 select * from finish();

@@ -13,12 +13,12 @@ from (
     ('handler', array['charge 3 0.75 2 {charge}', 'refund 1 0.25 1 {refund}']),
     ('code_version', array['v1 3 0.75 2 {charge,refund}', 'none 1 0.25 1 {charge}'])
 ) e (group_by, totals)
-cross join rdq.dead_letter_totals(e.group_by) t
+cross join rdq.dlq_totals('{}', e.group_by) t
 group by e.group_by, e.totals;
-select is(array_agg(t.share), '{0.75}', 'a share counts the rows that are left out') from rdq.dead_letter_totals('handler', max_rows => 1) t;
-select is(array_agg(t.count), '{1}', 'the filter applies') from rdq.dead_letter_totals('error_type', handler => 'refund') t;
-select throws_ok($$ select rdq.dead_letter_totals('size') $$, 'RD002', 'group_by is unknown: size');
-select throws_ok($$ select rdq.dead_letter_totals(null) $$, 'RD002', 'group_by is unknown: null');
+select is(array_agg(t.share), '{0.75}', 'a share counts the rows that are left out') from rdq.dlq_totals('{}', 'handler', max_rows => 1) t;
+select is(array_agg(t.count), '{1}', 'the filter applies') from rdq.dlq_totals('{"handler": "refund"}', 'error_type') t;
+select throws_ok($$ select rdq.dlq_totals('{}', 'size') $$, 'RD002', 'group_by is unknown: size');
+select throws_ok($$ select rdq.dlq_totals('{}', null) $$, 'RD002', 'group_by is unknown: null');
 
 select * from finish();
 rollback;

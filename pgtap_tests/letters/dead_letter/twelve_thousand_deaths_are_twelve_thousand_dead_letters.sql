@@ -16,8 +16,8 @@ end
 $$;
 
 select is(count(*), 12000::bigint, 'every death is a dead letter') from rdq.dead_letters;
-select is(array_agg(g.count), '{12000}', 'and counted') from rdq.dead_letter_groups() g;
-select is(sum(t.count), 12000::numeric, 'at its time') from rdq.dead_letter_timeline() t;
+select is(array_agg(g.count), '{12000}', 'and counted') from rdq.dlq_groups() g;
+select is(sum(t.count), 12000::numeric, 'at its time') from rdq.dlq_timeline() t;
 select pg_temp.pass('10 years');
 select t.* from rdq.tick() t;
 select t.* from rdq.tick() t;

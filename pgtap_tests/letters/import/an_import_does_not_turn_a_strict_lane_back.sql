@@ -28,7 +28,7 @@ $$;
 select rdq.alter_queue('q', '{"lane_order": "strict"}');
 select pg_temp.behead('a');
 select is(pg_temp.blocks_again('a'), true, 'a lane that has not gone on waits for the letter again');
-select rdq.redrive_lane('q', 'a');
+select rdq.start_run('redrive', '{"queue": "q", "lane": "a"}', '{"slow_start": false}');
 select is(pg_temp.drain(), 'a1, a2', 'and runs in its order');
 
 select pg_temp.behead('b'), pg_temp.drain();
@@ -63,7 +63,8 @@ select is(pg_temp.drain(), 'h2', 'but runs');
 select pg_temp.put('i', 3), pg_temp.start(), pg_temp.fail('i1', 'PERMANENT'), pg_temp.start();
 select jsonb_agg(pg_temp.taken_out(n.id) order by n.name desc) as lane from named n where n.lane = 'i' \gset
 select count(*) from rdq.import_tasks(:'lane');
-select is(rdq.redrive_lane('q', 'i'), 3::bigint, 'a parked lane comes back whole');
+select is(r.done, 3::bigint, 'a parked lane comes back whole')
+from rdq.start_run('redrive', '{"queue": "q", "lane": "i"}', '{"slow_start": false}') r;
 select is(pg_temp.drain(), 'i1, i2, i3', 'and in its order');
 
 select * from finish();

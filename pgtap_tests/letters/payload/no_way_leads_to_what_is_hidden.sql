@@ -17,9 +17,9 @@ select is(pg_temp.ask('operator', c.query), c.answer, c.query)
 from (
   values
     ($$ select rdq.redrive(%L, to_queue => 'open') $$, 'RD007'),
-    ($$ select rdq.redrive_where('q', to_queue => 'open') $$, 'RD007'),
-    ($$ select rdq.redrive_where(handler => 'h', to_queue => 'open') $$, 'RD007'),
-    ($$ select matched from rdq.redrive_where('open', to_queue => 'open') $$, '0'),
+    ($$ select rdq.start_run('redrive', '{"queue": "q"}', '{"to_queue": "open", "slow_start": false}') $$, 'RD007'),
+    ($$ select rdq.start_run('redrive', '{"handler": "h"}', '{"to_queue": "open", "slow_start": false}') $$, 'RD007'),
+    ($$ select matched from rdq.start_run('redrive', '{"queue": "open"}', '{"to_queue": "open", "slow_start": false}') $$, '0'),
     ('select rdq.redrive(%1$L, rdq.payload_text(%1$L))', 'RD002'),
     ('select rdq.redrive(%1$L, patch => rdq.payload_text(%1$L)::jsonb)', 'RD002'),
     ('select (length(payload), size_bytes, truncated, redacted) from rdq.payload(%L, 9)', '(9,33,t,t)'),

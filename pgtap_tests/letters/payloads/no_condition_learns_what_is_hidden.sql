@@ -33,9 +33,10 @@ select is_empty($$
   select w from unnest('{card.number=secret,card.number=(absent),card=(object),card=(string)}'::text[]) w,
     rdq.dlq_list(jsonb_build_object('queue', 'q', 'where', w))$$, 'a redacted field never matches');
 select is(pg_temp.as_role('rdq_test_viewer', $$select rdq.causes('{"queue": "q", "where": "a=1"}')$$), 'RD007', 'a viewer cannot ask');
-select rdq.dlq_redrive('{"queue": "q", "where": "currency=NOR"}', '{"slow_start": true}'), rdq.dlq_purge('{"queue": "q", "where": "currency=NOR"}');
+select rdq.start_run('redrive', '{"queue": "q", "where": "currency=NOR"}'),
+  rdq.start_run('purge', '{"queue": "q", "where": "currency=NOR"}');
 select is(pg_temp.as_role('rdq_test_viewer', $$select string_agg(distinct filter ->> 'where', ',') from (
-  select filter from rdq.audit_log union all select filter from rdq.redrives union all select filter from rdq.purges) f$$),
+  select filter from rdq.audit_log union all select filter from rdq.runs) f$$),
   '[rdq:redacted]', 'nor read what others have asked');
 
 select * from finish();

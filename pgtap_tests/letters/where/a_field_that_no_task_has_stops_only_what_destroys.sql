@@ -18,7 +18,7 @@ from unnest('{redrive,archive}'::text[]) v (verb), rdq.preview_run(v.verb, pg_te
 
 select throws_like(format('select rdq.' || c.call, pg_temp.lacking(f.name)), '%no task has the field%', c.call || ' ' || f.name)
 from unnest(array[
-  $$start_run('purge', %L)$$, $$preview_run('purge', %L)$$, $$start_run('cancel', %L)$$, 'dlq_purge(%L)', 'dlq_purge_batch(%L)',
+  $$start_run('purge', %L)$$, $$preview_run('purge', %L)$$, $$start_run('cancel', %L)$$,
   $$start_run('redrive', %L, '{"patch": {"currency": "SEK"}}')$$
 ]) c (call), unnest('{Currency,headers.currency,rare=1 and curency}'::text[]) f (name);
 

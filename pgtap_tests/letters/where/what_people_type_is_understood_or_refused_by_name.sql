@@ -62,7 +62,7 @@ from (
 select unalike(pg_temp.selected(t.typed), '%secret%', 'no refusal repeats a value')
 from unnest('{a!=secret,a=secret;,amount=secret,a secret,a=“secret”}'::text[]) t (typed);
 
-select throws_ok($$select rdq.dlq_purge('{"queue": "q", "where": "curency=(absent)"}')$$, 'RD002', null, 'a typo purges nothing');
+select throws_ok($$select rdq.start_run('purge', '{"queue": "q", "where": "curency=(absent)"}')$$, 'RD002', null, 'a typo purges nothing');
 select rdq.submit('q', 'charge', '{"iban": "x"}'::jsonb);
 prepare purge as select from rdq.preview_run('purge', '{"queue": "q", "where": "iban=(absent)"}');
 select lives_ok('purge', 'a waiting task shows that a field exists');

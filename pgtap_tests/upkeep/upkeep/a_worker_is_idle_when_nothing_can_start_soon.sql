@@ -32,9 +32,9 @@ select is(pg_temp.until_idle('Down'), 1::bigint, 'it does not wait for a later r
 select rdq.create_queue('other' || n), pg_temp.write_dead('other' || n, 30), pg_temp.start_slowly(queue => 'other' || n)
 from generate_series(1, 5) n;
 select pg_temp.die(500);
-select pg_temp.start_slowly() as id \gset
+select run_id as id from rdq.start_run('redrive', '{"queue": "q", "states": ["dead"]}') \gset
 select is(pg_temp.until_idle(null), 500::bigint, 'a slow start is carried through, also beside others');
-select is(state, 'DONE', 'to its end') from rdq.redrive_status(:'id');
+select is(state, 'DONE', 'to its end') from rdq.run_status(:'id');
 
 select pg_temp.die(500);
 select pg_temp.start_slowly();

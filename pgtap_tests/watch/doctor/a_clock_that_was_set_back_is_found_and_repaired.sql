@@ -21,7 +21,7 @@ $$;
 select rdq.alter_queue('q', '{"lane_order": "strict", "lease": "1 hour"}');
 select pg_temp.put('a b c d e'), pg_temp.start(), pg_temp.fail('b1'), pg_temp.fail('c1 d1 e1', 'PERMANENT'), pg_temp.put('f g');
 select rdq.redrive(pg_temp.id('d1'));
-select rdq.redrive_lane('q', 'e');
+select rdq.start_run('redrive', '{"queue": "q", "lane": "e"}', '{"slow_start": false}');
 select rdq.submit('q', 'h', 'later', run_at => now() + '3 days') as later \gset
 select is(pg_temp.warning(), null, 'delays, backoffs and leases are no reason to warn');
 select is(rdq.correct_times('q'), 0::bigint, 'and are not corrected');
@@ -41,7 +41,8 @@ select is(rdq.correct_times('q'), 0::bigint, 'and leaves nothing to do');
 select is(pg_temp.drain(), 'b1 d1 e1 f1, f2', 'retries, redrives and new tasks run, in their order');
 select is(pg_temp.minutes(l.expires_at), 60, 'a lease lasts as long as it should') from rdq.lease l;
 select cmp_ok(d.due_at, '>', now() + '3 days', 'a run_at stays') from rdq.due d where d.task_id = :'later';
-select is(r.sent, 1::bigint, 'a bulk redrive finds the dead letter') from rdq.redrive_where('q') r;
+select is(r.done, 1::bigint, 'a bulk redrive finds the dead letter')
+from rdq.start_run('redrive', '{"queue": "q"}', '{"slow_start": false}') r;
 select is(a.affected, 6::bigint, 'the repair is audited') from rdq.audit a where a.action = 'correct_times';
 
 select rdq.alter_queue('r', '{"breaker": {"sample": 2, "cooldown": "10 minutes"}, "lane_per_second": 1000, "lane_burst": 10}');
@@ -65,11 +66,11 @@ select is(pg_temp.start(1, 'slow'), 'y2', 'it goes on at its rate');
 select rdq.create_queue('bulk');
 select rdq.submit('bulk', 'h', 'z', error => '{"class": "PERMANENT"}') from generate_series(1, 3);
 select rdq.archive(task_id) from (select task_id from rdq.dead where queue = 'bulk' limit 1) d;
-select redrive_id from rdq.dlq_redrive('{"queue": "bulk"}', '{"per_second": 0.01}') \gset
+select run_id from rdq.start_run('redrive', '{"queue": "bulk"}', '{"per_second": 0.01, "slow_start": false}') \gset
 select pg_temp.pass('-8 hours');
 select alike(pg_temp.warning('bulk'), '%(archived letters, dead letters, redrives, waiting tasks)', 'bulk work is found');
 select rdq.correct_times('bulk');
-select is(r.state, 'CANCELLED', 'a redrive of the future ends') from rdq.run r where r.run_id = :'redrive_id';
+select is(r.state, 'CANCELLED', 'a redrive of the future ends') from rdq.run r where r.run_id = :'run_id';
 select is(pg_temp.warning('bulk'), null, 'and the rest is corrected');
 
 select * from finish();

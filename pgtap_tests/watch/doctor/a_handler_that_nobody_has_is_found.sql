@@ -28,9 +28,9 @@ select is(d.severity || ' ' || d.subject, 'warning q', 'a warning of the queue')
 
 -- One that a locked dead letter holds up.
 select rdq.submit('q', 'dies', 'x', error => '{"class": "PERMANENT"}');
-select r.redrive_id from rdq.redrive_where('q', handler => 'dies', per_second => 0.001) r \gset
+select r.run_id from rdq.start_run('redrive', '{"queue": "q", "handler": "dies"}', '{"per_second": 0.001, "slow_start": false}') r \gset
 update rdq.run set state = 'RUNNING', settled_at = null;
-select rdq._add_batch(:'redrive_id', 0, 'dead', array[gen_random_uuid()], waits_for => 'locks');
+select rdq._add_batch(:'run_id', 0, 'dead', array[gen_random_uuid()], waits_for => 'locks');
 select is_empty($$ select * from rdq.doctor() d where d.finding ~ 'has locked' $$, 'a moment is nothing');
 select pg_temp.pass('2 minutes');
 select matches(string_agg(d.finding, ' '), 'waits for 1 task that another', 'what is locked for long is told')

@@ -12,7 +12,8 @@ select rdq.submit(q.name, 'h', 'x') from unnest('{payments.eu,mails,mails.paused
 select count(*) from rdq.claim('{payments.eu,mails}', 'r of mails', 2, lease => '1 minute');
 select pg_temp.write_dead(q.name, 3) from unnest('{payments.eu,mails}'::text[]) q (name);
 select rdq.pause_queue('mails.paused', 'the mails are down');
-select rdq.pause_redrive(r.redrive_id, 'the mails are down') from rdq.redrive_where(queue => 'mails', per_second => 0.001) r;
+select rdq.pause_run(r.run_id, 'the mails are down')
+from rdq.start_run('redrive', '{"queue": "mails"}', '{"per_second": 0.001, "slow_start": false}') r;
 select pg_temp.pass('2 days');
 select rdq.set_endpoint('mails.gone', 'h', 'https://example.org/');
 delete from rdq.queue q where q.queue = 'mails.gone';

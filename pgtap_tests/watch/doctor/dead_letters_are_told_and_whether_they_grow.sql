@@ -19,7 +19,7 @@ select pg_temp.write_dead('q', 1000);
 select is(
   pg_temp.found('q'), 'info: more than 1000 dead letters, the oldest for 3 hours; growing: 1000 died in the last five minutes',
   'nothing is counted beyond a thousand');
-select rdq.purge_where(queue => 'q');
+select rdq.start_run('purge', '{"queue": "q"}', max_tasks => 10000);
 select is(pg_temp.found('q'), null, 'none');
 
 select * from finish();

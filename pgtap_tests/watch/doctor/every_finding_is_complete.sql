@@ -12,7 +12,8 @@ select rdq.complete(c.task_id, c.claim_token) from pg_temp.claim_one('busy') c;
 select count(*) from rdq.claim('{busy}', E'\e[31mname''; drop table x; --', lease => '1 minute');
 select pg_temp.write_dead('busy', 30);
 select rdq.pause_queue(q.name, E'a reason''\n; drop table x; --') from unnest('{paused,rested}'::text[]) q (name);
-select rdq.pause_redrive(r.redrive_id, E'a reason''\n; drop table x; --') from rdq.redrive_where(queue => 'busy', per_second => 0.001) r;
+select rdq.pause_run(r.run_id, E'a reason''\n; drop table x; --')
+from rdq.start_run('redrive', '{"queue": "busy"}', '{"per_second": 0.001, "slow_start": false}') r;
 select pg_temp.pass('3 days');
 select rdq.runner_seen(E'\e[31mname''; drop table x; --', 'h', '99.0.0', E'\e[31mname''; drop table x; --', '{busy}');
 select rdq.runner_seen('r', 'h', rdq.version(), 'v1', '{busy}');

@@ -3,7 +3,7 @@ begin;
 \ir ../../helpers/canary.psql
 \ir ../../helpers/orders.psql
 \ir ../../helpers/roles.psql
-select plan(16);
+select plan(17);
 
 select rdq.create_queue('other'), pg_temp.create_role('operator', '{q}');
 select rdq.submit('q', 'h', 'x') as succeeded, pg_temp.work(1, null) \gset
@@ -23,6 +23,7 @@ select is(pg_temp.answer('purge', ', dry_run => null') -> 'purged', '2', 'a null
 select is(pg_temp.answer('redrive', ids => '{}'), '{"redriving": 0, "retried": 0, "skipped": 0, "skipped_why": {}}', 'no ids do nothing');
 select is(pg_temp.stored(), :'before', 'so far, nothing has changed');
 select throws_ok('select rdq.purge_many(null)', 'RD002');
+select throws_ok('select rdq.archive_many(null)', 'RD002');
 select throws_ok($$select rdq.redrive_many('{null}')$$, 'RD002');
 select throws_ok('select rdq.cancel_many(array_fill(gen_random_uuid(), array[1000001]))', 'RD002');
 

@@ -1,7 +1,25 @@
 begin;
 \ir ../../helpers/lanes.psql
 \ir ../../helpers/retrying.psql
-select plan(21);
+select plan(23);
+
+-- Calls rdq.retry_now_batch until it is done, and returns how many each call retried.
+create function pg_temp.retry_all(filter jsonb, options jsonb default '{}') returns bigint[]
+language plpgsql
+as $$
+declare
+  batch record;
+  counts bigint[];
+begin
+  loop
+    select b.* into batch from rdq.retry_now_batch(filter, options) b;
+    counts := counts || batch.retried;
+    exit when batch.page is null;
+    options := options || jsonb_build_object('after', batch.page);
+  end loop;
+  return counts;
+end
+$$;
 
 create function pg_temp.due() returns bigint
 language sql
@@ -49,6 +67,11 @@ select ('00000000-0000-0000-0000-' || lpad(n::text, 12, '0'))::uuid, 'big', '299
 select is(pg_temp.retry_all('{"error_type": "Slow", "queue": "q"}'), '{0,3}', 'a batch may find nothing, and the next goes on');
 select is(count(*), 100000::bigint, 'and they stay') from rdq.due d where d.due_at = '2999-01-01';
 select is(count(*), 4520::bigint, 'no ticket is lost') from rdq.due d where d.has_history;
+
+select rdq.create_queue('late'), pg_temp.write_waiting('late', 2, 'Down');
+select is(pg_temp.retry_all('{"queue": "late"}', '{"after": "2000-01-01T00:00:00Z 00000000-0000-0000-0000-000000000000"}'), '{0,2}',
+  'a pace that began long ago goes on');
+select ok(bool_and(d.due_at between now() and clock_timestamp()), 'from now') from rdq.due d where d.queue = 'late';
 
 select * from finish();
 rollback;

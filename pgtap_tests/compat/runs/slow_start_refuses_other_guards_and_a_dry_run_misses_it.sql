@@ -19,7 +19,7 @@ select is(pg_temp.warnings('{"slow_start": true}'), '{}', 'slow start is one');
 select is(pg_temp.warnings('{"canary": 2}'), '{}', 'and so is a canary');
 
 select is(
-  (pg_temp.error_of(format('select pg_temp.start_slowly(%L)', o.options))).message,
+  (pg_temp.error_of(format($$select rdq.dlq_redrive('{"queue": "q"}', '{"slow_start": true}'::jsonb || %L)$$, o.options))).message,
   'slow_start is given with canary, fail_fast, halt_at or halt_min', o.options || ' is refused')
 from unnest(array['{"canary": 5}', '{"fail_fast": true}', '{"halt_at": null}', '{"halt_min": 5}']) o (options);
 

@@ -1,7 +1,7 @@
 begin;
-\ir ../helpers/common.psql
-\ir ../helpers/time.psql
-\ir ../helpers/brokers.psql
+\ir ../../helpers/common.psql
+\ir ../../helpers/time.psql
+\ir ../../helpers/brokers.psql
 select plan(7);
 
 create function pg_temp.come_back(number integer) returns text
