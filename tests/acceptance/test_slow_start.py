@@ -17,7 +17,7 @@ LETTERS = """
       error => '{"type": "httpx.HTTPStatusError", "class": "PERMANENT"}')
     from generate_series(0, 999) n
     """
-START = """select rdq.dlq_redrive('{"queue": "q"}', '{"slow_start": true}')"""
+START = """select rdq.start_run('redrive', '{"queue": "q"}')"""
 
 
 class Partner(BaseHTTPRequestHandler):
@@ -54,7 +54,7 @@ def partner(db, database):
 
 def redrive_when(db, condition):
     cursor = db.cursor(row_factory=namedtuple_row)
-    query = f"select * from rdq.redrives where {condition}"
+    query = f"select * from rdq.run_status((select run_id from rdq.runs)) where {condition}"
     return wait_until(lambda: cursor.execute(query).fetchone(), 120)
 
 
@@ -71,14 +71,14 @@ def test_too_small_a_fix_halts_it_and_one_resume_sends_all(db, partner, status, 
     db.execute(START)
     run = redrive_when(db, "state <> 'RUNNING'")
     if FULL:
-        print(f"{run.state} after {time.monotonic() - began:.1f} s, {run.sent} sent")
+        print(f"{run.state} after {time.monotonic() - began:.1f} s, {run.done} sent")
     assert run.state == "HALTED"
-    assert run.sent <= most
+    assert run.done <= most
     assert "HTTPStatusError" in run.state_reason
 
     partner.status = lambda n: 200
     wait_until(lambda: db.execute("select from rdq.lease").fetchall() == [])
-    db.execute("select rdq.resume_redrive(%s)", [run.redrive_id])
+    db.execute("select rdq.resume_run(%s)", [run.run_id])
     run = redrive_when(db, "state <> 'RUNNING' and undecided = 0")
     assert (run.state, run.succeeded) == ("DONE", 1000)
     assert db.execute("table rdq.failures").fetchall() == []
@@ -89,4 +89,4 @@ def test_one_failed_attempt_in_ten_does_not_halt_it(db, partner):
     partner.status = lambda n: 200 if next(attempts) % 10 else 503
     db.execute(START)
     run = redrive_when(db, "state <> 'RUNNING'")
-    assert (run.state, run.sent) == ("DONE", 1000)
+    assert (run.state, run.done) == ("DONE", 1000)

@@ -23,7 +23,9 @@ class Incident:
         self.site, self.queue = site, site.queue(**settings)
         if count:
             self.happen(count)
-        self.fingerprint = self.value("select min(fingerprint) from rdq.dead_letters(%s)")
+        self.fingerprint = self.value(
+            "select min(fingerprint) from rdq.dead_letters where queue = %s"
+        )
         self.causes = f"/causes?queue={self.queue}"
         self.cause = f"/causes/{self.fingerprint}?queue={self.queue}"
         self.preview = f"/runs/redrive/new?queue={self.queue}&states=dead"
@@ -95,7 +97,9 @@ class Outage(Incident):
             self.value(submit, lane, count)
         self.answer()
         self.tick()
-        self.fingerprint = self.value("select min(fingerprint) from rdq.dead_letters(%s)")
+        self.fingerprint = self.value(
+            "select min(fingerprint) from rdq.dead_letters where queue = %s"
+        )
         self.cause = f"/causes/{self.fingerprint}?queue={self.queue}"
 
     def answer(self) -> None:

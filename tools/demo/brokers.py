@@ -78,7 +78,7 @@ def _take_in(stage: Stage, shop: Shop) -> None:
         " its reason and the routing key."
     )
     stage.command("dlq groups")
-    groups = stage.session.execute("select sample_message, count from rdq.dead_letter_groups()")
+    groups = stage.session.execute("select sample_message, count from rdq.dlq_groups()")
     check("the causes", dict(groups), {"order.refunded": REFUNDED, "order.cancelled": CANCELLED})
     check("what is left in billing.dlq", shop.waiting("billing.dlq"), 0)
 

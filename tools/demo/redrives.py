@@ -39,7 +39,7 @@ from rdq.dead_letters"""
     groups = stage.run(
         """\
 select handler, error_type, count, code_versions, sample_message
-from rdq.dead_letter_groups()"""
+from rdq.dlq_groups()"""
     )
     check("the groups", {row[0]: row[2] for row in groups}, {"price": 3, "resize": 1, "ship": 1})
     say("The history of one of them. Attempt 1 is the consumer's, before rdq had the task:")

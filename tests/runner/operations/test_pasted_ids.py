@@ -36,7 +36,9 @@ def test_a_command_that_changes_a_task_takes_only_its_whole_id(rdq, dead):
 def test_the_last_digits_find_a_task_in_any_state_and_a_redrive(db, dead):
     [oldest, *_] = dead.letters(1100)
     [(waiting,)] = db.execute("select rdq.submit('mails', 'h', 'x')")
-    [(redrive,)] = db.execute("select redrive_id from rdq.redrive_where('payments', canary => 1)")
+    [(redrive,)] = db.execute(
+        """select run_id from rdq.start_run('redrive', '{"queue": "payments"}')"""
+    )
     for kind, id_ in (("task", oldest), ("task", waiting), ("redrive", redrive)):
         end = str(id_)[-8:]
         assert db.execute("select rdq.full_id(%s, %s)", [end, kind]).fetchone() == (id_,)

@@ -88,7 +88,7 @@ def failure(rdq):
         rdq.drain(handlers)
         found = recorded(rdq.connection, task)
         # Or its retry might fall due while the next handler is drained.
-        rdq.connection.execute("select rdq.cancel_many(%s)", [[task]])
+        rdq.connection.execute("select rdq.start_run('cancel', task_ids => %s)", [[task]])
         return found
 
     return fail

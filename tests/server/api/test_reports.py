@@ -114,6 +114,7 @@ def test_a_failure_names_its_cause(site: Site, api: Api) -> None:
     worker.post("/v1/reports", json={"reports": [one | {"failure": failure}]}).raise_for_status()
     fields = {"error_type": "E", "error_class": "PERMANENT", "cause": "card"}
     worker.post(f"/v1/tasks/{other.pop('task_id')}/fail", json=other | fields).raise_for_status()
-    assert site.value("select max(count) from rdq.dead_letter_groups(%s)", queue) == 2
+    largest = "select max(count) from rdq.dlq_groups(jsonb_build_object('queue', %s::text))"
+    assert site.value(largest, queue) == 2
     answer = api.client("operator").post("/v1/regroups", json={"queue": queue}).json()
     assert (answer["examined"], answer["regrouped"]) == (2, 0)

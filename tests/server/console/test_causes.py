@@ -23,7 +23,7 @@ def test_foreign_queues_are_absent_even_when_their_counts_are_cached(console: Ap
         shown = narrow.get(path).text
         assert own.queue in shown
         assert not re.search(f"{foreign.queue}|SecretError|/new|task_ids", shown)
-    secret = foreign.value("select fingerprint from rdq.dead_letters(%s)")
+    secret = foreign.value("select fingerprint from rdq.dead_letters where queue = %s")
     assert everything.get(f"/causes/{secret[:8]}").url.path == f"/causes/{secret}"
     assert narrow.get(f"/causes/{secret}").status_code == 404
 
@@ -56,7 +56,7 @@ def test_a_verdict_is_green_only_with_a_success_in_each_lane_that_failed(console
 
     for lane in ("acme", "zeta"):
         end(lane, "LaneError", "v12")
-    cause = incident.value("select fingerprint from rdq.dead_letters(%s)")
+    cause = incident.value("select fingerprint from rdq.dead_letters where queue = %s")
     for lane in ("healthy", "acme"):
         end(lane, None, "v13")
     is_green, shown = verdict()
@@ -100,7 +100,9 @@ def test_a_cause_has_a_stack_and_the_lanes_and_payloads_that_one_may_see(console
     stack = 'Traceback (most recent call last):\n  File "/srv/shop.py", line 3, in pay\nKeyError'
     letter(site, queue, b'{"order": 42,\n "card": "4111"}', stack=stack)
     letter(site, other, b'{"order": 43}', stack=stack)
-    cause = "/causes/" + site.value("select fingerprint from rdq.dead_letters(%s)", queue)
+    cause = "/causes/" + site.value(
+        "select fingerprint from rdq.dead_letters where queue = %s", queue
+    )
     shown = visitor(console, "viewer").get(cause)
     assert re.search('class="own".*/srv/shop.py', shown.text)
     assert '"order"' not in words(shown)
@@ -191,7 +193,7 @@ def test_a_cause_shows_the_status_and_the_answer_of_a_service(console: Api) -> N
 def test_text_of_strangers_is_harmless_and_visible(console: Api) -> None:
     incident, client = Incident(console.site), visitor(console, "operator")
     incident.happen(5, '<img>"\u202e\x1b<!-- content -->', "<img>\u202e")
-    cause = "/causes/" + incident.value("select fingerprint from rdq.dead_letters(%s)")
+    cause = "/causes/" + incident.value("select fingerprint from rdq.dead_letters where queue = %s")
     for path in (incident.causes, cause, incident.preview):
         shown = client.get(path).text
         assert r"&lt;img&gt;&#34;\u202e\x1b" in shown

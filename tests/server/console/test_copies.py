@@ -104,7 +104,9 @@ class Desk:
         self.names = {"queue": incident.queue, "fingerprint": incident.fingerprint, "verb": "purge"}
         if not strict:
             self.names["run_id"] = incident.start(per_second=0.001, slow_start=False)
-        self.names["task_id"] = incident.value("select task_id from rdq.dead_letters(%s)")
+        self.names["task_id"] = incident.value(
+            "select task_id from rdq.dead_letters where queue = %s"
+        )
         self.client = visitor(api, "operator", queues=[incident.queue])
         self.role = site.roles[-1]
         self.dsn = make_conninfo(site.dsn, user=self.role, password=PASSWORD)

@@ -75,7 +75,7 @@ def hostile_pages(site: Site) -> list[str]:
     for _ in range(10):
         value(die, HOSTILE, HOSTILE, Jsonb(error))
     wait_until(lambda: site.value("select rdq.tick()") and ("HALTED",) in incident.runs("state"))
-    cause = value("select fingerprint from rdq.dead_letters(%s)")
+    cause = value("select fingerprint from rdq.dead_letters where queue = %s")
     value("select rdq.note_cause(%s, %s, 'ACKNOWLEDGED', 'https://a.example', %s)", cause, HOSTILE)
     waiting = value(submit, "", HOSTILE, None)
     failed = "select rdq.submit(%s, 'charge', %s::text, lane => %s, error => %s)"
@@ -186,7 +186,7 @@ def test_a_page_that_has_changed_is_accessible(
     )
     inspector.look(page)
     inspector.visit(page, incident.causes)
-    incident.value("select rdq.redrive(task_id) from rdq.dead_letters(%s)")
+    incident.value("select rdq.redrive(task_id) from rdq.dead_letters where queue = %s")
     page.evaluate("document.cookie = 'rdq-action=1; path=/'")  # counts anew
     page.dispatch_event("body", "visibilitychange")
     expect(page.locator("[data-outdated]", has_text="KeyError")).to_be_visible()

@@ -197,7 +197,7 @@ def test_lists_have_every_row_once(console: Api, site: Site) -> None:
 def test_a_search_goes_straight_to_a_key_or_says_how_far_it_got(console: Api, site: Site) -> None:
     queue = site.queue()
     ada, task = visitor(console, "inspector", queues=[queue]), letter(site, queue, b"needle")
-    cause = site.value("select fingerprint from rdq.dead_letters(%s)", queue)
+    cause = site.value("select fingerprint from rdq.dead_letters where queue = %s", queue)
     for term, path in ((f" {task} ", f"/tasks/{task}"), (cause[:12], f"/causes/{cause}")):
         assert ada.get("/search", params={"term": term}).url.path == path
     letter(site, queue, count=1000)
@@ -211,7 +211,7 @@ def test_a_search_goes_straight_to_a_key_or_says_how_far_it_got(console: Api, si
 def test_an_export_has_no_formulas(console: Api, site: Site) -> None:
     ada, queue = visitor(console, "viewer"), site.queue()
     letter(site, queue, type="@SUM(A1)", message=' =1+1;-2\n"é"')
-    cause = site.value("select fingerprint from rdq.dead_letters(%s)", queue)
+    cause = site.value("select fingerprint from rdq.dead_letters where queue = %s", queue)
     letter(site, queue)
     text = ada.get(f"/causes/{cause}/export.csv").content.decode("utf-8-sig")
     [row] = csv.DictReader(text.splitlines())

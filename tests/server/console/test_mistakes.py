@@ -39,7 +39,9 @@ def test_a_filter_that_would_be_ignored_is_refused(console: Api, address: str) -
 
 def test_a_link_cannot_tick_the_box_that_breaks_an_order(console: Api) -> None:
     incident = Incident(console.site, 1, lane_by="handler", lane_order="strict")
-    task = incident.value("select task_id, rdq.skip(task_id) from rdq.dead_letters(%s)")
+    task = incident.value(
+        "select task_id, rdq.skip(task_id) from rdq.dead_letters where queue = %s"
+    )
     page = visitor(console, "operator").get(f"/tasks/{task}?out_of_order=no")
     assert 'name="out_of_order" value="yes">' in page.text
 
@@ -98,7 +100,7 @@ def test_an_old_tab_does_not_overrule_a_later_halt(console: Api) -> None:
 def test_an_error_message_adds_no_lines_or_mentions_to_the_summary(console: Api) -> None:
     queue = console.site.queue()
     letter(console.site, queue, message="x`\n@channel Fixed.\nhttps://evil.example/")
-    cause = console.site.value("select fingerprint from rdq.dead_letters(%s)", queue)
+    cause = console.site.value("select fingerprint from rdq.dead_letters where queue = %s", queue)
     page = visitor(console, "viewer").get(f"/causes/{cause}")
     assert "Sample: `x&#39; @channel Fixed. https://evil.example/`\n" in page.text
 

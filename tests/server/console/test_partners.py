@@ -100,7 +100,8 @@ def test_an_archived_cause_leaves_the_lists_and_comes_back_whole(shop: Shop) -> 
 
 
 def test_the_page_of_a_cause_shows_nothing_of_the_one_that_was_opened_before(shop):
-    causes = "select array_agg(fingerprint order by count) from rdq.dead_letter_groups(%s)"
+    causes = """select array_agg(fingerprint order by count)
+        from rdq.dlq_groups(jsonb_build_object('queue', %s::text))"""
     hooli, globex = [
         words(shop.ada.get(f"/causes/{cause}", params={"queue": shop.queue}))
         for cause in shop.value(causes)

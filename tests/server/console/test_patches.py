@@ -46,4 +46,4 @@ def test_a_lane_cancels_the_tasks_that_waited_when_it_was_shown(console):
     assert f'href="/tasks/{first}"' in page.text
     preview = ada.get(link(page, "Cancel what waits"))
     assert "Cancelled 1 Not" in words(send(ada, preview, "Cancel 1", reason="gone"))
-    assert incident.value("select task_id from rdq.dead_letters(%s)") == first
+    assert incident.value("select task_id from rdq.dead_letters where queue = %s") == first

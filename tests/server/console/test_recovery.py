@@ -86,7 +86,9 @@ def test_an_operator_stops_a_recovery_and_resumes_it(console: Api) -> None:
 
 def test_an_operator_cancels_a_letter_and_a_lane_that_rdq_keeps_trying(console: Api) -> None:
     outage, ada = Outage(console.site, {"globex": 3, "acme": 2}), visitor(console, "operator")
-    task = outage.value("select task_id from rdq.dead_letters(%s) where lane = 'globex' limit 1")
+    task = outage.value(
+        "select task_id from rdq.dead_letters where queue = %s and lane = 'globex' limit 1"
+    )
     assert "rdq keeps trying it by itself until 2" in words(page := ada.get(f"/tasks/{task}"))
     assert "keeps trying" not in words(send(ada, page, "Cancel this task"))
 
@@ -97,14 +99,17 @@ def test_an_operator_cancels_a_letter_and_a_lane_that_rdq_keeps_trying(console: 
     send(ada, preview, "Cancel 2 tasks", reason="it has left")
     outage.down.clear()
     outage.until(lambda: not outage.states())
-    assert outage.value("select array_agg(lane) from rdq.dead_letters(%s)") == ["globex"] * 3
+    assert (
+        outage.value("select array_agg(lane) from rdq.dead_letters where queue = %s")
+        == ["globex"] * 3
+    )
 
 
 def test_a_queue_shows_the_setting_and_a_task_its_probes(console: Api) -> None:
     outage = Outage(console.site, {None: 1})
     assert "recover every 5 min, within 3 d" in shown(console, f"/queues/{outage.queue}")
     assert re.search("Not set: [^.]*recover", shown(console, f"/queues/{console.site.queue()}"))
-    task = outage.value("select task_id from rdq.dead_letters(%s)")
+    task = outage.value("select task_id from rdq.dead_letters where queue = %s")
     outage.until(lambda: console.site.value("select count(*) > 1 from rdq.history(%s)", task))
     history = shown(console, f"/tasks/{task}")
     assert re.search("2 Failed Probe HTTPError .* It was a probe of .* 1 Failed HTTPError", history)

@@ -39,7 +39,7 @@ class Target:
         }
         site.value("select rdq.redrive(%s, patch => %s)", task, '{"card": "secret-card 2"}')
         fail_next(site, self.queue, message="secret-queue")
-        cause = "select fingerprint from rdq.dead_letters(%s)"
+        cause = "select fingerprint from rdq.dead_letters where queue = %s"
         self.path["fingerprint"] = site.value(cause, self.queue)
 
     def ask(self, client: httpx.Client, route: str) -> httpx.Response:

@@ -198,7 +198,7 @@ def test_a_halted_redrive_is_resumed_only_by_somebody_who_saw_it_halt(console: A
 
 def test_breaking_a_strict_order_takes_a_step_of_its_own(console: Api) -> None:
     incident = Incident(console.site, 1, lane_by="handler", lane_order="strict")
-    incident.value("select rdq.skip(task_id) from rdq.dead_letters(%s)")
+    incident.value("select rdq.skip(task_id) from rdq.dead_letters where queue = %s")
     client = visitor(console, "operator")
     preview = client.get(link(client.get(incident.preview), "Preview a redrive out of order"))
     send(client, preview, "Start")

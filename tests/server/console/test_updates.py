@@ -49,10 +49,10 @@ def test_items_and_a_first_row_come_to_the_overview(page: Page, incident: Incide
 
 def test_a_cause_loses_its_last_row_and_gets_a_first_one(page: Page, incident: Incident) -> None:
     incident.happen(3)
-    cause = incident.value("select fingerprint from rdq.dead_letters(%s)")
+    cause = incident.value("select fingerprint from rdq.dead_letters where queue = %s")
     incident.value("select rdq.note_cause(%s, %s, note => 'known')", cause)
     visit(page, f"/causes/{cause}")
-    incident.value("select rdq.redrive(task_id) from rdq.dead_letters(%s)")
+    incident.value("select rdq.redrive(task_id) from rdq.dead_letters where queue = %s")
     shows_in_place(page, ".letters[data-outdated]", "charge")
     visit(page, f"/causes/{cause}")
     incident.work()

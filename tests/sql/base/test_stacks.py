@@ -26,7 +26,7 @@ def export_and_import(db, given):
     ids = report(db, given)
     query = "select jsonb_agg(rdq.envelope(id))::text from unnest(%s::uuid[]) id"
     [(envelopes,)] = db.execute(query, [ids])
-    db.execute("select rdq.purge_many(%s)", [ids])
+    db.execute("select rdq.start_run('purge', task_ids => %s)", [ids])
     assert [*db.execute("select from rdq.stack")] == []
     db.execute("select rdq.import_tasks(%s::jsonb)", [envelopes])
     return ids

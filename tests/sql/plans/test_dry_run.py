@@ -38,7 +38,7 @@ def test_a_dry_run_does_not_look_up_the_task_of_each_dead_letter(db: Connection)
         db.execute("update rdq.queue set lane_order = %s", [order])
         before = pages.so_far(db)
         [(matched, warnings)] = db.execute(
-            "select matched, warnings from rdq.redrive_where('q', dry_run => true)"
+            """select matched, warnings from rdq.preview_run('redrive', '{"queue": "q"}')"""
         )
         touched = pages.so_far(db) - before
         print(f"lane_order {order}: {touched} pages")

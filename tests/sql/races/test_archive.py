@@ -69,22 +69,23 @@ def test_a_bulk_archive_skips_what_is_being_redriven(first: Session, second: Ses
     redriven, other = dead_letters(first, 2)
     with first.transaction():
         first.redrive(redriven)
-        assert second.rows("select archived, remaining from rdq.dlq_archive(%s)", QUEUE) == [(1, 1)]
+        counts = second.rows("select matched, done from rdq.start_run('archive', %s)", QUEUE)
+        assert counts == [(2, 1)]
     assert (place(first, redriven), place(first, other)) == ("PENDING", "archived")
 
 
-@pytest.mark.parametrize("start", ["redrive_where", "start_purge"])
+@pytest.mark.parametrize("verb", ["redrive", "purge"])
 def test_a_bulk_action_leaves_what_was_being_archived_when_it_began(
-    first: Session, second: Session, start: str
+    first: Session, second: Session, verb: str
 ) -> None:
     aside, other = dead_letters(first, 2)
     with first.transaction():
         act(first, "archive", aside)
-        assert second.value(f"select matched from rdq.{start}('q')") == 2
+        assert second.value("select matched from rdq.start_run(%s, %s)", verb, QUEUE) == 2
     for _ in range(3):
         second.tick()
     assert place(first, aside) == "archived"
-    assert place(first, other) == ("PENDING" if start == "redrive_where" else None)
+    assert place(first, other) == ("PENDING" if verb == "redrive" else None)
 
 
 def test_a_purge_that_was_previewed_before_a_restore_waits_for_it_and_is_refused(
@@ -94,7 +95,9 @@ def test_a_purge_that_was_previewed_before_a_restore_waits_for_it_and_is_refused
     act(first, "archive", aside)
     with first.transaction():
         act(first, "restore", aside)
-        purge = second.start(second.rows, "select rdq.dlq_purge(%s, %s)", QUEUE, '{"seen_count":1}')
+        purge = second.start(
+            second.rows, "select rdq.start_run('purge', %s, %s)", QUEUE, '{"seen_count":1}'
+        )
         purge.wait_until_blocked_by(first)
     with refused("RD004"):
         purge.result()

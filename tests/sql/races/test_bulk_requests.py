@@ -7,8 +7,10 @@ from tests.sql.races.sessions import Session
 DIE = """
 select rdq.submit('q', 'h', 'x', error => '{"class": "PERMANENT"}') from generate_series(1, 5)
 """
-REQUEST = "select redrive_id, sent from rdq.redrive_where('q', request_id => 'form 1')"
-PURGE = "select state, purged from rdq.start_purge('q', expected => 5)"
+REQUEST = """
+select run_id, done from rdq.start_run('redrive', '{"queue": "q"}', '{"request_id": "form 1"}')
+"""
+PURGE = """select state, done from rdq.start_run('purge', '{"queue": "q"}')"""
 
 
 def test_a_double_click_starts_one_redrive(first: Session, second: Session) -> None:
@@ -39,7 +41,7 @@ def test_of_two_purges_at_once_one_deletes_and_both_end(first: Session, second: 
         assert first.rows(PURGE) == [("DONE", 5)]
         assert second.rows(PURGE) == [("RUNNING", 0)]
     second.tick()
-    ended = second.rows("select state, purged from rdq.purges order by purged")
+    ended = second.rows("select state, done from rdq.runs order by done")
     assert ended == [("DONE", 0), ("DONE", 5)]
 
 
@@ -53,4 +55,4 @@ def test_a_started_purge_returns_to_a_dead_letter_that_was_locked(
         second.tick()
         raise Rollback
     second.tick()
-    assert second.rows("select state, purged from rdq.purges") == [("DONE", 5)]
+    assert second.rows("select state, done from rdq.runs") == [("DONE", 5)]

@@ -21,6 +21,7 @@ AT_ONCE_SECONDS = 2.0 if FULL else 4.9
 GIVEN_UP_SECONDS = (4.5, 8.0 if FULL else 9.9)
 """One wait, and not two."""
 BUSY = "RD010"
+START = """select matched, done from rdq.start_run(%s, '{"queue": "q"}')"""
 
 
 @contextmanager
@@ -97,10 +98,10 @@ def test_a_bulk_purge_passes_over_what_is_locked_and_deletes_it_later(
 ) -> None:
     task_ids = dead_letters(first, 5)
     with held(first, "dead", task_ids[2]), at_once():
-        assert second.rows("select * from rdq.purge_where('q')") == [(4, 1)]
+        assert second.rows(START, "purge") == [(5, 4)]
     assert statuses(second, task_ids) == [None, None, "DEAD", None, None]
-    assert second.rows("select * from rdq.purge_where('q')") == [(1, 0)]
-    audited = "select sum(affected) from rdq.audit where action = 'purge_where'"
+    assert second.value("select rdq.advance_run(run_id) from rdq.runs") == 1
+    audited = "select sum(affected) from rdq.audit where action = 'purge_batch'"
     assert second.value(audited) == 5
 
 
@@ -112,9 +113,9 @@ def test_a_bulk_cancel_passes_over_what_is_locked_and_cancels_it_later(
     if table == "lease":
         assert len(first.claim(5)) == 5
     with held(first, table, task_ids[2]), at_once():
-        assert second.rows("select * from rdq.cancel_where('q')") == [(4, 1)]
+        assert second.rows(START, "cancel") == [(5, 4)]
     assert statuses(second, task_ids) == ["DEAD", "DEAD", state, "DEAD", "DEAD"]
-    assert second.rows("select * from rdq.cancel_where('q')") == [(1, 0)]
+    assert second.value("select rdq.advance_run(run_id) from rdq.runs") == 1
     assert second.value("select count(*) from rdq.dead where reason = 'CANCELLED'") == 5
     audited = "select sum(affected) from rdq.audit where action = 'cancel_where'"
     assert second.value(audited) == 5

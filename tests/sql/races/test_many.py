@@ -3,6 +3,7 @@
 import pytest
 
 DEAD = """select rdq.submit('q', 'h', '{"n": 1}'::json, error => '{"class": "PERMANENT"}')"""
+PATCH = "select rdq.start_run('redrive', options => %s, task_ids => %s)"
 
 
 def die(db, count):
@@ -22,12 +23,12 @@ def test_a_task_that_is_being_redriven_is_skipped(db, connect, verb):
 
 def test_two_redrives_of_the_same_ids_send_and_patch_each_once(db, connect):
     ids, other = die(db, 8), connect(autocommit=False)
-    other.execute("""select rdq.redrive_many(%s, patch => '{"n": 2}')""", [ids[:5]])
-    db.execute("""select rdq.redrive_many(%s, patch => '{"n": 3}')""", [ids])
+    other.execute(PATCH, ['{"patch": {"n": 2}}', ids[:5]])
+    db.execute(PATCH, ['{"patch": {"n": 3}}', ids])
     other.commit()
     for _ in range(6):
         assert db.execute("select problems from rdq.tick()").fetchone() == (None,)
-    runs = db.execute("select state, sent, skipped from rdq.redrives").fetchall()
+    runs = db.execute("select state, done, skipped from rdq.runs").fetchall()
     assert runs == [("DONE", 3, 5), ("DONE", 5, 0)]
     patched = dict(db.execute("select task_id, payload -> 'n' from rdq.payloads").fetchall())
     assert [patched[each] for each in ids] == [2] * 5 + [3] * 3
@@ -37,8 +38,8 @@ def test_a_list_that_is_cut_by_default_and_an_empty_array_say_so(db):
     die(db, 101)
     notices = []
     db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
-    for call in ("dead_letters('q')", "tasks('q', 'DEAD')", "dlq_list('{}', 5)", "causes()"):
+    for call in ("dlq_list()", "tasks('q', 'DEAD')", "dlq_list('{}', 5)", "causes()"):
         db.execute(f"select * from rdq.{call}")
-    db.execute("select rdq.purge_many('{}')")
+    db.execute("select rdq.start_run('purge', task_ids => '{}')")
     cut = "the list ends at its limit of 100 rows, so there may be more"
     assert notices == [cut, cut, "task_ids is empty, so there is nothing to do"]

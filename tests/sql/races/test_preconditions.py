@@ -13,7 +13,7 @@ select rdq.report(
 )
 from rdq.claim(array[%s], 'worker', %s)
 """
-RUNS = "select (select count(*) from rdq.redrives) + (select count(*) from rdq.purges)"
+RUNS = "select count(*) from rdq.runs"
 
 
 def look(session: Session, dead: int = 1010, queue: str = "q") -> dict[str, object]:
@@ -24,9 +24,8 @@ def look(session: Session, dead: int = 1010, queue: str = "q") -> dict[str, obje
 
 
 def start(session: Session, action: str, options: dict[str, object], queue: str = "q") -> object:
-    pace = {"canary": 5} if action == "redrive" else {}
-    query = f"select * from rdq.dlq_{action}(%s, %s)"
-    return session.rows(query, Jsonb({"queue": queue}), Jsonb(options | pace))[0][0]
+    query = f"select * from rdq.start_run('{action}', %s, %s)"
+    return session.rows(query, Jsonb({"queue": queue}), Jsonb(options))[0][0]
 
 
 @pytest.mark.parametrize("mine", ["redrive", "purge"])
@@ -63,7 +62,7 @@ def test_the_second_starts_if_the_first_is_rolled_back(first: Session, second: S
         late = second.start(start, second, "redrive", seen)
         late.wait_until_blocked_by(first)
         raise Rollback
-    assert late.result() == second.value("select redrive_id from rdq.redrives")
+    assert late.result() == second.value("select run_id from rdq.runs")
 
 
 def test_a_request_that_is_sent_twice_is_not_its_own_rival(first: Session, second: Session) -> None:
@@ -101,15 +100,15 @@ def test_a_start_holds_up_no_producer_no_worker_and_no_other_queue(
 @pytest.mark.parametrize(
     ("pause", "resume"),
     [
-        ("pause_queue('q', %s)", "resume_queue{}('q', null{})"),
-        ("pause_lane('q', 'a', %s)", "resume_lane{}('q', 'a', null{})"),
-        ("pause_redrive(r.redrive_id, %s)", "resume_redrive{}(r.redrive_id, null{})"),
+        ("pause_queue('q', %s)", "resume_queue{0}('q', null{1})"),
+        ("pause_lane('q', 'a', %s)", "resume_lane{0}('q', 'a', null{1})"),
+        ("pause_run(r.run_id, %s)", "resume_run(r.run_id, null{1})"),
     ],
 )
 def test_a_resume_does_not_end_a_pause_that_is_being_committed(
     first: Session, second: Session, pause: str, resume: str
 ) -> None:
-    pause, resume = (f"select rdq.{call} from rdq.redrives r" for call in (pause, resume))
+    pause, resume = (f"select rdq.{call} from rdq.runs r" for call in (pause, resume))
     start(first, "redrive", look(first, 30))
     first.execute(pause, "a deploy")
     seen_at = second.value("select clock_timestamp()")
@@ -133,7 +132,7 @@ def test_a_start_waits_for_a_regroup_and_takes_nothing_that_it_added(first, seco
     )
     with first.transaction():
         assert first.value("select regrouped from rdq.regroup('q')") == 20
-        query = f"select rdq.dlq_{action}(%s, %s)"
+        query = f"select rdq.start_run('{action}', %s, %s)"
         late = second.start(second.rows, query, Jsonb(cause), Jsonb(seen))
         late.wait_until_blocked_by(first)
     with refused("RD004"):

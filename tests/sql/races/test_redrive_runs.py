@@ -16,6 +16,7 @@ from uuid import UUID
 
 import psycopg
 import pytest
+from psycopg.types.json import Jsonb
 
 from tests.sql.races.conftest import OpenSession
 from tests.sql.races.sessions import Call, Session
@@ -97,7 +98,7 @@ def test_of_bulk_single_and_double_redrives_at_once_each_dead_letter_gets_one(
         == 300
     )
     assert first.rows("select count(*) from rdq.audit where action = 'redrive_where'") == [(3,)]
-    assert first.rows("select distinct matched - sent - skipped, state from rdq.redrives") == [
+    assert first.rows("select distinct matched - done - skipped, state from rdq.runs") == [
         (0, "DONE")
     ]
 
@@ -130,7 +131,7 @@ def test_a_redrive_whose_runners_are_killed_half_way_is_carried_on_by_another(
 
     wait_until(is_done_when_hours_pass)
     first.make_due()
-    status = "select undecided from rdq.redrive_status(%s)"
+    status = "select undecided from rdq.run_status(%s)"
     wait_until(lambda: first.value(status, redrive_id) == 0)
 
     assert counts(first, redrive_id) == ("DONE", 600, 600, 600, 0, 0)
@@ -158,7 +159,7 @@ def test_what_a_killed_runner_was_sending_is_sent_once(
         assert lives(second) == {}
     wait_until(lambda: bool(second.tick()) and lives(second) == {1: 40})
     second.tick()
-    [redrive_id] = second.rows("select redrive_id from rdq.redrives")[0]
+    [redrive_id] = second.rows("select run_id from rdq.runs")[0]
     assert counts(second, redrive_id)[:3] == ("DONE", 40, 40)
     assert actions(second, redrive_id) == {"finish_redrive": 1}
 
@@ -168,9 +169,9 @@ def test_what_a_killed_runner_was_sending_is_sent_once(
 
 def test_a_redrive_sends_exactly_what_its_preview_showed(first: Session, second: Session) -> None:
     shown = die(first, 700)
-    until = first.value("select clock_timestamp()")
-    preview = "select matched from rdq.redrive_where('q', until => %s, dry_run => true)"
-    assert first.value(preview, until) == 700
+    until = first.value("select clock_timestamp()::text")
+    preview = "select matched from rdq.preview_run('redrive', %s)"
+    assert first.value(preview, Jsonb({"queue": "q", "until": until})) == 700
     die(second, 500)
     redrive_id = begin(first, until=until)
     assert counts(first, redrive_id)[:3] == ("DONE", 700, 700)
@@ -185,13 +186,13 @@ def test_no_step_of_a_redrive_takes_what_died_after_it_began(
     before = die(first, 100)
     first.leave_a_redrive_to_the_sweeps()
     late = []
-    while first.value("select count(*) from rdq.redrives where state = 'RUNNING'"):
+    while first.value("select count(*) from rdq.runs where state = 'RUNNING'"):
         late += die(second, 20)
         first.tick(30)
     assert len(late) >= 80
     assert {row[0] for row in first.rows("select task_id from rdq.due")} == {*before}
     assert {row[0] for row in first.rows("select task_id from rdq.dead")} == {*late}
-    redrive_id = first.value("select redrive_id from rdq.redrives")
+    redrive_id = first.value("select run_id from rdq.runs")
     assert counts(first, redrive_id) == ("DONE", 100, 100, 0, 0, 0)
 
 
@@ -212,10 +213,10 @@ def test_a_large_redrive_goes_on_in_committed_batches_and_can_be_stopped_and_res
         assert lives(first) == {1: done}
         assert sent(first, redrive_id) == done
         if done == AT_ONCE + 2 * BATCH:
-            second.execute("select rdq.pause_redrive(%s)", redrive_id)
+            second.execute("select rdq.pause_run(%s)", redrive_id)
             assert [second.tick(BATCH)[2] for _ in range(3)] == [0, 0, 0]
             assert lives(first) == {1: done}
-            second.execute("select rdq.resume_redrive(%s)", redrive_id)
+            second.execute("select rdq.resume_run(%s)", redrive_id)
         assert second.tick(BATCH)[2] == BATCH
         done += BATCH
     assert second.tick(BATCH)[2] == 0
@@ -229,7 +230,7 @@ def test_what_a_cancelled_redrive_has_not_sent_can_be_sent_by_another(first: Ses
     first.execute(LIMIT)
     cancelled = begin(first)
     first.tick(BATCH)
-    first.execute("select rdq.cancel_redrive(%s)", cancelled)
+    first.execute("select rdq.cancel_run(%s)", cancelled)
     assert first.tick(BATCH)[2] == 0
     left = ROWS - AT_ONCE - BATCH
     assert first.value("select count(*) from rdq.dead") == left
@@ -250,15 +251,15 @@ def test_after_a_pause_or_a_cancel_no_sweep_sends(
 ) -> None:
     die(first, 3000)
     first.leave_a_redrive_to_the_sweeps()
-    redrive_id = first.value("select redrive_id from rdq.redrives")
+    redrive_id = first.value("select run_id from rdq.runs")
     with sweeping(open_session, 3) as sweeps:
         for _ in range(5):
             wait_until_sent(first, redrive_id, sent(first, redrive_id) + 5)
-            first.execute("select rdq.pause_redrive(%s)", redrive_id)
+            first.execute("select rdq.pause_run(%s)", redrive_id)
             assert_nothing_is_sent(first, redrive_id, sweeps)
-            first.execute("select rdq.resume_redrive(%s)", redrive_id)
+            first.execute("select rdq.resume_run(%s)", redrive_id)
         wait_until_sent(first, redrive_id, sent(first, redrive_id) + 5)
-        first.execute("select rdq.cancel_redrive(%s)", redrive_id)
+        first.execute("select rdq.cancel_run(%s)", redrive_id)
         assert_nothing_is_sent(first, redrive_id, sweeps)
     assert 0 < sent(first, redrive_id) < 3000
     assert actions(first, redrive_id) == {
@@ -273,13 +274,13 @@ def test_a_pause_waits_for_the_step_that_is_under_way(
 ) -> None:
     die(first, 30)
     first.leave_a_redrive_to_the_sweeps()
-    redrive_id = first.value("select redrive_id from rdq.redrives")
+    redrive_id = first.value("select run_id from rdq.runs")
     holder = open_session()
     with holder.transaction():
         holder.execute("lock table rdq.redriven in share mode")
         sweep = first.start(first.tick, 20)
         sweep.wait_until_blocked_by(holder)
-        pause = second.start(second.execute, "select rdq.pause_redrive(%s)", redrive_id)
+        pause = second.start(second.execute, "select rdq.pause_run(%s)", redrive_id)
         pause.wait_until_blocked_by(first)
     assert sweep.result()[2] == 20
     pause.result()
@@ -295,7 +296,7 @@ def test_a_redrive_is_stopped_beside_a_forgotten_purge_of_its_next_letter(
     die(first, 30)
     oldest = first.value("select task_id from rdq.dead order by dead_at, task_id limit 1")
     first.leave_a_redrive_to_the_sweeps()
-    redrive_id = first.value("select redrive_id from rdq.redrives")
+    redrive_id = first.value("select run_id from rdq.runs")
     forgotten = open_session()
     second.execute("set statement_timeout = '4900ms'")
     with forgotten.transaction():
@@ -327,10 +328,10 @@ def test_of_two_operators_who_pause_one_is_told_that_it_is_paused(
 ) -> None:
     die(first, 5)
     first.leave_a_redrive_to_the_sweeps()
-    redrive_id = first.value("select redrive_id from rdq.redrives")
+    redrive_id = first.value("select run_id from rdq.runs")
     with first.transaction():
-        first.execute("select rdq.pause_redrive(%s)", redrive_id)
-        pause = second.start(second.execute, "select rdq.pause_redrive(%s)", redrive_id)
+        first.execute("select rdq.pause_run(%s)", redrive_id)
+        pause = second.start(second.execute, "select rdq.pause_run(%s)", redrive_id)
         pause.wait_until_blocked_by(first)
     with pytest.raises(psycopg.Error, match="is PAUSED; nothing was changed"):
         pause.result()
@@ -365,11 +366,11 @@ def die(session: Session, count: int, handler: str = "h") -> list[UUID]:
     return [task_id for (task_id,) in rows]
 
 
-def begin(session: Session, **how: object) -> UUID:
-    """Begin a redrive of all dead letters of the queue."""
-    given = "".join(f", {name} => %s" for name in how)
-    query = f"select redrive_id from rdq.redrive_where('q'{given})"
-    return UUID(str(session.value(query, *how.values())))
+def begin(session: Session, until: str = "infinity", **options: object) -> UUID:
+    """Begin a redrive of the dead letters of the queue, with the largest first step."""
+    query = "select run_id from rdq.start_run('redrive', %s, %s, max_tasks => 10000)"
+    selection = Jsonb({"queue": "q", "until": until})
+    return UUID(str(session.value(query, selection, Jsonb({"slow_start": False, **options}))))
 
 
 @contextmanager
@@ -414,7 +415,7 @@ def lives(session: Session) -> dict[int, int]:
 
 
 def sent(session: Session, redrive_id: UUID) -> int:
-    return int(session.value("select sent from rdq.redrive_status(%s)", redrive_id))
+    return int(session.value("select done from rdq.run_status(%s)", redrive_id))
 
 
 def wait_until_sent(session: Session, redrive_id: UUID, count: int) -> None:
@@ -423,13 +424,13 @@ def wait_until_sent(session: Session, redrive_id: UUID, count: int) -> None:
 
 
 def state(session: Session, redrive_id: UUID) -> str:
-    return str(session.value("select state from rdq.redrive_status(%s)", redrive_id))
+    return str(session.value("select state from rdq.run_status(%s)", redrive_id))
 
 
 def counts(session: Session, redrive_id: UUID) -> tuple[Any, ...]:
     """Return state, matched, sent, succeeded, died and skipped."""
     [row] = session.rows(
-        "select state, matched, sent, succeeded, died, skipped from rdq.redrive_status(%s)",
+        "select state, matched, done, succeeded, died, skipped from rdq.run_status(%s)",
         redrive_id,
     )
     return row

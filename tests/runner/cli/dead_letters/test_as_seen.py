@@ -10,16 +10,17 @@ from tests.support.dead_letters import Dead
 from tests.support.terminal import Terminal
 
 QUESTION = "[y/N]"
+REDRIVE = """select run_id from rdq.start_run('redrive', '{"queue": "payments"}')"""
 
 
 @pytest.mark.parametrize("command", ["redrive", "purge"])
 def test_a_colleague_who_starts_during_the_question_ends_the_command(
     database: str, dead: Dead, db: Connection, command: str
 ) -> None:
-    dead.letters(10)
+    dead.letters(18)
     with Terminal(database, "dlq", command, "--queue", "payments") as terminal:
         terminal.expect(QUESTION)
-        db.execute("select rdq.redrive_where('payments', canary => 2)")
+        db.execute(REDRIVE)
         terminal.type("y")
         assert terminal.ended() == 1
         assert "has started a redrive that takes 8" in terminal.output
@@ -29,15 +30,15 @@ def test_a_colleague_who_starts_during_the_question_ends_the_command(
 def test_a_resume_does_not_end_a_pause_that_began_during_the_question(
     database: str, dead: Dead, db: Connection
 ) -> None:
-    dead.letters(10)
-    [(run,)] = db.execute("select redrive_id from rdq.redrive_where('payments', canary => 2)")
-    db.execute("select rdq.pause_redrive(%s)", [run])
-    with Terminal(database, "redrive", "resume", str(run)) as terminal:
+    dead.letters(18)
+    [(run,)] = db.execute(REDRIVE)
+    db.execute("select rdq.pause_run(%s)", [run])
+    with Terminal(database, "runs", "resume", str(run)) as terminal:
         terminal.expect(QUESTION)
-        db.execute("select rdq.resume_redrive(%(id)s), rdq.pause_redrive(%(id)s)", {"id": run})
+        db.execute("select rdq.resume_run(%(id)s), rdq.pause_run(%(id)s)", {"id": run})
         terminal.type("y")
         assert terminal.ended() == 1
-    assert db.execute("select state from rdq.redrives").fetchall() == [("PAUSED",)]
+    assert db.execute("select state from rdq.runs").fetchall() == [("PAUSED",)]
 
 
 def test_the_redrive_of_a_lane_counts_no_cancelled_task(rdq: Rdq, db: Connection) -> None:

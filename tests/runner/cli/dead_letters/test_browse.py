@@ -26,7 +26,7 @@ def test_a_json_list_has_the_columns_of_the_sql_function(
 ) -> None:
     ids = dead.letters(5)
     rows = json.loads(rdq("dlq", "list", "--json").stdout)
-    columns = [c.name for c in db.execute("select * from rdq.dead_letters()").description or ()]
+    columns = [c.name for c in db.execute("select * from rdq.dlq_list()").description or ()]
     assert list(rows[0]) == columns
     assert [UUID(row["task_id"]) for row in rows] == ids[::-1]
     died = datetime.fromisoformat(rows[0]["dead_at"])
@@ -193,11 +193,11 @@ def test_the_audit_of_a_queue_includes_bulk_redrives_of_several_queues(
     rdq: Rdq, dead: Dead, db: Connection
 ) -> None:
     db.execute("select rdq.create_queue('other')")
-    dead.letters(1)
+    dead.letters(10)
     dead.letters(1, queue="mails")
-    db.execute("select rdq.redrive_where(handler => 'charge', canary => 1)")
-    [(redrive_id,)] = db.execute("select redrive_id from rdq.redrives").fetchall()
-    rdq("redrive", "pause", redrive_id)
+    db.execute("""select rdq.start_run('redrive', '{"handler": "charge"}')""")
+    [(redrive_id,)] = db.execute("select run_id from rdq.runs").fetchall()
+    rdq("runs", "pause", redrive_id)
     for queue in ("payments", "mails"):
         rows = json.loads(rdq("audit", "--queue", queue, "--json").stdout)
         told = [(row["action"], row["queue"]) for row in rows]
@@ -211,7 +211,7 @@ def test_the_audit_of_a_queue_includes_bulk_redrives_of_several_queues(
     [
         (["audit", "--queue", "paymnts"], 4),
         (["audit", "--action", "redrve"], 2),
-        (["redrive", "list", "--state", "PAUSD"], 2),
+        (["runs", "list", "--state", "PAUSD"], 2),
         (["dlq", "groups", "--queue", "paymnts"], 4),
         (["dlq", "list", "--fingerprint", "67edb3a"], 4),
     ],

@@ -27,7 +27,7 @@ def test_tasks_that_die_after_the_preview_are_not_redriven(
         dead.letters(500)
         terminal.type("y")
         assert terminal.ended() == 0
-    assert db.execute("select matched, sent from rdq.redrives").fetchall() == [(40, 10)]
+    assert db.execute("select matched, done from rdq.runs").fetchall() == [(40, 10)]
 
 
 def test_a_filter_that_ends_in_the_future_ends_at_the_preview(database: str, dead: Dead) -> None:
@@ -131,7 +131,7 @@ def test_a_filter_without_a_match_has_its_own_exit_status(
     for more in (["--yes"], ["--dry-run"], []):
         rdq("dlq", command, "--queue", "mails", *more, exits=4)
     assert dead.count() == 1
-    assert db.execute("select * from rdq.redrives").fetchall() == []
+    assert db.execute("select * from rdq.runs").fetchall() == []
 
 
 @pytest.mark.parametrize("command", ["redrive", "purge"])

@@ -27,12 +27,12 @@ def test_a_patch_for_a_common_field_starts_slowly_and_is_reverted(rdq, db, dead,
     run = json.loads(rdq("dlq", "redrive", *where, "--patch", patch, "--yes", "--json").stdout)
     patched = "select count(*) from rdq.payloads where payload @> %s"
     assert (run["matched"], db.execute(patched, [patch]).fetchone()) == (45, (10,))
-    rdq("redrive", "revert", run["redrive_id"], "--yes")
+    rdq("runs", "revert", run["redrive_id"], "--yes")
     assert (dead.count(), db.execute(patched, [patch]).fetchone()) == (50, (0,))
 
 
 def test_a_revert_refuses_the_id_of_a_task_before_it_asks(rdq, ids):
-    assert "does not exist" in rdq("redrive", "revert", ids[0], exits=Exit.NOTHING).stderr
+    assert "does not exist" in rdq("runs", "revert", ids[0], exits=Exit.NOTHING).stderr
 
 
 @pytest.mark.parametrize(

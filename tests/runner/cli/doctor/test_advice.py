@@ -29,7 +29,8 @@ select rdq.release(array[task_id], array[claim_token]) from rdq.claim('{unknown}
 update rdq.due set due_at = now() - interval '1 hour';
 select rdq.release(array[task_id], array[claim_token]) from rdq.claim('{unknown}', 'r', 3);
 select rdq.runner_seen(v, 'host', rdq.version(), v) from unnest('{v1,v2}'::text[]) v;
-select rdq.redrive_where('paused', reason => s) from unnest('{HALTED,PAUSED}'::text[]) s;
+select rdq.start_run('redrive', '{"queue": "paused"}', jsonb_build_object('reason', s))
+from unnest('{HALTED,PAUSED}'::text[]) s;
 update rdq.run set state = reason, settled_at = null;
 select rdq.create_queue('hung', '{"max_attempts": 20}'), rdq.submit('hung', 'h', 'x');
 select rdq.claim('{hung}', 'r');

@@ -44,7 +44,7 @@ def test_with_fail_fast_it_halts_at_the_first_failure_and_a_resume_tries_again(
     database: str, rdq: Rdq, dead: Dead, db: Connection
 ) -> None:
     dead.letters(10, error_type="KeyError")
-    [(cause,)] = db.execute("select fingerprint from rdq.dead_letter_groups()")
+    [(cause,)] = db.execute("select fingerprint from rdq.dlq_groups()")
     with Terminal(database, *START, "--fingerprint", cause, "--fail-fast", columns=80) as terminal:
         terminal.expect("waiting for the canary")
         failed = fail_again(db)

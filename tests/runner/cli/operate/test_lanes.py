@@ -124,11 +124,13 @@ def test_a_skipped_dead_letter_is_redriven_only_out_of_order(
 
 def test_a_redrive_says_what_holds_it_up(rdq: Rdq, db: Connection, database: str) -> None:
     stop(db)
-    [(redrive_id,)] = db.execute("select redrive_id from rdq.redrive_where('q')")
+    [(redrive_id,)] = db.execute(
+        """select run_id from rdq.start_run('redrive', '{"queue": "q"}')"""
+    )
     assert "held_up_by" not in rdq("redrive", "list").stdout
     rdq("lane", "pause", "q", "acme")
     assert "paused (1)" in rdq("redrive", "list").stdout
-    with Terminal(database, "redrive", "watch", redrive_id, columns=80) as terminal:
+    with Terminal(database, "runs", "watch", redrive_id, columns=80) as terminal:
         terminal.expect("held up by a paused lane")
 
 

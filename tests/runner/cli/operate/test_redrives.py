@@ -27,7 +27,7 @@ def begin(rdq: Rdq, dead: Dead) -> Any:
 
 def test_a_watch_ends_with_0_when_all_have_succeeded(database: str, dead: Dead, begin: Any) -> None:
     redrive_id = begin(10, "--canary", "2")
-    options = ["redrive", "watch", redrive_id, "--interval", "0.05"]
+    options = ["runs", "watch", redrive_id, "--interval", "0.05"]
     with Terminal(database, *options, piped=True) as terminal:
         terminal.expect("RUNNING: 2 sent, 0 succeeded, 0 died, 0 skipped, waiting for the canary")
         assert dead.work(succeed=True) == 2
@@ -47,12 +47,12 @@ def test_a_watch_ends_with_7_when_some_died_again(rdq: Rdq, dead: Dead, begin: A
     dead.work(succeed=True, at_most=9)
     dead.work(succeed=False)
     dead.tick()
-    done = rdq("redrive", "watch", redrive_id, exits=7)
+    done = rdq("runs", "watch", redrive_id, exits=7)
     assert "10 of 10: DONE: 10 sent, 9 succeeded, 1 died, 0 skipped\n" in done.stderr
     assert f"rdq-runner dlq list --redrive {redrive_id}" in done.stderr
     assert "to send the 1 that died" in done.stderr
     rdq("dlq", "redrive", "--redrive", redrive_id, "--yes")
-    assert "--redrive" not in rdq("redrive", "watch", redrive_id, exits=7).stderr
+    assert "--redrive" not in rdq("runs", "watch", redrive_id, exits=7).stderr
 
 
 def test_a_watch_ends_with_6_when_it_halts_and_says_why(rdq: Rdq, dead: Dead, begin: Any) -> None:
@@ -71,10 +71,10 @@ def test_a_watch_ends_with_6_when_somebody_stops_it(
     database: str, rdq: Rdq, begin: Any, word: str
 ) -> None:
     redrive_id = begin(10, "--canary", "2")
-    options = ["redrive", "watch", redrive_id, "--interval", "0.05"]
+    options = ["runs", "watch", redrive_id, "--interval", "0.05"]
     with Terminal(database, *options) as terminal:
         terminal.expect("RUNNING")
-        rdq("redrive", word, redrive_id, "--reason", "not \x1b[31mnow")
+        rdq("runs", word, redrive_id, "--reason", "not \x1b[31mnow")
         assert terminal.ended() == 6
         assert "\x1b[31mnow" not in terminal.output
 
@@ -96,12 +96,12 @@ def test_ctrl_c_stops_the_watching_but_not_the_redrive(
     database: str, begin: Any, db: Connection
 ) -> None:
     redrive_id = begin(10, "--canary", "2")
-    with Terminal(database, "redrive", "watch", redrive_id) as terminal:
+    with Terminal(database, "runs", "watch", redrive_id) as terminal:
         terminal.expect("RUNNING")
         terminal.interrupt()
         assert terminal.ended() == 130
         assert f"to watch it: rdq-runner runs watch {redrive_id}" in terminal.output
-    assert db.execute("select state from rdq.redrives").fetchone() == ("RUNNING",)
+    assert db.execute("select state from rdq.runs").fetchone() == ("RUNNING",)
 
 
 def test_a_watch_survives_a_lost_connection(
@@ -109,7 +109,7 @@ def test_a_watch_survives_a_lost_connection(
 ) -> None:
     redrive_id = begin(2)
     name = "watching"
-    options = ["redrive", "watch", redrive_id, "--interval", "0.05"]
+    options = ["runs", "watch", redrive_id, "--interval", "0.05"]
     with Terminal(database, *options, PGAPPNAME=name) as terminal:
         terminal.expect("DONE: 2 sent")
         end = "select pg_terminate_backend(pid) from pg_stat_activity where application_name = %s"
@@ -125,13 +125,13 @@ def test_a_resume_shows_the_redrive_and_asks_for_confirmation(
     redrive_id = begin(10, "--canary", "2")
     dead.work(succeed=False)
     dead.tick()
-    assert "use --yes" in rdq("redrive", "resume", redrive_id, exits=5).stderr
-    with Terminal(database, "redrive", "resume", redrive_id) as terminal:
+    assert "use --yes" in rdq("runs", "resume", redrive_id, exits=5).stderr
+    with Terminal(database, "runs", "resume", redrive_id) as terminal:
         terminal.expect("Continue this redrive, with 8 tasks still to send? [y/N]")
         assert "HALTED" in terminal.output
         terminal.type("n")
         assert terminal.ended() == 5
-    assert db.execute("select state from rdq.redrives").fetchone() == ("HALTED",)
+    assert db.execute("select state from rdq.runs").fetchone() == ("HALTED",)
     resumed = rdq("redrive", "resume", redrive_id, "--yes", "--reason", "mended", "--json")
     assert json.loads(resumed.stdout)["state"] == "RUNNING"
 

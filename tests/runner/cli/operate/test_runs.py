@@ -117,12 +117,12 @@ def test_a_wrong_patch_that_has_succeeded_is_shown_with_its_tasks(
     ids = sorted(str(task_id) for (task_id,) in db.execute(IN_LANE, ["PERMANENT", 3]))
     run = answer(rdq, 'dlq redrive --all --patch {"currency":"NOK"} --yes')["redrive_id"]
     dead.work(succeed=True, at_most=2)
-    assert '{"currency": "NOK"}' in rdq("redrive", "show", run).stdout
-    assert [row["task_id"] for row in answer(rdq, f"redrive tasks {run}")] == ids
+    assert '{"currency": "NOK"}' in rdq("runs", "show", run).stdout
+    assert [row["task_id"] for row in answer(rdq, f"runs tasks {run}")] == ids
     succeeded = [row["task_id"] for row in answer(rdq, f"runs tasks {run} --state succeeded")]
     assert len(succeeded) == 2
-    assert answer(rdq, f"redrive revert {run} --yes")["succeeded_ids"] == succeeded
-    again = rdq("redrive", "revert", run, "--yes").stdout
+    assert answer(rdq, f"runs revert {run} --yes")["succeeded_ids"] == succeeded
+    again = rdq("runs", "revert", run, "--yes").stdout
     assert again.startswith("nothing was reverted; 2 have succeeded")
     assert all(task_id in again for task_id in succeeded)
 
