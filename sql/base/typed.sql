@@ -39,6 +39,7 @@ comment on function rdq._check_keys(text, jsonb, text[]) is 'Refuses (RD002) any
 
 create or replace function rdq._typed(name text, kind text, value jsonb) returns jsonb
 language plpgsql stable strict
+set extra_float_digits = 1
 as $$
 declare
   given constant text := jsonb_typeof(value);
