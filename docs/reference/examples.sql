@@ -237,7 +237,7 @@ select code_version, attempts, successes, at_least from rdq.code_versions('payme
 
 -- not shown
 begin;
-select fingerprint from rdq.dead_letter_groups('payments', max_rows => 1) \gset
+select fingerprint from rdq.dlq_groups('{"queue": "payments"}', max_rows => 1) \gset
 
 -- rdq.regroup
 select * from rdq.regroup('payments', reason => 'after the upgrade');
@@ -335,7 +335,7 @@ select state, matched, done, undecided, max_out, controls, is_over from rdq.run_
 select fate, state, count(*) from rdq.run_tasks(:'run_id', max_rows => 1000) group by 1, 2 order by 1;
 
 -- rdq.cause_name
-select rdq.cause_name(jsonb_build_object('fingerprint', fingerprint)) from rdq.dead_letter_groups('payments');
+select rdq.cause_name(jsonb_build_object('fingerprint', fingerprint)) from rdq.dlq_groups('{"queue": "payments"}');
 
 -- rdq.cause_standing
 select s.lane, s.standing, s.summary

@@ -26,7 +26,7 @@ _REWRITES: Final = {
         r"rdq-runner queue alter \1 recover=true"
     ),
     r"call rdq\.tick\(\) until it purges none": "let a runner delete them",
-    r"call rdq\.dead_letter_timeline": "use 'rdq-runner dlq timeline'",
+    r"call rdq\.dlq_timeline": "use 'rdq-runner dlq timeline'",
     r"(with|see) rdq\.(create|alter|pause|resume)_queue\b": r"\1 'rdq-runner queue \2'",
     r"with rdq\.(cancel\b|start_run\('cancel', \.\.\.\))": "with 'rdq-runner task cancel'",
     r"rdq\.start_run\('(archive|purge|redrive|restore)', \.\.\.\)": r"'rdq-runner dlq \1'",

@@ -217,7 +217,7 @@ end
 $$;
 
 comment on function rdq._dead_letter_groups(jsonb, text[], jsonb) is
-'Returns the rows of dead_letter_groups(), from what _count_groups() has counted for the same filter and patterns.';
+'Returns the rows of dlq_groups(), from what _count_groups() has counted for the same filter and patterns.';
 
 create or replace function rdq._count_groups(filter jsonb, patterns text[], max_rows integer, after text) returns setof jsonb
 language plpgsql stable rows 1

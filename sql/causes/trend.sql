@@ -91,7 +91,7 @@ letters are redriven or purged; a task that died twice counts twice. Growing row
 filter is that of `rdq.dead_letters`. A cancel is no failure, so it counts only if `dead_reason` is `CANCELLED`.
 
 - `since` and `until` are widened to whole buckets, of which there may be 1,000. The defaults are those of
-  `rdq.dead_letter_timeline`.
+  `rdq.dlq_timeline`.
 - `fingerprints`: only these causes, each with all 16 digits
 - `bucket`: 1, 2, 3, 4, 6, 8 or 12 hours, or 1 day
 - `group_by`: `fingerprint`, `queue` or `code_version`. Its value is the `name` of a row.
@@ -115,7 +115,7 @@ begin
   if bucket < interval '1 hour' then
     raise sqlstate 'RD002' using
       message = format('bucket is %s, but deaths are counted by the hour', bucket),
-      hint = 'Give at least 1 hour. For shorter buckets, call rdq.dead_letter_timeline.';
+      hint = 'Give at least 1 hour. For shorter buckets, call rdq.dlq_timeline.';
   end if;
   perform rdq._check_bucket(bucket);
   since := greatest(coalesce(since, rdq._default_since(bucket)), rdq._deaths_kept_since());

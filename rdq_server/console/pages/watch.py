@@ -14,7 +14,7 @@ from rdq_server.core.database import Row
 _PLACES: Final = {
     r"(?:(?:redrive|run)_id => |_run\(|run_status\()'([\w-]+)'": "/runs/",
     r"(?:task_id = |history\(|skip\()'([\w-]+)'": "/tasks/",
-    r"dead_letter_groups\(queue => '([\w.-]+)'": "/causes?queue=",
+    r"rdq\.causes where queue = '([\w.-]+)'": "/causes?queue=",
     r"rdq\.lanes where queue = '([\w.-]+)'": "/lanes?queue=",
     r"(?:resume|alter)_queue\('([\w.-]+)'": "/queues/",
     r"from rdq\.(runners)": "/",

@@ -53,6 +53,13 @@ def tour(site: Site) -> list[str]:
     ]
 
 
+def test_the_doctor_links_dead_letters_to_their_causes(console: Api, site: Site) -> None:
+    queue, ada = site.queue(), visitor(console, "operator")
+    site.value("select rdq.submit(%s, 'h', 'x'::text)", queue)
+    fail_next(site, queue)
+    wait_until(lambda: f'href="/causes?queue={queue}"' in ada.get("/doctor").text)
+
+
 def test_what_a_page_prints_can_be_run(console: Api, site: Site, tour: list[str]) -> None:
     ada = visitor(console, "operator")
     for address in tour:
