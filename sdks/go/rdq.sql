@@ -23,7 +23,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.15', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.13', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{dedupe}';
     set local rdq.upgrade_functions = on;
@@ -1599,104 +1599,90 @@ $$;
 
 do $$
 begin
-  if to_regtype('rdq._visit') is not null then
-    return;
+  if to_regtype('rdq._visit') is null then
+    -- A task as it was submitted, before it is stored. The columns are those of rdq.task.
+    create type rdq._submission as (
+      id uuid, queue text collate "C", handler text collate "C", handler_version text collate "C", payload bytea,
+      content_type text collate "C", headers jsonb, max_attempts integer, give_up_at timestamptz, dedupe_key text collate "C",
+      created_at timestamptz, run_at timestamptz, lane text collate "C", seq bigint
+    );
+
+    -- A ticket on its way into rdq.due.
+    create type rdq._ticket as (
+      task_id uuid, queue text collate "C", due_at timestamptz, life integer, give_up_at timestamptz, lane_id uuid, seq bigint
+    );
+
+    -- An attempt that did not succeed, before it is recorded. failure_no is the place of its failure in an array that goes
+    -- with it, because many attempts share one. not_before is the earliest time of the next attempt, if there is one.
+    -- claim_token is set if the attempt was ended without its worker, so that a late report can find it.
+    create type rdq._ending as (
+      task_id uuid, attempt_no integer, queue text collate "C", life integer, runner text collate "C",
+      code_version text collate "C", started_at timestamptz, give_up_at timestamptz, outcome text collate "C",
+      finished_at timestamptz, failure_no integer, not_before timestamptz, claim_token uuid
+    );
+
+    -- A failure as rdq.attempt stores it. failed_at is set if a producer has submitted it.
+    create type rdq._failure as (
+      error_class text collate "C", error_type text collate "C", message text, stack text, detail jsonb, failed_at timestamptz
+    );
+
+    -- The answer to a report, as rdq.report returns it.
+    create type rdq._answer as (
+      task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, stale boolean, error_class text
+    );
+
+    -- All turns of one lane as one, while a claim has them. The columns are those of rdq.turn.
+    create type rdq._visit as (
+      lane_id uuid, at timestamptz, credit integer, hold_until timestamptz
+    );
+
+    -- A visit, with what limits the lane. share is its quantum times its weight. gate_state is "locked", "new" if this
+    -- claim has created the gate, or "needless" if nothing restricts the lane.
+    create type rdq._locked_lane as (
+      lane_id uuid, at timestamptz, credit integer, hold_until timestamptz, share integer, max_running integer,
+      per_second double precision, burst integer, paused_until timestamptz, gate rdq.gate, gate_state text
+    );
+
+    -- A lane after a claim has started tasks in it. at is the time of its turn, and blocked_by and until are as in _room().
+    create type rdq._served_lane as (
+      lane_id uuid, place integer, at timestamptz, started integer, credit_left integer, blocked_by text, until timestamptz,
+      next_token_at timestamptz, is_gate_unused boolean
+    );
   end if;
 
-  -- A task as it was submitted, before it is stored. The columns are those of rdq.task.
-  create type rdq._submission as (
-    id uuid, queue text collate "C", handler text collate "C", handler_version text collate "C", payload bytea,
-    content_type text collate "C", headers jsonb, max_attempts integer, give_up_at timestamptz, dedupe_key text collate "C",
-    created_at timestamptz, run_at timestamptz, lane text collate "C", seq bigint
-  );
-
-  -- A ticket on its way into rdq.due.
-  create type rdq._ticket as (
-    task_id uuid, queue text collate "C", due_at timestamptz, life integer, give_up_at timestamptz, lane_id uuid, seq bigint
-  );
-
-  -- An attempt that did not succeed, before it is recorded. failure_no is the place of its failure in an array that goes
-  -- with it, because many attempts share one. not_before is the earliest time of the next attempt, if there is one.
-  -- claim_token is set if the attempt was ended without its worker, so that a late report can find it.
-  create type rdq._ending as (
-    task_id uuid, attempt_no integer, queue text collate "C", life integer, runner text collate "C",
-    code_version text collate "C", started_at timestamptz, give_up_at timestamptz, outcome text collate "C",
-    finished_at timestamptz, failure_no integer, not_before timestamptz, claim_token uuid
-  );
-
-  -- A failure as rdq.attempt stores it. failed_at is set if a producer has submitted it.
-  create type rdq._failure as (
-    error_class text collate "C", error_type text collate "C", message text, stack text, detail jsonb, failed_at timestamptz
-  );
-
-  -- The answer to a report, as rdq.report returns it.
-  create type rdq._answer as (
-    task_id uuid, status text, next_attempt_at timestamptz, dead_reason text, stale boolean, error_class text
-  );
-
-  -- All turns of one lane as one, while a claim has them. The columns are those of rdq.turn.
-  create type rdq._visit as (
-    lane_id uuid, at timestamptz, credit integer, hold_until timestamptz
-  );
-
-  -- A visit, with what limits the lane. share is its quantum times its weight. gate_state is "locked", "new" if this
-  -- claim has created the gate, or "needless" if nothing restricts the lane.
-  create type rdq._locked_lane as (
-    lane_id uuid, at timestamptz, credit integer, hold_until timestamptz, share integer, max_running integer,
-    per_second double precision, burst integer, paused_until timestamptz, gate rdq.gate, gate_state text
-  );
-
-  -- A lane after a claim has started tasks in it. at is the time of its turn, and blocked_by and until are as in _room().
-  create type rdq._served_lane as (
-    lane_id uuid, place integer, at timestamptz, started integer, credit_left integer, blocked_by text, until timestamptz,
-    next_token_at timestamptz, is_gate_unused boolean
-  );
-end
-$$;
-
-do $$
-begin
-  if to_regtype('rdq._evidence') is not null then
-    return;
+  if to_regtype('rdq._evidence') is null then
+    -- What is known of a cause in one lane, for incidents/standing.sql. A time is when an attempt began.
+    create type rdq._evidence as (
+      queue text collate "C", fingerprints text[] collate "C", handler text collate "C", error_type text collate "C",
+      -- The tasks that have it, and the one that failed of it last.
+      dead_letters bigint, retrying bigint, task_id uuid, failed_at timestamptz,
+      -- Tasks that had it and ran again: the last that succeeded, and the last that failed, of any cause.
+      healed_at timestamptz, healed_under text collate "C", failed_again_at timestamptz,
+      -- The last of these that was sent again and failed under a new version, and how many have run and failed under that.
+      fix_failed_at timestamptz, fix_version text collate "C", fix_was_probed boolean, fix_tried bigint, fix_failed bigint,
+      -- The handler's last success in the lane, and whether it had been failing every task there before.
+      worked_at timestamptz, worked_under text collate "C", was_down boolean,
+      -- The versions that have it, and how many runners have one of them.
+      failed_versions text[] collate "C", old_runners bigint,
+      -- The latest version that has not, with its attempts and successes in the whole queue.
+      new_version text collate "C", new_at timestamptz, new_attempts bigint, new_successes bigint
+    );
   end if;
 
-  -- What is known of a cause in one lane, for incidents/standing.sql. A time is when an attempt began.
-  create type rdq._evidence as (
-    queue text collate "C", fingerprints text[] collate "C", handler text collate "C", error_type text collate "C",
-    -- The tasks that have it, and the one that failed of it last.
-    dead_letters bigint, retrying bigint, task_id uuid, failed_at timestamptz,
-    -- Tasks that had it and ran again: the last that succeeded, and the last that failed, of any cause.
-    healed_at timestamptz, healed_under text collate "C", failed_again_at timestamptz,
-    -- The last of these that was sent again and failed under a new version, and how many have run and failed under that.
-    fix_failed_at timestamptz, fix_version text collate "C", fix_was_probed boolean, fix_tried bigint, fix_failed bigint,
-    -- The handler's last success in the lane, and whether it had been failing every task there before.
-    worked_at timestamptz, worked_under text collate "C", was_down boolean,
-    -- The versions that have it, and how many runners have one of them.
-    failed_versions text[] collate "C", old_runners bigint,
-    -- The latest version that has not, with its attempts and successes in the whole queue.
-    new_version text collate "C", new_at timestamptz, new_attempts bigint, new_successes bigint
-  );
-end
-$$;
-
-do $$
-begin
-  if to_regtype('rdq._fact') is not null then
-    return;
+  if to_regtype('rdq._fact') is null then
+    -- What an attempt says about an incident: its task has "failed" of it, is "healed" of it, or has "changed" to another error.
+    create type rdq._fact as (
+      incident_id uuid, destination uuid, fingerprint text collate "C", handler text collate "C", lane text collate "C", task_id uuid,
+      is_event boolean, kind text collate "C", outcome text collate "C",
+      -- The attempt.
+      at timestamptz, reported_at timestamptz, code_version text collate "C", life integer, is_extra boolean, died_at timestamptz,
+      -- The task's failures of this cause. own_no numbers the last that was no extra attempt.
+      failed_at timestamptz, versions text[] collate "C", error_class text collate "C", error_type text collate "C",
+      message text collate "C", blames_destination boolean, own_no integer,
+      -- Whether it had the cause before this attempt, and before a redrive; and the version of the attempt before.
+      is_repeat boolean, was_redriven boolean, version_before text collate "C"
+    );
   end if;
-
-  -- What an attempt says about an incident: its task has "failed" of it, is "healed" of it, or has "changed" to another error.
-  create type rdq._fact as (
-    incident_id uuid, destination uuid, fingerprint text collate "C", handler text collate "C", lane text collate "C", task_id uuid,
-    is_event boolean, kind text collate "C", outcome text collate "C",
-    -- The attempt.
-    at timestamptz, reported_at timestamptz, code_version text collate "C", life integer, is_extra boolean, died_at timestamptz,
-    -- The task's failures of this cause. own_no numbers the last that was no extra attempt.
-    failed_at timestamptz, versions text[] collate "C", error_class text collate "C", error_type text collate "C",
-    message text collate "C", blames_destination boolean, own_no integer,
-    -- Whether it had the cause before this attempt, and before a redrive; and the version of the attempt before.
-    is_repeat boolean, was_redriven boolean, version_before text collate "C"
-  );
 end
 $$;
 
@@ -2076,7 +2062,7 @@ comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq c
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.12';
+return '0.2.13';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -2127,7 +2113,7 @@ return encode(
 )::uuid;
 
 comment on function rdq.uuid_v7() is
-'Returns a new UUID of version 7 (RFC 9562, section 5.7), which sorts by time with a precision of one millisecond.';
+'Returns a new UUID of version 7 (RFC 9562, section 5.7). It sorts by time with a precision of one millisecond.';
 
 create or replace function rdq._refuse_busy(what text) returns void
 language plpgsql
@@ -2335,11 +2321,16 @@ language plpgsql stable
 as $$
 begin
   perform rdq._check_keys(name, given, array(select jsonb_object_keys(kinds)));
-  return rdq._typed_members(name || '.', given, kinds);
+  return given || (
+    select coalesce(jsonb_object_agg(k.key, rdq._typed(name || '.' || k.key, k.value, given -> k.key)), '{}')
+    from jsonb_each_text(kinds) k
+    where given -> k.key <> 'null'
+  );
 end
 $$;
 
-comment on function rdq._read_object(text, jsonb, jsonb) is 'Does the work of _typed_members(), and refuses (RD002) any other key.';
+comment on function rdq._read_object(text, jsonb, jsonb) is
+'Returns an object in which _typed() has read each member but the nulls. Refuses (RD002) a key that kinds does not name.';
 
 create or replace function rdq._check_keys(name text, given jsonb, known text[]) returns void
 language plpgsql immutable
@@ -2357,23 +2348,9 @@ $$;
 
 comment on function rdq._check_keys(text, jsonb, text[]) is 'Refuses (RD002) anything but an object with known keys.';
 
-create or replace function rdq._typed_members(path text, given jsonb, kinds jsonb) returns jsonb
-language plpgsql stable
-as $$
-begin
-  return given || (
-    select coalesce(jsonb_object_agg(k.key, rdq._typed(path || k.key, k.value, given -> k.key)), '{}')
-    from jsonb_each_text(kinds) k
-    where given -> k.key <> 'null'
-  );
-end
-$$;
-
-comment on function rdq._typed_members(text, jsonb, jsonb) is
-'Returns an object in which _typed() has read each member that kinds names. Nulls and other members stay as they are.';
-
 create or replace function rdq._typed(name text, kind text, value jsonb) returns jsonb
 language plpgsql stable strict
+set extra_float_digits = 1
 as $$
 declare
   given constant text := jsonb_typeof(value);
@@ -2594,9 +2571,9 @@ end
 $$;
 
 comment on function rdq.purge_audit(interval, text, integer) is
-'Deletes rows of the audit that are older than `older_than` (at least 1 day), oldest first, and returns how many it
-deleted. One call deletes at most `max_rows` (up to 10,000). Call it again, each time in a new transaction, until
-it returns 0. Each call that deletes rows adds one row to the audit, with the ids and times of the deleted ones.
+'Deletes rows of the audit that are older than `older_than` (at least 1 day). It takes the oldest first, and returns how
+many it deleted. One call deletes at most `max_rows` (up to 10,000). Call it again, each time in a new transaction,
+until it returns 0. Each call that deletes rows adds one row to the audit, with the ids and times of the deleted ones.
 
 Errors: RD002, RD007.';
 
@@ -2609,8 +2586,8 @@ return case
 end;
 
 comment on function rdq.audit_verb(text) is
-'Returns the verb that a row of the audit records, whichever call has written it: `redrive`, `cancel`, `archive`, `restore`, `purge` or `erase`. It is
-null for every other `action`, such as the pause of a run. Both the start of a run and its batches have a verb.';
+'Returns the verb of a row of the audit, whichever call has written it: `redrive`, `cancel`, `archive`, `restore`, `purge` or
+`erase`. It is null for every other `action`, such as the pause of a run. Both the start of a run and its batches have a verb.';
 
 create or replace function rdq._audit(
   action text,
@@ -2734,7 +2711,23 @@ declare
   token_id constant text collate "C" := left(encode(sha256(uuid_send(gen_random_uuid())), 'hex'), 16);
 begin
   perform rdq._require_all_queues('admin');
-  perform rdq._check_token(role, actor, expires_at);
+  perform rdq._check_role(role);
+  -- An admin of every queue can give itself whatever any other role may do in rdq.
+  if rdq._reaches_owner(rdq._role(role)) and not pg_has_role(rdq._caller(), rdq._role(role)::oid, 'member') then
+    raise sqlstate 'RD007' using
+      message = format('role "%s" is not permitted to create a token for %s, which has more rights', rdq._caller(), rdq._role(role)),
+      hint = 'Create a role for the client, give it what it needs with rdq.grant_access, and create the token for that role.';
+  end if;
+  if octet_length(actor) not between 1 and 240 then
+    raise sqlstate 'RD002' using
+      message = format('actor has %s bytes', octet_length(actor)),
+      hint = 'Give 1 to 240 bytes, or null for the name of the role and the id of the token.';
+  end if;
+  if expires_at not between clock_timestamp() and clock_timestamp() + interval '100 years' then
+    raise sqlstate 'RD002' using
+      message = format('expires_at is %s', expires_at),
+      hint = 'Give a time within the next 100 years, or null for a token that does not expire.';
+  end if;
   perform rdq._forget_lost_tokens();
   insert into rdq.token (id, secret_hash, role, role_name, as_owner, actor, note, created_at, expires_at)
   values (
@@ -2748,9 +2741,9 @@ end
 $$;
 
 comment on function rdq.create_token(text, text, timestamptz, text) is
-'Returns a new token, `rdq_<id>_<secret>`, with which a client of the server acts as the role. It cannot be shown
-again. `actor` (up to 240 bytes) is the name that the audit records for its requests; by default, that is the role
-and the id. Without `expires_at`, the token is valid until it is revoked, or its role is renamed or dropped.
+'Returns a new token, with which a client of the server acts as the role: `rdq_<id>_<secret>`. It cannot be shown again.
+`actor` (up to 240 bytes) is the name that the audit records for its requests; by default, that is the role and the id.
+Without `expires_at`, the token is valid until it is revoked, or its role is renamed or dropped.
 
 You must be an admin of every queue. For a superuser, or a role with the rights of the schema''s owner, you must also
 be a member of that role. Errors: RD002, RD003, RD007.';
@@ -2883,33 +2876,6 @@ $$;
 
 comment on function rdq._note_use(text) is 'Writes the last use of a token, unless that would wait or fail.';
 
-create or replace function rdq._check_token(role text, actor text, expires_at timestamptz) returns void
-language plpgsql
-as $$
-begin
-  perform rdq._check_role(role);
-  -- An admin of every queue can give itself whatever any other role may do in rdq.
-  if rdq._reaches_owner(rdq._role(role)) and not pg_has_role(rdq._caller(), rdq._role(role)::oid, 'member') then
-    raise sqlstate 'RD007' using
-      message = format('role "%s" is not permitted to create a token for %s, which has more rights', rdq._caller(), rdq._role(role)),
-      hint = 'Create a role for the client, give it what it needs with rdq.grant_access, and create the token for that role.';
-  end if;
-  if octet_length(actor) not between 1 and 240 then
-    raise sqlstate 'RD002' using
-      message = format('actor has %s bytes', octet_length(actor)),
-      hint = 'Give 1 to 240 bytes, or null for the name of the role and the id of the token.';
-  end if;
-  if expires_at not between clock_timestamp() and clock_timestamp() + interval '100 years' then
-    raise sqlstate 'RD002' using
-      message = format('expires_at is %s', expires_at),
-      hint = 'Give a time within the next 100 years, or null for a token that does not expire.';
-  end if;
-end
-$$;
-
-comment on function rdq._check_token(text, text, timestamptz) is
-'Refuses (RD002, RD003, RD007) a token that is invalid, or would have more rights than the caller.';
-
 create or replace function rdq._audited_token(token rdq.token) returns jsonb
 language sql stable
 return to_jsonb(token) - '{secret_hash,role_name,as_owner}'::text[]
@@ -2974,8 +2940,8 @@ end
 $$;
 
 comment on function rdq.end_session(bytea, timestamptz) is
-'Records that somebody has signed out of the console, so that no server accepts a copy of the cookie. `id` (up to 64
-bytes) and `expires_at`, the latest end of the session, identify it together. Errors: RD002.';
+'Records that somebody has signed out of the console. No server then accepts a copy of the cookie. `id` (up to 64 bytes)
+and `expires_at`, the latest end of the session, identify it together. Errors: RD002.';
 
 create or replace function rdq.session_has_ended(id bytea, expires_at timestamptz) returns boolean
 language plpgsql stable security definer
@@ -4061,8 +4027,8 @@ end
 $$;
 
 comment on function rdq.fingerprint(text, text, text) is
-'Returns the 16 hexadecimal digits of a failure that has no stack and does not name its cause. They are computed from the
-handler, the error type, and the message, in which data is masked and codes are kept.';
+'Returns the fingerprint of a failure that has no stack and names no cause. Its 16 hexadecimal digits are computed from
+the handler, the error type, and the message, in which data is masked and codes are kept.';
 
 create or replace function rdq._fingerprint(handler text, error_type text, message text, stack text, cause text, shared_frames text)
 returns text
@@ -4399,8 +4365,8 @@ end
 $$;
 
 comment on function rdq.resume_queue(text, text) is
-'Lets workers claim tasks of a paused queue again, and wakes them, unless the queue''s `notify` is false. Errors:
-RD001, RD004 (`rdq-runner cluster drain` is moving its tasks), RD007, RD010.';
+'Lets workers claim tasks of a paused queue again. It wakes them, unless the queue''s `notify` is false. Errors: RD001,
+RD004 (`rdq-runner cluster drain` is moving its tasks), RD007, RD010.';
 
 create or replace function rdq._wake_workers(queues text[]) returns void
 language sql
@@ -4678,12 +4644,8 @@ begin
       message = 'settings is larger than 1 MiB',
       hint = 'Give only the settings that you want to change.';
   end if;
-  select given.key into unknown
-  from jsonb_object_keys(settings) as given (key)
-  where not exists (select from rdq._setting_rules() r where r.key = given.key)
-  order by given.key
-  limit 1;
-  if found then
+  select min(k.key) into unknown from jsonb_object_keys(settings) k (key) where not rdq._default_settings() ? k.key;
+  if unknown is not null then
     raise sqlstate 'RD002' using
       message = format('setting "%s" does not exist', left(unknown, 60)),
       hint = 'The settings are: ' || (select string_agg(r.key, ', ' order by r.key) from rdq._setting_rules() r) || '.';
@@ -4805,11 +4767,20 @@ return pg_column_size(value) <= 262144 and jsonb_typeof(value) = 'array' and not
 
 comment on function rdq._are_error_rules(jsonb) is 'Tells whether a value is a valid array of error rules.';
 
-create or replace function rdq._check_together(settings rdq.queue) returns void
+create or replace function rdq._check_retention(settings jsonb, before rdq.queue, after rdq.queue) returns void
 language plpgsql immutable
 as $$
+declare
+  seconds constant numeric := trim_scale(extract(epoch from after.keep_dead));
 begin
-  if settings.breaker is not null and settings.keep_succeeded < interval '1 minute' then
+  -- Whoever writes 3600 or 7200 means seconds. What is stored already is shown in seconds, and may be given back so.
+  if settings ->> 'keep_dead' collate "C" !~ '[A-Za-z:]' and seconds < 86400 and (seconds = 0 or seconds % 3600 <> 0)
+    and after.keep_dead is distinct from before.keep_dead
+  then
+    raise sqlstate 'RD002' using
+      message = format('setting keep_dead needs a unit: %1$s would delete dead letters after %1$s seconds', seconds),
+      hint = format('Write "%s", or "%s seconds" if you mean that.', case seconds when 0 then 'forever' else seconds || ' days' end, seconds);
+  elsif after.breaker is not null and after.keep_succeeded < interval '1 minute' then
     raise sqlstate 'RD002' using
       message = 'a queue with a breaker must keep succeeded tasks for at least a minute',
       hint = 'The breaker reads the history, and would see only failures. Raise keep_succeeded, or set breaker to null.';
@@ -4817,35 +4788,19 @@ begin
 end
 $$;
 
-comment on function rdq._check_together(rdq.queue) is 'Refuses (RD002) settings that are valid one by one, but not together.';
-
-create or replace function rdq._check_keep_dead(settings jsonb, before interval, after interval) returns void
-language plpgsql immutable
-as $$
-declare
-  seconds constant numeric := trim_scale(extract(epoch from after));
-begin
-  -- Whoever writes 3600 or 7200 means seconds. What is stored already is shown in seconds, and may be given back so.
-  if settings ->> 'keep_dead' collate "C" !~ '[A-Za-z:]' and seconds < 86400 and (seconds = 0 or seconds % 3600 <> 0)
-    and after is distinct from before
-  then
-    raise sqlstate 'RD002' using
-      message = format('setting keep_dead needs a unit: %1$s would delete dead letters after %1$s seconds', seconds),
-      hint = format('Write "%s", or "%s seconds" if you mean that.', case seconds when 0 then 'forever' else seconds || ' days' end, seconds);
-  end if;
-end
-$$;
-
-comment on function rdq._check_keep_dead(jsonb, interval, interval) is
-'Refuses (RD002) a keep_dead that is a small number without a unit: people mean days by 30, and no limit by 0.';
+comment on function rdq._check_retention(jsonb, rdq.queue, rdq.queue) is
+'Refuses (RD002) a keep_dead that is a small number without a unit: people mean days by 30, and no limit by 0. Also refuses
+a keep_succeeded that is too short for a breaker.';
 
 create or replace function rdq._other_settings(queue text) returns jsonb
 language plpgsql stable
 as $$
+declare
+  name constant text collate "C" := queue;
 begin
-  return jsonb_build_object('dedupe_while', rdq._default_settings() -> 'dedupe_while', 'recover', null) || rdq._event_settings(queue) || coalesce(
-    (select jsonb_object_agg(s.setting, s.value) from rdq.queue_setting s where s.queue = _other_settings.queue collate "C"), '{}'
-  );
+  return jsonb_build_object('dedupe_while', rdq._default_settings() -> 'dedupe_while', 'recover', null, 'on_dead', null, 'on_event', null)
+    || coalesce((select jsonb_object_agg(s.setting, s.target) from rdq.event_target s where s.queue = name), '{}')
+    || coalesce((select jsonb_object_agg(s.setting, s.value) from rdq.queue_setting s where s.queue = name), '{}');
 end
 $$;
 
@@ -5613,7 +5568,7 @@ end
 $$;
 
 comment on function rdq._submit_events(jsonb, jsonb[]) is
-'Submits all of the events, or none. Returns null, or why it could not. It needs no right: _set_event_targets() has
+'Submits all of the events, or none. Returns null, or why it could not. It needs no right: _set_other_settings() has
 checked that of whoever chose the target.';
 
 create or replace function rdq._lock_hook(hook rdq.event_target) returns boolean
@@ -5726,40 +5681,6 @@ return case jsonb_typeof(value) when 'object' then coalesce(
 ) else false end;
 
 comment on function rdq._is_event_target(jsonb) is 'Tells whether a value is valid for on_dead or on_event.';
-
-create or replace function rdq._event_settings(queue text) returns jsonb
-language sql stable
-return '{"on_dead": null, "on_event": null}' || coalesce(
-  (select jsonb_object_agg(s.setting, s.target) from rdq.event_target s where s.queue = _event_settings.queue collate "C"), '{}'
-);
-
-comment on function rdq._event_settings(text) is 'Returns on_dead and on_event of a queue, as an object.';
-
-create or replace function rdq._set_event_targets(queue text, settings jsonb) returns boolean
-language plpgsql
-as $$
-declare
-  change record;
-begin
-  for change in
-    select was.setting, nullif(settings -> was.setting, 'null') as target
-    from jsonb_each(rdq._event_settings(queue)) was (setting, target)
-    where settings -> was.setting <> was.target
-  loop
-    if change.target is not null then
-      perform rdq._require('producer', change.target ->> 'queue'), rdq._queue(change.target ->> 'queue');
-    end if;
-    insert into rdq.event_target (queue, setting, target)
-    values (_set_event_targets.queue, change.setting, change.target)
-    on conflict on constraint event_target_pkey do update set target = excluded.target, problem = null;
-  end loop;
-  return found;
-end
-$$;
-
-comment on function rdq._set_event_targets(text, jsonb) is
-'Stores on_dead and on_event, if they are among the checked settings, and returns whether one has changed. The caller has
-locked the queue. Refuses (RD001, RD007) a new target to which the caller could not submit.';
 
 -- Transitions: the functions that move tickets.
 --
@@ -7737,7 +7658,7 @@ end
 $$;
 
 comment on function rdq.hand_over(text, text, bytea, jsonb, timestamptz, timestamptz, integer, text, text, jsonb, uuid, text, text) is
-'Submits one task as `rdq.submit` does, and returns one row with its `task_id` and the `outcome`:
+'Submits one task as `rdq.submit` does, and returns its `task_id` and `outcome`:
 
 - `new`: this call has stored the task. Of concurrent calls with one id, or one new dedupe key under `live`, exactly one is told so.
 - `known`: a task with this `task_id` was submitted before, and nothing has changed
@@ -7900,8 +7821,8 @@ end
 $$;
 
 comment on function rdq.max_payload_bytes(text) is
-'Returns the size of the largest payload that a queue accepts, in bytes, so that a producer can refuse a larger one
-before it has read all of it. Errors: RD001, RD007.';
+'Returns the size of the largest payload that a queue accepts, in bytes. So a producer can refuse a larger one before it
+has read all of it. Errors: RD001, RD007.';
 
 -- Submit many: stores the tasks of one queue in one round trip, all or none.
 --
@@ -8012,8 +7933,8 @@ end
 $$;
 
 comment on function rdq.hand_over_many(text, text[], bytea[], text[], jsonb[]) is
-'Submits many tasks as `rdq.submit_many` does, and returns a row for each in the same order, with the `outcome` of
-`rdq.hand_over`. If one task is wrong, none is submitted, and the message of the error begins with its index, counted
+'Submits many tasks as `rdq.submit_many` does, and returns a row for each. These have the same order, and the `outcome`
+of `rdq.hand_over`. If one task is wrong, none is submitted, and the message of the error begins with its index, counted
 from 0, as in `tasks[2]: payload is null`.
 
 Errors: as for `rdq.submit`.';
@@ -8463,7 +8384,7 @@ end
 $$;
 
 comment on function rdq.submit_row() is
-'A trigger function that submits a task for each row that is inserted, updated or deleted, in the transaction of the write. The
+'A trigger function that submits a task for each changed row. It does so in the transaction of the insert, update or delete. The
 trigger must be `after` and `for each row`. Its arguments are the queue, the handler, and any of these:
 
 - `''lane=customer''`: the column whose value is the lane; that of the new row, if there is one. Null or an empty text gives none.
@@ -8995,8 +8916,8 @@ end
 $$;
 
 comment on function rdq.next_due_at(text[]) is
-'Returns when the next task of the queues is due, which may be in the past, or null if no task is waiting. Paused
-queues are ignored. Null `queues` means every queue in which the caller may work.
+'Returns when the next task of the queues is due. That may be in the past, or null if no task is waiting. Paused queues
+are ignored. Null `queues` means every queue in which the caller may work.
 
 For a lane, it is the time at which a claim should look at it; that claim may find nothing to start. A lane that a
 claim has found full or blocked has no such time, unless its wait ends by itself.
@@ -9646,7 +9567,7 @@ end
 $$;
 
 comment on function rdq.refused_queues(text[]) is
-'Returns those of the queues that `rdq.policies` would refuse, each with the SQLSTATE, message and hint: it does not exist
+'Returns those of the queues that `rdq.policies` would refuse. Each has the SQLSTATE, message and hint: it does not exist
 (RD001), the caller may not work in it (RD007), or its tasks go back to a broker (RD004).
 
 One such queue fails a whole call, which is right at a worker''s start. A running worker asks every few seconds, and
@@ -9761,7 +9682,7 @@ end
 $$;
 
 comment on function rdq.runner_gone(text) is
-'Removes a runner that has stopped from `rdq.runners`, and wakes the other workers of its queues. The entry of another
+'Removes a runner that has stopped from `rdq.runners`. It wakes the other workers of its queues. The entry of another
 role is removed only if it has not been seen for 30 seconds. Errors: RD010.';
 
 create or replace function rdq.wake_workers(queues text[]) returns void
@@ -9808,6 +9729,9 @@ seen for 30 seconds.';
 -- Reports count the failures in a row of each runner in each queue. From the twentieth on, the runner is slowed if another
 -- one there is not failing. It then gets one task at a time, after a pause that doubles with each failure, until one
 -- succeeds. If all runners fail, as in an outage, none is slowed.
+--
+-- This asks "should it get the next task?", in each report, so it must be cheap and cannot wait for proof; a mistake costs a pause.
+-- Whether a runner is to blame is another question, for watch/failing_runners.sql.
 --
 -- This concerns only runners that are alive in rdq.runner. A success writes nothing here: it is found in the history. Rows
 -- of rdq.streak are replaced and never updated, so that no report or claim waits for another.
@@ -10028,8 +9952,8 @@ end
 $$;
 
 comment on function rdq.abandon_claim(text, text, uuid[]) is
-'Releases the tasks of a claim whose answer could not be delivered to the worker, as `rdq.release` does, and returns
-their ids. Call it with the role, the `runner` and the `request_id` of the claim, and with all tokens of the answer.
+'Releases the tasks of a claim whose answer did not reach the worker. It works as `rdq.release` does, and returns their
+ids. Call it with the role, the `runner` and the `request_id` of the claim, and with all tokens of the answer.
 
 If the claim has been replayed, it does nothing, because the worker may have received the other answer.
 
@@ -10284,11 +10208,11 @@ end
 $$;
 
 comment on function rdq.report(uuid[], uuid[], jsonb[]) is
-'Reports how many attempts ended, in one round trip, and answers in the same order. A null failure is a success.
-Any other is an object `{"type", "message", "stack", "detail", "class", "retry_after"}`; `retry_after` is in
-seconds or an interval. `cause` names the cause, in up to 255 bytes: it replaces message and stack in the fingerprint, and
-is stored as the key `rdq_cause` of the detail. To send a failure only once, give the number `n` where the earlier
-`failures[n]` repeats. Two more keys may be true:
+'Reports how many attempts ended, in one round trip. It answers in the same order. A null failure is a success. Any other
+is an object `{"type", "message", "stack", "detail", "class", "retry_after"}`; `retry_after` is in seconds or an
+interval. `cause` names the cause, in up to 255 bytes: it replaces message and stack in the fingerprint, and is stored
+as the key `rdq_cause` of the detail. To send a failure only once, give the number `n` where the earlier `failures[n]`
+repeats. Two more keys may be true:
 
 - `hold_lane`: the whole lane of the task waits for `retry_after`
 - `still_running`: the handler could not be stopped, as after a timeout. It counts for limits and strict order until
@@ -10317,8 +10241,8 @@ as $$
 $$;
 
 comment on function rdq.release(uuid[], uuid[], text, interval) is
-'Releases claimed tasks without a result, for example because the worker stops or has no such handler. Returns
-the ids of the tasks that the caller still held.
+'Releases claimed tasks without a result. Call it, for example, if the worker stops or has no such handler. Returns the
+ids of the tasks that the caller still held.
 
 The history shows the attempt as `RELEASED`. It does not use up the budget, unless the task was released more than
 `max_releases` times since the last redrive. The task is due again after `delay`, which is at most one day;
@@ -10371,8 +10295,8 @@ end
 $$;
 
 comment on function rdq.hand_back(uuid[], uuid[], text, interval) is
-'Does an `rdq.release`, and says what has become of each task that the caller still held. It has a `dead_reason` if the
-release has spent its budget, or if its deadline comes before its next attempt.
+'Does an `rdq.release`, and says what has become of each task. Only those that the caller still held have a row. It has
+a `dead_reason` if the release has spent its budget, or if its deadline comes before its next attempt.
 
 Errors: RD002, 55P03.';
 
@@ -10403,9 +10327,9 @@ end
 $$;
 
 comment on function rdq.unless_locked(uuid[], uuid[]) is
-'Returns `task_ids`, but fails at once if another transaction is ending one of these claims, as an uncommitted cancel is.
-Give it as the `task_ids` of `rdq.exchange`, `rdq.report` or `rdq.release`, which would wait five seconds for that
-transaction, and so hold up the claims of your connection.
+'Returns `task_ids`, but fails at once if one of these claims is being ended. An uncommitted cancel in another
+transaction does that. Give it as the `task_ids` of `rdq.exchange`, `rdq.report` or `rdq.release`, which would wait five
+seconds for that transaction, and so hold up the claims of your connection.
 
 Errors: 55P03.';
 
@@ -10746,8 +10670,8 @@ end
 $$;
 
 comment on function rdq.exchange(uuid[], uuid[], jsonb[], text[], text, integer, interval, text, timestamptz, interval, text, integer) is
-'Reports how attempts ended, as `rdq.report` does, and then claims due tasks, as `rdq.claim` does, in
-one round trip and one commit. Call it with the tasks that you have finished, and with room for the next ones.
+'Reports how attempts ended, and then claims due tasks. It does `rdq.report` and `rdq.claim` in one round trip and one
+commit. Call it with the tasks that you have finished, and with room for the next ones.
 
 - `task_ids`, `claim_tokens`: the tasks to report; empty if there are none
 - `failures`: one for each task, as in `rdq.report`; null if all have succeeded
@@ -10779,7 +10703,7 @@ Errors: RD002, 40001, 55P03; without reports also RD001, RD007 and RD009.';
 --
 -- That grace has an end for each lease, or outages that repeat would keep the task of a dead worker for ever. It cannot
 -- count from the expiry, because an outage may be long. So a reclaim that spares a lease writes the time into rdq.spared,
--- and whatever had expired by such a time is not spared for longer than _longest_grace(). A renewed lease starts afresh.
+-- and whatever had expired by such a time is not spared for longer than 20 seconds. A renewed lease starts afresh.
 
 create or replace function rdq.reclaim(max_tasks integer default 100, queues text[] default null, spare interval default null)
 returns table (task_id uuid, status text)
@@ -10793,8 +10717,8 @@ end
 $$;
 
 comment on function rdq.reclaim(integer, text[], interval) is
-'Takes back tasks whose leases have expired, at most `max_tasks` of them, and returns what happened to each:
-`PENDING`, or `DEAD` if it gets no further attempt. Every claim does this too.
+'Takes back tasks whose leases have expired, at most `max_tasks` of them. Returns what happened to each: `PENDING`, or
+`DEAD` if it gets no further attempt. Every claim does this too.
 
 - `queues`: null means every queue in which the caller may work, or which it operates
 - `spare`: leases that expired within this time are not taken back yet, as in `rdq.claim`
@@ -10816,7 +10740,11 @@ as $$
 declare
   moment constant timestamptz := clock_timestamp();
   ended_by constant timestamptz := moment - least(greatest(spare, '0'), '1 day');
-  claimed_from constant timestamptz := rdq._claimed_from(moment);
+  -- Just after a restart, leases from before it are spared, since nobody could report during the outage.
+  claimed_from constant timestamptz :=
+    case when moment < pg_postmaster_start_time() + rdq._restart_grace() then pg_postmaster_start_time() else '-infinity' end;
+  -- No expired lease is spared for longer than a runner asks for after one outage.
+  longest_grace constant interval := '20 seconds';
   reach integer := max_tasks;
   portion integer := ceil(max_tasks::numeric / greatest(cardinality(queues), 1));
   expired uuid[];
@@ -10840,7 +10768,7 @@ begin
       select e.task_id
       from (
         select w.queue, w.expires_from, (
-          select s.at from rdq.spared s where s.queue = w.queue and s.at <= moment - rdq._longest_grace() order by s.at desc limit 1
+          select s.at from rdq.spared s where s.queue = w.queue and s.at <= moment - longest_grace order by s.at desc limit 1
         ) as overdue_by
         from rdq._low_water_marks(queues) w
         order by random()
@@ -10936,13 +10864,6 @@ $$;
 
 comment on function rdq._forget_spared(text[]) is 'Deletes the rows of rdq.spared whose leases have all been renewed or taken.';
 
-create or replace function rdq._longest_grace() returns interval
-language sql immutable
--- As long as a runner asks for after one outage.
-return interval '20 seconds';
-
-comment on function rdq._longest_grace() is 'Returns for how long an expired lease is spared at most.';
-
 create or replace function rdq._restart_grace() returns interval
 language sql immutable
 -- A runner that has lost the database tries again at least every five seconds, and then reports what has ended.
@@ -10950,14 +10871,6 @@ return interval '15 seconds';
 
 comment on function rdq._restart_grace() is
 'Returns for how long after a start of the server the leases from before the start are not reclaimed.';
-
-create or replace function rdq._claimed_from(moment timestamptz) returns timestamptz
-language sql stable
-return case when moment < pg_postmaster_start_time() + rdq._restart_grace() then pg_postmaster_start_time() else '-infinity' end;
-
-comment on function rdq._claimed_from(timestamptz) is
-'Returns the time before which a lease must not have been claimed if it is to be reclaimed now. That is the start
-of the server if it was recent, since nobody could report during the outage.';
 
 create or replace function rdq._expire(leases rdq.lease[], moment timestamptz) returns table (task_id uuid, status text)
 language plpgsql
@@ -11114,8 +11027,8 @@ end
 $$;
 
 comment on function rdq.callbacks_by_protocol(text[], text[]) is
-'Returns the endpoints of the queues that have one of the `protocols`, `http` or `grpc`, for a runner. Null `queues` means
-every queue in which the caller may work. Errors: RD001, RD002, RD007.';
+'Gives a runner the endpoints of the queues that have one of the `protocols`: `http` or `grpc`. Null `queues` means every
+queue in which the caller may work. Errors: RD001, RD002, RD007.';
 
 create or replace function rdq.callbacks(queues text[])
 returns table (queue text, handler text, url text, timeout interval, headers jsonb, secret text, response_rules jsonb)
@@ -11276,8 +11189,8 @@ end
 $$;
 
 comment on function rdq.redelivery(uuid, uuid) is
-'Returns what you need to send a claimed task to a service that takes idempotency keys; no row if you do not hold the
-claim. You can skip the call if `attempt_no` is 1 and `redrive_count` is 0.
+'Returns what a service that takes idempotency keys needs for a claimed task; no row if you do not hold the claim. You
+can skip the call if `attempt_no` is 1 and `redrive_count` is 0.
 
 - `idempotency_key`: the id of the task, until a redrive edits its payload. Each new payload gets a new key, and the
   payload that was submitted gets the id back.
@@ -11470,8 +11383,8 @@ end
 $$;
 
 comment on function rdq.pause_lane(text, text, text, timestamptz) is
-'Stops workers from claiming tasks of one lane, until it is resumed or the time `until` has come. Running tasks
-continue, new tasks are accepted, and deadlines still apply. Errors: RD001, RD002, RD007, RD010.';
+'Stops workers from claiming tasks of one lane. That lasts until it is resumed or the time `until` has come. Running
+tasks continue, new tasks are accepted, and deadlines still apply. Errors: RD001, RD002, RD007, RD010.';
 
 create or replace function rdq.resume_lane(queue text, lane text, reason text default null) returns void
 language plpgsql security definer
@@ -12965,21 +12878,6 @@ return settings.lane_order = 'strict' and settings.lane_on_dead <> 'skip';
 
 comment on function rdq._waits_for_dead(rdq.queue) is 'Tells whether a dead letter stops its lane in this queue.';
 
-create or replace function rdq._pass_dead(queue text) returns void
-language sql
--- Locks in the order of the ids, as a redrive does.
-as $$
-  update rdq.dead d
-  set blocks = false
-  where d.task_id = any (array(
-    select x.task_id from rdq.dead x where x.queue = _pass_dead.queue and x.blocks order by x.task_id for update
-  ))
-$$;
-
-comment on function rdq._pass_dead(text) is
-'Skips all dead letters of a queue whose lanes no longer wait for them, so that they do not block again if the setting
-is changed back.';
-
 create or replace function rdq._head_of(settings rdq.queue, lane_id uuid)
 returns table (task_id uuid, status text, due_at timestamptz, ticket tid)
 language sql stable
@@ -13615,7 +13513,7 @@ end
 $$;
 
 comment on function rdq.payload(uuid, integer) is
-'Returns the payload of a task, or its first `max_bytes` bytes, which may end within a character. `truncated` tells
+'Returns the payload of a task, or its first `max_bytes` bytes. These may end within a character. `truncated` tells
 whether there is more, and `size_bytes` how much you would get without a limit. `redacted` tells whether values were
 replaced by `"[rdq:redacted]"`, as the queue''s setting `redact` demands for everybody but its admins.
 
@@ -13726,9 +13624,9 @@ cross join lateral (select case when h.paths = '[]' then t.payload else rdq._sho
 where h.paths is not null;
 
 comment on view rdq.payloads is
-'The payload and headers of each task in the queues that you may inspect, redacted as by `rdq.payload`. `payload` is null if
-`jsonb` cannot hold it, and `payload_text` if it is not UTF-8 text. Join it by `task_id`, to `rdq.failures` for example. A condition on
-the payload alone reads all tasks, also those that have succeeded.';
+'The payload and headers of each task in the queues that you may inspect. They are redacted as by `rdq.payload`.
+`payload` is null if `jsonb` cannot hold it, and `payload_text` if it is not UTF-8 text. Join it by `task_id`, to
+`rdq.failures` for example. A condition on the payload alone reads all tasks, also those that have succeeded.';
 
 create or replace function rdq._base64(payload bytea) returns text
 language sql immutable
@@ -15233,8 +15131,8 @@ end
 $$;
 
 comment on function rdq.archived_letters(jsonb, integer, text) is
-'Returns a page of the archived dead letters that match the filter of `rdq.archived_groups`; the one that died last comes
-first. For the next page, give the value of `page` in the last row as `after`. Errors: RD001, RD002, RD003, RD007.';
+'Returns a page of the archived dead letters that match a filter. It is that of `rdq.archived_groups`; the one that died last
+comes first. For the next page, give the value of `page` in the last row as `after`. Errors: RD001, RD002, RD003, RD007.';
 
 -- Prefixes: people may shorten an id or a fingerprint, as long as only one begins that way, or only one id ends that way.
 --
@@ -15431,7 +15329,14 @@ declare
   state record;
 begin
   -- PostgreSQL would find out too, but only after it has used a gigabyte of memory.
-  if brief is not true and rdq._is_history_too_large(task.id) then
+  -- Texts are clipped, so that a thousand attempts always fit into a jsonb value.
+  if brief is not true and exists (select from rdq.attempt a where a.task_id = task.id and a.attempt_no = 1000) and (
+    select sum(
+      200 + coalesce(octet_length(a.message), 0) + coalesce(octet_length(rdq._stack(a)), 0) + coalesce(pg_column_size(a.detail), 0)
+    )
+    from rdq.attempt a
+    where a.task_id = task.id
+  ) >= 268435456 then
     raise program_limit_exceeded;
   end if;
   select t.status, t.attempt_count, t.redrive_count, t.next_attempt_at, t.give_up_at into state
@@ -15516,7 +15421,15 @@ begin
     select a.task_id, a.dead_at from rdq.archived_letters(selection, 1000, after) a where archived
     order by dead_at desc, task_id desc
   loop
-    envelope := rdq._exported(letter.task_id);
+    begin
+      envelope := rdq.envelope(letter.task_id);
+      -- An import takes no longer line. As text, a byte takes six characters at most.
+      if pg_column_size(envelope) > 40000000 and length(envelope::text) >= 250000000 then
+        raise program_limit_exceeded;
+      end if;
+    exception when program_limit_exceeded then
+      envelope := rdq.envelope(letter.task_id, brief => true);
+    end;
     is_whole := rdq._is_whole(envelope);
     page := rdq._page(letter.dead_at, letter.task_id);
     return next;
@@ -15531,50 +15444,13 @@ end
 $$;
 
 comment on function rdq.dlq_export(jsonb, text, boolean) is
-'Returns the envelopes of the dead letters that match the filter of `rdq.dlq_list`, newest first; with `archived`, those of
-the archived ones instead. A page ends after 1,000 envelopes or 4 MiB. Give the value of `page` in its last row as
-`after`, until no row is returned. `is_whole` is false if something is hidden from you, so that `rdq.import_tasks` would
-refuse the envelope. On the first page, `matched` is the number of all matches.
+'Returns the envelopes of the dead letters that match a filter, newest first; with `archived`, those of the archived ones
+instead. The filter is that of `rdq.dlq_list`. A page ends after 1,000 envelopes or 4 MiB. Give the value of `page` in
+its last row as `after`, until no row is returned. `is_whole` is false if something is hidden from you, so that
+`rdq.import_tasks` would refuse the envelope. On the first page, `matched` is the number of all matches.
 
 A task that is too large for `rdq.envelope`, or for a line of 250 million characters, is not whole either: its row has the
 brief envelope, which lacks the key `attempts`. Errors: RD001, RD002, RD003, RD007.';
-
-create or replace function rdq._exported(task_id uuid) returns jsonb
-language plpgsql stable
-as $$
-declare
-  envelope jsonb;
-begin
-  envelope := rdq.envelope(task_id);
-  -- An import takes no longer line. As text, a byte takes six characters at most.
-  if pg_column_size(envelope) > 40000000 and length(envelope::text) >= 250000000 then
-    raise program_limit_exceeded;
-  end if;
-  return envelope;
-exception when program_limit_exceeded then
-  return rdq.envelope(task_id, brief => true);
-end
-$$;
-
-comment on function rdq._exported(uuid) is 'Returns the envelope of a task, or the brief one if no import could take it.';
-
-create or replace function rdq._is_history_too_large(task_id uuid) returns boolean
-language plpgsql stable
--- Runs with the settings of envelope().
-as $$
-begin
-  -- Texts are clipped, so that a thousand attempts always fit.
-  return exists (select from rdq.attempt a where a.task_id = _is_history_too_large.task_id and a.attempt_no = 1000) and (
-    select sum(
-      200 + coalesce(octet_length(a.message), 0) + coalesce(octet_length(rdq._stack(a)), 0) + coalesce(pg_column_size(a.detail), 0)
-    )
-    from rdq.attempt a
-    where a.task_id = _is_history_too_large.task_id
-  ) >= 268435456;
-end
-$$;
-
-comment on function rdq._is_history_too_large(uuid) is 'Tells whether the attempts of a task are certain not to fit into a jsonb value.';
 
 create or replace function rdq._is_whole(envelope jsonb) returns boolean
 language sql immutable
@@ -15641,6 +15517,8 @@ declare
   envelope jsonb;
   queues text[] := '{}';
   stored uuid[] := '{}';
+  waiting uuid[];
+  blocked uuid[];
   code text;
   message text;
   hint text;
@@ -15675,7 +15553,14 @@ begin
       get stacked diagnostics code = returned_sqlstate, message = message_text, hint = pg_exception_hint;
       raise using errcode = code, message = concat('envelopes[' || place || ']: ', message), hint = hint;
   end;
-  perform rdq._check_imported(stored), rdq._rejoin_lanes(stored) where stored <> '{}';
+  waiting := array(select d.task_id from rdq.due d where d.task_id = any (stored));
+  blocked := rdq._duplicates(waiting);
+  if blocked <> '{}' then
+    raise sqlstate 'RD004' using
+      message = format('task %s has a dedupe key that a live task has', blocked[1]),
+      hint = 'That task does its work. Leave this one out, or wait until the other has ended.';
+  end if;
+  perform rdq._give_keys(waiting), rdq._rejoin_lanes(stored) where stored <> '{}';
   perform rdq._audit('import_tasks', t.queue, case when count(*) = 1 then (array_agg(t.id))[1] end,
     filter => jsonb_build_object('task_ids', jsonb_agg(t.id)), affected => count(*), reason => reason)
   from rdq.task t
@@ -15686,9 +15571,9 @@ end
 $$;
 
 comment on function rdq.import_tasks(jsonb, boolean, text) is
-'Stores tasks with their whole history, from an array of up to 10,000 envelopes: all of them, or none. Returns for each
-whether it is `new`, or `known` by its id, in which case it stays as it is. You must be an admin of their queues. The
-audit gets a row for each queue, with the new ids. Nothing is counted as a death, and no event is sent.
+'Stores tasks with their history, from an array of up to 10,000 envelopes: all of them, or none. Returns for each whether
+it is `new`, or `known` by its id, in which case it stays as it is. You must be an admin of their queues. The audit gets
+a row for each queue, with the new ids. Nothing is counted as a death, and no event is sent.
 
 A `PENDING` task is refused unless `allow_pending` is true; it is then due at its `next_attempt_at`. These are always
 refused: an envelope that is brief, redacted, inconsistent, `IN_FLIGHT` or of a later version; an id that belongs to other
@@ -15959,26 +15844,6 @@ $$;
 comment on function rdq._import_state(jsonb, boolean) is
 'Stores the attempts and the ticket of a task that was just imported. Refuses (RD001, RD004) one that cannot be kept as it is.';
 
-create or replace function rdq._check_imported(task_ids uuid[]) returns void
-language plpgsql
--- Runs with the settings of import_tasks().
-as $$
-declare
-  waiting constant uuid[] := array(select d.task_id from rdq.due d where d.task_id = any (task_ids));
-  blocked constant uuid[] := rdq._duplicates(waiting);
-begin
-  if blocked <> '{}' then
-    raise sqlstate 'RD004' using
-      message = format('task %s has a dedupe key that a live task has', blocked[1]),
-      hint = 'That task does its work. Leave this one out, or wait until the other has ended.';
-  end if;
-  perform rdq._give_keys(waiting);
-end
-$$;
-
-comment on function rdq._check_imported(uuid[]) is
-'Takes the dedupe keys of imported tasks that wait. Refuses (RD004) if one is held.';
-
 create or replace function rdq._rejoin_lanes(task_ids uuid[]) returns void
 language plpgsql
 -- Runs with the settings of import_tasks().
@@ -16146,8 +16011,8 @@ end
 $$;
 
 comment on function rdq.dlq_groups(jsonb, integer, text) is
-'Groups the matching dead letters by their cause (`fingerprint`), with the largest group first. The filter is that
-of `rdq.dlq_list`.
+'Groups the matching dead letters by their cause (`fingerprint`). The largest group comes first. The filter is that of
+`rdq.dlq_list`.
 
 `share` is the group''s part of all matching dead letters, from 0 to 1. `growing` is true if one of the group died
 in the last five minutes, and not by a cancel. The sample is the one that died last.
@@ -16246,9 +16111,9 @@ end
 $$;
 
 comment on function rdq.dlq_totals(jsonb, text, integer) is
-'Counts the matching dead letters by `error_type`, `handler`, `code_version`, `lane` or `runner`, with the largest count first. An
-outage that hits ten handlers is ten groups in `rdq.dlq_groups`, and one error type here. The filter is that of
-`rdq.dlq_list`.
+'Counts the matching dead letters by one field, with the largest count first: `error_type`, `handler`, `code_version`,
+`lane` or `runner`. An outage that hits ten handlers is ten groups in `rdq.dlq_groups`, and one error type here. The
+filter is that of `rdq.dlq_list`.
 
 `name` is the error type, handler, code version, lane or runner; it is null for dead letters that have none. Lanes of the same
 name in two queues are two rows. `causes` counts the fingerprints, and `share` is the part of all matching dead letters,
@@ -16311,7 +16176,7 @@ end
 $$;
 
 comment on function rdq._dead_letter_groups(jsonb, text[], jsonb) is
-'Returns the rows of dead_letter_groups(), from what _count_groups() has counted for the same filter and patterns.';
+'Returns the rows of dlq_groups(), from what _count_groups() has counted for the same filter and patterns.';
 
 create or replace function rdq._count_groups(filter jsonb, patterns text[], max_rows integer, after text) returns setof jsonb
 language plpgsql stable rows 1
@@ -16785,7 +16650,7 @@ end
 $$;
 
 comment on function rdq.archived_groups(jsonb, integer) is
-'Groups the archived dead letters that match a filter by their cause, with the largest group first. `filter` is that of
+'Groups the archived dead letters that match a filter by their cause. The largest group comes first. `filter` is that of
 `rdq.dlq_list`. The sample is the one that died last. `messages` and `lanes` are as in `rdq.dlq_groups`, and count the
 `sampled` that died last; the groups share 2,000. Errors: RD001, RD002, RD003, RD007.';
 
@@ -16960,7 +16825,7 @@ letters are redriven or purged; a task that died twice counts twice. Growing row
 filter is that of `rdq.dead_letters`. A cancel is no failure, so it counts only if `dead_reason` is `CANCELLED`.
 
 - `since` and `until` are widened to whole buckets, of which there may be 1,000. The defaults are those of
-  `rdq.dead_letter_timeline`.
+  `rdq.dlq_timeline`.
 - `fingerprints`: only these causes, each with all 16 digits
 - `bucket`: 1, 2, 3, 4, 6, 8 or 12 hours, or 1 day
 - `group_by`: `fingerprint`, `queue` or `code_version`. Its value is the `name` of a row.
@@ -16984,7 +16849,7 @@ begin
   if bucket < interval '1 hour' then
     raise sqlstate 'RD002' using
       message = format('bucket is %s, but deaths are counted by the hour', bucket),
-      hint = 'Give at least 1 hour. For shorter buckets, call rdq.dead_letter_timeline.';
+      hint = 'Give at least 1 hour. For shorter buckets, call rdq.dlq_timeline.';
   end if;
   perform rdq._check_bucket(bucket);
   since := greatest(coalesce(since, rdq._default_since(bucket)), rdq._deaths_kept_since());
@@ -17161,7 +17026,19 @@ begin
   resolved_in := nullif(resolved_in collate "C", '');
   state := coalesce(state, case when resolved_in is not null then 'RESOLVED' end);
   perform rdq._check_fingerprints(array[fingerprint]), rdq._check_note(state collate "C", ticket_url, note, resolved_in);
-  before := rdq._lock_note(queue collate "C", fingerprint);
+  -- Keeps the queue from being dropped, which would leave the note to the next queue of that name.
+  perform from rdq.queue q where q.queue = note_cause.queue collate "C" for key share;
+  perform rdq._queue(queue);
+  -- Locks the note, and writes an empty one if there is none.
+  insert into rdq.cause_note as n (queue, fingerprint)
+  values (note_cause.queue, note_cause.fingerprint)
+  on conflict on constraint cause_note_pkey do update set state = n.state
+  returning n.* into before;
+  if before.noted_at is null and cardinality(rdq._versions_of_cause(before.queue, before.fingerprint)) = 0 then
+    raise sqlstate 'RD003' using
+      message = format('queue "%s" has no cause %s', queue, fingerprint),
+      hint = format('To see its causes: select * from rdq.causes where queue = %L;', queue);
+  end if;
   after := before;
   after.ticket_url := nullif(coalesce(ticket_url collate "C", before.ticket_url), '');
   after.note := nullif(coalesce(note collate "C", before.note), '');
@@ -17190,8 +17067,8 @@ end
 $$;
 
 comment on function rdq.note_cause(text, text, text, text, text, text) is
-'Writes or changes the note on a cause in one queue, and records that in the audit. No task changes. An argument that is
-null keeps its value, and an empty text removes it. A note that is `OPEN` and has neither link nor text is deleted.
+'Writes or changes the note on a cause in one queue. The audit records that. No task changes. An argument that is null
+keeps its value, and an empty text removes it. A note that is `OPEN` and has neither link nor text is deleted.
 
 - `state`: `OPEN`, `ACKNOWLEDGED` or `RESOLVED`. Giving it replaces `resolved_in` too.
 - `ticket_url`: an http or https link of at most 2,000 characters
@@ -17286,31 +17163,6 @@ $$;
 
 comment on function rdq._check_note(text, text, text, text) is 'Refuses (RD002) what cannot be noted on a cause.';
 
-create or replace function rdq._lock_note(queue text, fingerprint text) returns rdq.cause_note
-language plpgsql
-as $$
-declare
-  locked rdq.cause_note;
-begin
-  -- Keeps the queue from being dropped, which would leave the note to the next queue of that name.
-  perform from rdq.queue q where q.queue = _lock_note.queue for key share;
-  perform rdq._queue(queue);
-  insert into rdq.cause_note as n (queue, fingerprint)
-  values (_lock_note.queue, _lock_note.fingerprint)
-  on conflict on constraint cause_note_pkey do update set state = n.state
-  returning n.* into locked;
-  if locked.noted_at is null and cardinality(rdq._versions_of_cause(queue, fingerprint)) = 0 then
-    raise sqlstate 'RD003' using
-      message = format('queue "%s" has no cause %s', queue, fingerprint),
-      hint = format('To see its causes: select * from rdq.causes where queue = %L;', queue);
-  end if;
-  return locked;
-end
-$$;
-
-comment on function rdq._lock_note(text, text) is
-'Locks and returns the note on a cause; writes an empty one if there is none. Refuses (RD001, RD003) an unknown cause.';
-
 create or replace function rdq._versions_of_cause(queue text, fingerprint text) returns text[]
 language plpgsql stable
 set enable_seqscan = off
@@ -17399,9 +17251,9 @@ end
 $$;
 
 comment on function rdq.regroup(text, text, integer, text) is
-'Gives dead letters of a queue the fingerprints that they would get if they died today. One call examines up to
-`max_rows`, oldest first. Call it again in a new transaction, with `page` as `after`, until `page` is null. It is safe
-to repeat. Dead letters that another transaction has locked are `skipped`. One whose error an erasure has masked keeps its fingerprint.
+'Gives dead letters of a queue the fingerprints that they would get today. One call examines up to `max_rows`, oldest
+first. Call it again in a new transaction, with `page` as `after`, until `page` is null. It is safe to repeat. Dead
+letters that another transaction has locked are `skipped`. One whose error an erasure has masked keeps its fingerprint.
 
 Their deaths move to the new causes in the trends. A new cause that has no note gets a copy of the old one''s, also if
 only dead letters of the new cause are left. Each call that changes something adds a row to the audit, with the old and new
@@ -17517,7 +17369,7 @@ comment on function rdq._cause_today(rdq.dead) is
 
 create or replace function rdq._needs_regroup(queue text) returns boolean
 language sql stable
--- Runs with the settings of _doctor_ended(), and reads dead_by_queue from both ends.
+-- Runs with the settings of _doctor_finished(), and reads dead_by_queue from both ends.
 as $$
   select exists (
     select
@@ -17649,9 +17501,9 @@ end
 $$;
 
 comment on function rdq.code_versions(text, text, timestamptz, integer) is
-'Counts the attempts and successes of each code version in a queue, or of one of its handlers. The version that ran last
-comes first. `since` is by default 24 hours ago. Releases, failures that a producer handed over, and tasks that were
-purged or redriven to another queue do not count.
+'Counts the attempts and successes of each code version in a queue. `handler` narrows them to one handler. The version
+that ran last comes first. `since` is by default 24 hours ago. Releases, failures that a producer handed over, and tasks
+that were purged or redriven to another queue do not count.
 
 It reads the attempts of the queue''s latest `max_tasks` tasks (up to 10,000) in each state. If there are more, or
 retention may have deleted some, `at_least` is true: the figures may be too low, their ratio is not a rate of success,
@@ -18024,7 +17876,7 @@ end
 $$;
 
 comment on function rdq.retry_list(jsonb, integer, text) is
-'Returns a page of the tasks that `rdq.retry_groups` counts for the same filter, in the order of their next attempts.
+'Returns a page of the tasks that `rdq.retry_groups` counts for a filter. They are in the order of their next attempts.
 `attempt_limit` and `limit_reason` are those of `rdq.attempt_limit`. If `sampled` is true, the pages have only the tasks
 of a sample; `rdq.tasks(queue, ''PENDING'')` has all.
 
@@ -18040,9 +17892,9 @@ as $$
 $$;
 
 comment on function rdq.attempt_limit(uuid) is
-'Returns the `attempt_count` at which a task dies if it goes on failing as it did last, and the dead reason that it
-then has: `AMBIGUOUS`, `VANISHED`, or `EXHAUSTED` if the limit is its `max_attempts`. A deadline may end it sooner.
-Returns no row for a task that does not exist, or that you may not see.';
+'Returns the `attempt_count` at which a task dies if it goes on failing alike. The dead reason is then `AMBIGUOUS`,
+`VANISHED`, or `EXHAUSTED` if the limit is its `max_attempts`. A deadline may end it sooner. Returns no row for a task
+that does not exist, or that you may not see.';
 
 create or replace function rdq._budget(task_id uuid)
 returns table (queue text, spent integer, attempt_limit integer, limit_reason text)
@@ -18732,9 +18584,9 @@ as $$
 $$;
 
 comment on function rdq.find_cause(text, text) is
-'Returns the cause in a queue that has this name or this fingerprint, with all its fingerprints; no row if none of its tasks is
-failing or dead. The name of a folded cause also finds its archived tasks, and those that have become too few to be folded. It
-counts nothing.
+'Returns the cause in a queue that has this name or this fingerprint. It comes with all its fingerprints; there is no row
+if none of its tasks is failing or dead. The name of a folded cause also finds its archived tasks, and those that have
+become too few to be folded. It counts nothing.
 
 Errors: RD001, RD002, RD007.';
 
@@ -19068,10 +18920,10 @@ where (select rdq._queue_patterns('viewer')) is null
   or q.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
 
 comment on view rdq.failures is
-'A row for each task that is dead (`status` is `DEAD`) or waits for a retry (`PENDING`), in the queues that you may see. Cancelled and
-archived tasks are left out, and so is a task while it runs. `cause` is that of `rdq.causes`. The error is that of the last attempt,
-with the first 200 characters of its message. `failed_at` is when that attempt ended, or when the task died. `redrive_id` is the bulk
-redrive after which it has failed again.
+'A row for each task that is dead or waits for a retry: `status` is `DEAD` or `PENDING`. It shows the queues that you may
+see. Cancelled and archived tasks are left out, and so is a task while it runs. `cause` is that of `rdq.causes`. The
+error is that of the last attempt, with the first 200 characters of its message. `failed_at` is when that attempt ended,
+or when the task died. `redrive_id` is the bulk redrive after which it has failed again.
 
 Conditions on `task_id`, `queue` and `status` use indexes. `cause` and `fingerprint` are computed only if the query has them: that
 costs a look at the causes of the queue, and 0.2 ms for each retrying task. So add `status = ''DEAD''` if you want no others. If the queue has a
@@ -20868,7 +20720,7 @@ end
 $$;
 
 comment on function rdq.origins(uuid[], uuid[], jsonb[]) is
-'Returns what an intake needs to send claimed tasks back to their broker, with a row for each claim that you still hold.
+'Returns what an intake needs to send claimed tasks back to their broker: a row for each claim that you still hold.
 Call it before you publish: it notes what is sent, so that `rdq.take_in` recognises a message that comes back. Publish with
 the header `rdq-attempt: <task_id>/<attempt_no>`.
 
@@ -20953,7 +20805,7 @@ as $$
 $$;
 
 comment on function rdq.settle(text, text, timestamptz, integer) is
-'Ends the attempts whose messages were sent to a destination before `sent_before`, and have not come back. They are
+'Ends the attempts whose messages have not come back: those sent to a destination before `sent_before`. They are
 `SUCCEEDED`, with `{"presumed": true}` as their detail. Returns how many it ended; call it again if that is `max_tasks`.
 
 Call it only if the destination''s consumer was running, and you have taken in all that has failed until a window after
@@ -21151,7 +21003,7 @@ end
 $$;
 
 comment on function rdq.source_seen(text, text, boolean, interval, interval, jsonb) is
-'Says that an intake fills this queue with the dead letters of a broker, and returns the database''s time. An intake calls it
+'Says that an intake fills this queue with the dead letters of a broker. Returns the database''s time. An intake calls it
 at its start, and then at least every ten seconds.
 
 - `returns`: whether the intake sends the queue''s tasks back to the broker. Then a claim gets them only if it names the
@@ -21179,7 +21031,7 @@ end
 $$;
 
 comment on function rdq.source_findings(text, text[]) is
-'Replaces what an intake has found unsafe at its broker, such as other groups that read a destination. The dry run of a redrive
+'Replaces what an intake has found unsafe at its broker. An example is another group on a destination. The dry run of a redrive
 shows up to 100 of these sentences. Errors: RD001, RD007, 55P03.';
 
 create or replace function rdq.source_problem(queue text, problem text) returns void
@@ -21194,7 +21046,7 @@ end
 $$;
 
 comment on function rdq.source_problem(text, text) is
-'Says why an intake waits although it runs, such as a schema registry that is down; null when it reads again. The doctor shows it.
+'Says why an intake waits although it runs: a schema registry may be down. Give null when it reads again. The doctor shows it.
 Errors: RD001, RD007, 55P03.';
 
 create or replace view rdq.sources with (security_barrier) as
@@ -21211,7 +21063,7 @@ where (select rdq._queue_patterns('viewer')) is null
   or s.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
 
 comment on view rdq.sources is
-'The queues that an intake fills with the dead letters of a broker, with the settings of `rdq.source_seen`. `alive` is true if
+'The queues that an intake fills with the dead letters of a broker. Each has the settings of `rdq.source_seen`. `alive` is true if
 an intake was seen in the last 30 seconds. `sent` counts the tasks in flight that are back at the broker and wait for their
 window, and `oldest_sent_age` says for how long the first of them has been. `unheard` names the destinations whose
 consumers show no life.';
@@ -21328,8 +21180,6 @@ set enable_sort = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
-declare
-  skew constant interval := rdq._skew();
 begin
   return array(
     with letter as materialized (
@@ -21374,7 +21224,7 @@ begin
         cross join lateral (
           select p.task_id, p.attempt_no, p.claimed_at
           from rdq.trip p
-          where p.full_digest = e.digest and p.presumed = k.presumed and p.claimed_at <= e.last_at + skew and p.letter_id is null
+          where p.full_digest = e.digest and p.presumed = k.presumed and p.claimed_at <= e.last_at + rdq._skew() and p.letter_id is null
             and (p.presumed or p.attempt_no = (select l.attempt_no from rdq.lease l where l.task_id = p.task_id))
             and (p.task_id, p.attempt_no) not in (select m.task_id, m.attempt_no from marked m)
           order by p.claimed_at
@@ -21388,7 +21238,7 @@ begin
       -- Only an exact copy may be dropped as known: a consumer may have split the message.
       select m.place, m.task_id, m.attempt_no, m.outcome from marked m where m.is_exact or m.outcome is null
       union all
-      select u.place, u.task_id, u.attempt_no, null from unmarked u where u.claimed_at <= u.failed_at + skew
+      select u.place, u.task_id, u.attempt_no, null from unmarked u where u.claimed_at <= u.failed_at + rdq._skew()
     ) m
   );
 end
@@ -21806,7 +21656,7 @@ repeated. `letters` is an array of objects, and the other two arrays have an ele
 - `marker`: the header `rdq-attempt` of a returned message
 - `keeps_marker`: true if whoever wrote the letter copies headers. Then one without a marker casts no doubt on a redrive.
 - `locator`: if the marker may be lost, a part of what `rdq.sent_to` would have got for the message. It casts no doubt on other trips.
-  Recovery sends back only letters that have one of these two.
+  Recovery sends back only letters with `keeps_marker`, or with a `locator` and a `summary` whose `record` is `read` or `unavailable`.
 - `fans_out`: true if other consumers would get the message too. Then it is sent only by a redrive, and only once by each.
 - `may_differ`: true if the payload is only the consumer''s copy, which may lack fields. Recovery does not send it back.
 - `failed_at`: in seconds since 1970; now if it is missing or in the future
@@ -21967,7 +21817,9 @@ begin
         when l.letter ->> 'destination' is null then 'no_destination'
         when rdq._fans_out(l.letter) then 'fans_out'
         when l.letter @> '{"may_differ": true}' then 'may_differ'
-        when not (l.letter @> '{"keeps_marker": true}' or l.letter ? 'locator') then 'untraceable'
+        -- A locator finds only an open trip. A late letter is known by the marker in its record, which the intake must be able to read.
+        when not l.letter @> '{"keeps_marker": true}'
+          and (l.letter ? 'locator' and l.letter #>> '{summary,record}' in ('read', 'unavailable')) is not true then 'untraceable'
         when b.is_same then 'allowed'
         when l.marker is not null or l.outcome is not null or rdq._may_loop(source, letters[l.ordinality], null) then 'copy'
         else 'allowed'
@@ -22130,7 +21982,7 @@ end
 $$;
 
 comment on function rdq.sent_to(uuid[], uuid[], text[], jsonb[]) is
-'Does what `rdq.sent` does, and stores where the broker has put each message, as any JSON. Its key `awaits` tells people
+'Does what `rdq.sent` does, and stores where each message is, as any JSON. Its key `awaits` tells people
 what has to happen there. `rdq.settle` leaves such a trip to `rdq.unread`, `rdq.sighted` and `rdq.settle_read`.
 
 Errors: RD002, 55P03.';
@@ -22146,7 +21998,7 @@ end
 $$;
 
 comment on function rdq.unread(text, text, integer) is
-'Returns the oldest messages at a destination that its consumer is not known to have read, each with the locator that
+'Returns the oldest messages at a destination that may still be unread. Each has the locator that
 `rdq.sent_to` got. Errors: RD001, RD002, RD007.';
 
 create or replace function rdq.unread_behind(queue text, destination text, skip integer, max_tasks integer default 1000)
@@ -22173,7 +22025,7 @@ end
 $$;
 
 comment on function rdq.unread_behind(text, text, integer, integer) is
-'Does what `rdq.unread` does, but leaves out the `skip` oldest messages, which may stay unread for good. Errors: RD001, RD002, RD007.';
+'Does what `rdq.unread` does, but leaves out the `skip` oldest messages. Those may stay unread for good. Errors: RD001, RD002, RD007.';
 
 create or replace function rdq.sighted(queue text, task_ids uuid[], attempt_nos integer[], passed boolean[], kept boolean[]) returns void
 language plpgsql security definer
@@ -22215,7 +22067,7 @@ end
 $$;
 
 comment on function rdq.sighted(text, uuid[], integer[], boolean[], boolean[]) is
-'Says of messages from `rdq.unread` whether their consumer has `passed` them, and whether the broker has `kept` them for it.
+'Reports on messages from `rdq.unread`: whether their consumer has `passed` them, and whether the broker has `kept` them for it.
 If both hold, the window begins. If neither does, the attempt fails as `Dropped`. A message that is passed but gone, or that its
 consumer may have skipped, is not `kept`. It may not have been read, so its task dies as `AMBIGUOUS`, with the error `Unaccounted`.
 
@@ -22231,7 +22083,7 @@ as $$
 $$;
 
 comment on function rdq.settle_read(text, text, timestamptz, integer) is
-'Does what `rdq.settle` does, for the messages that `rdq.sighted` found read before `read_before`. Errors: RD001, RD002, RD007.';
+'Does what `rdq.settle` does, for read messages: those that `rdq.sighted` found read before `read_before`. Errors: RD001, RD002, RD007.';
 
 create or replace function rdq._take_sent(task_ids uuid[]) returns rdq.lease[]
 language plpgsql
@@ -22240,20 +22092,12 @@ set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
-declare
-  leases rdq.lease[];
 begin
-  -- In the order of their ids, as _take_leases() does, which serves only workers.
-  with taken as (
-    delete from rdq.lease l
-    where l.task_id = any (array(
-      select k.task_id from rdq.lease k where k.task_id = any (task_ids) and rdq._sent_at(k.expires_at) is not null order by k.task_id for update
-    ))
-    returning l.*
-  )
-  select array_agg(t::rdq.lease) into leases from taken t;
-  perform rdq._give_turns_after(leases) where exists (select from unnest(leases) l where l.lane_id is not null);
-  return leases;
+  return (
+    select rdq._take_leases(array_agg(l.task_id), array_agg(l.claim_token))
+    from rdq.lease l
+    where l.task_id = any (task_ids) and rdq._sent_at(l.expires_at) is not null
+  );
 end
 $$;
 
@@ -22324,7 +22168,7 @@ end
 $$;
 
 comment on function rdq.hold_back(text) is
-'Puts off by a minute the due tasks of a queue whose bulk redrive is halted, and returns how many. An intake calls it before
+'Puts off by a minute the due tasks of a queue whose bulk redrive is halted. Returns how many. An intake calls it before
 each claim, so that a consumer that is not fixed gets no more of them. It spends no attempt.
 
 Errors: RD001, RD007.';
@@ -22568,7 +22412,7 @@ end
 $$;
 
 comment on function rdq.origin_of(uuid) is
-'Returns the key and headers of a broker''s letter, as the intake gave them to `rdq.take_in`. It is null for another task, and
+'Returns the key and headers of a broker''s letter: what the intake gave to `rdq.take_in`. It is null for another task, and
 unless you may see whole payloads in its queue: `redact` cannot hide a header. Errors: RD003.';
 
 create or replace function rdq.awaited(task_id uuid) returns text
@@ -22596,7 +22440,7 @@ end
 $$;
 
 comment on function rdq.awaited(uuid) is
-'Says what a message that is back at its broker waits for, apart from its window, or returns null. Errors: RD003.';
+'Says what a message that is back at its broker waits for. It is null if there is nothing apart from its window. Errors: RD003.';
 
 create or replace function rdq.settle_task(task_id uuid, succeeded boolean, reason text default null) returns text
 language plpgsql security definer
@@ -22625,7 +22469,7 @@ end
 $$;
 
 comment on function rdq.settle_task(uuid, boolean, text) is
-'Ends the trip of a message that is back at its broker, when you know more than the broker can tell. Returns the new status.
+'Ends the trip of a message that is back at its broker. Call it when you know more than the broker can tell. Returns the new status.
 If it has `succeeded`, it is kept like any presumed success. If not, it is a dead letter again; you can also say that of
 a presumed success, which its redrive then counts as a death.
 
@@ -23293,7 +23137,9 @@ begin
     raise sqlstate 'RD002' using message = 'both payload and patch are given', hint = 'Give one of them.';
   end if;
   perform rdq._check_target(to_queue, to_handler, to_handler_version);
-  perform rdq._restore_one(task.id), rdq._retract(task.id), rdq._recall(array[task.id]);
+  perform rdq._restore(array[task.id])
+  where rdq._lock_ticket('rdq.archived', (select a.ctid from rdq.archived a where a.task_id = task.id), task.id);
+  perform rdq._retract(task.id), rdq._recall(array[task.id]);
   -- _redrive() skips locked rows, but a task that was named is waited for.
   if not rdq._lock_ticket('rdq.dead', (
     select d.ctid
@@ -23921,8 +23767,8 @@ end
 $$;
 
 comment on function rdq.restore(uuid, text) is
-'Makes an archived task a dead letter like the others again, with its cause and its time of death. It does not run it.
-Errors: RD003, RD004, RD007, RD010.';
+'Makes an archived task a dead letter like the others again. It keeps its cause and its time of death. It does not run
+it. Errors: RD003, RD004, RD007, RD010.';
 
 create or replace function rdq._archive(task_ids uuid[], died_until timestamptz) returns setof rdq.archived
 language sql
@@ -23979,21 +23825,6 @@ $$;
 comment on function rdq._restore(uuid[]) is
 'Moves tickets from rdq.archived to rdq.dead, and returns them as they were. Skips those that are locked.';
 
-create or replace function rdq._restore_one(task_id uuid) returns boolean
-language plpgsql
-as $$
-begin
-  return case
-    when rdq._lock_ticket('rdq.archived', (select a.ctid from rdq.archived a where a.task_id = _restore_one.task_id), task_id)
-    then exists (select from rdq._restore(array[task_id]))
-    else false
-  end;
-end
-$$;
-
-comment on function rdq._restore_one(uuid) is
-'Restores a task if it is archived, and tells whether it was. Waits for another transaction as _lock_ticket() does.';
-
 -- Purge: deletes a task that has ended. Retention does that too; nothing else does.
 --
 -- Every deletion is counted in the audit, under its queue. A purge first locks what represents the task, which is its
@@ -24009,7 +23840,9 @@ declare
   task constant rdq.task := rdq._task(purge.task_id, 'operator');
   state text;
 begin
-  perform rdq._restore_one(task.id), rdq._recall(array[task.id]);
+  perform rdq._restore(array[task.id])
+  where rdq._lock_ticket('rdq.archived', (select a.ctid from rdq.archived a where a.task_id = task.id), task.id);
+  perform rdq._recall(array[task.id]);
   -- _purge() skips locked rows, but a task that was named is waited for.
   state := case
     when rdq._lock_ticket('rdq.dead', (select d.ctid from rdq.dead d where d.task_id = task.id), task.id) then 'dead'
@@ -24026,9 +23859,9 @@ end
 $$;
 
 comment on function rdq.purge(uuid, text) is
-'Deletes a task that is `DEAD`, archived or not, or `SUCCEEDED`, with its payload and its history. The audit keeps its
-id, handler and status, and any payloads that were edited, until `rdq.erase_many` or `rdq.purge_audit` removes them. Errors: RD003,
-RD004, RD007, RD010.';
+'Deletes a task with its payload and its history. It must be `DEAD`, archived or not, or `SUCCEEDED`. The audit keeps its
+id, handler and status, and any payloads that were edited, until `rdq.erase_many` or `rdq.purge_audit` removes them.
+Errors: RD003, RD004, RD007, RD010.';
 
 create or replace function rdq._purge(task_ids uuid[], died_until timestamptz default null, until timestamptz default null)
 returns table (task_id uuid, queue text, status text, dead_reason text)
@@ -24762,8 +24595,8 @@ cross join lateral rdq._recover_until(s.queue, k.task_id) u (recover_until)
 where s.setting = 'recover' and s.value <> 'null' and k.queue = s.queue and u.recover_until is not null;
 
 comment on view rdq.recovering_tasks is
-'The tasks that rdq keeps trying because of the setting `recover`, in the queues that you may see. `recover_until` is the end of `within`,
-or the deadline if that is sooner. `rdq.cancel` ends it. Each row is looked up by itself; `rdq.recoveries` counts many faster.';
+'The tasks that rdq keeps trying because of the setting `recover`. It shows the queues that you may see. `recover_until` is the end of
+`within`, or the deadline if that is sooner. `rdq.cancel` ends it. Each row is looked up by itself; `rdq.recoveries` counts many faster.';
 
 create or replace function rdq._recovery_warnings(run rdq.run, criteria jsonb, task_ids uuid[]) returns setof text
 language sql stable
@@ -24853,7 +24686,7 @@ as $$
 $$;
 
 comment on function rdq.run_parameters() is
-'Lists the keys of the filter and the options of `rdq.start_run`, with the kind of their values and the verbs that take them.';
+'Lists the keys of the filter and the options of `rdq.start_run`. Each has the kind of its value and the verbs that take it.';
 
 create or replace function rdq._read_options(verb text, options jsonb) returns jsonb
 language plpgsql stable
@@ -24909,7 +24742,17 @@ declare
 begin
   perform rdq._run((criteria ->> 'redrive_id')::uuid, 'viewer', 'redrive') where criteria ? 'redrive_id';
   perform rdq._check_ids(task_ids) where task_ids is not null;
-  perform rdq._check_action_filter(criteria) where criteria <> '{}' or task_ids is null;
+  if criteria = '{}' and task_ids is null then
+    raise sqlstate 'RD002' using
+      message = 'the filter is empty',
+      hint = 'Give at least one condition, such as the queue. since => ''-infinity'' matches everything.';
+  elsif rdq._is_shortened(criteria ->> 'fingerprint') then
+    raise sqlstate 'RD002' using
+      message = format('fingerprint is shortened: %s', criteria ->> 'fingerprint'),
+      hint = 'To change dead letters, give all 16 digits.';
+  elsif criteria ? 'queue' then
+    perform rdq._require('operator', criteria ->> 'queue'), rdq._queue(criteria ->> 'queue');
+  end if;
   perform rdq._lock_selected_queues(criteria) where coalesce(options ->> 'seen_at', options ->> 'seen_count') is not null;
   run := rdq._new_run(verb, options ->> 'reason', rdq._until(criteria, (options ->> 'seen_at')::timestamptz));
   run.is_listed := task_ids is not null;
@@ -24979,29 +24822,6 @@ $$;
 comment on function rdq._read_states(text, jsonb, boolean) is
 'Returns the states that a run selects: those that are given, or else all that its verb takes of tasks that are named by their ids,
 and the usual ones of others. Refuses (RD002) a state that the verb does not take.';
-
-create or replace function rdq._check_action_filter(filter jsonb) returns void
-language plpgsql stable
-as $$
-begin
-  if filter = '{}' then
-    raise sqlstate 'RD002' using
-      message = 'the filter is empty',
-      hint = 'Give at least one condition, such as the queue. since => ''-infinity'' matches everything.';
-  end if;
-  if rdq._is_shortened(filter ->> 'fingerprint') then
-    raise sqlstate 'RD002' using
-      message = format('fingerprint is shortened: %s', filter ->> 'fingerprint'),
-      hint = 'To change dead letters, give all 16 digits.';
-  end if;
-  if filter ? 'queue' then
-    perform rdq._require('operator', filter ->> 'queue'), rdq._queue(filter ->> 'queue');
-  end if;
-end
-$$;
-
-comment on function rdq._check_action_filter(jsonb) is
-'Refuses (RD001, RD002, RD007) an empty filter, a shortened fingerprint, and a queue in which the caller may not act.';
 
 create or replace function rdq._check_no_null(filter jsonb) returns void
 language plpgsql immutable
@@ -25507,7 +25327,7 @@ end
 $$;
 
 comment on function rdq.preview_run(text, jsonb, jsonb, uuid[], jsonb[], jsonb[]) is
-'Says what `rdq.start_run` would do with the same arguments, and refuses what that would refuse. It changes nothing.
+'Says what `rdq.start_run` would do with the same arguments. It refuses what that would refuse. It changes nothing.
 
 - `matched`: how many tasks it would take; `states` counts them by state
 - `groups`: their hundred largest causes, each with its most frequent messages and lanes. For dead letters that a filter selects the
@@ -26778,8 +26598,8 @@ end
 $$;
 
 comment on function rdq.advance_run(uuid, integer) is
-'Does a step of one run, as `rdq.tick` would, and returns how many tasks it handled. It does nothing if another session is doing a
-step. Call it, each time in a new transaction, where no worker ticks. Errors: RD002, RD003.';
+'Does a step of one run, as `rdq.tick` would. Returns how many tasks it handled. It does nothing if another session is
+doing a step. Call it, each time in a new transaction, where no worker ticks. Errors: RD002, RD003.';
 
 create or replace function rdq._advance(run_id uuid, max_tasks integer, out run rdq.run, out handled bigint)
 language plpgsql
@@ -27580,23 +27400,6 @@ $$;
 
 comment on function rdq._last_edit(uuid) is 'Returns the row of the audit that gave a task its payload, if it was edited.';
 
-create or replace function rdq._has_edited_dead(run_id uuid) returns boolean
-language plpgsql stable
--- Runs with the settings of run_status().
-as $$
-begin
-  -- Reads dead_by_redrive.
-  return exists (
-    select
-    from (select d.task_id from rdq.dead d where d.redrive_id = run_id order by d.dead_at desc limit 1000) d
-    cross join lateral rdq._last_edit(d.task_id) a
-    where a.action <> 'revert' and a.filter ->> 'redrive_id' = run_id::text
-  );
-end
-$$;
-
-comment on function rdq._has_edited_dead(uuid) is 'Tells whether one of the latest 1,000 tasks that died again after a redrive still has its edit.';
-
 create or replace function rdq._unreverted(task_ids uuid[], since timestamptz) returns uuid[]
 language plpgsql
 -- Runs with the settings of _act().
@@ -27829,9 +27632,9 @@ end
 $$;
 
 comment on function rdq.cause_name(jsonb) is
-'Names the cause that a filter selects by its `fingerprint` or `cause`, such as that of a redrive or a purge: `KeyError in charge:
-''amount''`. The message is that of a recent dead letter, and is left out when none is left or the cause is folded. Returns
-null if the filter has neither key, or if no task of your queues has died of it in 90 days.';
+'Names the cause that a filter selects by its `fingerprint` or `cause`: `KeyError in charge: ''amount''`. The filter may
+be that of a run. The message is that of a recent dead letter, and is left out when none is left or the cause is folded.
+Returns null if the filter has neither key, or if no task of your queues has died of it in 90 days.';
 
 -- Status: how far a run has come, what it waits for, and what a person can do about it.
 
@@ -27892,7 +27695,13 @@ as $$
     array(
       select c.control
       from rdq._controls(t.verb) c
-      where t.state = any (c.from_states) and (c.control <> 'revert' or t.undecided > 0 or r.edit is not null and rdq._has_edited_dead(r.run_id))
+      where t.state = any (c.from_states) and (c.control <> 'revert' or t.undecided > 0 or r.edit is not null and exists (
+        -- A task that died again still has its edit. Reads dead_by_redrive.
+        select
+        from (select d.task_id from rdq.dead d where d.redrive_id = r.run_id order by d.dead_at desc limit 1000) d
+        cross join lateral rdq._last_edit(d.task_id) a
+        where a.action <> 'revert' and a.filter ->> 'redrive_id' = r.run_id::text
+      ))
       union all
       -- The resume of a slow start sends them.
       select 'send_again' where o.still_dead > 0 and (r.window_growth is null or t.finished_at is not null)
@@ -28098,9 +27907,10 @@ end
 $$;
 
 comment on function rdq.run_tasks(uuid, integer, text, text) is
-'Returns a page of the tasks of a run, in the order of their ids, until 30 days after its end. `fate` is `pending`, `done`, or why the task
-was skipped. `state` is the task''s state now; it is null if the task is gone, or in a queue that you may not see. `only_state` keeps those in one
-state, such as `succeeded`, and may have to look at all. For the next page, give the value of `page` in the last row as `after`. Errors: RD002, RD003.';
+'Returns a page of the tasks of a run, in the order of their ids. They are known until 30 days after its end. `fate` is `pending`, `done`,
+or why the task was skipped. `state` is the task''s state now; it is null if the task is gone, or in a queue that you may not see.
+`only_state` keeps those in one state, such as `succeeded`, and may have to look at all. For the next page, give the value of `page` in
+the last row as `after`. Errors: RD002, RD003.';
 
 -- Seen: the pause or resume of a queue or lane is refused if a colleague has paused it since its caller looked.
 --
@@ -29652,7 +29462,7 @@ end
 $$;
 
 comment on function rdq.correct_times(text, text) is
-'Repairs a queue after the database''s clock ran ahead and was set back, and returns how many things it corrected. Call it
+'Repairs a queue after the database''s clock ran ahead and was set back. Returns how many things it corrected. Call it
 once the clock is right, and again until it returns 0: one call takes 10,000 of each kind, and skips what is locked.
 
 - A task that was submitted, failed or was redriven in the future is due now, or at its `run_at` if that is later.
@@ -30518,7 +30328,7 @@ begin
       after.created_at := clock_timestamp();
       insert into rdq.queue select after.* on conflict do nothing;
       if found then
-        perform rdq._check_keep_dead(settings, null, after.keep_dead), rdq._check_together(after), rdq._set_other_settings(queue, checked);
+        perform rdq._check_retention(settings, null, after), rdq._set_other_settings(queue, checked);
         perform rdq._audit(action, queue => queue, after => to_jsonb(after) || rdq._other_settings(queue));
         return;
       end if;
@@ -30535,13 +30345,18 @@ begin
   if not rdq._set_other_settings(queue, checked) and after is not distinct from before then
     return;
   end if;
-  perform rdq._check_keep_dead(settings, before.keep_dead, after.keep_dead), rdq._check_together(after);
+  perform rdq._check_retention(settings, before, after);
   perform rdq._refuse_breaker(queue) where after.breaker is not null and rdq._returns(queue);
   execute format('update rdq.queue q set %s where q.queue = ($1).queue', (
     select string_agg(format('%1$I = ($1).%1$I', r.key), ', ') from rdq._setting_rules() r where not others_before ? r.key
   )) using after;
   if rdq._waits_for_dead(before) and not rdq._waits_for_dead(after) then
-    perform rdq._pass_dead(after.queue);
+    -- Skips all dead letters, or they would block again if the setting is changed back. Locks in the order of the ids, as a redrive does.
+    update rdq.dead d
+    set blocks = false
+    where d.task_id = any (array(
+      select x.task_id from rdq.dead x where x.queue = after.queue and x.blocks order by x.task_id for update
+    ));
   end if;
   if rdq._flow_settings(after) <> rdq._flow_settings(before) then
     perform rdq._plan_sweep(after.queue), rdq._wake_workers(array[after.queue]);
@@ -30569,24 +30384,34 @@ create or replace function rdq._set_other_settings(queue text, settings jsonb) r
 language plpgsql
 as $$
 declare
-  has_new_targets constant boolean := rdq._set_event_targets(queue, settings);
+  was record;
+  given jsonb;
 begin
-  if settings -> 'recover' <> 'null' and rdq._other_settings(queue) -> 'recover' = 'null' then
-    insert into rdq.recovery_queue (queue, since) values (_set_other_settings.queue, clock_timestamp())
-    on conflict on constraint recovery_queue_pkey do update set since = excluded.since;
-  end if;
-  insert into rdq.queue_setting (queue, setting, value)
-  select _set_other_settings.queue, was.key, settings -> was.key
-  from jsonb_each(rdq._other_settings(queue) - '{on_dead,on_event}'::text[]) was
-  where settings -> was.key <> was.value
-  on conflict on constraint queue_setting_pkey do update set value = excluded.value;
-  return found or has_new_targets;
+  for was in
+    select s.* from jsonb_each(rdq._other_settings(queue)) s where settings -> s.key <> s.value
+    -- The targets are locked before the row of recovery.
+    order by s.key
+  loop
+    given := settings -> was.key;
+    if was.key in ('on_dead', 'on_event') then
+      perform rdq._require('producer', given ->> 'queue'), rdq._queue(given ->> 'queue') where given <> 'null';
+      insert into rdq.event_target (queue, setting, target) values (_set_other_settings.queue, was.key, nullif(given, 'null'))
+      on conflict on constraint event_target_pkey do update set target = excluded.target, problem = null;
+      continue;
+    elsif was.key = 'recover' and was.value = 'null' then
+      insert into rdq.recovery_queue (queue, since) values (_set_other_settings.queue, clock_timestamp())
+      on conflict on constraint recovery_queue_pkey do update set since = excluded.since;
+    end if;
+    insert into rdq.queue_setting (queue, setting, value) values (_set_other_settings.queue, was.key, given)
+    on conflict on constraint queue_setting_pkey do update set value = excluded.value;
+  end loop;
+  return found;
 end
 $$;
 
 comment on function rdq._set_other_settings(text, jsonb) is
 'Stores those of the checked settings that _other_settings() returns, and tells whether one has changed. The caller has locked
-the queue.';
+the queue. Refuses (RD001, RD007) a new target of events to which the caller could not submit.';
 
 -- Views: what people look at.
 --
@@ -30615,7 +30440,7 @@ select q.queue, to_jsonb(q) - '{queue,paused_at,pause_reason,created_at}'::text[
 from rdq.queues q;
 
 comment on view rdq.queue_settings is
-'All settings of each queue as one JSON object, whose keys are those of `rdq.alter_queue`. Nulls mean what they mean in
+'All settings of each queue as one JSON object. Its keys are those of `rdq.alter_queue`. Nulls mean what they mean in
 `rdq.queues`.';
 
 create or replace view rdq._queue_counts as
@@ -30751,9 +30576,9 @@ where (select rdq._queue_patterns('viewer')) is null
   or q.queue like any ((select rdq._queue_patterns('viewer'))::text[]);
 
 comment on view rdq.queue_stats is
-'For each queue, how many tasks are due, scheduled for later, in flight and dead. `oldest_due_age` is the
-age of the oldest due task, and `oldest_dead_age` that of the oldest dead letter. `expired` counts the tasks in
-flight whose lease has ended and that no worker has reclaimed yet.
+'For each queue, how many tasks are due, scheduled, in flight and dead. `oldest_due_age` is the age of the oldest due
+task, and `oldest_dead_age` that of the oldest dead letter. `expired` counts the tasks in flight whose lease has ended
+and that no worker has reclaimed yet.
 
 - `retrying`: the due and scheduled tasks that have failed; `rdq.retry_groups` says why
 - `in_backoff`: those of them that are not due yet. The other `scheduled` tasks have not failed.
@@ -30874,7 +30699,7 @@ as $$
 $$;
 
 comment on function rdq.tasks(text, text, integer, text) is
-'Returns a page of the tasks of a queue that have a status, with the columns of the view `rdq.tasks`.
+'Returns a page of the tasks of a queue that have a status. It has the columns of the view `rdq.tasks`.
 
 - `PENDING`: the one that is due first comes first
 - `IN_FLIGHT`: the one whose lease ends first comes first, so a heartbeat can move a task to a later page
@@ -31057,7 +30882,7 @@ comment on function rdq._task_keys(text, text, integer, text) is
 -- Help: today's public functions and views, for somebody in psql. \df would also list the private and the superseded ones.
 
 create or replace view rdq.help with (security_barrier) as
-select t.topic, o.name || o.mark as name, regexp_replace(s.clause, '^(?=.{77})(.{1,73}) .*', E'\\1...') as summary
+select t.topic, o.name || o.mark as name, s.clause as summary
 from (
   (
     select distinct on (1) p.proname::text, '()', obj_description(p.oid, 'pg_proc')
@@ -31358,8 +31183,8 @@ end
 $$;
 
 comment on function rdq.retention_summary(text) is
-'Says in words how long successes and dead letters are kept in `queue`, or in the queues that you may see; null if there is none.
-It explains a search that has found nothing. Errors: RD001, RD007.';
+'Says in words how long successes and dead letters are kept. It covers `queue`, or the queues that you may see, and is
+null if there is none. It explains a search that has found nothing. Errors: RD001, RD007.';
 
 create or replace function rdq._look_up(term text, queue text, max_rows integer) returns jsonb
 language plpgsql stable
@@ -31632,8 +31457,8 @@ end
 $$;
 
 comment on function rdq.lane_status(text, text) is
-'Returns the state of one lane, as the view `rdq.lanes` shows it, without looking at the others. It also answers for
-a lane that has no task. Errors: RD001, RD002, RD007.';
+'Returns the state of one lane, as the view `rdq.lanes` shows it. It does not look at the others. It also answers for a
+lane that has no task. Errors: RD001, RD002, RD007.';
 
 create or replace function rdq.lane_health(queue text, lane text)
 returns table (state text, attempts bigint, failed bigint, error_type text)
@@ -31789,10 +31614,10 @@ cross join lateral rdq.lane_status(q.queue, n.lane) s
 order by array_position('{dead_head,breaker,paused}', s.blocked_by), s.waiting desc, s.oldest_due_at, 1, 2;
 
 comment on view rdq.lanes is
-'The lanes that have live tasks, are stopped, have settings of their own, or have dead letters and are `failing`. The worst come first: those that are
-stopped, then those in which most tasks wait. `running` includes handlers that have not stopped yet after a cancel or a
-timeout. `waiting` and `dead` count up to 1000. `head_task_id` is the task that comes next, or that a strict lane waits
-for. `breaker` is `CLOSED`, `OPEN`, `PROBING` or `RAMPING`. `rdq.lane_health` says whether its attempts succeed.
+'The lanes that are in use or need attention: they have live tasks, are stopped, have settings of their own, or have dead letters and
+are `failing`. The worst come first: those that are stopped, then those in which most tasks wait. `running` includes handlers that have
+not stopped yet after a cancel or a timeout. `waiting` and `dead` count up to 1000. `head_task_id` is the task that comes next, or that
+a strict lane waits for. `breaker` is `CLOSED`, `OPEN`, `PROBING` or `RAMPING`. `rdq.lane_health` says whether its attempts succeed.
 
 `blocked_by` says why the lane can start no task now, and `blocked_until` when that ends by itself:
 
@@ -32160,8 +31985,8 @@ end
 $$;
 
 comment on function rdq.queue_overview() is
-'Returns what `rdq.recent_queue_stats` does, and the last four columns of the view `rdq.queue_stats`: retrying tasks and
-recent successes. These too are of the time `counted_at`.';
+'Returns what `rdq.recent_queue_stats` does, with retries and recent successes: the last four columns of the view
+`rdq.queue_stats`. These too are of the time `counted_at`.';
 
 create or replace function rdq.queue_health(exact boolean default false)
 returns table (queue text, failed bigint, cancelled bigint, oldest_failed_age interval, oldest_attempt_age interval, hung bigint)
@@ -32308,6 +32133,9 @@ comment on function rdq._slow_count() is
 'Returns from which duration on counting the tasks is so slow that the result is stored.';
 
 -- Failing runners: finds a worker that fails where others succeed, as one does that lacks a certificate or a handler.
+--
+-- A person will stop that worker, so this needs proof. The streaks of engine/streak.sql, which only slow one, cannot give it:
+-- any success ends a streak, so it misses one bad handler among good ones, and it forgets a runner after two minutes.
 --
 -- Nothing is stored for this. Failed attempts have no index by time, so they are found through the latest tasks in each
 -- state. Each handler is judged by itself, in two steps:
@@ -32531,15 +32359,12 @@ as $$
   cross join lateral (
     select * from rdq._doctor_waiting(v.patterns)
     union all select * from rdq._doctor_retrying(v.patterns)
-    union all select * from rdq._doctor_hung(v.patterns)
-    union all select * from rdq._doctor_failing_runners(v.patterns)
-    union all select * from rdq._doctor_schedules(v.patterns)
+    union all select * from rdq._doctor_attempts(v.patterns)
     union all select * from rdq._doctor_lanes(v.patterns, deep)
     union all select * from rdq._doctor_clock(v.patterns, deep)
     union all select * from rdq._doctor_upkeep(v.patterns)
     union all select * from rdq._doctor_faults(v.patterns)
-    union all select * from rdq._doctor_ended(v.patterns)
-    union all select * from rdq._doctor_outages(v.patterns)
+    union all select * from rdq._doctor_finished(v.patterns)
     union all select * from rdq._doctor_unroutable(v.patterns)
     union all select * from rdq._doctor_submits(v.patterns)
     union all select * from rdq._doctor_lost_queues(v.patterns)
@@ -32814,7 +32639,7 @@ $$;
 comment on function rdq._doctor_upkeep(text[]) is
 'Finds queues in which nobody ticks: tasks wait beyond their deadline, or old claim requests or counts of deaths pile up.';
 
-create or replace function rdq._doctor_ended(patterns text[])
+create or replace function rdq._doctor_finished(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
 set enable_seqscan = off
@@ -32827,7 +32652,7 @@ as $$
   -- Reads dead_by_queue and attempt_by_success from their lower ends. The view counts only what is selected.
   with queue as materialized (
     select
-      q.queue, q.keep_dead, rdq._keep_succeeded(q) as keep_succeeded,
+      q.queue, q.ambiguous_attempts, q.keep_dead, rdq._keep_succeeded(q) as keep_succeeded,
       statement_timestamp() - d.oldest_dead_at as dead_for, statement_timestamp() - a.finished_at as succeeded_for
     from rdq.queue q
     join rdq._queue_counts d on d.queue = q.queue
@@ -32867,28 +32692,15 @@ as $$
   ) e (what, keep, ended_for)
   -- A tick may delete succeeded tasks up to an hour late.
   where e.ended_for > e.keep + interval '2 hours'
-$$;
-
-comment on function rdq._doctor_ended(text[]) is
-'Finds queues that have dead letters, old fingerprints, or ended tasks that should have been deleted by now.';
-
-create or replace function rdq._doctor_outages(patterns text[])
-returns table (severity text, subject text, finding text, advice text)
-language sql stable
-set enable_seqscan = off
-set enable_bitmapscan = off
-set enable_sort = off
-set enable_incremental_sort = off
-set jit = off
-set plan_cache_mode = force_custom_plan
-as $$
+  union all
+  -- The setting recover would have helped: twenty of the latest hundred dead letters have one cause that may pass.
   select
     'info', q.queue,
     format('at least %s tasks of handler %s have run out of attempts with %s, and stay dead when that is over', c.letters, c.handler,
       rdq._one_line(c.error_type)),
     format('select rdq.alter_queue(%L, ''{"recover": true}'');'
       '  -- rdq then sends the letters of the next outage by itself; only if a late repeat does no harm', q.queue)
-  from rdq.queue q
+  from queue q
   cross join lateral (
     select d.handler, min(coalesce(d.error_type, 'an error')) as error_type, count(*) as letters
     from rdq._latest_deaths(q.queue, statement_timestamp() - interval '3 days', 100) d
@@ -32898,16 +32710,16 @@ as $$
     order by 3 desc, 1, 2
     limit 1
   ) c
-  where rdq._permitted(q.queue, patterns) and not exists (select from rdq._recover_setting(q.queue))
+  where not exists (select from rdq._recover_setting(q.queue))
     and not exists (select from rdq.source s where s.queue = q.queue)
 $$;
 
-comment on function rdq._doctor_outages(text[]) is
-'Finds queues that the setting recover would have helped: twenty of their latest hundred dead letters have one cause that may pass.';
+comment on function rdq._doctor_finished(text[]) is
+'Finds queues that have dead letters, old fingerprints, or ended tasks that should have been deleted by now.';
 
 create or replace function rdq._failed_letters(queue text) returns bigint
 language plpgsql stable
--- Runs with the settings of _doctor_ended().
+-- Runs with the settings of _doctor_finished().
 as $$
 declare
   failed bigint := 0;
@@ -33121,7 +32933,7 @@ as $$
   where rdq._permitted(q.queue, patterns)
     -- Null is the default type of a text.
     and case when t.content_type is null and (select true from rdq.endpoint e where e.queue = q.queue and e.handler = t.handler)
-      then rdq._is_json_document(t.payload)
+      then octet_length(t.payload) <= 1048576 and jsonb_typeof(rdq._readable_jsonb(t.payload)) in ('object', 'array')
     end
   group by q.queue, t.handler
 $$;
@@ -33141,18 +32953,6 @@ $$;
 
 comment on function rdq._sample_tasks(text) is
 'Returns the latest tasks of a queue in each state, at most fifty. Those that ended more than a day ago are left out.';
-
-create or replace function rdq._is_json_document(payload bytea) returns boolean
-language plpgsql stable
-as $$
-begin
-  return octet_length(payload) <= 1048576 and json_typeof(convert_from(payload, 'UTF8')::json) in ('object', 'array');
-exception when data_exception or program_limit_exceeded then
-  return false;
-end
-$$;
-
-comment on function rdq._is_json_document(bytea) is 'Tells whether a payload is a JSON object or array of at most 1 MiB.';
 
 create or replace function rdq._doctor_lost_queues(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
@@ -33246,10 +33046,11 @@ comment on function rdq._doctor_tickets(text[]) is
 
 -- Doctor, the attempts: finds those that hang, runners that fail them, and schedules that allow fewer than they seem to.
 
-create or replace function rdq._doctor_hung(patterns text[])
+create or replace function rdq._doctor_attempts(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
 as $$
+  -- Handlers whose attempts hang: the three with the most in each queue.
   select
     'warning', q.queue,
     format('%s of handler %s %s to hang: task %s has run for %s on %s, %s', rdq._with_noun(a.attempts, 'attempt', 'attempts'), a.handler,
@@ -33266,9 +33067,45 @@ as $$
     limit 3
   ) a
   where rdq._permitted(q.queue, patterns)
+  union all
+  -- Runners that have failed in the last hour where others succeeded.
+  select
+    -- It may have been replaced.
+    case when f.last_failed_at > statement_timestamp() - interval '5 minutes'
+      or (select r.alive from rdq._runner r where r.runner = f.runner collate "C")
+      then 'warning' else 'info'
+    end,
+    q.queue, f.summary,
+    format('select * from rdq.history(%L);'
+      '  -- shows one failure; stop that runner, and compare its code, files and network with those of the others', f.sample_task_id)
+  from rdq.queue q
+  cross join lateral rdq._failing_runners(q.queue, statement_timestamp() - interval '1 hour') f
+  where rdq._permitted(q.queue, patterns)
+  union all
+  -- Queues with their own max_attempts or ladder, whose end a task with AMBIGUOUS failures never reaches.
+  select
+    'warning', q.queue,
+    format('its schedule has %s attempts in %s, but a 502, a 504, a timeout or any unclassified error ends a task after %s attempts in %s, '
+      'because of ambiguous_attempts', q.max_attempts, rdq._in_words(s.whole), q.ambiguous_attempts, rdq._in_words(s.reached)),
+    format('select rdq.alter_queue(%L, ''{"ambiguous_attempts": %s}'');'
+      '  -- only if a repeat does no harm, since such an attempt may have done its work', q.queue, q.max_attempts)
+  from rdq.queue q
+  cross join jsonb_to_record(rdq._default_settings()) usual (max_attempts integer, ambiguous_attempts integer)
+  cross join lateral (
+    select sum(d.delay) as whole, sum(d.delay) filter (where n.failure < q.ambiguous_attempts) as reached
+    from generate_series(1, q.max_attempts - 1) n (failure)
+    cross join rdq._delay(n.failure, q.backoff_base, q.backoff_factor, q.backoff_cap, q.ladder) d (delay)
+  ) s
+  where rdq._permitted(q.queue, patterns) and q.ambiguous_attempts < q.max_attempts
+    and (q.max_attempts <> usual.max_attempts or cardinality(q.ladder) >= q.ambiguous_attempts)
+    -- Whoever lowers the limit wants it.
+    and q.ambiguous_attempts >= usual.ambiguous_attempts
+    and (q.give_up_after <= s.reached) is not true
+    -- A rule for every error leaves none unclassified. The answers of callbacks are classified without the rules.
+    and (rdq._classify(null, null, q.error_rules) = 'AMBIGUOUS' or exists (select from rdq.endpoint e where e.queue = q.queue))
 $$;
 
-comment on function rdq._doctor_hung(text[]) is 'Finds handlers whose attempts hang: the three with the most in each queue.';
+comment on function rdq._doctor_attempts(text[]) is 'Finds attempts that hang, runners that fail them, and schedules that end early.';
 
 create or replace function rdq._advice_if_hung(queue text) returns text
 language sql stable
@@ -33321,53 +33158,6 @@ $$;
 comment on function rdq._held_slots(text[], text[]) is
 'Returns those of some queues whose workers spend half or more of their attempts on some that hang, or that have run for an hour
 without a precedent. More slots would not help them for long. finding continues a sentence about the tasks that wait.';
-
-create or replace function rdq._doctor_failing_runners(patterns text[])
-returns table (severity text, subject text, finding text, advice text)
-language sql stable
-as $$
-  select
-    -- It may have been replaced.
-    case when f.last_failed_at > statement_timestamp() - interval '5 minutes' or (select r.alive from rdq._runner r where r.runner = f.runner collate "C")
-      then 'warning' else 'info'
-    end,
-    q.queue, f.summary,
-    format('select * from rdq.history(%L);  -- shows one failure; stop that runner, and compare its code, files and network with those of the others', f.sample_task_id)
-  from rdq.queue q
-  cross join lateral rdq._failing_runners(q.queue, statement_timestamp() - interval '1 hour') f
-  where rdq._permitted(q.queue, patterns)
-$$;
-
-comment on function rdq._doctor_failing_runners(text[]) is 'Finds runners that have failed in the last hour where others succeeded.';
-
-create or replace function rdq._doctor_schedules(patterns text[])
-returns table (severity text, subject text, finding text, advice text)
-language sql stable
-as $$
-  select
-    'warning', q.queue,
-    format('its schedule has %s attempts in %s, but a 502, a 504, a timeout or any unclassified error ends a task after %s attempts in %s, '
-      'because of ambiguous_attempts', q.max_attempts, rdq._in_words(s.whole), q.ambiguous_attempts, rdq._in_words(s.reached)),
-    format('select rdq.alter_queue(%L, ''{"ambiguous_attempts": %s}'');'
-      '  -- only if a repeat does no harm, since such an attempt may have done its work', q.queue, q.max_attempts)
-  from rdq.queue q
-  cross join jsonb_to_record(rdq._default_settings()) usual (max_attempts integer, ambiguous_attempts integer)
-  cross join lateral (
-    select sum(d.delay) as whole, sum(d.delay) filter (where n.failure < q.ambiguous_attempts) as reached
-    from generate_series(1, q.max_attempts - 1) n (failure)
-    cross join rdq._delay(n.failure, q.backoff_base, q.backoff_factor, q.backoff_cap, q.ladder) d (delay)
-  ) s
-  where rdq._permitted(q.queue, patterns) and q.ambiguous_attempts < q.max_attempts
-    and (q.max_attempts <> usual.max_attempts or cardinality(q.ladder) >= q.ambiguous_attempts)
-    -- Whoever lowers the limit wants it.
-    and q.ambiguous_attempts >= usual.ambiguous_attempts
-    and (q.give_up_after <= s.reached) is not true
-    -- A rule for every error leaves none unclassified. The answers of callbacks are classified without the rules.
-    and (rdq._classify(null, null, q.error_rules) = 'AMBIGUOUS' or exists (select from rdq.endpoint e where e.queue = q.queue))
-$$;
-
-comment on function rdq._doctor_schedules(text[]) is
-'Finds queues with their own max_attempts or ladder, whose end a task with AMBIGUOUS failures never reaches.';
 
 -- Doctor, the lanes: finds lanes that have stopped, or that lack a breaker or a rate.
 --
@@ -33589,7 +33379,19 @@ as $$
     format('select rdq.grant_access(%L, %L, %L);  -- grants the same again, with what an upgrade has added', r.rolname, a.capability, a.queues)
   from rdq.access a
   join pg_roles r on r.oid = a.role
-  cross join lateral rdq._missing_privileges(r.oid, a.capability) p (name)
+  cross join lateral (
+    select 'the schema' where not has_schema_privilege(r.oid, 'rdq', 'usage')
+    union all
+    select p.oid::regprocedure::text
+    from pg_proc p
+    where p.pronamespace = 'rdq'::regnamespace and p.proname = any (rdq._capability_names(a.capability))
+      and not has_function_privilege(r.oid, p.oid, 'execute')
+    union all
+    select c.oid::regclass::text
+    from pg_class c
+    where c.relnamespace = 'rdq'::regnamespace and c.relkind = 'v' and c.relname = any (rdq._capability_names(a.capability))
+      and not has_table_privilege(r.oid, c.oid, 'select')
+  ) p (name)
   group by r.rolname, a.capability, a.queues
   union all
   select
@@ -33604,25 +33406,6 @@ $$;
 
 comment on function rdq._doctor_access() is
 'Finds what PUBLIC may use, roles that lack privileges of their capability, and harmful settings of roles.';
-
-create or replace function rdq._missing_privileges(role oid, capability text) returns setof text
-language sql stable
-as $$
-  select 'the schema' where not has_schema_privilege(role, 'rdq', 'usage')
-  union all
-  select p.oid::regprocedure::text
-  from pg_proc p
-  where p.pronamespace = 'rdq'::regnamespace and p.proname = any (rdq._capability_names(capability))
-    and not has_function_privilege(role, p.oid, 'execute')
-  union all
-  select c.oid::regclass::text
-  from pg_class c
-  where c.relnamespace = 'rdq'::regnamespace and c.relkind = 'v' and c.relname = any (rdq._capability_names(capability))
-    and not has_table_privilege(role, c.oid, 'select')
-$$;
-
-comment on function rdq._missing_privileges(oid, text) is
-'Returns the functions and views of a capability that a role may not use.';
 
 create or replace function rdq._doctor_readers()
 returns table (severity text, subject text, finding text, advice text)
@@ -34683,7 +34466,30 @@ set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
 as $$
 begin
-  perform rdq._check_erasure(task_ids, coalesce(terms, '{}'), dry_run);
+  if rdq._queue_patterns('admin') = '{}' then
+    perform rdq._require_all_queues('admin');
+  elsif task_ids is null or dry_run is null or cardinality(task_ids) > 10000
+    or exists (select from unnest(task_ids) t (id) where t.id is null)
+  then
+    raise sqlstate 'RD002' using
+      message = case when dry_run is null then 'dry_run is null'
+        else 'task_ids is null, contains null, or has more than 10000 elements' end,
+      hint = 'Give up to 10,000 ids, as in array(select ...), and true or false. To mask terms alone, give ''{}''.';
+  elsif cardinality(terms) > 10 or exists (
+    select from unnest(terms) t (term) where (length(t.term) between 3 and 240 and t.term collate "C" !~ E'^\\s|\\s$') is not true
+  ) then
+    raise sqlstate 'RD002' using
+      message = 'there are more than 10 terms, or one is null, has fewer than 3 or more than 240 characters, '
+        'or begins or ends with a space',
+      hint = 'Give texts that name only this person, such as an address.';
+  elsif regexp_count(array_to_string(terms, '') collate "C", '[^ -~]') > 400 then
+    raise sqlstate 'RD002' using
+      message = 'the terms have more than 400 characters beyond ASCII', hint = 'Erase with fewer terms at a time.';
+  elsif current_setting('transaction_isolation') <> 'read committed' then
+    raise sqlstate 'RD004' using
+      message = format('tasks cannot be erased in a %s transaction', current_setting('transaction_isolation')),
+      hint = 'Such a transaction does not see copies that were made after it began. Use a read committed transaction.';
+  end if;
   begin
     select e.* into erased, events, unknown, masked, kept from rdq._erase(task_ids, coalesce(terms, '{}') collate "C", reason) e;
     -- A dry run is the erasure itself, rolled back. So the two cannot disagree.
@@ -34699,9 +34505,9 @@ end
 $$;
 
 comment on function rdq.erase_many(uuid[], text[], text, boolean) is
-'Deletes up to 10,000 tasks of any status, and every copy that rdq has made of their payloads, headers, keys and errors: in the audit,
-in redrives, in stacks, in events, and from a broker. A live task is cancelled first, and a late report of it stores nothing. Give the id
-of a purged task too, to erase what is left of it. `rdq.search` finds the ids.
+'Deletes up to 10,000 tasks of any status, and every copy that rdq has made. That means their payloads, headers, keys and
+errors: in the audit, in redrives, in stacks, in events, and from a broker. A live task is cancelled first, and a late
+report of it stores nothing. Give the id of a purged task too, to erase what is left of it. `rdq.search` finds the ids.
 
 `terms` are up to 10 texts of 3 to 240 characters, such as an address; together, at most 400 may be beyond ASCII.
 Each is replaced by `[erased]` in reasons, notes, filters, events,
@@ -34722,35 +34528,6 @@ The erasure is complete only if `kept` is empty. That lists up to 100 objects wi
 A call reads all tasks, and with terms all attempts and the audit. Run it in a read committed transaction.
 
 Errors: RD002, RD004, RD007, RD010.';
-
-create or replace function rdq._check_erasure(task_ids uuid[], terms text[], dry_run boolean) returns void
-language plpgsql stable
-as $$
-begin
-  if rdq._queue_patterns('admin') = '{}' then
-    perform rdq._require_all_queues('admin');
-  elsif task_ids is null or dry_run is null or cardinality(task_ids) > 10000 or exists (select from unnest(task_ids) t (id) where t.id is null) then
-    raise sqlstate 'RD002' using
-      message = case when dry_run is null then 'dry_run is null' else 'task_ids is null, contains null, or has more than 10000 elements' end,
-      hint = 'Give up to 10,000 ids, as in array(select ...), and true or false. To mask terms alone, give ''{}''.';
-  elsif cardinality(terms) > 10 or exists (
-    select from unnest(terms) t (term) where (length(t.term) between 3 and 240 and t.term collate "C" !~ E'^\\s|\\s$') is not true
-  ) then
-    raise sqlstate 'RD002' using
-      message = 'there are more than 10 terms, or one is null, has fewer than 3 or more than 240 characters, or begins or ends with a space',
-      hint = 'Give texts that name only this person, such as an address.';
-  elsif regexp_count(array_to_string(terms, '') collate "C", '[^ -~]') > 400 then
-    raise sqlstate 'RD002' using
-      message = 'the terms have more than 400 characters beyond ASCII', hint = 'Erase with fewer terms at a time.';
-  elsif current_setting('transaction_isolation') <> 'read committed' then
-    raise sqlstate 'RD004' using
-      message = format('tasks cannot be erased in a %s transaction', current_setting('transaction_isolation')),
-      hint = 'Such a transaction does not see copies that were made after it began. Use a read committed transaction.';
-  end if;
-end
-$$;
-
-comment on function rdq._check_erasure(uuid[], text[], boolean) is 'Refuses (RD002, RD004, RD007) an erasure before it reads anything.';
 
 create or replace function rdq._erase(
   task_ids uuid[], terms text[], reason text, out erased bigint, out events bigint, out unknown bigint, out masked jsonb, out kept jsonb
@@ -35066,7 +34843,9 @@ begin
     end if;
     perform rdq._import_state(envelope, true);
     stored := stored || id;
-    perform rdq._go_on_recovering(envelope ->> 'queue', id, recover_since) where recover_since is not null;
+    -- Recovery goes on following the task, although a new node has had the setting only since it was added.
+    update rdq.recovery_queue r set since = recover_since where r.queue = envelope ->> 'queue' and r.since > recover_since;
+    perform rdq._note_again(envelope ->> 'queue', 'MOVED', array[id]) where recover_since is not null;
     -- Both tasks with one key were acknowledged, so both run.
     perform rdq._give_keys(array[id]) where envelope ->> 'status' = 'PENDING';
   end loop;
@@ -35077,17 +34856,6 @@ $$;
 
 comment on function rdq._receive(jsonb) is
 'Stores what _take_out() has returned on another node. Refuses (RD005, RD011) an id that belongs to other work.';
-
-create or replace function rdq._go_on_recovering(queue text, task_id uuid, since timestamptz) returns void
-language sql
-as $$
-  -- A new node has had the setting only since it was added.
-  update rdq.recovery_queue r set since = _go_on_recovering.since
-  where r.queue = _go_on_recovering.queue collate "C" and r.since > _go_on_recovering.since;
-  select rdq._note_again(queue, 'MOVED', array[task_id]);
-$$;
-
-comment on function rdq._go_on_recovering(text, uuid, timestamptz) is 'Lets recovery follow a task that it has followed on its old node.';
 
 create or replace function rdq._queue_state(queues text[]) returns table (queue text, lane text, kind text, content jsonb)
 language sql stable
@@ -35651,9 +35419,9 @@ language plpgsql stable
 as $$
 begin
   perform rdq._check_keys('options', options, known);
-  options := '{"dry_run": false, "max_tasks": 10000}' || rdq._typed_members('options.', options, '{
+  options := '{"dry_run": false, "max_tasks": 10000}' || rdq._read_object('options', options, '{
     "dry_run": "boolean", "max_tasks": "integer", "expected": "whole number", "canary": "integer", "fail_fast": "boolean",
-    "halt_at": "number", "halt_min": "integer"
+    "halt_at": "number", "halt_min": "integer", "patch": "any"
   }' || (select jsonb_object_agg(p.name, p.kind) from rdq.run_parameters() p where p.part = 'option' and p.name <> 'patch'));
   perform rdq._check_count('max_tasks', (options ->> 'max_tasks')::integer);
   return options || jsonb_build_object(
@@ -36825,7 +36593,7 @@ begin
   -- Revisions up to 12 have left no notes.
   perform rdq._note_again(q.queue, 'SEEN', (rdq._latest_tasks(q.queue, '-infinity', 200)).task_ids)
   from rdq.queue q
-  where version_before ~ '^0[.](1|2[.]([0-9]|1[0-4]))([.]|$)';
+  where version_before ~ '^0[.](1|2[.]([0-9]|1[0-2]))([.]|$)';
   perform rdq._set_up_citus();
   perform set_config(s.key, s.value, true) from jsonb_each_text(current_setting('rdq.citus_before')::jsonb) s;
 end
