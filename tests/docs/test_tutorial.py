@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 import httpx
+import psycopg
 import pytest
 
 from tests.support.documents import fenced
@@ -85,15 +86,10 @@ class Reader:
                 self._dsn = self._shell('printf %s "$RDQ_DSN"')
             case ["rdq-runner", "submit", *_]:
                 self._command(words[1:])  # the reader keeps looking at the runner
-            case ["rdq-runner", "redrive", "cancel", redrive_id, *_]:
-                # A redrive halts at failures. While a person reads, those tasks die.
-                show = ["redrive", "show", redrive_id]
-                wait_until(lambda: "undecided" not in self._command(show))
-                self._command(words[1:])
             case ["rdq-runner", *arguments]:
                 output = self._command(arguments)
                 # What changes nothing is typed again until it shows what the page does.
-                changes = {"create", "redrive"} & {*arguments[:2]}
+                changes = {"create", "redrive", "cancel"} & {*arguments[:2]}
                 self._look = lambda: output if changes else self._command(arguments)
             case _:
                 assert re.match(DONE_BEFORE, line), line
@@ -106,6 +102,11 @@ class Reader:
                 terminal.expect("[y/N]")
                 terminal.type("y")
             terminal.ended()
+        if "HALTED" in terminal.output:
+            # A redrive halts at failures. While a person reads, those tasks die.
+            with psycopg.connect(self._dsn, autocommit=True) as db:
+                undecided = "select from rdq.runs where undecided > 0"
+                wait_until(lambda: not db.execute(undecided).rowcount)
         return re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", terminal.output)
 
     def _start(self, command: str, *arguments: str) -> None:
