@@ -1072,6 +1072,8 @@ create table rdq.trip (
   strangers bigint,
   -- The runs that count it as a success.
   redrive_ids uuid[],
+  -- A new letter, which may be this message in another form, has taken over its round.
+  has_successor boolean,
   primary key (task_id, attempt_no)
 ) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
 -- The attempts that a letter with changed headers may belong to.
@@ -1084,7 +1086,13 @@ create index trip_by_letter on rdq.trip (letter_id) where letter_id is not null;
 create index trip_by_offset on rdq.trip (queue, (locator -> 'offset')) where sent_at is not null and locator ? 'offset';
 -- The attempts that wait for their outcome, oldest first.
 create index trip_by_sending on rdq.trip (queue, destination, sent_at) where sent_at is not null;
--- Those of them that the consumer has yet to read.
+-- The presumed success whose record a Kafka letter names.
+create index trip_presumed on rdq.trip (queue, (locator -> 'offset')) where presumed and locator ? 'offset';
+-- The attempts that came back, which show that rdq recognises the letters of that destination.
+create index trip_returned on rdq.trip (queue, destination, claimed_at) where marked is not null;
+-- The attempts whose round a new letter can take over.
+create index trip_silent on rdq.trip (queue, destination, claimed_at) where marked is null and has_successor is null;
+-- The open attempts that the consumer has yet to read.
 create index trip_unread on rdq.trip (queue, destination, sent_at) where sent_at is not null and locator is not null and
     read_at is null;
 

@@ -114,6 +114,7 @@ begin
         ('fans_out', 'that other consumer groups may get again'),
         ('may_differ', 'that may lack fields of a record that rdq could not read'),
         ('untraceable', 'that rdq might not recognise if they failed again'),
+        ('may_loop', 'that may be in a loop: twenty times in a row, a new letter followed one that was sent back'),
         ('copy', 'that may be copies of a message that rdq sent')
     ) w (code, words) on w.code = coalesce(
       rdq._left_out(s.returns, (select t.headers ->> 'rdq_recovery' from rdq.task t where t.id = d.task_id), d, a),

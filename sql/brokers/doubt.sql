@@ -19,13 +19,13 @@ declare
   failed_in text;
 begin
   if (select true from rdq.lease l where l.queue = _match_doubts.queue collate "C" limit 1) is null
-    and not exists (select from unnest(letters) l where l.marker is not null)
+    and not exists (select from unnest(letters) l where l.marker is not null or l.letter -> 'locator' ? 'offset')
   then
     return doubts;
   end if;
   for arrival in select l.* from unnest(letters) l where l.place not in (select m.place from unnest(matched) m) loop
     failed_in := coalesce(arrival.letter ->> 'destination', arrival.letter ->> 'consumer');
-    -- Reads trip_pkey, then trip_by_content, and for a letter with a locator trip_by_offset or trip_by_sending.
+    -- Reads trip_pkey, then trip_by_content, and for a letter with a locator trip_by_offset and trip_presumed, or trip_by_sending.
     select p.task_id, p.attempt_no, case when p.presumed then 'late' else 'new' end into arrival.trip_of, arrival.attempt_no, arrival.outcome
     from (
       select p.task_id, p.attempt_no, p.presumed
@@ -47,10 +47,15 @@ begin
         union all
         select p.*
         from rdq.trip p
+        where p.queue = _match_doubts.queue collate "C" and p.locator -> 'offset' = arrival.letter #> '{locator,offset}'
+          and p.presumed and p.locator ? 'offset'
+        union all
+        select p.*
+        from rdq.trip p
         where not arrival.letter -> 'locator' ? 'offset' and p.queue = _match_doubts.queue collate "C" and p.destination = failed_in and p.sent_at is not null
         offset 0
       ) p
-      where p.destination = failed_in and p.sent_at <= arrival.failed_at + rdq._skew() and p.locator @> (arrival.letter -> 'locator')
+      where p.destination = failed_in and p.claimed_at <= arrival.failed_at + rdq._skew() and p.locator @> (arrival.letter -> 'locator')
     ) p
     where p.task_id <> all (taken) and (p.presumed or p.attempt_no = (select l.attempt_no from rdq.lease l where l.task_id = p.task_id))
     limit 1;
@@ -65,7 +70,7 @@ $$;
 
 comment on function rdq._match_doubts(text, rdq._arrival[], rdq._arrival[]) is
 'Returns those of the unmatched letters that have the marker or locator of an open trip, or its key and payload, each with that trip.
-One with the marker of a presumed success is late.';
+One with the marker or offset of a presumed success is late.';
 
 create or replace function rdq._excerpt(payload bytea, bytes integer) returns text
 language sql immutable

@@ -225,7 +225,7 @@ declare
   deaths rdq.dead[];
   answers jsonb;
 begin
-  with judged as materialized (
+  with examined as materialized (
     select
       l.*, n.handler, n.lane, f.failure, c.class, (l.place - 1) * interval '1 microsecond' as nudge,
       b.tries, coalesce(b.created_at, l.failed_at) as since, coalesce(b.created_at, moment) as created_at,
@@ -236,16 +236,16 @@ begin
         when l.letter ->> 'destination' is null then 'no_destination'
         when rdq._fans_out(l.letter) then 'fans_out'
         when l.letter @> '{"may_differ": true}' then 'may_differ'
-        -- A locator finds only an open trip. A late letter is known by the marker in its record, which the intake must be able to read.
+        -- Only its record, which the intake must be able to read, tells a comeback from a copy.
         when not l.letter @> '{"keeps_marker": true}'
           and (l.letter ? 'locator' and l.letter #>> '{summary,record}' in ('read', 'unavailable')) is not true then 'untraceable'
         when b.is_same then 'allowed'
         when l.marker is not null or l.outcome is not null or rdq._may_loop(source, letters[l.ordinality], null) then 'copy'
         else 'allowed'
-      end as recovery,
+      end as finding,
       c.class = 'TRANSIENT' and l.marker is null and l.outcome is null and l.failed_at > moment - source.retry_within
         and (not source.returns or l.letter ->> 'destination' is not null) and not rdq._fans_out(l.letter)
-        and not rdq._may_loop(source, letters[l.ordinality], (select rdq._sent_excerpts(source.queue))) as is_retried
+        and not rdq._may_loop(source, letters[l.ordinality], (select rdq._sent_excerpts(source.queue))) as may_retry
     from unnest(letters) with ordinality l
     cross join lateral (select rdq._handler_of(l.letter ->> 'consumer', source.queue) offset 0) h (handler)
     cross join lateral (select h.handler, rdq._lane_of(null, h.handler, settings.lane_by) as lane) n
@@ -255,6 +255,23 @@ begin
       select b.is_same, b.tries, (b.task).created_at, (b.task).give_up_at from rdq._sent_before(letters[l.ordinality]) b
       where l.outcome = 'late' and oldest is not null offset 0
     ) b on true
+  ),
+  rounds as materialized (
+    select r.*
+    from (
+      select e.letter ->> 'destination' as destination, array_agg(e.place) as places
+      from examined e
+      where oldest is not null and e.outcome is null and (e.may_retry or e.finding = 'allowed' and e.class <> 'PERMANENT')
+      group by 1
+    ) d
+    cross join lateral rdq._take_rounds(source.queue, d.destination, d.places) r
+  ),
+  judged as not materialized (
+    select
+      e.*, r.round, case r.round when 20 then 'may_loop' else e.finding end as recovery,
+      e.may_retry and r.round is distinct from 20 as is_retried
+    from examined e
+    left join rounds r on r.place = e.place
   ),
   stored as (
     insert into rdq.task (id, queue, handler, payload, content_type, headers, give_up_at, created_at, lane, seq)
@@ -266,6 +283,7 @@ begin
       end,
       nullif(coalesce(rdq._letter_headers(j.letter, case j.outcome when 'late' then j.trip_of end), '{}') || jsonb_strip_nulls(
         jsonb_build_object('copy_of', case j.outcome when 'new' then j.trip_of end, 'rdq_recovery', j.recovery, 'rdq_tries', j.tries::text)
+          || jsonb_build_object('rdq_round', j.round::text)
       ), '{}'),
       j.give_up_at + j.nudge, j.created_at + j.nudge, j.lane, rdq._last_seq(source.queue, j.lane, settings.lane_order, moment) + j.place
     from judged j
@@ -362,7 +380,7 @@ begin
       from (select s.* from jsonb_each_text(given) s where s.value is not null and not starts_with(s.key, 'rdq.') limit 12) s
     );
   end if;
-  return nullif(given - '{consumer,destination,late_failure_of,rdq_recovery,rdq_tries}'::text[] || own, '{}');
+  return nullif(given - '{consumer,destination,late_failure_of,rdq_recovery,rdq_round,rdq_tries}'::text[] || own, '{}');
 end
 $$;
 

@@ -4,8 +4,12 @@
 --
 --   rdq_recovery   "allowed", or else a code of _left_out()
 --   rdq_tries      in a letter that came back after its window: how often its message was sent unasked
+--   rdq_round      how many messages in a row were sent back and then followed by a new letter, up to this one
 --
 -- Who else reads the destination shows only when the letter is sent.
+--
+-- Rounds end a loop that no letter shows: a consumer can publish a message anew before it gives up, and its letter then looks new.
+-- So where nothing is seen to come back, each new letter counts as the successor of one trip, and the twentieth in a row stays dead.
 
 create or replace function rdq._left_out(returns boolean, noted text, letter rdq.dead, failure rdq.attempt) returns text
 language sql immutable
@@ -53,6 +57,48 @@ $$;
 comment on function rdq._sent_before(rdq._arrival) is
 'Returns what a late letter inherits, so that it cannot go round for ever: the task that was sent, dated at its first failure, and its
 tries. After a person''s redrive it begins anew, and these are null.';
+
+create or replace function rdq._take_rounds(queue text, destination text, places bigint[]) returns table (place bigint, round integer)
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+begin
+  -- Reads trip_returned, and trip_silent backwards. It waits for no lock: a skipped trip is left to the next letter.
+  return query
+  with taken as (
+    update rdq.trip p
+    set has_successor = true
+    where p.ctid = any (array(
+      select p.ctid
+      from rdq.trip p
+      where p.queue = _take_rounds.queue collate "C" and p.destination = _take_rounds.destination collate "C"
+        and p.claimed_at > moment - interval '1 day' and p.marked is null and p.has_successor is null
+        and not exists (
+          select
+          from rdq.trip r
+          where r.queue = _take_rounds.queue collate "C" and r.destination = _take_rounds.destination collate "C"
+            and r.claimed_at > moment - interval '14 days' and r.marked is not null
+        )
+      order by p.claimed_at desc
+      limit cardinality(places)
+      for update skip locked
+    ))
+    returning (select substring(t.headers ->> 'rdq_round' collate "C" from '^[0-9]{1,2}$') from rdq.task t where t.id = p.task_id) as round
+  )
+  -- Only a person sends a letter of the last round, and the count then begins anew.
+  select places[row_number() over ()], coalesce(t.round::integer, 0) % 20 + 1 from taken t;
+end
+$$;
+
+comment on function rdq._take_rounds(text, text, bigint[]) is
+'Makes new letters the successors of the last trips to their destination, one of each, and returns their rounds, from 1 to 20.';
 
 create or replace function rdq._withhold_fan_outs(task_ids uuid[], claim_tokens uuid[], letters jsonb[]) returns void
 language plpgsql
