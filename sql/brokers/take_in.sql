@@ -257,7 +257,7 @@ begin
     ) b on true
   ),
   rounds as materialized (
-    select r.*
+    select jsonb_object_agg(r.place, r.round) as by_place
     from (
       select e.letter ->> 'destination' as destination, array_agg(e.place) as places
       from examined e
@@ -268,10 +268,9 @@ begin
   ),
   judged as not materialized (
     select
-      e.*, r.round, case r.round when 20 then 'may_loop' else e.finding end as recovery,
-      e.may_retry and r.round is distinct from 20 as is_retried
-    from examined e
-    left join rounds r on r.place = e.place
+      e.*, case e.round when 20 then 'may_loop' else e.finding end as recovery, e.may_retry and e.round is distinct from 20 as is_retried
+    -- A join would lose the order of the letters, in which retries that are due together are claimed.
+    from (select e.*, ((select r.by_place from rounds r) ->> e.place::text)::integer as round from examined e) e
   ),
   stored as (
     insert into rdq.task (id, queue, handler, payload, content_type, headers, give_up_at, created_at, lane, seq)
