@@ -61,8 +61,8 @@ begin
   end if;
   leases := rdq._take_sent(array[task.id]);
   if cardinality(leases) > 0 and succeeded then
-    perform rdq._presume(leases, clock_timestamp());
     update rdq.trip p set sent_at = null, presumed = true where p.task_id = task.id and p.attempt_no = (leases[1]).attempt_no;
+    perform rdq._presume(leases, clock_timestamp());
   elsif cardinality(leases) > 0 then
     perform rdq._fail_sent(leases, 'NotHandled', 'an operator said that the message was not handled', 'DEAD_LETTERED');
   elsif succeeded or not rdq._retract(task.id) then

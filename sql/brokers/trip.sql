@@ -269,7 +269,8 @@ begin
 end
 $$;
 
-comment on function rdq._presume(rdq.lease[], timestamptz) is 'Records presumed successes. The caller has taken the leases.';
+comment on function rdq._presume(rdq.lease[], timestamptz) is
+'Records presumed successes. The caller has taken the leases, and locked their trips.';
 
 create or replace function rdq._likeness(letter jsonb) returns bytea
 language sql stable
