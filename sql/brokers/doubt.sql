@@ -33,10 +33,14 @@ begin
       where p.task_id = rdq._uuid_or_null(left(arrival.marker, 36))
         and (p.task_id || '/' || p.attempt_no = arrival.marker and p.queue = _match_doubts.queue collate "C") is true
       union all
-      select p.task_id, p.attempt_no, p.presumed
-      from rdq.trip p
-      where arrival.marker is null and p.digest = rdq._trip_digest(_match_doubts.queue, arrival.likeness, arrival.payload)
-        and not p.presumed and p.claimed_at <= arrival.failed_at + rdq._skew() and p.letter_id is null
+      (
+        select p.task_id, p.attempt_no, p.presumed
+        from rdq.trip p
+        where arrival.marker is null and p.digest = rdq._trip_digest(_match_doubts.queue, arrival.likeness, arrival.payload)
+          and not p.presumed and p.claimed_at <= arrival.failed_at + rdq._skew() and p.letter_id is null
+        -- Without the order, a plan that was made for few trips reads all of trip_by_digest.
+        order by p.claimed_at
+      )
       union all
       select p.task_id, p.attempt_no, p.presumed
       from (
@@ -103,7 +107,8 @@ comment on function rdq._sent_excerpts(text) is 'Returns the excerpts of the las
 create or replace function rdq._may_loop(source rdq.source, arrival rdq._arrival, excerpts text[]) returns boolean
 language plpgsql stable
 set enable_seqscan = off
-set enable_nestloop = on
+set enable_bitmapscan = off
+set enable_sort = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
@@ -112,12 +117,15 @@ declare
   is_traceable constant boolean := arrival.letter @> '{"keeps_marker": true}' or arrival.letter ? 'locator';
   excerpt constant text := case when not is_traceable then rdq._excerpt(arrival.payload, 16000) end;
 begin
-  return exists (select from unnest(excerpts) g (sent) where strpos(excerpt, g.sent) > 0) or exists (
-    select
+  -- Reads trip_by_content, which alone has this order.
+  return exists (select from unnest(excerpts) g (sent) where strpos(excerpt, g.sent) > 0) or (
+    select true
     from rdq.trip p
     where p.digest = rdq._trip_digest(source.queue, arrival.likeness, arrival.payload) and p.presumed
       and p.claimed_at > arrival.failed_at - source.retry_within and p.letter_id is null
-  );
+    order by p.claimed_at
+    limit 1
+  ) is not null;
 end
 $$;
 

@@ -63,7 +63,6 @@ language plpgsql
 set enable_seqscan = off
 set enable_bitmapscan = off
 set enable_sort = off
-set enable_nestloop = on
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$

@@ -1,4 +1,4 @@
-"""Claims, the doctor and the intake's own calls beside 100,000 equal messages that are out."""
+"""Claims, the doctor and the intake's own calls beside 100,000 open or ended trips."""
 
 from typing import Any
 from uuid import uuid4
@@ -8,6 +8,7 @@ from psycopg.types.json import Jsonb
 
 from tests.sql.plans.calls import PAGES_FOR_A_ROW, PAGES_FOR_ANY_CALL
 from tests.support import pages
+from tests.support.waiting import wait_until
 
 SENT = 100_000
 BATCH = 10
@@ -32,6 +33,25 @@ insert into rdq.trip (
 )
 select c.id, 1, 'source', now(), p.digest, p.full_digest, 'orders', now()
 from copy c, (select * from rdq.trip where not marked limit 1) p
+"""
+# Each kind of ended trip. Those with a successor are newest, so a wrong index meets them first.
+ENDED = """
+insert into rdq.trip (
+  task_id, attempt_no, queue, claimed_at, digest, full_digest, destination, locator,
+  presumed, letter_id, marked, has_successor
+)
+select
+  gen_random_uuid(), 2, 'source', now() - k.age, sha256(int4send(n)), sha256(int4send(n)),
+  k.destination, jsonb_build_object('partition', 0, 'offset', n), k.marked is null,
+  case when k.marked then gen_random_uuid() end, k.marked, k.has_successor
+from generate_series(1, %s / 5) n, (
+  values
+    ('orders', interval '1 hour', null::boolean, null::boolean),
+    ('orders', '0', null, true),
+    ('orders', '15 days', true, null),
+    ('refunds', '1 hour', true, null),
+    ('refunds', '0', null, null)
+) k (destination, age, marked, has_successor)
 """
 
 
@@ -91,3 +111,63 @@ def test_no_call_reads_the_sent_leases(db: psycopg.Connection[Any]) -> None:
         more = {name: beside[name] - alone[name] for name in alone}
         assert max(more.values()) <= PAGES_FOR_ANY_CALL + PAGES_FOR_A_ROW * BATCH, more
         assert max(more[name] for name in ("empty claim", "tick", "doctor")) <= 100, more
+
+
+def test_a_source_that_recovers_reads_only_the_ended_trips_that_its_letters_follow(
+    db: psycopg.Connection[Any],
+) -> None:
+    def take(destination: str, first_offset: int, outcome: str, rounds: int) -> int:
+        same = {"destination": destination, "summary": {"record": "read"}}
+        letters = [
+            {"id": str(uuid4()), "locator": {"partition": 0, "offset": first_offset + n}, **same}
+            for n in range(BATCH)
+        ]
+        query = "select outcome from rdq.take_in('source', %s, %s, %s)"
+        before = pages.so_far(db)
+        outcomes = {*db.execute(query, [Jsonb(letters), [b"x"] * BATCH, [b""] * BATCH])}
+        cost = pages.so_far(db) - before
+        assert outcomes == {(outcome,)}
+        assert db.execute("select from rdq.task where headers ? 'rdq_round'").rowcount == rounds
+        db.execute("select rdq.purge(task_id) from rdq.dead")
+        return cost
+
+    def costs() -> dict[str, int]:
+        return {
+            "successors": take("orders", SENT, "new", BATCH),
+            "late": take("orders", 1, "late", 0),
+            "after a comeback": take("refunds", SENT, "new", 0),
+            "without trips": take("invoices", SENT, "new", 0),
+        }
+
+    db.execute("select rdq.create_queue('source', %s)", [Jsonb({"recover": True})])
+    db.execute("select rdq.source_seen('source', 'kafka', true, '0', '0')")
+    pages.stop_autovacuum(db)
+    db.execute(ENDED, [5 * BATCH])
+    few = costs()
+    db.execute(ENDED, [SENT])
+    stale = costs()
+    db.execute("analyze rdq.trip")
+    for many in (stale, costs()):
+        # The indexes are deeper. Reading a wrong one would take thousands of pages.
+        more = {name: many[name] - few[name] for name in few}
+        assert max(more.values()) <= PAGES_FOR_ANY_CALL + PAGES_FOR_A_ROW * BATCH, more
+
+
+def test_the_plan_of_take_in_keeps_the_order_of_retries(db: psycopg.Connection[Any]) -> None:
+    settings = {
+        "jitter": 0,
+        "ladder": ["1 ms"],
+        "error_rules": [{"match": "*", "class": "TRANSIENT"}],
+    }
+    db.execute("select rdq.create_queue('source', %s)", [Jsonb(settings)])
+    db.execute("select rdq.source_seen('source', 'kafka', true, '0', '1 hour')")
+    # Tickets that are due together are claimed as they lie in the table, which must have no gaps.
+    db.execute("truncate rdq.due")
+    bodies = [b"%d" % n for n in range(BATCH)]
+    letters = [
+        {"id": str(uuid4()), "destination": "orders", "error": {"type": "T"}} for _ in bodies
+    ]
+    db.execute("select from rdq.take_in('source', %s, %s, %s)", [Jsonb(letters), bodies, bodies])
+    wait_until(lambda: db.execute("select from rdq.due where due_at < now()").rowcount == BATCH)
+    claim = "select payload from rdq.claim('{source}', 'intake', 1)"
+    assert [payload for _ in bodies for (payload,) in db.execute(claim)] == bodies
