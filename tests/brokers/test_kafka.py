@@ -634,19 +634,36 @@ def test_a_hand_written_letter_recovers_through_a_retry_topic(driver, intake, le
     assert letters.count() == 1
 
 
-def test_a_late_rewritten_letter_recovers_only_if_its_record_is_read(driver, intake, letters):
+def give_up_late(driver, letters, successes, *, is_gone=False):
+    """After so many presumed successes, write a letter with another value and no marker."""
     topic = driver.destination
+    [record] = driver.wait_for_records(topic, 1)
+    presumed = "select from rdq.trip where presumed"
+    wait_until(lambda: letters.db.execute(presumed).rowcount == successes)
+    if is_gone:
+        driver.drop()
+    place = {"topic": topic, "partition": record.partition(), "offset": record.offset()}
+    said = [("error", "down"), *((f"original_{n}", str(v)) for n, v in place.items())]
+    driver.publish(driver.source, [Message(record.value() + b", failed", b"key", said)])
 
-    def give_up(successes, *, is_gone=False):
-        [record] = driver.wait_for_records(topic, 1)
-        presumed = "select from rdq.trip where presumed"
-        wait_until(lambda: letters.db.execute(presumed).rowcount == successes)
-        if is_gone:
-            driver.drop()
-        place = {"topic": topic, "partition": record.partition(), "offset": record.offset()}
-        said = [("error", "down"), *((f"original_{n}", str(v)) for n, v in place.items())]
-        driver.publish(driver.source, [Message(record.value() + b", failed", b"key", said)])
 
+def test_a_late_rewritten_letter_whose_record_is_gone_gets_no_new_budget(driver, intake, letters):
+    letters.alter(error_rules=[{"match": "*", "class": "TRANSIENT"}])
+    driver.publish(driver.destination, [Message(b"order 7", b"key")])
+    give_up_late(driver, letters, 0)
+    intake(window="300ms")
+    give_up_late(driver, letters, 1, is_gone=True)
+    wait_until(lambda: letters.count() == 2)
+    [late] = letters.dead()
+    [(sent,)] = letters.db.execute("select task_id from rdq.trip where presumed")
+    [(headers,)] = letters.db.execute("select headers from rdq.task where id = %s", [late.task_id])
+    assert (headers["record"], headers["late_failure_of"]) == ("gone", str(sent))
+    assert letters.outcomes(late.task_id) == ["FAILED"]
+    assert letters.history(sent)[-1].late_outcome == "FAILED"
+
+
+def test_a_late_rewritten_letter_recovers_only_if_its_record_is_read(driver, intake, letters):
+    topic, give_up = driver.destination, partial(give_up_late, driver, letters)
     letters.alter(recover={"every": "1 second"})
     driver.publish(topic, [Message(b"order 7", b"key")])
     give_up(0)
@@ -658,7 +675,7 @@ def test_a_late_rewritten_letter_recovers_only_if_its_record_is_read(driver, int
     assert {*letters.db.execute(noted)} == {
         ("allowed", None),
         ("allowed", "1"),
-        ("untraceable", None),
+        ("untraceable", "2"),
     }
 
 

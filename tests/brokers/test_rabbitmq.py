@@ -413,6 +413,39 @@ def test_each_failure_with_the_same_id_and_body_is_kept(driver, intake, letters)
         letters.wait_for_dead(count)
 
 
+def test_recovery_stops_and_keeps_a_message_that_its_consumer_publishes_anew(
+    driver, intake, letters
+):
+    def publish_anew(successes):
+        [(_, _, body)] = driver.take()
+        # Until then the intake may have the trip locked, and the letter would not count as a round.
+        presumed = "select from rdq.trip where presumed"
+        wait_until(lambda: letters.db.execute(presumed).rowcount == successes, PATIENCE)
+        # Skips the rounds from 3 to 18, each of which would wait for a probe.
+        letters.db.execute(
+            """update rdq.task set headers = headers || '{"rdq_round": "18"}'"""
+            " where headers ->> 'rdq_round' = '2'"
+        )
+        driver.publish(encoded(), body + b"!")
+        driver.take(fails=True)
+
+    letters.alter(recover={"every": "1 second"})
+    # RabbitMQ dates a letter in whole seconds.
+    letters.db.execute("update rdq.recovery_queue set since = since - interval '1 minute'")
+    driver.dead_letter([driver.message(b"order")])
+    intake(window="300ms")
+    for successes in range(1, 5):
+        publish_anew(successes)
+    [kept] = letters.wait_for_dead(1)
+    noted = "select payload, headers ->> 'rdq_recovery' from rdq.task where id = %s"
+    assert letters.db.execute(noted, [kept.task_id]).fetchall() == [(b"order!!!!", "may_loop")]
+
+    # Recovery sends the oldest first, so it has passed over the kept letter.
+    driver.dead_letter([driver.message(b"another")])
+    assert [body for _, _, body in driver.take()] == [b"another"]
+    assert (letters.status(kept.task_id), letters.outcomes(kept.task_id)) == ("DEAD", ["FAILED"])
+
+
 def test_a_queue_without_consumers_was_read_only_if_it_would_dead_letter_an_expiry(
     driver, intake, letters
 ):
