@@ -247,3 +247,20 @@ def test_a_late_comeback_waits_for_no_run_and_is_counted_when_that_is_free(
     assert second.rows(counts) == [(1, 0)]
     second.rows(SEEN)
     assert second.rows(counts) == [(0, 1)]
+
+
+def test_a_success_that_is_settled_beside_a_new_letter_can_be_taken_back(
+    first: Session, second: Session
+) -> None:
+    first.execute("""select rdq.alter_queue('q', '{"recover": true}')""")
+    take(first, "a")
+    first.execute("""select rdq.start_run('redrive', '{"queue": "q"}')""")
+    confirm(first, publish(first)[0])
+    letter = {"id": str(identity("b")), "destination": "orders", "keeps_marker": True}
+    with first.transaction():
+        first.rows("select from rdq.take_in('q', %s, '{y}', '{y}')", Jsonb([letter]))
+        call = second.start(second.value, "select rdq.settle_task(%s, true)", identity("a"))
+        call.wait_until_blocked_by(first)
+    assert call.result() == "SUCCEEDED"
+    first.value("select rdq.settle_task(%s, false)", identity("a"))
+    assert first.value("select died from rdq.run") == 1
