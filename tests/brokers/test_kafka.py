@@ -39,6 +39,9 @@ JAVA_HASHES = {
 @pytest.fixture(scope="module")
 def kafka():
     with Kafka() as broker:
+        # The first use of a group starts its coordinator, which refuses requests while it loads.
+        with closing(KafkaDriver(broker)) as first:
+            first.commit(first.group, {0: 0})
         yield broker
 
 
