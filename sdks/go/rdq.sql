@@ -23,9 +23,9 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.13', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.14', 'dev', '-1.') || '.0', '.')::integer[]
   then
-    set local rdq.upgrade_tables = '{dedupe}';
+    set local rdq.upgrade_tables = '{dedupe,trip,trip}';
     set local rdq.upgrade_functions = on;
     execute $rdq_files$-- Begin: what every way of installing does first. It waits for other installations, and takes all locks.
 --
@@ -1563,6 +1563,14 @@ begin
   end if;
 end
 $$;
+
+-- A new letter has taken over the round of this trip: see sql/brokers/unasked.sql.
+alter table rdq.trip add column if not exists has_successor boolean;
+
+-- The trips that a letter may follow without a marker, and those that show a consumer to be recognisable.
+create index if not exists trip_presumed on rdq.trip (queue, (locator -> 'offset')) where presumed and locator ? 'offset';
+create index if not exists trip_returned on rdq.trip (queue, destination, claimed_at) where marked is not null;
+create index if not exists trip_silent on rdq.trip (queue, destination, claimed_at) where marked is null and has_successor is null;
 $rdq_files$;
     execute $rdq_files$-- Reshape: drops the functions of early schemas whose result is another today, since these cannot be replaced. The
 -- results of all later functions are on record in tests/surface and cannot change, so this list is final.
@@ -2062,7 +2070,7 @@ comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq c
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.13';
+return '0.2.14';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -20914,7 +20922,8 @@ begin
 end
 $$;
 
-comment on function rdq._presume(rdq.lease[], timestamptz) is 'Records presumed successes. The caller has taken the leases.';
+comment on function rdq._presume(rdq.lease[], timestamptz) is
+'Records presumed successes. The caller has taken the leases, and locked their trips.';
 
 create or replace function rdq._likeness(letter jsonb) returns bytea
 language sql stable
@@ -21394,13 +21403,13 @@ declare
   failed_in text;
 begin
   if (select true from rdq.lease l where l.queue = _match_doubts.queue collate "C" limit 1) is null
-    and not exists (select from unnest(letters) l where l.marker is not null)
+    and not exists (select from unnest(letters) l where l.marker is not null or l.letter -> 'locator' ? 'offset')
   then
     return doubts;
   end if;
   for arrival in select l.* from unnest(letters) l where l.place not in (select m.place from unnest(matched) m) loop
     failed_in := coalesce(arrival.letter ->> 'destination', arrival.letter ->> 'consumer');
-    -- Reads trip_pkey, then trip_by_content, and for a letter with a locator trip_by_offset or trip_by_sending.
+    -- Reads trip_pkey, then trip_by_content, and for a letter with a locator trip_by_offset and trip_presumed, or trip_by_sending.
     select p.task_id, p.attempt_no, case when p.presumed then 'late' else 'new' end into arrival.trip_of, arrival.attempt_no, arrival.outcome
     from (
       select p.task_id, p.attempt_no, p.presumed
@@ -21408,10 +21417,14 @@ begin
       where p.task_id = rdq._uuid_or_null(left(arrival.marker, 36))
         and (p.task_id || '/' || p.attempt_no = arrival.marker and p.queue = _match_doubts.queue collate "C") is true
       union all
-      select p.task_id, p.attempt_no, p.presumed
-      from rdq.trip p
-      where arrival.marker is null and p.digest = rdq._trip_digest(_match_doubts.queue, arrival.likeness, arrival.payload)
-        and not p.presumed and p.claimed_at <= arrival.failed_at + rdq._skew() and p.letter_id is null
+      (
+        select p.task_id, p.attempt_no, p.presumed
+        from rdq.trip p
+        where arrival.marker is null and p.digest = rdq._trip_digest(_match_doubts.queue, arrival.likeness, arrival.payload)
+          and not p.presumed and p.claimed_at <= arrival.failed_at + rdq._skew() and p.letter_id is null
+        -- Without the order, a plan that was made for few trips reads all of trip_by_digest.
+        order by p.claimed_at
+      )
       union all
       select p.task_id, p.attempt_no, p.presumed
       from (
@@ -21422,10 +21435,15 @@ begin
         union all
         select p.*
         from rdq.trip p
+        where p.queue = _match_doubts.queue collate "C" and p.locator -> 'offset' = arrival.letter #> '{locator,offset}'
+          and p.presumed and p.locator ? 'offset'
+        union all
+        select p.*
+        from rdq.trip p
         where not arrival.letter -> 'locator' ? 'offset' and p.queue = _match_doubts.queue collate "C" and p.destination = failed_in and p.sent_at is not null
         offset 0
       ) p
-      where p.destination = failed_in and p.sent_at <= arrival.failed_at + rdq._skew() and p.locator @> (arrival.letter -> 'locator')
+      where p.destination = failed_in and p.claimed_at <= arrival.failed_at + rdq._skew() and p.locator @> (arrival.letter -> 'locator')
     ) p
     where p.task_id <> all (taken) and (p.presumed or p.attempt_no = (select l.attempt_no from rdq.lease l where l.task_id = p.task_id))
     limit 1;
@@ -21440,7 +21458,7 @@ $$;
 
 comment on function rdq._match_doubts(text, rdq._arrival[], rdq._arrival[]) is
 'Returns those of the unmatched letters that have the marker or locator of an open trip, or its key and payload, each with that trip.
-One with the marker of a presumed success is late.';
+One with the marker or offset of a presumed success is late.';
 
 create or replace function rdq._excerpt(payload bytea, bytes integer) returns text
 language sql immutable
@@ -21473,7 +21491,8 @@ comment on function rdq._sent_excerpts(text) is 'Returns the excerpts of the las
 create or replace function rdq._may_loop(source rdq.source, arrival rdq._arrival, excerpts text[]) returns boolean
 language plpgsql stable
 set enable_seqscan = off
-set enable_nestloop = on
+set enable_bitmapscan = off
+set enable_sort = off
 set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
@@ -21482,12 +21501,15 @@ declare
   is_traceable constant boolean := arrival.letter @> '{"keeps_marker": true}' or arrival.letter ? 'locator';
   excerpt constant text := case when not is_traceable then rdq._excerpt(arrival.payload, 16000) end;
 begin
-  return exists (select from unnest(excerpts) g (sent) where strpos(excerpt, g.sent) > 0) or exists (
-    select
+  -- Reads trip_by_content, which alone has this order.
+  return exists (select from unnest(excerpts) g (sent) where strpos(excerpt, g.sent) > 0) or (
+    select true
     from rdq.trip p
     where p.digest = rdq._trip_digest(source.queue, arrival.likeness, arrival.payload) and p.presumed
       and p.claimed_at > arrival.failed_at - source.retry_within and p.letter_id is null
-  );
+    order by p.claimed_at
+    limit 1
+  ) is not null;
 end
 $$;
 
@@ -21501,8 +21523,12 @@ fail an attempt. But if it were retried unasked, one message could get a new bud
 --
 --   rdq_recovery   "allowed", or else a code of _left_out()
 --   rdq_tries      in a letter that came back after its window: how often its message was sent unasked
+--   rdq_round      how many messages in a row were sent back and then followed by a new letter, up to this one
 --
 -- Who else reads the destination shows only when the letter is sent.
+--
+-- Rounds end a loop that no letter shows: a consumer can publish a message anew before it gives up, and its letter then looks new.
+-- So where nothing is seen to come back, each new letter counts as the successor of one trip, and the twentieth in a row stays dead.
 
 create or replace function rdq._left_out(returns boolean, noted text, letter rdq.dead, failure rdq.attempt) returns text
 language sql immutable
@@ -21550,6 +21576,47 @@ $$;
 comment on function rdq._sent_before(rdq._arrival) is
 'Returns what a late letter inherits, so that it cannot go round for ever: the task that was sent, dated at its first failure, and its
 tries. After a person''s redrive it begins anew, and these are null.';
+
+create or replace function rdq._take_rounds(queue text, destination text, places bigint[]) returns table (place bigint, round integer)
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+begin
+  -- Reads trip_returned, and trip_silent backwards. It waits for no lock: a skipped trip is left to the next letter.
+  return query
+  with taken as (
+    update rdq.trip p
+    set has_successor = true
+    where p.ctid = any (array(
+      select p.ctid
+      from rdq.trip p
+      where p.queue = _take_rounds.queue collate "C" and p.destination = _take_rounds.destination collate "C"
+        and p.claimed_at > moment - interval '1 day' and p.marked is null and p.has_successor is null
+        and not exists (
+          select
+          from rdq.trip r
+          where r.queue = _take_rounds.queue collate "C" and r.destination = _take_rounds.destination collate "C"
+            and r.claimed_at > moment - interval '14 days' and r.marked is not null
+        )
+      order by p.claimed_at desc
+      limit cardinality(places)
+      for update skip locked
+    ))
+    returning (select substring(t.headers ->> 'rdq_round' collate "C" from '^[0-9]{1,2}$') from rdq.task t where t.id = p.task_id) as round
+  )
+  -- Only a person sends a letter of the last round, and the count then begins anew.
+  select places[row_number() over ()], coalesce(t.round::integer, 0) % 20 + 1 from taken t;
+end
+$$;
+
+comment on function rdq._take_rounds(text, text, bigint[]) is
+'Makes new letters the successors of the last trips to their destination, one of each, and returns their rounds, from 1 to 20.';
 
 create or replace function rdq._withhold_fan_outs(task_ids uuid[], claim_tokens uuid[], letters jsonb[]) returns void
 language plpgsql
@@ -21806,7 +21873,7 @@ declare
   deaths rdq.dead[];
   answers jsonb;
 begin
-  with judged as materialized (
+  with examined as materialized (
     select
       l.*, n.handler, n.lane, f.failure, c.class, (l.place - 1) * interval '1 microsecond' as nudge,
       b.tries, coalesce(b.created_at, l.failed_at) as since, coalesce(b.created_at, moment) as created_at,
@@ -21817,16 +21884,16 @@ begin
         when l.letter ->> 'destination' is null then 'no_destination'
         when rdq._fans_out(l.letter) then 'fans_out'
         when l.letter @> '{"may_differ": true}' then 'may_differ'
-        -- A locator finds only an open trip. A late letter is known by the marker in its record, which the intake must be able to read.
+        -- Only its record, which the intake must be able to read, tells a comeback from a copy.
         when not l.letter @> '{"keeps_marker": true}'
           and (l.letter ? 'locator' and l.letter #>> '{summary,record}' in ('read', 'unavailable')) is not true then 'untraceable'
         when b.is_same then 'allowed'
         when l.marker is not null or l.outcome is not null or rdq._may_loop(source, letters[l.ordinality], null) then 'copy'
         else 'allowed'
-      end as recovery,
+      end as finding,
       c.class = 'TRANSIENT' and l.marker is null and l.outcome is null and l.failed_at > moment - source.retry_within
         and (not source.returns or l.letter ->> 'destination' is not null) and not rdq._fans_out(l.letter)
-        and not rdq._may_loop(source, letters[l.ordinality], (select rdq._sent_excerpts(source.queue))) as is_retried
+        and not rdq._may_loop(source, letters[l.ordinality], (select rdq._sent_excerpts(source.queue))) as may_retry
     from unnest(letters) with ordinality l
     cross join lateral (select rdq._handler_of(l.letter ->> 'consumer', source.queue) offset 0) h (handler)
     cross join lateral (select h.handler, rdq._lane_of(null, h.handler, settings.lane_by) as lane) n
@@ -21836,6 +21903,22 @@ begin
       select b.is_same, b.tries, (b.task).created_at, (b.task).give_up_at from rdq._sent_before(letters[l.ordinality]) b
       where l.outcome = 'late' and oldest is not null offset 0
     ) b on true
+  ),
+  rounds as materialized (
+    select jsonb_object_agg(r.place, r.round) as by_place
+    from (
+      select e.letter ->> 'destination' as destination, array_agg(e.place) as places
+      from examined e
+      where oldest is not null and e.outcome is null and (e.may_retry or e.finding = 'allowed' and e.class <> 'PERMANENT')
+      group by 1
+    ) d
+    cross join lateral rdq._take_rounds(source.queue, d.destination, d.places) r
+  ),
+  judged as not materialized (
+    select
+      e.*, case e.round when 20 then 'may_loop' else e.finding end as recovery, e.may_retry and e.round is distinct from 20 as is_retried
+    -- A join would lose the order of the letters, in which retries that are due together are claimed.
+    from (select e.*, ((select r.by_place from rounds r) ->> e.place::text)::integer as round from examined e) e
   ),
   stored as (
     insert into rdq.task (id, queue, handler, payload, content_type, headers, give_up_at, created_at, lane, seq)
@@ -21847,6 +21930,7 @@ begin
       end,
       nullif(coalesce(rdq._letter_headers(j.letter, case j.outcome when 'late' then j.trip_of end), '{}') || jsonb_strip_nulls(
         jsonb_build_object('copy_of', case j.outcome when 'new' then j.trip_of end, 'rdq_recovery', j.recovery, 'rdq_tries', j.tries::text)
+          || jsonb_build_object('rdq_round', j.round::text)
       ), '{}'),
       j.give_up_at + j.nudge, j.created_at + j.nudge, j.lane, rdq._last_seq(source.queue, j.lane, settings.lane_order, moment) + j.place
     from judged j
@@ -21943,7 +22027,7 @@ begin
       from (select s.* from jsonb_each_text(given) s where s.value is not null and not starts_with(s.key, 'rdq.') limit 12) s
     );
   end if;
-  return nullif(given - '{consumer,destination,late_failure_of,rdq_recovery,rdq_tries}'::text[] || own, '{}');
+  return nullif(given - '{consumer,destination,late_failure_of,rdq_recovery,rdq_round,rdq_tries}'::text[] || own, '{}');
 end
 $$;
 
@@ -22456,8 +22540,8 @@ begin
   end if;
   leases := rdq._take_sent(array[task.id]);
   if cardinality(leases) > 0 and succeeded then
-    perform rdq._presume(leases, clock_timestamp());
     update rdq.trip p set sent_at = null, presumed = true where p.task_id = task.id and p.attempt_no = (leases[1]).attempt_no;
+    perform rdq._presume(leases, clock_timestamp());
   elsif cardinality(leases) > 0 then
     perform rdq._fail_sent(leases, 'NotHandled', 'an operator said that the message was not handled', 'DEAD_LETTERED');
   elsif succeeded or not rdq._retract(task.id) then
@@ -24648,6 +24732,7 @@ begin
         ('fans_out', 'that other consumer groups may get again'),
         ('may_differ', 'that may lack fields of a record that rdq could not read'),
         ('untraceable', 'that rdq might not recognise if they failed again'),
+        ('may_loop', 'that may be in a loop: twenty times in a row, a new letter followed one that was sent back'),
         ('copy', 'that may be copies of a message that rdq sent')
     ) w (code, words) on w.code = coalesce(
       rdq._left_out(s.returns, (select t.headers ->> 'rdq_recovery' from rdq.task t where t.id = d.task_id), d, a),
