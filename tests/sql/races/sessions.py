@@ -237,40 +237,47 @@ class Session:
         """Return the state that the task is in now."""
         return str(self.value("select status from rdq.redrive(%s)", task_id))
 
-    def redrive_where(self, handler: str | None = None) -> tuple[int, int]:
-        """Redrive the dead letters of the queue, or of one handler: how many were sent, skipped."""
-        query = "select sent, skipped from rdq.redrive_where('q', %s)"
-        [(sent, skipped)] = self.rows(query, handler)
-        return sent, skipped
-
-    def cancel_where(self, max_tasks: int = 10_000, status: str | None = None) -> int:
-        """Cancel live tasks of the queue, or those in this state; return how many."""
-        query = "select cancelled from rdq.cancel_where('q', status => %s, max_tasks => %s)"
-        return int(self.value(query, status, max_tasks))
-
     def purge(self, task_id: UUID) -> None:
         self.execute("select rdq.purge(%s)", task_id)
 
-    def purge_where(self, max_tasks: int = 10_000, dead_reason: str | None = None) -> int:
-        """Purge dead letters of the queue, or those that died so; return how many."""
-        query = "select purged from rdq.purge_where('q', dead_reason => %s, max_tasks => %s)"
-        return int(self.value(query, dead_reason, max_tasks))
+    def start_run(self, verb: str, max_tasks: int = 10_000, **conditions: object) -> int:
+        """Start a run in the queue; return how many tasks its first step has done."""
+        query = "select done from rdq.start_run(%s, %s, max_tasks => %s)"
+        return int(self.value(query, verb, Jsonb({"queue": "q", **conditions}), max_tasks))
+
+    def redrive_all(self, handler: str | None = None, **conditions: object) -> tuple[int, int]:
+        """Redrive the dead letters of the queue, or of one handler: how many were sent, skipped."""
+        query = """select run_id, done from rdq.start_run(
+            'redrive', jsonb_strip_nulls(%s), '{"slow_start": false}', max_tasks => 10000)"""
+        selection = {"queue": "q", "handler": handler, "states": "dead", **conditions}
+        [(run_id, sent)] = self.rows(query, Jsonb(selection))
+        return sent, self.value("select skipped from rdq.runs where run_id = %s", run_id)
 
     def leave_a_redrive_to_the_sweeps(self, handler: str | None = None) -> None:
         """Begin a bulk redrive that has sent nothing yet, as one of very many tasks would be."""
         self.execute(
             """
-            with o (options) as (select '{"reason": "test", "halt_at": null}'::jsonb)
-            select rdq._start(rdq._with_released_guard(rdq._requested(
+            with o (options) as (select '{"reason": "test", "slow_start": false}'::jsonb)
+            select rdq._start(jsonb_populate_record(rdq._requested(
               'redrive', jsonb_build_object('queue', 'q', 'handler', %s::text, 'states', 'dead'),
-              o.options || '{"slow_start": false}', null
-            ), o.options), o.options, null, null, 0)
+              o.options, null
+            ), '{"halt_at": null}'), o.options, null, null, 0)
             from o
             """,
             handler,
         )
 
     # What became of it
+
+    def progress(self) -> list[tuple[str, int, int, int]]:
+        """Return of each redrive its state, and how many it has sent, skipped and found locked."""
+        return self.rows("""
+            select r.state, r.done, r.skipped, (
+              select coalesce(sum(b.size), 0) from rdq.batch b
+              where b.run_id = r.run_id and b.waits_for = 'locks' and r.finished_at is null
+            )
+            from rdq.runs r where r.verb = 'redrive' order by r.began_at
+            """)
 
     def status(self, task_id: UUID) -> str | None:
         rows = self.rows("select status from rdq.tasks where task_id = %s", task_id)

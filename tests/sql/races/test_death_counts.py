@@ -46,7 +46,7 @@ def test_an_open_tick_holds_up_no_death_and_no_other_tick(first: Session, second
 
 def test_a_queue_dropped_during_a_tick_leaves_no_count(first: Session, second: Session) -> None:
     die(first)
-    first.purge_where()
+    first.start_run("purge")
     with first.transaction():
         first.tick()
         dropping = second.start(second.execute, "select rdq.drop_queue('q')")
@@ -58,7 +58,7 @@ def test_a_queue_dropped_during_a_tick_leaves_no_count(first: Session, second: S
 
 def test_two_first_notes_on_a_cause_are_merged(first: Session, second: Session) -> None:
     die(first)
-    first.purge_where()
+    first.start_run("purge")
     with first.transaction():
         first.execute(NOTE, "ACKNOWLEDGED", None)
         with refused("RD004"):

@@ -44,7 +44,7 @@ def test_a_fresh_submit_never_joins_a_task_past_its_deadline(
         assert first.rows("select reason from rdq.dead where task_id = %s", doomed) == [
             ("DEADLINE",)
         ]
-        assert first.cancel_where() == len(fresh)
+        assert first.start_run("cancel") == len(fresh)
     assert first.value("select count(*) from rdq.dedupe") == 0
 
 
@@ -61,11 +61,11 @@ def test_bulk_submits_and_a_bulk_redrive_with_the_same_keys_do_not_deadlock(
 
     def redrive(session: Session) -> None:
         together.wait()
-        session.redrive_where()
+        session.redrive_all()
 
     for round_no in range(20):
         dead = first.submit_many(tasks)
-        first.cancel_where()
+        first.start_run("cancel")
         # The keys of some are held by what can never run again.
         for number in range(0, KEYS, 3):
             first.value(DOOMED, f"key {number}")
@@ -80,6 +80,6 @@ def test_bulk_submits_and_a_bulk_redrive_with_the_same_keys_do_not_deadlock(
         assert ids <= live <= ids | set(dead), round_no
         assert len(ids - set(dead)) <= KEYS
         assert {first.status(task_id) for task_id in dead} <= {"DEAD", "PENDING"}
-        first.cancel_where()
-        first.purge_where()
+        first.start_run("cancel")
+        first.start_run("purge")
         first.tick()

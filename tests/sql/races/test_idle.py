@@ -65,7 +65,7 @@ def test_a_bulk_redrive_passes_over_what_is_locked_and_sends_it_later(
     task_ids = dead_letters(first, 5)
     with held(first, "dead", task_ids[2]):
         with at_once():
-            assert second.redrive_where() == (4, 0)
+            assert second.redrive_all() == (4, 0)
         with at_once():
             assert second.tick() == (0, 0, 0, 0)
         assert second.rows("select state, sent, locked from rdq.redrives") == [("RUNNING", 4, 1)]
@@ -176,7 +176,8 @@ def test_a_redrive_is_stopped_at_once_while_a_purge_of_its_next_dead_letter_is_o
 ) -> None:
     """https://github.com/riverqueue/river/issues/1059: a pause waited for what was locked."""
     dead_letters(first, 40)
-    redrive_id = first.value("select redrive_id from rdq.redrive_where('q', per_second => 1)")
+    start = """select run_id from rdq.start_run('redrive', '{"queue": "q"}', %s)"""
+    redrive_id = first.value(start, '{"per_second": 1, "slow_start": false}')
     upcoming = first.value("select task_id from rdq.dead order by dead_at, task_id limit 1")
     sweeper = open_session()
     with first.transaction():
@@ -184,7 +185,7 @@ def test_a_redrive_is_stopped_at_once_while_a_purge_of_its_next_dead_letter_is_o
         sweeper.execute("update rdq.run set next_due_at = next_due_at - interval '9 s'")
         with sweeper.transaction(), at_once():
             assert sweeper.tick()[2] > 0
-        for act in ("pause_redrive", "resume_redrive", "cancel_redrive"):
+        for act in ("pause_run", "resume_run", "cancel_run"):
             with at_once():
                 second.execute(f"select rdq.{act}(%s)", redrive_id)
         raise Rollback

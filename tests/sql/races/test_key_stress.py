@@ -55,9 +55,9 @@ class Stress:
     def operate(self, session, rng):
         with session.transaction():
             if rng.random() < 0.1:
-                session.cancel_where(status="PENDING")
+                session.start_run("cancel", states=["waiting", "retrying"])
             else:
-                rng.choice([session.tick, session.redrive_where])()
+                rng.choice([session.tick, session.redrive_all])()
             time.sleep(rng.random() * 0.05)
 
     def repeat(self, session, rng, act):

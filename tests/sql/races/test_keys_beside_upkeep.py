@@ -36,7 +36,7 @@ def redrive(session, key):
 
 def redrive_all(session, key):
     session.bury(session.submit(key))
-    return session.redrive_where
+    return session.redrive_all
 
 
 def begin(session, level):
@@ -63,8 +63,8 @@ def test_a_submit_beside_work_on_its_key_leaves_a_live_task(first, second, dedup
             first.execute("commit")
             first.tick()
             assert first.status(task) == "PENDING", key
-            first.cancel_where()
-            first.purge_where()
+            first.start_run("cancel")
+            first.start_run("purge")
 
 
 @BOTH

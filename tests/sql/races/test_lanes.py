@@ -6,6 +6,7 @@ import pytest
 from psycopg import Rollback
 from psycopg.errors import SerializationFailure
 
+from tests.sql.races import batches
 from tests.sql.races.conftest import OpenSession
 from tests.sql.races.sessions import Claim, Session, refused
 from tests.sql.races.test_idle import at_once
@@ -350,7 +351,7 @@ def test_a_redrive_of_a_lane_includes_what_a_claim_is_parking(
     first.fail(first.claim_one(), "PERMANENT")
     with first.transaction():
         assert first.claim() == []
-        redriving = second.start(second.value, "select rdq.redrive_lane('q', 'a')")
+        redriving = second.start(batches.redrive_lane, second, "a")
         redriving.wait_until_blocked_by(first)
     assert redriving.result() == 3
     assert ids(claim_all(first)) == tasks[:1]

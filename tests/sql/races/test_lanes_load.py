@@ -14,6 +14,7 @@ from psycopg import Rollback
 from psycopg.errors import SerializationFailure
 from psycopg.types.json import Jsonb
 
+from tests.sql.races import batches
 from tests.sql.races.conftest import OpenSession
 from tests.sql.races.sessions import Session
 from tests.sql.races.test_load import suppress_refusals
@@ -77,7 +78,7 @@ def test_limits_and_order_hold_and_all_tasks_end_whatever_happens_at_once(
 
     def is_drained() -> bool:
         for lane in LANES:
-            first.execute("select rdq.redrive_lane('q', %s)", lane)
+            batches.redrive_lane(first, lane)
         while claims := first.claim(100):
             first.report(claims)
         return not first.rows("select from rdq.tasks where status <> 'SUCCEEDED'")
@@ -89,7 +90,7 @@ def test_limits_and_order_hold_and_all_tasks_end_whatever_happens_at_once(
     for call in calls:
         call.result(SECONDS + 60)
     first.execute("select rdq.resume_lane(queue, lane) from rdq.lanes where blocked_by = 'paused'")
-    first.execute("select rdq.redrive_where('q', dead_reason => 'CANCELLED')")
+    first.redrive_all(dead_reason="CANCELLED")
     wait_until(is_drained)
     assert first.rows("select from rdq.attempt")
     if "lane_order" in settings:
@@ -141,16 +142,16 @@ def operate(session: Session, random: Random) -> None:
                 lane_on_dead=random.choice(["block", "park"]),
             )
         case 3:
-            session.cancel_where(1)
+            batches.cancel_where(session, 1)
         case 4:
-            session.purge_where(1)
+            batches.purge_where(session, 1)
         case 5:
-            session.redrive_where()
+            session.redrive_all()
         case 6:
             look(session)
             session.tick()
         case 7 | 8:
-            session.execute("select rdq.redrive_lane('q', %s)", lane)
+            batches.redrive_lane(session, lane)
         case _:
             session.execute("select rdq.resume_lane('q', %s)", lane)
 

@@ -14,6 +14,7 @@ from uuid import UUID
 import psycopg
 import pytest
 
+from tests.sql.races import batches
 from tests.sql.races.conftest import OpenSession
 from tests.sql.races.sessions import Claim, Session
 from tests.support.waiting import PATIENT_FUNCTIONS
@@ -128,7 +129,7 @@ def redrive(session: Session, crowd: Crowd, random: Random) -> None:
     """In bulk with filters that overlap, at once or left to the sweeps, and one by one."""
     handler = random.choice([None, "h0", "h1", "h2"])
     if random.random() < 0.3:
-        session.redrive_where(handler)
+        session.redrive_all(handler)
     else:
         session.leave_a_redrive_to_the_sweeps(handler)
     for _ in range(20):
@@ -141,7 +142,7 @@ def cancel(session: Session, crowd: Crowd, random: Random) -> None:
 
 
 def purge(session: Session, crowd: Crowd, random: Random) -> None:
-    session.purge_where(random.randint(1, 5), random.choice([None, "PERMANENT"]))
+    batches.purge_where(session, random.randint(1, 5), random.choice([None, "PERMANENT"]))
     session.purge(crowd.some_id(random))
 
 

@@ -10,6 +10,7 @@ from uuid import UUID
 import pytest
 from psycopg import Rollback
 
+from tests.sql.races import batches
 from tests.sql.races.conftest import OpenSession
 from tests.sql.races.sessions import Claim, Session, refused
 from tests.support.waiting import FULL, PATIENT_FUNCTIONS, wait_until
@@ -123,9 +124,9 @@ def test_two_bulk_purges_delete_and_count_each_dead_letter_once(
 ) -> None:
     dead_letters(first, 5)
     with first.transaction():
-        assert first.purge_where(max_tasks=3) == 3
-        assert second.purge_where() == 2
-    assert second.purge_where() == 0
+        assert first.start_run("purge", max_tasks=3) == 3
+        assert second.start_run("purge") == 2
+    assert second.start_run("purge") == 0
     assert purges(second) == 5
     assert nothing_is_left(second)
 
@@ -138,7 +139,7 @@ def test_a_bulk_purge_leaves_what_dies_while_it_waits(first: Session, second: Se
     )
     with first.transaction():
         first.execute("select from rdq.attempt where task_id = %s for update", low)
-        purge = second.start(second.purge_where)
+        purge = second.start(second.start_run, "purge")
         purge.wait_until_blocked_by(first)
         # Another one lives and dies once more, after the purge began.
         first.redrive(high)
@@ -163,10 +164,10 @@ def test_a_bulk_purge_takes_later_what_one_that_was_rolled_back_had_locked(
 ) -> None:
     dead_letters(first, 5)
     with first.transaction():
-        assert first.purge_where(max_tasks=3) == 3
-        assert second.purge_where() == 2
+        assert batches.purge_where(first, max_tasks=3) == 3
+        assert batches.purge_where(second) == 2
         raise Rollback
-    assert second.purge_where() == 3
+    assert batches.purge_where(second) == 3
     assert purges(second) == 5
     assert nothing_is_left(second)
 
@@ -224,14 +225,14 @@ def test_a_large_purge_goes_on_in_committed_batches_and_can_be_stopped(
     second.execute(LIMIT)
     left = ROWS
     for _ in range(ROWS // BATCH // 2):
-        left -= second.purge_where(BATCH)
+        left -= batches.purge_where(second, BATCH)
         # Committed: another session sees it.
         assert first.value("select count(*) from rdq.dead") == left
 
     # Killed in the middle of a batch: that batch has done nothing.
     with first.transaction():
         first.execute("lock table rdq.task in share mode")
-        purge = second.start(second.purge_where, BATCH)
+        purge = second.start(batches.purge_where, second, BATCH)
         purge.wait_until_blocked_by(first)
         first.execute("select pg_terminate_backend(%s)", second.pid)
         with refused("57P01"):
@@ -258,14 +259,14 @@ def test_a_bulk_purge_that_had_to_wait_stops_before_its_statement_times_out(
     second.execute("set statement_timeout = '12s'")
     with first.transaction():
         first.execute("select from rdq.attempt where task_id = %s for update", lowest)
-        purge = second.start(second.purge_where)
+        purge = second.start(batches.purge_where, second)
         purge.wait_until_blocked_by(first)
         running = "select clock_timestamp() - query_start from pg_stat_activity where pid = %s"
         wait_until(lambda: first.value(running, second.pid) > timedelta(seconds=6))
     purged = purge.result()
     assert 0 < purged < 1200
     assert purges(second) == purged
-    assert second.purge_where() == 1200 - purged
+    assert batches.purge_where(second) == 1200 - purged
 
 
 def test_retention_of_a_backlog_goes_on_in_committed_batches(first: Session) -> None:

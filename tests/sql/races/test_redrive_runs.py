@@ -74,7 +74,7 @@ def test_of_bulk_single_and_double_redrives_at_once_each_dead_letter_gets_one(
     together.wait()
     wait_until(lambda: first.value("select count(*) from rdq.due") > 20)
     sent = [
-        bulk.start(bulk.redrive_where, handler).result()[0]
+        bulk.start(bulk.redrive_all, handler).result()[0]
         for bulk, handler in zip(bulks, (None, "h", None), strict=True)
     ]
     alone = [single.result() for single in singles]
@@ -302,10 +302,10 @@ def test_a_redrive_is_stopped_beside_a_forgotten_purge_of_its_next_letter(
     with forgotten.transaction():
         forgotten.execute("select rdq.purge(%s)", oldest)
         assert second.tick(20)[2] == 19
-        for call in ("pause_redrive", "resume_redrive", "pause_redrive", "cancel_redrive"):
+        for call in ("pause_run", "resume_run", "pause_run", "cancel_run"):
             second.execute(f"select rdq.{call}(%s)", redrive_id)
     assert counts(second, redrive_id)[:3] == ("CANCELLED", 30, 19)
-    assert second.value("select locked from rdq.redrives") == 0
+    assert [locked for *_, locked in second.progress()] == [0]
 
 
 def test_a_forgotten_purge_holds_up_its_own_letter_only(

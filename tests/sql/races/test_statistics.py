@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 import pytest
 
+from tests.sql.races import batches
 from tests.sql.races.conftest import OpenSession
 from tests.sql.races.sessions import Session
 
@@ -63,7 +64,8 @@ CASES = {
     "tick_redrives": Case(lambda s: s.tick(3)[2], in_a_redrive),
     "tick_purges_dead": Case(lambda s: s.tick(3)[3], dead, '{"keep_dead": "0s"}'),
     "tick_purges_succeeded": Case(lambda s: s.tick(3)[3], succeeded, '{"keep_succeeded": 0}'),
-    "purge_where": Case(lambda s: s.purge_where(3), dead),
+    "start_run": Case(lambda s: s.start_run("purge", 3), dead),
+    "purge_where": Case(lambda s: batches.purge_where(s, 3), dead),
 }
 
 

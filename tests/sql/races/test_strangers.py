@@ -225,7 +225,7 @@ def test_a_stranger_who_fills_the_queue_of_notices_stops_no_work(
             "select rdq.submit('q', 'h', 'x'::text)",
             """select rdq.submit_many('q', '[{"handler": "h", "payload": 1}]'::text)""",
             "select rdq.fail(task_id, claim_token, 'E') from rdq.claim(array['q'], 'r')",
-            "select rdq.redrive_where('q')",
+            """select rdq.start_run('redrive', '{"queue": "q"}', '{"slow_start": false}')""",
             "select rdq.pause_queue('q')",
             "select rdq.resume_queue('q')",
         ):
