@@ -67,7 +67,7 @@ class Total(Struct):
 
 
 class Bucket(Struct):
-    """A row of `rdq.dead_letter_timeline`."""
+    """A row of `rdq.dlq_timeline`."""
 
     bucket_at: Time
     fingerprint: str

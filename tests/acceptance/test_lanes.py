@@ -262,7 +262,10 @@ def test_strict_lanes_keep_their_order_through_failures_crashes_and_redrives(
         }
 
     def redrive_twice(lane: str) -> None:
-        assert [value(db, "select rdq.redrive_lane('q', %s)", lane) for _ in range(2)] == [1, 0]
+        start = """select done from rdq.start_run('redrive',
+            jsonb_build_object('queue', 'q', 'lane', %s::text, 'states', 'dead'),
+            '{"slow_start": false}')"""
+        assert [value(db, start, lane) for _ in range(2)] == [1, 0]
 
     while early:
         fleet.kill_one()

@@ -129,7 +129,7 @@ def redrive_before_and_after_the_fix(driver, intake, letters, consume_and_fail) 
     wait_until(lambda: failed.extend(consume_and_fail()) or time.monotonic() > until, PATIENCE)
     assert (len(failed), "SUCCEEDED" in map(letters.status, ids)) == (10, False)
 
-    letters.db.execute("select rdq.resume_redrive(redrive_id) from rdq.redrives")
+    letters.db.execute("select rdq.resume_run(run_id) from rdq.runs")
     assert len(consumed(driver, 12)) == 12
     wait_until(lambda: driver.consume(fails=False) or letters.run().succeeded == 12, PATIENCE)
     assert {*map(letters.status, ids)} == {"SUCCEEDED"}

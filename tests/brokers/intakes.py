@@ -111,12 +111,13 @@ class Letters(Queue):
         self.db.execute("select rdq.redrive(id) from unnest(%s::uuid[]) id", [ids])
 
     def redrive(self, **options: object) -> None:
-        """Start a bulk redrive of all dead letters."""
-        self.db.execute("""select rdq.dlq_redrive('{"queue": "q"}', %s)""", [json.dumps(options)])
+        """Start a bulk redrive of all dead letters, without slow start unless it is asked for."""
+        start = """select rdq.start_run('redrive', '{"queue": "q", "states": "dead"}', %s)"""
+        self.db.execute(start, [json.dumps({"slow_start": False, **options})])
 
     def run(self) -> Any:
-        """Return the only row of ``rdq.redrives``."""
-        [row] = self.db.cursor(row_factory=namedtuple_row).execute("select * from rdq.redrives")
+        """Return the only row of ``rdq.runs``."""
+        [row] = self.db.cursor(row_factory=namedtuple_row).execute("select * from rdq.runs")
         return row
 
     def everything(self) -> str:

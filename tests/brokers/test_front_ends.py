@@ -57,7 +57,7 @@ def test_a_letter_is_followed_from_its_broker_and_back(console, driver, tmp_path
 
         me.shell("dlq redrive --queue q --canary 1 --yes")
         me.wait("select sent = 1 from rdq.sources")
-        run = me.site.value("select redrive_id from rdq.redrives")
+        run = me.site.value("select run_id from rdq.runs where verb = 'redrive'")
         canary = me.site.value("select task_id from rdq.lease")
         silence = f"waiting for its window; no consumer listens on {to}"
 
@@ -86,7 +86,7 @@ def test_a_letter_is_followed_from_its_broker_and_back(console, driver, tmp_path
         wait_until(lambda: intake.metric("rdq_queue_sent_back") == 1, PATIENCE)
 
         returned = consumed(driver, 2)
-        me.wait("select state = 'DONE' and undecided = 0 from rdq.redrives")
+        me.wait("select state = 'DONE' and undecided = 0 from rdq.runs where verb = 'redrive'")
         assert "2 succeeded (presumed)" in me.shell(f"redrive watch {run}")
         assert "Every task has succeeded (presumed)" in me.page(f"/redrives/{run}")
         assert me.api(f"/redrives/{run}")["presumed"] == "ALL"

@@ -277,7 +277,7 @@ def test_a_canary_that_comes_back_halts_its_redrive_without_a_runner(driver, int
 
     def has_halted():
         driver.consume(fails=True)
-        return letters.db.execute("select state from rdq.redrives").fetchone() == ("HALTED",)
+        return letters.db.execute("select state from rdq.runs").fetchone() == ("HALTED",)
 
     wait_until(has_halted, PATIENCE)
     assert (letters.count(), driver.call("XLEN", driver.stream)) == (50, 52)

@@ -231,9 +231,8 @@ def test_recovery_goes_on_after_a_drain_with_its_stops_and_without_a_lost_letter
             return b.execute("select from rdq.attempt where outcome = 'SUCCEEDED'").rowcount == 29
 
         wait_until(deliver)
-        assert b.execute("select task_id from rdq.dead_letters('payments')").fetchall() == [
-            (restored,)
-        ]
+        dead = "select task_id from rdq.dead_letters where queue = 'payments'"
+        assert b.execute(dead).fetchall() == [(restored,)]
         assert not pair.command("recovery", "resume", "mails", stopped).returncode
         assert "STOPPED" not in pair.command("recovery", "list").stdout
 
@@ -277,7 +276,8 @@ def test_a_submit_that_is_repeated_during_a_drain_does_not_run_again(pair):
 def test_a_drain_refuses_what_it_cannot_carry_before_it_pauses_anything(pair):
     ask(pair.a.dsn, "select rdq.create_queue('q')")
     bury(pair.a), bury(pair.a)
-    ask(pair.a.dsn, 'select rdq.dlq_redrive(\'{"queue": "q"}\', \'{"canary": 1}\')')
+    slowly = '{"per_second": 0.001, "slow_start": false}'
+    ask(pair.a.dsn, """select rdq.start_run('redrive', '{"queue": "q"}', %s)""", slowly)
     with pytest.raises(DrainError, match=r'(?s)queue "q" exists on .* redrive \S+ has not ended'):
         drain(pair.a, [pair.b], None)
     assert ask(pair.a.dsn, PAUSES) == []

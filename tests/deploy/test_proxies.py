@@ -134,7 +134,9 @@ def test_events_arrive_while_their_stream_is_open(client: httpx.Client, site: Si
     queue = site.queue()
     for _ in range(3):
         site.value("select rdq.cancel(rdq.submit(%s, 'h', 'x'), 'test')", queue)
-    start = "select redrive_id from rdq.redrive_where(%s, dead_reason => 'CANCELLED', canary => 1)"
+    start = """select run_id from rdq.start_run('redrive',
+        jsonb_build_object('queue', %s::text, 'dead_reason', 'CANCELLED'),
+        '{"per_second": 0.001, "slow_start": false}')"""
     path = f"/v1/redrives/{site.value(start, queue)}"
     with client.stream("GET", f"{path}/events") as stream:
         events = (line for line in stream.iter_lines() if line.startswith("data:"))

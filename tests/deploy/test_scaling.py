@@ -15,6 +15,8 @@ BACKLOG: Final = "select rdq.submit('q', 'h', '') from generate_series(1, 20)"
 LANE: Final = "select rdq.submit('q', 'h', '', lane => 'a') from generate_series(1, 20)"
 CLAIM: Final = "select rdq.claim('{q}', 'tester', 8)"
 FAIL: Final = "select rdq.fail(task_id, claim_token, 'E') from rdq.claim('{q}', 'tester', 20)"
+SLOW_REDRIVE: Final = """select rdq.start_run('redrive', '{"handler": "h"}',
+    '{"per_second": 0.001, "slow_start": false}')"""
 
 Story = tuple[dict[str, object], list[tuple[str, int]]]
 """The settings of the queue; then statements, each with the demand after it."""
@@ -59,8 +61,8 @@ STORIES: Final[dict[str, Story]] = {
         {"max_attempts": 1},
         [
             (f"{BACKLOG}; {FAIL}", 0),
-            (f"select rdq.redrive_where(handler => 'h', per_second => 0.001); {FAIL}", 1),
-            ("select rdq.pause_redrive(redrive_id) from rdq.redrives", 0),
+            (f"{SLOW_REDRIVE}; {FAIL}", 1),
+            ("select rdq.pause_run(run_id) from rdq.runs", 0),
         ],
     ),
     "an old count hides no new task": (

@@ -25,13 +25,13 @@ rdq-runner dlq note payments 0123456789abcdef --resolved-in v13
 rdq-runner dlq notes --queue payments               # REOPENED if a cause is back
 rdq-runner dlq regroup --queue payments
 rdq-runner dlq redrive --queue payments --cause 0123456789abcdef --slow-start --per-second 200 --watch
-rdq-runner redrive list
-rdq-runner redrive tasks  01980000-0000-7000-8000-000000000000 --state succeeded
-rdq-runner redrive watch  01980000-0000-7000-8000-000000000000
-rdq-runner redrive pause  01980000-0000-7000-8000-000000000000
-rdq-runner redrive resume 01980000-0000-7000-8000-000000000000
-rdq-runner redrive alter  01980000-0000-7000-8000-000000000000 --per-second 50
-rdq-runner redrive cancel 01980000-0000-7000-8000-000000000000
+rdq-runner runs list
+rdq-runner runs tasks  01980000-0000-7000-8000-000000000000 --state succeeded
+rdq-runner runs watch  01980000-0000-7000-8000-000000000000
+rdq-runner runs pause  01980000-0000-7000-8000-000000000000
+rdq-runner runs resume 01980000-0000-7000-8000-000000000000
+rdq-runner runs alter  01980000-0000-7000-8000-000000000000 --per-second 50
+rdq-runner runs cancel 01980000-0000-7000-8000-000000000000 --reason 'not fixed'
 rdq-runner dlq in-common --queue payments
 rdq-runner dlq list --queue payments --where currency=NOR
 rdq-runner runs revert 01980000-0000-7000-8000-000000000000

@@ -48,6 +48,7 @@ ACTIONS_OF_COMMANDS |= {"cancel_where", "erase"}
 ACTIONS_OF_COMMANDS |= {"start_restore", "restore", "stop_recovery", "resume_recovery"}
 ID = f"'{night_page.ID}'"
 CAUSE = f"""'{{"queue": "payments", "fingerprint": "{night_page.FINGERPRINT}"}}'"""
+LETTERS = """rdq.dlq_list('{"queue": "payments"}')"""
 STATEMENTS = [
     "set rdq.actor = 'ada';",
     "select rdq.pause_queue('payments');",
@@ -126,16 +127,14 @@ class Scene:
             self._db.execute(outdate, [night_page.FINGERPRINT, outdated])
         if re.search(r"dlq archive .*--lane", text):
             self._leave_one_in_a_lane()
-        if re.search(r"(runs|redrive) pause|pause_run", text):
+        if re.search(r"runs pause|pause_run", text):
             self._begin_a_slow_one()
         if "task settle" in text:
             return text.replace(night_page.ID, self._send_one_to_its_broker())
         if "token revoke" in text:
             return text.replace("0123456789abcdef", self._one("id", "rdq.tokens"))
         text = text.replace("token create checkout", f"token create {self._db.info.user}")
-        text = text.replace(
-            night_page.FINGERPRINT, str(self._one("fingerprint", "rdq.dead_letters('payments')"))
-        )
+        text = text.replace(night_page.FINGERPRINT, str(self._one("fingerprint", LETTERS)))
         text = text.replace(night_page.ID, str(self._subject(text)))
         if re.search(r"dlq revert \S+ 42", text):
             edit = self._one("id", "rdq.audit_log where action = 'redrive' order by at desc")
@@ -148,7 +147,7 @@ class Scene:
             return self._db.execute(edit, [self._dead.letters(queue="mails")]).fetchall()[0][0]
         if re.search(r"--redrive|'redrive_id'", text):
             return self._let_one_die_again()
-        steers = r"rdq-runner redrive|runs (watch|show|pause|resume|cancel .*not fixed)"
+        steers = r"runs (watch|show|tasks|alter|pause|resume|cancel .*not fixed)"
         if re.search(rf"{steers}|(pause|resume|cancel)_run", text):
             return self._one("run_id", "rdq.runs where verb = 'redrive'")
         if "runs cancel" in text:
@@ -161,7 +160,7 @@ class Scene:
             query = "select rdq.submit('payments', 'charge', 'x', run_at => now() + '1 hour')"
             [(task_id,)] = self._db.execute(query).fetchall()
             return task_id
-        task_id = self._one("task_id", "rdq.dead_letters('payments')")
+        task_id = self._one("task_id", LETTERS)
         if re.search(r"dlq revert|before \?\|", text):
             self._edit(task_id)
         return task_id

@@ -1,5 +1,6 @@
-"""The pgTAP files and the demos use today's entrances; pgtap_tests/compat tests the older ones."""
+"""The tests and the demos use today's entrances; pgtap_tests/compat tests the older ones."""
 
+import ast
 import re
 from pathlib import Path
 
@@ -13,6 +14,36 @@ OF_EVERY_FUNCTION = {
     "help_lists_what_is_public_and_not_superseded.sql",
     "no_collation_leads_into_another_queue.sql",
 }
+# The Python tests whose SQL may name what is superseded.
+OF_OLDER_ENTRANCES = {
+    # They go through every function, or hold a released route, option or output to its function.
+    "acceptance/test_entrances.py",
+    "runner/operations/test_limits.py",
+    "server/api/test_openapi.py",
+    "sql/races/test_open_transactions.py",
+    "sql/races/test_rights.py",
+    "support/scenes.py",
+    "surface/outputs.py",
+    # They begin on the schema of an older release.
+    "runner/schema/test_releases.py",
+    "runner/schema/test_under_load.py",
+    # They test a canary, which only the older calls start.
+    "brokers/test_redis.py",
+    "cluster/citus/test_front.py",
+    "runner/cli/development/test_until_idle.py",
+    "runner/cli/test_night.py",
+    "sql/races/test_idle.py",
+    # They test the results, plans and locks of older calls that are more than wrappers.
+    "sql/model/lanes.py",
+    "sql/model/operators.py",
+    "sql/plans/test_looks.py",
+    "sql/plans/test_redrive_progress.py",
+    "sql/plans/test_retrying.py",
+    "sql/races/batches.py",
+    "sql/races/test_archive.py",
+    "sql/races/test_purge.py",
+    "sql/races/test_retry_now.py",
+}
 # A function is known by its parenthesis: dead_letters is also a view of today, and redrive_where an
 # action of the audit.
 SUPERSEDED = {
@@ -24,6 +55,9 @@ SUPERSEDED = {
 
 def named_in(file: Path) -> set[str]:
     text = file.read_text("utf-8")
+    if file.suffix == ".py":  # its SQL is in its strings; a method may have the same name
+        nodes = ast.walk(ast.parse(text))
+        text = "\n".join(str(n.value) for n in nodes if isinstance(n, ast.Constant))
     return {name for name, use in SUPERSEDED.items() if name in text and use.search(text)}
 
 
@@ -35,6 +69,12 @@ def test_no_demo_and_no_other_pgtap_file_names_what_is_superseded():
         if COMPAT not in file.parents and (names := named_in(file))
     }
     assert found.keys() == OF_EVERY_FUNCTION, found
+
+
+def test_no_other_python_test_names_what_is_superseded():
+    tests = ROOT / "tests"
+    found = {file.relative_to(tests).as_posix() for file in tests.rglob("*.py") if named_in(file)}
+    assert found == OF_OLDER_ENTRANCES
 
 
 def test_each_superseded_function_and_view_keeps_a_test():

@@ -106,16 +106,17 @@ def scene(dead: Dead, db: Connection, monkeypatch: pytest.MonkeyPatch, tmp_path:
     monkeypatch.setenv("VISUAL", "sed -i s/42/43/")
     db.execute("select rdq.create_queue('empty')")
     [first, edited, *_] = dead.letters(5)
-    [(cause,)] = db.execute("select fingerprint from rdq.dead_letter_groups()")
+    [(cause,)] = db.execute("select fingerprint from rdq.dlq_groups()")
     db.execute("select rdq.redrive(%s, 'x')", [edited])
     db.execute("select rdq.cancel(%s)", [edited])
     outage = dead.outage(1, queue="hooks", lane=LANE)
     [archived] = dead.letters()
     db.execute("select rdq.archive(%s)", [archived])
     dead.letters(30, queue="mails")
-    begin = "select redrive_id from rdq.redrive_where(queue => 'mails', per_second => 0.01)"
+    begin = """select run_id from rdq.start_run('redrive', '{"queue": "mails"}',
+        '{"per_second": 0.01, "slow_start": false}')"""
     [(paused,)] = db.execute(begin)
-    db.execute("select rdq.pause_redrive(%s)", [paused])
+    db.execute("select rdq.pause_run(%s)", [paused])
     [(running,)] = db.execute(begin)
     [(live,)] = db.execute("select rdq.submit('payments', 'charge', 'x')")
     db.execute("""select rdq.create_queue('orders', '{"lane_order": "strict"}')""")
@@ -135,7 +136,7 @@ def scene(dead: Dead, db: Connection, monkeypatch: pytest.MonkeyPatch, tmp_path:
     )
     [(envelope,)] = db.execute("select rdq.envelope(%s)::text", [first])
     (tmp_path / "one.jsonl").write_text(envelope)
-    edit = "select redrive_id from rdq.redrive_many(%s, payloads => '{1}')"
+    edit = "select run_id from rdq.start_run('redrive', task_ids => %s, payloads => '{1}')"
     [(patched,)] = db.execute(edit, [dead.letters()])
     return {
         "outage": outage,

@@ -57,7 +57,7 @@ def cancelled(db, call):
         "rdq.submit('q', 'h', 'x'::text, dedupe_key => '{id}')",
         """rdq.submit_many('q', '{{h}}', '{{x}}'::text[],
            options => array['{{"task_id": "{id}"}}'::jsonb])""",
-        """(rdq.dlq_redrive('{{"queue": "q"}}', '{{"request_id": "{id}"}}')).redrive_id""",
+        """(rdq.start_run('redrive', '{{"queue": "q"}}', '{{"request_id": "{id}"}}')).run_id""",
     ],
     ids=["id", "key", "many", "redrive"],
 )

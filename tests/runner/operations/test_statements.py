@@ -39,10 +39,8 @@ def test_each_call_names_a_public_function_and_its_parameters(db: Connection) ->
 
 
 def test_none_is_left_out_and_null_is_sent() -> None:
-    statement = call("alter_redrive", redrive_id="x", per_second=NULL, reason=None)
-    assert (
-        pasteable(statement) == "select rdq.alter_redrive(redrive_id => 'x', per_second => null);"
-    )
+    statement = call("alter_run", run_id="x", per_second=NULL, reason=None)
+    assert pasteable(statement) == "select rdq.alter_run(run_id => 'x', per_second => null);"
 
 
 def test_values_go_to_the_filter_or_beside_it() -> None:

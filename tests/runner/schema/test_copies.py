@@ -52,7 +52,8 @@ def work(db: Connection) -> None:
     db.execute("select rdq.create_queue('q', '{\"jitter\": 0}')")
     db.execute("select rdq.set_lane('q', 'a', '{\"max_running\": 9}')")
     db.execute(DIE)
-    db.execute("select rdq.redrive_where('q', per_second => 0.001)")
+    slowly = '{"per_second": 0.001, "slow_start": false}'
+    db.execute("""select rdq.start_run('redrive', '{"queue": "q"}', %s)""", [slowly])
     db.execute("select rdq.claim('{q}', 'tester')")
     db.execute("select rdq.tick()")
     db.execute("select rdq.refresh_queue_stats()")
@@ -67,9 +68,9 @@ def assert_work_goes_on(db: Connection) -> None:
     assert db.execute("select problems from rdq.tick()").fetchone() == (None,)
     db.execute("select rdq.grant_access('pg_monitor', 'operator')")
     db.execute("select rdq.resume_queue('q')")
-    db.execute("select rdq.cancel_redrive(redrive_id) from rdq.redrives where state = 'RUNNING'")
+    db.execute("select rdq.cancel_run(run_id) from rdq.runs where state = 'RUNNING'")
     # The ninth task was cancelled.
-    assert value(db, "select sent from rdq.redrive_where('q')") == 8
+    assert value(db, """select done from rdq.start_run('redrive', '{"queue": "q"}')""") == 8
     assert value(db, "select count(*) from rdq.claim('{q}', 'tester', 9)") == 8
     assert value(db, "select count(*) from rdq.audit") == audited + 4
 

@@ -32,13 +32,13 @@ def test_every_kind_that_the_database_makes_has_its_class_with_all_keys(db):
         select rdq.create_queue('q', '{"max_attempts": 1, "breaker": {"sample": 1},
           "on_dead": {"queue": "alerts", "handler": "h"},
           "on_event": {"queue": "alerts", "handler": "h"}}');
-        select rdq.submit('q', 'h', 'x', lane => 'a');
-        select rdq.fail(task_id, claim_token, 'E') from rdq.claim('{q}', 'w');
+        select rdq.submit('q', 'h', 'x', lane => 'a') from generate_series(1, 10);
+        select rdq.fail(task_id, claim_token, 'E') from rdq.claim('{q}', 'w', 10);
         select rdq.tick();
         select rdq.resume_lane('q', 'a');
         select rdq.note_cause('q', fingerprint, 'RESOLVED') from rdq.dead;
-        select rdq.redrive_where('q', canary => 1);
-        select rdq.fail(task_id, claim_token, 'E') from rdq.claim('{q}', 'w');
+        select rdq.start_run('redrive', '{"queue": "q"}');
+        select rdq.fail(task_id, claim_token, 'E') from rdq.claim('{q}', 'w', 10);
         select rdq.alter_queue('q', '{"max_attempts": 9}');
         select rdq.submit('q', 'h', 'x', error => jsonb_build_object('type', chr(65 + n / 10)))
         from generate_series(0, 49) n;

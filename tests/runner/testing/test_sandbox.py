@@ -143,12 +143,13 @@ def test_time_passes_for_rates_and_deadlines(rdq: Sandbox) -> None:
 
 def test_time_passes_for_the_filter_of_a_redrive(rdq: Sandbox) -> None:
     rdq.create_queue("q")
-    for _ in range(3):
+    for _ in range(12):  # two more than go first
         rdq.submit("q", "parse", {"order": 1}, error=Permanent())
     since = datetime.now(UTC) - timedelta(minutes=10)
-    rdq.connection.execute("select rdq.redrive_where('q', since => %s, canary => 1)", [since])
+    start = "select rdq.start_run('redrive', jsonb_build_object('queue', 'q', 'since', %s))"
+    rdq.connection.execute(start, [since])
     rdq.advance(timedelta(hours=1))
-    assert len(rdq.drain(handlers)) == 3
+    assert len(rdq.drain(handlers)) == 12
 
 
 def test_time_moves_as_in_the_tests_of_the_schema(rdq: Sandbox, db: Connection) -> None:

@@ -23,7 +23,8 @@ SCHEDULES = {
     "a submit with an id": "select rdq.submit('q', 'ok', 'x', task_id => gen_random_uuid())",
     "a bulk submit": """select rdq.submit_many('q', '[{"handler": "ok", "payload": "x"}]')""",
     "a redrive": "select rdq.redrive((select task_id from rdq.dead_letters limit 1))",
-    "a bulk redrive": "select rdq.redrive_where('q')",
+    "a bulk redrive": """select rdq.start_run('redrive', '{"queue": "q", "states": "dead"}',
+        '{"slow_start": false}')""",
 }
 
 

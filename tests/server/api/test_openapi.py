@@ -24,10 +24,10 @@ SOURCES: dict[type[msgspec.Struct], str] = {
     tasks.Task: "tasks, rdq.attempt_limit(null), rdq.running_tasks",
     tasks.Attempt: "history(null)",
     tasks.Wait: "why_waiting(null)",
-    dead_letters.DeadLetter: "dead_letters()",
+    dead_letters.DeadLetter: "dlq_list()",
     dead_letters.Group: "dlq_groups()",
     dead_letters.Total: "dlq_totals('{}', 'lane')",
-    dead_letters.Bucket: "dead_letter_timeline()",
+    dead_letters.Bucket: "dlq_timeline()",
     dead_letters.Trend: "dead_letter_trends()",
     released.RedriveStart: "redrive_where()",
     released.Redrive: "redrives, rdq.redrive_progress(null), rdq.redrive_outlook(null),"

@@ -282,7 +282,7 @@ def test_dead_letters_are_listed_in_pages_and_redriven(stub, site):
     how = {"canary": 0, "halt_at": 0, "spread": timedelta(seconds=1), "idempotency_key": "k"}
     started, again = (call("RedriveWhere", filter=where, **how) for _ in range(2))
     assert (started.matched, started.redrive_id) == (3, again.redrive_id)
-    halt_at = "select halt_at from rdq.redrives where redrive_id = %s"
+    halt_at = "select halt_at from rdq.run where run_id = %s"
     assert site.value(halt_at, started.redrive_id) is None
 
 

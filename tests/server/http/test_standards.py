@@ -35,7 +35,8 @@ def test_head_of_an_event_stream_ends_at_once(site: Site, api: Api) -> None:
     client, queue = api.client("admin"), site.queue()
     bury = """select rdq.submit(%s, 'h', 'x', error => '{"type": "E", "class": "PERMANENT"}')"""
     site.value(f"{bury} from generate_series(1, 3)", queue)
-    run = site.value("select redrive_id from rdq.redrive_where(%s, per_second => 0.01)", queue)
+    start = "select run_id from rdq.start_run('redrive', jsonb_build_object('queue', %s::text), %s)"
+    run = site.value(start, queue, '{"per_second": 0.01, "slow_start": false}')
     head = client.head(f"/v1/redrives/{run}/events")
     assert head.headers["content-type"].startswith("text/event-stream")
     wait_until(lambda: api.metric("rdq_server_streams") == 0)

@@ -34,7 +34,8 @@ def test_the_provider_leads_back_to_the_page_whose_refresh_does_not_prolong_the_
     door: Api, tabs: Tabs
 ) -> None:
     dead_letter(door.site, queue := door.site.queue())
-    redrive = door.site.value("select redrive_id from rdq.redrive_where(%s, canary => 1)", queue)
+    start = "select run_id from rdq.start_run('redrive', jsonb_build_object('queue', %s::text))"
+    redrive = door.site.value(start, queue)
     page = open_tab(tabs, door)
     page.goto(f"/redrives/{redrive}")
     page.get_by_role("link", name="single sign-on").click()

@@ -239,7 +239,7 @@ def live_again(db: psycopg.Connection[Any]) -> None:
         from rdq.claim('{q}', 'w', 10) c
         """)
     db.execute("update rdq.task set created_at = created_at - interval '1 hour'")
-    db.execute("select rdq.redrive_where('q')")
+    db.execute("""select rdq.start_run('redrive', '{"queue": "q"}', '{"slow_start": false}')""")
     assert db.execute("select from rdq.doctor() where severity = 'error'").fetchall() == []
 
 

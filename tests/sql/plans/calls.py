@@ -66,7 +66,7 @@ class Caller:
         yield self._measure("tick", "select * from rdq.tick()")._replace(rows=noted)
         yield self._measure("tick", "select * from rdq.tick()")._replace(rows=0)
         yield self._measure("next_due_at", "select rdq.next_due_at('{q}')")
-        yield self._measure("dead_letters", "select * from rdq.dead_letters('q')")
+        yield self._measure("dlq_list", """select * from rdq.dlq_list('{"queue": "q"}')""")
 
         submit = "select rdq.submit('q', 'h', 'payload'::text, dedupe_key => %s)"
         key = str(uuid4())

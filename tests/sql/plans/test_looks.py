@@ -110,18 +110,19 @@ def test_a_cause_that_is_too_new_for_the_statistics_is_counted_from_an_index(
 def test_a_look_at_a_redrive_reads_neither_other_dead_letters_nor_later_pages(
     db: psycopg.Connection[Any],
 ) -> None:
-    begin = "select redrive_id from rdq.redrive_where(handler => 'h')"
+    begin = """select run_id from rdq.start_run('redrive', '{"handler": "h"}')"""
     [(small,)], [(large,)] = db.execute(begin), db.execute(begin)
     for count, redrive_id in ((20_000, large), (20, small), (20_000, large)):
         die(db, count, "0123456789abcdef", redrive_id)
     db.execute("select rdq.create_queue('q')")
     given = f"'q', fingerprint => '0123', redrive_id => '{small}'"
+    few = f"""'{{"queue": "q", "fingerprint": "0123", "redrive_id": "{small}"}}'"""
     # The lists have no rows, because these dead letters have no tasks.
     queries = [
         Look(f"select * from rdq.dead_letter_groups({given})", 1, 100),
-        Look(f"select * from rdq.dead_letter_totals('handler', {given})", 1, 100),
-        Look(f"select * from rdq.dead_letters({given})", 0, 200),
-        Look(f"select * from rdq.dead_letters(redrive_id => '{large}', max_rows => 5)", 0, 100),
+        Look(f"select * from rdq.dlq_totals({few}, 'handler')", 1, 100),
+        Look(f"select * from rdq.dlq_list({few})", 0, 200),
+        Look(f"select * from rdq.dlq_list(jsonb_build_object('redrive_id', '{large}'), 5)", 0, 100),
     ]
     assert not measure(db, "beside 40,000 of the same cause", queries)
 

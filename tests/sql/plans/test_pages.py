@@ -30,7 +30,10 @@ def test_calls_touch_a_bounded_number_of_pages_beside_a_crowd_of_dead_and_future
     crowd.empty(db)
     crowd.fill(db)
     costs = {"statistics of the drained queue": measure(warmed, connect, db)}
-    [sent] = db.execute("select sent from rdq.redrive_where('q', 'rare')").fetchall()
+    start = """select done from rdq.start_run('redrive',
+        '{"queue": "q", "handler": "rare", "states": "dead"}', '{"slow_start": false}',
+        max_tasks => 10000)"""
+    [sent] = db.execute(start).fetchall()
     assert sent == (5000,)
     costs["after a bulk redrive"] = measure(warmed, connect, db)
     crowd.analyze(db)
@@ -64,7 +67,7 @@ def measure(warmed: Caller, connect: Connect, db: psycopg.Connection[Any]) -> di
         rows = {cost.call: cost.rows for cost in day}
         for call in ("claim", "heartbeat", "report", "late report", "release", "reclaim"):
             assert rows[call] == BATCH, (call, rows)
-        assert rows["dead_letters"] == 100
+        assert rows["dlq_list"] == 100
     for status in ("PENDING", "IN_FLIGHT", "DEAD"):
         before = pages.so_far(db)
         after = "select max(page) from rdq.tasks('q', %(s)s, 10)"

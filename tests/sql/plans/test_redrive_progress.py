@@ -15,7 +15,9 @@ EACH = 1_000_000 if FULL else 20_000
 # One redrive has sent them all. The odd ones have died again, and the even ones are retrying.
 FILL = """
 select rdq.create_queue('q');
-select rdq.redrive_where('q', fingerprint => 'cafecafecafecafe');
+select rdq.start_run(
+  'redrive', '{{"queue": "q", "fingerprint": "cafecafecafecafe"}}', '{{"slow_start": false}}'
+);
 update rdq.run
 set matched = {sent}, done = {sent}, died = {died}, settled_at = null;
 
@@ -48,7 +50,7 @@ insert into rdq.redriven (task_id, life, redrive_id)
 select id, 1, redrive_id from sent where n % 2 = 0;
 """
 LOOKS = {
-    "select p.summary from rdq.run r, rdq.redrive_progress(r.run_id) p": (
+    "select s.setback from rdq.run r, rdq.run_status(r.run_id) s": (
         "at least {failed} of {sent} failed again, and {died} of them died:"
         " E, the same cause, judging by 200 of them",
         12_000,

@@ -248,7 +248,7 @@ def test_the_options_set_the_pace_of_a_bulk_redrive(rdq: Rdq, dead: Dead, db: Co
     assert f"rdq-runner runs watch {begun['redrive_id']}" in done.stderr
     rdq("dlq", "redrive", "--queue", "payments", "--halt-at", "never", "--spread", "10m", "--yes")
     [(halt_at, spread)] = db.execute(
-        "select halt_at, matched / per_second from rdq.redrives order by began_at desc limit 1"
+        "select halt_at, matched / per_second from rdq.run order by began_at desc limit 1"
     )
     assert (halt_at, round(spread)) == (None, 600)
     for share in ("half", "1%%", "nan"):
