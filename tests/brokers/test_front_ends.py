@@ -63,7 +63,7 @@ def test_a_letter_is_followed_from_its_broker_and_back(console, driver, tmp_path
 
         for shown in (
             *(me.shell(f"{verb} {canary}") for verb in ("task show", "task why", "dlq show")),
-            me.shell(f"redrive show {run}"),
+            me.shell(f"runs show {run}"),
             me.page(f"/tasks/{canary}"),
             me.page(f"/redrives/{run}"),
         ):
@@ -87,11 +87,11 @@ def test_a_letter_is_followed_from_its_broker_and_back(console, driver, tmp_path
 
         returned = consumed(driver, 2)
         me.wait("select state = 'DONE' and undecided = 0 from rdq.runs where verb = 'redrive'")
-        assert "2 succeeded (presumed)" in me.shell(f"redrive watch {run}")
+        assert "2 succeeded (presumed)" in me.shell(f"runs watch {run}")
         assert "Every task has succeeded (presumed)" in me.page(f"/redrives/{run}")
         assert me.api(f"/redrives/{run}")["presumed"] == "ALL"
         assert me.api(f"/tasks/{canary}")["presumed"] is True
-        for line in ("queue list", "top --once", "redrive list", f"dlq history {canary}"):
+        for line in ("queue list", "top --once", "runs list", f"dlq history {canary}"):
             assert "presumed" in me.shell(line)
         for path in ("/", "/queues", "/queues/q", f"/tasks/{canary}"):
             assert "presumed" in me.page(path)
