@@ -80,7 +80,7 @@ def cases(options: Options) -> Sequence[Case]:
 
     def case(variant: Variant) -> Case:
         hours = min(variant.hours, most_hours) if options.tasks else variant.hours
-        outage = variant.outage(hours * HOUR // (variant.minutes * MINUTE))
+        outage = variant.outage(max(hours * HOUR // (variant.minutes * MINUTE), 1))
         return Case(
             NAME, str(variant), (Rdq,), lambda _, stage: _measure(stage, variant, outage), once=True
         )

@@ -30,6 +30,8 @@ def arguments_of(line: str) -> str:
 def run_small(line: str, folder: Path) -> set[str]:
     """Run a line with few tasks and without other projects; return the measured workloads."""
     tasks = 10_000 if "intake" in line else 200  # its clock starts after the first batches
+    if "outage" in line:
+        tasks = 12  # each is five minutes of ticks, in twenty variants
     files = f"--results {folder}/results.jsonl --document {folder}/report.md"
     subprocess.run(
         ["make", "bench", f"ARGS={arguments_of(line)} {SMALL} --tasks {tasks} {files}"],

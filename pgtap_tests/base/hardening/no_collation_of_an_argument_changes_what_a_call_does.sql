@@ -49,11 +49,13 @@ select is_empty(
 select is_empty(
   $$ select c.statement, pg_temp.outcome(replace(c.statement, '~', '')) from call c where pg_temp.outcome(replace(c.statement, '~', '')) !~ E'^[0-9]+ \\[' $$,
   'each of the calls does something');
-select is(
-  pg_temp.outcome(replace(c.statement, '~', ' collate ' || o.name)), pg_temp.outcome(replace(c.statement, '~', '')),
-  o.name || ': ' || c.statement)
+-- A statement for each, because all together can outlast a statement_timeout.
+select format(
+  'select is(pg_temp.outcome(%L), pg_temp.outcome(%L), %L)',
+  replace(c.statement, '~', ' collate ' || o.name), replace(c.statement, '~', ''), o.name || ': ' || c.statement)
 from call c
-cross join collation_of o;
+cross join collation_of o
+\gexec
 
 select * from finish();
 rollback;
