@@ -13,8 +13,10 @@ _SO_FAR = """
 select sum(
   coalesce(heap_blks_hit + heap_blks_read, 0) + coalesce(idx_blks_hit + idx_blks_read, 0)
   + coalesce(toast_blks_hit + toast_blks_read, 0) + coalesce(tidx_blks_hit + tidx_blks_read, 0)
-)::bigint
-from pg_statio_user_tables
+)::bigint,
+  array_agg(c.relname) filter (where ('autovacuum_enabled=off' = any (c.reloptions)) is not true)
+from pg_statio_user_tables s
+join pg_class c on c.oid = s.relid
 where schemaname = 'rdq'
 """
 
@@ -22,7 +24,8 @@ where schemaname = 'rdq'
 def so_far(connection: psycopg.Connection[Any]) -> int:
     """Count what the database's sessions have touched and reported, this one to the last page."""
     connection.execute("select pg_stat_force_next_flush()")
-    [(pages,)] = connection.execute(_SO_FAR).fetchall()
+    [(pages, vacuumed)] = connection.execute(_SO_FAR).fetchall()
+    assert not vacuumed, f"call stop_autovacuum first, or its pages count too: {vacuumed}"
     return int(pages)
 
 

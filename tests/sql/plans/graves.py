@@ -5,6 +5,8 @@ from typing import Any
 
 import psycopg
 
+from tests.support import pages
+
 TABLES = ("task", "due", "dead", "attempt", "death_count", "audit")
 INDEXES = ("dead_by_time", "dead_by_queue", "dead_by_fingerprint", "dead_by_cause")
 _BACKFILL = Path(__file__).parents[3] / "migrations/0015.causes.sql"
@@ -84,8 +86,8 @@ def dig(db: psycopg.Connection[Any]) -> None:
     """Fill an empty database; its statistics say that it is empty, and nobody vacuums."""
     for queue in ("q0", "q1", "q2", "q3", "rare", "ready", "empty"):
         db.execute("select rdq.create_queue(%s)", [queue])
+    pages.stop_autovacuum(db)
     for table in TABLES:
-        db.execute(f"alter table rdq.{table} set (autovacuum_enabled = off)")
         db.execute(f"analyze rdq.{table}")
     # Straight into the table, as nobody should, and its indexes afterwards: it takes seconds.
     indexes = db.execute(

@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping
 import psycopg
 
 from tests.conftest import Connection
+from tests.support import pages
 from tests.support.pool import Pool
 
 Costs = dict[str, float]
@@ -18,6 +19,7 @@ def assert_no_growth(
     costs = []
     for size in (small, large):
         with pool.database() as dsn, psycopg.connect(dsn, autocommit=True) as db:
+            pages.stop_autovacuum(db)
             costs.append(measure(db, size))
     pairs = {name: (cost, costs[1][name]) for name, cost in costs[0].items()}
     print(pairs)

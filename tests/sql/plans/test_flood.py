@@ -9,6 +9,7 @@ from contextlib import contextmanager
 
 from tests.sql.plans import graves
 from tests.sql.plans.visits import so_far
+from tests.support import pages
 from tests.support.browsers import ENVIRONMENT, visitor, words
 from tests.support.incidents import link, send
 from tests.support.servers import Api, Site
@@ -33,8 +34,8 @@ from task
 
 def test_a_flood_can_be_narrowed_redriven_slowly_and_purged(site: Site) -> None:
     site.value("select rdq.create_queue('q')")
+    pages.stop_autovacuum(site.db)
     for table in graves.TABLES:
-        site.db.execute(f"alter table rdq.{table} set (autovacuum_enabled = off)")
         site.db.execute(f"analyze rdq.{table}")
     site.db.execute(_FLOOD, [SIZE])
     graves.count_deaths(site.db)

@@ -24,7 +24,6 @@ def test_one_letter_costs_no_more_among_many(database_pool: Pool) -> None:
 
 
 def _costs(db: Connection, size: int) -> Costs:
-    pages.stop_autovacuum(db)
     db.execute("""select rdq.create_queue('q', '{"recover": true, "max_attempts": 1}')""")
     db.execute("select rdq.submit('q', 'h', 'x') from generate_series(1, %s)", [size])
     [(task_id,)] = db.execute("select rdq.submit('q', 'h', 'x', lane => 'a')")

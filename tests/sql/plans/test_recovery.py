@@ -85,7 +85,6 @@ def test_a_tick_costs_no_more_with_more_lanes_and_letters(database_pool: Pool) -
 
 
 def _ticks(db: Connection, size: int) -> Costs:
-    pages.stop_autovacuum(db)
     costs: Costs = {}
     db.execute("select rdq.create_queue('alerts')")
     db.execute("""select rdq.create_queue('q', '{"recover": true, "max_attempts": 1,

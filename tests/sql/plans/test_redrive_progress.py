@@ -68,7 +68,6 @@ def test_the_progress_and_the_evidence_read_a_bounded_part(database_pool: Pool) 
 
 def _looks(db: Connection, size: int) -> Costs:
     costs: Costs = {}
-    pages.stop_autovacuum(db)
     counts = {"sent": 2 * size, "died": size, "failed": size + 1000}
     db.execute(FILL.format(**counts).encode())
     for state in ("without statistics", "with them"):

@@ -74,7 +74,6 @@ def test_a_tick_and_a_look_read_a_bounded_part(database_pool: Pool) -> None:
 
 def _looks(db: Connection, size: int) -> Costs:
     costs: Costs = {}
-    pages.stop_autovacuum(db)
     db.execute(FILL.format(size=size).encode())
     for state in ("without statistics", "with them"):
         db.execute(AGAIN)

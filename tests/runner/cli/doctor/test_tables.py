@@ -46,8 +46,8 @@ def flush(db: Connection) -> None:
 @pytest.fixture
 def unkept(db: Connection) -> Connection:
     """The tables are cleaned up and counted by nobody but the test, and the doctor knows it."""
+    pages.stop_autovacuum(db)
     for table in FILL:
-        db.execute(f"alter table rdq.{table} set (autovacuum_enabled = off)".encode())
         db.execute(f"vacuum (analyze) rdq.{table}".encode())
     return db
 
@@ -135,15 +135,15 @@ def test_the_doctor_reads_little_beside_full_tables(unkept: Connection, connect:
     # Statistics that know one queue, and many to look at: each way that is not by index costs.
     db.execute("select rdq.create_queue('q' || nullif(n, 0)) from generate_series(1, 30) n")
     db.execute("select rdq.create_queue('q')")
-    without_rows = touched(connect())
+    without_rows = touched(db, connect())
     for table in FILL:
         fill(db, table, 2 * ROWS)
-    costs = {"no statistics": touched(connect())}
+    costs = {"no statistics": touched(db, connect())}
     db.execute("analyze rdq.due, rdq.dead, rdq.attempt")
-    costs["full tables"] = touched(connect())
+    costs["full tables"] = touched(db, connect())
     db.execute("update rdq.due set due_at = due_at - interval '1 year'")
     db.execute("vacuum rdq.due")
-    costs["all due"] = touched(connect())
+    costs["all due"] = touched(db, connect())
     assert all(cost < without_rows + PAGES for cost in costs.values()), costs
     [(size,)] = db.execute("select min(relpages) from pg_class where relname = any (%s)", [[*FILL]])
     assert size > PAGES, "reading one of the tables would be noticed"
@@ -166,7 +166,7 @@ def test_the_doctor_reads_no_more_beside_more_lanes(unkept: Connection, connect:
         db.execute("update rdq.turn set at = at - interval '1 hour'")
         for statistics in ("false", "true"):
             db.execute(f"vacuum (analyze {statistics}) rdq.due, rdq.turn".encode())
-            costs.append(touched(connect()))
+            costs.append(touched(db, connect()))
     assert max(costs) < 1.3 * min(costs), costs
 
 
@@ -185,8 +185,9 @@ def test_turns_and_gates_are_bloated_only_beyond_their_fillfactor(db: Connection
         assert bloated(db, 100_000) & tables == expected
 
 
-def touched(session: Connection) -> int:
-    """Return how many pages of rdq's tables the doctor touches."""
+def touched(filler: Connection, session: Connection) -> int:
+    """Return how many pages of rdq's tables the doctor touches in the session."""
+    flush(filler)
     before = pages.so_far(session)
     found(session)
     return pages.so_far(session) - before
