@@ -24,7 +24,8 @@ select matches(
   '^tasks of handler chargee are handed back again and again, the last time . seconds? ago: this runner has no handler "chargee"$',
   'twice in a row is none that has it')
 from rdq.doctor() d where d.finding ~ 'handed back';
-select is(d.severity || ' ' || d.subject, 'warning q', 'a warning of the queue') from rdq.doctor() d where d.finding ~ 'handed back';
+select matches(concat_ws(' ', d.severity, d.subject, d.advice), '^warning q .*has the handler.*--allow-destination', 'with both remedies')
+from rdq.doctor() d where d.finding ~ 'handed back';
 
 -- One that a locked dead letter holds up.
 select rdq.submit('q', 'dies', 'x', error => '{"class": "PERMANENT"}');
