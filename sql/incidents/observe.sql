@@ -10,9 +10,8 @@ declare
   name constant text collate "C" := queue;
 begin
   if not exists (select from rdq.incident_lock l where l.queue = name) then
-    -- Without the mutex, this insert would wait for that of another tick.
-    perform rdq._await_mutex('rdq.incident_lock', format('queue "%s"', name)) where waits;
-    insert into rdq.incident_lock select name where rdq._try_mutex('rdq.incident_lock') on conflict do nothing;
+    insert into rdq.incident_lock select name where waits on conflict do nothing;
+    perform rdq._try_add_incident_lock(name) where not waits;
   end if;
   perform from rdq.incident_lock l where l.queue = name and waits for update;
   perform from rdq.incident_lock l where l.queue = name for update skip locked;
@@ -21,6 +20,19 @@ end
 $$;
 
 comment on function rdq._lock_incidents(text, boolean) is 'Takes the right to write the incidents of a queue, and tells whether it did.';
+
+create or replace function rdq._try_add_incident_lock(queue text) returns void
+language plpgsql
+set lock_timeout = '1ms'
+as $$
+begin
+  insert into rdq.incident_lock values (queue) on conflict do nothing;
+exception when lock_not_available then
+  null;
+end
+$$;
+
+comment on function rdq._try_add_incident_lock(text) is 'Adds the row of a queue, unless another transaction is adding it.';
 
 create or replace function rdq._incidents_at(destination uuid, most integer default 1000) returns setof rdq.incident_record
 language sql stable

@@ -44,6 +44,20 @@ def test_an_open_tick_holds_up_no_death_and_no_other_tick(first: Session, second
     )
 
 
+def test_an_open_tick_that_met_a_first_failure_holds_up_no_other_queue(
+    first: Session, second: Session
+) -> None:
+    second.execute("select rdq.create_queue('other'), rdq.create_queue('empty')")
+    die(first)
+    with first.transaction():
+        first.tick()
+        second.execute("""select rdq.submit('other', 'h', 'x', error => '{"type": "E"}')""")
+        assert second.start(second.value, "select problems from rdq.tick()").result() is None
+        assert second.value("select array_agg(queue) from rdq.incident_record") == ["other"]
+        second.start(second.execute, "select rdq.drop_queue('empty')").result()
+    assert second.value("select count(distinct queue) from rdq.incident_record") == 2
+
+
 def test_a_queue_dropped_during_a_tick_leaves_no_count(first: Session, second: Session) -> None:
     die(first)
     first.start_run("purge")

@@ -32,8 +32,10 @@ OF_ANY_QUEUE = {
     "pause_run",
     "cancel_run",
     "alter_run",
+    "erase_many",
 }
-"""Rights are granted one at a time, and a tick carries on whichever redrive it comes upon."""
+"""Rights are granted one at a time, a tick carries on whichever redrive it comes upon, and an
+erasure masks its terms in every queue."""
 
 SETTINGS = '{"backoff_base": 0, "jitter": 0, "lease": "1 hour", "lane_order": "strict"}'
 SETUP = """
@@ -388,6 +390,8 @@ def test_nobody_waits_without_bound_for_a_call_that_is_left_open(
                 for queue in queues if "%(" in statement else ["other"]:
                     outcome, seconds = attempt(db, other, queues[queue])
                     here = queue == "q" or other in OF_ANY_QUEUE
+                    # The erasure has masked the incidents that the drop would delete.
+                    here |= (names, other) == (["erase_many"], "drop_queue")
                     if outcome not in ({*BUSY, "ok"} if here else {"ok"}):
                         waits.append((names, other, queue, outcome))
                     elif FULL and seconds > AT_ONCE_SECONDS:
