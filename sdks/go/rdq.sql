@@ -23,7 +23,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.14', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.15', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{dedupe,trip,trip}';
     set local rdq.upgrade_functions = on;
@@ -2070,7 +2070,7 @@ comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq c
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.14';
+return '0.2.15';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -19335,9 +19335,8 @@ declare
   name constant text collate "C" := queue;
 begin
   if not exists (select from rdq.incident_lock l where l.queue = name) then
-    -- Without the mutex, this insert would wait for that of another tick.
-    perform rdq._await_mutex('rdq.incident_lock', format('queue "%s"', name)) where waits;
-    insert into rdq.incident_lock select name where rdq._try_mutex('rdq.incident_lock') on conflict do nothing;
+    insert into rdq.incident_lock select name where waits on conflict do nothing;
+    perform rdq._try_add_incident_lock(name) where not waits;
   end if;
   perform from rdq.incident_lock l where l.queue = name and waits for update;
   perform from rdq.incident_lock l where l.queue = name for update skip locked;
@@ -19346,6 +19345,19 @@ end
 $$;
 
 comment on function rdq._lock_incidents(text, boolean) is 'Takes the right to write the incidents of a queue, and tells whether it did.';
+
+create or replace function rdq._try_add_incident_lock(queue text) returns void
+language plpgsql
+set lock_timeout = '1ms'
+as $$
+begin
+  insert into rdq.incident_lock values (queue) on conflict do nothing;
+exception when lock_not_available then
+  null;
+end
+$$;
+
+comment on function rdq._try_add_incident_lock(text) is 'Adds the row of a queue, unless another transaction is adding it.';
 
 create or replace function rdq._incidents_at(destination uuid, most integer default 1000) returns setof rdq.incident_record
 language sql stable
@@ -32946,7 +32958,8 @@ as $$
     'warning', n.queue,
     format('tasks of handler %s are handed back again and again, the last time %s ago: %s', n.handler,
       rdq._in_words(statement_timestamp() - max(n.finished_at)), rdq._one_line((array_agg(n.message order by n.finished_at desc))[1])),
-    'select * from rdq.runners where alive;  -- start a runner that has the handler; or redrive the tasks with to_handler once they are dead'
+    'select * from rdq.runners where alive;  -- start a runner that has the handler, or may call its endpoint (--allow-destination); '
+      'or redrive the tasks with to_handler once they are dead'
   from (
     -- Only the few that were handed back cost a look at their task.
     select q.queue, (select t.handler from rdq.task t where t.id = d.task_id) as handler, r.message, r.finished_at
