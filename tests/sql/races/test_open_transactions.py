@@ -32,10 +32,13 @@ OF_ANY_QUEUE = {
     "pause_run",
     "cancel_run",
     "alter_run",
-    "erase_many",
 }
-"""Rights are granted one at a time, a tick carries on whichever redrive it comes upon, and an
-erasure masks its terms in every queue."""
+"""Rights are granted one at a time, and a tick carries on whichever redrive it comes upon."""
+WITH_AN_ERASURE = [
+    {"erase_many", name}
+    for name in ("tick", "upkeep", "resume_recovery", "drop_queue", "erase_many")
+]
+"""These lock the incidents of their queue, and an erasure with terms those of every queue."""
 
 SETTINGS = '{"backoff_base": 0, "jitter": 0, "lease": "1 hour", "lane_order": "strict"}'
 SETUP = """
@@ -390,8 +393,9 @@ def test_nobody_waits_without_bound_for_a_call_that_is_left_open(
                 for queue in queues if "%(" in statement else ["other"]:
                     outcome, seconds = attempt(db, other, queues[queue])
                     here = queue == "q" or other in OF_ANY_QUEUE
-                    # The erasure has masked the incidents that the drop would delete.
-                    here |= (names, other) == (["erase_many"], "drop_queue")
+                    here |= other in ("erase_many", "drop_queue") and (
+                        {*names, other} in WITH_AN_ERASURE
+                    )
                     if outcome not in ({*BUSY, "ok"} if here else {"ok"}):
                         waits.append((names, other, queue, outcome))
                     elif FULL and seconds > AT_ONCE_SECONDS:
