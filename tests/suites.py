@@ -21,6 +21,7 @@ FIXTURES = {"chromium", "release_of", "start_pooler"}
 HEAVY = (
     # They need a browser, a proxy, another program, or another Python.
     "brokers",
+    "calls",
     "cluster/citus",
     "deploy",
     "docs/test_http.py",
@@ -152,7 +153,9 @@ REASONS = ("large: ", "waits: ", "repeats: ")
 # The only skips that --no-skips lets pass: Debian has no package of .NET, and none of Citus.
 MAY_SKIP = ("examples/test_languages.py::*[[]csharp]", "cluster/citus/*")
 
-LONG = ("tests/proof", "tests/acceptance", "tests/sdks", "tests/brokers", "tests/examples")
+LONG = tuple(
+    f"tests/{name}" for name in ("calls", "proof", "acceptance", "sdks", "brokers", "examples")
+)
 PGTAP = "[pgtap_tests/"
 
 
