@@ -207,6 +207,13 @@ return '{EXHAUSTED,PERMANENT,AMBIGUOUS,DEADLINE,VANISHED,UNROUTABLE,CANCELLED,BE
 comment on function rdq._dead_reasons() is
 'Returns every reason for which a task can be dead. The check of rdq.dead has the same list.';
 
+create or replace function rdq._forbids_repeat(error_class text, ambiguous_attempts integer) returns boolean
+language sql immutable parallel safe
+return error_class = 'AMBIGUOUS' and ambiguous_attempts = 1;
+
+comment on function rdq._forbids_repeat(text, integer) is
+'Tells whether only a person may repeat the work after such a failure, even if the attempt was outside the budget.';
+
 create or replace function rdq._verdict(
   outcome text,
   error_class text,

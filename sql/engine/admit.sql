@@ -206,6 +206,7 @@ begin
   cross join lateral (
     select case
       when t.gave_up is not null then 'EXHAUSTED'
+      when rdq._forbids_repeat(t.error_class, settings.ambiguous_attempts) then 'AMBIGUOUS'
       else rdq._verdict('FAILED', t.error_class, 0, null, 0, null, 0, null, t.next_at, t.give_up_at)
     end as verdict
   ) v;

@@ -58,7 +58,7 @@ declare
   in_a_row integer;
   success record;
 begin
-  if attempt.error_class = 'AMBIGUOUS' and settings.ambiguous_attempts = 1 then
+  if rdq._forbids_repeat(attempt.error_class, settings.ambiguous_attempts) then
     return 'AMBIGUOUS';
   elsif attempt.error_class = 'PERMANENT' and not rdq._may_be_refusal(attempt, settings) then
     return 'PERMANENT';

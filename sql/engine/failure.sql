@@ -99,6 +99,19 @@ $$;
 comment on function rdq._class_for_recovery(jsonb, text) is
 'Returns the own class of an error on which a producer has given up, if recovery may repeat that work; otherwise PERMANENT.';
 
+create or replace function rdq._needs_a_person(error jsonb, queue text) returns boolean
+language plpgsql stable
+as $$
+declare
+  own constant jsonb := case when error @> '{"class": "PERMANENT", "gave_up": {}}' then error -> 'gave_up' else error end;
+begin
+  return (select rdq._forbids_repeat(f.error_class, (rdq._queue(queue)).ambiguous_attempts) from rdq._read_failure(own, queue) f);
+end
+$$;
+
+comment on function rdq._needs_a_person(jsonb, text) is
+'Tells whether the work of a submitted failure may have been done, in a queue that does not repeat such work unasked.';
+
 create or replace function rdq._not_before(queue text, failure jsonb, give_up_at timestamptz, moment timestamptz)
 returns timestamptz
 language plpgsql

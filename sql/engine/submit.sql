@@ -176,8 +176,9 @@ A task may run more than once, so its handler must be idempotent.
   submit stores another task, which runs afterwards. So it may in a race, as with a cancel or a redrive
 - `handler_version`: the version of the handler that the task was made for
 - `error`: the failure that made you submit this work, as `{"type", "message", "stack", "class", "at", "detail",
-  "retry_after"}`. It becomes attempt 1 and does not use up the budget. If its class is `PERMANENT` only because your own retries
-  are over, add `"gave_up": {"type", "class", "retried", "expires"}`. In a queue with `recover`, the letter is then `EXHAUSTED` if that
+  "retry_after"}`. It becomes attempt 1 and does not use up the budget. But where `ambiguous_attempts` is 1, an `AMBIGUOUS`
+  failure makes a dead letter at once, which joins no task and takes no key. If its class is `PERMANENT` only because your
+  own retries are over, add `"gave_up": {"type", "class", "retried", "expires"}`. In a queue with `recover`, the letter is then `EXHAUSTED` if that
   error is `TRANSIENT`, or `AMBIGUOUS` and `retried`, and recovery may send it until `expires`.
 - `task_id`: an id of your own. If a task of the queue has it already, the call returns the id and changes
   nothing, so you can safely repeat a submit. If that task was submitted with another handler or payload, the call

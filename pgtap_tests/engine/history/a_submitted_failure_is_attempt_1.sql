@@ -39,13 +39,13 @@ from rdq.tasks;
 select pg_temp.pass('1 hour');
 select is(pg_temp.fail_one('q', 'AMBIGUOUS'), 'DEAD', 'the second is the last');
 
--- It spends nothing of the smallest budgets either.
+-- The smallest budgets.
 select rdq.create_queue('small', '{"max_attempts": 1, "ambiguous_attempts": 1}');
 select is(
-  pg_temp.status_of(rdq.submit('small', 'h', 'x', error => '{"class": "AMBIGUOUS"}')), 'PENDING', 'an ambiguous one of one allowed'
+  pg_temp.status_of(rdq.submit('small', 'h', 'x', error => '{"class": "AMBIGUOUS"}')), 'DEAD', 'an ambiguous one may forbid a repeat'
 );
 select is(
-  pg_temp.status_of(rdq.submit('small', 'h', 'x', error => '{"class": "TRANSIENT"}')), 'PENDING', 'nor the only attempt'
+  pg_temp.status_of(rdq.submit('small', 'h', 'x', error => '{"class": "TRANSIENT"}')), 'PENDING', 'another leaves the only attempt'
 );
 
 select rdq.submit('q', 'h', 'x', error => '{"type": "ParseError", "class": "PERMANENT"}') as permanent \gset

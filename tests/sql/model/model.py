@@ -258,7 +258,9 @@ class Task:
         most = min(settings.vanish_limit, budget)
         if attempt.outcome == "LEASE_EXPIRED" and self.vanished() >= most:
             return "VANISHED"
-        if attempt.error_class == "AMBIGUOUS" and self.ambiguous() >= settings.ambiguous_attempts:
+        # A submitted failure is not counted, but a limit of 1 allows no repeat at all.
+        ambiguous = max(self.ambiguous(), 1)
+        if attempt.error_class == "AMBIGUOUS" and ambiguous >= settings.ambiguous_attempts:
             return "AMBIGUOUS"
         if self.spent(settings) >= budget:
             return "UNROUTABLE" if attempt.outcome == "RELEASED" else "EXHAUSTED"

@@ -77,11 +77,13 @@ class Producers(World):
             max_attempts,
             lane,
         )
-        if holders := self.model.holders(queue, key, now):
+        settings = self.model.queues[queue]
+        error_class = None if error is None else error.get("class", "AMBIGUOUS")
+        may_join = (error_class, settings.ambiguous_attempts) != ("AMBIGUOUS", 1)
+        if may_join and (holders := self.model.holders(queue, key, now)):
             assert task_id in [holder.id for holder in holders]
             return
         assert task_id == new_id
-        settings = self.model.queues[queue]
         if give_up is None and settings.give_up_after:
             give_up = now.or_later(run_at) + settings.give_up_after
         task = Task(task_id, queue, key, max_attempts, give_up, lane=lane)
@@ -89,7 +91,7 @@ class Producers(World):
         if error is None:
             task.wait(now.or_later(run_at))
         else:
-            failure = Attempt(0, "FAILED", error.get("class", "AMBIGUOUS"), submitted=True)
+            failure = Attempt(0, "FAILED", error_class, submitted=True)
             asked = asked_for(error, now, settings)
             task.conclude(failure, settings, now, asked.or_later(run_at) if asked else run_at)
 
