@@ -1,4 +1,4 @@
-"""Sends a statement on whatever an application has: a connection, a session or a pool.
+"""Sends a statement on whatever an application has: a connection, a session, a pool or a DSN.
 
 The statement goes through the application's library, never around it to the driver. Only the
 library knows the state of its transaction: SQLAlchemy, for example, tells asyncpg to begin when the
@@ -7,14 +7,25 @@ first statement is sent, so a statement that went around it would be committed b
 No library is imported here. If the application has not imported one, it has no object of it.
 """
 
+import asyncio
+import inspect
 import re
 import sys
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, contextmanager, suppress
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    AsyncExitStack,
+    contextmanager,
+    suppress,
+)
+from functools import partial
 from typing import Any, Final, LiteralString, NamedTuple, TypeVar
 
 import psycopg
 from psycopg.rows import tuple_row
+
+from rdq_runner.producers.own_connection import OwnConnection
 
 S = TypeVar("S")
 Rows = Sequence[Sequence[Any]]
@@ -23,10 +34,14 @@ _PLACEHOLDER: Final = re.compile(r"%\((\w+)\)[sb]")
 
 
 class Statement(NamedTuple):
-    """A query with the named placeholders of psycopg, and their values."""
+    """A query with the named placeholders of psycopg, and their values.
+
+    :param pool_seconds: how long to wait for a pool of asyncpg. Other pools have their own limit.
+    """
 
     query: LiteralString
     parameters: Mapping[str, Any]
+    pool_seconds: float | None = None
 
     def written(self, placeholder: Callable[[str], str]) -> str:
         """Return the query with the placeholders of another library, made from their names."""
@@ -52,9 +67,12 @@ def sender(connection: object) -> Sender:
 
     :raises TypeError: if there is none.
     """
+    if isinstance(connection, str):
+        _check_dsn(connection)
+        return _own
     if found := _find(_SENDERS, connection):
         return found
-    if _find(_ASYNC_SENDERS, connection):
+    if _find(_ASYNC_SENDERS, connection) or inspect.iscoroutinefunction(connection):
         raise TypeError(
             f"{_name(connection)} is asynchronous; use the function whose name ends in _async"
         )
@@ -68,6 +86,9 @@ def async_sender(connection: object) -> AsyncSender:
 
     :raises TypeError: if there is none.
     """
+    if isinstance(connection, str):
+        _check_dsn(connection)
+        return _own_async
     if found := _find(_ASYNC_SENDERS, connection):
         return found
     if _find(_SENDERS, connection):
@@ -79,15 +100,20 @@ def async_sender(connection: object) -> AsyncSender:
     raise _unknown(connection, "psycopg, SQLAlchemy or asyncpg")
 
 
+def is_instance(value: object, *paths: str) -> bool:
+    """Whether a value is of one of these classes, whose modules need not be installed."""
+    names = (path.rpartition(".") for path in paths)
+    return any(isinstance(value, getattr(sys.modules.get(at), name, ())) for at, _, name in names)
+
+
 def _find(senders: Mapping[str, S], connection: object) -> S | None:
-    for path, found in senders.items():
-        module, _, name = path.rpartition(".")
-        if isinstance(connection, getattr(sys.modules.get(module), name, ())):
-            return found
-    return None
+    return next((found for path, found in senders.items() if is_instance(connection, path)), None)
 
 
 def _opens(connection: object) -> bool:
+    # A generator, such as a dependency of FastAPI, returns no connection.
+    if inspect.isgeneratorfunction(connection) or inspect.isasyncgenfunction(connection):
+        return False
     # Some connections can be called too, such as those of sqlite3.
     return callable(connection) and not hasattr(connection, "cursor")
 
@@ -99,8 +125,8 @@ def _name(connection: object) -> str:
 
 def _unknown(connection: object, libraries: str) -> TypeError:
     return TypeError(
-        f"connection must be a connection, session or pool of {libraries}, or a function that opens"
-        f" one; got {_name(connection)}"
+        f"connection must be a connection, session or pool of {libraries}, a connection string,"
+        f" or a function that returns one of these; got {_name(connection)}"
     )
 
 
@@ -109,8 +135,40 @@ def _require_postgresql(vendor: str) -> None:
         raise TypeError(f"rdq needs a connection to PostgreSQL; got one to {vendor}")
 
 
+def _check_dsn(dsn: str) -> None:
+    try:
+        OwnConnection.to(dsn)
+    except psycopg.ProgrammingError as error:
+        raise TypeError(f"connection must be a connection or its string, but {error}") from None
+
+
+def _own(dsn: str, statement: Statement) -> Rows:
+    return OwnConnection.to(dsn).commit(partial(_psycopg, statement=statement))
+
+
+async def _own_async(dsn: str, statement: Statement) -> Rows:
+    return await OwnConnection.to(dsn).commit_async(partial(_psycopg, statement=statement))
+
+
+def _is_open_pool(returned: Any) -> bool:
+    """Whether it is the application's to close. A pool that is not open yet was made for us."""
+    if is_instance(returned, "asyncpg.Pool"):
+        return bool(returned._initialized)  # nothing public tells an empty pool from a new one
+    pools = ("psycopg_pool.ConnectionPool", "psycopg_pool.AsyncConnectionPool")
+    return is_instance(returned, *pools) and not returned.closed
+
+
 def _opened(open_one: Any, statement: Statement) -> Rows:
-    with open_one() as connection:
+    return _returned(open_one(), statement)
+
+
+def _returned(returned: Any, statement: Statement) -> Rows:
+    """Commit and close a connection or session that a function has returned; use all else."""
+    if is_instance(returned, "sqlalchemy.orm.scoped_session"):
+        returned = returned()
+    if _is_open_pool(returned) or not isinstance(returned, AbstractContextManager):
+        return send(returned, statement)
+    with returned as connection:
         if sender(connection) not in (_psycopg, _psycopg2, _sqlalchemy, _session):
             return send(connection, statement)
         # The end of the block may roll back, as with contextlib.closing, or do nothing at all.
@@ -125,15 +183,29 @@ def _opened(open_one: Any, statement: Statement) -> Rows:
     return rows
 
 
+def _blocks(returned: object) -> bool:
+    if isinstance(returned, AbstractContextManager):
+        return not isinstance(returned, AbstractAsyncContextManager)
+    return _find(_SENDERS, returned) not in (None, _django)  # Django binds its own to a thread
+
+
 async def _opened_async(open_one: Any, statement: Statement) -> Rows:
+    connection = open_one()
+    if inspect.isawaitable(connection) and not isinstance(connection, AbstractAsyncContextManager):
+        connection = await connection
+    if _blocks(connection):
+        # It is too late to refuse it: a failed call depends on this statement.
+        return await asyncio.to_thread(_returned, connection, statement)
+    if is_instance(connection, "sqlalchemy.ext.asyncio.async_scoped_session"):
+        connection = connection()
     async with AsyncExitStack() as stack:
-        connection = open_one()
-        if not isinstance(connection, AbstractAsyncContextManager):
-            connection = await connection
-        if isinstance(connection, AbstractAsyncContextManager):
-            connection = await stack.enter_async_context(connection)
-        else:  # as from asyncpg.connect
+        if is_instance(connection, "asyncpg.Connection"):
             stack.push_async_callback(connection.close)
+        elif is_instance(connection, "asyncpg.pool.PoolAcquireContext"):
+            async with asyncio.timeout(None if connection.timeout else statement.pool_seconds):
+                connection = await stack.enter_async_context(connection)
+        elif isinstance(connection, AbstractAsyncContextManager) and not _is_open_pool(connection):
+            connection = await stack.enter_async_context(connection)
         if async_sender(connection) not in (_psycopg_async, _sqlalchemy_async, _session_async):
             return await send_async(connection, statement)
         try:
@@ -159,11 +231,13 @@ def _unless_in_block() -> Iterator[None]:
 
 # The application's connection may have its own cursor class and row factory.
 def _psycopg(connection: Any, statement: Statement) -> Rows:
-    return psycopg.Cursor(connection, row_factory=tuple_row).execute(*statement).fetchall()
+    cursor = psycopg.Cursor(connection, row_factory=tuple_row)
+    return cursor.execute(statement.query, statement.parameters).fetchall()
 
 
 async def _psycopg_async(connection: Any, statement: Statement) -> Rows:
-    cursor = await psycopg.AsyncCursor(connection, row_factory=tuple_row).execute(*statement)
+    cursor = psycopg.AsyncCursor(connection, row_factory=tuple_row)
+    await cursor.execute(statement.query, statement.parameters)
     return await cursor.fetchall()
 
 
@@ -230,7 +304,7 @@ _ASYNC_SENDERS: Final[Mapping[str, AsyncSender]] = {
     "psycopg.AsyncConnection": _psycopg_async,
     "psycopg_pool.AsyncConnectionPool": lambda pool, what: _opened_async(pool.connection, what),
     "asyncpg.Connection": _asyncpg,
-    "asyncpg.Pool": _asyncpg,
+    "asyncpg.Pool": lambda pool, what: _opened_async(pool.acquire, what),
     "sqlalchemy.ext.asyncio.AsyncConnection": _sqlalchemy_async,
     "sqlalchemy.ext.asyncio.AsyncEngine": lambda engine, what: _opened_async(engine.connect, what),
     "sqlalchemy.ext.asyncio.AsyncSession": _session_async,

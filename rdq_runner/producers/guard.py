@@ -21,7 +21,7 @@ from functools import wraps
 from typing import Any, Final, ParamSpec, TypeVar, Unpack, cast
 from uuid import UUID
 
-from rdq_runner.producers.connections import async_sender, sender
+from rdq_runner.producers.connections import async_sender, is_instance, sender
 from rdq_runner.producers.guarded_work import GuardedWork, check_route
 from rdq_runner.producers.submit import NewCall, Payload, TaskOptions, check_names
 from rdq_runner.tasks.http_errors import with_responses
@@ -35,6 +35,11 @@ LONGEST_PAUSE_SECONDS: Final = 2.0
 """The longest pause between two calls in the process. Longer waits belong in the database."""
 
 _ABORTED: Final = "25P02"
+_POOL_TIMEOUTS: Final = (
+    "psycopg_pool.PoolTimeout",
+    "sqlalchemy.exc.TimeoutError",
+    "builtins.TimeoutError",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +70,7 @@ def guard(
 ) -> Iterator[Guard]:
     """Run a ``with`` block; if it fails, submit a task and continue after the block::
 
-        with guard(pool, "payments", "charge", payload=message.value):
+        with guard(dsn, "payments", "charge", payload=message.value):
             charge(message.value)
         consumer.commit()
 
@@ -78,7 +83,9 @@ def guard(
     exception passes through, so that its attempt fails.
 
     :param connection: as for `submit`. With a connection or session, the task becomes part of its
-        open transaction. With a pool, it is committed at once.
+        open transaction. With a connection string or a pool, it is committed at once. Do not give
+        a pool whose connections the callers hold. A guard waits as long as the pool allows, and ten
+        seconds for one of asyncpg.
     :param payload: the payload of the task; it is encoded before the block can change it.
     :param reraise: raise the exception of the block again after the task was submitted.
     :param http_errors: as for a handler, let an HTTP error's status decide its class, obey its
@@ -141,7 +148,7 @@ def guarded(
 ) -> Callable[[Callable[P, R]], Callable[P, R | Handed]]:
     """Decorate a function: call it a few times, and if it still fails, submit a task::
 
-        @guarded(pool, "payments", "charge", task=lambda order: {"payload": order})
+        @guarded(dsn, "payments", "charge", task=lambda order: {"payload": order})
         def charge(order: Order) -> Receipt: ...
 
     If you need only retries within the process, and no task after them, use tenacity instead.
@@ -157,8 +164,7 @@ def guarded(
 
     In the handler of the same work, the first exception passes through, and the queue retries.
 
-    :param connection: as for `submit`. With a connection or session, the task becomes part of its
-        open transaction. With a pool, it is committed at once.
+    :param connection: as for `guard`.
     :param task: is called with the arguments of the call, and returns a dictionary with the
         ``payload`` and any of `TaskOptions`. It runs before the function can change its arguments.
     :param attempts: how often to call the function, at most.
@@ -323,7 +329,12 @@ def _explained() -> Iterator[None]:
             error.add_note(
                 "The failure has aborted the transaction in which rdq should store the task. Run"
                 " the code that may fail in a savepoint, such as connection.transaction(),"
-                " session.begin_nested() or transaction.atomic(), or give rdq a pool."
+                " session.begin_nested() or transaction.atomic(), or give rdq a connection string."
+            )
+        elif is_instance(error, *_POOL_TIMEOUTS):
+            error.add_note(
+                "rdq got no connection in time to store the failed call. If each caller holds one"
+                " of this pool, none is left in an outage: give rdq a connection string instead."
             )
         raise
 

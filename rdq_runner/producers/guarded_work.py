@@ -23,6 +23,9 @@ from rdq_runner.tasks.task import Task
 HANDED_BY: Final = "rdq-handed-by"
 """The header that lists each ``queue/handler`` whose guard has led to a task."""
 
+POOL_SECONDS: Final = 10.0
+"""How long a failed call waits for a pool without a limit. Its callers may hold the whole pool."""
+
 
 def check_route(queue: str, handler: str) -> None:
     """Refuse names that the database would refuse only at the first failure."""
@@ -53,6 +56,7 @@ class GuardedWork(Submission):
         return _unless_running(possible_tasks(), await self._send_async(connection))
 
     def _prepare(self, failure: Failure) -> None:
+        self._pool_seconds = POOL_SECONDS
         where = "anywhere" if is_child_of_runner() else True
         self._parameters["error"] = json.dumps({**failure.document(), "unless_running": where})
         if task := current_task():

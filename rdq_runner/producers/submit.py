@@ -114,17 +114,24 @@ def submit(
 
     Custom row factories, codecs and encodings are fine. Behind a transaction pooler, where prepared
     statements can fail, give psycopg ``prepare_threshold=None``. If a session has several
-    databases, pass ``session.connection(bind_arguments={"mapper": Order})``. If you pass a
-    function, rdq commits or rolls back what it returns and leaves its ``with`` block, so never
-    return a connection that is in use. rdq changes no setting of a connection.
+    databases, pass ``session.connection(bind_arguments={"mapper": Order})``. rdq changes no
+    setting of a connection.
+
+    If you pass a function, rdq calls it for each submit. A connection or session that it returns is
+    committed and closed, so never return one that is in use. An open pool or an engine stays open.
+
+    If you pass a connection string, rdq opens a connection of its own when it first needs one, and
+    closes it after an idle minute. All threads and event loops of a process take turns on it, and a
+    fork or a restart of the server leads to a new one. While submits wait for locks, rdq opens up
+    to seven more. A submit waits at most 30 seconds for its turn, and as long for each answer.
 
     The SQLSTATE of a refusal is ``error.sqlstate`` in psycopg and asyncpg, and ``error.pgcode`` in
     psycopg2. SQLAlchemy has the driver's error in ``error.orig``, and Django in
     ``error.__cause__``.
 
     :param connection: a connection of psycopg, psycopg2 or Django, or a ``Session``,
-        ``scoped_session`` or ``Connection`` of SQLAlchemy. It may also be a pool of psycopg, an
-        ``Engine``, or a function that opens a connection or session. Then the task has a
+        ``scoped_session`` or ``Connection`` of SQLAlchemy. It may also be a connection string, a
+        pool of psycopg, an ``Engine``, or a function that returns any of these. Then the task has a
         transaction of its own, which is committed at once.
     :param payload: bytes, text, or a value for JSON: what `json.dumps` accepts, a dataclass or a
         Pydantic model. A datetime, date, time, Decimal or UUID in it is written as a string.
@@ -147,8 +154,8 @@ async def submit_async(
 ) -> UUID:
     """Submit a task like `submit`, on an asynchronous connection.
 
-    :param connection: a connection or pool of asyncpg, or the asynchronous form of what `submit`
-        takes from psycopg and SQLAlchemy.
+    :param connection: a connection string, a connection or pool of asyncpg, or the asynchronous
+        form of what `submit` takes from psycopg and SQLAlchemy.
     """
     return await Submission(queue, handler, payload, options).send_async(connection)
 
@@ -184,6 +191,8 @@ class Submission:
     :raises TypeError, ValueError: as `submit`.
     """
 
+    _pool_seconds: float | None = None
+
     def __init__(self, queue: str, handler: str, payload: Payload, options: TaskOptions) -> None:
         self.queue = queue = as_text("queue", queue)
         self.handler = handler
@@ -216,7 +225,8 @@ class Submission:
 
     def _statement(self) -> Statement:
         # The headers are written again, because tracing may have added some.
-        return Statement(SUBMIT, {**self._parameters, "headers": _written(self._fields["headers"])})
+        parameters = {**self._parameters, "headers": _written(self._fields["headers"])}
+        return Statement(SUBMIT, parameters, self._pool_seconds)
 
 
 def check_names(given: object, shape: Any) -> None:

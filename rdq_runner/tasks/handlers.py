@@ -301,7 +301,8 @@ class Handlers(Mapping[str, Handler]):
         :param name: the name of the handler. It is stored, so keep it when you rename the function.
         :param queue: the queue of its tasks.
         :param connection: where a failed call is stored, as for `guard`, or for `guard_async` if
-            the function is async. A successful call does not use it.
+            the function is async. Usually that is a connection string. A successful call does not
+            use it.
         :param options: as for `handler`. `errors`, `http_errors` and `version` count for the first
             call too. `timeout`, `concurrency`, `isolation` and `memory_limit` apply only in a
             runner, as hooks do.
@@ -322,7 +323,9 @@ class Handlers(Mapping[str, Handler]):
                 (async_sender if is_async else sender)(connection)
             except TypeError as error:
                 kind = "an asynchronous" if is_async else "a synchronous"
-                raise TypeError(f"function {name!r} needs {kind} connection or pool") from error
+                raise TypeError(
+                    f"function {name!r} needs {kind} connection or pool, or a connection string"
+                ) from error
             calls = Calls(
                 function,
                 is_async,

@@ -150,7 +150,7 @@ def test_a_refusal_names_what_came_with_its_module() -> None:
     with closing(sqlite3.connect(":memory:")) as lite:
         for wrong, message in (
             (lite, r"got sqlite3\.Connection$"),
-            ("password=secret", r"got builtins\.str$"),
+            (b"password=secret", r"got builtins\.bytes$"),
             (create_engine("sqlite://"), "PostgreSQL; got one to sqlite"),
             (async_sessionmaker()(), r"sqlalchemy\.[\w.]+\.AsyncSession is asynchronous"),
             (async_sessionmaker(), r"sqlalchemy\.[\w.]+\.async_sessionmaker is asynchronous"),

@@ -1,0 +1,156 @@
+"""The connection that rdq keeps for a producer that has given it a connection string.
+
+In an outage every request fails at once, and each may hold a connection of the application's pool.
+So a failed call cannot count on that pool, and it cannot open a connection each without filling the
+server. The submits of a process take turns on one connection instead.
+
+A submit may wait for a lock, even for one of a caller that waits for its turn. So when nobody has
+had a turn for a second, the next caller opens another connection. Only one is kept.
+
+A statement is never sent twice. The kept connection is checked before each, and replaced if the
+server has restarted, or is no longer the primary.
+"""
+
+import asyncio
+import atexit
+import os
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from typing import Final, TypeVar
+
+import psycopg
+from psycopg.pq import TransactionStatus
+
+from rdq_runner.database import conninfo
+from rdq_runner.database.connector import Connector
+from rdq_runner.database.sessions import CHECK_SECONDS, CONNECT_SECONDS
+from rdq_runner.database.timers import Timer, Timers
+from rdq_runner.database.watchdog import PATIENCE_SECONDS, Connection, Watch
+
+R = TypeVar("R")
+
+STUCK_SECONDS: Final = 1.0
+IDLE_SECONDS: Final = 60.0
+MOST_CONNECTIONS: Final = 8
+_DEFAULTS: Final = {"connect_timeout": CONNECT_SECONDS, "fallback_application_name": "rdq-producer"}
+
+
+class _Process:
+    """What the connections of one process share. It starts no thread until one is used."""
+
+    def __init__(self) -> None:
+        self.connections: dict[str, OwnConnection] = {}
+        self.timers = Timers("rdq-watchdog")
+        # Not the loop's own executor, whose threads may all be waiting for the partner.
+        self.threads = ThreadPoolExecutor(MOST_CONNECTIONS, "rdq-submit")
+
+
+# By process id, so that a fork neither uses nor closes the sockets and locks of its parent.
+_processes: Final[dict[int, _Process]] = {}
+
+
+class OwnConnection:
+    """The way to one database, for all threads and event loops of a process."""
+
+    def __init__(self, dsn: str, process: _Process) -> None:
+        self._connector = Connector(dsn, _DEFAULTS)
+        self._process = process
+        self._changed = threading.Condition()
+        self._idle: tuple[Connection, Timer] | None = None
+        self._lent = 0
+        self._last_turn = 0.0
+
+    @classmethod
+    def to(cls, dsn: str) -> "OwnConnection":
+        """Return that of this process, without connecting.
+
+        :raises psycopg.ProgrammingError: `dsn` is malformed.
+        """
+        process = _processes.get(os.getpid()) or _processes.setdefault(os.getpid(), _Process())
+        known = process.connections
+        return known.get(dsn) or known.setdefault(dsn, cls(dsn, process))
+
+    def commit(self, work: Callable[[Connection], R]) -> R:
+        """Call `work` in a transaction of its own."""
+        return self._commit(work, time.monotonic())
+
+    async def commit_async(self, work: Callable[[Connection], R]) -> R:
+        """Do the same as `commit` in a thread."""
+        done = self._process.threads.submit(self._commit, work, time.monotonic())
+        return await asyncio.wrap_future(done)
+
+    def close(self) -> None:
+        """Close the connection, unless it is in use."""
+        with self._changed:
+            if connection := self._take_idle():
+                connection.close()
+
+    def _commit(self, work: Callable[[Connection], R], asked_at: float) -> R:
+        connection = self._await_turn(asked_at + PATIENCE_SECONDS)
+        try:
+            self._process.timers.start()
+            connection = self._checked(connection) or self._connect()
+            connection.watch = Watch(self._process.timers, PATIENCE_SECONDS)
+            with connection.transaction():
+                return work(connection)
+        finally:
+            self._end_turn(connection)
+
+    def _await_turn(self, deadline: float) -> Connection | None:
+        """Return the kept connection, or None if the caller may open one."""
+        with self._changed:
+            while (now := time.monotonic()) < deadline:
+                is_stuck = now >= self._last_turn + STUCK_SECONDS
+                if self._idle or not self._lent or (is_stuck and self._lent < MOST_CONNECTIONS):
+                    self._lent += 1
+                    self._last_turn = now
+                    return self._take_idle()
+                self._changed.wait(STUCK_SECONDS)
+        raise psycopg.OperationalError(
+            f"nothing was submitted: for {PATIENCE_SECONDS:g} s, rdq's connection was busy with"
+            " other submits that wait for the database"
+        )
+
+    def _end_turn(self, connection: Connection | None) -> None:
+        with self._changed:
+            self._lent -= 1
+            if connection and self._idle:
+                connection.close()
+            elif connection:
+                self._idle = connection, self._process.timers.after(IDLE_SECONDS, self.close)
+            self._changed.notify()
+
+    def _take_idle(self) -> Connection | None:
+        if not self._idle:
+            return None
+        (connection, closing), self._idle = self._idle, None
+        self._process.timers.cancel(closing)
+        return connection
+
+    def _checked(self, connection: Connection | None) -> Connection | None:
+        """Return the connection if it can still commit; otherwise close it."""
+        if connection:
+            connection.watch = Watch(self._process.timers, CHECK_SECONDS)
+            with suppress(psycopg.Error):
+                can_write = connection.execute("show transaction_read_only").fetchone() == ("off",)
+                # In a transaction that an interrupt has left open, ours would be only a savepoint.
+                if can_write and connection.info.transaction_status is TransactionStatus.IDLE:
+                    return connection
+            connection.close()
+        return None
+
+    def _connect(self) -> Connection:
+        with self._connector.connecting():
+            connection = Connection.connect(**self._connector.parameters())
+        connection.isolation_level = conninfo.ISOLATION
+        return connection
+
+
+@atexit.register
+def _close_all() -> None:
+    if process := _processes.get(os.getpid()):
+        for connection in [*process.connections.values()]:
+            connection.close()
