@@ -94,6 +94,9 @@ select task_id, handler, runner, attempt_age < '1 minute' as is_young from rdq.r
 select rdq.heartbeat(array[:'task_id']::uuid[], array[:'claim_token']::uuid[],
   lease => '5 minutes');
 
+-- rdq.is_edited
+select rdq.is_edited(:'task_id', :'claim_token');
+
 -- rdq.unless_locked
 select rdq.unless_locked(array[:'task_id']::uuid[], array[:'claim_token']::uuid[]);
 

@@ -323,6 +323,12 @@ class Functions:
         )
         return {task_id for (task_id,) in rows}
 
+    def is_edited(self, task_id: UUID, claim_token: UUID) -> bool:
+        """Whether a redrive has changed the payload of a task that is still held."""
+        query = "select rdq.is_edited(task_id => %s, claim_token => %s)"
+        [(is_edited,)] = self._rows(query, [task_id, claim_token])
+        return bool(is_edited)
+
     def seconds_until_due(self, queues: Sequence[str] | None) -> float:
         """Return the seconds until the next task is due, at most an hour."""
         [(seconds,)] = self._rows(

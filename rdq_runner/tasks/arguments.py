@@ -3,13 +3,14 @@
 import inspect
 import sys
 from collections import abc
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from importlib.util import find_spec
 from inspect import BoundArguments, Parameter, Signature
 from types import GenericAlias, SimpleNamespace
 from typing import Any, Final, NewType, Required, cast, get_args, get_origin, get_type_hints
 
 from rdq_runner.tasks import payload_types
+from rdq_runner.tasks.deploys import may_be_newer, unknown_to_this_code
 from rdq_runner.tasks.outcomes import MalformedPayload
 from rdq_runner.tasks.task import Task
 from rdq_runner.text.extras import install_command
@@ -36,25 +37,35 @@ def signature_of(function: Callable[..., object]) -> Signature:
     return inspect.signature(function)
 
 
+def check_fit(task: Task, unknown: Collection[str], problems: Sequence[str] = ()) -> None:
+    """Refuse a task that has `unknown` arguments, or other `problems`.
+
+    :raises MalformedPayload: if unknown arguments are its only fault, newer code may have them. The
+        runner then releases the task instead of failing it, unless its payload was edited.
+    """
+    # A key that no argument could have had is data, which a message must not quote.
+    names = sorted({key if key.isidentifier() else "*" for key in unknown})
+    if faults := [*(f"{name}: no such argument" for name in names), *problems]:
+        refusal = MalformedPayload if problems or "*" in names else unknown_to_this_code
+        raise refusal(f"the payload does not fit {task.handler}: {'; '.join(faults)}")
+
+
 def stored_call(signature: Signature, task: Task) -> BoundArguments:
     """Return the arguments of a task as JSON values.
 
-    :raises MalformedPayload: they are not those of the signature.
+    :raises MalformedPayload: they are not those of the signature; see `check_fit`.
     """
     values = task.json()
     if not isinstance(values, dict):
         raise MalformedPayload("the payload is not a JSON object of arguments")
-    # A key that no argument could have had is data, which a message must not quote.
-    unknown = {key if key.isidentifier() else "*" for key in values.keys() - signature.parameters}
-    problems = [f"{key}: no such argument" for key in sorted(unknown)]
+    problems = []
     for name, parameter in signature.parameters.items():
         if shape := _VARIADIC.get(parameter.kind):
             if not isinstance(values.get(name, shape()), shape):
                 problems.append(f"{name}: not a {shape.__name__}")
         elif name not in values and parameter.default is parameter.empty:
             problems.append(f"{name}: missing")
-    if problems:
-        raise MalformedPayload(f"the payload does not fit {task.handler}: {'; '.join(problems)}")
+    check_fit(task, values.keys() - signature.parameters, problems)
     call = signature.bind_partial()
     call.arguments.update(values)
     for later in [*signature.parameters.values()][len(call.args) :]:
@@ -96,8 +107,13 @@ class TypedArguments:
 
     def read(self, task: Task) -> BoundArguments:
         """Return the arguments of a task, or raise `MalformedPayload`."""
-        call = stored_call(self._signature, task)
-        call.arguments.update(payload_types.read(self._kind, task))
+        try:
+            call = stored_call(self._signature, task)
+        except MalformedPayload as error:
+            if may_be_newer(error):
+                payload_types.read(self._kind, task, may_be_newer=True)  # the rest must fit too
+            raise
+        call.arguments.update(payload_types.read(self._kind, task, may_be_newer=True))
         return call
 
 

@@ -175,11 +175,13 @@ class Release:
     :param reason: recorded in the history.
     :param delay: seconds until the task is due again.
     :param warning: the runner itself has a problem that somebody should look at.
+    :param if_edited: the outcome instead, if the database says that the payload was edited.
     """
 
     reason: str
     delay: float = 0.0
     warning: bool = False
+    if_edited: "Failure | None" = field(default=None, compare=False)
 
 
 @dataclass(slots=True)  # a frozen one takes five times as long to create

@@ -10,6 +10,7 @@ from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final, NewType, get_origin
 
 from rdq_runner.tasks.calls import named_after
+from rdq_runner.tasks.deploys import unknown_to_this_code
 from rdq_runner.tasks.differences import Comparison, Path, Private
 from rdq_runner.tasks.outcomes import MalformedPayload
 from rdq_runner.tasks.task import Task
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from pydantic import TypeAdapter
 
 _MOST_PROBLEMS: Final = 5
+_UNKNOWN_FIELD: Final = ("extra_forbidden", "unexpected_keyword_argument")
 # The parts of Pydantic's messages that come from the type. Other parts may come from the payload.
 _FROM_THE_TYPE: Final = frozenset(
     {
@@ -72,9 +74,12 @@ def written(kind: Any, value: object) -> bytes:
     return content
 
 
-def read(kind: Any, task: Task) -> Any:
-    """Return the payload of a task as this type, or raise `MalformedPayload`."""
-    return _read(kind, task.payload, MalformedPayload)
+def read(kind: Any, task: Task, *, may_be_newer: bool = False) -> Any:
+    """Return the payload of a task as this type, or raise `MalformedPayload`.
+
+    :param may_be_newer: a field that the type forbids is like an argument that it does not know.
+    """
+    return _read(kind, task.payload, MalformedPayload, may_be_newer=may_be_newer)
 
 
 def _call(function: Callable[..., object], kind: Any, task: Task, *connection: object) -> object:
@@ -94,7 +99,9 @@ def _adapter(kind: Any) -> "TypeAdapter[Any]":
         raise TypeError(f"{_name(kind)} cannot be the type of a payload: {error}") from None
 
 
-def _read(kind: Any, content: bytes, refusal: type[Exception]) -> object:
+def _read(
+    kind: Any, content: bytes, refusal: Callable[[str], Exception], *, may_be_newer: bool = False
+) -> object:
     from pydantic import ValidationError
 
     try:
@@ -102,9 +109,17 @@ def _read(kind: Any, content: bytes, refusal: type[Exception]) -> object:
     except ValidationError as error:
         problems = error.errors(include_input=False)
     # Outside of the block above, so that the error that quotes the payload is not the context.
-    texts = [f"{_place(kind, each['loc'])}: {_what(each)}" for each in problems[:_MOST_PROBLEMS]]
+    shown = problems[:_MOST_PROBLEMS]
+    texts = [f"{_place(kind, each['loc'])}: {_what(each)}" for each in shown]
+    if may_be_newer and all(map(_is_unknown_field, problems)):
+        refusal, paths = unknown_to_this_code, (each["loc"] for each in shown)
+        texts = [f"{_place(kind, path[:-1])}.{path[-1]}: no such field" for path in paths]
     more = f"; and {len(problems) - len(texts)} more" if len(problems) > len(texts) else ""
     raise refusal(f"the payload does not fit {_name(kind)}: {'; '.join(texts)}{more}")
+
+
+def _is_unknown_field(problem: Mapping[str, Any]) -> bool:
+    return problem["type"] in _UNKNOWN_FIELD and str(problem["loc"][-1]).isidentifier()
 
 
 def _what(problem: Mapping[str, Any]) -> str:

@@ -21,6 +21,7 @@ from rdq_runner.database.sessions import Database
 from rdq_runner.database.version import check_schema
 from rdq_runner.execution.functions import FunctionExecutor
 from rdq_runner.producers.submit import Payload, TaskOptions, encoded, submit
+from rdq_runner.tasks.deploys import fail_if_edited
 from rdq_runner.tasks.handlers import Handlers, after_hooks
 from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens
 from rdq_runner.tasks.outcomes import Failure, Release, Success
@@ -198,6 +199,7 @@ class Sandbox:
         """Report an outcome, unless the handler's own transaction has completed the task."""
         ids, tokens = ids_and_tokens([lease])
         results = []
+        fail_if_edited(self._rdq, lease)
         match lease.outcome:
             case Success():
                 results = self._rdq.report(ids, tokens, [None])

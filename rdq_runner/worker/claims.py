@@ -2,7 +2,6 @@
 
 import logging
 import math
-import random
 import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
@@ -20,6 +19,7 @@ from rdq_runner.database.version import check_schema
 from rdq_runner.database.watchdog import UNTIL_CANCEL
 from rdq_runner.monitoring.counters import Metrics
 from rdq_runner.monitoring.upkeep import Upkeep
+from rdq_runner.tasks.deploys import for_another_runner
 from rdq_runner.tasks.executors import Executor, Finish, Routes
 from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens
 from rdq_runner.tasks.outcomes import Release
@@ -33,8 +33,6 @@ from rdq_runner.worker.served_queues import ServedQueues, may_refuse_a_queue
 FAILED_TICK_SECONDS: Final = 5.0
 # How often an unknown handler may cause a look at the registered endpoints.
 REFRESH_SECONDS: Final = 1.0
-# When a task without a handler here is due again. Another runner may have the handler.
-UNROUTABLE_DELAY_SECONDS: Final = 60.0
 # How often to check, after an outage, whether all outcomes from before it are reported.
 DELIVERY_SECONDS: Final = 0.02
 # How long a report waits for a step of this loop to end, so that it can claim too.
@@ -346,8 +344,7 @@ class Claims(Loop):
         name = lease.claim.handler
         if self._unroutable.allows(name):
             say(logging.WARNING, "no such handler in this runner", **lease.labels)
-        delay = UNROUTABLE_DELAY_SECONDS * random.uniform(0.8, 1.2)
-        self._finish(lease, Release(f"no handler {name!r} in this runner", delay))
+        self._finish(lease, for_another_runner(f"no handler {name!r} in this runner"))
 
 
 def _is_permanent(error: psycopg.Error) -> bool:

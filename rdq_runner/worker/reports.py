@@ -25,6 +25,7 @@ from rdq_runner.database.rows import ReportResult
 from rdq_runner.database.session_loop import Loop, Wakeup
 from rdq_runner.database.sessions import Session, is_outage
 from rdq_runner.monitoring.counters import Metrics
+from rdq_runner.tasks.deploys import fail_if_edited
 from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens
 from rdq_runner.tasks.outcomes import Committed, Failure, Release
 from rdq_runner.text.logs import say, say_each
@@ -151,6 +152,7 @@ class Reports(Loop):
         attempts: list[Lease] = []
         committed: list[Lease] = []
         for lease in leases:
+            fail_if_edited(rdq, lease)
             if isinstance(lease.outcome, Committed):
                 committed.append(lease)
             elif isinstance(lease.outcome, Release):

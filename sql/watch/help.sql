@@ -23,7 +23,7 @@ left join lateral (
       (6, 'queues', '(?<!refused_)queue|endpoint|retention|correct_times'),
       (7, 'lanes', 'lane'),
       (8, 'installation', 'doctor|help|version|revision|access|grants|token|audit|runners'),
-      (9, 'workers', 'claim|runner|worker|callbacks|exchange|heartbeat|complete|fail|report|release|hand_back|tick|upkeep'),
+      (9, 'workers', 'claim|runner|worker|callbacks|exchange|heartbeat|is_edited|complete|fail|report|release|hand_back|tick|upkeep'),
       (9, 'workers', 'next_due|idle|unless|refused|policies|redelivery'),
       (10, 'brokers', '^(source|take_in|origin|sent|settle|unread|sighted|hold_back|awaited)'),
       (11, 'servers', 'authenticate|session|known')

@@ -147,6 +147,7 @@ CALLS = {
         "wake_workers": "(array[%(q)s])",
         "policies": "(array[%(q)s])",
         "refused_queues": "(array[%(q)s, 'none'])",
+        "is_edited": "(%(held)s::uuid, %(token)s::uuid)",
         "unless_locked": "(array[%(held)s::uuid], array[%(token)s::uuid])",
         "callbacks": "(array[%(q)s])",
         "callbacks_by_protocol": "(array[%(q)s], '{grpc}')",
