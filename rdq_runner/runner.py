@@ -25,7 +25,7 @@ wakes rdq-reports:
 
 =============  =================================================================================
 rdq-slot-N     a plain function each; started when all others are busy, and kept for later
-rdq-async      all async functions, on one event loop
+rdq-async      all async functions, on one event loop; under ``async with``, the caller's does
 rdq-callbacks  all callbacks, once there is an endpoint; starts unnamed threads to look up hosts
 rdq-timeouts   interrupts handlers after a timeout or a lost lease; watches the event loop
 =============  =================================================================================
@@ -41,7 +41,7 @@ rdq-queuegauges  reads the gauges of the queues for a scrape; ends after 90 seco
 rdq-recount      counts the tasks of large queues, and ends
 rdq-log          writes the log of ``rdq-runner run``; belongs to the process, not to the runner
 rdq-systemd      feeds the watchdog of systemd for ``rdq-runner run``; belongs to the process too
-rdq-stop         runs `Runner.stop` after a signal, while the main thread waits for a second one
+rdq-stop         runs `Runner.stop` while its caller waits for a second signal, or runs its loop
 ===============  ===============================================================================
 
 `Runner.stop` ends them in this order. First rdq-claims ends, and the handlers are asked to stop and
@@ -54,12 +54,14 @@ and raises the error. After `Runner.start` that is up to the application, which 
 `Runner.error`.
 """
 
+import asyncio
 import logging
 import os
 import socket
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import timedelta
 from enum import Enum, auto
@@ -122,13 +124,17 @@ class Runner:
     Use ``run()`` if the process does nothing else. Inside an application use ``start()`` and, from
     any thread, ``stop()``; or put the application's work into a ``with Runner(…):`` block.
 
+    Under asyncio, use ``async with Runner(…):``. Async handlers then run on your loop, and can
+    share your pools and clients. Otherwise they run on a second loop, and must share none. Leaving
+    the block stops the runner without blocking the loop, and a cancellation meanwhile ends the
+    grace period. Do not call `stop` on the loop, whose handlers could not end.
+
     A runner keeps all state in the database. If it dies, other runners take over its tasks when
     their leases expire.
 
     It renews a lease for as long as the handler runs, unless C code holds the GIL. Only `run`
-    installs signal handlers. Under asyncio, call `start` and `stop` through ``asyncio.to_thread``.
-    A runner that cannot work logs ``runner cannot go on`` and sets `error`, which leaving the
-    ``with`` block raises.
+    installs signal handlers. A runner that cannot work logs ``runner cannot go on`` and sets
+    `error`, which leaving the block raises.
 
     Plain handlers also run under gevent, if it patches the process before the runner is imported.
     So if your modules call ``patch_all()``, start the runner as ``python -m gevent.monkey --module
@@ -334,6 +340,24 @@ class Runner:
         if self.error and kind is None:
             raise self.error
 
+    async def __aenter__(self) -> Self:
+        self._functions.use_loop(asyncio.get_running_loop())
+        self.start()
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        """Stop the runner like ``with``, while the loop runs on for its handlers."""
+        # Not the loop's executor, whose threads the handlers may need to end.
+        thread = ThreadPoolExecutor(1, "rdq-stop")
+        stopped = asyncio.wrap_future(thread.submit(on_node(self.__exit__), kind))
+        thread.shutdown(wait=False)
+        try:
+            await asyncio.shield(stopped)
+        except asyncio.CancelledError:
+            self.hurry()
+            await asyncio.wait([stopped])
+            raise
+
     def start(self) -> None:
         """Start the threads and return.
 
@@ -347,6 +371,7 @@ class Runner:
         tell_children()
         self._monitor.start(self.health, *self._metrics_at)
         say(logging.INFO, "runner starts", runner=self.name)
+        self._functions.warn_of_second_loop()
         for executor in self._executors:
             executor.start()
         self._after.start()

@@ -1,4 +1,4 @@
-"""Runs async handlers, all on one event loop in a thread of its own.
+"""Runs async handlers, all on one event loop.
 
 The loop is never replaced, because the handlers' pools and sessions are bound to it. If a handler
 blocks it, the others wait: their leases are renewed, and the wait does not count towards their
@@ -9,16 +9,14 @@ import asyncio
 import logging
 import threading
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
-from contextlib import suppress
-from contextvars import Context
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from itertools import chain
 from typing import Any, Final
 
 from rdq_runner.database.sessions import Database
+from rdq_runner.execution.event_loops import EventLoop, OwnEventLoop
 from rdq_runner.execution.timeouts import Limit, Overdue, TimeLimits, TooManyOverdue
-from rdq_runner.execution.transactions import AsyncTransactions
 from rdq_runner.tasks.attempts import attempt_async
 from rdq_runner.tasks.executors import Finish
 from rdq_runner.tasks.handlers import Registration
@@ -27,75 +25,12 @@ from rdq_runner.tasks.outcomes import Outcome, Release
 from rdq_runner.tasks.shortages import handed_back, shortage
 from rdq_runner.text.logs import say
 
-STOP_SECONDS: Final = 2.0
 # After how many checks without an answer the runner gives up. They are counted instead of timed, so
 # that a process that was suspended is not taken for blocked.
 MOST_MISSED_CHECKS: Final = 6
 # How often to look who blocks the loop, while a handler has a timeout.
 SAMPLE_SECONDS: Final = 0.05
-
-
-class EventLoop:
-    """An event loop in a daemon thread. Only `stop` ends it, whatever handlers do to it."""
-
-    def __init__(self, database: Database) -> None:
-        self.transactions = AsyncTransactions(database)
-        self._loop = asyncio.new_event_loop()
-        self._closing = False
-        self._tasks: set[asyncio.Task[None]] = set()
-        self._sweep_at = 0
-        self._thread = threading.Thread(target=self._run, name="rdq-async", daemon=True)
-        self._thread.start()
-
-    @property
-    def current_task(self) -> asyncio.Task[Any] | None:
-        """The task whose code runs now."""
-        return asyncio.current_task(self._loop)
-
-    def submit(self, coroutines: Iterable[Coroutine[Any, Any, None]]) -> None:
-        """Run coroutines, which must not raise. The iterable is read in the loop's thread."""
-        self.call(lambda: self._start(coroutines))
-
-    def call(self, function: Callable[[], object]) -> None:
-        """Call a function in the loop's thread, unless the loop is closed."""
-        with suppress(RuntimeError):
-            self._loop.call_soon_threadsafe(function)
-
-    def stop(self) -> None:
-        """Cancel everything that runs, and wait a moment for the loop to end."""
-        self.call(self._cancel)
-        self._thread.join(STOP_SECONDS)
-
-    def _start(self, coroutines: Iterable[Coroutine[Any, Any, None]]) -> None:
-        # Finished tasks are dropped in bulk. A callback for each would double the loop's work.
-        if len(self._tasks) >= self._sweep_at:
-            self._tasks = {task for task in self._tasks if not task.done()}
-            self._sweep_at = 2 * len(self._tasks)
-        for coroutine in coroutines:
-            # Each attempt has its own context, so it does not see variables that another has set.
-            self._tasks.add(self._loop.create_task(coroutine, context=Context()))
-
-    def _cancel(self) -> None:
-        self._closing = True
-        for task in self._tasks:
-            task.cancel()
-        self._loop.stop()
-
-    async def _close(self) -> None:
-        await asyncio.gather(*self._tasks, return_exceptions=True)
-        await self.transactions.close()
-        await self._loop.shutdown_asyncgens()
-
-    def _run(self) -> None:
-        while not self._closing:
-            try:
-                self._loop.run_forever()
-            except (SystemExit, KeyboardInterrupt) as error:
-                # A task that a handler left behind can raise these, and asyncio lets them through.
-                say(logging.ERROR, "event loop interrupted", error_type=type(error).__name__)
-        with suppress(BaseException):
-            self._loop.run_until_complete(self._close())
-        self._loop.close()
+_BLOCKED: Final = "the event loop is blocked"
 
 
 @dataclass(eq=False, slots=True)
@@ -123,6 +58,8 @@ class Coroutines:
         finish: Finish,
         give_up: Callable[[TooManyOverdue], None],
     ) -> None:
+        self.given_loop: asyncio.AbstractEventLoop | None = None
+        """The application's loop, if the handlers are to run on that."""
         self._database = database
         self._limits = limits
         self._overdue = overdue
@@ -138,7 +75,7 @@ class Coroutines:
         """Start attempts and return at once."""
         if self._loop is None:
             try:
-                self._loop = EventLoop(self._database)
+                self._loop = self._new_loop()
             except (OSError, RuntimeError) as error:  # the system allows no new loop or thread
                 short = shortage(error)
                 if short is None:
@@ -165,6 +102,11 @@ class Coroutines:
                 self._finish(attempt.lease, Release("shutdown"))
         if self._loop:
             self._loop.stop()
+
+    def _new_loop(self) -> EventLoop:
+        if self.given_loop:
+            return EventLoop(self._database, self.given_loop)
+        return OwnEventLoop(self._database)
 
     def _hand_back_waiting(self, release: Release) -> None:
         with self._lock:
@@ -250,6 +192,12 @@ class Coroutines:
             blocker = self._running.get(task) if task else None
             delays_others = bool(self._waiting) or len(self._running) > 1
         seconds = round(missed * self._database.tuning.blocked_loop_seconds, 3)
+        if self.given_loop and not blocker:
+            # The application's own code is no reason to give up, but other runners can help out.
+            say(logging.WARNING, "the application blocks the event loop", seconds=seconds)
+            if missed >= MOST_MISSED_CHECKS:
+                self._hand_back_waiting(handed_back(_BLOCKED))
+            return True
         labels = blocker.lease.labels if blocker else {}
         say(logging.WARNING, "an async handler blocks the event loop", **labels, seconds=seconds)
         has_time = blocker and blocker.timeout is not None and blocker.lease.outcome is None
@@ -262,5 +210,5 @@ class Coroutines:
                 " blocking calls in a plain handler or with asyncio.to_thread"
             )
         )
-        self._hand_back_waiting(handed_back("the event loop is blocked"))
+        self._hand_back_waiting(handed_back(_BLOCKED))
         return False

@@ -1,5 +1,7 @@
 """Runs handlers that are Python functions, each in the way that it was registered for."""
 
+import asyncio
+import logging
 from collections.abc import Callable, Sequence
 from contextvars import Context
 from functools import partial
@@ -19,6 +21,7 @@ from rdq_runner.tasks.handlers import Handlers, Registration
 from rdq_runner.tasks.leases import Lease, by_handler
 from rdq_runner.tasks.outcomes import Outcome, describe
 from rdq_runner.tasks.shortages import NO_THREAD, handed_back
+from rdq_runner.text.logs import say
 
 Body = Callable[[Registration, Lease, float | None], Outcome]
 """Runs a handler to its end in the calling thread; the timeout is in seconds."""
@@ -62,6 +65,20 @@ class FunctionExecutor:
     def overdue(self) -> int:
         """How many handlers run on after their timeout or their lease."""
         return self._overdue.count
+
+    def use_loop(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Run async handlers on this loop instead of a new one. Call it before `start`."""
+        self._coroutines.given_loop = loop
+
+    def warn_of_second_loop(self) -> None:
+        """Warn if the caller runs on an event loop, and async handlers will run on another."""
+        try:
+            is_shared = asyncio.get_running_loop() is self._coroutines.given_loop
+        except RuntimeError:  # the caller has no loop
+            return
+        if not is_shared and any(each.is_async for each in self._handlers.registrations()):
+            hint = "they must share no pool or client with your loop; or use: async with Runner(…)"
+            say(logging.WARNING, "async handlers run on a second event loop", hint=hint)
 
     def start(self) -> None:
         """Prepare to run attempts."""

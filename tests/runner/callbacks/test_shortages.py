@@ -252,7 +252,7 @@ def test_a_handler_that_cannot_start_for_lack_of_resources_is_released(
     if kind == "plain":
         monkeypatch.setattr(threading.Thread, "start", start_thread)
     else:
-        monkeypatch.setattr(coroutines, "EventLoop", make_loop)
+        monkeypatch.setattr(coroutines, "OwnEventLoop", make_loop)
     runner = start(handlers=handlers)
     task = queue.send(handler=kind)
     queue.wait_for_outcomes("RELEASED", task)
