@@ -11,8 +11,10 @@ from typing import TYPE_CHECKING
 
 from rdq_runner.database.version import SchemaError
 from rdq_runner.execution.timeouts import TooManyOverdue
+from rdq_runner.producers.call_ids import call_id
 from rdq_runner.producers.functions import GuardedFunction
-from rdq_runner.producers.guard import Handed, guard, guard_async, guarded, guarded_async
+from rdq_runner.producers.guard import guard, guard_async, guarded, guarded_async
+from rdq_runner.producers.handed import Handed
 from rdq_runner.producers.methods import QueuedHandler
 from rdq_runner.producers.submit import (
     NewCall,
@@ -70,6 +72,7 @@ __all__ = [
     "TooManyOverdue",
     "Transient",
     "VersionMismatch",
+    "call_id",
     "guard",
     "guard_async",
     "guarded",

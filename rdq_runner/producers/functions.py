@@ -8,9 +8,11 @@ from traceback import walk_stack
 from typing import Any, ParamSpec, Protocol, Self, TypeVar, Unpack, overload
 from uuid import UUID
 
-from rdq_runner.producers.guard import Handed, submit_failed, submit_failed_async
+from rdq_runner.producers.call_ids import Calling, new_id
+from rdq_runner.producers.guard import submit_failed, submit_failed_async
 from rdq_runner.producers.guarded_work import GuardedWork
-from rdq_runner.producers.submit import JSON, TaskOptions, check_names
+from rdq_runner.producers.handed import Handed, in_place_of_result
+from rdq_runner.producers.submit import JSON, TaskOptions, check_names, with_unset
 from rdq_runner.tasks.arguments import TypedArguments
 from rdq_runner.tasks.calls import not_run
 from rdq_runner.tasks.outcomes import Failure
@@ -22,11 +24,12 @@ R_co = TypeVar("R_co", covariant=True)
 
 
 class GuardedFunction(Protocol[P, R_co]):
-    """What `Handlers.function` makes of a function. ``__wrapped__`` is the function without rdq.
+    """What `Handlers.function` makes of a function.
 
     A call returns the function's result, or `Handed` if it has failed and is now a task. If that
     task cannot be stored, the call raises, as a `guard` does. So does a call that the function
     makes of itself in the same thread or asyncio task: only the outermost is stored.
+    ``__wrapped__`` is the function without its guard: it has a `call_id`, and raises its errors.
 
     Arguments follow the rules of a `QueuedHandler`'s payload. One that would not come back equal is
     a `ValueError` before the function runs, so that you do not first learn of it in an outage.
@@ -85,32 +88,34 @@ class Calls:
         """Return the `GuardedFunction`. It is a real function, because frameworks inspect those."""
 
         def call(*args: Any, **kwargs: Any) -> object:
-            work = self._work(args, kwargs)
+            work = self._work(args, kwargs, its_id := self._new_id())
             try:
-                result = self.function(*args, **kwargs)
+                with Calling(its_id):
+                    result = self.function(*args, **kwargs)
             except Exception as error:
                 if work.belongs_to_attempt() or self._is_recursive():
                     raise
                 if handed := submit_failed(self.connection, work, error, self.describe(error)):
-                    return handed
+                    return in_place_of_result(handed, self.name)
                 raise
             if inspect.iscoroutine(result):  # it would fail outside the guard
                 raise not_run(result)
             return result
 
         async def call_async(*args: Any, **kwargs: Any) -> object:
-            work = self._work(args, kwargs)
+            work = self._work(args, kwargs, its_id := self._new_id())
             try:
-                return await self.function(*args, **kwargs)
+                with Calling(its_id):
+                    return await self.function(*args, **kwargs)
             except Exception as error:
                 if work.belongs_to_attempt() or self._is_recursive():
                     raise
                 failure = self.describe(error)
                 if handed := await submit_failed_async(self.connection, work, error, failure):
-                    return handed
+                    return in_place_of_result(handed, self.name)
                 raise
 
-        guarded = wraps(self.function)(call_async if self.is_async else call)
+        guarded = wraps(self._unguarded())(call_async if self.is_async else call)
         vars(guarded).update(submit=self.submit, submit_async=self.submit_async, using=self.using)
         return guarded
 
@@ -119,10 +124,12 @@ class Calls:
 
         def run(task: Task) -> Any:
             call = self.arguments.read(task)
-            return self.function(*call.args, **call.kwargs)
+            with Calling(task.id):
+                return self.function(*call.args, **call.kwargs)
 
         async def run_async(task: Task) -> object:
-            return await run(task)
+            with Calling(task.id):
+                return await run(task)
 
         guarded._handler = handler = run_async if self.is_async else run
         handler.__module__ = guarded.__module__
@@ -143,11 +150,31 @@ class Calls:
         given: Any = {name: value for name, value in options.items() if value is not None}
         return replace(self, options=self.options | given).guarded()
 
+    def _unguarded(self) -> Callable[..., object]:
+        """Return the function with ids of its own. The bare one would get that of an outer call."""
+
+        def call(*args: Any, **kwargs: Any) -> object:
+            with Calling(self._new_id()):
+                return self.function(*args, **kwargs)
+
+        async def call_async(*args: Any, **kwargs: Any) -> object:
+            with Calling(self._new_id()):
+                return await self.function(*args, **kwargs)
+
+        return wraps(self.function)(call_async if self.is_async else call)
+
+    def _new_id(self) -> UUID | str:
+        return self.options.get("task_id") or new_id()
+
     def _is_recursive(self) -> bool:
         # Not a context variable: an asyncio task that nobody awaits inherits it, and would be lost.
         code = getattr(inspect.unwrap(self.function), "__code__", None)
         return any(frame.f_code is code for frame, _ in walk_stack(inspect.currentframe()))
 
-    def _work(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> GuardedWork:
-        payload = self.arguments.written(args, kwargs)
-        return GuardedWork(self.queue, self.name, payload, {"content_type": JSON, **self.options})
+    def _work(
+        self, args: tuple[Any, ...], kwargs: dict[str, Any], its_id: UUID | str | None = None
+    ) -> GuardedWork:
+        payload, named = self.arguments.written(args, kwargs)
+        options: TaskOptions = {"content_type": JSON, "task_id": its_id, **self.options}
+        options["headers"] = with_unset(options.get("headers"), sorted(named.items()))
+        return GuardedWork(self.queue, self.name, payload, options)

@@ -19,10 +19,10 @@ from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from functools import wraps
 from typing import Any, Final, ParamSpec, TypeVar, Unpack, cast
-from uuid import UUID
 
 from rdq_runner.producers.connections import async_sender, is_instance, sender
 from rdq_runner.producers.guarded_work import GuardedWork, check_route
+from rdq_runner.producers.handed import Handed, in_place_of_result
 from rdq_runner.producers.submit import NewCall, Payload, TaskOptions, check_names
 from rdq_runner.tasks.http_errors import with_responses
 from rdq_runner.tasks.outcomes import ErrorClass, Failure, describe, strictest
@@ -40,14 +40,6 @@ _POOL_TIMEOUTS: Final = (
     "sqlalchemy.exc.TimeoutError",
     "builtins.TimeoutError",
 )
-
-
-@dataclass(frozen=True, slots=True)
-class Handed:
-    """A failure that was submitted, and the id of its task."""
-
-    task_id: UUID
-    error: Exception
 
 
 @dataclass(slots=True)
@@ -155,12 +147,12 @@ def guarded(
 
     The decorated function returns the result of the function, or `Handed` if a task was submitted.
     The function must be idempotent, like a handler. A task is submitted without further calls after
-    a `Permanent` failure, and after one whose ``retry_after`` is longer than
-    two seconds. The task records the last failure, as AMBIGUOUS if an earlier call may
-    have had its effect.
+    a `Permanent` failure, and after one whose ``retry_after`` is longer than two seconds. The task
+    records the last failure, as AMBIGUOUS if an earlier call may have had its effect.
 
-    It also calls again after an AMBIGUOUS failure, whatever the queue's ``ambiguous_attempts``. Use
-    ``attempts=1`` or `guard` for work that must not be repeated.
+    It also calls again after an AMBIGUOUS failure, whatever the queue's ``ambiguous_attempts``, and
+    it passes the same objects again. Use ``attempts=1`` or `guard` for work that must not be
+    repeated, and for a function that changes its arguments.
 
     In the handler of the same work, the first exception passes through, and the queue retries.
 
@@ -202,7 +194,7 @@ def guarded(
                         handed = submit_failed(connection, submission, error, failure)
                         if reraise or not handed:
                             raise
-                        return handed
+                        return in_place_of_result(handed, handler)
                 time.sleep(pause)
 
         return call
@@ -248,7 +240,7 @@ def guarded_async(
                         handed = await submit_failed_async(connection, submission, error, failure)
                         if reraise or not handed:
                             raise
-                        return handed
+                        return in_place_of_result(handed, handler)
                 await asyncio.sleep(pause)
 
         return call

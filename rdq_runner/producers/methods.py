@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, NoReturn, ParamSpec, Protocol, TypeVar, Unpack
 from uuid import UUID
 
-from rdq_runner.producers.submit import JSON, Submission, TaskOptions
+from rdq_runner.producers.submit import JSON, Submission, TaskOptions, with_unset
 from rdq_runner.tasks import payload_types
 from rdq_runner.tasks.calls import named_after
 
@@ -27,8 +27,10 @@ class QueuedHandler(Protocol[P, R_co, T_contra]):
     gave. JSON does not name classes, so declare a subclass in a union, and give members with the
     same fields a ``Literal`` field that tells them apart. It also refuses a ``SecretStr``, an
     excluded or private attribute that you have set, and a tuple that would arrive as a list. A
-    value may change its type if it stays equal, as ``1`` does in a ``float`` field. Defaults are
-    written out, so the handler cannot tell which fields you left unset.
+    value may change its type if it stays equal, as ``1`` does in a ``float`` field.
+
+    Defaults are written out, and the header ``rdq-unset`` notes which fields of models were unset.
+    So ``model_fields_set`` and ``exclude_unset`` give the handler what they gave you.
     """
 
     __name__: str
@@ -96,7 +98,8 @@ class Producer:
         if options.get("handler_version") is None:
             options["handler_version"] = self.version
         if self.kind is not None:
-            payload = payload_types.written(self.kind, payload)
+            given, payload = payload, payload_types.written(self.kind, payload)
+            options["headers"] = with_unset(options.get("headers"), [(None, given)])
             options["content_type"] = options.get("content_type") or JSON
         return Submission(self.queue if queue is None else queue, self.handler, payload, options)
 

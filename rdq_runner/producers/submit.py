@@ -22,7 +22,7 @@ from uuid import UUID
 from rdq_runner.database.functions import SUBMIT, SUBMIT_MANY, SUBMIT_PLAIN
 from rdq_runner.producers import tracing
 from rdq_runner.producers.connections import Rows, Statement, send, send_async
-from rdq_runner.tasks import payload_types
+from rdq_runner.tasks import payload_types, unset_fields
 from rdq_runner.tasks.outcomes import describe
 from rdq_runner.text import storable
 
@@ -315,7 +315,10 @@ def _fields(
 
     `json.dumps` escapes everything beyond ASCII, so the connection may have any encoding.
     """
-    content, natural_type = encoded(payload)
+    models: list[object] = []
+    content, natural_type = encoded(payload, models)
+    if models:
+        headers = with_unset(headers, [(None, payload)])
     return {
         "handler": as_text("handler", handler),
         "payload": content,
@@ -332,9 +335,21 @@ def _fields(
     }
 
 
-def encoded(payload: Payload) -> tuple[bytes, str]:
+def with_unset(
+    headers: Mapping[str, Name] | None, parts: unset_fields.Parts
+) -> dict[str, str] | None:
+    """Return headers that note the unset fields of this payload, and not those of another task."""
+    noted = {} if headers is None else _headers(headers)
+    noted.pop(unset_fields.HEADER, None)
+    if header := unset_fields.header_of(parts):
+        noted[unset_fields.HEADER] = header
+    return noted or None
+
+
+def encoded(payload: Payload, models: list[object] | None = None) -> tuple[bytes, str]:
     """Return the bytes of a payload and their content type.
 
+    :param models: gets the Pydantic models that the payload holds.
     :raises TypeError: if JSON cannot represent it, or if it is None, which is probably a mistake.
     :raises ValueError: if it contains NaN or an infinity, or text that UTF-8 cannot encode.
     """
@@ -345,14 +360,14 @@ def encoded(payload: Payload) -> tuple[bytes, str]:
             return payload.encode(), "text/plain; charset=utf-8"
         case None:
             raise TypeError("payload is None; use b'' if the handler needs no payload")
-    write = partial(json.dumps, payload, allow_nan=False, default=_for_json)
+    write = partial(json.dumps, payload, allow_nan=False, default=partial(_for_json, models))
     try:
         return write(ensure_ascii=False).encode(), JSON
     except UnicodeEncodeError:  # a lone surrogate, which JSON can represent as an escape
         return write().encode(), JSON
 
 
-def _for_json(value: object) -> object:
+def _for_json(models: list[object] | None, value: object) -> object:
     """Return what JSON has no type for in a form that loses nothing, and that Pydantic reads."""
     if isinstance(value, date | time):
         return value.isoformat()
@@ -363,6 +378,8 @@ def _for_json(value: object) -> object:
     if isinstance(value, Enum):
         return value.value
     if hasattr(type(value), "__pydantic_validator__"):
+        if models is not None:
+            models.append(value)
         return json.loads(payload_types.written(type(value), value))
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}

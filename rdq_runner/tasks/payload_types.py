@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final, NewType, get_origin
 
+from rdq_runner.tasks import unset_fields
 from rdq_runner.tasks.calls import named_after
 from rdq_runner.tasks.deploys import unknown_to_this_code
 from rdq_runner.tasks.differences import Comparison, Path, Private
@@ -83,7 +84,9 @@ def read(kind: Any, task: Task, *, may_be_newer: bool = False) -> Any:
 
 
 def _call(function: Callable[..., object], kind: Any, task: Task, *connection: object) -> object:
-    return function(task, read(kind, task), *connection)
+    payload = read(kind, task)
+    unset_fields.restore([(None, payload)], task.headers)
+    return function(task, payload, *connection)
 
 
 @cache

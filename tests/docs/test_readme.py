@@ -1,8 +1,8 @@
 """The README is typed as it stands. The targets of make have their own tests."""
 
+import os
 import subprocess
 from datetime import timedelta
-from decimal import Decimal
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from threading import Thread
 
@@ -41,9 +41,10 @@ def test_its_targets_of_make_exist():
         subprocess.run([make, "--dry-run", target], cwd=ROOT, check=True, capture_output=True)
 
 
-def test_its_function_stores_only_the_call_that_is_deferred(db):
+def test_its_function_stores_only_the_call_that_is_deferred(db, database, monkeypatch):
+    monkeypatch.setenv("RDQ_DSN", database)
     db.execute("select rdq.create_queue('orders')")
-    names = {"handlers": Handlers(), "pool": db, "connection": db, "Decimal": Decimal}
+    names = {"handlers": Handlers(), "os": os, "connection": db}
     exec(blocks("README.md", "python")[2], names)
     stored = db.execute("select payload from rdq.task").fetchall()
     assert stored == [(b'{"order":43,"amount":"9.90"}',)]

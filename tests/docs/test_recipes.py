@@ -59,7 +59,7 @@ def shop(database: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[str, A
     paste(database, blocks(PAYMENTS, "sql")[0])
     paste(database, """select rdq.alter_queue('payments', '{"ladder": ["10ms"]}')""")
     names: dict[str, Any] = {"__name__": __name__}
-    exec("".join(blocks(PAYMENTS, "python")), names)
+    exec("".join(blocks(PAYMENTS, "python")[:2]), names)
     order = {"id": str(uuid4()), "card": "tok_1", "cents": 1250}
     with names["pool"], names["bank"], TestClient(names["app"]) as client:
         assert [client.post("/orders", json=order).status_code for _ in range(2)] == [202, 202]

@@ -12,7 +12,7 @@ from uuid import UUID
 
 import psycopg
 import pytest
-from psycopg_pool import ConnectionPool
+from fastapi.testclient import TestClient
 from standardwebhooks import Webhook, WebhookVerificationError
 
 import rdq_runner
@@ -66,7 +66,7 @@ def test_the_command_lines_of_a_page_are_valid(
 def test_the_guide_to_handlers_runs(database: str, db: Connection) -> None:
     # The function and the hook are run in tests/runner.
     shown = blocks("docs/guides/handlers.md", "python")
-    module, typed, _, transactional, poll, _, embedded = shown
+    module, typed, _, transactional, poll, _, embedded, lifespan = shown
     db.execute("select rdq.create_queue('payments'), rdq.create_queue('mails')")
     db.execute("create table ledger (id integer)")
     for handler in ("charge", "book", "poll"):
@@ -77,7 +77,10 @@ def test_the_guide_to_handlers_runs(database: str, db: Connection) -> None:
         wait_until(lambda: db.execute(done).rowcount == 3)
 
     names = {"connection": db, "dsn": database, "serve": serve, "report_is_ready": bool}
-    exec(module + typed + transactional + poll + embedded, names | {"bank_is_closed": bool})
+    names["bank_is_closed"] = bool
+    exec(module + typed + transactional + poll + embedded + lifespan, names)
+    with TestClient(names["app"]) as client:
+        assert client.app_state["runner"].error is None
     assert db.execute("select id from ledger").fetchall() == [(42,)]
     polls = "select status, attempt_count from rdq.tasks where handler = 'poll' order by status"
     assert db.execute(polls).fetchall() == [("PENDING", 0), ("SUCCEEDED", 1)]
@@ -93,10 +96,9 @@ def test_the_guide_to_producers_runs(database: str, db: Connection) -> None:
         raise ValueError("no such card")
 
     message = SimpleNamespace(value=b"{}", id=UUID(int=1), acknowledge=list)
-    with ConnectionPool(database) as pool, psycopg.connect(database) as connection:
+    with psycopg.connect(database) as connection:
         names: dict[str, Any] = {
             "dsn": database,
-            "pool": pool,
             "connection": connection,
             "consumer": [message],
             "charge": charge,
@@ -149,7 +151,7 @@ def test_the_examples_of_the_python_reference_run(database: str, db: Connection)
     def refuse(_: object) -> None:
         raise ValueError("no such card")
 
-    with ConnectionPool(database, open=True) as pool, Sandbox(database) as rdq:
+    with Sandbox(database) as rdq:
         names: dict[str, Any] = {
             **{name: getattr(rdq_runner, name) for name in rdq_runner.__all__},
             "ConnectionCleanup": ConnectionCleanup,
@@ -160,7 +162,7 @@ def test_the_examples_of_the_python_reference_run(database: str, db: Connection)
             "consumer": SimpleNamespace(commit=list),
             "contextmanager": contextmanager,
             "message": SimpleNamespace(value=b"1"),
-            "pool": pool,
+            "dsn": database,
         }
         exec(with_guard + decorated.replace("...", "raise ValueError"), names)
         names["charge"]({"order": 42})

@@ -8,8 +8,7 @@ from uuid import uuid4
 
 from psycopg_pool import AsyncConnectionPool, ConnectionPool
 
-import rdq_runner
-from rdq_runner import Handed, Handlers, Runner, guard, guard_async, guarded, guarded_async
+from rdq_runner import Handed, Handlers, Runner, call_id, guard, guard_async, guarded, guarded_async
 from tests.calls import charges
 from tests.calls.way import DONE, STORED, Way
 
@@ -134,10 +133,10 @@ class Function(InPython):
 
     def releases(self):
         def first(order: int, items: list[str]):
-            self.post(rdq_runner.call_id(), order=order, items=items)
+            self.post(call_id(), order=order, items=items)
 
         def second(order: int, items: list[str], currency: str = "EUR"):
-            self.post(rdq_runner.call_id(), order=order, items=items, currency=currency)
+            self.post(call_id(), order=order, items=items, currency=currency)
 
         return first, second
 
@@ -152,10 +151,10 @@ class FunctionAsync(Function, InAsyncPython):
 
     def releases(self):
         async def first(order: int, items: list[str]):
-            await self.post(rdq_runner.call_id(), order=order, items=items)
+            await self.post(call_id(), order=order, items=items)
 
         async def second(order: int, items: list[str], currency: str = "EUR"):
-            await self.post(rdq_runner.call_id(), order=order, items=items, currency=currency)
+            await self.post(call_id(), order=order, items=items, currency=currency)
 
         return first, second
 

@@ -92,7 +92,7 @@ def test_an_invalid_payload_or_option_is_refused_before_the_block(opener: Opener
         ran.append(True)
     with pytest.raises(TypeError, match="'retries'"):
         guard(opener, "p", "h", "x", retries=1).__enter__()  # type: ignore[call-arg]
-    with pytest.raises(TypeError, match=r"must be a connection, .* got builtins\.str"):
+    with pytest.raises(TypeError, match=r"must be a connection .* not a connection string"):
         guard("dsn", "p", "h", "x").__enter__()
     assert not ran
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, make_dataclass
 from datetime import UTC, date, datetime
 from decimal import Decimal
-from functools import partial
+from functools import partial, wraps
 from types import SimpleNamespace
 from typing import Annotated, Any, ClassVar, NamedTuple, NewType
 from urllib.error import HTTPError
@@ -18,7 +18,6 @@ from uuid import UUID
 
 import psycopg
 import pytest
-from psycopg_pool import ConnectionPool
 from pydantic import (
     BaseModel,
     Field,
@@ -59,7 +58,7 @@ def work_off(rdq, handlers, rounds):
 
 
 def test_the_function_of_the_guide_outlasts_an_outage_and_is_mended_by_a_patch(rdq):
-    def charge(*arguments):
+    def charge(*arguments, key):
         if bank.is_down or arguments[2] != "EUR":
             raise HTTPError("http://bank.test", 503 if bank.is_down else 422, "no", {}, None)
         bank.paid.append(arguments)
@@ -67,15 +66,14 @@ def test_the_function_of_the_guide_outlasts_an_outage_and_is_mended_by_a_patch(r
     bank = SimpleNamespace(charge=charge, is_down=True, paid=[])
     rdq.create_queue("payments", recover=True, max_attempts=1)
     handlers = Handlers()
-    with ConnectionPool(rdq.dsn, min_size=1, open=True) as pool:
-        names = {"handlers": handlers, "pool": pool, "bank": bank, "connection": rdq.connection}
-        exec(*blocks("docs/guides/handlers.md", "python", "Plain functions"), names)
-        work_off(rdq, handlers, 2)
-        assert [rdq.status(task.id) for task in rdq.submitted()] == ["DEAD"] * 3
-        bank.is_down = False
-        work_off(rdq, handlers, 5)
-        assert sorted(bank.paid) == [(order, Decimal("9.90"), "EUR") for order in (42, 43, 44)]
-        refused = names["charge"](45, Decimal("0.10"), "euro")
+    names = {"handlers": handlers, "dsn": rdq.dsn, "bank": bank, "connection": rdq.connection}
+    exec(*blocks("docs/guides/handlers.md", "python", "Plain functions"), names)
+    work_off(rdq, handlers, 2)
+    assert [rdq.status(task.id) for task in rdq.submitted()] == ["DEAD"] * 3
+    bank.is_down = False
+    work_off(rdq, handlers, 5)
+    assert sorted(bank.paid) == [(order, Decimal("9.90"), "EUR") for order in (42, 43, 44)]
+    refused = names["charge"](45, Decimal("0.10"), "euro")
     assert rdq.status(refused.task_id) == "DEAD"
     redrive = 'dlq redrive --queue payments --where currency=euro --patch {"currency":"EUR"} --yes'
     command = [sys.executable, "-m", "rdq_runner", *redrive.split(), "--dsn", rdq.dsn]
@@ -133,6 +131,17 @@ def test_of_a_recursion_only_the_outermost_call_is_stored(rdq, is_async):
     work_off(rdq, handlers, 3)
     assert [(t.json(), rdq.status(t.id)) for t in rdq.submitted()] == [({"n": 2}, "DEAD")]
     assert isinstance(handed.error, Transient)
+
+
+def test_only_a_decorator_below_it_runs_for_the_retry(rdq):
+    def noting(name, function):
+        return wraps(function)(lambda *args: ran.append(name) or function(*args))
+
+    ran = []
+    handlers, function = declared(noting("below", fails), rdq.connection)
+    noting("above", function)(1)
+    work_off(rdq, handlers, 1)
+    assert ran[:3] == ["above", "below", "below"]
 
 
 def test_floats_that_json_lacks_come_back(rdq):
