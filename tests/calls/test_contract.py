@@ -9,6 +9,7 @@ import socket
 from importlib import import_module
 from pathlib import Path
 
+import psycopg
 import pytest
 from psycopg.types.json import Jsonb
 
@@ -50,12 +51,15 @@ class Tasks:
     def set(self, **settings):
         self.db.execute("select rdq.create_queue(%s, %s)", [self.way.queue, Jsonb(settings)])
 
+    def column(self, query):
+        rows = self.db.execute(f"{query} where t.queue = %s", [self.way.queue])
+        return [value for (value,) in rows]
+
     def statuses(self):
-        return [status for (status,) in self.db.execute("select status from rdq.tasks order by 1")]
+        return self.column("select status from rdq.tasks t")
 
     def outcomes(self):
-        query = "select h.outcome from rdq.tasks t, rdq.history(t.task_id) h"
-        return [outcome for (outcome,) in self.db.execute(query)]
+        return self.column("select h.outcome from rdq.tasks t, rdq.history(t.task_id) h")
 
     def fail(self, orders):
         """Make first calls that fail, and leave a task for each that waits for a worker."""
@@ -90,7 +94,7 @@ def a_call_that_timed_out_is_kept_and_not_repeated_unasked(way, partner, tasks):
     assert way.call(generated(1)) == [STORED]
     assert tasks.statuses() == ["DEAD"]
     tasks.db.execute("select rdq.tick()")
-    assert tasks.db.execute("select * from rdq.recovering_tasks").fetchall() == []
+    assert tasks.column("select task_id from rdq.recovering_tasks t") == []
 
 
 @row
@@ -169,10 +173,11 @@ def a_call_that_always_fails_ends_as_one_dead_letter(way, partner, tasks):
         if name not in way.cannot
     ],
 )
-def test_the_contract_holds(kind, check, request, database, db):
+def test_the_contract_holds(kind, check, request, database):
     with Partner() as partner:
         way = kind(request, database, partner.url)
-        check(way, partner, Tasks(db, way))
+        with psycopg.connect(way.dsn, autocommit=True) as db:
+            check(way, partner, Tasks(db, way))
 
 
 @pytest.mark.parametrize("way", WAYS, ids=lambda way: way.name)
