@@ -12,9 +12,7 @@ from dataclasses import dataclass
 from decimal import Decimal
 from typing import Final
 
-import orjson
-
-from rdq_brokers import formats, handwritten
+from rdq_brokers import formats, handwritten, values
 from rdq_brokers.adapter import KeepsRecords, Source
 from rdq_brokers.letters import MARKER, Absent, Failure, Letter, Message, Place
 from rdq_brokers.schemas import wire
@@ -94,8 +92,8 @@ def is_made_from(copy: Copy, record: Copy) -> bool:
     if copy.marker not in (None, record.marker):
         return False
     if ours.key == theirs.key and _is_earlier(record.written_at, copy):
-        # Any earlier record would pass, as when the letter has the first offset of its batch.
-        if not (ours.key or copy.marker or copy.record_time) and _disagree(ours.body, theirs.body):
+        # The letter may have the first offset of its batch, whose records share a key or a marker.
+        if copy.record_time is None and values.disagree(ours, theirs):
             return False
         # A tombstone deletes its key downstream, so it never replaces a value.
         return theirs.body is not None or ours.body in (None, b"", b"null")
@@ -122,21 +120,6 @@ def may_lack_fields(copy: Message, summary: Mapping[str, str]) -> bool:
     """Only Kafka Connect and Streams are known to write the bytes that they have read."""
     is_verbatim = summary.get("group", "").startswith("connect-") or "hidden_group" in summary
     return has_fields(copy) and not is_verbatim
-
-
-def _disagree(one: bytes | None, other: bytes | None) -> bool:
-    """Whether both are JSON objects, with another text or number in a field that both have."""
-
-    def differ(a: object, b: object) -> bool:
-        if isinstance(a, dict) and isinstance(b, dict):
-            return any(differ(a[name], b[name]) for name in a.keys() & b.keys())
-        return type(a) is type(b) and isinstance(a, str | int | float) and a != b
-
-    if one and other and one != other:
-        with suppress(ValueError, RecursionError):
-            ours = orjson.loads(one)
-            return isinstance(ours, dict) and differ(ours, orjson.loads(other))
-    return False
 
 
 def _parsed(body: bytes, number: Callable[[str], object]) -> object:

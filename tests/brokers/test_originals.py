@@ -190,3 +190,55 @@ def test_recovery_is_told_of_a_copy_that_nobody_has_allowed(body, original, may_
     read, allowed = reader(orders=original), replace(SOURCE, options=ALL_ALLOWED)
     assert ("may_differ" in taken(letter(body), read)[0]) == may_differ
     assert "may_differ" not in parcels.packed(allowed, [letter(body)], None, read).letters
+
+
+@pytest.mark.parametrize("shared", [[], [(MARKER, b"of-an-earlier-stage/2")]])
+@pytest.mark.parametrize(
+    ("ours", "theirs"),
+    [
+        (b'{"payment": 2}', b'{"payment": 0}'),
+        (b'{"total": 2}', b'{"total": 2.5}'),
+        (b'{"id": "2"}', b'{"id": 0}'),
+        (b'{"id": 9007199254740993}', b'{"id": 9007199254740992}'),
+        (b'{"paid": true}', b'{"paid": false}'),
+        (b'{"coupon": "A"}', b'{"coupon": null}'),
+        (b'{"items": [{"id": 2}]}', b'{"items": [{"id": 0}]}'),
+        (b'{"items": [1, 2]}', b'{"items": [1]}'),
+        (b'{"refund": 2}', b'{"payment": 2}'),
+        (b"[2]", b"[0]"),
+        (b"2", b"20"),
+        (b"payment 1", b"payment 10"),
+        (b"ann,bob", b"bob,ann"),
+        (b"<payment>2</payment>", b"<payment>0</payment>"),
+        (b"\x08\x02", b"\x08\x01"),
+        (AVRO, AVRO[:-1] + b"\x01"),
+        (AS_TEXT, AVRO[:-1] + b"\x01"),
+        (b'\0\0\0\0\1{"id": 2}', b'\0\0\0\0\2{"id": 0}'),
+        pytest.param(b"[" * 100_000 + b"2", b"[" * 100_000 + b"0", id="deep"),
+    ],
+)
+def test_an_equal_key_does_not_replace_a_letter_by_its_neighbour(ours, theirs, shared):
+    dead = letter(ours, b"k", *shared)
+    read = reader(dead=dead, orders=record(theirs, b"k", *shared))
+    said, payload, _ = taken(dead, read)
+    assert (payload, said["summary"]["record"], said["may_differ"]) == (ours, "different", True)
+    assert sent(dead, None, read, allow_changed=True).body == ours
+
+
+@pytest.mark.parametrize(
+    ("ours", "theirs"),
+    [
+        (b'{"total": 2.0, "id": "7", "count": 0}', b'{"total": 2, "id": 7, "count": null}'),
+        (b'{"id": 9007199254740992}', b'{"id": 9007199254740993}'),
+        (b'{"at": "2026-01-02T03:00:00.000Z"}', b'{"at": "2026-01-02T04:00:00+01:00"}'),
+        (b'{"items": [{"id": 2}]}', b'{"items": [{"id": 2, "size": 1}]}'),
+        (json.dumps({"culprit": WHOLE.decode()}).encode(), WHOLE),
+        (b"<o><id>2</id></o>", b"<o> <id>2</id> <zip>1</zip> </o>"),
+        (b"\x08\x02", b"\x08\x02\x10\x01"),
+        (b"Order(id=7)", WHOLE),
+        (b"[object Object]", WHOLE),
+        (PART, AVRO),
+    ],
+)
+def test_a_copy_that_only_lacks_or_respells_something_is_replaced_by_its_record(ours, theirs):
+    assert taken(letter(ours), reader(orders=record(theirs)))[1] == theirs
