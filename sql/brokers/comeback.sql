@@ -7,6 +7,7 @@
 --
 --   the letter                                                      outcome
 --   has an id that is known                                         known
+--   has the marker of a trip that went elsewhere                    new       the trip is left alone (stage.sql)
 --   belongs to a trip whose attempt is open, marked or not          returned  the attempt fails
 --   belongs to a presumed success, marked or not                    late      noted there, and a new dead letter (retract.sql)
 --   has the marker of an attempt that expired or was cancelled      known     noted there; the task has not lost its ticket

@@ -24,6 +24,7 @@ declare
   source rdq.source;
   ids uuid[];
   arrivals rdq._arrival[];
+  later rdq._arrival[];
   answers jsonb;
 begin
   perform rdq._require('worker', queue), rdq._hold_queue(queue), rdq._queue(queue);
@@ -42,11 +43,18 @@ begin
       hint = 'Call rdq.source_seen first.';
   end if;
   ids := rdq._unused_ids(ids, letters);
-  arrivals := rdq._join_comebacks(source, rdq._arrivals(ids, letters, payloads, origins, source.seen_at));
+  arrivals := rdq._arrivals(ids, letters, payloads, origins, source.seen_at);
+  later := rdq._of_later_stages(arrivals);
+  if later <> '{}' then
+    arrivals := array(select a from unnest(arrivals) a where a.place not in (select l.place from unnest(later) l));
+  end if;
+  arrivals := rdq._join_comebacks(source, arrivals);
   select coalesce(jsonb_object_agg(a.place, jsonb_build_array(a.trip_of, a.outcome, a.status)), '{}') into answers
   from unnest(arrivals) a
   where a.outcome is not null;
-  answers := answers || rdq._store_letters(source, array(select a from unnest(arrivals) a where coalesce(a.outcome in ('late', 'new'), true)));
+  answers := answers || rdq._store_letters(source, array(
+    select a from unnest(arrivals || later) a where coalesce(a.outcome in ('late', 'new'), true) order by a.place
+  ));
   perform rdq._count_strangers(source, arrivals);
   perform rdq._count_retractions(source.queue);
   return query
@@ -72,7 +80,8 @@ repeated. `letters` is an array of objects, and the other two arrays have an ele
   `failed_at` is missing or later than the stored failure.
 - `consumer`: the queue or topic in which the message failed. The handler is named after it.
 - `likeness`: a text that stands for key and consumer, and is the same on each trip
-- `marker`: the header `rdq-attempt` of a returned message
+- `marker`: the header `rdq-attempt` of a returned message. It does not count if `consumer` and `destination` show that the letter
+  failed elsewhere than that message went.
 - `keeps_marker`: true if whoever wrote the letter copies headers. Then one without a marker casts no doubt on a redrive.
 - `locator`: if the marker may be lost, a part of what `rdq.sent_to` would have got for the message. It casts no doubt on other trips.
   Recovery sends back only letters with `keeps_marker`, or with a `locator` and a `summary` whose `record` is `read` or `unavailable`.

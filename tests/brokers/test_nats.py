@@ -574,3 +574,23 @@ def test_a_returned_message_that_is_deleted_as_it_fails_is_no_success(driver, in
     letters.send_back()
     consumed(driver, 1, fails=True)
     letters.wait_for("DEAD", letter.task_id, seconds=PATIENCE)
+
+
+def test_a_later_stage_in_the_same_stream_does_not_fail_the_trip(driver, intake, letters):
+    placed, paid = driver.subject, f"{driver.destination}.paid"
+    driver.wire.api(f"CONSUMER.DELETE.{driver.destination}.{CONSUMER}")
+    driver.add_consumer(CONSUMER, filter_subject=placed)
+    driver.add_consumer("mailer", filter_subject=paid)
+    driver.dead_letter([driver.message(b"order 7")])
+    intake()
+    [first] = letters.wait_for_dead(1)
+    letters.send_back()
+    [returned] = consumed(driver, 1)
+    driver.publish(replace(returned, key=paid.encode()))
+    [(_, reply)] = driver.pulled(1, "mailer")
+    driver.wire.request(reply, b"+TERM")
+    letters.wait_for_dead(1)
+    assert (letters.status(first.task_id), letters.outcomes(first.task_id).count("FAILED")) == (
+        "IN_FLIGHT",
+        1,
+    )

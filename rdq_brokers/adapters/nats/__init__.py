@@ -202,6 +202,7 @@ class Broker:
             receipt=advisory,
             readable=dict(headers),
             failure=failure,
+            summary={"subject": stored["subject"]},
             keeps_marker=True,
         )
 
