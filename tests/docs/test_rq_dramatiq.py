@@ -1,8 +1,10 @@
 """The snippets for RQ and Dramatiq, with their real workers on a real Redis."""
 
+import json
 import re
 import subprocess
 import sys
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -41,28 +43,86 @@ def send():
 }
 
 
-@pytest.mark.parametrize("library", JOBS)
-def test_a_job_that_is_given_up_is_one_dead_letter_and_runs_again(library, database, db, tmp_path):
-    shell, (redrive, run) = Shell(database, tmp_path), blocks(PAGE, "sh")[0].splitlines()
+@contextmanager
+def given_up(library, jobs, count, database, db, tmp_path):
+    """Let the guide's worker give up on so many jobs, and yield a shell."""
+    shell = Shell(database, tmp_path)
     paste(database, statements(PAGE))
     (tmp_path / "dead_jobs.py").write_text(blocks(PAGE, "python", library)[0])
     [start] = re.findall(f"{library}'s workers with `(.*?)`", (ROOT / PAGE).read_text())
     program, *arguments = start.split()
     with Redis() as redis:
         arguments += ["--url", redis.url] if library == "RQ" else ["--processes", "1"]
-        (tmp_path / "jobs.py").write_text(f"URL = {redis.url!r}{CHARGE}{JOBS[library]}")
+        (tmp_path / "jobs.py").write_text(f"URL = {redis.url!r}{jobs}")
         shell.type("python -c 'import jobs; jobs.send()'")
         command = [Path(sys.executable).with_name(program), *arguments]
         with subprocess.Popen(command, cwd=tmp_path, env=environment(RDQ_DSN=database)) as worker:
             try:
-                wait_until(lambda: db.execute("select from rdq.dead").rowcount)
+                wait_until(lambda: db.execute("select from rdq.task").rowcount >= count)
             finally:
                 worker.terminate()
+        yield shell
+
+
+@pytest.mark.parametrize("library", JOBS)
+def test_a_job_that_is_given_up_is_one_dead_letter_and_runs_again(library, database, db, tmp_path):
+    redrive, run = blocks(PAGE, "sh")[0].splitlines()
+    with given_up(library, CHARGE + JOBS[library], 1, database, db, tmp_path) as shell:
         told = "select error_type, message from rdq.dead"
         assert db.execute(told).fetchall() == [("ValueError", "unknown currency")]
         shell.type(f"{redrive} --yes\n{run} --until-idle")
     assert db.execute("select status from rdq.tasks").fetchall() == [("SUCCEEDED",)]
     assert (tmp_path / "calls").read_text().splitlines() == ["42 euro", "42 euro", "42 EUR"]
+
+
+OUTAGE = """
+import os
+def notify(users):
+    user = users.pop()
+    if not os.path.exists("up"):
+        raise ConnectionRefusedError
+    open(f"notified {user}", "x").close()
+"""
+# Of each library's two jobs, the second cannot be finished in rdq's runner.
+AWKWARD_JOBS = {
+    "RQ": """
+import redis, rq
+async def charge(users):
+    notify(users)
+    return rq.Retry(max=1) if "cy" in users else None
+def send():
+    for users in (["ann", "bob"], ["cy", "di"]):
+        rq.Queue(connection=redis.from_url(URL)).enqueue(charge, users, retry=rq.Retry(max=1))
+""",
+    "Dramatiq": """
+import dramatiq.brokers.redis
+dramatiq.set_broker(dramatiq.brokers.redis.RedisBroker(url=URL))
+dramatiq.get_broker().add_middleware(dramatiq.middleware.AsyncIO())
+charge = dramatiq.actor(notify, max_retries=1, min_backoff=1)
+@dramatiq.actor(max_retries=0)
+async def later(users):
+    notify(users)
+def send():
+    charge.send(["ann", "bob"])
+    later.send(["cy", "di"])
+""",
+}
+
+
+@pytest.mark.parametrize("library", JOBS)
+def test_an_outage_leaves_the_first_arguments_and_no_job_succeeds_undone(
+    library, database, db, tmp_path
+):
+    with given_up(library, OUTAGE + AWKWARD_JOBS[library], 2, database, db, tmp_path) as shell:
+        assert db.execute("select status from rdq.tasks").fetchall() == [("DEAD",)] * 2
+        (tmp_path / "up").touch()
+        db.execute("select rdq.redrive(task_id) from rdq.dead")
+        shell.type(f"{blocks(PAGE, 'sh')[0].splitlines()[1]} --until-idle")
+    assert (tmp_path / "notified bob").exists()
+    told = "select payload, error_type from rdq.dead join rdq.task on id = task_id"
+    [(payload, error)] = db.execute(told)
+    assert json.loads(payload)["args"] == [["cy", "di"]]
+    assert error == {"RQ": "rdq_runner.Permanent", "Dramatiq": "RuntimeError"}[library]
 
 
 def test_rq_keeps_the_job_with_its_own_error_if_rdq_refuses_it(database, tmp_path):
