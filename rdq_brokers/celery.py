@@ -24,7 +24,8 @@ from kombu import serialization
 from kombu.utils.imports import symbol_by_name
 
 import rdq_runner
-from rdq_brokers.celery_setup import WorkerSetup
+from rdq_brokers import celery_arguments
+from rdq_brokers.celery_setup import WorkerSetup, is_in_runner
 from rdq_runner.tasks.outcomes import describe
 from rdq_runner.text import storable
 from rdq_runner.text.logs import say
@@ -33,7 +34,7 @@ __all__ = ["Task", "handlers"]
 
 PAUSE_SECONDS = 1.0
 # What describes one delivery, or repeats the arguments.
-_NOT_KEPT = {"argsrepr", "kwargsrepr", "hostname", "properties", "x-death"}
+_NOT_KEPT = {"argsrepr", "kwargsrepr", "hostname", "properties", "x-death", celery_arguments.HEADER}
 _FOR_RECOVERY = ("type", "class", "chains")
 
 
@@ -87,9 +88,7 @@ class Request(request.Request):  # type: ignore[misc]
         return not isinstance(error, exceptions.Retry | exceptions.Ignore | exceptions.Terminated)
 
     def _hand_over(self, error: BaseException, stack: str, raised: dict[str, Any] | None) -> None:
-        body = self.message.payload
-        workflow = body if isinstance(body, dict) else body[2] or {}  # by the protocol's version
-        given = {**workflow, **self.request_dict}.items()
+        given = celery_arguments.as_sent(self).items()
         call = {name: value for name, value in given if value is not None and name not in _NOT_KEPT}
         serializer = serialization.registry.type_to_name[self.message.content_type]
         content_type, _, payload = serialization.dumps(call, serializer)
@@ -119,6 +118,47 @@ class Task(celery.Task):  # type: ignore[misc]
 
     Request = Request
 
+    def retry(
+        self,
+        args: Any = None,
+        kwargs: Any = None,
+        exc: BaseException | None = None,
+        throw: bool = True,
+        *arguments: Any,
+        **options: Any,
+    ) -> Any:
+        """Retry as Celery does. In rdq's runner it always raises, since nothing is published."""
+        throw = throw or is_in_runner(self.request)
+        return super().retry(args, kwargs, exc, throw, *arguments, **options)
+
+    def signature_from_request(
+        self,
+        request: Any = None,
+        args: Any = None,
+        kwargs: Any = None,
+        *arguments: Any,
+        **options: Any,
+    ) -> Any:
+        """Let a retry carry the first arguments, unless it is given new ones."""
+        signature = super().signature_from_request(request, args, kwargs, *arguments, **options)
+        headers = dict(signature.options.get("headers") or {})
+        headers.pop(celery_arguments.HEADER, None)
+        is_same_call = args is None and kwargs is None
+        if is_same_call and (first := celery_arguments.for_retry(self, request or self.request)):
+            headers[celery_arguments.HEADER] = first
+        return signature.set(headers=headers)
+
+    def replace(self, sig: Any) -> Any:
+        """Send the replacement to Celery's workers, also from rdq's runner."""
+        if not is_in_runner(self.request):
+            return super().replace(sig)
+        # An eager task would run the rest of its chain here, and then send it too.
+        self.request.is_eager = False
+        try:
+            return super().replace(sig)
+        finally:
+            self.request.is_eager = True
+
     # Celery adds these two in a Django project, but only to its own base class.
     def delay_on_commit(self, *arguments: Any, **options: Any) -> None:
         """Call `delay` when Django's transaction commits."""
@@ -129,6 +169,11 @@ class Task(celery.Task):  # type: ignore[misc]
         from django.db import transaction
 
         transaction.on_commit(partial(self.apply_async, *arguments, **options))
+
+
+def _note_arguments(sender: celery.Task, **_: Any) -> None:
+    if isinstance(sender, Task) and not sender.request.is_eager:
+        celery_arguments.remember(sender.request)
 
 
 def _note_raised(sender: celery.Task, einfo: Any = None, **_: Any) -> None:
@@ -156,6 +201,7 @@ def _warn_of_other_bases(instance: Any, **_: Any) -> None:
             say(logging.WARNING, "rdq will not keep this task's failures", task=name, advice=advice)
 
 
+signals.task_prerun.connect(_note_arguments)
 signals.task_failure.connect(_note_raised)
 signals.celeryd_after_setup.connect(_warn_of_other_bases)
 

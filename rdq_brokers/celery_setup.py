@@ -15,6 +15,13 @@ from celery.fixups.django import DjangoFixup
 from celery.utils.nodenames import gethostname, nodename
 from celery.worker import WorkController
 
+_NODE = "rdq"
+
+
+def is_in_runner(request: Any) -> bool:
+    """Whether rdq's runner runs this request, and neither a worker nor Celery's `apply`."""
+    return bool(request.is_eager) and str(request.hostname).startswith(f"{_NODE}@")
+
 
 class _Worker(WorkController):  # type: ignore[misc]
     """What the receivers of signals get: a worker with its settings, and no pool or consumer."""
@@ -27,7 +34,7 @@ class WorkerSetup:
     """Does nothing before the first task, since producers and workers import the handlers too."""
 
     def __init__(self, app: celery.Celery) -> None:
-        self.hostname: str = nodename("rdq", gethostname())
+        self.hostname: str = nodename(_NODE, gethostname())
         self._app = app
         self._lock = threading.Lock()
         self._is_started = False

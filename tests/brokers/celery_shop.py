@@ -5,7 +5,7 @@ import signal
 import time
 from pathlib import Path
 
-from celery import Celery, Task, shared_task, signals
+from celery import Celery, Task, chord, group, shared_task, signals
 
 import rdq_brokers.celery
 
@@ -17,6 +17,7 @@ app.conf.update(
     task_acks_late=True,
     task_acks_on_failure_or_timeout=False,
     task_default_queue=os.environ["SHOP_QUEUE"],
+    task_protocol=int(os.environ.get("SHOP_PROTOCOL", "2")),
     worker_enable_remote_control=False,
 )
 if dlx := os.environ.get("SHOP_DLX"):
@@ -100,6 +101,36 @@ def ship(order):
     call_partner()
     assert (ready, shipped.app) == ({"shop", "client"}, app)
     shipped.delay(order)
+
+
+@app.task(name="shop.notify", bind=True, autoretry_for=[KeyError], default_retry_delay=0)
+def notify(task, ending, users, lists):
+    """Takes a user from each of its arguments, and then fails in the given way."""
+    note(f"{ending} {users.pop()} {lists['cc'].pop()}")
+    if ending == "autoretry":
+        raise KeyError
+    if ending == "retry" or (ending == "new call" and not task.request.retries):
+        raise task.retry(headers={"own": "header"})
+    if ending == "new call":
+        raise task.retry(["anew", [9]], {"lists": {"cc": [9]}})
+    raise ValueError
+
+
+@app.task(name="shop.step")
+def step(before, name):
+    note(f"{name} after {before}")
+    return 1
+
+
+@app.task(name="shop.split", bind=True)
+def split(task, shape):
+    call_partner()
+    if shape == "retry":
+        task.retry(throw=False)
+        return None
+    a, b, c = (step.si(0, f"{shape} {name}") for name in "abc")
+    shapes = {"task": a, "chain": a | b, "group": group(a, b), "chord": chord([a, b], c)}
+    return task.replace(shapes[shape])
 
 
 @app.task(name="shop.other", base=Task)

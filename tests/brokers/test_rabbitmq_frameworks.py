@@ -260,6 +260,61 @@ def test_what_celery_gave_up_in_an_outage_is_delivered_with_its_workers_setup(
         wait_until(lambda: sorted(x for x in shop.journal if "shipped" in x) == shipped, PATIENCE)
 
 
+@pytest.mark.parametrize(
+    ("pool", "protocol"), [("prefork", 2), ("threads", 2), ("solo", 1), ("gevent", 1)]
+)
+def test_a_letter_has_the_arguments_that_were_sent_whatever_the_task_did_to_them(
+    pool, protocol, letters, database, tmp_path
+):
+    settings = {"BASE": BASE, "POOL": pool, "PROTOCOL": str(protocol)}
+    users = [1, 2, 3, 4, 5]
+    with (
+        Redis() as redis,
+        closing(Shop(tmp_path, database, redis.url, "orders", **settings)) as shop,
+    ):
+        shop.app.conf.task_protocol = protocol
+        for ending in ("at once", "autoretry", "retry", "new call"):
+            shop.app.send_task("shop.notify", [ending, users], {"lists": {"cc": users}})
+        letters.wait_for_dead(4)
+    calls = [*map(json.loads, letters.payloads())]
+    assert {c["args"][0]: (c["args"][1], c["kwargs"]["lists"]["cc"]) for c in calls} == {
+        "at once": (users, users),
+        "autoretry": (users, users),
+        "retry": (users, users),
+        "anew": ([9], [9]),
+    }
+    assert "retry 2 2" in shop.journal  # Celery's own retries still get the changes
+    assert b"rdq_first_call" not in b"".join(letters.payloads())
+
+
+def test_a_redriven_task_that_replaces_itself_runs_each_later_step_once(
+    letters, database, tmp_path
+):
+    letters.alter(max_attempts=1)
+    parts = {"task": "a", "chain": "ab", "group": "ab", "chord": "abc"}
+    expected = [f"{shape} {part} after 0" for shape in parts for part in parts[shape]]
+    expected += [f"{shape} next after {[1, 1] if shape == 'group' else 1}" for shape in parts]
+    with ExitStack() as life:
+        url = life.enter_context(Redis()).url
+        shop = Shop(tmp_path, database, url, "orders", BASE=BASE, BACKEND=url)
+        life.callback(shop.close)
+        for shape in (*parts, "retry"):
+            rest = [shop.app.signature("shop.step", [f"{shape} next"])]
+            shop.app.send_task("shop.split", [shape], chain=rest).forget()
+        letters.wait_for_dead(5)
+        (tmp_path / "fixed").touch()
+        letters.send_back()
+        shop.start("rdq_runner", "run", "--queue=q", f"--handlers={SHOP}:handlers")
+        ended = "select from rdq.tasks where status in ('SUCCEEDED', 'DEAD')"
+        wait_until(lambda: letters.db.execute(ended).rowcount == 5, PATIENCE)
+        wait_until(lambda: len(shop.journal) >= len(expected), PATIENCE)
+        # The worker has run whatever else was sent when it has run this.
+        shop.app.send_task("shop.receipt", [0], ignore_result=True)
+        wait_until(lambda: "receipt 0" in shop.journal, PATIENCE)
+    assert sorted(shop.journal) == sorted([*expected, "receipt 0"])
+    assert [letter.error_type for letter in letters.dead()] == ["celery.exceptions.Retry"]
+
+
 def test_a_redriven_task_has_its_request_and_no_old_connection_of_django(tmp_path):
     database = {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}
     (tmp_path / "settings.py").write_text(f"DATABASES = dict(default={database})")
