@@ -26,6 +26,7 @@ from kombu.utils.imports import symbol_by_name
 import rdq_runner
 from rdq_brokers import celery_arguments
 from rdq_brokers.celery_setup import WorkerSetup, is_in_runner
+from rdq_runner.tasks.arguments import check_fit, signature_of
 from rdq_runner.tasks.outcomes import describe
 from rdq_runner.text import storable
 from rdq_runner.text.logs import say
@@ -228,13 +229,34 @@ def handlers(app: celery.Celery) -> rdq_runner.Handlers:
         ending = trace(call["id"], call["args"], call["kwargs"], {**call, "is_eager": True}).info
         if ending and ending.state != states.IGNORED:
             is_retry = ending.state == states.RETRY and isinstance(ending.retval.exc, Exception)
-            raise ending.retval.exc if is_retry else ending.retval
+            error = ending.retval.exc if is_retry else ending.retval
+            check_fit(letter, _unknown_arguments(task, call, error))
+            raise error
 
     app.loader.import_default_modules()
     result = rdq_runner.Handlers()
     for name in sorted({_handler(n) for n, task in app.tasks.items() if isinstance(task, Task)}):
         result.handler(name)(run)
     return result
+
+
+def _unknown_arguments(task: celery.Task, call: dict[str, Any], error: BaseException) -> list[str]:
+    """Return the arguments for which Python has refused to call a task, if the rest would fit.
+
+    The signature alone cannot tell: a decorator or a base class may take arguments of its own.
+    """
+    refusal = rf"\b{re.escape(task.__name__)}\(\) (got an unexpected keyword|takes .* positional)"
+    if not (isinstance(error, TypeError) and re.search(refusal, str(error))):
+        return []
+    signature = signature_of(task.run)
+    room = sum(p.kind <= p.POSITIONAL_OR_KEYWORD for p in signature.parameters.values())
+    known = {name: value for name, value in call["kwargs"].items() if name in signature.parameters}
+    try:
+        signature.bind(*call["args"][:room], **known)
+    except TypeError:
+        return []
+    by_name = [name for name in call["kwargs"] if name not in known]
+    return by_name or [f"argument_{place + 1}" for place in range(room, len(call["args"]))]
 
 
 def _handler(task_name: str) -> str:

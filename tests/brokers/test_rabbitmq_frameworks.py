@@ -337,6 +337,28 @@ for _ in range(2):
     assert said == b"7 False None\n" * 2
 
 
+def test_only_an_argument_that_a_task_lacks_is_left_to_a_newer_runner():
+    program = """
+import json, types, celery, rdq_brokers.celery
+from rdq_runner.tasks.deploys import may_be_newer
+class Own(rdq_brokers.celery.Task):
+    def __call__(self, *args, tenant=None, **kwargs): return super().__call__(*args, **kwargs)
+app = celery.Celery(broker="memory://")
+@app.task(name="use", base=Own, bind=True, autoretry_for=[Exception])
+def use(task, order): len(order)
+run = rdq_brokers.celery.handlers(app)["use"]
+for args, name in [([""], "new"), (["", 2], ""), ([], "new"), ([""], "tenant"), ([7], "tenant")]:
+    call = json.dumps(dict(task="use", id="7", args=args, kwargs={name: 1} if name else {}))
+    try:
+        run(types.SimpleNamespace(payload=call, content_type="application/json", handler="use"))
+        print("done")
+    except Exception as error:
+        print("released" if may_be_newer(error) else type(error).__name__)
+"""
+    said = subprocess.check_output([sys.executable, "-c", program], text=True)
+    assert said.split() == ["released", "released", "TypeError", "done", "TypeError"]
+
+
 def test_a_task_can_wait_for_the_commit_of_django():
     program = f"""
 import celery, django.conf, django.db.transaction
