@@ -55,6 +55,38 @@ $$;
 comment on function rdq._insert_new(rdq._submission[], boolean) is
 'Stores tasks of one queue whose ids are new, and that have neither a dedupe key nor a failure. Returns their ids in order.';
 
+create or replace function rdq._admit_batch(tasks rdq._submission[], run_ats timestamptz[], errors jsonb[])
+returns table (task_id uuid, outcome text)
+language plpgsql
+as $$
+declare
+  most_repeats constant integer := 3;
+  -- Lets the other producer take the keys that have just become free.
+  pause constant interval := '50 ms';
+  admitted record;
+begin
+  -- Only this call's keys can be given back. So a transaction also gets one savepoint at most, which takes a transaction number.
+  if cardinality(tasks) > 1 and current_setting('rdq.has_submitted_keys', true) is distinct from 'on' then
+    if (select count(t.dedupe_key) > 1 from unnest(tasks) t) then
+      for try in 1 .. most_repeats loop
+        begin
+          admitted := rdq._admit(tasks, run_ats, errors, is_batch => true);
+          return query select unnest(admitted.answers), unnest(admitted.outcomes);
+          return;
+        exception when deadlock_detected then
+          perform pg_sleep_for(pause);
+        end;
+      end loop;
+    end if;
+  end if;
+  return query select unnest(a.answers), unnest(a.outcomes) from rdq._admit(tasks, run_ats, errors, is_batch => true) a;
+end
+$$;
+
+comment on function rdq._admit_batch(rdq._submission[], timestamptz[], jsonb[]) is
+'Admits a batch. One that takes the first dedupe keys of its transaction begins again if PostgreSQL finds it in a deadlock, as with
+a producer that submits the same keys one by one.';
+
 create or replace function rdq._admit(
   tasks rdq._submission[],
   run_ats timestamptz[],

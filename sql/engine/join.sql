@@ -24,6 +24,7 @@ declare
   holder uuid;
   last_hash bytea;
 begin
+  perform set_config('rdq.has_submitted_keys', 'on', true);  -- for _admit_batch()
   ids := array(select t.id from unnest(tasks) t);
   -- In the order of the hashes, so that two bulk submits with the same keys wait for each other and do not deadlock.
   for keyed in

@@ -93,7 +93,7 @@ begin
     raise;
   end;
   if not are_new then
-    return query select unnest(a.answers), unnest(a.outcomes) from rdq._admit(tasks, run_ats, errors, is_batch => true) a;
+    return query select a.* from rdq._admit_batch(tasks, run_ats, errors) a;
   else
     return query select unnest(rdq._insert_new(tasks, settings.notify)), 'new';
   end if;

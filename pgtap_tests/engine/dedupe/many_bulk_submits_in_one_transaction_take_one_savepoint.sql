@@ -10,7 +10,7 @@ from generate_series(1, 100) batch
 cross join lateral rdq.submit_many('q', (
   select jsonb_agg(jsonb_build_object('handler', 'h', 'payload', 'x', 'dedupe_key', batch || side)) from unnest('{a,b}'::text[]) side
 ));
-select is(array[count(*), count(distinct d.xmin::text)], '{200,1}', 'none has a number of its own') from rdq.dedupe d;
+select is(array[count(*), count(distinct d.xmin::text)], '{200,2}', 'only the first has a number of its own') from rdq.dedupe d;
 
 select * from finish();
 rollback;
