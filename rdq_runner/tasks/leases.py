@@ -5,6 +5,9 @@ abandoned a handler that has yet to end; or the handler has finished and the out
 reported. As in the database, the place of a lease is its state, and no counter or list repeats it.
 Free slots, the backlog of reports, the leases to renew and what a shutdown hands back are all read
 from here.
+
+A timeout gives an attempt its outcome while the handler runs on. Until that handler ends, its lease
+is also in a fourth set, and is renewed, because that keeps its dedupe key and its place in a lane.
 """
 
 import threading
@@ -106,6 +109,7 @@ class Leases:
         self._running: dict[Lease, None] = {}
         self._abandoned: dict[Lease, None] = {}
         self._finished: dict[Lease, None] = {}
+        self._timed_out: dict[Lease, None] = {}
         self._latest: dict[int, Lease] = {}
         """By `Lease.key`. A task can have two leases here: see `take`."""
         self._lock = threading.RLock()
@@ -150,13 +154,19 @@ class Leases:
         return True
 
     def finish(self, lease: Lease, outcome: Outcome) -> bool:
-        """Record the outcome of an attempt; return False if it already has one."""
+        """Record the outcome of an attempt; return False if it already has one.
+
+        After a timeout, the second outcome says that the handler has ended.
+        """
         now = time.monotonic()
         with self._lock:
             place = self._abandoned if lease.is_abandoned else self._running
             if lease not in place:
+                self._timed_out.pop(lease, None)
                 return False
             del place[lease]
+            if isinstance(outcome, Failure) and outcome.still_running:
+                self._timed_out[lease] = None
             lease.outcome = outcome
             lease.ended_at = self._ended_at = now
             has_failed = isinstance(outcome, Failure | Release)
@@ -219,9 +229,14 @@ class Leases:
             return list(islice(self._finished, limit))
 
     def held(self) -> list[Lease]:
-        """Return all leases."""
+        """Return the leases whose outcome the database does not have yet."""
         with self._lock:
             return [*self.unfinished(), *self._finished]
+
+    def to_renew(self) -> list[Lease]:
+        """Return the held leases, and those whose handler runs on after a reported timeout."""
+        with self._lock:
+            return [*self.unfinished(), *(self._finished | self._timed_out)]
 
     def wait_for(self, condition: Callable[[], bool], seconds: float) -> bool:
         """Wait until the condition holds, at most for `seconds`; return whether it does.

@@ -29,8 +29,8 @@ class Heartbeat(Loop):
     seconds or more, this leaves time for a second and a third try.
 
     When a lease is lost, its handler is told to stop. The runner goes on renewing such a lease: the
-    claim token decides whether it still holds the task, and a cancelled handler keeps its place in
-    a lane that way.
+    claim token decides whether it still holds the task, and a handler that outlives its cancel or
+    timeout keeps its dedupe key and its place in a lane that way.
 
     :param lease: the length of a renewed lease; None means each queue's own.
     :param lost: called with each lease that was lost while its handler ran.
@@ -72,7 +72,7 @@ class Heartbeat(Loop):
     def step(self, rdq: Functions) -> float | None:
         """Renew all leases if one is due; return the seconds until the next renewal."""
         self._planned_at = float("inf")  # a lease that is claimed meanwhile wakes the thread
-        leases = self._leases.held()
+        leases = self._leases.to_renew()
         self._limit_patience(leases)
         now = time.monotonic()
         if any(lease.renew_at <= now for lease in leases):
@@ -92,7 +92,7 @@ class Heartbeat(Loop):
 
     def failed(self, error: psycopg.Error) -> float:
         """Cancel the handlers whose lease has expired; return the pause before the next try."""
-        leases = self._leases.held()
+        leases = self._leases.to_renew()
         self._limit_patience(leases)
         now = time.monotonic()
         for lease in leases:
