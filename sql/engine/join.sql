@@ -114,8 +114,12 @@ declare
 begin
   for holder in
     -- One joiner after another would keep a task from ever starting. Nobody has locked a row whose xmax is 0.
-    select h.id, case when d.xmax <> '0' and d.due_at < clock_timestamp() - interval '10 seconds' then not rdq._is_next(d.ticket)
-      else d.due_at is not null end as may_be_held
+    select h.id, case
+      when d.xmax <> '0' and d.due_at < clock_timestamp() - interval '10 seconds'
+        -- Under "live", the submit would not get a task of its own, so it could not run before those who hold this one have ended.
+        then not (rdq._is_next(d.ticket) or only_waiting and rdq._is_behind_locked(d.ticket))
+      else d.due_at is not null
+    end as may_be_held
     from unnest(holders) h (id)
     left join lateral (select d as ticket, d.due_at, d.seq, d.give_up_at, d.xmax from rdq.due d where d.task_id = h.id limit 1) d on true
     where (d.give_up_at <= clock_timestamp()) is not true
@@ -217,6 +221,49 @@ end
 $$;
 
 comment on function rdq._is_next(rdq.due) is 'Tells whether a ticket is the first that claims would take from its lane, or of those without a lane.';
+
+create or replace function rdq._is_behind_locked(ticket rdq.due) returns boolean
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  -- An import may hold a million tickets. So only this many are read at the front of the line, and as many just before the ticket.
+  sample constant integer := 16;
+  mark record;
+begin
+  select w.* into mark from rdq._low_water_marks(array[ticket.queue]) w;
+  -- Claims skip nothing in a strict lane.
+  if mark.paused_at is not null or ticket.lane_id is not null and (mark.settings).lane_order = 'strict' then
+    return false;
+  end if;
+  -- Reads due_by_time or due_by_lane. In a backlog, it stops at the first ticket.
+  return not exists (
+    with unlaned as not materialized (
+      select d.xmax as locker, d.due_at
+      from rdq.due d
+      where ticket.lane_id is null and d.queue = ticket.queue and d.lane_id is null and d.due_at >= mark.due_from and d.due_at < ticket.due_at
+    ),
+    laned as not materialized (
+      select d.xmax as locker, d.due_at from rdq.due d where d.lane_id = ticket.lane_id and d.due_at >= mark.laned_from and d.due_at < ticket.due_at
+    )
+    select
+    from (
+      (select a.locker from unlaned a order by a.due_at limit sample)
+      union all (select a.locker from unlaned a order by a.due_at desc limit sample)
+      union all (select a.locker from laned a order by a.due_at limit sample)
+      union all (select a.locker from laned a order by a.due_at desc limit sample)
+    ) ahead
+    where not rdq._is_locked_by_earlier(ahead.locker, 'rdq.due')
+  );
+end
+$$;
+
+comment on function rdq._is_behind_locked(rdq.due) is
+'Tells whether a ticket is as good as next, because other transactions hold those ahead of it, which claims therefore skip.';
 
 -- A probe finds a row without a read that _is_serializable() warns of: it inserts with "on conflict", and takes that back.
 

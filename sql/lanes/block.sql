@@ -73,6 +73,11 @@ begin
     from rdq._tally(ticket.task_id, ticket.life, true) h
     -- Claims put a task back for a moment while its key is in use.
     where ticket.due_at > clock_timestamp() + case when is_behind_key then interval '1 second' else '0' end
+    union all
+    -- A joiner locks the ticket, or else the task.
+    select 'locked', null
+    where rdq._is_locked_by_earlier((select d.xmax from rdq.due d where d.task_id = ticket.task_id), 'rdq.due')
+      or rdq._is_locked_by_earlier((select t.xmax from rdq.task t where t.id = ticket.task_id and t.dedupe_key is not null), 'rdq.task')
   ) c (cause, until)
   where c.cause is not null;
   if not found then

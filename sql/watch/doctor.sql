@@ -47,6 +47,7 @@ as $$
     union all select * from rdq._doctor_retrying(v.patterns)
     union all select * from rdq._doctor_attempts(v.patterns)
     union all select * from rdq._doctor_lanes(v.patterns, deep)
+    union all select * from rdq._doctor_stopping(v.patterns)
     union all select * from rdq._doctor_clock(v.patterns, deep)
     union all select * from rdq._doctor_upkeep(v.patterns)
     union all select * from rdq._doctor_faults(v.patterns)

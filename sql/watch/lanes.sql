@@ -246,7 +246,7 @@ declare
   settings constant rdq.queue := rdq._queue(task.queue);
 begin
   return query
-  select w.cause, w.until, jsonb_strip_nulls(jsonb_build_object('lane', task.lane) || case
+  select w.cause, w.until, jsonb_strip_nulls(jsonb_build_object('lane', task.lane, 'stopping', k.stopping) || case
     when w.cause = 'queue_paused' then jsonb_build_object('reason', settings.pause_reason)
     when w.cause = 'queue_max_running' then jsonb_build_object('max_running', settings.max_running)
     when w.cause = 'paused' then jsonb_build_object('reason', s.pause_reason)
@@ -259,6 +259,18 @@ begin
   end)
   from rdq._causes_of_waiting(task.id) with ordinality w
   left join (select s.* from rdq.lane_status(task.queue, task.lane) s where task.lane is not null offset 0) s on true
+  left join lateral (
+    select jsonb_build_object('task_id', h.task_id, 'handler', h.handler, 'runner', h.runner) as stopping
+    from rdq._stopping_handlers(task.queue) h
+    where case w.cause
+      when 'key' then h.task_id = (select rdq._stopping_with_key(task.id))
+      when 'order' then h.task_id = s.head_task_id
+      when 'max_running' then h.lane_id = rdq._lane_id(task.queue, task.lane)
+      when 'queue_max_running' then true
+    end
+    order by h.ended_at
+    limit 1
+  ) k on true
   order by w.ordinality;
 end
 $$;
@@ -270,9 +282,11 @@ which the cause ends by itself, if that is known. The causes are those of `block
 - `key`: another task with its dedupe key is running
 - `scheduled`: its `run_at` has not come
 - `backoff`: it waits for its next attempt
+- `locked`: an open transaction has joined it by its dedupe key, or is claiming or changing it
 - `ready`: nothing holds it back, and it waits for a worker
 
 For the cause `breaker`, `detail` has the `state` of `rdq.lane_health`, which tells `Retry-After` from failures.
+If a handler that outlives its timeout or cancel holds the key or a place, `stopping` has its `task_id`, `handler` and `runner`.
 
 Errors: RD003.';
 

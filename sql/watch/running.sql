@@ -94,3 +94,23 @@ $$;
 
 comment on function rdq._successes_around(text, timestamptz, integer, integer) is
 'Returns so many successes of a queue that ended until a moment, and so many that ended after it: the nearest of each.';
+
+create or replace function rdq._stopping_handlers(queue text)
+returns table (task_id uuid, lane_id uuid, handler text, has_key boolean, runner text, ended_at timestamptz)
+language sql stable
+-- Inlined into its callers. Reads stopping_by_lane. The task may have been purged.
+as $$
+  select s.task_id, s.lane_id, coalesce(t.handler, '(unknown)'), t.dedupe_key is not null, coalesce(a.runner, '(unknown)'), a.finished_at
+  from rdq.stopping s
+  left join lateral (select t.handler, t.dedupe_key from rdq.task t where t.id = s.task_id limit 1) t on true
+  left join lateral (
+    select a.runner, a.finished_at
+    from rdq.attempt a
+    where a.task_id = s.task_id and a.started_at <= s.claimed_at
+    order by a.attempt_no desc
+    limit 1
+  ) a on true
+  where s.queue = _stopping_handlers.queue collate "C" and s.expires_at > clock_timestamp()
+$$;
+
+comment on function rdq._stopping_handlers(text) is 'Returns the handlers of a queue that outlive their attempts, and when those ended.';

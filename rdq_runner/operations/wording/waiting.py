@@ -46,6 +46,17 @@ _EXPLANATIONS: Final = {
         "Another task with its dedupe key is still running. To look at that one:",
         "task show {running_task_id}",
     ),
+    "stopping": (
+        "The handler {stopping[handler]} of task {stopping[task_id]} still runs on"
+        " {stopping[runner]} after its timeout or cancel, and holds {held}. If it hangs, restart"
+        " that runner. To look at its task:",
+        "task show {stopping[task_id]}",
+    ),
+    "locked": (
+        "An open transaction has joined it by its dedupe key, or is changing it. It can start when"
+        " that transaction has ended. To find long transactions:",
+        "doctor",
+    ),
     "scheduled": ("It is scheduled to start {when}.",),
     "backoff": (
         "Its next attempt is due {when}. To see how the earlier ones ended:",
@@ -90,6 +101,13 @@ _EXPLANATIONS: Final = {
         "dlq restore {task_id}",
     ),
 }
+# What a handler that outlives its attempt holds, by the cause for which another task waits.
+_HELD: Final = {
+    "key": "the dedupe key",
+    "order": "the turn in this strict lane",
+    "max_running": "a place in this lane, which is full",
+    "queue_max_running": "a place in this queue, which is full",
+}
 _CHANGED: Final = ("Its status has just changed. To see it:", "task show {task_id}")
 
 OBSTACLES: Final = {
@@ -127,11 +145,13 @@ def advice(task: Mapping[str, Any], cause: Mapping[str, Any], when: str | None) 
         "lane": task["lane"] and lane_arguments(task["queue"], task["lane"]),
         "reason": f" ({detail['reason']})" if "reason" in detail else "",
         "breaker": f"is open, and tries again {when}" if when else "lets only a few tasks through",
+        "held": _HELD.get(cause["cause"]),
         "when": when,
         "ends": f" This ends {when}." if when else "",
     }
     name = "ready_to_send" if cause["cause"] == "ready" and task["destination"] else cause["cause"]
     name = "retry_after" if detail.get("state") == "retry_after" else name
+    name = "stopping" if "stopping" in detail else name
     for place, template in enumerate(_EXPLANATIONS.get(name, _CHANGED)):
         text = visible(template.format_map(values))
         yield f"rdq-runner {text}" if place % 2 else text

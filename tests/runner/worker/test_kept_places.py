@@ -3,14 +3,18 @@
 import asyncio
 import threading
 import time
+from contextlib import suppress
 from typing import Any
 
 import pytest
 
 from rdq_runner import Task, TimedOut, submit
+from rdq_runner.operations.wording.waiting import advice
+from rdq_runner.tasks import leases
 from tests.runner.ordeals import registered
 from tests.support.queues import Queue
 from tests.support.runners import Start
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.parametrize("ending", ["cancel", "timeout"])
@@ -36,6 +40,61 @@ def test_the_next_task_starts_when_a_stubborn_handler_has_ended(
     finally:
         may_end.set()
     queue.wait_for("SUCCEEDED", following)
+
+
+@pytest.mark.parametrize(
+    ("kind", "settings", "options"),
+    [
+        ("thread", {"dedupe_while": "waiting"}, {"dedupe_key": "k"}),
+        ("thread", {"max_attempts": 1}, {"dedupe_key": "k"}),
+        ("async", {"lane_order": "strict"}, {"lane": "a"}),
+        ("transactional", {"lane_max_running": 1}, {"lane": "a"}),
+        ("async-transactional", {"max_running": 1}, {}),
+    ],
+)
+def test_the_place_of_a_handler_is_renewed_for_as_long_as_it_outlives_its_timeout(
+    queue: Queue,
+    start: Start,
+    monkeypatch: pytest.MonkeyPatch,
+    kind: str,
+    settings: dict[str, Any],
+    options: dict[str, Any],
+) -> None:
+    monkeypatch.setattr(leases, "LONGEST_RENEWAL_SECONDS", 0.1)
+    queue.alter(lease="1 hour", ladder=[0], **settings)
+    has_begun, may_end = threading.Event(), threading.Event()
+
+    def act(task: Task, *connection: Any) -> None:
+        has_begun.set()
+        may_end.wait(120)
+
+    async def act_async(task: Task, *connection: Any) -> None:
+        has_begun.set()
+        while not may_end.is_set():
+            with suppress(asyncio.CancelledError):
+                await asyncio.sleep(0.02)
+
+    def rows(query: str, *arguments: object) -> list[Any]:
+        return queue.db.execute(query.encode(), arguments).fetchall()
+
+    stubborn = submit(queue.db, "q", "act", 1, **options)
+    function = act_async if "async" in kind else act
+    runner = start(handlers=registered(function, timeout=1, transactional="transactional" in kind))
+    try:
+        assert has_begun.wait(60)
+        wait_until(lambda: rows("select from rdq.stopping"))
+        following = submit(queue.db, "q", "act", 2, **options)
+        for _ in range(3):
+            queue.db.execute("update rdq.stopping set expires_at = now() + '10 minutes'")
+            wait_until(lambda: rows("select from rdq.stopping where expires_at > now() + '0.5 h'"))
+        assert queue.status(following) == "PENDING"
+        [(cause,), *_] = rows("select to_jsonb(w) from rdq.why_waiting(%s) w", following)
+        said = " ".join(advice({"queue": "q", "lane": options.get("lane")}, cause, None))
+        assert f"act of task {stubborn} still runs on {runner.name}" in said
+    finally:
+        may_end.set()
+    wait_until(lambda: queue.outcomes(following))
+    wait_until(lambda: not runner._leases.to_renew())
 
 
 @pytest.mark.parametrize("kind", ["process", "async", "transactional", "async-transactional"])
