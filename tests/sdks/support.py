@@ -1,19 +1,22 @@
 """What the tests of the SDKs share: a database by TCP, commands, and each SDK as a package."""
 
+import fcntl
 import os
+import pickle
 import re
 import shutil
 import subprocess
 import sys
 import tempfile
 import tomllib
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar, cast
 from urllib.parse import urlencode
 
 import psycopg
+import pytest
 from psycopg.conninfo import conninfo_to_dict
 
 from rdq_runner.certify.process import environment
@@ -26,8 +29,27 @@ from tests.support.waiting import wait_until
 from tools.brokers.java import QUICK, running
 
 Environment = Mapping[str, str]
+Built = TypeVar("Built")
 
 VERSION: Final = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+BOOT: Final = """
+    <parent>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-starter-parent</artifactId><version>4.2.0</version>
+    </parent>
+    """
+
+
+def once(folders: pytest.TempPathFactory, build: Callable[[Path], Built]) -> Built:
+    """Call `build` with an empty folder once in a run, and give each of its workers the result."""
+    base = folders.getbasetemp()
+    shared = base.parent if "PYTEST_XDIST_WORKER" in os.environ else base
+    result = shared / f"{build.__module__}.{build.__name__}.pickle"
+    with result.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not result.exists():
+            result.write_bytes(pickle.dumps(build(folders.mktemp(build.__name__))))
+        return cast("Built", pickle.loads(result.read_bytes()))
 
 
 def run(*command: str | Path, cwd: Path | None = None, env: Environment | None = None) -> str:

@@ -11,11 +11,13 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 from tests.conftest import Connection
 from tests.sdks.support import (
+    BOOT,
     VERSION,
     Environment,
     JavaSdk,
     certify,
     jdbc_url,
+    once,
     pg_variables,
     refuses_an_older_schema,
     replays_a_cancelled_claim,
@@ -35,17 +37,11 @@ pytestmark = pytest.mark.timeout(1800)
 
 PROGRAMS: Final = Path(__file__).parent / "java"
 PATIENCE: Final = 300
-BOOT: Final = """
-    <parent>
-      <groupId>org.springframework.boot</groupId>
-      <artifactId>spring-boot-starter-parent</artifactId><version>4.2.0</version>
-    </parent>
-    """
 
 
 @pytest.fixture(scope="module")
 def sdk(tmp_path_factory: pytest.TempPathFactory) -> JavaSdk:
-    return JavaSdk(tmp_path_factory.mktemp("java"))
+    return once(tmp_path_factory, JavaSdk)
 
 
 @pytest.fixture

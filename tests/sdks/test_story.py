@@ -7,7 +7,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from tests.sdks.support import GoSdk, JavaSdk, TypeScriptSdk, jdbc_url, pg_variables, run
+from tests.sdks.support import GoSdk, JavaSdk, TypeScriptSdk, jdbc_url, once, pg_variables, run
 
 pytestmark = pytest.mark.timeout(1800)
 
@@ -31,10 +31,10 @@ def service():
 
 
 def test_go_submits_java_fails_and_typescript_or_a_grpc_service_succeeds(
-    database, db, queue, start, service, tmp_path
+    database, db, queue, start, service, tmp_path, tmp_path_factory
 ):
     def program(sdk, name):
-        return sdk(tmp_path).program((PROGRAMS / name).read_text())
+        return once(tmp_path_factory, sdk).program((PROGRAMS / name).read_text())
 
     def envelope(task_id):
         return db.execute("select rdq.envelope(%s)", [task_id]).fetchone()[0]

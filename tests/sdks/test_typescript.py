@@ -8,6 +8,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
+from uuid import uuid4
 
 import pytest
 
@@ -18,6 +19,7 @@ from tests.sdks.support import (
     Environment,
     TypeScriptSdk,
     certify,
+    once,
     pg_variables,
     refuses_an_older_schema,
     replays_a_cancelled_claim,
@@ -38,7 +40,10 @@ PROGRAMS: Final = Path(__file__).parent / "typescript"
 
 @pytest.fixture(scope="module")
 def sdk(tmp_path_factory: pytest.TempPathFactory) -> TypeScriptSdk:
-    return TypeScriptSdk(tmp_path_factory.mktemp("typescript"))
+    sdk = once(tmp_path_factory, TypeScriptSdk)
+    # These tests install packages, which would disturb others that use the shared project.
+    sdk.project = shutil.copytree(sdk.project, sdk.project.with_name(uuid4().hex), symlinks=True)
+    return sdk
 
 
 @pytest.fixture
