@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -51,19 +50,28 @@ type Config struct {
 // Tx is the driver's type of transactions. A method that takes one works in it, and neither commits
 // nor rolls it back. The other methods commit at once. A refusal is an [*Error].
 type Client[Tx any] struct {
-	config Config
-	alone  query
-	in     func(Tx) query
+	config     Config
+	alone      query
+	in         func(Tx) query
+	isPoolFull func() bool
 }
 
 // NewClient returns a client on pgx. The configuration may be nil.
 func NewClient(pool *pgxpool.Pool, config *Config) *Client[pgx.Tx] {
-	return &Client[pgx.Tx]{*cmp.Or(config, &Config{}), viaPgx(pool), func(tx pgx.Tx) query { return viaPgx(tx) }}
+	isFull := func() bool {
+		stat := pool.Stat()
+		return stat.AcquiredConns() >= stat.MaxConns()
+	}
+	return &Client[pgx.Tx]{*cmp.Or(config, &Config{}), viaPgx(pool), func(tx pgx.Tx) query { return viaPgx(tx) }, isFull}
 }
 
 // NewSQLClient returns a client on database/sql. The configuration may be nil.
 func NewSQLClient(db *sql.DB, config *Config) *Client[*sql.Tx] {
-	return &Client[*sql.Tx]{*cmp.Or(config, &Config{}), viaSQL(db), func(tx *sql.Tx) query { return viaSQL(tx) }}
+	isFull := func() bool {
+		stats := db.Stats()
+		return stats.MaxOpenConnections > 0 && stats.InUse >= stats.MaxOpenConnections
+	}
+	return &Client[*sql.Tx]{*cmp.Or(config, &Config{}), viaSQL(db), func(tx *sql.Tx) query { return viaSQL(tx) }, isFull}
 }
 
 // Submit submits a task. The options may be nil.
@@ -86,53 +94,6 @@ func (c *Client[Tx]) SubmitManyTx(ctx context.Context, tx Tx, tasks []Submission
 	return c.submitMany(ctx, c.in(tx), tasks)
 }
 
-// Guard does some work now, and submits the task only if that fails or panics, with the failure as
-// its first attempt. It returns that task, or nil if the work has succeeded.
-//
-// Without an error, the work is done or stored, and a consumer may acknowledge its message. Derive
-// [SubmitOpts.ID] from the message, so that a redelivery makes no second task. If ctx has ended,
-// nothing is submitted.
-//
-// A handler may call the same guarded code, with its context. If a running task stands for the same
-// work, Guard returns the error of the work, so that the attempt fails.
-func (c *Client[Tx]) Guard(
-	ctx context.Context, payload Payload, opts *SubmitOpts, work func(context.Context) error,
-) (*Submitted, error) {
-	task, err := c.config.encodeGuarded(ctx, payload, opts)
-	if err != nil {
-		return nil, err
-	}
-	return c.handOver(ctx, c.alone, task, catching(ctx, work))
-}
-
-// GuardTx is [Client.Guard] in a transaction. The work runs in a savepoint, so a failure undoes its
-// writes and leaves tx usable. Acknowledge the message after the commit.
-func (c *Client[Tx]) GuardTx(
-	ctx context.Context, tx Tx, payload Payload, opts *SubmitOpts, work func(context.Context) error,
-) (*Submitted, error) {
-	task, err := c.config.encodeGuarded(ctx, payload, opts)
-	if err != nil {
-		return nil, err
-	}
-	db := c.in(tx)
-	if err := db(ctx, nil, "savepoint rdq_guard"); err != nil {
-		return nil, err
-	}
-	failed := catching(ctx, work)
-	// Even if ctx has ended, tx must not keep half of the work.
-	tidying, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
-	defer cancel()
-	if failed != nil {
-		if err := db(tidying, nil, "rollback to rdq_guard"); err != nil {
-			return nil, errors.Join(err, failed)
-		}
-	}
-	if err := db(tidying, nil, "release rdq_guard"); err != nil {
-		return nil, errors.Join(err, failed)
-	}
-	return c.handOver(ctx, db, task, failed)
-}
-
 // Envelope returns a task with its history. This needs the capability viewer, and the payload
 // needs inspector.
 func (c *Client[Tx]) Envelope(ctx context.Context, id string) (*Envelope, error) {
@@ -141,27 +102,6 @@ func (c *Client[Tx]) Envelope(ctx context.Context, id string) (*Envelope, error)
 		return nil, err
 	}
 	return ParseEnvelope(data)
-}
-
-func (c *Client[Tx]) handOver(ctx context.Context, db query, task encoded, failed error) (*Submitted, error) {
-	if failed == nil || task.belongsToAttempt(ctx) {
-		return nil, failed
-	}
-	failure := describe(failed)
-	failure.UnlessRunning = true
-	submitted, err := task.submit(ctx, db, failure.encode())
-	if err != nil {
-		return nil, errors.Join(err, failed)
-	}
-	// A dedupe key may have joined the work to the caller's own task.
-	if submitted.Outcome == "running" ||
-		submitted.Outcome == OutcomeJoined && mayWorkFor(ctx, func(r *runningTask) bool { return r.ID == submitted.ID }) {
-		return nil, failed
-	}
-	// Only the type, because a message may quote the payload.
-	cmp.Or(c.config.Logger, slog.Default()).WarnContext(ctx, "rdq: handed a failure over",
-		"task_id", submitted.ID, "queue", task.queue, "error_type", failure.Type)
-	return &submitted, nil
 }
 
 func (c *Client[Tx]) submit(ctx context.Context, db query, payload Payload, opts *SubmitOpts) (Submitted, error) {

@@ -1,0 +1,70 @@
+package rdq_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"rdq"
+)
+
+func outlast(ctx context.Context) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestEveryGuardStoresACallThatRunsIntoItsDeadline(t *testing.T) {
+	b := newBed(t)
+	db := stdlib.OpenDBFromPool(b.pool)
+	defer db.Close()
+	client := rdq.NewSQLClient(db, &rdq.Config{Queue: b.queue})
+	for _, timeout := range []time.Duration{0, 100 * time.Millisecond} {
+		short := func() context.Context {
+			ctx, cancel := context.WithTimeout(b.ctx, timeout)
+			t.Cleanup(cancel)
+			return ctx
+		}
+		_, err := b.client.Guard(short(), Charge{1}, nil, outlast)
+		b.ok(err)
+		must(client.Guard(short(), Charge{2}, nil, outlast))
+		tx := b.begin()
+		must(b.client.GuardTx(short(), tx, Charge{3}, nil, outlast))
+		b.ok(tx.Commit(b.ctx))
+		sqlTx := must(db.BeginTx(b.ctx, nil))
+		must(client.GuardTx(short(), sqlTx, Charge{4}, nil, outlast))
+		b.ok(sqlTx.Commit())
+	}
+	// An errgroup ends its context so when one of its calls has timed out.
+	group, cancel := context.WithCancelCause(b.ctx)
+	cancel(context.DeadlineExceeded)
+	must(b.client.Guard(group, Charge{5}, nil, outlast))
+	equal(t, b.number(`select count(*) from rdq.tasks t, rdq.history(t.task_id) h
+		where t.queue = $1 and h.error_class = 'AMBIGUOUS'`, b.queue), 9)
+}
+
+func TestAGuardGivesUpOnAFullPoolAndSaysWhy(t *testing.T) {
+	b := newBed(t, func(config *pgxpool.Config) { config.MaxConns = 1 })
+	tx := b.begin()
+	err := b.guardFailure(b.ctx, Charge{1}, nil)
+	contains(t, err.Error(), "no free connection")
+	equal(t, errors.Is(err, errDeclined), true)
+	must(b.client.GuardTx(b.ctx, tx, Charge{2}, nil, func(context.Context) error { return errDeclined }))
+	b.ok(tx.Commit(b.ctx))
+	equal(t, b.tasks(), 1)
+}
+
+func TestAGuardThatGivesUpOnALockStoresNothingLater(t *testing.T) {
+	b := newBed(t)
+	tx, opts := b.begin(), &rdq.SubmitOpts{DedupeKey: "k"}
+	must(b.client.SubmitTx(b.ctx, tx, Charge{1}, opts))
+	contains(t, b.guardFailure(b.ctx, Charge{2}, opts).Error(), "dedupe key")
+	b.until(func() bool {
+		return b.number("select count(*) from pg_stat_activity where $1 = any(pg_blocking_pids(pid))", tx.Conn().PgConn().PID()) == 0
+	})
+	b.ok(tx.Rollback(b.ctx))
+	equal(t, b.tasks(), 0)
+}
