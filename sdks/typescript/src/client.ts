@@ -3,6 +3,7 @@ import { type Envelope, parseEnvelope } from "./envelope.js";
 import { describeFailure, once } from "./failure.js";
 import { checkName } from "./names.js";
 import { belongsToAttempt, isRunning, lineage } from "./running.js";
+import { storeInTime } from "./store.js";
 import type { TaskType } from "./task.js";
 
 /** The options of a client. */
@@ -121,7 +122,7 @@ export class Rdq {
 
   /** Submits a task. In a transaction, it exists once that commits. */
   async submit<T>(type: TaskType<T>, payload: NoInfer<T>, options: SubmitOptions = {}): Promise<Submitted> {
-    return this.#submit(type, this.#encode(type, payload, options));
+    return this.#submit(this.#db, type, this.#encode(type, payload, options));
   }
 
   /** Submits tasks in one round trip, all or none, and answers in their order. */
@@ -139,6 +140,10 @@ export class Rdq {
    * In a transaction, the work runs in a savepoint, so a failure undoes its writes and leaves the transaction usable. Run
    * one guard at a time there, and acknowledge after your commit.
    *
+   * With a pool, the task commits at once, and the guard gives up on that after ten seconds. If the caller holds a
+   * connection, give rdq a pool of its own, or use `within`. If the task cannot be stored, this rejects with the reason,
+   * whose property `callError` is the error of the work.
+   *
    * A handler may call the same guarded code. If a running task stands for the same work, this rejects with the error of
    * the work, so that the attempt fails.
    *
@@ -152,25 +157,34 @@ export class Rdq {
   ): Promise<Submitted | undefined> {
     checkName("queue", type.queue);
     checkName("handler", type.handler);
-    // First, because the work may change the payload.
+    // First, because the work may change the payload and the options.
+    const { id, lane } = options;
     const task = this.#encode(type, payload, { ...options, headers: { ...options.headers, ...lineage() } });
     const hasSavepoint = await this.#savepoint();
-    let failure;
+    let failure: { error: unknown } | undefined;
     try {
       await work(payload);
     } catch (error) {
       failure = { error };
     }
-    if (hasSavepoint) {
-      if (failure) await this.#db.query("rollback to savepoint rdq_guard", []);
-      await this.#db.query("release savepoint rdq_guard", []);
+    let submitted;
+    try {
+      if (hasSavepoint) {
+        if (failure) await this.#db.query("rollback to savepoint rdq_guard", []);
+        await this.#db.query("release savepoint rdq_guard", []);
+      }
+      if (!failure) return undefined;
+      if (!belongsToAttempt(type, Buffer.from(task.payload, "base64"), { id, lane })) {
+        task.options.error = { ...describeFailure(failure.error), unless_running: true };
+        const submit = (db: Queryable) => this.#submit(db, type, task);
+        submitted = await (isPool(this.#db) ? storeInTime(this.#db, failure.error, submit) : submit(this.#db));
+      }
+    } catch (error) {
+      if (failure && error !== failure.error) Reflect.set(Object(error) as object, "callError", failure.error);
+      throw error;
     }
-    if (!failure) return undefined;
-    if (belongsToAttempt(type, Buffer.from(task.payload, "base64"), options)) throw failure.error;
-    task.options.error = { ...describeFailure(failure.error), unless_running: true };
-    const submitted = await this.#submit(type, task);
     // There is no id if the work runs as a callback. And a dedupe key may have joined it to the caller's own task.
-    if (!submitted.id || (submitted.outcome === "joined" && isRunning(submitted.id))) throw failure.error;
+    if (!submitted?.id || (submitted.outcome === "joined" && isRunning(submitted.id))) throw failure.error;
     return submitted;
   }
 
@@ -181,10 +195,11 @@ export class Rdq {
   }
 
   async #submit(
+    db: Queryable,
     type: { queue: string; handler: string },
     { options, payload, contentType }: Encoded,
   ): Promise<Submitted> {
-    const rows = await call(this.#db, SUBMIT, JSON.stringify(options), type.queue, type.handler, payload, contentType);
+    const rows = await call(db, SUBMIT, JSON.stringify(options), type.queue, type.handler, payload, contentType);
     return rows[0] as Submitted;
   }
 
@@ -215,9 +230,9 @@ export class Rdq {
         task_id: options.id,
         dedupe_key: options.dedupeKey,
         lane: options.lane,
-        run_at: options.runAt,
+        run_at: options.runAt && new Date(options.runAt),
         delay: options.delayMs === undefined ? undefined : options.delayMs / 1000,
-        give_up_at: options.giveUpAt,
+        give_up_at: options.giveUpAt && new Date(options.giveUpAt),
         max_attempts: options.maxAttempts,
         handler_version: options.handlerVersion,
         headers: Object.keys(headers).length ? headers : undefined,

@@ -28,7 +28,8 @@ const { tasks, context }: Running = (shared[Symbol.for("rdq.running")] ??= {
 /** Calls a task's handler. */
 export async function whileRunning(task: Task<Buffer>, handler: () => unknown): Promise<void> {
   const key = Symbol();
-  tasks.set(key, task);
+  // A copy, because the handler may change the bytes by which a guard knows its task.
+  tasks.set(key, { ...task, payload: Buffer.from(task.payload) });
   try {
     await context.run(key, handler);
   } finally {
