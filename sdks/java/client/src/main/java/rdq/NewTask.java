@@ -15,11 +15,11 @@ import rdq.internal.Sql;
 /** A task that is not submitted yet, from {@link TaskType#with}. It is immutable: each option returns a copy. */
 public final class NewTask {
   private final TaskType<?> type;
-  private final Object payload;
+  private final Payload payload;
   private final Map<String, String> headers;
   private final Map<String, Object> options;
 
-  NewTask(TaskType<?> type, Object payload, Map<String, String> headers, Map<String, Object> options) {
+  NewTask(TaskType<?> type, Payload payload, Map<String, String> headers, Map<String, Object> options) {
     this.type = type;
     this.payload = payload;
     this.headers = headers;
@@ -100,7 +100,7 @@ public final class NewTask {
     all.compute("error", (key, failure) -> batch.next(failure));
     boolean raw = type.payloadType() == byte[].class;
     String contentType = Objects.toString(all.remove("content_type"), raw ? null : "application/json");
-    return new Encoded(type, raw ? ((byte[]) payload).clone() : codec.encode(payload), contentType,
+    return new Encoded(type, payload.bytes(codec), contentType,
         all.isEmpty() ? null : Json.write(all), (UUID) all.get("task_id"), (String) all.get("lane"));
   }
 

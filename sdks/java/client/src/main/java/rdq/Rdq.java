@@ -77,6 +77,7 @@ public final class Rdq {
     this.codec = Objects.requireNonNull(codec, "codec");
     this.tracing = Objects.requireNonNull(tracing, "tracing");
     this.transaction = Objects.requireNonNull(transaction, "transaction");
+    Payload.register(codec);
   }
 
   /** Returns a client of the database that has rdq. It does not connect yet. */
@@ -121,12 +122,12 @@ public final class Rdq {
 
   /** Submits a task, which exists once your transaction commits. */
   public Submitted submit(Connection connection, NewTask task) {
-    return on(connection, submitting(encode(task), null));
+    return on(connection, submitting(encode(task), null, Sql.NO_TIMEOUT));
   }
 
   /** Submits a task in the {@linkplain #joining current transaction}, or commits it at once if there is none. */
   public Submitted submit(NewTask task) {
-    return joined(submitting(encode(task), null));
+    return joined(submitting(encode(task), null, Sql.NO_TIMEOUT));
   }
 
   /**
@@ -145,10 +146,12 @@ public final class Rdq {
 
   /**
    * Submits work that has failed, with the error as its first attempt. It commits at once on a connection of its own,
-   * because the error may doom the current transaction.
+   * because the error may doom the current transaction. So if callers hold connections, give this client a pool of its own.
+   *
+   * @throws RdqException if the task is refused, or not stored within ten seconds; the error is its suppressed exception
    */
   public Submitted handOver(NewTask task, Throwable error) {
-    return alone(handingOver(encode(task), Failure.of(error)));
+    return afterFailure(error, () -> storeAlone(encode(task), Failure.of(error)));
   }
 
   /**
@@ -164,7 +167,7 @@ public final class Rdq {
    */
   public Optional<Submitted> guard(NewTask task, Work work) throws InterruptedException {
     Encoded encoded = encodeGuarded(task);
-    return failureOf(work).map(error -> handOverOrThrow(encoded, error, this::alone));
+    return failureOf(work).map(error -> handOverOrThrow(encoded, error, failure -> storeAlone(encoded, failure)));
   }
 
   /**
@@ -179,15 +182,18 @@ public final class Rdq {
     Savepoint savepoint = on(connection, c -> c.getAutoCommit() ? null : c.setSavepoint());
     Optional<Exception> failure = failureOf(work);
     if (savepoint != null) {
-      on(connection, c -> {
+      Supplier<Void> leave = () -> on(connection, c -> {
         if (failure.isPresent()) {
           c.rollback(savepoint);
         }
         c.releaseSavepoint(savepoint);
         return null;
       });
+      failure.ifPresentOrElse(error -> afterFailure(error, leave), leave::get);
     }
-    return failure.map(error -> handOverOrThrow(encoded, error, call -> on(connection, call)));
+    // A timeout would abort the caller's transaction.
+    return failure.map(error ->
+        handOverOrThrow(encoded, error, described -> on(connection, handingOver(encoded, described, Sql.NO_TIMEOUT))));
   }
 
   /** Returns a task with its history. This needs the capability {@code viewer}, and the payload {@code inspector}. */
@@ -206,17 +212,40 @@ public final class Rdq {
     return encoded;
   }
 
-  private Submitted handOverOrThrow(Encoded task, Exception error, Function<Sql.Call<Connection, Submitted>, Submitted> send) {
+  private Submitted handOverOrThrow(Encoded task, Exception error, Function<Map<String, Object>, Submitted> store) {
     if (!Running.owns(task.type(), task.id(), task.lane(), task.payload(), codec)) {
       Map<String, Object> failure = Failure.of(error);
       failure.put("unless_running", true);
-      Submitted submitted = send.apply(handingOver(task, failure));
+      Submitted submitted = afterFailure(error, () -> store.apply(failure));
       // A dedupe key may have joined the work to the caller's own task.
       if (submitted != null && !(submitted.outcome() == Submitted.Outcome.JOINED && Running.has(submitted.id()))) {
         return submitted;
       }
     }
     throw error instanceof RuntimeException unchecked ? unchecked : new UndeclaredThrowableException(error);
+  }
+
+  private Submitted storeAlone(Encoded task, Map<String, Object> failure) {
+    var limit = new StoreLimit();
+    return alone(limit::borrow, connection -> limit.run(seconds -> handingOver(task, failure, seconds).apply(connection)));
+  }
+
+  /** Takes a step towards storing a failed call, and keeps the call's error if the step fails too. */
+  private static <T> T afterFailure(Throwable error, Supplier<T> step) {
+    // An interrupted HTTP client may throw an IOException and leave the flag set. A pool would then refuse to wait.
+    boolean interrupted = Thread.interrupted();
+    try {
+      return step.get();
+    } catch (RuntimeException e) {
+      if (e != error) {
+        e.addSuppressed(error);
+      }
+      throw e;
+    } finally {
+      if (interrupted) {
+        Thread.currentThread().interrupt();
+      }
+    }
   }
 
   private static Optional<Exception> failureOf(Work work) throws InterruptedException {
@@ -230,9 +259,9 @@ public final class Rdq {
     }
   }
 
-  private static Sql.Call<Connection, Submitted> handingOver(Encoded task, Map<String, Object> failure) {
+  private static Sql.Call<Connection, Submitted> handingOver(Encoded task, Map<String, Object> failure, int seconds) {
     return connection -> {
-      Submitted submitted = submitting(task, Json.write(failure)).apply(connection);
+      Submitted submitted = submitting(task, Json.write(failure), seconds).apply(connection);
       if (submitted != null) {
         // Only the type, because a message may quote the payload.
         LOG.warn("Handed a {} over to task {} in {}", failure.get("type"), submitted.id(), task.type().queue());
@@ -241,8 +270,8 @@ public final class Rdq {
     };
   }
 
-  private static Sql.Call<Connection, Submitted> submitting(Encoded task, String failure) {
-    return connection -> Sql.query(connection, Rdq::submitted, SUBMIT,
+  private static Sql.Call<Connection, Submitted> submitting(Encoded task, String failure, int seconds) {
+    return connection -> Sql.queryWithin(seconds, connection, Rdq::submitted, SUBMIT,
         task.options(), task.type().queue(), task.type().handler(), task.payload(), task.contentType(), failure).get(0);
   }
 
@@ -276,7 +305,11 @@ public final class Rdq {
   }
 
   private <T> T alone(Sql.Call<Connection, T> call) {
-    try (var borrowed = new Borrowed(dataSource.getConnection())) {
+    return alone(source -> new Borrowed(source.getConnection()), call);
+  }
+
+  private <T> T alone(Sql.Call<DataSource, Borrowed> borrow, Sql.Call<Connection, T> call) {
+    try (var borrowed = borrow.apply(dataSource)) {
       Connection connection = borrowed.connection();
       try {
         T result = call.apply(connection);

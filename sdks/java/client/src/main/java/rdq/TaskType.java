@@ -31,8 +31,12 @@ public record TaskType<T>(String queue, String handler, Class<T> payloadType) {
     return of(queue, handler, byte[].class);
   }
 
-  /** Returns a task of this type, to give options to and to submit. */
+  /**
+   * Returns a task of this type, to give options to and to submit. It has the payload as it is now, so make it before a call
+   * that may change the payload. Create the {@link Rdq} first, because JSON can be written only once its codec is known.
+   */
   public NewTask with(T payload) {
-    return new NewTask(this, Objects.requireNonNull(payload, "payload"), Map.of(), Map.of());
+    Objects.requireNonNull(payload, "payload");
+    return new NewTask(this, new Payload(payload, payloadType == byte[].class), Map.of(), Map.of());
   }
 }

@@ -14,12 +14,24 @@ import org.slf4j.LoggerFactory;
 
 /** Calls rdq's functions through JDBC. */
 public final class Sql {
+  /** The timeout that leaves a statement as its connection makes it. */
+  public static final int NO_TIMEOUT = 0;
+
   private Sql() {}
 
   /** Runs a query and reads all its rows. Arguments may be null, or arrays of strings or of {@code byte[]}. */
   public static <T> List<T> query(Connection connection, Call<ResultSet, T> reader, String sql, Object... arguments)
       throws SQLException {
+    return queryWithin(NO_TIMEOUT, connection, reader, sql, arguments);
+  }
+
+  /** Runs a {@linkplain #query query}, and cancels it after so many seconds. */
+  public static <T> List<T> queryWithin(int seconds, Connection connection, Call<ResultSet, T> reader, String sql,
+      Object... arguments) throws SQLException {
     try (PreparedStatement statement = connection.prepareStatement(sql)) {
+      if (seconds != NO_TIMEOUT) {
+        statement.setQueryTimeout(seconds);
+      }
       for (int i = 0; i < arguments.length; i++) {
         statement.setObject(i + 1, arguments[i]);
       }

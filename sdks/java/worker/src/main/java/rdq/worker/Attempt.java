@@ -271,6 +271,9 @@ final class Attempt implements TaskContext {
       String cause = chain.get(chain.size() - 1).toString();
       return new Outcome.Released("the worker had no connection for the handler", Duration.ofSeconds(10), cause);
     }
+    if (chain.get(chain.size() - 1) instanceof UnknownField unknown) {
+      return Outcome.Released.forNewerWorker(unknown.getMessage());
+    }
     Map<String, Object> failure = Failure.of(error);
     failure.put("still_running", false);
     return new Outcome.Failed(failure);

@@ -39,8 +39,7 @@ final class Dispatcher implements AutoCloseable {
     Task<byte[]> task = attempt.task();
     Settings.Body body = settings.bodies().get(new Settings.Route(task.queue(), task.handler()));
     if (body == null) {
-      // During a deploy, a newer worker may have it. Without the delay, we would claim the task again at once.
-      attempt.end(new Outcome.Released("no handler '" + task.handler() + "' in this worker", Duration.ofMinutes(1)));
+      attempt.end(Outcome.Released.forNewerWorker("no handler '" + task.handler() + "' in this worker"));
       return;
     }
     try {
@@ -52,7 +51,8 @@ final class Dispatcher implements AutoCloseable {
 
   private void run(Attempt attempt, Settings.Body body, Duration timeout) {
     Task<byte[]> task = attempt.task();
-    var running = new Running(task.id(), task.queue(), task.handler(), task.lane().orElse(null), task.payload(),
+    // A copy, because the handler may change the bytes by which a guard knows its task.
+    var running = new Running(task.id(), task.queue(), task.handler(), task.lane().orElse(null), task.payload().clone(),
         task.redriveCount() > 0, task.headers().getOrDefault(Running.HANDED_BY, ""));
     try {
       attempt.run(() -> running.during(from(0, attempt, body)), () -> timeout == null ? null : timer.schedule(() -> {

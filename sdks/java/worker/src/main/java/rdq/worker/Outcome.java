@@ -16,5 +16,10 @@ sealed interface Outcome {
     Released(String reason, Duration delay) {
       this(reason, delay, null);
     }
+
+    /** During a deploy, a newer worker may be able to run the task. Without the delay, we would claim it again at once. */
+    static Released forNewerWorker(String reason) {
+      return new Released(reason, Duration.ofMinutes(1));
+    }
   }
 }

@@ -292,6 +292,11 @@ public final class Worker implements AutoCloseable {
       try {
         return task.withPayload(wanted == byte[].class ? wanted.cast(task.payload()) : codec.decode(task.payload(), wanted));
       } catch (IllegalArgumentException e) {
+        var unknown = UnknownField.in(e);
+        // A redrive may have edited the payload, and a misspelt edit must halt its run.
+        if (unknown.isPresent() && task.redriveCount() == 0) {
+          throw unknown.get();
+        }
         throw new PermanentException("the payload is malformed", e);
       }
     }
