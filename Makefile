@@ -90,9 +90,10 @@ lint-python: .venv/contributing
 	$(BIN)/python -m tools.revision --check
 
 lint-go:
-	@unformatted=$$(gofmt -d proof sdks/go bench/contenders/go tests/sdks/go tests/surface/sdk_readers examples/go); test -z "$$unformatted" || { echo "$$unformatted"; exit 1; }
+	@unformatted=$$(gofmt -d proof sdks/go bench/contenders/go tests/sdks/go tests/calls/ways/programs tests/surface/sdk_readers examples/go); test -z "$$unformatted" || { echo "$$unformatted"; exit 1; }
 	go vet tests/surface/sdk_readers/surface.go
 	go -C sdks/go vet ./...
+	go -C sdks/go vet $(CURDIR)/tests/calls/ways/programs/checkout.go
 	go -C sdks/go run honnef.co/go/tools/cmd/staticcheck@v0.8.2 -checks=all ./...
 	go -C proof/checker vet ./...
 	go -C proof/checker run honnef.co/go/tools/cmd/staticcheck@v0.8.2 -checks=all ./...
@@ -106,7 +107,7 @@ lint-typescript:
 	npm ci --prefer-offline --no-audit --no-fund --loglevel=error --prefix sdks/typescript
 	npm ci --prefer-offline --no-audit --no-fund --loglevel=error --prefix sdks/typescript/lint
 	npm run --silent --prefix sdks/typescript lint
-	sdks/typescript/lint/node_modules/.bin/prettier --print-width 120 --check tests/surface/sdk_readers/surface.mjs
+	sdks/typescript/lint/node_modules/.bin/prettier --print-width 120 --check tests/surface/sdk_readers/surface.mjs tests/calls/ways/programs/*.mjs
 
 lock: | $(BIN)/uv
 	$(UV) pip compile pyproject.toml --all-extras --universal --python-version 3.11 --no-annotate \

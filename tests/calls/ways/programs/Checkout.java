@@ -42,7 +42,7 @@ public class Checkout {
 
   Checkout(DataSource dataSource, JsonCodec codec) {
     own = DataSourceBuilder.derivedFrom(dataSource).type(HikariDataSource.class).build();
-    own.setMaximumPoolSize(2);
+    own.setMinimumIdle(0);
     guards = Rdq.create(own, codec);
   }
 

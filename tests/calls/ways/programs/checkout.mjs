@@ -12,7 +12,7 @@ const CHARGE = defineTask("payments", "charge");
 
 async function run({ database: url, partner, timeout, isNextRelease, holdsConnections, orders }) {
   const pool = new pg.Pool({ connectionString: url });
-  const own = new pg.Pool({ connectionString: url, max: 2 });
+  const own = new pg.Pool({ connectionString: url });
   const guards = new Rdq(own);
 
   async function charge(id, order) {
