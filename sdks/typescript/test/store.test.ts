@@ -8,7 +8,7 @@ const down = new Error("down");
 const fail = () => Promise.reject(down);
 const statuses = async (queue: string) => (await rows("select status from rdq.tasks where queue = $1", queue)).flat();
 
-describe("a guard", { concurrency: true }, () => {
+await describe("a guard", { concurrency: true }, () => {
   test("gives up on a full pool, says why, and neither stores later nor keeps a connection", async (t) => {
     const [type, full] = [await newType(), new pg.Pool({ max: 1 })];
     t.after(() => full.end());
