@@ -61,7 +61,7 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future
 from contextlib import suppress
 from datetime import timedelta
 from enum import Enum, auto
@@ -127,7 +127,8 @@ class Runner:
     Under asyncio, use ``async with Runner(…):``. Async handlers then run on your loop, and can
     share your pools and clients. Otherwise they run on a second loop, and must share none. Leaving
     the block stops the runner without blocking the loop, and a cancellation meanwhile ends the
-    grace period. Do not call `stop` on the loop, whose handlers could not end.
+    grace period. Do not call `stop` on the loop, whose handlers could not end. Leave the block
+    before the loop ends: ``asyncio.run`` cancels what is left, which fails those attempts.
 
     A runner keeps all state in the database. If it dies, other runners take over its tasks when
     their leases expire.
@@ -347,15 +348,25 @@ class Runner:
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         """Stop the runner like ``with``, while the loop runs on for its handlers."""
+        done: Future[None] = Future()
+
+        def stop() -> None:
+            try:
+                self.__exit__(kind)
+                done.set_result(None)
+            except BaseException as error:
+                done.set_exception(error)
+
         # Not the loop's executor, whose threads the handlers may need to end.
-        thread = ThreadPoolExecutor(1, "rdq-stop")
-        stopped = asyncio.wrap_future(thread.submit(on_node(self.__exit__), kind))
-        thread.shutdown(wait=False)
+        threading.Thread(target=on_node(stop), name="rdq-stop", daemon=True).start()
+        stopped = asyncio.wrap_future(done)
         try:
             await asyncio.shield(stopped)
         except asyncio.CancelledError:
             self.hurry()
-            await asyncio.wait([stopped])
+            while not stopped.done():
+                with suppress(asyncio.CancelledError):  # a scope of AnyIO cancels every wait
+                    await asyncio.wait([stopped])
             raise
 
     def start(self) -> None:

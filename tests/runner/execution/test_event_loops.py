@@ -62,7 +62,8 @@ def test_a_cancellation_during_the_stop_ends_the_grace_and_releases(queue, handl
     async def server():
         living = asyncio.create_task(lifespan())
         await stopping.wait()
-        living.cancel()
+        while living.cancel():  # again and again, as a scope of AnyIO does
+            await asyncio.sleep(0)
         with pytest.raises(asyncio.CancelledError):
             await living
         assert queue.outcomes(task_id) == ["RELEASED"]
