@@ -76,7 +76,7 @@ def guard(
 
     :param connection: as for `submit`. With a connection or session, the task becomes part of its
         open transaction. With a connection string or a pool, it is committed at once. Do not give
-        a pool whose connections the callers hold. A guard waits as long as the pool allows, and ten
+        a pool whose connections the callers hold. A guard waits as long as the pool allows, and 30
         seconds for one of asyncpg.
     :param payload: the payload of the task; it is encoded before the block can change it.
     :param reraise: raise the exception of the block again after the task was submitted.

@@ -23,7 +23,7 @@ from rdq_runner.tasks.task import Task
 HANDED_BY: Final = "rdq-handed-by"
 """The header that lists each ``queue/handler`` whose guard has led to a task."""
 
-POOL_SECONDS: Final = 10.0
+POOL_SECONDS: Final = 30.0
 """How long a failed call waits for a pool without a limit. Its callers may hold the whole pool."""
 
 

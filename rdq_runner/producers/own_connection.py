@@ -4,8 +4,8 @@ In an outage every request fails at once, and each may hold a connection of the 
 So a failed call cannot count on that pool, and it cannot open a connection each without filling the
 server. The submits of a process take turns on one connection instead.
 
-A submit may wait for a lock, even for one of a caller that waits for its turn. So when nobody has
-had a turn for a second, the next caller opens another connection. Only one is kept.
+A submit may wait for a lock, even for one of a caller that waits for its turn. And one connection
+may be too slow for a burst. So while callers wait, another is opened each second. Only one is kept.
 
 A statement is never sent twice. The kept connection is checked before each, and replaced if the
 server has restarted, or is no longer the primary.
@@ -19,6 +19,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import lru_cache
 from typing import Final, TypeVar
 
 import psycopg
@@ -42,6 +43,7 @@ class _Process:
     """What the connections of one process share. It starts no thread until one is used."""
 
     def __init__(self) -> None:
+        self.id = os.getpid()
         self.connections: dict[str, OwnConnection] = {}
         self.timers = Timers("rdq-watchdog")
         # Not the loop's own executor, whose threads may all be waiting for the partner.
@@ -56,12 +58,13 @@ class OwnConnection:
     """The way to one database, for all threads and event loops of a process."""
 
     def __init__(self, dsn: str, process: _Process) -> None:
-        self._connector = Connector(dsn, _DEFAULTS)
+        self._dsn = dsn
+        self._connector = Connector(lambda: conninfo.current(self._dsn), _DEFAULTS)
         self._process = process
         self._changed = threading.Condition()
         self._idle: tuple[Connection, Timer] | None = None
         self._lent = 0
-        self._last_turn = 0.0
+        self._opened_at = self._committed_at = float("-inf")
 
     @classmethod
     def to(cls, dsn: str) -> "OwnConnection":
@@ -70,43 +73,55 @@ class OwnConnection:
         :raises psycopg.ProgrammingError: `dsn` is malformed.
         """
         process = _processes.get(os.getpid()) or _processes.setdefault(os.getpid(), _Process())
-        known = process.connections
-        return known.get(dsn) or known.setdefault(dsn, cls(dsn, process))
+        known, key = process.connections, _without_password(str(dsn))
+        own = known.get(key) or known.setdefault(key, cls(dsn, process))
+        own._dsn = dsn
+        return own
 
     def commit(self, work: Callable[[Connection], R]) -> R:
         """Call `work` in a transaction of its own."""
         return self._commit(work, time.monotonic())
 
     async def commit_async(self, work: Callable[[Connection], R]) -> R:
-        """Do the same as `commit` in a thread."""
-        done = self._process.threads.submit(self._commit, work, time.monotonic())
-        return await asyncio.wrap_future(done)
+        """Do the same as `commit` in a thread, which goes on if the caller is cancelled."""
+        try:
+            done = self._process.threads.submit(self._commit, work, time.monotonic())
+        except RuntimeError:
+            if threading.main_thread().is_alive():
+                raise
+            return self.commit(work)  # executors end with the main thread, but its process may not
+        return await asyncio.shield(asyncio.wrap_future(done))
 
     def close(self) -> None:
         """Close the connection, unless it is in use."""
+        if self._process.id != os.getpid():  # under gevent, a timer survives a fork
+            return
         with self._changed:
             if connection := self._take_idle():
                 connection.close()
 
     def _commit(self, work: Callable[[Connection], R], asked_at: float) -> R:
-        connection = self._await_turn(asked_at + PATIENCE_SECONDS)
-        try:
-            self._process.timers.start()
-            connection = self._checked(connection) or self._connect()
-            connection.watch = Watch(self._process.timers, PATIENCE_SECONDS)
-            with connection.transaction():
-                return work(connection)
-        finally:
-            self._end_turn(connection)
+        self._process.timers.start()
+        while True:
+            connection = self._await_turn(asked_at)
+            try:
+                if connection := self._checked(connection) or self._connect():
+                    connection.watch = Watch(self._process.timers, PATIENCE_SECONDS)
+                    with connection.transaction():
+                        result = work(connection)
+                    self._committed_at = time.monotonic()
+                    return result
+            finally:
+                self._end_turn(connection)
 
-    def _await_turn(self, deadline: float) -> Connection | None:
+    def _await_turn(self, asked_at: float) -> Connection | None:
         """Return the kept connection, or None if the caller may open one."""
         with self._changed:
-            while (now := time.monotonic()) < deadline:
-                is_stuck = now >= self._last_turn + STUCK_SECONDS
+            while (now := time.monotonic()) < max(asked_at, self._committed_at) + PATIENCE_SECONDS:
+                is_stuck = now >= max(asked_at, self._opened_at) + STUCK_SECONDS
                 if self._idle or not self._lent or (is_stuck and self._lent < MOST_CONNECTIONS):
                     self._lent += 1
-                    self._last_turn = now
+                    self._opened_at = self._opened_at if self._idle else now
                     return self._take_idle()
                 self._changed.wait(STUCK_SECONDS)
         raise psycopg.OperationalError(
@@ -142,11 +157,23 @@ class OwnConnection:
             connection.close()
         return None
 
-    def _connect(self) -> Connection:
-        with self._connector.connecting():
-            connection = Connection.connect(**self._connector.parameters())
+    def _connect(self) -> Connection | None:
+        """Return a new connection, or None if the caller should wait for that of another."""
+        try:
+            with self._connector.connecting():
+                connection = Connection.connect(**self._connector.parameters())
+        except psycopg.OperationalError:
+            if self._lent > 1 or self._idle:  # the server may only be full
+                return None
+            raise
         connection.isolation_level = conninfo.ISOLATION
         return connection
+
+
+@lru_cache
+def _without_password(dsn: str) -> str:
+    """Return what names the database and the role. A password may be new for each submit."""
+    return repr([pair for pair in conninfo.parameters(dsn).items() if pair[0] != "password"])
 
 
 @atexit.register

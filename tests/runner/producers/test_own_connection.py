@@ -4,9 +4,11 @@ import asyncio
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from uuid import uuid4
 
 import psycopg
 import pytest
+from psycopg.conninfo import make_conninfo
 
 from rdq_runner import guard, submit, submit_async, submit_many
 from rdq_runner.producers import own_connection
@@ -18,6 +20,11 @@ OWN = (
     "select pid from pg_stat_activity"
     " where datname = current_database() and application_name = 'rdq-producer'"
 )
+
+
+@pytest.fixture(autouse=True)
+def patient_check(monkeypatch):
+    monkeypatch.setattr(own_connection, "CHECK_SECONDS", LONGEST_SECONDS)
 
 
 def stored(db):
@@ -62,10 +69,63 @@ def test_an_idle_connection_is_closed(database, db, monkeypatch):
     assert stored(db) == 2
 
 
+def test_a_new_password_is_no_reason_for_another_connection(database, db):
+    submit(database, "q", "h", 1)
+    submit(lambda: make_conninfo(database, password="a fresh token"), "q", "h", 2)
+    assert (stored(db), db.execute(OWN).rowcount) == (2, 1)
+
+
+def test_a_submit_waits_for_its_turn_if_the_server_admits_no_more(database, db, monkeypatch):
+    def hold(_):
+        first = own._opened_at
+        second = threads.submit(own.commit, lambda connection: "committed")
+        tried = wait_until(lambda: own._opened_at > first and own._opened_at)
+        wait_until(lambda: own._opened_at > tried)
+        return second
+
+    role = f"rdq_test_{uuid4().hex}"
+    db.execute(f"create role {role} login password 'x' connection limit 1")
+    monkeypatch.setattr(own_connection, "STUCK_SECONDS", 0.05)
+    own = own_connection.OwnConnection.to(make_conninfo(database, user=role, password="x"))
+    with ThreadPoolExecutor() as threads:
+        assert own.commit(hold).result() == "committed"
+    own.close()
+    db.execute(f"drop role {role}")
+
+
+def test_a_caller_that_is_cancelled_while_it_waits_still_stores_its_task(database, db):
+    async def cancelled():
+        calls = [asyncio.create_task(submit_async(database, "q", "h", n)) for n in range(30)]
+        await asyncio.sleep(0)
+        assert all(call.cancel() for call in calls)
+
+    asyncio.run(cancelled())
+    wait_until(lambda: stored(db) == 30)
+
+
+LATE = """
+import asyncio, sys, threading
+from rdq_runner import submit_async
+
+def consume():
+    threading.main_thread().join()
+    asyncio.run(submit_async(sys.argv[1], "q", "h", 1))
+
+threading.Thread(target=consume).start()
+"""
+
+
+def test_a_thread_can_submit_after_the_main_thread_has_ended(database, db):
+    subprocess.run([sys.executable, "-c", LATE, database], check=True, timeout=LONGEST_SECONDS)
+    assert stored(db) == 1
+
+
 FORKS = """
 import asyncio, os, sys
 from rdq_runner import submit, submit_async
 from rdq_runner.producers.own_connection import OwnConnection
+
+sys.modules[OwnConnection.__module__].CHECK_SECONDS = 30
 
 def session():
     submit(sys.argv[1], "q", "h", 1)
