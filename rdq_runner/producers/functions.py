@@ -174,7 +174,7 @@ class Calls:
     def _work(
         self, args: tuple[Any, ...], kwargs: dict[str, Any], its_id: UUID | str | None = None
     ) -> GuardedWork:
-        payload, named = self.arguments.written(args, kwargs)
+        payload, unset = self.arguments.written(args, kwargs)
         options: TaskOptions = {"content_type": JSON, "task_id": its_id, **self.options}
-        options["headers"] = with_unset(options.get("headers"), sorted(named.items()))
+        options["headers"] = with_unset(options.get("headers"), unset)
         return GuardedWork(self.queue, self.name, payload, options)

@@ -99,7 +99,8 @@ class Producer:
             options["handler_version"] = self.version
         if self.kind is not None:
             given, payload = payload, payload_types.written(self.kind, payload)
-            options["headers"] = with_unset(options.get("headers"), [(None, given)])
+            unset = payload_types.unset_in(self.kind, given, payload)
+            options["headers"] = with_unset(options.get("headers"), unset)
             options["content_type"] = options.get("content_type") or JSON
         return Submission(self.queue if queue is None else queue, self.handler, payload, options)
 

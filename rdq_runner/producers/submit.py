@@ -43,6 +43,8 @@ Name = str | int | UUID
 
 JSON: Final = "application/json"
 _LONGEST_DELAY_DAYS: Final = 36_500
+# The database takes 16 KiB, and tracing and a guard may still add to them.
+_MOST_HEADER_BYTES: Final = 15 * 1024
 
 
 class TaskOptions(TypedDict, total=False):
@@ -122,8 +124,9 @@ def submit(
 
     If you pass a connection string, rdq opens a connection of its own when it first needs one, and
     closes it after an idle minute. All threads and event loops of a process take turns on it, and a
-    fork or a restart of the server leads to a new one. While submits wait for locks, rdq opens up
-    to seven more. A submit waits at most 30 seconds for its turn, and as long for each answer.
+    fork or a restart of the server leads to a new one. While submits wait longer than a second,
+    rdq opens up to seven more. A submit gives up after 30 seconds without an answer, or if it waits
+    for its turn and no other has succeeded for that long.
 
     The SQLSTATE of a refusal is ``error.sqlstate`` in psycopg and asyncpg, and ``error.pgcode`` in
     psycopg2. SQLAlchemy has the driver's error in ``error.orig``, and Django in
@@ -318,7 +321,7 @@ def _fields(
     models: list[object] = []
     content, natural_type = encoded(payload, models)
     if models:
-        headers = with_unset(headers, [(None, payload)])
+        headers = with_unset(headers, unset_fields.header_of(payload, content))
     return {
         "handler": as_text("handler", handler),
         "payload": content,
@@ -335,14 +338,17 @@ def _fields(
     }
 
 
-def with_unset(
-    headers: Mapping[str, Name] | None, parts: unset_fields.Parts
-) -> dict[str, str] | None:
+def with_unset(headers: Mapping[str, Name] | None, unset: str | None) -> dict[str, str] | None:
     """Return headers that note the unset fields of this payload, and not those of another task."""
     noted = {} if headers is None else _headers(headers)
     noted.pop(unset_fields.HEADER, None)
-    if header := unset_fields.header_of(parts):
-        noted[unset_fields.HEADER] = header
+    if unset:
+        noted[unset_fields.HEADER] = unset
+        if len(json.dumps(noted, ensure_ascii=False).encode()) > _MOST_HEADER_BYTES:
+            raise ValueError(
+                "with the note of the payload's unset fields, the headers have more than"
+                f" {_MOST_HEADER_BYTES} bytes: split the work, or give dictionaries for its models"
+            )
     return noted or None
 
 

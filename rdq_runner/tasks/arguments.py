@@ -9,7 +9,7 @@ from inspect import BoundArguments, Parameter, Signature
 from types import GenericAlias, SimpleNamespace
 from typing import Any, Final, NewType, Required, cast, get_args, get_origin, get_type_hints
 
-from rdq_runner.tasks import payload_types, unset_fields
+from rdq_runner.tasks import payload_types
 from rdq_runner.tasks.deploys import may_be_newer, unknown_to_this_code
 from rdq_runner.tasks.outcomes import MalformedPayload
 from rdq_runner.tasks.task import Task
@@ -99,13 +99,12 @@ class TypedArguments:
                 raise TypeError(f"function {name!r} cannot store {key!r}: {reason}") from None
         self._kind = _object_type(name, fields)
 
-    def written(
-        self, args: tuple[Any, ...], kwargs: dict[str, Any]
-    ) -> tuple[bytes, dict[str, Any]]:
-        """Return the payload of a call, with the defaults written out, and its values by name."""
+    def written(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[bytes, str | None]:
+        """Return the payload of a call, with the defaults written out, and its unset fields."""
         call = self._signature.bind(*args, **kwargs)
         call.apply_defaults()
-        return payload_types.written(self._kind, call.arguments), call.arguments
+        content = payload_types.written(self._kind, call.arguments)
+        return content, payload_types.unset_in(self._kind, call.arguments, content)
 
     def read(self, task: Task) -> BoundArguments:
         """Return the arguments of a task, or raise `MalformedPayload`."""
@@ -115,9 +114,7 @@ class TypedArguments:
             if may_be_newer(error):
                 payload_types.read(self._kind, task, may_be_newer=True)  # the rest must fit too
             raise
-        named = payload_types.read(self._kind, task, may_be_newer=True)
-        unset_fields.restore(sorted(named.items()), task.headers)
-        call.arguments.update(named)
+        call.arguments.update(payload_types.read(self._kind, task, may_be_newer=True))
         return call
 
 

@@ -75,18 +75,23 @@ def written(kind: Any, value: object) -> bytes:
     return content
 
 
+def unset_in(kind: Any, value: object, content: bytes) -> str | None:
+    """Return the header with the unset fields of a payload that was `written`, if it has any."""
+    return unset_fields.header_of(value, content) if _has_models(kind) else None
+
+
 def read(kind: Any, task: Task, *, may_be_newer: bool = False) -> Any:
     """Return the payload of a task as this type, or raise `MalformedPayload`.
 
     :param may_be_newer: a field that the type forbids is like an argument that it does not know.
     """
-    return _read(kind, task.payload, MalformedPayload, may_be_newer=may_be_newer)
+    payload = _read(kind, task.payload, MalformedPayload, may_be_newer=may_be_newer)
+    unset_fields.restore(payload, task.payload, task.headers)
+    return payload
 
 
 def _call(function: Callable[..., object], kind: Any, task: Task, *connection: object) -> object:
-    payload = read(kind, task)
-    unset_fields.restore([(None, payload)], task.headers)
-    return function(task, payload, *connection)
+    return function(task, read(kind, task), *connection)
 
 
 @cache
@@ -141,6 +146,11 @@ def _place(kind: Any, path: Path) -> str:
 
 def _differences(kind: Any, a: object, b: object) -> Iterator[tuple[Path, type, type]]:
     return Comparison(lambda member: member.__name__.lower() in _in_unions(kind)).differences(a, b)
+
+
+@cache
+def _has_models(kind: Any) -> bool:
+    return "'model'" in repr(_adapter(kind).core_schema)
 
 
 @cache

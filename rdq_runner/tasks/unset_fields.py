@@ -1,161 +1,156 @@
 """Carries which fields of Pydantic models were left unset, as ``exclude_unset`` asks.
 
 A payload has every value, so all fields would arrive as set. The header ``rdq-unset`` corrects
-that. It is compressed JSON in Base64, with an entry for each field that is unset somewhere::
+that. It describes the JSON and not the classes, because the reader may have other ones. It is
+compressed JSON in Base64, with an entry for each field that is unset somewhere::
 
-    {"lines.note": [3, "5", [634125391]]}
+    {"2 note": [3, "5", [634125391]]}
 
-The field ``note`` occurs three times under ``lines``. The bits of the hexadecimal 5 say that it was
-unset the first and the third time. The list has the checksums of the values that it had there, so
-a field to which a patch has given another value counts as set. The header has no values or keys.
+At depth 2, the key ``note`` occurs three times. The bits of the hexadecimal 5 say that it was unset
+the first and the third time, with keys in sorted order. The list has the checksums of the values
+that it had there, so a field to which a patch has given another value counts as set.
 """
 
 import dataclasses
 import json
 import zlib
 from base64 import b64decode, b64encode
-from collections import Counter, defaultdict, deque
-from collections.abc import Iterable, Iterator, Mapping, Set
-from decimal import MAX_PREC, Context, Decimal
-from enum import Enum
+from collections import defaultdict, deque
+from collections.abc import Iterator, Mapping, Sequence, Set
+from functools import lru_cache
+from itertools import zip_longest
 from typing import Any, Final, NamedTuple
 
 from rdq_runner.tasks.outcomes import MalformedPayload
 
 HEADER: Final = "rdq-unset"
 
-# A task's headers may have 16 KiB together.
-MOST_BYTES: Final = 14 * 1024
 # A default_factory can give each of a thousand models its own value. Those get no checksums.
 MOST_CHECKSUMS: Final = 64
-# An entry is named by the end of its path, or a recursive model would have one for each node.
-_PATH_LENGTH: Final = 4
-_EXACT: Final = Context(prec=MAX_PREC, traps=[])
-_SCALARS: Final = frozenset({type(None), bool, int, float, str, bytes})
 
-Parts = Iterable[tuple[str | None, object]]
-"""What a value holds. A field or an argument has a name; an element has none."""
+# A patch may write all numbers anew, such as 1e2 as 100 and -0.0 as 0.0.
+_parse: Final = json.JSONDecoder(parse_int=float, parse_float=lambda text: float(text) + 0).decode
+_canonical: Final = json.JSONEncoder(sort_keys=True).encode
 
 
-class _Field(NamedTuple):
-    path: str
+class _Member(NamedTuple):
+    """A member of a JSON object. If that stands for a model, `name` is that of the field."""
+
+    depth_and_key: str
+    written: object
     model: Any
     name: str
 
+    def is_unset(self) -> bool:
+        return self.model is not None and self.name not in self.model.model_fields_set
 
-class _Entry(NamedTuple):
-    occurrences: int
-    unset: int
-    checksums: frozenset[int]
+    def unset(self) -> None:
+        if self.model is not None:
+            self.model.model_fields_set.discard(self.name)
+            # To an older model, a new field is an extra, and those always count as set.
+            (self.model.model_extra or {}).pop(self.name, None)
 
-    def is_unset(self, field: _Field, place: int, occurrences: int) -> bool:
-        # If a patch has added or removed models, the places mean nothing, and the value decides.
-        if occurrences == self.occurrences and not self.unset >> place & 1:
-            return False
-        return not self.checksums or _checksum(field) in self.checksums
+    def checksum(self) -> int:
+        return zlib.crc32(_canonical(self.written).encode())
 
 
-def header_of(parts: Parts) -> str | None:
-    """Return the header for a payload, or None if no field of it is unset.
-
-    :raises ValueError: it would be too large.
-    """
-    by_path: dict[str, list[_Field]] = defaultdict(list)
-    for field in _fields(parts):
-        by_path[field.path].append(field)
+def header_of(payload: object, content: bytes) -> str | None:
+    """Return the header for a payload and its JSON, or None if no field of it is unset."""
     entries = {}
-    for path, fields in by_path.items():
-        unset = {at: f for at, f in enumerate(fields) if f.name not in f.model.model_fields_set}
-        if checksums := sorted({*map(_checksum, unset.values())}):
-            bits = f"{sum(1 << at for at in unset):x}"
-            entries[path] = len(fields), bits, checksums if len(checksums) <= MOST_CHECKSUMS else []
-    if not entries:
-        return None
-    header = b64encode(zlib.compress(json.dumps(entries).encode())).decode()
-    if len(header) > MOST_BYTES:
-        raise ValueError(
-            f"it takes more than {MOST_BYTES} bytes to note which fields of the payload are"
-            " unset: split the work, or give dictionaries instead of models"
-        )
-    return header
+    for key, members in _grouped(payload, content).items():
+        if unset := {at: each.checksum() for at, each in enumerate(members) if each.is_unset()}:
+            bits, checksums = f"{sum(1 << at for at in unset):x}", sorted({*unset.values()})
+            entries[key] = len(members), bits, checksums if len(checksums) <= MOST_CHECKSUMS else []
+    return b64encode(zlib.compress(json.dumps(entries).encode())).decode() if entries else None
 
 
-def restore(parts: Parts, headers: Mapping[str, str]) -> None:
+def restore(payload: object, content: bytes, headers: Mapping[str, str]) -> None:
     """Mark the fields of a payload that was just read as unset, where its header says so.
 
     :raises MalformedPayload: the header is damaged.
     """
     if HEADER not in headers:
         return
-    entries = _entries(headers[HEADER])
-    fields = [field for field in _fields(parts) if field.path in entries]
-    occurrences = Counter(field.path for field in fields)
-    seen: Counter[str] = Counter()
-    for field in fields:
-        if entries[field.path].is_unset(field, seen[field.path], occurrences[field.path]):
-            field.model.model_fields_set.discard(field.name)
-        seen[field.path] += 1
+    members = _grouped(payload, content)
+    for key, count, bits, checksums in _entries(headers[HEADER]):
+        for at, member in enumerate(members[key]):
+            # If a patch has added or removed some, the places mean nothing, and the value decides.
+            was_unset = len(members[key]) != count or bits >> at & 1
+            if was_unset and (not checksums or member.checksum() in checksums):
+                member.unset()
 
 
-def _entries(header: str) -> dict[str, _Entry]:
+def _entries(header: str) -> list[tuple[str, int, int, set[int]]]:
     try:
         entries = json.loads(zlib.decompress(b64decode(header))).items()
-        return {
-            path: _Entry(n, int(bits, 16), frozenset(sums)) for path, (n, bits, sums) in entries
-        }
+        return [(key, count, int(bits, 16), {*sums}) for key, (count, bits, sums) in entries]
     except (AttributeError, TypeError, ValueError, zlib.error):
         raise MalformedPayload(f"the header {HEADER} is damaged; redrive without it") from None
 
 
-def _fields(
-    parts: Parts, path: tuple[str, ...] = (), above: tuple[object, ...] = ()
-) -> Iterator[_Field]:
-    """Yield the fields of all models, inner ones first, since an outer checksum depends on them."""
-    for name, value in parts:
-        its_path = path if name is None else (*path, name)[-_PATH_LENGTH:]
-        if type(value) not in _SCALARS and not any(value is outer for outer in above):
-            yield from _fields(_parts(value) or (), its_path, (*above, value))
-        if name and above and _is_model(above[-1]):
-            yield _Field(".".join(its_path), above[-1], name)
+def _grouped(payload: object, content: bytes) -> defaultdict[str, list[_Member]]:
+    groups = defaultdict(list)
+    for member in _members(_parse(content.decode()), payload, depth=0):
+        groups[member.depth_and_key].append(member)
+    return groups
 
 
-def _parts(value: Any) -> Parts | None:
-    """Return the parts in an order that depends neither on the process, nor on that of the JSON."""
+def _members(written: object, value: Any, depth: int) -> Iterator[_Member]:
+    """Walk through all of the JSON, beside the object that it stands for, if that is known."""
+    while getattr(type(value), "__pydantic_root_model__", False):
+        value = value.root
+    if isinstance(written, list):
+        for part, element in zip_longest(written, _elements(written, value)):
+            if isinstance(part, dict | list):
+                yield from _members(part, element, depth + 1)
+    elif isinstance(written, dict):
+        names, held = _names(value.__class__), _held(written, value)
+        model = value if _is_model(value) else None
+        for key, part in sorted(written.items()):
+            name = names.get(key, key)
+            yield _Member(f"{depth} {key}", part, model if name in held else None, name)
+            if isinstance(part, dict | list):
+                yield from _members(part, held.get(name), depth + 1)
+
+
+def _elements(written: list[object], value: object) -> Sequence[object]:
+    if not isinstance(value, Set):
+        return value if isinstance(value, list | tuple | deque) else ()
+    # A set has no order, so its models are known by their JSON.
+    by_json = {
+        _canonical(_parse(each.model_dump_json(by_alias=True, round_trip=True))): each
+        for each in filter(_is_model, value)
+    }
+    return [by_json.get(_canonical(part)) for part in written]
+
+
+def _held(written: dict[str, object], value: Any) -> Mapping[str, object]:
+    """Return what an object holds, by the names of its fields, or else by the keys of its JSON."""
     if _is_model(value):
-        names = [name for name, field in type(value).model_fields.items() if not field.exclude]
-        return [(name, vars(value).get(name)) for name in sorted(names)]
+        return {**(value.model_extra or {}), **vars(value)}
     if dataclasses.is_dataclass(type(value)):
-        names = [field.name for field in dataclasses.fields(value)]
-        return [(name, getattr(value, name, None)) for name in sorted(names)]
-    if isinstance(value, Mapping):
-        return [(None, value[key]) for key in sorted(value, key=_canonical)]
-    if isinstance(value, Set):
-        return [(None, member) for member in sorted(value, key=repr)]
-    return [(None, each) for each in value] if isinstance(value, list | tuple | deque) else None
+        return {each.name: getattr(value, each.name, None) for each in dataclasses.fields(value)}
+    if not isinstance(value, Mapping):
+        return {}
+    # Keys such as numbers have become texts, and have kept their order.
+    return (
+        dict(zip(written, value.values(), strict=False))
+        if written.keys().isdisjoint(value)
+        else value
+    )
+
+
+@lru_cache
+def _names(kind: type) -> Mapping[str, str]:
+    """Return the names of the fields of a class by their aliases."""
+    names: dict[str, str] = {}
+    for name, field in getattr(kind, "__pydantic_fields__", {}).items():
+        choices = getattr(field.validation_alias, "choices", [field.validation_alias])
+        names |= {
+            key: name for key in (*choices, field.serialization_alias) if isinstance(key, str)
+        }
+    return names
 
 
 def _is_model(value: object) -> bool:
     return hasattr(type(value), "__pydantic_fields_set__")
-
-
-def _checksum(field: _Field) -> int:
-    return zlib.crc32(_canonical(vars(field.model).get(field.name)).encode(errors="replace"))
-
-
-def _canonical(value: Any) -> str:
-    """Return one text for a value and for the equal one that comes back, such as 0 and 0.0."""
-    if isinstance(value, Enum):
-        return _canonical(value.value)
-    if isinstance(value, int | float | Decimal):
-        return str(Decimal(value).normalize(_EXACT))
-    if type(value) in _SCALARS:
-        return repr(value)
-    if isinstance(value, Mapping | Set):
-        members = value.items() if isinstance(value, Mapping) else value
-        return f"{{{','.join(sorted(map(_canonical, members)))}}}"
-    if (parts := _parts(value)) is None:
-        # The text of an unknown object may have its address, and would never be the same again.
-        return repr(str(value)) if " at 0x" not in str(value) else type(value).__name__
-    if _is_model(value):
-        parts = [(name, part) for name, part in parts if name in value.model_fields_set]
-    return f"[{','.join(f'{name}={_canonical(part)}' for name, part in parts)}]"

@@ -13,7 +13,6 @@ import pytest
 from pydantic import BaseModel, Field, RootModel, TypeAdapter, create_model
 
 from rdq_runner import Handlers, Transient, guard
-from rdq_runner.tasks import unset_fields
 
 
 class Colour(StrEnum):
@@ -169,7 +168,24 @@ def test_a_typed_handler_gets_them_from_its_submit_and_from_a_guard(rdq):
     assert "rdq-unset is damaged" in rdq.run_one(handlers).message
 
 
-def test_what_cannot_be_noted_is_refused_before_the_work(retried, monkeypatch):
-    monkeypatch.setattr(unset_fields, "MOST_BYTES", 10)
-    with pytest.raises(ValueError, match="split the work"):
-        retried(Contact())
+def test_they_are_found_whatever_classes_the_producer_and_the_reader_have(rdq):
+    class Older(BaseModel, extra="allow", str_to_upper=True):
+        name: str | None = None
+        mail: str | None = Field(None, alias="email")
+        colour: str = ""
+
+    handlers, got = Handlers(), []
+
+    @handlers.function("f", queue="q", connection=pytest.fail)
+    def update(changes: RootModel[dict[int, Older]]):
+        got.append(applied(changes))
+
+    rdq.submit("q", "f", {"changes": {10: Contact(name=None), 9: Contact(email=None)}})
+    rdq.run_one(handlers)
+    assert got == [{10: {"name": None}, 9: {"mail": None}}]
+
+
+def test_what_cannot_be_noted_is_refused_before_the_work():
+    refused = pytest.raises(ValueError, match="split the work")
+    with refused, guard(pytest.fail, "q", "h", Contact(), headers={"large": "x" * 15_300}):
+        pytest.fail("the block ran")
