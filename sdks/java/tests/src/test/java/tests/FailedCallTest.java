@@ -21,6 +21,7 @@ import org.springframework.transaction.support.TransactionTemplate;
 import rdq.Envelope;
 import rdq.JsonCodec;
 import rdq.NewTask;
+import rdq.PermanentException;
 import rdq.Rdq;
 import rdq.RdqException;
 import rdq.TaskType;
@@ -152,15 +153,19 @@ class FailedCallTest extends DatabaseTest {
   void aFieldThatJacksonTwoDoesNotKnowWaitsForANewerWorkerUnlessItComesFromAnEdit() throws Exception {
     var mapper = new ObjectMapper();
     var bytes = TaskType.ofBytes(queue, "charge");
-    UUID newer = rdq.submit(bytes.with("{\"order\": 1, \"currency\": \"EUR\"}".getBytes(UTF_8))).id();
+    NewTask task = bytes.with("{\"order\": 1, \"currency\": \"EUR\"}".getBytes(UTF_8));
+    UUID newer = rdq.submit(task).id();
+    UUID redriven = rdq.handOver(task, new PermanentException("declined")).id();
+    db.queryForList("select rdq.redrive(?::uuid)", redriven);
     UUID edited = rdq.submit(bytes.with("[]".getBytes(UTF_8))).id();
     try (var worker = Worker.builder(pool, JsonCodec.of(mapper::writeValueAsBytes, mapper::readValue))
-        .handle(charge, (task, context) -> {}).build()) {
+        .handle(charge, (given, context) -> {}).build()) {
       worker.runUntilIdle();
       db.queryForList("select rdq.redrive(?::uuid, ?::bytea)", edited, "{\"odrer\": 1}".getBytes(UTF_8));
       worker.runUntilIdle();
     }
     assertEquals("RELEASED", outcomes(newer).get(0));
+    assertEquals("RELEASED", outcomes(redriven).get(1));
     assertTrue(firstAttempt(newer).toString().contains("'currency'"));
     assertEquals(Envelope.Status.DEAD, rdq.envelope(edited).status());
   }

@@ -11,10 +11,12 @@ import java.util.UUID;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.Future;
 import java.util.function.Supplier;
+import javax.sql.DataSource;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import rdq.Rdq;
 import rdq.RdqException;
+import rdq.internal.Borrowed;
 import rdq.internal.Failure;
 import rdq.internal.Sql;
 
@@ -143,6 +145,20 @@ final class Attempt implements TaskContext {
       }
     } catch (SQLException e) {
       throw new RdqException(e);
+    }
+  }
+
+  /** Tells whether a redrive has changed the payload. If the database cannot say, any redrive may have. */
+  boolean mayBeEdited(DataSource source) {
+    if (task.redriveCount() == 0) {
+      return false;
+    }
+    try (var borrowed = new Borrowed(source.getConnection())) {
+      String sql = "select rdq.is_edited(?::uuid, ?::uuid)";
+      return Sql.query(borrowed.connection(), row -> row.getBoolean(1), sql, task.id(), token).get(0);
+    } catch (SQLException e) {
+      LOG.debug("Cannot tell whether {} was edited", task, e);
+      return true;
     }
   }
 

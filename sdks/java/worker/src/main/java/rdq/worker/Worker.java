@@ -157,7 +157,7 @@ public final class Worker implements AutoCloseable {
      */
     public <T> Builder handle(TaskType<T> type, Handler<T> handler) {
       Objects.requireNonNull(handler, "handler");
-      return register(type, attempt -> handler.handle(decode(attempt.task(), type), attempt));
+      return register(type, attempt -> handler.handle(decode(attempt, type), attempt));
     }
 
     /** Registers a handler that returns a future, for which its slot waits. */
@@ -185,7 +185,7 @@ public final class Worker implements AutoCloseable {
     public <T> Builder handleInTransaction(TaskType<T> type, TransactionScope scope, TransactionalHandler<T> handler) {
       Objects.requireNonNull(scope, "scope");
       Objects.requireNonNull(handler, "handler");
-      return register(type, attempt -> new Transaction(attempt).run(scope, handler, decode(attempt.task(), type)));
+      return register(type, attempt -> new Transaction(attempt).run(scope, handler, decode(attempt, type)));
     }
 
     /** Wraps every attempt. The first middleware is the outermost, and all are outside a handler's transaction. */
@@ -287,14 +287,15 @@ public final class Worker implements AutoCloseable {
       return this;
     }
 
-    private <T> Task<T> decode(Task<byte[]> task, TaskType<T> type) {
+    private <T> Task<T> decode(Attempt attempt, TaskType<T> type) {
+      Task<byte[]> task = attempt.task();
       Class<T> wanted = type.payloadType();
       try {
         return task.withPayload(wanted == byte[].class ? wanted.cast(task.payload()) : codec.decode(task.payload(), wanted));
       } catch (IllegalArgumentException e) {
         var unknown = UnknownField.in(e);
         // A redrive may have edited the payload, and a misspelt edit must halt its run.
-        if (unknown.isPresent() && task.redriveCount() == 0) {
+        if (unknown.isPresent() && !attempt.mayBeEdited(dataSource)) {
           throw unknown.get();
         }
         throw new PermanentException("the payload is malformed", e);
