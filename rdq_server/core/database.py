@@ -42,6 +42,8 @@ _STATE: Final = Statement(
     " to_regclass('rdq.spread') is not null as is_front,"
     " has_function_privilege('rdq.authenticate(text, bytea)', 'execute') as is_server"
 )
+# Default privileges may let a login execute the function without having the capability.
+_AS_SERVER: Final = Statement("select queues from rdq.my_access() where capability = 'server'")
 _ACT: Final = (
     "select set_config('role', role, true), set_config('rdq.actor', actor, true),"
     " set_config('statement_timeout', %(timeout)s, true), set_config('timezone', 'UTC', true)"
@@ -196,7 +198,7 @@ class Database:
         except SchemaError as error:
             hint = "Run rdq-runner migrate, or install the package that has the schema's revision."
             raise errors.Unavailable(str(error), hint, code="not_ready") from error
-        if not state["is_server"]:
+        if not state["is_server"] or not await self.rows(None, _AS_SERVER):
             raise _not_ready()
         return not state["read_only"]
 
@@ -268,7 +270,7 @@ class Database:
         match code := _field(result, DiagnosticField.SQLSTATE), refused:
             case ("28000", Token()) | ("42501" | "22023", Person()):
                 return errors.Unauthenticated()
-            case "42501", Token():
+            case "42501" | "RD007", Token():
                 return _not_ready()
             case "RD004", _ if _field(result, DiagnosticField.MESSAGE_PRIMARY).startswith(_FRONT):
                 return _on_front()

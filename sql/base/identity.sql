@@ -161,6 +161,22 @@ $$;
 comment on function rdq._require(text, text) is
 'Refuses (RD007) a caller that does not have the capability in the queue.';
 
+create or replace function rdq._require_anywhere(capability text) returns void
+language plpgsql stable
+as $$
+begin
+  if rdq._queue_patterns(capability) = '{}' then
+    raise sqlstate 'RD007' using
+      message = format('role "%s" is not permitted to act as %s in any queue', rdq._caller(), capability),
+      hint = format('The owner or an admin of rdq can permit it: select rdq.grant_access(%L, %L);', rdq._caller(), capability);
+  end if;
+end
+$$;
+
+comment on function rdq._require_anywhere(text) is
+'Refuses (RD007) a caller that has the capability in no queue. It is for calls that name no queue. The privilege to execute
+them proves nothing, because default privileges may give it to any role.';
+
 create or replace function rdq._notify(channel text, payload text) returns void
 language sql volatile
 -- It is one expression, so that it is inlined.

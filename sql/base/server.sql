@@ -13,6 +13,7 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
+  perform rdq._require_anywhere('server');
   if (octet_length(id) between 1 and 64 and isfinite(expires_at)) is not true then
     raise sqlstate 'RD002' using
       message = 'id or expires_at is not valid',
@@ -34,7 +35,7 @@ $$;
 
 comment on function rdq.end_session(bytea, timestamptz) is
 'Records that somebody has signed out of the console. No server then accepts a copy of the cookie. `id` (up to 64 bytes)
-and `expires_at`, the latest end of the session, identify it together. Errors: RD002.';
+and `expires_at`, the latest end of the session, identify it together. Errors: RD002, RD007.';
 
 create or replace function rdq.session_has_ended(id bytea, expires_at timestamptz) returns boolean
 language plpgsql stable security definer
@@ -43,12 +44,14 @@ set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
+  perform rdq._require_anywhere('server');
   return exists (select from rdq.ended_session s where s.expires_at = session_has_ended.expires_at and s.id = session_has_ended.id);
 end
 $$;
 
 comment on function rdq.session_has_ended(bytea, timestamptz) is
-'Tells whether `rdq.end_session` was called with these arguments. A day after `expires_at`, that may be forgotten.';
+'Tells whether `rdq.end_session` was called with these arguments. A day after `expires_at`, that may be forgotten.
+Errors: RD007.';
 
 create or replace function rdq.known_tasks(task_ids uuid[]) returns setof uuid
 language plpgsql stable security definer
@@ -57,13 +60,14 @@ set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
+  perform rdq._require_anywhere('server');
   return query select t.id from rdq.task t where t.id = any (task_ids);
 end
 $$;
 
 comment on function rdq.known_tasks(uuid[]) is
 'Returns those of the ids that belong to a task. With it, the server finds the tasks of an `Idempotency-Key` that was
-stored with its quotes.';
+stored with its quotes. Errors: RD007.';
 
 create or replace function rdq.known_redrive(role text, request_id text) returns boolean
 language plpgsql stable security definer
@@ -72,6 +76,7 @@ set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
+  perform rdq._require_anywhere('server');
   return exists (
     select
     from rdq.run r
@@ -81,4 +86,5 @@ end
 $$;
 
 comment on function rdq.known_redrive(text, text) is
-'Tells whether a role has started a run with this `request_id`. It serves the same purpose as `rdq.known_tasks`.';
+'Tells whether a role has started a run with this `request_id`. It serves the same purpose as `rdq.known_tasks`.
+Errors: RD007.';

@@ -105,6 +105,7 @@ as $$
 declare
   token rdq.token;
 begin
+  perform rdq._require_anywhere('server');
   select t.* into token from rdq.token t where t.id = token_id collate "C";
   -- An unknown id takes the same steps as a wrong secret. Both sides are hashed again, so that the time of the comparison
   -- tells nothing about the stored hash.
@@ -128,7 +129,7 @@ comment on function rdq.authenticate(text, bytea) is
 'Returns the role and the actor of a token. `secret_hash` is the SHA-256 of the text after its second underscore. It
 waits for no other request, and works in a read-only transaction and on a standby.
 
-Errors: 28000, in the same words if the token is unknown, wrong, revoked or expired, if the user of the session may
+Errors: RD007; and 28000, in the same words if the token is unknown, wrong, revoked or expired, if the user of the session may
 not set its role, or if that role has gained the rights of the schema''s owner since the token was created.';
 
 create or replace function rdq._role_of_token(token rdq.token) returns text

@@ -17,6 +17,7 @@ as $$
 declare
   request rdq.claim_request;
 begin
+  perform rdq._require_anywhere('worker');
   -- The tokens tell this claim from a later one with the same id.
   delete from rdq.claim_request r
   where r.key = rdq._request_key(runner, request_id) and not r.is_replayed and r.claim_tokens <@ abandon_claim.claim_tokens
@@ -33,7 +34,7 @@ ids. Call it with the role, the `runner` and the `request_id` of the claim, and 
 
 If the claim has been replayed, it does nothing, because the worker may have received the other answer.
 
-Errors: RD002, 55P03.';
+Errors: RD002, RD007, 55P03.';
 
 create or replace function rdq._request_key(runner text, request_id text) returns bytea
 language plpgsql stable

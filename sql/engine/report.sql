@@ -24,7 +24,7 @@ $$;
 
 comment on function rdq.complete(uuid, uuid) is
 'Reports that an attempt succeeded. Returns false if the report is stale: the caller had lost the claim, and
-nothing changed. Errors: RD002, 55P03.';
+nothing changed. Errors: RD002, RD007, 55P03.';
 
 create or replace function rdq.fail(
   task_id uuid,
@@ -71,7 +71,7 @@ comment on function rdq.fail(uuid, uuid, text, text, text, jsonb, text, interval
 `stale` is true if the caller had lost the claim; nothing changed then. `DEAD` without a `dead_reason` says that recovery had sent a
 dead letter, which is now as it was. That is no new death.
 
-Errors: RD002, 55P03.';
+Errors: RD002, RD007, 55P03.';
 
 create or replace function rdq.report(task_ids uuid[], claim_tokens uuid[], failures jsonb[])
 returns table (
@@ -116,7 +116,7 @@ keeps them as the `detail`, unless you give one.
 In the result, `stale` is true if the caller had lost the claim: nothing changed, and `status` is the task''s
 current state. `error_class` is the class that the failure was given, by the worker or by the queue''s rules.
 
-Errors: RD002, 55P03.';
+Errors: RD002, RD007, 55P03.';
 
 create or replace function rdq.release(
   task_ids uuid[],
@@ -138,7 +138,7 @@ The history shows the attempt as `RELEASED`. It does not use up the budget, unle
 `max_releases` times since the last redrive. The task is due again after `delay`, which is at most one day;
 beyond `max_releases`, it waits at least as long as after a failure.
 
-Errors: RD002, 55P03.';
+Errors: RD002, RD007, 55P03.';
 
 create or replace function rdq.hand_back(
   task_ids uuid[],
@@ -157,6 +157,7 @@ declare
   moment constant timestamptz := clock_timestamp();
   leases rdq.lease[];
 begin
+  perform rdq._require_anywhere('worker');
   perform rdq._check_claims(task_ids, claim_tokens);
   leases := rdq._take_leases(task_ids, claim_tokens);
   return query
@@ -188,7 +189,7 @@ comment on function rdq.hand_back(uuid[], uuid[], text, interval) is
 'Does an `rdq.release`, and says what has become of each task. Only those that the caller still held have a row. It has
 a `dead_reason` if the release has spent its budget, or if its deadline comes before its next attempt.
 
-Errors: RD002, 55P03.';
+Errors: RD002, RD007, 55P03.';
 
 create or replace function rdq.unless_locked(task_ids uuid[], claim_tokens uuid[]) returns uuid[]
 language plpgsql security definer
@@ -204,6 +205,7 @@ begin
   -- Reads lease_pkey in the order of the ids. A key share conflicts with a delete, but not with the worker's own heartbeat.
   -- Nobody has locked a row whose xmax is 0, so the usual call writes nothing.
   if task_ids <> '{}' then
+    perform rdq._require_anywhere('worker');
     perform
     from rdq.lease l
     where l.task_id = any (task_ids) and l.xmax <> '0'
@@ -221,7 +223,7 @@ comment on function rdq.unless_locked(uuid[], uuid[]) is
 transaction does that. Give it as the `task_ids` of `rdq.exchange`, `rdq.report` or `rdq.release`, which would wait five
 seconds for that transaction, and so hold up the claims of your connection.
 
-Errors: 55P03.';
+Errors: RD007, 55P03.';
 
 create or replace function rdq._report(task_ids uuid[], claim_tokens uuid[], failures jsonb[]) returns rdq._answer[]
 language plpgsql
@@ -242,6 +244,9 @@ declare
   with_retry_after rdq.lease[];
   their_failures jsonb[];
 begin
+  if not rdq._is_owner() then
+    perform rdq._require_anywhere('worker');
+  end if;
   if failures is not null then
     failures := rdq._checked_failures(failures, cardinality(task_ids));
   end if;

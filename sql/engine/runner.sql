@@ -78,6 +78,7 @@ declare
   known text[] collate "C";
   is_new boolean;
 begin
+  perform rdq._require_anywhere('worker');
   perform rdq._check_worker(runner, code_version);
   -- If the caller may work only in some queues, "all" means those. Names of other queues, and of queues that do not
   -- exist, are left out.
@@ -157,6 +158,7 @@ as $$
 declare
   gone rdq.runner;
 begin
+  perform rdq._require_anywhere('worker');
   delete from rdq.runner r where r.runner = runner_gone.runner collate "C" and rdq._may_change_runner(r) returning r.* into gone;
   if found then
     perform rdq.wake_workers(gone.queues);
@@ -168,7 +170,7 @@ $$;
 
 comment on function rdq.runner_gone(text) is
 'Removes a runner that has stopped from `rdq.runners`. It wakes the other workers of its queues. The entry of another
-role is removed only if it has not been seen for 30 seconds. Errors: RD010.';
+role is removed only if it has not been seen for 30 seconds. Errors: RD007, RD010.';
 
 create or replace function rdq.wake_workers(queues text[]) returns void
 language plpgsql security definer
@@ -179,6 +181,7 @@ as $$
 declare
   patterns constant text[] := rdq._queue_patterns('worker');
 begin
+  perform rdq._require_anywhere('worker');
   perform rdq._wake_workers(array(
     select q.queue
     from rdq.queue q
@@ -192,7 +195,7 @@ $$;
 comment on function rdq.wake_workers(text[]) is
 'Wakes the idle workers of those of these queues in which tasks wait; null means all. A report announces neither a
 retry nor a free place in a lane, because its worker claims again. So call this after each report once you have stopped
-claiming. Queues that do not exist, or in which you may not work, are left out.';
+claiming. Queues that do not exist, or in which you may not work, are left out. Errors: RD007.';
 
 -- alive comes first, so that a new column of rdq.runner can be added at the end.
 create or replace view rdq._runner as

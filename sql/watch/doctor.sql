@@ -37,6 +37,7 @@ returns table (severity text, subject text, finding text, advice text)
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
+  select rdq._require_anywhere('viewer');
   with viewer as materialized (
     select rdq._queue_patterns('viewer') as patterns
   )

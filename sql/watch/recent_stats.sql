@@ -261,6 +261,7 @@ declare
   counts jsonb;
   took interval;
 begin
+  perform rdq._require_anywhere('viewer') where rdq._queue_patterns('server') = '{}';
   -- One session at a time counts, and nobody waits for it.
   if current_setting('transaction_read_only')::boolean
     or not rdq._try_mutex('rdq.queue_count')
@@ -288,7 +289,7 @@ $$;
 comment on function rdq.refresh_queue_stats() is
 'Counts the tasks again for `rdq.recent_queue_stats`. Does nothing while another session is counting, on a standby,
 or if the last count is recent: a count that took one second is good for 100 seconds. If counting is quick,
-nothing is stored.';
+nothing is stored. Errors: RD007.';
 
 create or replace function rdq._stored_count() returns rdq.queue_count
 language plpgsql stable
