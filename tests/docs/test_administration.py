@@ -84,3 +84,15 @@ def test_a_database_is_deployed_lost_and_restored_and_its_roles_are_dropped(
     paste(shop, drop_role)
     shell.type(f"{uninstall.strip()} --yes")
     paste(shop, "drop role runner, oncall")
+
+
+def test_the_steps_of_a_deploy_pass_while_a_bug_fails_tasks(database: str, tmp_path: Path) -> None:
+    (tmp_path / "rdq.toml").write_text("[queues.q]\n")
+    paste(
+        database,
+        "select rdq.create_queue('q');"
+        " select rdq.submit('q', 'h', 'x') from generate_series(1, 12);"
+        " select rdq.fail(task_id, claim_token, 'KeyError') from rdq.claim('{q}', 'old', 12);",
+    )
+    assert "warning" in paste(database, "select severity from rdq.doctor() where subject = 'q';")
+    Shell(database, tmp_path).type(blocks("docs/operate/deploy.md", "sh")[0])
