@@ -106,7 +106,7 @@ set intervalstyle = 'postgres'
 set extra_float_digits = 1
 as $$
 declare
-  checked constant jsonb := rdq._checked_settings(settings);
+  checked constant jsonb := rdq._with_pasted_rules(rdq._checked_settings(settings));
   before rdq.queue;
   after rdq.queue := jsonb_populate_record(null::rdq.queue, rdq._default_settings() || checked);
   others_before jsonb;
@@ -159,6 +159,13 @@ $$;
 
 comment on function rdq._configure(text, jsonb, text) is
 'Creates a queue or changes its settings. Every change of settings goes through this function.';
+
+create or replace function rdq._with_pasted_rules(settings jsonb) returns jsonb
+language sql immutable
+return jsonb_set_lax(settings, '{error_rules}', rdq._from_chat(settings ->> 'error_rules')::jsonb, null_value_treatment => 'return_target');
+
+comment on function rdq._with_pasted_rules(jsonb) is
+'Returns checked settings in which a rule matches the type of error that it names, even if that was copied from a chat message.';
 
 create or replace function rdq._flow_settings(settings rdq.queue) returns jsonb
 language sql stable

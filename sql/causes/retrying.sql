@@ -224,7 +224,8 @@ language sql stable
 return (filter ->> 'handler' is null or handler = filter ->> 'handler')
   and (filter ->> 'error_type' is null
     or coalesce(attempt.error_type, nullif(attempt.outcome, 'FAILED')) like rdq._like(filter ->> 'error_type'))
-  and (filter ->> 'message' is null or strpos(left(attempt.message, 200) collate "C", filter ->> 'message') > 0)
+  and (filter ->> 'message' is null or strpos(left(attempt.message, 200) collate "C", filter ->> 'message') > 0
+    or rdq._has_copied(left(attempt.message, 200), filter ->> 'message'))
   and (filter ->> 'where' is null or rdq._document(attempt.task_id) @@ rdq._where_path(filter ->> 'where'))
   and (filter ->> 'error_class' is null or attempt.error_class = filter ->> 'error_class')
   and (filter ->> 'since' is null or attempt.finished_at >= (filter ->> 'since')::timestamptz)

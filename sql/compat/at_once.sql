@@ -203,7 +203,7 @@ as $$
 declare
   run rdq.run;
 begin
-  perform rdq._require('operator', queue), rdq._queue(queue), rdq._check_lane(lane);
+  perform rdq._require('operator', queue), rdq._queue(queue), rdq._check_named_lane(queue, lane);
   run := rdq._requested(
     'redrive', jsonb_build_object('queue', queue, 'lane', lane, 'states', 'dead'),
     jsonb_build_object('reason', rdq._clip_message(reason), 'out_of_order', out_of_order), null

@@ -85,7 +85,7 @@ declare
 begin
   -- Inside backticks, Mattermost finds no mention, link or markup. But both chats read <...> anywhere, and only Slack
   -- would decode &lt; there, so these characters are replaced by similar ones. Slack also links what looks like an address:
-  -- the space breaks that, except in the name of an exception.
+  -- the space breaks that, except in the name of an exception. base/copied.sql reads what people copy from the result.
   return '`' || regexp_replace(
     translate(
       regexp_replace(rdq._without_paths(content) collate "C", E'[\\x01-\\x20\\x7f-\\x9f\\u2028-\\u202e\\u2066-\\u2069]+', ' ', 'g'),

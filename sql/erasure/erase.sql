@@ -20,6 +20,7 @@ set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
 as $$
 begin
+  terms := array(select rdq._pasted_term(t.term) from unnest(terms) t (term));
   if rdq._queue_patterns('admin') = '{}' then
     perform rdq._require_all_queues('admin');
   elsif task_ids is null or dry_run is null or cardinality(task_ids) > 10000
@@ -45,7 +46,7 @@ begin
       hint = 'Such a transaction does not see copies that were made after it began. Use a read committed transaction.';
   end if;
   begin
-    select e.* into erased, events, unknown, masked, kept from rdq._erase(task_ids, coalesce(terms, '{}') collate "C", reason) e;
+    select e.* into erased, events, unknown, masked, kept from rdq._erase(task_ids, terms collate "C", reason) e;
     -- A dry run is the erasure itself, rolled back. So the two cannot disagree.
     if dry_run then
       raise sqlstate 'RDDRY';

@@ -9,7 +9,7 @@ language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-  perform rdq._require('admin', queue);
+  perform rdq._require('admin', queue), rdq._check_named_lane(queue, lane);
   perform rdq._change_lane('set_lane', queue, lane, rdq._checked_lane_settings(settings), reason);
 end
 $$;
@@ -29,7 +29,7 @@ language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-  perform rdq._require('operator', queue);
+  perform rdq._require('operator', queue), rdq._check_named_lane(queue, lane);
   if until <= clock_timestamp() or not rdq._is_usable_time(until) then
     raise sqlstate 'RD002' using
       message = format('until is %s', until),
@@ -38,6 +38,7 @@ begin
   perform rdq._change_lane('pause_lane', queue, lane, jsonb_build_object(
     'paused_until', coalesce(until, 'infinity'), 'pause_reason', rdq._clip_message(reason)
   ), reason);
+  perform rdq._warn_if_empty_lane(queue, lane);
 end
 $$;
 
@@ -52,7 +53,7 @@ as $$
 declare
   was text;
 begin
-  perform rdq._require('operator', queue), rdq._check_lane(lane);
+  perform rdq._require('operator', queue), rdq._check_named_lane(queue, lane);
   was := (rdq._lane_block(rdq._queue(queue), rdq._lane_id(queue, lane))).blocked_by;
   perform rdq._change_lane('resume_lane', queue, lane, '{"paused_until": null, "pause_reason": null}', reason);
   perform rdq._close_breaker(queue, lane, reason);

@@ -30,12 +30,12 @@ begin
     if f.queue is null then
       raise sqlstate 'RD002' using message = 'where is given without queue', hint = 'Give the queue whose payloads are to be read.';
     end if;
-    perform rdq._require('inspector', f.queue);
+    perform rdq._require('inspector', f.queue), rdq._warn_if_copied('where', filter ->> 'where');
   end if;
   if f.lane is not null then
-    perform rdq._check_lane(f.lane);
+    perform rdq._check_named_lane(f.queue, f.lane);
   end if;
-  if length(f.message) not between 1 and 200 then
+  if length(rdq._from_chat(f.message)) not between 1 and 200 then
     raise sqlstate 'RD002' using
       message = format('message has %s characters', length(f.message)),
       hint = 'Give 1 to 200. A dead letter keeps the first 200 characters of its message.';
@@ -142,7 +142,7 @@ begin
       hint = 'Give a glob of at most 1000.';
   end if;
   return jsonb_strip_nulls(jsonb_build_object(
-    'queue', queue, 'handler', handler, 'error_type', error_type, 'error_class', error_class,
+    'queue', queue, 'handler', handler, 'error_type', rdq._from_chat(error_type), 'error_class', error_class,
     'dead_reason', dead_reason, 'fingerprint', fingerprint, 'since', since, 'until', until
   ));
 end
@@ -235,7 +235,8 @@ language sql stable
 -- the others.
 return rdq._cause_matches(filter, letter.queue, letter.handler, letter.error_type, letter.error_class, letter.reason, letter.fingerprint)
   -- strpos() counts the characters before a match, and takes twice as long for one that is deep in the message.
-  and (filter ->> 'message' is null or split_part(letter.message collate "C", filter ->> 'message', 1) <> letter.message)
+  and (filter ->> 'message' is null or split_part(letter.message collate "C", filter ->> 'message', 1) <> letter.message
+    or rdq._has_copied(letter.message, filter ->> 'message'))
   and (filter ->> 'since' is null or letter.dead_at >= rdq._bound(filter, 'since'))
   and (filter ->> 'until' is null or letter.dead_at < rdq._bound(filter, 'until'))
   and (filter ->> 'redrive_id' is null or letter.redrive_id = (filter ->> 'redrive_id')::uuid)

@@ -160,6 +160,8 @@ as $$
       btrim(to_json(sign)::text, '"'), case when strpos('/''"', sign) > 0 then E'\\' || sign end,
       case when strpos('<>&@:.', sign) > 0 then left(substr(rdq._quoted_for_chat(sign || case sign when ':' then '//' else 'xx' end), 2), -3) end,
       case when ascii(sign) < 128 then '%25' || upper(to_hex(ascii(sign)) collate "C") end, case when ascii(sign) < 128 then format('&#%s;', ascii(sign)) end,
+      -- _pasted_term() drops this space, also from a term that really has it.
+      case when strpos('@:.', sign) > 0 then sign || E'\\u200b' end,
       -- An origin has a header as ["name","value"], and a form has a plus for a space.
       case sign when '=' then '","' when ' ' then '+' end
     ]) s (spelling)

@@ -37,7 +37,7 @@ declare
   its_id constant uuid := rdq._lane_id(queue, lane);
   settings rdq.queue;
 begin
-  perform rdq._require('viewer', queue), rdq._check_lane(lane);
+  perform rdq._require('viewer', queue), rdq._check_named_lane(queue, lane);
   settings := rdq._queue(queue);
   return query
   select
@@ -81,7 +81,7 @@ declare
   its_id constant uuid := rdq._lane_id(queue, lane);
   settings rdq.queue;
 begin
-  perform rdq._require('viewer', queue), rdq._check_lane(lane);
+  perform rdq._require('viewer', queue), rdq._check_named_lane(queue, lane);
   settings := rdq._queue(queue);
   return query
   select

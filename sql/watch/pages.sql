@@ -72,7 +72,7 @@ declare
   its_id constant uuid := rdq._lane_id(queue, lane);
   last_row constant record := rdq._page_end(coalesce(after, '-infinity 00000000-0000-0000-0000-000000000000'));
 begin
-  perform rdq._require('viewer', queue), rdq._queue(queue), rdq._check_lane(lane), rdq._check_count('max_rows', coalesce(max_rows, 1));
+  perform rdq._require('viewer', queue), rdq._queue(queue), rdq._check_named_lane(queue, lane), rdq._check_count('max_rows', coalesce(max_rows, 1));
   return query
   select d.task_id, t.handler, d.due_at, t.created_at, rdq._page(d.due_at, d.task_id)
   from (

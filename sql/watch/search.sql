@@ -28,6 +28,8 @@ begin
     raise sqlstate 'RD002' using message = 'term is empty, or longer than 1024 bytes', hint = 'Give an id, a key or a few words.';
   end if;
   perform rdq._visible(jsonb_strip_nulls(jsonb_build_object('queue', queue)));
+  term := rdq._pasted_term(term);
+  perform rdq._warn_if_copied('the term', term);
   known := rdq._look_up(term collate "C", queue collate "C", max_rows);
   hits := case when after is null then known else '[]' end;
   reach := rdq._scan_tasks(

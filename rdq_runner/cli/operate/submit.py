@@ -1,5 +1,6 @@
 """``rdq-runner submit``: submits one task from a shell."""
 
+import re
 import sys
 from typing import Any, Final
 
@@ -15,6 +16,8 @@ from rdq_runner.cli.typed import future, header, whole_id
 from rdq_runner.operations.statements import query
 
 _LARGE_BYTES: Final = 4 * 2**20
+# SQL takes any lane from a producer, whose task must not be lost for its name.
+_CHAT_SPACE: Final = re.compile("[@.:]\u200b")
 _NOT_NEW: Final = {
     "known": "a task with this id was submitted before; nothing was changed",
     "joined": "a live task has this dedupe key, and this is its id; nothing was changed",
@@ -66,6 +69,10 @@ def submit(
         raise click.UsageError("give the payload as an argument or with --payload-file, not both")
     if payload is None and payload_file is None and (on_terminal() or sys.stdin is None):
         raise click.UsageError("give the payload as an argument, with --payload-file, or on stdin")
+    if _CHAT_SPACE.search(others["lane"] or ""):
+        raise click.UsageError(
+            "--lane has an invisible space, as if it was copied from a chat message; type the name"
+        )
     content = _bytes(read_payload(payload_file or "-") if payload in (None, "-") else payload or "")
     if len(content) > _LARGE_BYTES:
         _check_size(session, queue, len(content))

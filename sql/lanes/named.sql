@@ -1,0 +1,58 @@
+-- Named: checks the name of a lane that a person has given.
+--
+-- A lane may be paused or configured before it has a task, so an unknown name is no error. But one that was copied from a chat
+-- message would seem to work, and do nothing. It is refused and not corrected, because a message may show two lanes alike.
+
+create or replace function rdq._check_named_lane(queue text, lane text) returns void
+language plpgsql stable
+as $$
+declare
+  original text collate "C";
+  with_backticks text collate "C";
+begin
+  perform rdq._check_lane(lane);
+  original := rdq._from_chat(lane);
+  with_backticks := translate(original, '''', '`');
+  if with_backticks = lane collate "C" or rdq._is_known_lane(queue, lane) then
+    return;
+  elsif rdq._is_known_lane(queue, with_backticks) then
+    original := with_backticks;
+  elsif not rdq._has_chat_space(lane) and not rdq._is_known_lane(queue, original) then
+    return;
+  end if;
+  raise sqlstate 'RD002' using
+    message = 'no lane has this name: it seems to be copied from a chat message, which has invisible spaces and similar characters in names',
+    hint = format('Without them it reads "%s". Type the name, or copy it from the list of lanes.', left(original, 240))
+      || case when strpos(original, '://') > 0 then ' A message also leaves out the path of a URL.' else '' end;
+end
+$$;
+
+comment on function rdq._check_named_lane(text, text) is
+'Refuses (RD002) an invalid name of a lane, and one that only a chat message has. A null queue stands for all that the caller may see.';
+
+create or replace function rdq._is_known_lane(queue text, lane text) returns boolean
+language sql stable
+as $$
+  select exists (
+    select
+    from rdq.queue q
+    cross join rdq._lane_id(q.queue, _is_known_lane.lane) i (lane_id)
+    where coalesce(q.queue = _is_known_lane.queue collate "C", true) and rdq._permitted(q.queue, (select rdq._queue_patterns('viewer')))
+      and (rdq._lane_name(i.lane_id) is not null or (select true from rdq.lane l where l.lane_id = i.lane_id))
+  )
+$$;
+
+comment on function rdq._is_known_lane(text, text) is
+'Tells whether a lane of this name has tasks or settings in the queue, or for null in any, as far as the caller may see.';
+
+create or replace function rdq._warn_if_empty_lane(queue text, lane text) returns void
+language plpgsql stable
+as $$
+begin
+  if rdq._lane_name(rdq._lane_id(queue, lane)) is null then
+    raise notice 'this lane has no tasks now; if you expected some, compare its name with the list of lanes' using errcode = 'RD002';
+  end if;
+end
+$$;
+
+comment on function rdq._warn_if_empty_lane(text, text) is 'Raises a notice if a lane has no tasks, as when its name is misspelt.';
