@@ -11,6 +11,7 @@ begin
   perform rdq._check_name('queue', queue);
   perform rdq._require('admin', queue);
   perform rdq._configure(queue, settings, 'create_queue');
+  perform rdq._warn_of_schedule(queue, settings);
 end
 $$;
 
@@ -28,12 +29,14 @@ as $$
 begin
   perform rdq._require('admin', queue);
   perform rdq._configure(queue, settings, 'alter_queue');
+  perform rdq._warn_of_schedule(queue, settings);
 end
 $$;
 
 comment on function rdq.alter_queue(text, jsonb) is
 'Changes the settings that are given; null resets a setting to its default. The change applies at once, also to
-tasks that are already in the queue. Errors: RD001, RD002, RD007, RD010.';
+tasks that are already in the queue. Like `rdq.create_queue`, it raises a notice if `ambiguous_attempts` cuts the new schedule short.
+Errors: RD001, RD002, RD007, RD010.';
 
 create or replace function rdq.drop_queue(queue text) returns void
 language plpgsql security definer

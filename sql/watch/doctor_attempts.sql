@@ -36,27 +36,14 @@ as $$
   cross join lateral rdq._failing_runners(q.queue, statement_timestamp() - interval '1 hour') f
   where rdq._permitted(q.queue, patterns)
   union all
-  -- Queues with their own max_attempts or ladder, whose end a task with AMBIGUOUS failures never reaches.
+  -- Queues whose schedule ends early for a task with AMBIGUOUS failures.
   select
-    'warning', q.queue,
-    format('its schedule has %s attempts in %s, but a 502, a 504, a timeout or any unclassified error ends a task after %s attempts in %s, '
-      'because of ambiguous_attempts', q.max_attempts, rdq._in_words(s.whole), q.ambiguous_attempts, rdq._in_words(s.reached)),
+    'warning', q.queue, s.finding,
     format('select rdq.alter_queue(%L, ''{"ambiguous_attempts": %s}'');'
       '  -- only if a repeat does no harm, since such an attempt may have done its work', q.queue, q.max_attempts)
   from rdq.queue q
-  cross join jsonb_to_record(rdq._default_settings()) usual (max_attempts integer, ambiguous_attempts integer)
-  cross join lateral (
-    select sum(d.delay) as whole, sum(d.delay) filter (where n.failure < q.ambiguous_attempts) as reached
-    from generate_series(1, q.max_attempts - 1) n (failure)
-    cross join rdq._delay(n.failure, q.backoff_base, q.backoff_factor, q.backoff_cap, q.ladder) d (delay)
-  ) s
-  where rdq._permitted(q.queue, patterns) and q.ambiguous_attempts < q.max_attempts
-    and (q.max_attempts <> usual.max_attempts or cardinality(q.ladder) >= q.ambiguous_attempts)
-    -- Whoever lowers the limit wants it.
-    and q.ambiguous_attempts >= usual.ambiguous_attempts
-    and (q.give_up_after <= s.reached) is not true
-    -- A rule for every error leaves none unclassified. The answers of callbacks are classified without the rules.
-    and (rdq._classify(null, null, q.error_rules) = 'AMBIGUOUS' or exists (select from rdq.endpoint e where e.queue = q.queue))
+  cross join lateral rdq._cut_schedule(q) s (finding)
+  where rdq._permitted(q.queue, patterns)
 $$;
 
 comment on function rdq._doctor_attempts(text[]) is 'Finds attempts that hang, runners that fail them, and schedules that end early.';

@@ -42,12 +42,20 @@ def _apply(dsn: str, config: Configuration, dry_run: bool, prefix: str) -> Exit:
         # Names and values may contain control characters.
         click.echo(visible(prefix + line))
 
+    def keep_warning(notice: psycopg.errors.Diagnostic) -> None:
+        if notice.sqlstate == "RD002":
+            warnings.add(notice.message_primary or "")
+
+    warnings: set[str] = set()
     try:
         with conninfo.connect(dsn) as connection:
+            connection.add_notice_handler(keep_warning)
             check_schema(Functions(connection))
             found = changes.apply(connection, config, dry_run=dry_run, show=show)
     except (ConfigurationError, SchemaError, psycopg.Error) as error:
         raise refusal(error) from error
+    for warning in sorted(warnings):
+        click.echo(visible(f"{prefix}warning: {warning}"), err=True)
     if found.made and dry_run:
         show(f"{len(found.made)} would be changed; nothing was changed")
         return Exit.WOULD_CHANGE

@@ -81,7 +81,7 @@ def _create(session: CommandSession, output: Output, queue: str, settings: tuple
 
     \b
     Example:
-      rdq-runner queue create payments max_attempts=6 backoff_base='30 seconds'
+      rdq-runner queue create payments max_attempts=4 backoff_base='30 seconds'
     """
     session.call("create_queue", queue=queue, settings=read_settings(settings))
     _confirm(session, output, queue, "is ready", settings)
