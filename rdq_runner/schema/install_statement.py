@@ -27,7 +27,12 @@ begin
   perform set_config('lock_timeout', '1min', true);
   perform pg_advisory_xact_lock(hashtextextended('{lock}', 0));
   perform set_config(key, value, true) from jsonb_each_text(ours);
-  if to_regprocedure('rdq.version()') is not null then
+  -- A role that may not ask goes on to the first file, which names the owner.
+  if exists (
+    select from pg_proc p
+    where p.pronamespace = to_regnamespace('rdq') and p.proname = 'version'
+      and has_schema_privilege(p.pronamespace, 'usage') and has_function_privilege(p.oid, 'execute')
+  ) then
     installed := rdq.version();
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.

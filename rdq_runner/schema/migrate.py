@@ -19,6 +19,7 @@ from rdq_runner.database import conninfo
 from rdq_runner.database.version import NEEDED_SCHEMA, named, ordinal
 from rdq_runner.schema import locks, schema_files
 from rdq_runner.schema.bookkeeping import BOOKKEEPING, Bookkeeping, sha256
+from rdq_runner.schema.owner import naming_the_owner
 from rdq_runner.schema.schema_files import Step
 
 _YOYO_LOCK_SECONDS = 5.0
@@ -88,7 +89,7 @@ def migrate(
     :raises MigrationError: another session prevents the migration.
     :raises psycopg.Error: the database cannot be reached, or refuses a statement.
     """
-    with closing(conninfo.connect(dsn)) as db:
+    with closing(conninfo.connect(dsn)) as db, naming_the_owner(db):
         db.add_notice_handler(lambda notice: report(f"warning: {notice.message_primary}"))
         migration = _Migration(dsn, db, lock_timeout_seconds, wait_seconds, report, reload)
         while (result := migration.advance()) is None:

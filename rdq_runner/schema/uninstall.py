@@ -8,6 +8,7 @@ import psycopg
 from rdq_runner.database import conninfo
 from rdq_runner.schema import locks
 from rdq_runner.schema.bookkeeping import BOOKKEEPING
+from rdq_runner.schema.owner import naming_the_owner
 
 # How long to wait for other sessions that use the schema.
 LOCK_SECONDS = 5.0
@@ -55,7 +56,7 @@ def holdings(dsn: str) -> Holdings | None:
 
     :raises psycopg.Error: the database cannot be reached, or a right is missing.
     """
-    with closing(conninfo.connect(dsn)) as connection:
+    with closing(conninfo.connect(dsn)) as connection, naming_the_owner(connection):
         row = connection.execute(
             "select to_regnamespace('rdq') is not null or to_regnamespace(%s) is not null,"
             " to_regclass('rdq.task') is not null, to_regclass('rdq.spread') is not null",
@@ -91,7 +92,7 @@ def uninstall(dsn: str) -> None:
     :raises psycopg.errors.LockNotAvailable: another session uses the schema. The message names it.
     :raises psycopg.Error: the database cannot be reached, or a right is missing.
     """
-    with closing(conninfo.connect(dsn)) as connection:
+    with closing(conninfo.connect(dsn)) as connection, naming_the_owner(connection):
         try:
             _drop(connection)
         except psycopg.errors.LockNotAvailable as error:

@@ -19,10 +19,21 @@
 do $$
 declare
   given constant text := current_setting('lock_timeout');
+  owner name;
 begin
   perform set_config('lock_timeout', '1min', true);
   perform pg_advisory_xact_lock(hashtextextended('rdq_migrations', 0));
   perform set_config('lock_timeout', case given when '0' then '5s' else given end, true);
+
+  -- New objects must have the owner of the old ones, whose functions could not use them otherwise.
+  owner := (select pg_get_userbyid(c.relowner) from pg_class c where c.relnamespace = to_regnamespace('rdq') and c.relname = 'task');
+  begin
+    perform set_config('role', owner, true) where owner <> current_user;
+  exception when insufficient_privilege then
+    raise insufficient_privilege using
+      message = format('role "%s" may not change the schema rdq; its owner is "%s"', current_user, owner),
+      hint = 'Connect as the owner, or as a member of that role.';
+  end;
 
   if to_regclass('rdq.spread') is not null then
     raise sqlstate 'RD004' using
@@ -34,11 +45,6 @@ begin
   from unnest('{citus.enable_ddl_propagation,citus.enable_schema_based_sharding,citus.use_citus_managed_tables}'::text[]) s (name)
   where current_setting('citus.version', true) is not null;
   perform set_config(s.name, 'off', true) from jsonb_object_keys(current_setting('rdq.citus_before')::jsonb) s (name);
-
-  -- New objects must have the owner of the old ones, whose functions could not use them otherwise.
-  perform set_config('role', pg_get_userbyid(c.relowner), true)
-  from pg_class c
-  where c.oid = to_regclass('rdq.task') and pg_get_userbyid(c.relowner) <> current_user;
 
   perform set_config('rdq.version_before', '', true);
   if to_regnamespace('rdq') is null then
