@@ -1,11 +1,13 @@
 """The routes with which a worker renews its leases, and says how its attempts ended."""
 
+from typing import TypeVar
 from uuid import UUID
 
-from msgspec import Raw, Struct, field
+from msgspec import Struct, field
 
 from rdq_server.api.calls import Call
 from rdq_server.api.contract import route
+from rdq_server.api.encoding import invalid
 from rdq_server.core import reports
 from rdq_server.core.reports import (
     ErrorClass,
@@ -18,6 +20,8 @@ from rdq_server.core.reports import (
 )
 from rdq_server.core.shapes import Input, Seconds
 
+T = TypeVar("T")
+
 
 class Completion(Input):
     """The token that the claim has returned for this task."""
@@ -25,16 +29,15 @@ class Completion(Input):
     claim_token: UUID
 
 
-class FailedAttempt(Completion):
-    """The parameters of `rdq.fail`, and the name of the `cause`."""
+class FailedAttempt(Failure, kw_only=True):
+    """A `Failure`, and the token that the claim has returned for this task.
 
-    error_type: str
-    message: str | None = None
-    stack: str | None = None
-    detail: Raw = field(default_factory=Raw)
-    error_class: ErrorClass | None = None
-    retry_after: Seconds | None = None
-    cause: str | None = None
+    `error_type` and `error_class` are other names for `type` and `class`, as in `rdq.fail`.
+    """
+
+    claim_token: UUID
+    other_type: str | None = field(default=None, name="error_type")
+    other_class: ErrorClass | None = field(default=None, name="error_class")
 
 
 class Release(Completion):
@@ -78,8 +81,9 @@ async def fail(call: Call, task_id: UUID, body: FailedAttempt) -> Reported:
 
     If the claim has ended already, the answer is a 409 with the present `task_status`.
     """
-    texts = body.error_type, body.message, body.stack, body.detail or reports.NO_DETAIL
-    failure = Failure(*texts, body.error_class, body.retry_after, cause=body.cause)
+    failure = Failure(**{name: getattr(body, name) for name in Failure.__struct_fields__})
+    failure.type = _either("type", body.type, body.other_type)
+    failure.error_class = _either("class", body.error_class, body.other_class)
     return unless_stale(*await reports.report(call, [Report(task_id, body.claim_token, failure)]))
 
 
@@ -107,3 +111,9 @@ async def heartbeat(call: Call, body: reports.Heartbeats) -> AllRenewed:
     if none of them holds it. With `runner`, a worker that is too busy to claim stays listed.
     """
     return AllRenewed(await reports.heartbeat(call, body))
+
+
+def _either(name: str, value: T | None, other: T | None) -> T | None:
+    if value is not None and other is not None:
+        raise invalid(f"give either {name} or error_{name}, not both")
+    return other if value is None else value

@@ -36,8 +36,8 @@ class NewTask(Input):
     """A task, with the parameters of `rdq.submit`. Give either `payload` or `payload_base64`.
 
     A `payload` that is a string is stored as text, any other as JSON, exactly as it was written.
-    `error` is the failure that you hand over: `type`, `message`, `stack`, `class`, `at`, `detail`
-    and `retry_after`.
+    `error` is the failure that you hand over: `type`, `message`, `stack`, `class`, `at`, `detail`,
+    `retry_after` and `cause`.
     """
 
     handler: Name

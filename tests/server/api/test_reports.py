@@ -118,3 +118,25 @@ def test_a_failure_names_its_cause(site: Site, api: Api) -> None:
     assert site.value(largest, queue) == 2
     answer = api.client("operator").post("/v1/regroups", json={"queue": queue}).json()
     assert (answer["examined"], answer["regrouped"]) == (2, 0)
+
+
+@pytest.mark.parametrize("names", [("type", "class"), ("error_type", "error_class")])
+def test_fail_takes_the_failure_of_a_report(site: Site, api: Api, names: tuple[str, str]) -> None:
+    worker, queue = api.client("worker"), site.queue()
+    site.value("""select rdq.alter_queue(%s, '{"lane_by": "handler", "max_running": 1}')""", queue)
+    task = held(site, worker, queue)
+    path = f"/v1/tasks/{task.pop('task_id')}/fail"
+    for twice in (
+        {"type": "A", "error_type": "B"},
+        {"class": "TRANSIENT", "error_class": "PERMANENT"},
+    ):
+        assert "not both" in problem(worker.post(path, json=task | twice), 400)["detail"]
+    failure = dict(zip(names, ("Busy", "TRANSIENT"), strict=True))
+    waits = {"retry_after": 3600, "hold_lane": True, "still_running": True}
+    assert worker.post(path, json=task | failure | waits).json()["error_class"] == "TRANSIENT"
+    assert site.value("select error_type from rdq.attempt where queue = %s", queue) == "Busy"
+    assert site.value("select count(*) from rdq.stopping where queue = %s", queue) == 1
+    problem(worker.post(path, json=task | failure), 409)  # the handler has ended
+    site.value("select rdq.submit(%s, 'h', 'x', lane => l) from unnest('{h,b}'::text[]) l", queue)
+    assert [task["lane"] for task in claim(worker, queue)["tasks"]] == ["b"]
+    assert site.value("select blocked_until > now() from rdq.lane_status(%s, 'h')", queue)

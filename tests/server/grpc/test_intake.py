@@ -385,3 +385,12 @@ def test_a_generated_go_client_submits_and_reads_the_code_of_an_error(stub, site
     arguments = api.address, stub("producer", "viewer").token, site.queue()
     printed = run("go", "run", "-trimpath", ".", *arguments, cwd=folder)
     assert printed == "NEW KNOWN PENDING\nAlreadyExists RD011\n"
+
+
+def test_a_submitted_failure_names_its_cause(stub, site):
+    call, queue = stub("producer"), site.queue()
+    for message in ("no funds", "the card has expired"):
+        failure = {"type": "E", "message": message, "error_class": "PERMANENT", "cause": "declined"}
+        call("Submit", queue=queue, task={"handler": "h", "error": failure})
+    causes = "select count(distinct fingerprint) from rdq.dead where queue = %s"
+    assert site.value(causes, queue) == 1
