@@ -1,9 +1,10 @@
 """The app for Django: migrations, ``manage.py rdq``, a backend for tasks, and care for connections.
 
 - **Database.** ``manage.py rdq`` takes every command of ``rdq-runner``. It connects to the
-  ``--database`` that you name before the command, else to ``RDQ_DSN``, else to ``default``, and
-  ignores a configuration file's ``dsn``. It asks Django's backend before each connect, so passwords
-  may expire. ``assume_role`` does not work behind a pooler.
+  ``--database`` that you name before the command, else to ``RDQ_DSN``, else to the ``database`` of
+  your `Backend`, else to ``default``. If backends differ, it takes ``default`` if one of them does,
+  and otherwise you must name one. It ignores a configuration file's ``dsn``. It asks Django before
+  each connect, so passwords may expire. ``assume_role`` does not work behind a pooler.
 - **Connections.** Each handler thread has its own, so allow for ``--concurrency`` more. Without
   ``CONN_MAX_AGE`` or Django's pool, every attempt reconnects. Async handlers reuse connections only
   through the pool.

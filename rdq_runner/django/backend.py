@@ -58,7 +58,9 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
     - **Results** cannot be fetched or refreshed. In a signal or a context, the start, the error and
       the worker are those of the current attempt. ``context.attempt`` is `Task.attempt_no`.
     - **Checks.** ``rdq.W001`` names a queue that is missing or forbidden. It is a warning, so that
-      ``migrate`` can create the queue, and is left out if the database cannot be reached.
+      ``migrate`` can create the queue, and is left out if the database cannot be reached. Like
+      Django's own checks of a database, it runs only for ``migrate``, tests and
+      ``check --database``. ``rdq.E001`` says that ``database`` is not in ``DATABASES``.
     """
 
     supports_defer = True
@@ -113,6 +115,13 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         return result
 
     def check(self, **kwargs: Any) -> list[checks.CheckMessage]:
+        """Check the options; and the queues, if ``databases`` names the backend's database."""
+        if self._database not in connections:
+            text = f"TASKS[{self.alias!r}] names {self._database!r}, which is not in DATABASES"
+            return [checks.Error(text, id="rdq.E001")]
+        return self._check_queues() if self._database in (kwargs.get("databases") or ()) else []
+
+    def _check_queues(self) -> list[checks.CheckMessage]:
         """Warn of each queue to which this backend cannot submit."""
         connection = connections[self._database]
         used = {task.queue_name for task in declared.values() if task.backend == self.alias}
@@ -133,6 +142,22 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
                 hint = f"rdq needs PostgreSQL. After migrate, create the queue with: {command}"
                 warnings.append(checks.Warning(text, hint=hint, id="rdq.W001"))
         return warnings
+
+
+def databases_in_use() -> set[str]:
+    """Return the aliases of the databases on which the project enqueues to rdq."""
+    return {each._database for each in _configured()}
+
+
+def _configured() -> list[Backend]:
+    return [each for each in framework.task_backends.all() if isinstance(each, Backend)]
+
+
+@checks.register(checks.Tags.database)
+def _check_databases(**kwargs: Any) -> list[checks.CheckMessage]:
+    # Django's check of the backends runs in every command, and does not pass the databases on.
+    named = [each for each in _configured() if each._database in (kwargs.get("databases") or ())]
+    return [message for each in named for message in each.check(**kwargs)]
 
 
 def loaded(module: str) -> list[Any]:

@@ -6,6 +6,7 @@ import sys
 from argparse import REMAINDER, ArgumentParser
 from typing import Any
 
+from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import BaseCommand, CommandError
 from django.db import DEFAULT_DB_ALIAS, connections
@@ -29,14 +30,15 @@ class Command(BaseCommand):
         parser.add_argument(
             "--database",
             choices=tuple(connections),
-            help="The database that has rdq. By default it is RDQ_DSN if set, otherwise 'default'.",
+            help="The database that has rdq. By default it is RDQ_DSN if set, otherwise that of"
+            " rdq's backend in TASKS, otherwise 'default'.",
         )
         parser.add_argument("args", nargs=REMAINDER, help="The command and its options.")
 
     def handle(self, *arguments: str, database: str | None, **_: Any) -> None:
         before = os.environ.get("RDQ_DSN")
         try:
-            own = dsn(database or DEFAULT_DB_ALIAS) if database or not before else None
+            own = dsn(database or _usual_database()) if database or not before else None
             if own is not None:
                 os.environ["RDQ_DSN"] = own
             program = [
@@ -57,6 +59,23 @@ class Command(BaseCommand):
                 os.environ.pop("RDQ_DSN", None)
             else:
                 os.environ["RDQ_DSN"] = before
+
+
+def _usual_database() -> str:
+    """Return the alias of the database to which the project's tasks go."""
+    backends = getattr(settings, "TASKS", {}).values()
+    if not any("database" in each.get("OPTIONS", {}) for each in backends):
+        return DEFAULT_DB_ALIAS
+    from rdq_runner.django.backend import databases_in_use
+
+    aliases = sorted(databases_in_use())
+    if not aliases or DEFAULT_DB_ALIAS in aliases:
+        return DEFAULT_DB_ALIAS
+    if len(aliases) > 1:
+        raise CommandError(f"TASKS uses {', '.join(aliases)}; name one with: rdq --database ALIAS")
+    if aliases[0] not in connections:
+        raise CommandError(f"TASKS names {aliases[0]!r}, which is not in DATABASES")
+    return aliases[0]
 
 
 def _add_tasks(handlers: Handlers) -> None:

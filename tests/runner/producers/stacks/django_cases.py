@@ -154,6 +154,6 @@ class Cases(unittest.TestCase):
         with transaction.atomic(), connection.cursor() as cursor:
             cursor.execute(f"create role {role}; select rdq.grant_access('{role}', 'producer')")
             cursor.execute(f"set local role {role}")
-            [warning] = Backend("x", {"QUEUES": ["default", "mails"]}).check()
+            [warning] = Backend("x", {"QUEUES": ["default", "mails"]}).check(databases=["default"])
             transaction.set_rollback(True)
         assert "'mails'" in warning.msg

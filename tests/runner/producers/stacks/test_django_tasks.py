@@ -81,3 +81,34 @@ def test_the_check_passes_without_a_database(project):
     assert "no issues" in project.type("PGDATABASE=missing python manage.py check")
     project.write("# mysite/settings.py, at the end\nDATABASES = {}\n")
     assert "no issues" in project.type("python manage.py check")
+
+
+def test_the_check_connects_only_to_a_database_that_the_command_names(project):
+    project.write(
+        "# mysite/settings.py, at the end\n"
+        "from django.db.backends.signals import connection_created\n"
+        "connection_created.connect(lambda **_: print('connected'), weak=False)\n"
+        "DATABASES['other'] = {'ENGINE': 'django.db.backends.sqlite3', 'NAME': ':memory:'}\n"
+    )
+    assert "connected" not in project.type("python manage.py check")
+    assert "no issues" in project.type("python manage.py check --database other")
+    assert project.type("python manage.py check --database default").count("rdq.W001") == 1
+    assert "no issues" in project.type("PGDATABASE=missing python manage.py check --tag database")
+
+
+def test_the_commands_use_the_database_of_the_backend(project):
+    project.write(
+        "# mysite/settings.py, at the end\n"
+        "DATABASES['jobs'] = DATABASES['default']\n"
+        "DATABASES['default'] = {'ENGINE': 'django.db.backends.sqlite3', 'NAME': ':memory:'}\n"
+        "TASKS['default']['OPTIONS']['database'] = 'jobs'\n"
+    )
+    _, *steps = blocks(GUIDE, "sh")[0].replace("euro", "EUR").splitlines()
+    assert "heard SUCCESSFUL" in project.type("\n".join(steps))
+    project.write(
+        "# mysite/settings.py, at the end\n"
+        "TASKS['more'] = TASKS['default'] | {'OPTIONS': {'database': 'typo'}}\n"
+    )
+    assert "--database" in project.type("python manage.py rdq queue list", status=1)
+    project.type("python manage.py rdq --database jobs queue show default")
+    assert "rdq.E001" in project.type("python manage.py check", status=1)
