@@ -14,8 +14,13 @@ MIGRATIONS = FOLDER / "migrations"
 BEGIN: Final = "upgrade/begin.sql"
 """Comes first in every transaction that changes the schema. It states the rules for steps."""
 
-_RELEASES: Final = {"0015": "cause_note", "0034": "trip_unread", "0048": "trip_by_offset"}
-"""The last step of 0.2.0, 0.3.0 and 0.4.0, and the last relation that it creates."""
+_RELEASES: Final = {
+    "0015": "cause_note",
+    "0034": "trip_unread",
+    "0048": "trip_by_offset",
+    "0053": "trip_silent",
+}
+"""The last step of each release from 0.2.0 to 0.5.0, and the last relation that it creates."""
 
 _INCLUDE = re.compile(r"^\\ir (\S+)$", re.MULTILINE)
 _CHANGE = re.compile(r"\b(?:alter table|index if not exists \w+\s+on) rdq\.(\w+)")

@@ -78,8 +78,9 @@ declare
   loads_functions constant boolean := current_setting('rdq.upgrade_functions');
   -- As few as possible: calls that queue up behind us for one table hold others, so busy tables may never all be free.
   tables constant name[] := current_setting('rdq.upgrade_tables')::name[] || case
-    when loads_functions and to_regclass('rdq.trip_unread') is null then '{attempt,dead,gate,redriven,source,trip}'
-    when loads_functions and to_regclass('rdq.trip_by_offset') is null then '{attempt,gate,redriven,source,trip}'
+    when loads_functions and to_regclass('rdq.trip_unread') is null then '{attempt,dead,dedupe,gate,redriven,source,trip}'
+    when loads_functions and to_regclass('rdq.trip_by_offset') is null then '{attempt,dedupe,gate,redriven,source,trip}'
+    when loads_functions and to_regclass('rdq.trip_silent') is null then '{dedupe,trip}'
   end::name[];
   timeout constant interval := current_setting('lock_timeout');
   last_deadline constant timestamptz := clock_timestamp() + 12 * timeout;

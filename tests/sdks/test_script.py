@@ -11,7 +11,7 @@ import psycopg
 import pytest
 
 from rdq_runner.database.version import NEEDED_SCHEMA
-from tests.runner.schema.releases import LATEST, Release
+from tests.runner.schema.releases import FIFTH, Release
 from tests.sdks.support import JavaSdk, jdbc_url, pg_variables, run
 from tests.support.commands import ROOT
 from tests.support.documents import blocks
@@ -76,7 +76,7 @@ def test_it_installs_and_upgrades_twice_and_beside_another_run(
 ) -> None:
     migrate = tool(tmp_path)
     empty, old = new_database(), new_database()
-    Release.unpack(LATEST, tmp_path / "release").run(old, "migrate")
+    Release.unpack(FIFTH, tmp_path / "release").run(old, "migrate")
     submit = "select rdq.create_queue('q'); select rdq.submit('q', 'h', '1'::json)"
     with psycopg.connect(old) as db:
         db.execute(submit)

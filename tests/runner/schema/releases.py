@@ -11,7 +11,8 @@ from rdq_runner.database.version import NEEDED_SCHEMA
 from tests.support import pythons
 from tests.support.commands import ROOT
 
-FIRST, SECOND, THIRD, FOURTH, LATEST = "67e302d", "da8fc4f", "470d2e7", "0a98dbb9", "85c99adc"
+FIRST, SECOND, THIRD, FOURTH, FIFTH = "67e302d", "da8fc4f", "470d2e7", "0a98dbb9", "85c99adc"
+LATEST = "dbe82843"
 # With what their rdq.version() returns. Before revisions, several schemas had one version.
 VERSIONS = {
     FIRST: "0.1.0",
@@ -24,8 +25,9 @@ VERSIONS = {
     "f4a9cc74": "0.2.7",
     "8a9f64ca": "0.2.8",
     "a344cfd8": "0.2.9",
-    LATEST: "0.2.10",
+    FIFTH: "0.2.10",
     "ba3ffd92": "0.2.12",
+    LATEST: "0.2.15",
 }
 # The checkout has the revision of the latest release until `make release` raises it.
 OLDER = [commit for commit, version in VERSIONS.items() if version != NEEDED_SCHEMA]

@@ -112,10 +112,6 @@ select rdq.origins(:'ids', :'tokens');
 select rdq.sent(:'ids', :'tokens', '{orders}');
 \endif
 
-\if :has_stacks
-insert into rdq.loose_stack select gen_random_uuid(), key from rdq.stack;
-\endif
-
 select to_regclass('rdq.selection') is not null as has_selections \gset
 
 \if :has_selections
@@ -178,4 +174,34 @@ select rdq.submit('outage', 'h', 'x') from generate_series(1, 3);
 select rdq.fail(task_id, claim_token, 'http.503', error_class => 'TRANSIENT') from rdq.claim('{outage}', 'w', 2);
 select rdq._recover(100, '{outage}');
 select rdq.fail(task_id, claim_token, 'http.503', error_class => 'TRANSIENT') from rdq.claim('{outage}', 'w');
+\endif
+
+select to_regclass('rdq.trip_silent') is not null as since_0_5 \gset
+
+\if :since_0_5
+-- Incidents that a tick has recorded, announced and begun to probe; a key that has ended; and a death that is only noted so far.
+select rdq.submit('outage', 'other', 'x', dedupe_key => 'ended');
+select rdq.complete(task_id, claim_token) from rdq.claim('{outage}', 'w');
+select rdq.tick(queues => '{outage,unheard}');
+select rdq.submit('outage', 'h', 'x');
+select rdq.fail(task_id, claim_token, 'http.503', error_class => 'TRANSIENT') from rdq.claim('{outage}', 'w');
+
+-- A cause whose recovery was stopped.
+select rdq.create_queue('stopped', '{"recover": true, "max_attempts": 1}'), rdq.submit('stopped', 'h', 'x');
+select rdq.fail(task_id, claim_token, 'http.503', error_class => 'TRANSIENT') from rdq.claim('{stopped}', 'w');
+select rdq.stop_recovery('stopped', fingerprint, 'why') from rdq.dead where queue = 'stopped';
+
+-- A key with two holders: one runs, and one waits for it.
+select rdq.submit('joined', 'h', 'x', dedupe_key => 'twice');
+select count(*) from rdq.claim('{joined}', 'joiner', lease => '1 day');
+select rdq.submit('joined', 'h', 'y', dedupe_key => 'twice');
+
+-- A trip whose round another letter has taken over, and periodic work that has failed.
+update rdq.trip set has_successor = true where queue = 'billing';
+insert into rdq.upkeep_fault values ('retention', 'plain', now() - interval '1 hour', '1 second', '55P03', 'lock timeout', true);
+\endif
+
+-- This comes last, because a tick would delete it.
+\if :has_stacks
+insert into rdq.loose_stack select gen_random_uuid(), key from rdq.stack;
 \endif

@@ -6,7 +6,7 @@ import psycopg
 import pytest
 
 from rdq_runner.schema.install_statement import install_statement
-from tests.runner.schema.releases import LATEST
+from tests.runner.schema.releases import FIFTH
 from tests.runner.schema.test_under_load import Client
 from tests.runner.schema.ways import with_psql, with_runner
 from tests.support.invariants import assert_conserved
@@ -52,7 +52,7 @@ def finish(db, queue, key, claim, following):
 
 @pytest.mark.parametrize("upgrade", [with_runner, with_psql])
 def test_lent_and_numbered_keys_are_joined_and_run_in_turn(bare, release_of, upgrade):
-    release_of(LATEST).run(bare, "migrate")
+    release_of(FIFTH).run(bare, "migrate")
 
     def work(own, turn):
         queue = ("lent", "numbered")[turn % 2]
@@ -85,7 +85,7 @@ def test_lent_and_numbered_keys_are_joined_and_run_in_turn(bare, release_of, upg
 def test_a_redrive_waits_for_the_upgrade_and_does_not_take_its_lock_for_a_held_key(
     bare, release_of
 ):
-    release_of(LATEST).run(bare, "migrate")
+    release_of(FIFTH).run(bare, "migrate")
     has_waited = """
     select from pg_locks where pid = %s and waitstart < clock_timestamp() - interval '0.5 s'"""
     with (

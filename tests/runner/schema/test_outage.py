@@ -6,7 +6,7 @@ from datetime import timedelta
 import psycopg
 import pytest
 
-from tests.runner.schema.releases import LATEST
+from tests.runner.schema.releases import FIFTH
 from tests.runner.schema.ways import as_superuser, with_runner
 from tests.support.invariants import assert_conserved
 from tests.support.passing import let_pass
@@ -47,7 +47,7 @@ def live(db, failures, minutes):
 
 @pytest.mark.parametrize("state", ["RESTING", "PROBING", "SENDING"])
 def test_recovery_goes_on_and_each_event_comes_once(bare, release_of, state):
-    release_of(LATEST).run(bare, "migrate")
+    release_of(FIFTH).run(bare, "migrate")
     with psycopg.connect(as_superuser(bare), autocommit=True) as db:
         db.execute(
             "select rdq.create_queue('chat'), rdq.create_queue('q', %s)", [json.dumps(SETTINGS)]
@@ -86,7 +86,7 @@ def test_recovery_goes_on_and_each_event_comes_once(bare, release_of, state):
 
 
 def test_a_letter_that_was_superseded_before_the_upgrade_stays_dead(bare, release_of):
-    release_of(LATEST).run(bare, "migrate")
+    release_of(FIFTH).run(bare, "migrate")
     with psycopg.connect(as_superuser(bare), autocommit=True) as db:
         db.execute("""select rdq.create_queue('q', '{"recover": true}')""")
         submit(db, "dead", key="old")

@@ -2,6 +2,7 @@
 
 import subprocess
 from functools import cache
+from itertools import product
 from pathlib import Path
 from uuid import uuid4
 
@@ -14,8 +15,18 @@ from rdq_runner.cli.doctor.command import examine
 from rdq_runner.database.version import NEEDED_SCHEMA, REVISION
 from rdq_runner.schema import schema_files
 from rdq_runner.schema.bookkeeping import sha256
+from rdq_runner.testing import Sandbox
 from tests.runner.producers.stacks.projects import Project
-from tests.runner.schema.releases import FIRST, FOURTH, LATEST, OLDER, SECOND, THIRD, VERSIONS
+from tests.runner.schema.releases import (
+    FIFTH,
+    FIRST,
+    FOURTH,
+    LATEST,
+    OLDER,
+    SECOND,
+    THIRD,
+    VERSIONS,
+)
 from tests.runner.schema.ways import (
     WAYS,
     _binary,
@@ -117,7 +128,12 @@ def acting_as(role, dsn, query):
 
 
 @pytest.mark.parametrize(
-    ("commit", "tables"), [(FOURTH, "rdq.due, rdq.lease"), (LATEST, "rdq.attempt, rdq.gate")]
+    ("commit", "tables"),
+    [
+        (FOURTH, "rdq.due, rdq.lease"),
+        (FIFTH, "rdq.attempt, rdq.gate"),
+        (LATEST, "rdq.dedupe, rdq.trip"),
+    ],
 )
 @pytest.mark.parametrize("upgrade", [with_psql, with_the_statement])
 def test_an_upgrade_waits_for_no_table_that_it_leaves_as_it_is(old, tables, upgrade):
@@ -137,6 +153,7 @@ def test_an_upgrade_waits_for_no_table_that_it_leaves_as_it_is(old, tables, upgr
         SECOND,
         THIRD,
         FOURTH,
+        FIFTH,
         LATEST,
         *thorough(
             ["2315e8f", "6a971a7", "4ff38f1", "f4a9cc74"], reason="repeats: between releases"
@@ -149,7 +166,8 @@ def test_every_row_is_there_as_it_was_in_the_schema_of_an_installation(
 ):
     before = rows(old)
     empty = {table for table in before if not before[table]}
-    assert empty == ({*ADOPTED} if "run" in before else set()), "a row of every kind"
+    retired = ADOPTED * ("run" in before) + INCIDENTS * ("incident_record" in before)
+    assert empty == {*retired}, "a row of every kind"
     upgrade(old)
     after = rows(old)
     runs = {row["run_id"]: row for row in after["run"]}
@@ -190,7 +208,7 @@ def test_work_goes_on_after_an_upgrade(old, commit, worker):
     assert execute(old, "select count(rdq.envelope(id)) = count(*) from rdq.task") == [(True,)]
 
 
-@pytest.mark.parametrize("commit", [FOURTH, LATEST])
+@pytest.mark.parametrize("commit", [FOURTH, FIFTH, LATEST])
 def test_keys_trips_and_incidents_go_on_after_an_upgrade(old):
     migrate(old)
     holders = "select dedupe_key, id from rdq.task where queue = 'keyed' order by 1"
@@ -204,6 +222,22 @@ def test_keys_trips_and_incidents_go_on_after_an_upgrade(old):
     execute(old, """select rdq.alter_queue('narrow', '{"max_payload_bytes": 100000}')""")
     execute(old, "select rdq.tick()")
     assert execute(old, "select handler from rdq.tasks where queue = 'narrow'") == [("chat",)]
+
+
+@pytest.mark.parametrize("commit", [LATEST])
+def test_recovery_delivers_what_a_release_has_followed_or_only_noted(old):
+    migrate(old)
+
+    def is_delivered():
+        sandbox.advance(600)
+        execute(old, "select rdq.tick(queues => '{outage}')")
+        execute(old, "select rdq.complete(task_id, claim_token) from rdq.claim('{outage}', 'w', 9)")
+        statuses = "select distinct status from rdq.tasks where queue = 'outage'"
+        return execute(old, statuses) == [("SUCCEEDED",)]
+
+    assert execute(old, "select count(*) from rdq.dead where queue = 'outage'") == [(4,)]
+    with Sandbox(old) as sandbox:
+        wait_until(is_delivered)
 
 
 UNFINISHED = """
@@ -224,7 +258,7 @@ select rdq.submit('purged', 'h', 'later', error => '{"type": "E", "class": "PERM
 """
 
 
-@pytest.mark.parametrize("commit", [FOURTH, LATEST])
+@pytest.mark.parametrize("commit", [FOURTH, FIFTH])
 def test_the_runs_that_a_release_began_look_the_same_and_finish(commit, release_of, bare):
     release_of(commit).run(bare, "migrate")
     for statement in UNFINISHED.split(";"):
@@ -280,7 +314,7 @@ from rdq.dead_letters join rdq.payloads using (task_id)
 )
 
 
-@pytest.mark.parametrize("commit", [FOURTH, LATEST])
+@pytest.mark.parametrize("commit", [FOURTH, FIFTH])
 def test_what_a_release_has_stored_of_a_customer_is_erased(commit, release_of, bare):
     release_of(commit).run(bare, "migrate")
     for statement in CUSTOMER.split(";"):
@@ -300,7 +334,7 @@ def test_what_a_release_has_stored_of_a_customer_is_erased(commit, release_of, b
         assert db.execute("select from rdq.tasks where queue = 'q'").rowcount == 12
 
 
-@pytest.mark.parametrize("commit", [THIRD, FOURTH, LATEST])
+@pytest.mark.parametrize("commit", [THIRD, FOURTH, FIFTH, LATEST])
 def test_the_stacks_of_a_release_read_back_and_no_fingerprint_changes(old, commit):
     given = stacks.failures(commit, shapes=60)
     with psycopg.connect(old, autocommit=True, prepare_threshold=None) as db:
@@ -365,8 +399,9 @@ def test_direct_grants_of_0_1_0_are_granted_again(new_role, old):
     assert execute(old, held) == [(True, True)]
 
 
-@pytest.mark.parametrize("commit", [SECOND, THIRD, FOURTH, LATEST])
-@pytest.mark.parametrize("upgrade", WAYS)
+@pytest.mark.parametrize(
+    ("upgrade", "commit"), [*product(WAYS, [SECOND, THIRD, FOURTH, FIFTH]), (with_psql, LATEST)]
+)
 def test_every_function_and_view_of_a_release_is_replaced_in_place(old, upgrade):
     # So what depends on it stays, and a call that is under way finds it.
     objects = """
@@ -377,7 +412,7 @@ def test_every_function_and_view_of_a_release_is_replaced_in_place(old, upgrade)
     assert before - set(execute(old, objects)) == set()
 
 
-@pytest.mark.parametrize("commit", [SECOND, THIRD, FOURTH, LATEST])
+@pytest.mark.parametrize("commit", [SECOND, THIRD, FOURTH, FIFTH, LATEST])
 def test_the_commands_of_a_release_work_on_this_schema(old, commit, release_of):
     execute(as_superuser(old), "create publication everything for all tables")
     migrate(old)
@@ -411,7 +446,7 @@ def test_no_released_step_was_edited_without_saying_what_it_corrects(commit, rel
         assert text == ours[path.stem] or f"Corrects {sha256(text)}" in ours[path.stem]
 
 
-@pytest.mark.parametrize("commit", [THIRD, FOURTH, LATEST])
+@pytest.mark.parametrize("commit", [THIRD, FOURTH, FIFTH, LATEST])
 def test_every_task_has_the_envelope_that_it_had(old):
     envelopes = "select id, rdq.envelope(id) from rdq.task"
     before = dict(execute(old, envelopes))

@@ -55,7 +55,8 @@ def test_a_step_that_was_committed_but_not_recorded_is_run_again(installed: str)
     before = dump(installed)
     execute(installed, "insert into rdq.access values ('rdq_owner', 'viewer', '{*}')")
     execute(installed, "drop schema rdq_migrations cascade")
-    execute(installed, "drop index rdq.trip_unread, rdq.trip_by_offset")  # they mark the releases
+    # These mark the releases.
+    execute(installed, "drop index rdq.trip_unread, rdq.trip_by_offset, rdq.trip_silent")
     assert migrate(installed).steps == tuple(s.id for s in schema_files.steps() if not s.is_base)
     assert dump(installed) == before
     assert execute(installed, "select role from rdq.access") == [("rdq_owner",)]
