@@ -63,7 +63,7 @@ rdq-runner lane redrive payments acme
 rdq-runner dlq skip 01980000-0000-7000-8000-000000000000   # unblocks a strict lane
 rdq-runner queue list
 rdq-runner queue show payments
-rdq-runner queue create payments max_attempts=6 backoff_base='30 seconds'
+rdq-runner queue create payments max_attempts=4 backoff_base='30 seconds'
 rdq-runner queue alter payments lease='5 minutes' max_attempts=null   # null: the default
 rdq-runner queue pause payments
 rdq-runner queue resume payments
