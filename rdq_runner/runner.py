@@ -493,7 +493,8 @@ class Runner:
             self._reports.stopped(lease)
             return False
         if isinstance(outcome, Release) and outcome.warning and self._rarely.allows(outcome.reason):
-            say(logging.WARNING, "runner cannot work", **lease.labels, reason=outcome.reason)
+            event = "no such argument in this runner" if outcome.if_edited else "runner cannot work"
+            say(logging.WARNING, event, **lease.labels, reason=outcome.reason)
         if isinstance(outcome, Failure):
             self._log_failure(lease, outcome)
         self._wake_reports()

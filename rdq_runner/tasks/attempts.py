@@ -27,8 +27,8 @@ class TimedOut(Exception):
     The timeout counts from the handler's start, and runners pick up a new ``handler_timeout``
     within seconds. The attempt is ``AMBIGUOUS``, and any later result is ignored. A coroutine is
     cancelled at its next ``await``. A child process is killed a second later, so with a shorter
-    backoff the retry overlaps it. A thread or greenlet runs on, and a new one takes its place; see
-    `TooManyOverdue`.
+    backoff the retry overlaps it. A thread or greenlet runs on, and the runner starts another; see
+    `TooManyOverdue`. Until the handler ends, it keeps its dedupe key and its place in its lane.
 
     Time in which another handler's coroutine blocks the event loop does not count. That of an
     asyncio task which the other handler has started does.

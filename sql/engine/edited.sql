@@ -4,6 +4,7 @@ create or replace function rdq.is_edited(task_id uuid, claim_token uuid) returns
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
 as $$
 declare
   patterns constant text[] := rdq._queue_patterns('worker');

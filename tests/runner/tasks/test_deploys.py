@@ -72,7 +72,9 @@ def test_if_no_runner_ever_knows_the_argument_the_letter_names_it(rdq):
     ]
 
 
-def test_a_runner_asks_with_a_workers_rights_and_halts_if_it_may_not(queue, start, database):
+def test_a_runner_asks_with_a_workers_rights_and_halts_if_it_may_not(
+    queue, start, database, caplog
+):
     role, db = f"rdq_test_{uuid4().hex}", queue.db
     db.execute(f"create role {role}")
     db.execute("select rdq.grant_access(%s, 'worker')", [role])
@@ -85,6 +87,7 @@ def test_a_runner_asks_with_a_workers_rights_and_halts_if_it_may_not(queue, star
         patch(db, patched, '{"order": 1, "ordre": 2}')
         queue.wait_for("DEAD", patched)
         assert queue.outcomes(patched) == ["FAILED"] * 2
+        assert "no such argument in this runner" in caplog.text
 
         db.execute(f"revoke execute on function rdq.is_edited from {role}")
         queue.wait_for("DEAD", queue.submit("plain", **NEWER))
