@@ -170,7 +170,7 @@ def with_the_command(dsn):
 
 @pytest.fixture(
     scope="module",
-    params=[LATEST, FIFTH, *thorough([FOURTH, THIRD, SECOND], reason="repeats: older releases")],
+    params=[LATEST, FIFTH, FOURTH, *thorough([THIRD, SECOND], reason="repeats: older releases")],
 )
 def commit(request):
     return request.param
