@@ -80,6 +80,9 @@ class Request(request.Request):  # type: ignore[misc]
         """Whether Celery will not run the task again, and nobody has ended it on purpose."""
         task = self.task
         if isinstance(error, exceptions.WorkerLostError):
+            # Celery 5.7 asks its backend in the same way, and then counts the task as a success.
+            if hasattr(self, "_success_was_stored") and self._success_was_stored():
+                return False
             if getattr(task, "retry_on_worker_lost", False):
                 limit = task.max_retries
                 return limit is not None and self.request_dict.get("retries", 0) >= limit

@@ -63,6 +63,11 @@ def crash():
     os.kill(os.getpid(), signal.SIGKILL)
 
 
+@app.task(name="shop.done", on_success=lambda *_: os.kill(os.getpid(), signal.SIGKILL))
+def done():
+    """Loses its process after its result is stored."""
+
+
 @app.task(name="shop.hang", time_limit=0.1)
 def hang():
     time.sleep(3600)

@@ -178,7 +178,7 @@ def test_celery_on_redis_has_tracebacks_and_a_redrive_goes_on_with_the_chain(
         life.callback(shop.close)
         charge = shop.app.signature("shop.Charge", [1001], {"currency": "NOK"})
         result = (charge | shop.app.signature("shop.receipt")).delay()
-        for name in ("shop.flaky", "shop.crash", "shop.hang"):
+        for name in ("shop.done", "shop.flaky", "shop.crash", "shop.hang"):
             shop.app.send_task(name)
         dead = {letter.handler: letter for letter in letters.wait_for_dead(4)}
         assert {name: each.error_type.rpartition(".")[2] for name, each in dead.items()} == {
