@@ -125,6 +125,28 @@ def test_an_outage_leaves_the_first_arguments_and_no_job_succeeds_undone(
     assert error == {"RQ": "rdq_runner.Permanent", "Dramatiq": "RuntimeError"}[library]
 
 
+PAGES = """
+import dramatiq.brokers.redis
+from dramatiq.middleware import CurrentMessage
+dramatiq.set_broker(broker := dramatiq.brokers.redis.RedisBroker(url=URL))
+broker.add_middleware(CurrentMessage())
+@dramatiq.actor(max_retries=1, min_backoff=1)
+def bill(page):
+    message = CurrentMessage.get_current_message()
+    if page == 2 or not message.options.get("retries"):
+        raise ValueError
+    broker.enqueue(message.copy(args=(2,)))
+def send():
+    bill.send(1)
+"""
+
+
+def test_a_message_that_dramatiq_copies_from_another_is_kept_as_itself(database, db, tmp_path):
+    with given_up("Dramatiq", PAGES, 1, database, db, tmp_path):
+        [(payload,)] = db.execute("select payload from rdq.task")
+    assert json.loads(payload)["args"] == [2]
+
+
 def test_rq_keeps_the_job_with_its_own_error_if_rdq_refuses_it(database, tmp_path):
     shell = Shell(database, tmp_path)  # without the queue
     (tmp_path / "dead_jobs.py").write_text(blocks(PAGE, "python", "RQ")[0])
