@@ -1,7 +1,7 @@
 begin;
 \ir ../helpers/common.psql
 \ir ../helpers/consumer.psql
-select plan(32);
+select plan(34);
 
 create function pg_temp.failed_in(consumer text, destination text, summary jsonb default '{}') returns jsonb
 language sql
@@ -35,6 +35,7 @@ from (
     ('invoices', 'invoices', 'invoice', :'inherited', 'the next stage leaves the trip alone, and has its own retries'),
     ('invoices', 'invoices', 'body', :'inherited', 'also if it got the same body'),
     ('orders2', 'orders2', 'body', :'inherited', 'or has a similar name'),
+    ('_orders', '_orders', 'body', :'inherited', 'even but for an underscore'),
     ('orders-waiting', 'orders-waiting', 'body', :'inherited', 'or one that only begins like a delay'),
     ('invoices', 'invoices.retry', 'body', :'inherited', 'or returns to a retry topic'),
     ('invoices-retry', 'invoices', 'body', :'inherited', 'or failed in one'),
@@ -44,6 +45,7 @@ from (
     ('pen', 'orders', 'invoice', :'doubted', 'and in what return_to maps there'),
     ('orders-retry-5000', 'orders-retry-5000', 'invoice', :'doubted', 'and in its retry topic'),
     ('DELAY.30s.orders', null, 'invoice', :'doubted', 'even one that is not in return_to'),
+    ('retry_orders', null, 'invoice', :'doubted', 'or is written with an underscore'),
     ('retry_5m', null, 'invoice', :'doubted', 'or is shared'),
     ('billingRetry', null, 'body', :'doubted', 'or has another name and the same body'),
     ('dead', null, 'invoice', :'doubted', 'and if the intake knows only the dead-letter queue'),

@@ -80,7 +80,7 @@ create or replace function rdq._without_retry(name text) returns text
 language sql immutable
 return ltrim(regexp_replace(
   name collate "C", '[._:-]?(retry|retries|delay|delayed|back-?off|wait)([._:-]?[0-9]+[a-z]{0,3})*(?![a-z])', '', 'gi'
-), '.:-');
+), case when starts_with(name, '_') then '' else '_.:-' end);
 
 comment on function rdq._without_retry(text) is 'Returns "orders" for "orders", "orders-retry-5s" and "delay.orders".';
 
