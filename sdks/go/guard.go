@@ -121,7 +121,10 @@ func pastDeadline(db query) query {
 	}
 }
 
-// wasCancelled tells whether ctx has ended for another reason than a deadline.
+// wasCancelled tells whether ctx has ended for another reason than a deadline of the call. After the
+// timeout of a handler, its own retry makes the call again.
 func wasCancelled(ctx context.Context) bool {
-	return errors.Is(ctx.Err(), context.Canceled) && !errors.Is(context.Cause(ctx), context.DeadlineExceeded)
+	cause := context.Cause(ctx)
+	return errors.Is(cause, ErrTimedOut) ||
+		errors.Is(ctx.Err(), context.Canceled) && !errors.Is(cause, context.DeadlineExceeded)
 }

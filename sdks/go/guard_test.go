@@ -46,6 +46,15 @@ func TestEveryGuardStoresACallThatRunsIntoItsDeadline(t *testing.T) {
 		where t.queue = $1 and h.error_class = 'AMBIGUOUS'`, b.queue), 9)
 }
 
+func TestAGuardStoresNothingAfterTheTimeoutOfItsHandler(t *testing.T) {
+	b := newBed(t)
+	ctx, cancel := context.WithTimeoutCause(b.ctx, 0, rdq.ErrTimedOut)
+	defer cancel()
+	_, err := b.client.Guard(ctx, Charge{1}, nil, outlast)
+	equal(t, errors.Is(err, context.DeadlineExceeded), true)
+	equal(t, b.tasks(), 0)
+}
+
 func TestAGuardGivesUpOnAFullPoolAndSaysWhy(t *testing.T) {
 	b := newBed(t, func(config *pgxpool.Config) { config.MaxConns = 1 })
 	tx := b.begin()

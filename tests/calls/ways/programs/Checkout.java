@@ -11,6 +11,7 @@ import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
+import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
 import java.util.UUID;
@@ -40,9 +41,11 @@ public class Checkout {
   private final HikariDataSource own;
   private final Rdq guards;
 
-  Checkout(DataSource dataSource, JsonCodec codec) {
+  Checkout(DataSource dataSource, JsonCodec codec) throws SQLException {
     own = DataSourceBuilder.derivedFrom(dataSource).type(HikariDataSource.class).build();
+    own.setDataSourceProperties(dataSource.unwrap(HikariDataSource.class).getDataSourceProperties());
     own.setMinimumIdle(0);
+    own.setInitializationFailTimeout(-1); // or callers would start the pool one after another
     guards = Rdq.create(own, codec);
   }
 
