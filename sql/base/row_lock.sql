@@ -15,7 +15,12 @@ begin
   elsif mxid_age(locker) not between 1 and (select mxid_age(c.relminmxid) from pg_class c where c.oid = relation) then
     return false;
   end if;
-  return exists (select from pg_get_multixact_members(locker) m where rdq._is_open_and_earlier(m.xid));
+  begin
+    return exists (select from pg_get_multixact_members(locker) m where rdq._is_open_and_earlier(m.xid));
+  -- The number may be that of an unrelated multixact, which a crash has left unwritten. That must fail no submit.
+  exception when internal_error then
+    return false;
+  end;
 end
 $$;
 

@@ -30,7 +30,7 @@ begin
       and ((l.task_id, l.claim_token) in (
         select g.task_id, g.claim_token from unnest(task_ids, claim_tokens) as g (task_id, claim_token)
       )) is true
-      -- A worker whose rights were revoked may still report, but can no longer renew its leases.
+      -- A worker that has lost its right to this queue may still report, but can no longer renew its leases.
       and rdq._permitted(l.queue, patterns)
     for no key update skip locked
   ));
