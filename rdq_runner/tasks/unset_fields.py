@@ -129,15 +129,13 @@ def _held(written: dict[str, object], value: Any) -> Mapping[str, object]:
     if _is_model(value):
         return {**(value.model_extra or {}), **vars(value)}
     if dataclasses.is_dataclass(type(value)):
-        return {each.name: getattr(value, each.name, None) for each in dataclasses.fields(value)}
+        value = {each.name: getattr(value, each.name, None) for each in dataclasses.fields(value)}
     if not isinstance(value, Mapping):
         return {}
-    # Keys such as numbers have become texts, and have kept their order.
-    return (
-        dict(zip(written, value.values(), strict=False))
-        if written.keys().isdisjoint(value)
-        else value
-    )
+    # Keys that are written otherwise, such as numbers and those with an alias, keep their order.
+    keys = (key for key in written if key not in value)
+    parts = (part for key, part in value.items() if key not in written)
+    return {**value, **dict(zip(keys, parts, strict=False))}
 
 
 @lru_cache

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
 from enum import StrEnum
-from typing import Literal
+from typing import Annotated, Literal
 from uuid import UUID, uuid4
 
 import pytest
@@ -141,6 +141,15 @@ def test_thousands_of_models_fit_into_the_header(retried):
     line = create_model("Line", id=(UUID, Field(default_factory=uuid4)), a=(int, 0), b=(int, 0))
     given = {f"key {n}": line(**some(draw, a=0, b=1)) for n in range(5000)}
     assert applied(retried(given, kind=dict[str, line])) == applied(given)
+
+
+def test_a_model_is_found_under_the_alias_of_a_plain_dataclass(retried):
+    @dataclass
+    class Shipment:
+        weight: int
+        to: Annotated[Address, Field(alias="shipTo")]
+
+    assert applied(retried(Shipment(1, Address(city=None)), kind=Shipment).to) == {"city": None}
 
 
 def test_the_members_of_a_set_are_told_apart(retried):
