@@ -20,7 +20,7 @@ end
 $$;
 
 comment on function rdq.is_edited(uuid, uuid) is
-'Tells whether a redrive has changed the payload of a task that the caller holds, and no revert has undone that. Returns null if
+'Tells whether a redrive has changed the payload of a claimed task. An edit that was reverted does not count. Returns null if
 the claim is stale.
 
 Ask this when a payload has an argument that your handler does not know. If nobody has edited it, a newer producer has written it,

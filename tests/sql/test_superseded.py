@@ -18,6 +18,7 @@ OF_EVERY_FUNCTION = {
 OF_OLDER_ENTRANCES = {
     # They go through every function, or hold a released route, option or output to its function.
     "acceptance/test_entrances.py",
+    "runner/cli/operate/test_copied_names.py",
     "runner/operations/test_limits.py",
     "server/api/test_openapi.py",
     "sql/races/test_open_transactions.py",
