@@ -18,14 +18,19 @@ begin
   perform set_config('lock_timeout', '1min', true);
   perform pg_advisory_xact_lock(hashtextextended('rdq_migrations', 0));
   perform set_config(key, value, true) from jsonb_each_text(ours);
-  if to_regprocedure('rdq.version()') is not null then
+  -- A role that may not ask goes on to the first file, which names the owner.
+  if exists (
+    select from pg_proc p
+    where p.pronamespace = to_regnamespace('rdq') and p.proname = 'version'
+      and has_schema_privilege(p.pronamespace, 'usage') and has_function_privilege(p.oid, 'execute')
+  ) then
     installed := rdq.version();
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.15', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.16', 'dev', '-1.') || '.0', '.')::integer[]
   then
-    set local rdq.upgrade_tables = '{dedupe,trip,trip}';
+    set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
     execute $rdq_files$-- Begin: what every way of installing does first. It waits for other installations, and takes all locks.
 --
@@ -48,10 +53,21 @@ begin
 do $$
 declare
   given constant text := current_setting('lock_timeout');
+  owner name;
 begin
   perform set_config('lock_timeout', '1min', true);
   perform pg_advisory_xact_lock(hashtextextended('rdq_migrations', 0));
   perform set_config('lock_timeout', case given when '0' then '5s' else given end, true);
+
+  -- New objects must have the owner of the old ones, whose functions could not use them otherwise.
+  owner := (select pg_get_userbyid(c.relowner) from pg_class c where c.relnamespace = to_regnamespace('rdq') and c.relname = 'task');
+  begin
+    perform set_config('role', owner, true) where owner <> current_user;
+  exception when insufficient_privilege then
+    raise insufficient_privilege using
+      message = format('role "%s" may not change the schema rdq; its owner is "%s"', current_user, owner),
+      hint = 'Connect as the owner, or as a member of that role.';
+  end;
 
   if to_regclass('rdq.spread') is not null then
     raise sqlstate 'RD004' using
@@ -63,11 +79,6 @@ begin
   from unnest('{citus.enable_ddl_propagation,citus.enable_schema_based_sharding,citus.use_citus_managed_tables}'::text[]) s (name)
   where current_setting('citus.version', true) is not null;
   perform set_config(s.name, 'off', true) from jsonb_object_keys(current_setting('rdq.citus_before')::jsonb) s (name);
-
-  -- New objects must have the owner of the old ones, whose functions could not use them otherwise.
-  perform set_config('role', pg_get_userbyid(c.relowner), true)
-  from pg_class c
-  where c.oid = to_regclass('rdq.task') and pg_get_userbyid(c.relowner) <> current_user;
 
   perform set_config('rdq.version_before', '', true);
   if to_regnamespace('rdq') is null then
@@ -101,8 +112,9 @@ declare
   loads_functions constant boolean := current_setting('rdq.upgrade_functions');
   -- As few as possible: calls that queue up behind us for one table hold others, so busy tables may never all be free.
   tables constant name[] := current_setting('rdq.upgrade_tables')::name[] || case
-    when loads_functions and to_regclass('rdq.trip_unread') is null then '{attempt,dead,gate,redriven,source,trip}'
-    when loads_functions and to_regclass('rdq.trip_by_offset') is null then '{attempt,gate,redriven,source,trip}'
+    when loads_functions and to_regclass('rdq.trip_unread') is null then '{attempt,dead,dedupe,gate,redriven,source,trip}'
+    when loads_functions and to_regclass('rdq.trip_by_offset') is null then '{attempt,dedupe,gate,redriven,source,trip}'
+    when loads_functions and to_regclass('rdq.trip_silent') is null then '{dedupe,trip}'
   end::name[];
   timeout constant interval := current_setting('lock_timeout');
   last_deadline constant timestamptz := clock_timestamp() + 12 * timeout;
@@ -1423,7 +1435,7 @@ alter table rdq.source add column if not exists problem text collate "C";
 -- The open trip whose record a Kafka letter names.
 create index if not exists trip_by_offset on rdq.trip (queue, (locator -> 'offset')) where sent_at is not null and locator ? 'offset';
 $rdq_files$; end if;
-    execute $rdq_files$-- The periodic work that has failed or was slow: see sql/upkeep/faults.sql.
+    if to_regclass('rdq.trip_silent') is null then execute $rdq_files$-- The periodic work that has failed or was slow: see sql/upkeep/faults.sql.
 create table if not exists rdq.upkeep_fault (
   part text collate "C" not null,
   subject text collate "C" not null,
@@ -1571,7 +1583,7 @@ alter table rdq.trip add column if not exists has_successor boolean;
 create index if not exists trip_presumed on rdq.trip (queue, (locator -> 'offset')) where presumed and locator ? 'offset';
 create index if not exists trip_returned on rdq.trip (queue, destination, claimed_at) where marked is not null;
 create index if not exists trip_silent on rdq.trip (queue, destination, claimed_at) where marked is null and has_successor is null;
-$rdq_files$;
+$rdq_files$; end if;
     execute $rdq_files$-- Reshape: drops the functions of early schemas whose result is another today, since these cannot be replaced. The
 -- results of all later functions are on record in tests/surface and cannot change, so this list is final.
 --
@@ -1729,6 +1741,51 @@ $$;
 comment on function rdq._await_mutex(regclass, text) is
 'Takes the mutex that a table stands for, until the transaction ends. Waits up to five seconds for another session,
 then refuses (RD010).';
+
+-- Row lock: tells whether a row is locked, without locking it. So it works in a read-only transaction, and no claim skips the row.
+--
+-- A row's xmax names the last transaction that locked it, or a multixact if there were several. SQL cannot see which of the two it
+-- is, so both are tried. If the two counters happen to be close, a free row may seem locked. No guarantee may rest on the answer.
+
+create or replace function rdq._is_locked_by_earlier(locker xid, relation regclass) returns boolean
+language plpgsql strict
+as $$
+begin
+  if locker = '0' or age(pg_snapshot_xmin(pg_current_snapshot())::xid) <= 0 then
+    return false;
+  elsif rdq._is_open_and_earlier(locker) then
+    return true;
+  -- PostgreSQL raises an error for a multixact that does not exist yet, or no longer does.
+  elsif mxid_age(locker) not between 1 and (select mxid_age(c.relminmxid) from pg_class c where c.oid = relation) then
+    return false;
+  end if;
+  begin
+    return exists (select from pg_get_multixact_members(locker) m where rdq._is_open_and_earlier(m.xid));
+  -- The number may be that of an unrelated multixact, which a crash has left unwritten. That must fail no submit.
+  exception when internal_error then
+    return false;
+  end;
+end
+$$;
+
+comment on function rdq._is_locked_by_earlier(xid, regclass) is
+'Tells whether a row of a table, with this xmax, is locked by an open transaction that began to write before the caller''s.';
+
+create or replace function rdq._is_open_and_earlier(number xid) returns boolean
+language plpgsql
+as $$
+declare
+  oldest constant xid8 := pg_snapshot_xmin(pg_current_snapshot());
+begin
+  -- age() counts from the caller's own number, or from the next free one. So the caller and its savepoints have no positive age.
+  if age(number) not between 1 and age(oldest::xid) then
+    return false;
+  end if;
+  return pg_xact_status((oldest::text::bigint + age(oldest::xid) - age(number))::text::xid8) = 'in progress';
+end
+$$;
+
+comment on function rdq._is_open_and_earlier(xid) is 'Tells whether a transaction has a lower number than the caller''s, and has not ended.';
 
 -- Storable: limits the size of the texts that a handler or a server returns, so that every failure can be recorded.
 --
@@ -2070,7 +2127,7 @@ comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq c
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.15';
+return '0.2.16';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -2249,6 +2306,22 @@ $$;
 
 comment on function rdq._require(text, text) is
 'Refuses (RD007) a caller that does not have the capability in the queue.';
+
+create or replace function rdq._require_anywhere(capability text) returns void
+language plpgsql stable
+as $$
+begin
+  if rdq._queue_patterns(capability) = '{}' then
+    raise sqlstate 'RD007' using
+      message = format('role "%s" is not permitted to act as %s in any queue', rdq._caller(), capability),
+      hint = format('The owner or an admin of rdq can permit it: select rdq.grant_access(%L, %L);', rdq._caller(), capability);
+  end if;
+end
+$$;
+
+comment on function rdq._require_anywhere(text) is
+'Refuses (RD007) a caller that has the capability in no queue. It is for calls that name no queue. The privilege to execute
+them proves nothing, because default privileges may give it to any role.';
 
 create or replace function rdq._notify(channel text, payload text) returns void
 language sql volatile
@@ -2500,6 +2573,60 @@ language sql immutable strict
 return array(select rdq._pasted_fingerprint(t.typed) from unnest(typed) t (typed));
 
 comment on function rdq._pasted_fingerprints(text[]) is 'Does the work of _pasted_fingerprint() for each element.';
+
+-- Copied: reads a text that somebody may have copied from one of rdq's chat messages.
+--
+-- So that nobody's text can mention or link anything, _quoted_for_chat() in engine/event.sql puts a zero-width space after an @, a
+-- dot or a colon, and replaces <, > and & by similar characters. The result looks like the original, and is not equal to it.
+
+create or replace function rdq._has_chat_space(typed text) returns boolean
+language sql immutable parallel safe
+return typed collate "C" ~ E'[@.:]\\u200b';
+
+comment on function rdq._has_chat_space(text) is
+'Tells whether a text has a zero-width space where a chat message gets one. Unlike the similar characters, nobody types that.';
+
+create or replace function rdq._from_chat(typed text) returns text
+language plpgsql immutable strict parallel safe
+as $$
+begin
+  -- These are patterns, because a database that is not in UTF-8 would refuse the characters themselves.
+  typed := regexp_replace(typed collate "C", E'([@.:])\\u200b', E'\\1', 'g');
+  typed := regexp_replace(typed collate "C", E'\\u2039', '<', 'g');
+  typed := regexp_replace(typed collate "C", E'\\u203a', '>', 'g');
+  return regexp_replace(typed collate "C", E'\\uff06', '&', 'g');
+end
+$$;
+
+comment on function rdq._from_chat(text) is
+'Undoes what _quoted_for_chat() did to a text. It cannot bring back the path of a URL, a backtick or white space.';
+
+create or replace function rdq._has_copied(content text, typed text) returns boolean
+language sql immutable parallel safe
+-- Inlined. For a text that is no copy, the planner finds that it is false, and no row is searched.
+return rdq._from_chat(typed) <> typed collate "C" and strpos(content collate "C", rdq._from_chat(typed)) > 0;
+
+comment on function rdq._has_copied(text, text) is 'Tells whether a text contains what a chat message has changed into the typed one.';
+
+create or replace function rdq._pasted_term(typed text) returns text
+language sql immutable parallel safe
+return case when rdq._has_chat_space(typed) then rdq._from_chat(typed) else typed end;
+
+comment on function rdq._pasted_term(text) is 'Returns the original of a term that surely comes from a chat message, and any other unchanged.';
+
+create or replace function rdq._warn_if_copied(argument text, typed text) returns void
+language plpgsql stable
+as $$
+begin
+  if typed collate "C" <> rdq._from_chat(typed) then
+    raise notice '% is taken as it is; if it was copied from a chat message, type it instead, '
+      'because a message has invisible spaces, and other characters for <, > and &', argument using errcode = 'RD002';
+  end if;
+end
+$$;
+
+comment on function rdq._warn_if_copied(text, text) is
+'Raises a notice about an argument that may come from a chat message, but may as well be meant as it is. It does not repeat the text.';
 
 -- Paths: how the setting redact and the filter "where" name a part of a payload.
 --
@@ -2805,6 +2932,7 @@ as $$
 declare
   token rdq.token;
 begin
+  perform rdq._require_anywhere('server');
   select t.* into token from rdq.token t where t.id = token_id collate "C";
   -- An unknown id takes the same steps as a wrong secret. Both sides are hashed again, so that the time of the comparison
   -- tells nothing about the stored hash.
@@ -2828,7 +2956,7 @@ comment on function rdq.authenticate(text, bytea) is
 'Returns the role and the actor of a token. `secret_hash` is the SHA-256 of the text after its second underscore. It
 waits for no other request, and works in a read-only transaction and on a standby.
 
-Errors: 28000, in the same words if the token is unknown, wrong, revoked or expired, if the user of the session may
+Errors: RD007; and 28000, in the same words if the token is unknown, wrong, revoked or expired, if the user of the session may
 not set its role, or if that role has gained the rights of the schema''s owner since the token was created.';
 
 create or replace function rdq._role_of_token(token rdq.token) returns text
@@ -2928,6 +3056,7 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
+  perform rdq._require_anywhere('server');
   if (octet_length(id) between 1 and 64 and isfinite(expires_at)) is not true then
     raise sqlstate 'RD002' using
       message = 'id or expires_at is not valid',
@@ -2949,7 +3078,7 @@ $$;
 
 comment on function rdq.end_session(bytea, timestamptz) is
 'Records that somebody has signed out of the console. No server then accepts a copy of the cookie. `id` (up to 64 bytes)
-and `expires_at`, the latest end of the session, identify it together. Errors: RD002.';
+and `expires_at`, the latest end of the session, identify it together. Errors: RD002, RD007.';
 
 create or replace function rdq.session_has_ended(id bytea, expires_at timestamptz) returns boolean
 language plpgsql stable security definer
@@ -2958,12 +3087,14 @@ set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
+  perform rdq._require_anywhere('server');
   return exists (select from rdq.ended_session s where s.expires_at = session_has_ended.expires_at and s.id = session_has_ended.id);
 end
 $$;
 
 comment on function rdq.session_has_ended(bytea, timestamptz) is
-'Tells whether `rdq.end_session` was called with these arguments. A day after `expires_at`, that may be forgotten.';
+'Tells whether `rdq.end_session` was called with these arguments. A day after `expires_at`, that may be forgotten.
+Errors: RD007.';
 
 create or replace function rdq.known_tasks(task_ids uuid[]) returns setof uuid
 language plpgsql stable security definer
@@ -2972,13 +3103,14 @@ set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
+  perform rdq._require_anywhere('server');
   return query select t.id from rdq.task t where t.id = any (task_ids);
 end
 $$;
 
 comment on function rdq.known_tasks(uuid[]) is
 'Returns those of the ids that belong to a task. With it, the server finds the tasks of an `Idempotency-Key` that was
-stored with its quotes.';
+stored with its quotes. Errors: RD007.';
 
 create or replace function rdq.known_redrive(role text, request_id text) returns boolean
 language plpgsql stable security definer
@@ -2987,6 +3119,7 @@ set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
+  perform rdq._require_anywhere('server');
   return exists (
     select
     from rdq.run r
@@ -2996,7 +3129,8 @@ end
 $$;
 
 comment on function rdq.known_redrive(text, text) is
-'Tells whether a role has started a run with this `request_id`. It serves the same purpose as `rdq.known_tasks`.';
+'Tells whether a role has started a run with this `request_id`. It serves the same purpose as `rdq.known_tasks`.
+Errors: RD007.';
 
 -- Compression: long values are compressed with lz4 if the server was built with it.
 --
@@ -3602,6 +3736,13 @@ return '{EXHAUSTED,PERMANENT,AMBIGUOUS,DEADLINE,VANISHED,UNROUTABLE,CANCELLED,BE
 
 comment on function rdq._dead_reasons() is
 'Returns every reason for which a task can be dead. The check of rdq.dead has the same list.';
+
+create or replace function rdq._forbids_repeat(error_class text, ambiguous_attempts integer) returns boolean
+language sql immutable parallel safe
+return error_class = 'AMBIGUOUS' and ambiguous_attempts = 1;
+
+comment on function rdq._forbids_repeat(text, integer) is
+'Tells whether only a person may repeat the work after such a failure, even if the attempt was outside the budget.';
 
 create or replace function rdq._verdict(
   outcome text,
@@ -5480,7 +5621,7 @@ declare
 begin
   -- Inside backticks, Mattermost finds no mention, link or markup. But both chats read <...> anywhere, and only Slack
   -- would decode &lt; there, so these characters are replaced by similar ones. Slack also links what looks like an address:
-  -- the space breaks that, except in the name of an exception.
+  -- the space breaks that, except in the name of an exception. base/copied.sql reads what people copy from the result.
   return '`' || regexp_replace(
     translate(
       regexp_replace(rdq._without_paths(content) collate "C", E'[\\x01-\\x20\\x7f-\\x9f\\u2028-\\u202e\\u2066-\\u2069]+', ' ', 'g'),
@@ -6044,6 +6185,19 @@ $$;
 comment on function rdq._class_for_recovery(jsonb, text) is
 'Returns the own class of an error on which a producer has given up, if recovery may repeat that work; otherwise PERMANENT.';
 
+create or replace function rdq._needs_a_person(error jsonb, queue text) returns boolean
+language plpgsql stable
+as $$
+declare
+  own constant jsonb := case when error @> '{"class": "PERMANENT", "gave_up": {}}' then error -> 'gave_up' else error end;
+begin
+  return (select rdq._forbids_repeat(f.error_class, (rdq._queue(queue)).ambiguous_attempts) from rdq._read_failure(own, queue) f);
+end
+$$;
+
+comment on function rdq._needs_a_person(jsonb, text) is
+'Tells whether the work of a submitted failure may have been done, in a queue that does not repeat such work unasked.';
+
 create or replace function rdq._not_before(queue text, failure jsonb, give_up_at timestamptz, moment timestamptz)
 returns timestamptz
 language plpgsql
@@ -6557,7 +6711,7 @@ declare
   in_a_row integer;
   success record;
 begin
-  if attempt.error_class = 'AMBIGUOUS' and settings.ambiguous_attempts = 1 then
+  if rdq._forbids_repeat(attempt.error_class, settings.ambiguous_attempts) then
     return 'AMBIGUOUS';
   elsif attempt.error_class = 'PERMANENT' and not rdq._may_be_refusal(attempt, settings) then
     return 'PERMANENT';
@@ -6953,6 +7107,7 @@ declare
   holder uuid;
   last_hash bytea;
 begin
+  perform set_config('rdq.has_submitted_keys', 'on', true);  -- for _admit_batch()
   ids := array(select t.id from unnest(tasks) t);
   -- In the order of the hashes, so that two bulk submits with the same keys wait for each other and do not deadlock.
   for keyed in
@@ -6963,6 +7118,8 @@ begin
     cross join lateral (select rdq._key_hash(t.dedupe_key) as key_hash) h
     where t.dedupe_key is not null
       and case when is_serializable then t.id <> all (known) else (select k.id from rdq.task k where k.id = t.id) is null end
+      -- A join would drop the failure, and nobody would learn that the work may have been done.
+      and (t.error is null or not rdq._needs_a_person(t.error, t.queue))
     order by h.key_hash, t.ordinality
   loop
     -- A key that comes again has the same holder, which may have no ticket yet.
@@ -7040,8 +7197,12 @@ declare
 begin
   for holder in
     -- One joiner after another would keep a task from ever starting. Nobody has locked a row whose xmax is 0.
-    select h.id, case when d.xmax <> '0' and d.due_at < clock_timestamp() - interval '10 seconds' then not rdq._is_next(d.ticket)
-      else d.due_at is not null end as may_be_held
+    select h.id, case
+      when d.xmax <> '0' and d.due_at < clock_timestamp() - interval '10 seconds'
+        -- Under "live", the submit would not get a task of its own, so it could not run before those who hold this one have ended.
+        then not (rdq._is_next(d.ticket) or only_waiting and rdq._is_behind_locked(d.ticket))
+      else d.due_at is not null
+    end as may_be_held
     from unnest(holders) h (id)
     left join lateral (select d as ticket, d.due_at, d.seq, d.give_up_at, d.xmax from rdq.due d where d.task_id = h.id limit 1) d on true
     where (d.give_up_at <= clock_timestamp()) is not true
@@ -7143,6 +7304,49 @@ end
 $$;
 
 comment on function rdq._is_next(rdq.due) is 'Tells whether a ticket is the first that claims would take from its lane, or of those without a lane.';
+
+create or replace function rdq._is_behind_locked(ticket rdq.due) returns boolean
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  -- An import may hold a million tickets. So only this many are read at the front of the line, and as many just before the ticket.
+  sample constant integer := 16;
+  mark record;
+begin
+  select w.* into mark from rdq._low_water_marks(array[ticket.queue]) w;
+  -- Claims skip nothing in a strict lane.
+  if mark.paused_at is not null or ticket.lane_id is not null and (mark.settings).lane_order = 'strict' then
+    return false;
+  end if;
+  -- Reads due_by_time or due_by_lane. In a backlog, it stops at the first ticket.
+  return not exists (
+    with unlaned as not materialized (
+      select d.xmax as locker, d.due_at
+      from rdq.due d
+      where ticket.lane_id is null and d.queue = ticket.queue and d.lane_id is null and d.due_at >= mark.due_from and d.due_at < ticket.due_at
+    ),
+    laned as not materialized (
+      select d.xmax as locker, d.due_at from rdq.due d where d.lane_id = ticket.lane_id and d.due_at >= mark.laned_from and d.due_at < ticket.due_at
+    )
+    select
+    from (
+      (select a.locker from unlaned a order by a.due_at limit sample)
+      union all (select a.locker from unlaned a order by a.due_at desc limit sample)
+      union all (select a.locker from laned a order by a.due_at limit sample)
+      union all (select a.locker from laned a order by a.due_at desc limit sample)
+    ) ahead
+    where not rdq._is_locked_by_earlier(ahead.locker, 'rdq.due')
+  );
+end
+$$;
+
+comment on function rdq._is_behind_locked(rdq.due) is
+'Tells whether a ticket is as good as next, because other transactions hold those ahead of it, which claims therefore skip.';
 
 -- A probe finds a row without a read that _is_serializable() warns of: it inserts with "on conflict", and takes that back.
 
@@ -7255,6 +7459,38 @@ $$;
 
 comment on function rdq._insert_new(rdq._submission[], boolean) is
 'Stores tasks of one queue whose ids are new, and that have neither a dedupe key nor a failure. Returns their ids in order.';
+
+create or replace function rdq._admit_batch(tasks rdq._submission[], run_ats timestamptz[], errors jsonb[])
+returns table (task_id uuid, outcome text)
+language plpgsql
+as $$
+declare
+  most_repeats constant integer := 3;
+  -- Lets the other producer take the keys that have just become free.
+  pause constant interval := '50 ms';
+  admitted record;
+begin
+  -- Only this call's keys can be given back. So a transaction also gets one savepoint at most, which takes a transaction number.
+  if cardinality(tasks) > 1 and current_setting('rdq.has_submitted_keys', true) is distinct from 'on' then
+    if (select count(t.dedupe_key) > 1 from unnest(tasks) t) then
+      for try in 1 .. most_repeats loop
+        begin
+          admitted := rdq._admit(tasks, run_ats, errors, is_batch => true);
+          return query select unnest(admitted.answers), unnest(admitted.outcomes);
+          return;
+        exception when deadlock_detected then
+          perform pg_sleep_for(pause);
+        end;
+      end loop;
+    end if;
+  end if;
+  return query select unnest(a.answers), unnest(a.outcomes) from rdq._admit(tasks, run_ats, errors, is_batch => true) a;
+end
+$$;
+
+comment on function rdq._admit_batch(rdq._submission[], timestamptz[], jsonb[]) is
+'Admits a batch. One that takes the first dedupe keys of its transaction begins again if PostgreSQL finds it in a deadlock, as with
+a producer that submits the same keys one by one.';
 
 create or replace function rdq._admit(
   tasks rdq._submission[],
@@ -7407,6 +7643,7 @@ begin
   cross join lateral (
     select case
       when t.gave_up is not null then 'EXHAUSTED'
+      when rdq._forbids_repeat(t.error_class, settings.ambiguous_attempts) then 'AMBIGUOUS'
       else rdq._verdict('FAILED', t.error_class, 0, null, 0, null, 0, null, t.next_at, t.give_up_at)
     end as verdict
   ) v;
@@ -7731,8 +7968,9 @@ A task may run more than once, so its handler must be idempotent.
   submit stores another task, which runs afterwards. So it may in a race, as with a cancel or a redrive
 - `handler_version`: the version of the handler that the task was made for
 - `error`: the failure that made you submit this work, as `{"type", "message", "stack", "class", "at", "detail",
-  "retry_after"}`. It becomes attempt 1 and does not use up the budget. If its class is `PERMANENT` only because your own retries
-  are over, add `"gave_up": {"type", "class", "retried", "expires"}`. In a queue with `recover`, the letter is then `EXHAUSTED` if that
+  "retry_after"}`. It becomes attempt 1 and does not use up the budget. But where `ambiguous_attempts` is 1, an `AMBIGUOUS`
+  failure makes a dead letter at once, which joins no task and takes no key. If its class is `PERMANENT` only because your
+  own retries are over, add `"gave_up": {"type", "class", "retried", "expires"}`. In a queue with `recover`, the letter is then `EXHAUSTED` if that
   error is `TRANSIENT`, or `AMBIGUOUS` and `retried`, and recovery may send it until `expires`.
 - `task_id`: an id of your own. If a task of the queue has it already, the call returns the id and changes
   nothing, so you can safely repeat a submit. If that task was submitted with another handler or payload, the call
@@ -8096,7 +8334,7 @@ begin
     raise;
   end;
   if not are_new then
-    return query select unnest(a.answers), unnest(a.outcomes) from rdq._admit(tasks, run_ats, errors, is_batch => true) a;
+    return query select a.* from rdq._admit_batch(tasks, run_ats, errors) a;
   else
     return query select unnest(rdq._insert_new(tasks, settings.notify)), 'new';
   end if;
@@ -9601,6 +9839,7 @@ declare
   known text[] collate "C";
   is_new boolean;
 begin
+  perform rdq._require_anywhere('worker');
   perform rdq._check_worker(runner, code_version);
   -- If the caller may work only in some queues, "all" means those. Names of other queues, and of queues that do not
   -- exist, are left out.
@@ -9680,6 +9919,7 @@ as $$
 declare
   gone rdq.runner;
 begin
+  perform rdq._require_anywhere('worker');
   delete from rdq.runner r where r.runner = runner_gone.runner collate "C" and rdq._may_change_runner(r) returning r.* into gone;
   if found then
     perform rdq.wake_workers(gone.queues);
@@ -9691,7 +9931,7 @@ $$;
 
 comment on function rdq.runner_gone(text) is
 'Removes a runner that has stopped from `rdq.runners`. It wakes the other workers of its queues. The entry of another
-role is removed only if it has not been seen for 30 seconds. Errors: RD010.';
+role is removed only if it has not been seen for 30 seconds. Errors: RD007, RD010.';
 
 create or replace function rdq.wake_workers(queues text[]) returns void
 language plpgsql security definer
@@ -9702,6 +9942,7 @@ as $$
 declare
   patterns constant text[] := rdq._queue_patterns('worker');
 begin
+  perform rdq._require_anywhere('worker');
   perform rdq._wake_workers(array(
     select q.queue
     from rdq.queue q
@@ -9715,7 +9956,7 @@ $$;
 comment on function rdq.wake_workers(text[]) is
 'Wakes the idle workers of those of these queues in which tasks wait; null means all. A report announces neither a
 retry nor a free place in a lane, because its worker claims again. So call this after each report once you have stopped
-claiming. Queues that do not exist, or in which you may not work, are left out.';
+claiming. Queues that do not exist, or in which you may not work, are left out. Errors: RD007.';
 
 -- alive comes first, so that a new column of rdq.runner can be added at the end.
 create or replace view rdq._runner as
@@ -9949,6 +10190,7 @@ as $$
 declare
   request rdq.claim_request;
 begin
+  perform rdq._require_anywhere('worker');
   -- The tokens tell this claim from a later one with the same id.
   delete from rdq.claim_request r
   where r.key = rdq._request_key(runner, request_id) and not r.is_replayed and r.claim_tokens <@ abandon_claim.claim_tokens
@@ -9965,7 +10207,7 @@ ids. Call it with the role, the `runner` and the `request_id` of the claim, and 
 
 If the claim has been replayed, it does nothing, because the worker may have received the other answer.
 
-Errors: RD002, 55P03.';
+Errors: RD002, RD007, 55P03.';
 
 create or replace function rdq._request_key(runner text, request_id text) returns bytea
 language plpgsql stable
@@ -10142,7 +10384,7 @@ $$;
 
 comment on function rdq.complete(uuid, uuid) is
 'Reports that an attempt succeeded. Returns false if the report is stale: the caller had lost the claim, and
-nothing changed. Errors: RD002, 55P03.';
+nothing changed. Errors: RD002, RD007, 55P03.';
 
 create or replace function rdq.fail(
   task_id uuid,
@@ -10189,7 +10431,7 @@ comment on function rdq.fail(uuid, uuid, text, text, text, jsonb, text, interval
 `stale` is true if the caller had lost the claim; nothing changed then. `DEAD` without a `dead_reason` says that recovery had sent a
 dead letter, which is now as it was. That is no new death.
 
-Errors: RD002, 55P03.';
+Errors: RD002, RD007, 55P03.';
 
 create or replace function rdq.report(task_ids uuid[], claim_tokens uuid[], failures jsonb[])
 returns table (
@@ -10234,7 +10476,7 @@ keeps them as the `detail`, unless you give one.
 In the result, `stale` is true if the caller had lost the claim: nothing changed, and `status` is the task''s
 current state. `error_class` is the class that the failure was given, by the worker or by the queue''s rules.
 
-Errors: RD002, 55P03.';
+Errors: RD002, RD007, 55P03.';
 
 create or replace function rdq.release(
   task_ids uuid[],
@@ -10256,7 +10498,7 @@ The history shows the attempt as `RELEASED`. It does not use up the budget, unle
 `max_releases` times since the last redrive. The task is due again after `delay`, which is at most one day;
 beyond `max_releases`, it waits at least as long as after a failure.
 
-Errors: RD002, 55P03.';
+Errors: RD002, RD007, 55P03.';
 
 create or replace function rdq.hand_back(
   task_ids uuid[],
@@ -10275,6 +10517,7 @@ declare
   moment constant timestamptz := clock_timestamp();
   leases rdq.lease[];
 begin
+  perform rdq._require_anywhere('worker');
   perform rdq._check_claims(task_ids, claim_tokens);
   leases := rdq._take_leases(task_ids, claim_tokens);
   return query
@@ -10306,7 +10549,7 @@ comment on function rdq.hand_back(uuid[], uuid[], text, interval) is
 'Does an `rdq.release`, and says what has become of each task. Only those that the caller still held have a row. It has
 a `dead_reason` if the release has spent its budget, or if its deadline comes before its next attempt.
 
-Errors: RD002, 55P03.';
+Errors: RD002, RD007, 55P03.';
 
 create or replace function rdq.unless_locked(task_ids uuid[], claim_tokens uuid[]) returns uuid[]
 language plpgsql security definer
@@ -10322,6 +10565,7 @@ begin
   -- Reads lease_pkey in the order of the ids. A key share conflicts with a delete, but not with the worker's own heartbeat.
   -- Nobody has locked a row whose xmax is 0, so the usual call writes nothing.
   if task_ids <> '{}' then
+    perform rdq._require_anywhere('worker');
     perform
     from rdq.lease l
     where l.task_id = any (task_ids) and l.xmax <> '0'
@@ -10339,7 +10583,7 @@ comment on function rdq.unless_locked(uuid[], uuid[]) is
 transaction does that. Give it as the `task_ids` of `rdq.exchange`, `rdq.report` or `rdq.release`, which would wait five
 seconds for that transaction, and so hold up the claims of your connection.
 
-Errors: 55P03.';
+Errors: RD007, 55P03.';
 
 create or replace function rdq._report(task_ids uuid[], claim_tokens uuid[], failures jsonb[]) returns rdq._answer[]
 language plpgsql
@@ -10360,6 +10604,9 @@ declare
   with_retry_after rdq.lease[];
   their_failures jsonb[];
 begin
+  if not rdq._is_owner() then
+    perform rdq._require_anywhere('worker');
+  end if;
   if failures is not null then
     failures := rdq._checked_failures(failures, cardinality(task_ids));
   end if;
@@ -10547,7 +10794,7 @@ begin
       and ((l.task_id, l.claim_token) in (
         select g.task_id, g.claim_token from unnest(task_ids, claim_tokens) as g (task_id, claim_token)
       )) is true
-      -- A worker whose rights were revoked may still report, but can no longer renew its leases.
+      -- A worker that has lost its right to this queue may still report, but can no longer renew its leases.
       and rdq._permitted(l.queue, patterns)
     for no key update skip locked
   ));
@@ -10595,6 +10842,36 @@ end
 $$;
 
 comment on function rdq._check_lease(interval) is 'Refuses (RD002) a lease that is too short or too long.';
+
+-- Edited: tells a worker whether a payload that it cannot read comes from a producer, or from a person.
+
+create or replace function rdq.is_edited(task_id uuid, claim_token uuid) returns boolean
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  patterns constant text[] := rdq._queue_patterns('worker');
+begin
+  perform rdq._check_claims(array[task_id], array[claim_token]);
+  return (
+    select (t.first_payload_hash <> sha256(t.payload)) is true
+    from rdq.lease l
+    join rdq.task t on t.id = l.task_id
+    where l.task_id = is_edited.task_id and l.claim_token = is_edited.claim_token and rdq._permitted(l.queue, patterns)
+  );
+end
+$$;
+
+comment on function rdq.is_edited(uuid, uuid) is
+'Tells whether a redrive has changed the payload of a claimed task. An edit that was reverted does not count. Returns null if
+the claim is stale.
+
+Ask this when a payload has an argument that your handler does not know. If nobody has edited it, a newer producer has written it,
+so release the task for a newer worker. Otherwise the edit may be misspelt, so fail the task as `PERMANENT`.
+
+Errors: RD002.';
 
 -- Exchange: in one call, a worker reports how its last attempts ended, and claims its next tasks.
 --
@@ -11358,7 +11635,7 @@ language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-  perform rdq._require('admin', queue);
+  perform rdq._require('admin', queue), rdq._check_named_lane(queue, lane);
   perform rdq._change_lane('set_lane', queue, lane, rdq._checked_lane_settings(settings), reason);
 end
 $$;
@@ -11378,7 +11655,7 @@ language plpgsql security definer
 set search_path = pg_catalog, pg_temp
 as $$
 begin
-  perform rdq._require('operator', queue);
+  perform rdq._require('operator', queue), rdq._check_named_lane(queue, lane);
   if until <= clock_timestamp() or not rdq._is_usable_time(until) then
     raise sqlstate 'RD002' using
       message = format('until is %s', until),
@@ -11387,6 +11664,7 @@ begin
   perform rdq._change_lane('pause_lane', queue, lane, jsonb_build_object(
     'paused_until', coalesce(until, 'infinity'), 'pause_reason', rdq._clip_message(reason)
   ), reason);
+  perform rdq._warn_if_empty_lane(queue, lane);
 end
 $$;
 
@@ -11401,7 +11679,7 @@ as $$
 declare
   was text;
 begin
-  perform rdq._require('operator', queue), rdq._check_lane(lane);
+  perform rdq._require('operator', queue), rdq._check_named_lane(queue, lane);
   was := (rdq._lane_block(rdq._queue(queue), rdq._lane_id(queue, lane))).blocked_by;
   perform rdq._change_lane('resume_lane', queue, lane, '{"paused_until": null, "pause_reason": null}', reason);
   perform rdq._close_breaker(queue, lane, reason);
@@ -11616,6 +11894,65 @@ $$;
 comment on function rdq._lanes_with(text, text, uuid, integer) is
 'Returns the lanes of a queue that have a "waiting" task, a "dead" letter or a "blocking" one, in the order of their ids: all, or the
 next ones after an id.';
+
+-- Named: checks the name of a lane that a person has given.
+--
+-- A lane may be paused or configured before it has a task, so an unknown name is no error. But one that was copied from a chat
+-- message would seem to work, and do nothing. It is refused and not corrected, because a message may show two lanes alike.
+
+create or replace function rdq._check_named_lane(queue text, lane text) returns void
+language plpgsql stable
+as $$
+declare
+  original text collate "C";
+  with_backticks text collate "C";
+begin
+  perform rdq._check_lane(lane);
+  original := rdq._from_chat(lane);
+  with_backticks := translate(original, '''', '`');
+  if with_backticks = lane collate "C" or rdq._is_known_lane(queue, lane) then
+    return;
+  elsif rdq._is_known_lane(queue, with_backticks) then
+    original := with_backticks;
+  elsif not rdq._has_chat_space(lane) and not rdq._is_known_lane(queue, original) then
+    return;
+  end if;
+  raise sqlstate 'RD002' using
+    message = 'no lane has this name: it seems to be copied from a chat message, which has invisible spaces and similar characters in names',
+    hint = format('Without them it reads "%s". Type the name, or copy it from the list of lanes.', left(original, 240))
+      || case when strpos(original, '://') > 0 then ' A message also leaves out the path of a URL.' else '' end;
+end
+$$;
+
+comment on function rdq._check_named_lane(text, text) is
+'Refuses (RD002) an invalid name of a lane, and one that only a chat message has. A null queue stands for all that the caller may see.';
+
+create or replace function rdq._is_known_lane(queue text, lane text) returns boolean
+language sql stable
+as $$
+  select exists (
+    select
+    from rdq.queue q
+    cross join rdq._lane_id(q.queue, _is_known_lane.lane) i (lane_id)
+    where coalesce(q.queue = _is_known_lane.queue collate "C", true) and rdq._permitted(q.queue, (select rdq._queue_patterns('viewer')))
+      and (rdq._lane_name(i.lane_id) is not null or (select true from rdq.lane l where l.lane_id = i.lane_id))
+  )
+$$;
+
+comment on function rdq._is_known_lane(text, text) is
+'Tells whether a lane of this name has tasks or settings in the queue, or for null in any, as far as the caller may see.';
+
+create or replace function rdq._warn_if_empty_lane(queue text, lane text) returns void
+language plpgsql stable
+as $$
+begin
+  if rdq._lane_name(rdq._lane_id(queue, lane)) is null then
+    raise notice 'this lane has no tasks now; if you expected some, compare its name with the list of lanes' using errcode = 'RD002';
+  end if;
+end
+$$;
+
+comment on function rdq._warn_if_empty_lane(text, text) is 'Raises a notice if a lane has no tasks, as when its name is misspelt.';
 
 -- Turns: how a claim finds the lanes that can run, without reading those that cannot.
 --
@@ -13408,6 +13745,11 @@ begin
     from rdq._tally(ticket.task_id, ticket.life, true) h
     -- Claims put a task back for a moment while its key is in use.
     where ticket.due_at > clock_timestamp() + case when is_behind_key then interval '1 second' else '0' end
+    union all
+    -- A joiner locks the ticket, or else the task.
+    select 'locked', null
+    where rdq._is_locked_by_earlier((select d.xmax from rdq.due d where d.task_id = ticket.task_id), 'rdq.due')
+      or rdq._is_locked_by_earlier((select t.xmax from rdq.task t where t.id = ticket.task_id and t.dedupe_key is not null), 'rdq.task')
   ) c (cause, until)
   where c.cause is not null;
   if not found then
@@ -13924,6 +14266,8 @@ as $$
       btrim(to_json(sign)::text, '"'), case when strpos('/''"', sign) > 0 then E'\\' || sign end,
       case when strpos('<>&@:.', sign) > 0 then left(substr(rdq._quoted_for_chat(sign || case sign when ':' then '//' else 'xx' end), 2), -3) end,
       case when ascii(sign) < 128 then '%25' || upper(to_hex(ascii(sign)) collate "C") end, case when ascii(sign) < 128 then format('&#%s;', ascii(sign)) end,
+      -- _pasted_term() drops this space, also from a term that really has it.
+      case when strpos('@:.', sign) > 0 then sign || E'\\u200b' end,
       -- An origin has a header as ["name","value"], and a form has a plus for a space.
       case sign when '=' then '","' when ' ' then '+' end
     ]) s (spelling)
@@ -14375,12 +14719,12 @@ begin
     if f.queue is null then
       raise sqlstate 'RD002' using message = 'where is given without queue', hint = 'Give the queue whose payloads are to be read.';
     end if;
-    perform rdq._require('inspector', f.queue);
+    perform rdq._require('inspector', f.queue), rdq._warn_if_copied('where', filter ->> 'where');
   end if;
   if f.lane is not null then
-    perform rdq._check_lane(f.lane);
+    perform rdq._check_named_lane(f.queue, f.lane);
   end if;
-  if length(f.message) not between 1 and 200 then
+  if length(rdq._from_chat(f.message)) not between 1 and 200 then
     raise sqlstate 'RD002' using
       message = format('message has %s characters', length(f.message)),
       hint = 'Give 1 to 200. A dead letter keeps the first 200 characters of its message.';
@@ -14487,7 +14831,7 @@ begin
       hint = 'Give a glob of at most 1000.';
   end if;
   return jsonb_strip_nulls(jsonb_build_object(
-    'queue', queue, 'handler', handler, 'error_type', error_type, 'error_class', error_class,
+    'queue', queue, 'handler', handler, 'error_type', rdq._from_chat(error_type), 'error_class', error_class,
     'dead_reason', dead_reason, 'fingerprint', fingerprint, 'since', since, 'until', until
   ));
 end
@@ -14580,7 +14924,8 @@ language sql stable
 -- the others.
 return rdq._cause_matches(filter, letter.queue, letter.handler, letter.error_type, letter.error_class, letter.reason, letter.fingerprint)
   -- strpos() counts the characters before a match, and takes twice as long for one that is deep in the message.
-  and (filter ->> 'message' is null or split_part(letter.message collate "C", filter ->> 'message', 1) <> letter.message)
+  and (filter ->> 'message' is null or split_part(letter.message collate "C", filter ->> 'message', 1) <> letter.message
+    or rdq._has_copied(letter.message, filter ->> 'message'))
   and (filter ->> 'since' is null or letter.dead_at >= rdq._bound(filter, 'since'))
   and (filter ->> 'until' is null or letter.dead_at < rdq._bound(filter, 'until'))
   and (filter ->> 'redrive_id' is null or letter.redrive_id = (filter ->> 'redrive_id')::uuid)
@@ -17970,7 +18315,8 @@ language sql stable
 return (filter ->> 'handler' is null or handler = filter ->> 'handler')
   and (filter ->> 'error_type' is null
     or coalesce(attempt.error_type, nullif(attempt.outcome, 'FAILED')) like rdq._like(filter ->> 'error_type'))
-  and (filter ->> 'message' is null or strpos(left(attempt.message, 200) collate "C", filter ->> 'message') > 0)
+  and (filter ->> 'message' is null or strpos(left(attempt.message, 200) collate "C", filter ->> 'message') > 0
+    or rdq._has_copied(left(attempt.message, 200), filter ->> 'message'))
   and (filter ->> 'where' is null or rdq._document(attempt.task_id) @@ rdq._where_path(filter ->> 'where'))
   and (filter ->> 'error_class' is null or attempt.error_class = filter ->> 'error_class')
   and (filter ->> 'since' is null or attempt.finished_at >= (filter ->> 'since')::timestamptz)
@@ -21132,6 +21478,7 @@ comment on function rdq._check_only_letters(text) is
 --
 --   the letter                                                      outcome
 --   has an id that is known                                         known
+--   has the marker of a trip that went elsewhere                    new       the trip is left alone (stage.sql)
 --   belongs to a trip whose attempt is open, marked or not          returned  the attempt fails
 --   belongs to a presumed success, marked or not                    late      noted there, and a new dead letter (retract.sql)
 --   has the marker of an attempt that expired or was cancelled      known     noted there; the task has not lost its ticket
@@ -21529,6 +21876,98 @@ comment on function rdq._may_loop(rdq.source, rdq._arrival, text[]) is
 'Tells whether an unmatched letter quotes a message that is out, or repeats a recent presumed success. That is too weak to
 fail an attempt. But if it were retried unasked, one message could get a new budget at each round, for ever.';
 
+-- Stages: a marker counts only if the letter failed where that trip went.
+--
+-- A consumer may pass its headers on to its output, as Kafka Streams does. If the next stage then fails, its letter has the marker
+-- of a message that was handled. Such a letter leaves that trip alone, and is stored as if it had no marker. The trip may be one of
+-- another source. If the trip is unknown, or the letter does not say where it failed, the marker counts.
+--
+-- Two consumers could hand a message back and forth, and it would get a new budget each time. So the header rdq_stages lists the
+-- consumers to which its ancestors were sent. A letter from one of them keeps its marker, and so only a person sends it back.
+
+create or replace function rdq._of_later_stages(letters rdq._arrival[]) returns rdq._arrival[]
+language plpgsql stable
+-- Runs with the settings of take_in().
+as $$
+declare
+  most_stages constant integer := 10;
+  later rdq._arrival[] := '{}';
+  arrival rdq._arrival;
+  failed jsonb;
+  stages text[];
+begin
+  for arrival in select l.* from unnest(letters) l where l.marker is not null loop
+    failed := rdq._letter_headers(arrival.letter, null);
+    -- Reads trip_pkey and task_pkey.
+    select string_to_array(t.headers ->> 'rdq_stages', ' ') || rdq._stage_of(t.headers) into stages
+    from rdq.trip p
+    cross join lateral (select t.headers, t.payload from rdq.task t where t.id = p.task_id limit 1) t
+    where p.task_id = rdq._uuid_or_null(left(arrival.marker, 36))
+      and p.attempt_no = substring(substr(arrival.marker, 37, 11) from '^/([0-9]{1,9})$')::integer
+      and case
+        -- It has the consumer and the key that the intake expected.
+        when p.digest = rdq._trip_digest(p.queue, arrival.likeness, t.payload) then false
+        -- A trip has its destination only once the broker has confirmed it, and a letter can overtake that.
+        else rdq._failed_elsewhere(
+          t.headers || jsonb_strip_nulls(jsonb_build_object('destination', p.destination)), failed, t.payload = arrival.payload
+        )
+      end;
+    continue when not found;
+    if rdq._stage_of(failed) <> all (stages) and cardinality(stages) <= most_stages then
+      arrival.marker := null;
+      arrival.letter := jsonb_set(arrival.letter, '{summary}', failed || jsonb_build_object('rdq_stages', array_to_string(stages, ' ')));
+    end if;
+    later := array_append(later, arrival);
+  end loop;
+  return later;
+end
+$$;
+
+comment on function rdq._of_later_stages(rdq._arrival[]) is
+'Returns the letters that have only inherited their marker. They lose it, unless they may be in a loop.';
+
+create or replace function rdq._failed_elsewhere(sent jsonb, failed jsonb, is_same_payload boolean) returns boolean
+language plpgsql immutable
+as $$
+declare
+  went_to constant text[] := array[rdq._without_retry(sent ->> 'consumer'), rdq._without_retry(sent ->> 'destination')];
+  failed_in constant text[] := array[rdq._without_retry(failed ->> 'consumer'), rdq._without_retry(failed ->> 'destination')];
+  is_retry_topic constant boolean := failed_in[1] <> failed ->> 'consumer' and (failed_in[2] = failed ->> 'destination') is not true;
+begin
+  return case
+    when not coalesce(sent ? 'destination' and failed ? 'consumer', false) then false
+    -- A letter that names no origin is filed under its dead-letter queue.
+    when failed -> 'consumer' = failed -> 'source' and not failed ? 'destination' then false
+    when sent -> 'broker' <> failed -> 'broker' then true
+    -- A stream of NATS holds the subjects of several stages, and its mirror holds the same message.
+    when sent ? 'subject' and failed ? 'subject' then
+      rdq._without_retry(sent ->> 'subject') <> rdq._without_retry(failed ->> 'subject')
+        and (sent -> 'consumer', sent -> 'group') is distinct from (failed -> 'consumer', failed -> 'group')
+    when went_to && failed_in then false
+    -- A retry topic may be shared, or named after its service.
+    when is_retry_topic and (failed_in[1] = '' or is_same_payload) then false
+    else true
+  end;
+end
+$$;
+
+comment on function rdq._failed_elsewhere(jsonb, jsonb, boolean) is
+'Tells by the headers of both tasks whether a letter evidently failed neither where a message was sent, nor in a retry topic of that.';
+
+create or replace function rdq._without_retry(name text) returns text
+language sql immutable
+return ltrim(regexp_replace(
+  name collate "C", '[._:-]?(retry|retries|delay|delayed|back-?off|wait)([._:-]?[0-9]+[a-z]{0,3})*(?![a-z])', '', 'gi'
+), case when starts_with(name, '_') then '' else '_.:-' end);
+
+comment on function rdq._without_retry(text) is 'Returns "orders" for "orders", "orders-retry-5s" and "delay.orders".';
+
+create or replace function rdq._stage_of(headers jsonb) returns text
+language sql stable
+return left(encode(sha256(convert_to(jsonb_build_array(headers -> 'broker', headers -> 'consumer', headers -> 'group')::text, 'UTF8')), 'hex'), 8);
+
+comment on function rdq._stage_of(jsonb) is 'Returns a hash of the consumer of a task, so short that a header holds those of all stages.';
+
 -- Unasked: which of a broker's letters may go back without a person. Recovery then treats them as it does any other.
 --
 -- Some of that shows only when a letter arrives. So in a queue that recovers, take_in() notes it in the task's headers:
@@ -21684,6 +22123,7 @@ declare
   source rdq.source;
   ids uuid[];
   arrivals rdq._arrival[];
+  later rdq._arrival[];
   answers jsonb;
 begin
   perform rdq._require('worker', queue), rdq._hold_queue(queue), rdq._queue(queue);
@@ -21702,11 +22142,18 @@ begin
       hint = 'Call rdq.source_seen first.';
   end if;
   ids := rdq._unused_ids(ids, letters);
-  arrivals := rdq._join_comebacks(source, rdq._arrivals(ids, letters, payloads, origins, source.seen_at));
+  arrivals := rdq._arrivals(ids, letters, payloads, origins, source.seen_at);
+  later := rdq._of_later_stages(arrivals);
+  if later <> '{}' then
+    arrivals := array(select a from unnest(arrivals) a where a.place not in (select l.place from unnest(later) l));
+  end if;
+  arrivals := rdq._join_comebacks(source, arrivals);
   select coalesce(jsonb_object_agg(a.place, jsonb_build_array(a.trip_of, a.outcome, a.status)), '{}') into answers
   from unnest(arrivals) a
   where a.outcome is not null;
-  answers := answers || rdq._store_letters(source, array(select a from unnest(arrivals) a where coalesce(a.outcome in ('late', 'new'), true)));
+  answers := answers || rdq._store_letters(source, array(
+    select a from unnest(arrivals || later) a where coalesce(a.outcome in ('late', 'new'), true) order by a.place
+  ));
   perform rdq._count_strangers(source, arrivals);
   perform rdq._count_retractions(source.queue);
   return query
@@ -21732,7 +22179,8 @@ repeated. `letters` is an array of objects, and the other two arrays have an ele
   `failed_at` is missing or later than the stored failure.
 - `consumer`: the queue or topic in which the message failed. The handler is named after it.
 - `likeness`: a text that stands for key and consumer, and is the same on each trip
-- `marker`: the header `rdq-attempt` of a returned message
+- `marker`: the header `rdq-attempt` of a returned message. It does not count if `consumer` and `destination` show that the letter
+  failed elsewhere than that message went.
 - `keeps_marker`: true if whoever wrote the letter copies headers. Then one without a marker casts no doubt on a redrive.
 - `locator`: if the marker may be lost, a part of what `rdq.sent_to` would have got for the message. It casts no doubt on other trips.
   Recovery sends back only letters with `keeps_marker`, or with a `locator` and a `summary` whose `record` is `read` or `unavailable`.
@@ -27883,7 +28331,7 @@ declare
     from (select o.task_id from rdq.redriven o where o.redrive_id = run.run_id and o.outcome is null limit 200) o
     cross join lateral (select w.cause from rdq._causes_of_waiting(o.task_id) w limit 1) w
     where (is_any_queue_held or (select d.lane_id from rdq.due d where d.task_id = o.task_id) is not null)
-      and w.cause not in ('ready', 'scheduled', 'backoff')
+      and w.cause not in ('ready', 'scheduled', 'backoff', 'locked')
   );
 begin
   if causes = '{}' and run.verb = 'redrive' and run.state = 'RUNNING' then
@@ -30319,6 +30767,7 @@ begin
   perform rdq._check_name('queue', queue);
   perform rdq._require('admin', queue);
   perform rdq._configure(queue, settings, 'create_queue');
+  perform rdq._warn_of_schedule(queue, settings);
 end
 $$;
 
@@ -30336,12 +30785,14 @@ as $$
 begin
   perform rdq._require('admin', queue);
   perform rdq._configure(queue, settings, 'alter_queue');
+  perform rdq._warn_of_schedule(queue, settings);
 end
 $$;
 
 comment on function rdq.alter_queue(text, jsonb) is
 'Changes the settings that are given; null resets a setting to its default. The change applies at once, also to
-tasks that are already in the queue. Errors: RD001, RD002, RD007, RD010.';
+tasks that are already in the queue. Like `rdq.create_queue`, it raises a notice if `ambiguous_attempts` cuts the new schedule short.
+Errors: RD001, RD002, RD007, RD010.';
 
 create or replace function rdq.drop_queue(queue text) returns void
 language plpgsql security definer
@@ -30414,7 +30865,7 @@ set intervalstyle = 'postgres'
 set extra_float_digits = 1
 as $$
 declare
-  checked constant jsonb := rdq._checked_settings(settings);
+  checked constant jsonb := rdq._with_pasted_rules(rdq._checked_settings(settings));
   before rdq.queue;
   after rdq.queue := jsonb_populate_record(null::rdq.queue, rdq._default_settings() || checked);
   others_before jsonb;
@@ -30468,6 +30919,13 @@ $$;
 comment on function rdq._configure(text, jsonb, text) is
 'Creates a queue or changes its settings. Every change of settings goes through this function.';
 
+create or replace function rdq._with_pasted_rules(settings jsonb) returns jsonb
+language sql immutable
+return jsonb_set_lax(settings, '{error_rules}', rdq._from_chat(settings ->> 'error_rules')::jsonb, null_value_treatment => 'return_target');
+
+comment on function rdq._with_pasted_rules(jsonb) is
+'Returns checked settings in which a rule matches the type of error that it names, even if that was copied from a chat message.';
+
 create or replace function rdq._flow_settings(settings rdq.queue) returns jsonb
 language sql stable
 return jsonb_build_array(
@@ -30509,6 +30967,51 @@ $$;
 comment on function rdq._set_other_settings(text, jsonb) is
 'Stores those of the checked settings that _other_settings() returns, and tells whether one has changed. The caller has locked
 the queue. Refuses (RD001, RD007) a new target of events to which the caller could not submit.';
+
+-- Schedule: finds a queue that gives a bug fewer attempts than its max_attempts or its ladder seem to promise.
+--
+-- Whoever sets these is told at once, and the doctor says the same later.
+
+create or replace function rdq._cut_schedule(q rdq.queue) returns setof text
+language sql stable
+as $$
+  select
+    format('its schedule has %s attempts in %s, but a 502, a 504, a timeout or any unclassified error ends a task after %s attempts in %s, '
+      'because of ambiguous_attempts', q.max_attempts, rdq._in_words(s.whole), q.ambiguous_attempts, rdq._in_words(s.reached))
+  from jsonb_to_record(rdq._default_settings()) usual (max_attempts integer, ambiguous_attempts integer)
+  cross join lateral (
+    select sum(d.delay) as whole, sum(d.delay) filter (where n.failure < q.ambiguous_attempts) as reached
+    from generate_series(1, q.max_attempts - 1) n (failure)
+    cross join rdq._delay(n.failure, q.backoff_base, q.backoff_factor, q.backoff_cap, q.ladder) d (delay)
+  ) s
+  where q.ambiguous_attempts < q.max_attempts
+    and (q.max_attempts <> usual.max_attempts or cardinality(q.ladder) >= q.ambiguous_attempts)
+    -- Whoever lowers the limit wants it.
+    and q.ambiguous_attempts >= usual.ambiguous_attempts
+    and (q.give_up_after <= s.reached) is not true
+    -- A rule for every error leaves none unclassified. The answers of callbacks are classified without the rules.
+    and (rdq._classify(null, null, q.error_rules) = 'AMBIGUOUS' or exists (select from rdq.endpoint e where e.queue = q.queue))
+$$;
+
+comment on function rdq._cut_schedule(rdq.queue) is
+'Returns a sentence if the queue has its own max_attempts or ladder, whose end a task with AMBIGUOUS failures never reaches; else no row.';
+
+create or replace function rdq._warn_of_schedule(queue text, given jsonb) returns void
+language plpgsql stable
+as $$
+declare
+  settings constant rdq.queue := rdq._queue(queue);
+  finding text;
+begin
+  for finding in select rdq._cut_schedule(settings) where given ?| '{max_attempts,ambiguous_attempts,ladder}' loop
+    raise notice 'queue "%": %. If a repeat does no harm, set ambiguous_attempts to % too', queue, finding, settings.max_attempts
+      using errcode = 'RD002';
+  end loop;
+end
+$$;
+
+comment on function rdq._warn_of_schedule(text, jsonb) is
+'Raises a notice if the settings that were just given concern the schedule, and it ends early.';
 
 -- Views: what people look at.
 --
@@ -30821,7 +31324,7 @@ declare
   its_id constant uuid := rdq._lane_id(queue, lane);
   last_row constant record := rdq._page_end(coalesce(after, '-infinity 00000000-0000-0000-0000-000000000000'));
 begin
-  perform rdq._require('viewer', queue), rdq._queue(queue), rdq._check_lane(lane), rdq._check_count('max_rows', coalesce(max_rows, 1));
+  perform rdq._require('viewer', queue), rdq._queue(queue), rdq._check_named_lane(queue, lane), rdq._check_count('max_rows', coalesce(max_rows, 1));
   return query
   select d.task_id, t.handler, d.due_at, t.created_at, rdq._page(d.due_at, d.task_id)
   from (
@@ -31001,7 +31504,7 @@ left join lateral (
       (6, 'queues', '(?<!refused_)queue|endpoint|retention|correct_times'),
       (7, 'lanes', 'lane'),
       (8, 'installation', 'doctor|help|version|revision|access|grants|token|audit|runners'),
-      (9, 'workers', 'claim|runner|worker|callbacks|exchange|heartbeat|complete|fail|report|release|hand_back|tick|upkeep'),
+      (9, 'workers', 'claim|runner|worker|callbacks|exchange|heartbeat|is_edited|complete|fail|report|release|hand_back|tick|upkeep'),
       (9, 'workers', 'next_due|idle|unless|refused|policies|redelivery'),
       (10, 'brokers', '^(source|take_in|origin|sent|settle|unread|sighted|hold_back|awaited)'),
       (11, 'servers', 'authenticate|session|known')
@@ -31198,6 +31701,8 @@ begin
     raise sqlstate 'RD002' using message = 'term is empty, or longer than 1024 bytes', hint = 'Give an id, a key or a few words.';
   end if;
   perform rdq._visible(jsonb_strip_nulls(jsonb_build_object('queue', queue)));
+  term := rdq._pasted_term(term);
+  perform rdq._warn_if_copied('the term', term);
   known := rdq._look_up(term collate "C", queue collate "C", max_rows);
   hits := case when after is null then known else '[]' end;
   reach := rdq._scan_tasks(
@@ -31528,7 +32033,7 @@ declare
   its_id constant uuid := rdq._lane_id(queue, lane);
   settings rdq.queue;
 begin
-  perform rdq._require('viewer', queue), rdq._check_lane(lane);
+  perform rdq._require('viewer', queue), rdq._check_named_lane(queue, lane);
   settings := rdq._queue(queue);
   return query
   select
@@ -31572,7 +32077,7 @@ declare
   its_id constant uuid := rdq._lane_id(queue, lane);
   settings rdq.queue;
 begin
-  perform rdq._require('viewer', queue), rdq._check_lane(lane);
+  perform rdq._require('viewer', queue), rdq._check_named_lane(queue, lane);
   settings := rdq._queue(queue);
   return query
   select
@@ -31737,7 +32242,7 @@ declare
   settings constant rdq.queue := rdq._queue(task.queue);
 begin
   return query
-  select w.cause, w.until, jsonb_strip_nulls(jsonb_build_object('lane', task.lane) || case
+  select w.cause, w.until, jsonb_strip_nulls(jsonb_build_object('lane', task.lane, 'stopping', k.stopping) || case
     when w.cause = 'queue_paused' then jsonb_build_object('reason', settings.pause_reason)
     when w.cause = 'queue_max_running' then jsonb_build_object('max_running', settings.max_running)
     when w.cause = 'paused' then jsonb_build_object('reason', s.pause_reason)
@@ -31750,6 +32255,18 @@ begin
   end)
   from rdq._causes_of_waiting(task.id) with ordinality w
   left join (select s.* from rdq.lane_status(task.queue, task.lane) s where task.lane is not null offset 0) s on true
+  left join lateral (
+    select jsonb_build_object('task_id', h.task_id, 'handler', h.handler, 'runner', h.runner) as stopping
+    from rdq._stopping_handlers(task.queue) h
+    where case w.cause
+      when 'key' then h.task_id = (select rdq._stopping_with_key(task.id))
+      when 'order' then h.task_id = s.head_task_id
+      when 'max_running' then h.lane_id = rdq._lane_id(task.queue, task.lane)
+      when 'queue_max_running' then true
+    end
+    order by h.ended_at
+    limit 1
+  ) k on true
   order by w.ordinality;
 end
 $$;
@@ -31761,9 +32278,11 @@ which the cause ends by itself, if that is known. The causes are those of `block
 - `key`: another task with its dedupe key is running
 - `scheduled`: its `run_at` has not come
 - `backoff`: it waits for its next attempt
+- `locked`: an open transaction has joined it by its dedupe key, or is claiming or changing it
 - `ready`: nothing holds it back, and it waits for a worker
 
 For the cause `breaker`, `detail` has the `state` of `rdq.lane_health`, which tells `Retry-After` from failures.
+If a handler that outlives its timeout or cancel holds the key or a place, `stopping` has its `task_id`, `handler` and `runner`.
 
 Errors: RD003.';
 
@@ -31914,6 +32433,26 @@ $$;
 
 comment on function rdq._successes_around(text, timestamptz, integer, integer) is
 'Returns so many successes of a queue that ended until a moment, and so many that ended after it: the nearest of each.';
+
+create or replace function rdq._stopping_handlers(queue text)
+returns table (task_id uuid, lane_id uuid, handler text, has_key boolean, runner text, ended_at timestamptz)
+language sql stable
+-- Inlined into its callers. Reads stopping_by_lane. The task may have been purged.
+as $$
+  select s.task_id, s.lane_id, coalesce(t.handler, '(unknown)'), t.dedupe_key is not null, coalesce(a.runner, '(unknown)'), a.finished_at
+  from rdq.stopping s
+  left join lateral (select t.handler, t.dedupe_key from rdq.task t where t.id = s.task_id limit 1) t on true
+  left join lateral (
+    select a.runner, a.finished_at
+    from rdq.attempt a
+    where a.task_id = s.task_id and a.started_at <= s.claimed_at
+    order by a.attempt_no desc
+    limit 1
+  ) a on true
+  where s.queue = _stopping_handlers.queue collate "C" and s.expires_at > clock_timestamp()
+$$;
+
+comment on function rdq._stopping_handlers(text) is 'Returns the handlers of a queue that outlive their attempts, and when those ended.';
 
 -- Recent stats: the numbers of rdq.queue_stats, for callers that ask often.
 --
@@ -32178,6 +32717,7 @@ declare
   counts jsonb;
   took interval;
 begin
+  perform rdq._require_anywhere('viewer') where rdq._queue_patterns('server') = '{}';
   -- One session at a time counts, and nobody waits for it.
   if current_setting('transaction_read_only')::boolean
     or not rdq._try_mutex('rdq.queue_count')
@@ -32205,7 +32745,7 @@ $$;
 comment on function rdq.refresh_queue_stats() is
 'Counts the tasks again for `rdq.recent_queue_stats`. Does nothing while another session is counting, on a standby,
 or if the last count is recent: a count that took one second is good for 100 seconds. If counting is quick,
-nothing is stored.';
+nothing is stored. Errors: RD007.';
 
 create or replace function rdq._stored_count() returns rdq.queue_count
 language plpgsql stable
@@ -32448,6 +32988,7 @@ returns table (severity text, subject text, finding text, advice text)
 language sql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
+  select rdq._require_anywhere('viewer');
   with viewer as materialized (
     select rdq._queue_patterns('viewer') as patterns
   )
@@ -32458,6 +32999,7 @@ as $$
     union all select * from rdq._doctor_retrying(v.patterns)
     union all select * from rdq._doctor_attempts(v.patterns)
     union all select * from rdq._doctor_lanes(v.patterns, deep)
+    union all select * from rdq._doctor_stopping(v.patterns)
     union all select * from rdq._doctor_clock(v.patterns, deep)
     union all select * from rdq._doctor_upkeep(v.patterns)
     union all select * from rdq._doctor_faults(v.patterns)
@@ -33180,27 +33722,14 @@ as $$
   cross join lateral rdq._failing_runners(q.queue, statement_timestamp() - interval '1 hour') f
   where rdq._permitted(q.queue, patterns)
   union all
-  -- Queues with their own max_attempts or ladder, whose end a task with AMBIGUOUS failures never reaches.
+  -- Queues whose schedule ends early for a task with AMBIGUOUS failures.
   select
-    'warning', q.queue,
-    format('its schedule has %s attempts in %s, but a 502, a 504, a timeout or any unclassified error ends a task after %s attempts in %s, '
-      'because of ambiguous_attempts', q.max_attempts, rdq._in_words(s.whole), q.ambiguous_attempts, rdq._in_words(s.reached)),
+    'warning', q.queue, s.finding,
     format('select rdq.alter_queue(%L, ''{"ambiguous_attempts": %s}'');'
       '  -- only if a repeat does no harm, since such an attempt may have done its work', q.queue, q.max_attempts)
   from rdq.queue q
-  cross join jsonb_to_record(rdq._default_settings()) usual (max_attempts integer, ambiguous_attempts integer)
-  cross join lateral (
-    select sum(d.delay) as whole, sum(d.delay) filter (where n.failure < q.ambiguous_attempts) as reached
-    from generate_series(1, q.max_attempts - 1) n (failure)
-    cross join rdq._delay(n.failure, q.backoff_base, q.backoff_factor, q.backoff_cap, q.ladder) d (delay)
-  ) s
-  where rdq._permitted(q.queue, patterns) and q.ambiguous_attempts < q.max_attempts
-    and (q.max_attempts <> usual.max_attempts or cardinality(q.ladder) >= q.ambiguous_attempts)
-    -- Whoever lowers the limit wants it.
-    and q.ambiguous_attempts >= usual.ambiguous_attempts
-    and (q.give_up_after <= s.reached) is not true
-    -- A rule for every error leaves none unclassified. The answers of callbacks are classified without the rules.
-    and (rdq._classify(null, null, q.error_rules) = 'AMBIGUOUS' or exists (select from rdq.endpoint e where e.queue = q.queue))
+  cross join lateral rdq._cut_schedule(q) s (finding)
+  where rdq._permitted(q.queue, patterns)
 $$;
 
 comment on function rdq._doctor_attempts(text[]) is 'Finds attempts that hang, runners that fail them, and schedules that end early.';
@@ -33455,6 +33984,46 @@ as $$
 $$;
 
 comment on function rdq._overdue_in_lane(uuid) is 'Returns the oldest ticket of a lane, if it has been due for a minute.';
+
+-- Doctor, the kept slots: finds handlers that run on after their timeout or cancel, and so keep other tasks from starting.
+
+create or replace function rdq._doctor_stopping(patterns text[])
+returns table (severity text, subject text, finding text, advice text)
+language sql stable
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+  select
+    -- A handler needs a moment to learn that it should stop.
+    case when s.ended_at < statement_timestamp() - interval '1 minute' then 'warning' else 'info' end, q.queue,
+    format('handler %s of task %s still runs on %s%s after its timeout or cancel, and holds %s%s', s.handler, s.task_id,
+      rdq._one_line(s.runner), ', ' || rdq._in_words(statement_timestamp() - s.ended_at), s.holds,
+      '; ' || rdq._with_noun(nullif(s.handlers - 1, 0), 'other handler has', 'other handlers have') || ' this problem too'),
+    format('select * from rdq.tasks where task_id = %L;'
+      '  -- if the handler hangs, restart its runner; other tasks go on one lease later', s.task_id)
+  from rdq.queue q
+  cross join lateral (
+    select s.*, h.holds, count(*) over () as handlers
+    from (select s.* from rdq._stopping_handlers(q.queue) s limit 1001) s
+    cross join lateral (
+      select case
+        when s.has_key then 'its dedupe key'
+        when (rdq._lane_block(q, s.lane_id)).blocked_by in ('order', 'max_running') then 'its place in its lane'
+        when rdq._queue_block(q) = 'queue_max_running' then 'its place in the full queue'
+      end
+      offset 0
+    ) h (holds)
+    where h.holds is not null
+    order by s.ended_at, s.task_id
+    limit 1
+  ) s
+  where rdq._permitted(q.queue, patterns)
+$$;
+
+comment on function rdq._doctor_stopping(text[]) is
+'Names for each queue the handler that has outlived its attempt longest, among those that hold a key or fill a limit.';
 
 -- Doctor, the roles: finds those that may do less than they were granted, or can read more.
 
@@ -34564,6 +35133,7 @@ set search_path = pg_catalog, pg_temp
 set lock_timeout = '5s'
 as $$
 begin
+  terms := array(select rdq._pasted_term(t.term) from unnest(terms) t (term));
   if rdq._queue_patterns('admin') = '{}' then
     perform rdq._require_all_queues('admin');
   elsif task_ids is null or dry_run is null or cardinality(task_ids) > 10000
@@ -34589,7 +35159,7 @@ begin
       hint = 'Such a transaction does not see copies that were made after it began. Use a read committed transaction.';
   end if;
   begin
-    select e.* into erased, events, unknown, masked, kept from rdq._erase(task_ids, coalesce(terms, '{}') collate "C", reason) e;
+    select e.* into erased, events, unknown, masked, kept from rdq._erase(task_ids, terms collate "C", reason) e;
     -- A dry run is the erasure itself, rolled back. So the two cannot disagree.
     if dry_run then
       raise sqlstate 'RDDRY';
@@ -35786,7 +36356,7 @@ as $$
 declare
   run rdq.run;
 begin
-  perform rdq._require('operator', queue), rdq._queue(queue), rdq._check_lane(lane);
+  perform rdq._require('operator', queue), rdq._queue(queue), rdq._check_named_lane(queue, lane);
   run := rdq._requested(
     'redrive', jsonb_build_object('queue', queue, 'lane', lane, 'states', 'dead'),
     jsonb_build_object('reason', rdq._clip_message(reason), 'out_of_order', out_of_order), null
@@ -36405,7 +36975,7 @@ as $$
       '{version, revision, my_access, uuid_v7, submit, submit_many, submit_row, hand_over, hand_over_many, max_payload_bytes}'::text[]),
     ('worker', '{worker, upkeep}',
       '{version, revision, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
-        upkeep, is_idle, wake_workers, unless_locked, refused_queues, hand_back,
+        upkeep, is_idle, wake_workers, unless_locked, is_edited, refused_queues, hand_back,
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
         sent_to, source_findings, source_problem, hold_back, unread, unread_behind, sighted, settle_read}'),
     ('viewer', '{viewer}',
