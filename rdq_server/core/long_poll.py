@@ -196,9 +196,10 @@ class LongPoll:
             # A refused claim is repeated below, where it raises its error.
             if not (asked.wait or any(row["claim_refused"] for row in rows)):
                 return None
-        if not self._wants_tasks():
+        if self._wants_tasks():
+            await self._check_queues()
+        if not self._wants_tasks():  # a shutdown may have begun during the check
             return None
-        await self._check_queues()
         ahead = Statement(_OUTLOOK, {"queues": self._served(self.refused) or NULL})
         rows, [outlook] = await self._client.run(self._exchange(), ahead)
         self._keep(rows)
