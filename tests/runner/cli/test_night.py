@@ -92,6 +92,7 @@ def test_a_prefix_of_several_tasks_or_of_none_is_refused(
 
 def test_a_pause_answers_in_three_lines_and_the_last_undoes_it(rdq: Rdq, halted: UUID) -> None:
     rdq("runs", "resume", halted, "--yes")
+    rdq("submit", "payments", "charge", "{}", "--lane", "acme")  # an empty lane adds a warning
     for group, name in (("queue", "payments"), ("lane", "payments acme"), ("runs", halted)):
         said, _, undo = rdq(*f"{group} pause {name} --reason down".split()).output.splitlines()
         assert said.lower().endswith(" is paused: down")
