@@ -6,6 +6,7 @@ With RDQ_TEST_FULL=1 it has a million dead letters, and times are printed (``pyt
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 from tests.sql.plans import graves
 from tests.sql.plans.visits import so_far
@@ -17,6 +18,8 @@ from tests.support.waiting import FULL
 
 SIZE = 1_000_000 if FULL else 30_000
 CAUSE = "/causes/0123456789abcdef"
+# The budgets are for pages that share the counts of earlier ones, however slow the machine is.
+_KEEP_COUNTS = "from rdq_server.console import counts; counts.KEEP_SECONDS = 3600"
 _FLOOD = """
 with task as (
   insert into rdq.task
@@ -32,7 +35,7 @@ from task
 """
 
 
-def test_a_flood_can_be_narrowed_redriven_slowly_and_purged(site: Site) -> None:
+def test_a_flood_can_be_narrowed_redriven_slowly_and_purged(site: Site, tmp_path: Path) -> None:
     site.value("select rdq.create_queue('q')")
     pages.stop_autovacuum(site.db)
     for table in graves.TABLES:
@@ -47,7 +50,8 @@ def test_a_flood_can_be_narrowed_redriven_slowly_and_purged(site: Site) -> None:
             too_much = client.get(CAUSE)
         assert client.get("/dead-letters/newest?next=//example.org&since=1m").url.path == "/"
 
-    with site.serve(env=ENVIRONMENT) as api:
+    (tmp_path / "sitecustomize.py").write_text(_KEEP_COUNTS)
+    with site.serve(env={**ENVIRONMENT, "PYTHONPATH": str(tmp_path)}) as api:
         client = visitor(api, "operator")
         assert "Preview redrive of 10,000" in words(client.get(link(too_much, "Only the newest")))
         moment = site.value("select max(dead_at) - interval '0.1 seconds' from rdq.dead")
