@@ -8,6 +8,8 @@ replaced instead. No other database of the server is affected.
 import time
 from typing import Final
 
+from psycopg.conninfo import make_conninfo
+
 from bench.contender import Connection
 from rdq_runner.schema.migrate import migrate
 from rdq_runner.schema.uninstall import uninstall
@@ -30,10 +32,21 @@ def install(dsn: str) -> None:
     """Replace the functions of time in a database that has rdq, and empty it. Needs a superuser."""
     # Views, defaults and some functions keep the clock with which they were created.
     uninstall(dsn)
+    replace(dsn)
+    migrate(dsn)
+
+
+def replace(dsn: str) -> None:
+    """Replace the functions of time in a database that does not have rdq yet."""
     with Connection.connect(dsn) as connection:
         for name, volatility in _VOLATILITIES.items():
             connection.execute(_REPLACE.format(name=name, volatility=volatility).encode())
-    migrate(dsn)
+
+
+def at_time_of(connection: Connection, dsn: str) -> str:
+    """Return a DSN whose sessions begin at the time to which another session has skipped."""
+    [(skipped,)] = connection.execute("select current_setting('bench.skipped')")
+    return make_conninfo(dsn, options=f"-c bench.skipped={skipped.replace(' ', '')}")
 
 
 class Clock:

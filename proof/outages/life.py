@@ -1,0 +1,267 @@
+"""Lives through a world: one session submits, claims, reports and ticks, and skips idle time.
+
+Calls take no time, and every setting that a world does not name is the default. rdq's jitter and
+the real milliseconds still vary a little, so two lives of one world are alike and not equal.
+"""
+
+import heapq
+import json
+import math
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import count
+from typing import Any, Final
+from uuid import UUID
+
+from psycopg import DatabaseError
+from psycopg.types.json import Jsonb
+
+from bench.contender import Connection
+from bench.outage.clock import Clock
+from bench.outage.story import HOUR, MINUTE
+from proof.outages.databases import Databases
+from proof.outages.service import HANDLER, Call, Service
+from proof.outages.world import DAY, Job, Pause, World
+
+WITHIN: Final = 3 * DAY
+"""The default of the setting."""
+WATCHED: Final = 6 * HOUR
+"""So long after the return, a person cancels bad tasks that would be tried hundreds of times."""
+CONCURRENCY: Final = 8
+TICK: Final = 5
+LONGEST_IDLE: Final = 5 * MINUTE
+
+_SUBMIT: Final = """
+    select rdq.submit('q', %s, %s::text, lane => %s, dedupe_key => %s, error => %s::jsonb)"""
+_CLAIM: Final = "select task_id, claim_token from rdq.claim('{q}', %s, %s, code_version => %s)"
+_REPORT: Final = "select count(*) from rdq.report(%s::uuid[], %s::uuid[], %s::jsonb[])"
+_LISTEN: Final = """
+    select payload, rdq.complete(task_id, claim_token)
+    from (select * from rdq.claim('{chat}', 'chat', 100) order by task_id) c"""
+_HISTORY: Final = """
+    select task_id, attempt_no, life, extra is not null from rdq.attempt where queue = 'q'"""
+# A runner would tick 50,000 times in three days. So this looks at private tables, for the times at
+# which a tick may do something.
+_OUTLOOK: Final = """
+    select
+      extract(epoch from rdq.next_due_at('{q}') - clock_timestamp())::float8,
+      extract(epoch from least(
+        (select min(probe_at) from rdq.probe_stream),
+        (select min(since) + interval '3 days 1 second' from rdq.recovery_task),
+        (select now() + interval '5 minutes' from rdq.incident_log where action = 'HELD' limit 1),
+        (select now() from rdq.run where settled_at is null and state = 'RUNNING' limit 1),
+        (select now() from rdq.incident_record
+          where state in ('PROVEN', 'SENDING') or state = 'RESTING' and probe_at = '-infinity'
+          limit 1)
+      ) - clock_timestamp())::float8,
+      extract(epoch from
+        (select min(review_at) from rdq.incident_record) - clock_timestamp())::float8,
+      exists (select from rdq.outcome)
+        or exists (select from rdq.incident_record where state = 'PROBING'),
+      exists (select from rdq.due where queue = 'chat')"""
+
+
+@dataclass(frozen=True)
+class Message:
+    """An event in the chat, and the jobs whose tasks were dead when it came."""
+
+    second: float
+    event: Mapping[str, Any]
+    dead: frozenset[Job]
+
+
+@dataclass
+class Life:
+    """What has happened in a world.
+
+    :param tasks: the job that made each task. Other jobs joined one, or their guard succeeded.
+    :param changed_at: when the application last submitted each dedupe key.
+    :param recovering: in a world without an outage, the seconds in which a recovery was listed.
+    """
+
+    world: World
+    calls: Mapping[Job, list[Call]]
+    tasks: dict[UUID, Job] = field(default_factory=dict)
+    changed_at: dict[str, float] = field(default_factory=dict)
+    messages: list[Message] = field(default_factory=list)
+    recovering: float = 0
+
+    def delivered_at(self, job: Job) -> float | None:
+        """Return the second of a job's own success."""
+        calls = self.calls[job]
+        return calls[-1].second if calls and calls[-1].error is None else None
+
+
+@dataclass(frozen=True)
+class _Outlook:
+    due_in: float | None
+    tick_in: float | None
+    review_in: float | None
+    is_unread: bool
+    has_event: bool
+
+
+def live(world: World, databases: Databases) -> Life:
+    """Go through a world, until nothing more can happen."""
+    with databases.empty() if world.upgrade_at is None else databases.of_last_release() as db:
+        return _Session(world, db, partial(databases.upgrade, db)).live()
+
+
+class _Session:
+    def __init__(self, world: World, db: Connection, upgrade: Callable[[], None]) -> None:
+        self._world, self._db = world, db
+        self._clock, self._service = Clock(db), Service(world)
+        self._life = Life(world, self._service.calls)
+        self._agenda: list[tuple[float, int, Callable[[], object]]] = []
+        self._places = count()
+        self._version, self._idle_rounds = 0, 0
+        self._tick_at, self._seen_at, self._worked_at = 0.0, -math.inf, -math.inf
+        for job in world.jobs:
+            self._plan(job.at, partial(self._arrive, job))
+            if world.phases and (job.fault == 500 or (job.fault == "bug" and world.is_strict)):
+                self._plan(world.end + WATCHED, partial(self._cancel, job))
+        for second in world.deploys:
+            self._plan(second, self._deploy)
+        self._plan(world.upgrade_at, upgrade)
+        self._plan(world.redrive_at, self._redrive)
+        if world.pause:
+            self._plan(world.pause.since, partial(self._switch, "pause", world.pause))
+            self._plan(world.pause.until, partial(self._switch, "resume", world.pause))
+
+    def live(self) -> Life:
+        db, clock = self._db, self._clock
+        clock.skip_to(0)
+        db.execute("select setseed(0), rdq.create_queue('chat')")
+        recover = {"recover": True, "on_event": {"queue": "chat", "handler": "say"}}
+        db.execute("select rdq.create_queue('q', %s)", [Jsonb(self._world.settings | recover)])
+        last_second = max(self._world.end, self._world.jobs[-1].at) + WITHIN + 8 * HOUR
+        while (next_at := self._round()) < last_second:
+            if not self._world.phases and db.execute("select from rdq.recoveries()").rowcount:
+                self._life.recovering += next_at - clock.now
+            clock.skip_to(next_at)
+        for task_id, number, life, is_extra in db.execute(_HISTORY):
+            # A cancel of a waiting task writes no attempt, so calls and attempts are in step.
+            call = self._life.calls[self._life.tasks[task_id]][number - 1]
+            call.life, call.is_extra = life, is_extra
+        return self._life
+
+    def _round(self) -> float:
+        """Do what is due, and return the second at which more may be."""
+        while self._agenda and self._agenda[0][0] <= self._clock.now:
+            heapq.heappop(self._agenda)[2]()
+        if self._clock.now > self._seen_at + 4 * TICK:
+            seen = "select rdq.runner_seen(%s, 'host', '1', %s, '{q}', %s)"
+            self._db.execute(seen, [self._runner, self._code_version, CONCURRENCY])
+            self._seen_at = self._clock.now
+        if has_ticked := self._clock.now >= self._tick_at:
+            [(problems,)] = self._db.execute("select problems from rdq.upkeep('{q}')")
+            if problems:
+                raise RuntimeError(f"seed {self._world.seed}: {problems}")
+            self._tick_at = math.inf
+        outlook = self._outlook()
+        if outlook.has_event:
+            self._listen()
+        called = self._work() if outlook.due_in is not None and outlook.due_in <= 0 else []
+        if called:
+            outlook = self._outlook()
+        self._plan_tick(outlook, called, has_ticked)
+        planned_at = self._agenda[0][0] if self._agenda else math.inf
+        return min(self._tick_at, self._after(outlook.due_in), planned_at)
+
+    def _plan_tick(self, outlook: _Outlook, called: list[Job], has_ticked: bool) -> None:
+        now, calls = self._clock.now, self._life.calls
+        waits = (outlook.due_in, outlook.tick_in)
+        is_stuck = outlook.is_unread or any(wait is not None and wait <= 0 for wait in waits)
+        self._idle_rounds = self._idle_rounds + 1 if is_stuck and not called else 0
+        read_in: float | None = 0 if outlook.is_unread else None
+        if called:
+            # A tick that would only hear of the same failure again waits for the next probe.
+            is_dull = all(
+                len(calls[job]) > 8 and calls[job][-1].error == calls[job][-2].error
+                for job in called
+            )
+            is_near_return = -10 * MINUTE < now - self._world.end < 2 * HOUR
+            read_in = 1.05 * LONGEST_IDLE if is_dull and not is_near_return else TICK
+        elif not has_ticked and read_in is not None:
+            read_in = None if self._tick_at < math.inf else TICK
+        self._tick_at = min(self._tick_at, self._after(outlook.tick_in), self._after(read_in))
+        # An incident that is not over is reviewed for ever, which matters only after a success.
+        if (calm := now - self._worked_at) < 5 * HOUR:
+            self._tick_at = min(self._tick_at, max(self._after(outlook.review_in), now + calm))
+
+    def _after(self, wait: float | None) -> float:
+        if wait is None:
+            return math.inf
+        # What is due and does not happen, as behind a breaker, is asked for less and less often.
+        pause = wait + 0.01 if wait > 0 else min(2.0 ** min(self._idle_rounds, 9), LONGEST_IDLE)
+        return self._clock.now + pause
+
+    def _outlook(self) -> _Outlook:
+        return _Outlook(*self._db.execute(_OUTLOOK).fetchall()[0])
+
+    def _plan(self, second: float | None, action: Callable[[], object]) -> None:
+        if second is not None:
+            heapq.heappush(self._agenda, (second, next(self._places), action))
+
+    @property
+    def _runner(self) -> str:
+        return f"runner-{self._version}"
+
+    @property
+    def _code_version(self) -> str:
+        return f"v{self._version}"
+
+    def _arrive(self, job: Job) -> None:
+        if job.key:
+            self._life.changed_at[job.key] = self._clock.now
+        error = None
+        if self._world.is_guarded:
+            call = self._service.call(job, self._clock.now, is_guarded=True)
+            if call.failure is None:
+                return
+            error = Jsonb(call.failure)
+        [(task_id,)] = self._db.execute(_SUBMIT, [HANDLER, job.number, job.lane, job.key, error])
+        self._life.tasks.setdefault(task_id, job)
+
+    def _work(self) -> list[Job]:
+        claim = [self._runner, CONCURRENCY, self._code_version]
+        if not (claims := self._db.execute(_CLAIM, claim).fetchall()):
+            return []
+        ids, tokens = map(list, zip(*claims, strict=True))
+        jobs = [self._life.tasks[task_id] for task_id in ids]
+        calls = [self._service.call(job, self._clock.now) for job in jobs]
+        for job in jobs:
+            if job.stumbles and len(self._life.calls[job]) == 1:
+                self._arrive(Job(job.number + 50, self._clock.now, job.lane, job.key))
+        if any(call.failure is None for call in calls):
+            self._worked_at = self._clock.now
+        self._db.execute(_REPORT, [ids, tokens, [c.failure and Jsonb(c.failure) for c in calls]])
+        return jobs
+
+    def _listen(self) -> None:
+        letters = self._db.execute("select task_id from rdq.dead where queue = 'q'")
+        dead = frozenset(self._life.tasks[task_id] for (task_id,) in letters)
+        for payload, _ in self._db.execute(_LISTEN).fetchall():
+            self._life.messages.append(Message(self._clock.now, json.loads(payload), dead))
+
+    def _deploy(self) -> None:
+        self._db.execute("select rdq.runner_gone(%s)", [self._runner])
+        self._version += 1
+        self._tick_at, self._seen_at = 0, -math.inf
+
+    def _redrive(self) -> None:
+        self._db.execute("""select rdq.start_run('redrive', '{"queue": "q"}')""")
+
+    def _switch(self, verb: str, pause: Pause) -> None:
+        if pause.lane is None:
+            self._db.execute(f"select rdq.{verb}_queue('q')".encode())
+        else:
+            self._db.execute(f"select rdq.{verb}_lane('q', %s)".encode(), [pause.lane])
+        self._tick_at = 0
+
+    def _cancel(self, job: Job) -> None:
+        for task_id in (task_id for task_id, its in self._life.tasks.items() if its is job):
+            with suppress(DatabaseError):  # it may be dead for good
+                self._db.execute("select rdq.cancel(%s)", [task_id])

@@ -1,0 +1,54 @@
+"""What is printed of one world, and of many."""
+
+import statistics
+from collections import Counter
+from collections.abc import Sequence
+
+from bench.outage.story import MINUTE, duration
+from proof.outages.judge import PROPERTIES, Verdict
+from proof.outages.life import Life
+from proof.outages.world import START, World
+
+
+def finding(world: World, verdict: Verdict) -> str:
+    """Return a world's seed and story, and what is wrong in it."""
+    faults = (f"\n  not {name}: {complaint}" for name, complaint in verdict.faults.items())
+    return f"seed {world.seed}: {world.story()}{''.join(faults)}"
+
+
+def trace(life: Life) -> str:
+    """Return every call and message, with its minute since the outage began."""
+    lines = [
+        (call.second, f"task {job.number} in {job.lane}: {call.error or 'delivered'}{note}")
+        for job, calls in life.calls.items()
+        for call in calls
+        for note in [" (extra)" * call.is_extra + " (guarded)" * call.is_guarded]
+    ]
+    lines += [(m.second, f"{m.event['kind']}: {m.event['text']!r}") for m in life.messages]
+    lines.append((life.world.end, "the service returns"))
+    return "\n".join(f"{(second - START) / MINUTE:9.1f}  {line}" for second, line in sorted(lines))
+
+
+def summary(verdicts: Sequence[Verdict]) -> str:
+    """Return the figures of many worlds."""
+    held = {name: sum(name not in v.faults for v in verdicts) for name in PROPERTIES}
+    healed = sum(not v.lost and not v.excused for v in verdicts)
+    tasks = sum((Counter(v.excused) for v in verdicts), Counter[str]())
+    waits = sorted(wait for v in verdicts for wait in v.waits.values()) or [0]
+    calls, theirs = sum(v.failed_calls for v in verdicts), sum(v.ladder_calls for v in verdicts)
+    return "\n".join(
+        [
+            f"All five properties hold in {sum(not v.faults for v in verdicts)} of {len(verdicts)}"
+            f" worlds: {', '.join(f'{name} {worlds}' for name, worlds in held.items())}.",
+            f"Every good task arrives in {healed}. Tasks that stay dead without an excuse:"
+            f" {sum(v.lost for v in verdicts)}.",
+            *(
+                f"Excused, {reason}: {count} tasks"
+                f" in {sum(reason in v.excused for v in verdicts)} worlds."
+                for reason, count in sorted(tasks.items())
+            ),
+            f"Wait after the return: median {duration(statistics.median(waits))},"
+            f" 95 % {duration(waits[len(waits) * 95 // 100])}, longest {duration(waits[-1])}.",
+            f"Failed calls: {calls}, and {theirs} on Sidekiq's ladder.",
+        ]
+    )
