@@ -5,7 +5,7 @@
 create or replace function rdq._recovers(
   settings rdq.queue, letter rdq.dead, failure rdq.attempt, is_recent boolean, is_late boolean, may_have_happened boolean
 ) returns boolean
-language sql immutable
+language sql stable
 return (
   is_recent and is_late is not true and not (settings.ambiguous_attempts = 1 and may_have_happened)
   -- Its strict lane has gone on without it.
@@ -25,8 +25,8 @@ return (
 ) is true;
 
 comment on function rdq._recovers(rdq.queue, rdq.dead, rdq.attempt, boolean, boolean, boolean) is
-'Decides whether recovery may send a task, by its last failure. letter is null for a retrying one. A refusal must also be part of a
-streak (recovery/follow.sql), and a parked letter must follow a recovered head (recovery/deliver.sql).';
+'Decides whether recovery may send a task, by its last failure. letter is null for a retrying one. A doubtful refusal must also
+count (recovery/doubtful.sql), and a parked letter must follow a recovered head (recovery/deliver.sql).';
 
 create or replace function rdq._candidates(queue text, task_ids uuid[])
 returns table (

@@ -1,12 +1,24 @@
 -- Refusal: a PERMANENT answer that may be the fault of the destination, or of our key for it, and not of the task.
+--
+--   401, 403, 405        are refusals
+--   404, redirects       are refusals, but are often the task's own. recovery/doubtful.sql judges those that a task gets first
+--   400                  is a refusal only if the task had first failed of something else, as behind a proxy that is coming up
+--
+-- An attempt stores what only its report shows: whether the status alone has made it PERMANENT. The rest is decided when it is read.
+
+create or replace function rdq._is_redirect(status text) returns boolean
+language sql immutable
+-- Not 303, which says that the work was done.
+return status in ('301', '302', '307', '308');
+
+comment on function rdq._is_redirect(text) is 'Tells whether an HTTP status may point to a maintenance page.';
 
 create or replace function rdq._refuses(status text) returns boolean
 language sql immutable
--- A 303 says that the work was done.
-return case when status in ('301', '302', '307', '308', '405') then null else (status in ('401', '403', '404')) is true end;
+return case when status in ('400', '405') or rdq._is_redirect(status) then null else (status in ('401', '403', '404')) is true end;
 
 comment on function rdq._refuses(text) is
-'Tells whether an HTTP status is a refusal. Null for those of a maintenance page, which are refusals only during an outage.';
+'Tells whether an HTTP status is a refusal that can open a circuit breaker. Null for those that _may_be_refusal() decides.';
 
 create or replace function rdq._reports_refusal(failure jsonb) returns boolean
 language plpgsql stable
@@ -45,19 +57,50 @@ language sql immutable parallel safe
 return attempt.is_refusal is true;
 
 comment on function rdq._is_refusal(rdq.attempt) is
-'Tells whether an attempt has failed for good because of a 401, 403 or 404. That may be the fault of the destination, and not
-of the task. It is false for a failure that was submitted or imported.';
+'Tells whether an attempt has failed for good because of a 401, 403 or 404. It is false for a failure that was imported.';
+
+create or replace function rdq._status_of(attempt rdq.attempt) returns text
+language sql immutable
+return coalesce(attempt.detail ->> 'status', substr(attempt.error_type, length('http.') + 1));
+
+comment on function rdq._status_of(rdq.attempt) is
+'Returns the HTTP status of a refusal. It is some other text if the handler has given a detail of its own.';
 
 create or replace function rdq._may_be_refusal(attempt rdq.attempt, settings rdq.queue) returns boolean
-language plpgsql immutable
+language plpgsql stable
 as $$
 declare
-  status constant text := coalesce(attempt.detail ->> 'status', substr(attempt.error_type, 6));
+  status constant text := rdq._status_of(attempt);
 begin
-  -- Some receivers redirect after they have acted.
-  return coalesce(attempt.is_refusal, attempt.error_class = 'PERMANENT' and attempt.started_at is not null and rdq._refuses(status) is null
-    and (status = '405' or settings.ambiguous_attempts is distinct from 1), false);
+  return case
+    when attempt.error_class is distinct from 'PERMANENT' or not attempt.is_refusal then false
+    when status = '405' then true
+    -- A producer has submitted it. Its successes are not seen, so nothing could show that a 404 or a redirect is an outage.
+    when attempt.started_at is null then attempt.is_refusal and status in ('401', '403')
+    -- Some receivers redirect after they have acted.
+    when rdq._is_redirect(status) then settings.ambiguous_attempts is distinct from 1
+    when status = '400' and attempt.attempt_no > 1 then rdq._failed_otherwise_first(attempt)
+    else attempt.is_refusal
+  end is true;
 end
 $$;
 
-comment on function rdq._may_be_refusal(rdq.attempt, rdq.queue) is 'Tells whether an attempt is a refusal if its destination is down.';
+comment on function rdq._may_be_refusal(rdq.attempt, rdq.queue) is 'Tells whether an attempt has failed of a refusal.';
+
+create or replace function rdq._failed_otherwise_first(attempt rdq.attempt) returns boolean
+language plpgsql stable
+-- Runs with the settings of its callers. Reads attempt_pkey.
+as $$
+begin
+  return (
+    select a.error_class <> 'PERMANENT' or a.is_refusal is not false and rdq._status_of(a) not in ('400', rdq._status_of(attempt))
+    from rdq.attempt a
+    where a.task_id = attempt.task_id and a.attempt_no < attempt.attempt_no and (a.outcome = 'FAILED') is true
+    order by a.attempt_no
+    limit 1
+  ) is true;
+end
+$$;
+
+comment on function rdq._failed_otherwise_first(rdq.attempt) is
+'Tells whether the first failure of a task was an error that may pass, and not the answer of this attempt.';

@@ -225,7 +225,10 @@ begin
       life_deadline
     )
     select t.task_id, 1, 0, t.queue, 'FAILED', t.error_class, t.error_type, t.message, t.stack, t.detail, least(t.failed_at, moment),
-      t.not_before, case when rdq._is_classified(coalesce(t.gave_up, errors[t.number])) then false end,
+      t.not_before, case
+        when t.error_class = 'PERMANENT' then rdq._reports_refusal(errors[t.number])
+        when rdq._is_classified(coalesce(t.gave_up, errors[t.number])) then false
+      end,
       rdq._zoned_time('error.gave_up.expires', t.gave_up ->> 'expires')
     from failed t
   )

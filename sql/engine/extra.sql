@@ -56,7 +56,6 @@ language plpgsql stable
 as $$
 declare
   in_a_row integer;
-  success record;
 begin
   if rdq._forbids_repeat(attempt.error_class, settings.ambiguous_attempts) then
     return 'AMBIGUOUS';
@@ -70,12 +69,6 @@ begin
     return case when not exists (
       select from rdq.attempt a where a.task_id = attempt.task_id and a.attempt_no > attempt.attempt_no - in_a_row and a.outcome <> 'LEASE_EXPIRED'
     ) then 'VANISHED' end;
-  elsif attempt.is_refusal and letter.fingerprint <> rdq._cause_of(letter.handler, attempt, null) then
-    -- A proxy refuses everything while its service comes up. Only where something has succeeded may the task be at fault.
-    success := rdq._last_success(letter.queue, letter.lane_id, letter.handler,
-      (select a.finished_at from rdq.attempt a where a.task_id = attempt.task_id and a.attempt_no = attempt.attempt_no - 1),
-      'infinity', 'infinity');
-    return case when success.at is not null then 'PERMANENT' end;
   end if;
   return null;
 end

@@ -193,6 +193,7 @@ declare
   place text;
   lane text collate "C";
   command text;
+  elsewhere record;
 begin
   with incident as materialized (
     select i.*, rdq._still_retrying(i) as waiting, l.most,
@@ -224,6 +225,8 @@ begin
   into command
   from unnest(s.causes[:10]) c (cause)
   where kind <> 'cause_ongoing';
+  -- An end that names no single lane reads as that of the whole cause.
+  select e.* into elsewhere from rdq._dead_elsewhere(incidents) e where kind = 'cause_over' and lane is null and e.letters > 0;
   perform rdq._notify_about(
     first, kind,
     concat(
@@ -251,17 +254,51 @@ begin
           || rdq._with_noun(nullif(s.dead, 0), 'task', 'tasks'),
         case when s.dead > 0 then 'waiting' else 'Waiting' end || ' for a retry: ' || case when s.at_least then 'at least ' else '' end
           || rdq._with_noun(nullif(s.waiting, 0), 'task', 'tasks')
-      ), '') || '.', case when kind = 'cause_over' and s.tasks = 0 then 'No task is left.' end),
-      ' To send them: `' || command || '`'
+      ), '') || '.', case when kind = 'cause_over' and s.tasks = 0 then
+        case when elsewhere.letters is null then 'No task is left.' else 'No task is left there.' end
+      end),
+      ' To send them: `' || command || '`',
+      E'\nStill dead in other lanes: ' || case when elsewhere.at_least then 'at least ' else '' end
+        || rdq._with_noun(elsewhere.letters, 'task', 'tasks') || '.'
     ),
     jsonb_build_object(
       'cause', first.cause, 'message', rdq._without_paths(first.message), 'lane', lane, 'lanes', s.lanes[:100], 'dead_letters', s.dead,
       'retrying', s.waiting, 'at_least', s.at_least
     ) || case kind when 'cause_ongoing' then jsonb_build_object('since', s.since) else jsonb_build_object('command', command) end
       || case when s.tasks > 0 then jsonb_build_object('delivered', s.delivered, 'given_up', s.given_up, 'tasks', s.tasks) else '{}' end
+      || jsonb_strip_nulls(jsonb_build_object('dead_elsewhere', elsewhere.letters))
   );
 end
 $$;
 
 comment on function rdq._notify_state(text, rdq.incident_record[], boolean) is
 'Announces what some incidents have delivered, and what is left. is_whole says that their cause is open in no other lane.';
+
+create or replace function rdq._dead_elsewhere(incidents rdq.incident_record[]) returns table (letters bigint, at_least boolean)
+language plpgsql stable
+-- Runs with the settings of _watch_incidents().
+as $$
+declare
+  name constant text collate "C" := incidents[1].queue;
+  most constant integer := 1001;
+  prints constant text[] := array(
+    select i.fingerprint from unnest(incidents) i
+    union select o.fingerprint from (select distinct i.cause from unnest(incidents) i) i, rdq._incidents_of(name, i.cause, 50) o
+  );
+  share constant integer := greatest(most / cardinality(prints), 20);
+begin
+  return query
+  select coalesce(sum(p.letters), 0)::bigint, bool_or(p.is_cut)
+  from unnest(prints) f (print)
+  cross join lateral (
+    select count(*) >= share as is_cut, count(*) filter (
+      where d.reason <> 'CANCELLED' and rdq._destination(name, d.lane_id, d.handler) not in (select i.destination from unnest(incidents) i)
+        and (d.blocks or not rdq._is_superseded(d.task_id))
+    ) as letters
+    from rdq._cause_letters(name, f.print, null, share) d
+  ) p;
+end
+$$;
+
+comment on function rdq._dead_elsewhere(rdq.incident_record[]) is
+'Counts the dead letters that the causes of some incidents have at other destinations, up to about a thousand.';

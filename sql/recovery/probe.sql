@@ -46,6 +46,8 @@ begin
         where s.stream_id = stream.stream_id;
         delete from rdq.probe_stream s
         where s.stream_id = stream.stream_id and not exists (select from rdq.incident_record i where i.stream_id = stream.stream_id);
+        -- A stream without an incident may be the reminder to judge a destination's doubtful letters again.
+        perform rdq._judge_doubtful(stream.stream_id, every) where found;
         continue;
       end if;
     end if;
@@ -75,9 +77,9 @@ declare
   gate constant rdq.gate := (select g from rdq.gate g where g.lane_id = incident.destination);
   held_until constant timestamptz := rdq._later(greatest(incident.not_before, gate.open_until), moment);
   may_send constant boolean := held_until is null and not rdq._recovery_is_paused(incident) and not rdq._recovery_is_stopped(incident)
-    -- The breaker has a task to probe with.
+    -- The breaker has a task to probe with. In a strict lane it has none, because all wait behind the head.
     and (rdq._is_tripped(gate) and (
-      (select min(d.due_at) from rdq.due d where d.lane_id = gate.lane_id) <= moment
+      not is_strict and (select min(d.due_at) from rdq.due d where d.lane_id = gate.lane_id) <= moment
       or (select min(l.seq) from rdq.lease l where l.lane_id = gate.lane_id) is not null
     )) is not true;
   size integer;
