@@ -976,13 +976,17 @@ create table rdq.probe_stream (
 -- The streams that are due.
 create index probe_stream_by_time on rdq.probe_stream (queue, probe_at);
 
--- A task with a dedupe key that has ended in a queue that recovers. It supersedes older letters, and is kept for "within".
+-- A task with a dedupe key that has ended in a queue that recovers. It supersedes older letters that had died before it started,
+-- and is kept for "within".
 create table rdq.key_end (
   queue text collate "C" not null,
+  -- When its last attempt started. 0.5.0 wrote when it ended. That nearly always gives the same answer, because two tasks of a key
+  -- never run at once.
   at timestamptz not null,
   id uuid not null default gen_random_uuid(),
   -- The first eight bytes.
   key_hash bytea not null,
+  -- That of the task.
   created_at timestamptz not null,
   primary key (queue, at, id)
 ) with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);

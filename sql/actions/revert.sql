@@ -187,6 +187,11 @@ begin
       and (select rdq._waits_for_dead(q) from rdq.queue q where q.queue = (o.letter).queue)
   )) d;
   perform rdq._free_keys(task_ids);
+  -- Recovery may have stopped following them while they were live.
+  perform rdq._note_again((o.letter).queue, 'MOVED', array_agg(o.task_id))
+  from unnest(sent) o
+  where exists (select from rdq._recover_setting((o.letter).queue))
+  group by (o.letter).queue;
   perform rdq._archive(array(
     select unnest(b.task_ids) from rdq.batch b where b.run_id = run.run_id and b.state = 'archived' intersect select unnest(task_ids)
   ), 'infinity')

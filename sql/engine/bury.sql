@@ -128,7 +128,7 @@ begin
   left join lateral (select q.notify from rdq.queue q where q.queue = k.queue limit 1) q on true;
   perform rdq._check_conserved(array(select d.task_id from unnest(deaths) d), buried);
   if keyed is not null then
-    perform rdq._free_keys(array(select d.task_id from unnest(deaths) d where d.reason = 'CANCELLED')), rdq._end_keys(keyed);
+    perform rdq._free_keys(array(select d.task_id from unnest(deaths) d where not rdq._may_supersede(d.reason))), rdq._end_keys(keyed);
   end if;
   perform rdq._end_redriven(
     array_agg(d.task_id), array_agg(d.life), array_agg(case d.reason when 'CANCELLED' then 'CANCELLED' else 'DEAD' end)

@@ -7,6 +7,9 @@
 --   nothing    a submit under "live", or at serializable (join.sql)
 --   16 bytes   what was redriven or imported, or has passed over a holder under "live"
 --   32 bytes   a submit under "waiting", for which 0.4.0 wrote 20 or none
+--
+-- A join leaves no trace, so a task may have been given new work at any time until it died. Its letter is therefore superseded
+-- only by a newer task that started after that death. The newest task of a key is never superseded.
 
 create or replace function rdq._key_hash(dedupe_key text) returns bytea
 language sql stable
@@ -78,15 +81,39 @@ begin
   select array_agg(f.holder) into ended from freed f where (select true from rdq._recover_setting(f.queue));
   if ended is not null then
     insert into rdq.key_end (queue, at, key_hash, created_at)
-    select e.queue, clock_timestamp(), substr(e.key_hash, 1, 8), t.created_at
+    select e.queue, s.at, substr(e.key_hash, 1, 8), t.created_at
     from unnest(ended) e
-    cross join lateral (select t.created_at from rdq.task t where t.id = e.task_id limit 1) t;
+    cross join lateral (select t.created_at from rdq.task t where t.id = e.task_id limit 1) t
+    cross join lateral rdq._last_start(e.task_id, t.created_at) s (at);
   end if;
 end
 $$;
 
 comment on function rdq._end_keys(uuid[]) is
-'Releases the keys of tasks that have succeeded or died. A queue that recovers notes them, because the tasks may soon be deleted.';
+'Releases the keys of tasks that have succeeded or died. A queue that recovers records when they last started, because the tasks may
+soon be deleted.';
+
+create or replace function rdq._last_start(task_id uuid, created_at timestamptz) returns setof timestamptz
+language sql stable
+-- Inlined. Reads attempt_pkey backwards.
+as $$
+  select coalesce(a.started_at, _last_start.created_at)
+  from rdq.attempt a
+  where a.task_id = _last_start.task_id and a.outcome <> 'RELEASED'
+  order by a.attempt_no desc
+  limit 1
+$$;
+
+comment on function rdq._last_start(uuid, timestamptz) is
+'Returns when a task last started, or no row if it never has. An attempt that its producer made counts as of the submit.';
+
+create or replace function rdq._may_supersede(dead_reason text) returns boolean
+language sql immutable
+return dead_reason not in ('CANCELLED', 'DEADLINE', 'UNROUTABLE', 'BEHIND');
+
+comment on function rdq._may_supersede(text) is
+'Tells whether a task that dies for this reason takes the place of older letters of its key. It does if its own attempt has ended it:
+recovery then sends it instead, or it was rejected or may have had its effect, which an older payload must not undo.';
 
 create or replace function rdq._is_superseded(task_id uuid) returns boolean
 language plpgsql stable
@@ -95,14 +122,31 @@ as $$
 begin
   return exists (
     select
-    from (select t.queue, t.dedupe_key, t.created_at from rdq.task t where t.id = task_id limit 1) t
+    from (select t.id, t.queue, t.dedupe_key, t.created_at from rdq.task t where t.id = task_id limit 1) t
     join rdq.key_end e on e.key_hash = substr(rdq._key_hash(t.dedupe_key), 1, 8) and e.created_at > t.created_at
-    where (e.queue = t.queue) is true
+    where (e.queue = t.queue and e.at > rdq._died_at(t.id)) is true
   );
 end
 $$;
 
-comment on function rdq._is_superseded(uuid) is 'Tells whether a newer task of the same key has ended, in a queue that recovers.';
+comment on function rdq._is_superseded(uuid) is
+'Tells whether a newer task of the same key has started after the death of a letter, and has ended, in a queue that recovers.';
+
+create or replace function rdq._died_at(letter_id uuid) returns timestamptz
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return coalesce(
+    (select d.dead_at from rdq.dead d where d.task_id = letter_id),
+    (select r.was_at from rdq.redriven r
+      where r.task_id = letter_id and (r.recovery_id is not null and r.outcome is null and (r.letter).task_id is not null) is true limit 1),
+    (select a.dead_at from rdq.archived a where a.task_id = letter_id)
+  );
+end
+$$;
+
+comment on function rdq._died_at(uuid) is 'Returns when a letter died, also if it is archived or out for an extra attempt; null for any other task.';
 
 create or replace function rdq._duplicates(task_ids uuid[], to_queue text default null) returns uuid[]
 language plpgsql

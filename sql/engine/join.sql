@@ -114,19 +114,23 @@ declare
 begin
   for holder in
     -- One joiner after another would keep a task from ever starting. Nobody has locked a row whose xmax is 0.
-    select h.id, case
+    select h.id, d.life, case
       when d.xmax <> '0' and d.due_at < clock_timestamp() - interval '10 seconds'
         -- Under "live", the submit would not get a task of its own, so it could not run before those who hold this one have ended.
         then not (rdq._is_next(d.ticket) or only_waiting and rdq._is_behind_locked(d.ticket))
       else d.due_at is not null
     end as may_be_held
     from unnest(holders) h (id)
-    left join lateral (select d as ticket, d.due_at, d.seq, d.give_up_at, d.xmax from rdq.due d where d.task_id = h.id limit 1) d on true
+    left join lateral (select d as ticket, d.due_at, d.seq, d.give_up_at, d.life, d.xmax from rdq.due d where d.task_id = h.id limit 1) d on true
     where (d.give_up_at <= clock_timestamp()) is not true
     -- The one that starts first; but of several that are due, the last, so that the others can start.
     order by d.due_at is null, case when not only_waiting then d.seq end, greatest(d.due_at, (select clock_timestamp())), d.due_at desc
   loop
     continue when not rdq._takes_work(holder.id);
+    -- A task in its first life was never a letter.
+    if holder.life is distinct from 0 then
+      continue when rdq._refuses_joins(holder.id, only_waiting);
+    end if;
     if holder.may_be_held and rdq._hold_back(holder.id, by_ticket => true, in_savepoint => in_savepoint) then
       return holder.id;
     elsif holder.may_be_held or not only_waiting then
@@ -144,6 +148,26 @@ end
 $$;
 
 comment on function rdq._join_one(uuid[], boolean) is 'Joins one of the holders of a key, and returns its id; null if none will do.';
+
+create or replace function rdq._refuses_joins(holder uuid, only_waiting boolean) returns boolean
+language plpgsql stable
+-- Runs with the settings of _join().
+as $$
+begin
+  -- A strict lane waits for its letter again after a revert, so a new task would get no further than work that has joined.
+  if not exists (
+    select from rdq.redriven r
+    where r.task_id = holder and (r.outcome is null and (r.letter).task_id is not null and (r.letter).blocks is not true) is true
+  ) then
+    return false;
+  end if;
+  return only_waiting or exists (select from rdq.dedupe k, rdq._recover_setting(k.queue) where k.task_id = holder);
+end
+$$;
+
+comment on function rdq._refuses_joins(uuid, boolean) is
+'Tells whether a submit passes over a letter that a run has sent, because a revert would take the new work back with it. It does so
+where one more call is harmless: under "waiting", and in a queue that recovers.';
 
 create or replace function rdq._hold_back(holder uuid, by_ticket boolean, in_savepoint boolean) returns boolean
 language plpgsql

@@ -61,7 +61,7 @@ class Task:
     is_refused_in_a_row: bool = False
     was_refused_while_down: bool = False
     newer: set[UUID] = field(default_factory=set)
-    """The later tasks of its dedupe key."""
+    """The tasks of its dedupe key that were submitted while it was dead."""
     is_ruled_out: bool = False
     due_at: float | None = None
     dead_at: float | None = None
@@ -72,7 +72,7 @@ class World:
         self.db, self.random, self.now = db, Random(seed), 0.0
         self.tasks, self.seen = {}, Counter()
         self.weather, self.streaks = {}, defaultdict(list)
-        self.paused, self.finished = set(), defaultdict(list)
+        self.paused, self.finished, self.expired = set(), defaultdict(list), set()
         self.down, self.cancelled, self.keys = set(), set(), defaultdict(list)
         for queue, more in QUEUES.items():
             settings = {"max_attempts": 2, "ladder": ["40 minutes"], "vanish_limit": 1}
@@ -99,7 +99,8 @@ class World:
                 continue
             if key and queue not in STRICT:
                 for older in self.keys[queue, key]:
-                    self.tasks[older].newer.add(task_id)
+                    if self.tasks[older].dead_at is not None:
+                        self.tasks[older].newer.add(task_id)
                 self.keys[queue, key].append(task_id)
             self.tasks[task_id] = Task(queue, lane, self.now + (span or 1e9))
 
@@ -113,6 +114,11 @@ class World:
 
     def tick(self):
         assert self.rows("select problems from rdq.tick()") == [(None,)]
+        self.note_deadlines()
+
+    def note_deadlines(self):
+        late = self.rows("select task_id from rdq.dead where reason = 'DEADLINE'")
+        self.expired.update(task_id for (task_id,) in late)
 
     def pause_or_resume(self):
         lane = self.paused.pop() if self.paused else None
@@ -163,6 +169,7 @@ class World:
                 deadline = self.now + float(left or 1e9)
                 task = self.tasks[task_id] = Task(task.queue, task.lane, deadline, life)
             is_extra = task.dead_at is not None or (task.due_at or 0) > self.now + 15
+            self.note_deadlines()
             self.check(task, is_extra)
             self.end(task_id, token, task, is_extra)
 
@@ -178,7 +185,7 @@ class World:
         self.seen[last] += 1
         assert task.queue != "off"
         assert task.queue != "skip" or task.dead_at is None
-        assert task.newer <= self.cancelled
+        assert task.newer <= self.cancelled | self.expired
         assert (
             last in TAKEN
             or task.was_refused_while_down
