@@ -1,6 +1,6 @@
 begin;
 \ir ../helpers/recovery.psql
-select plan(18);
+select plan(19);
 
 create function pg_temp.change(name text, lane text default null, give_up_in interval default null) returns uuid
 language sql
@@ -73,13 +73,16 @@ select is(pg_temp.delivered(), 'old', 'and arrives although that dies again');
 rollback to superseded;
 select r.run_id from rdq.start_run('redrive', '{"queue": "q"}') r \gset
 savepoint sent;
+select is(pg_temp.letters(), 0::bigint, 'a run sends a superseded letter');
 select rdq.revert_run(:'run_id');
 select is(pg_temp.delivered(), '', 'a reverted letter is still superseded');
 rollback to sent;
-select pg_temp.change('last'), pg_temp.change('repeat'), rdq.revert_run(:'run_id');
+select pg_temp.change('last'), pg_temp.change('repeat');
+select rdq.revert_run(:'run_id');
 select is(pg_temp.delivered(), 'last', 'changes after the redrive share a task that the revert leaves');
 rollback to sent;
-select rdq.alter_queue('q', '{"recover": false, "dedupe_while": "waiting"}'), pg_temp.change('last'), rdq.revert_run(:'run_id');
+select rdq.alter_queue('q', '{"recover": false, "dedupe_while": "waiting"}'), pg_temp.change('last');
+select rdq.revert_run(:'run_id');
 select is(pg_temp.delivered(), 'last', 'under "waiting" also without recovery');
 
 rollback to empty;

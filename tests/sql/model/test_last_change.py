@@ -20,7 +20,7 @@ from tests.support.invariants import assert_conserved
 from tests.support.passing import let_pass
 
 KEYS = "abcd"
-MOVES_BEFORE, MOVES_DURING = 40, 20
+MOVES_BEFORE, MOVES_DURING = 25, 15
 OUTAGE = {"type": "http.503", "class": "TRANSIENT"}
 # Longer than the longest pause between two probes.
 LONG_WAIT = timedelta(minutes=61)
@@ -43,7 +43,7 @@ class World:
             settings = {
                 "dedupe_while": queue,
                 "recover": True,
-                "max_attempts": self.random.choice([1, 2, 2, 3]),
+                "max_attempts": self.random.choice([1, 2, 3, 3]),
                 "ladder": ["1 minute"],
                 "jitter": 0,
                 "keep_succeeded": self.random.choice([0, 86400]),
@@ -55,7 +55,7 @@ class World:
         return self.db.execute(query.encode(), arguments).fetchall()
 
     def change(self) -> None:
-        for _ in range(3):
+        for _ in KEYS:
             queue, name = key = self.random.choice(self.queues), self.random.choice(KEYS)
             # Under "live", a running handler may miss a change, with or without an outage.
             if queue == "live" and key in self.running:
@@ -82,6 +82,11 @@ class World:
             self.rows("select rdq.report(%s, %s, %s::jsonb[])", [task_id], [token], [failure])
             if succeeds:
                 self.delivered_as_of[key] = started_at
+
+    def overtake(self) -> None:
+        """Under "waiting", this can leave an older task to retry after a newer one has ended."""
+        for move in (self.change, self.start, self.change, self.change, self.work, self.change):
+            move()
 
     def wait(self, span: timedelta = timedelta(seconds=70)) -> None:
         let_pass(self.db, span)
@@ -125,6 +130,7 @@ class World:
         moves += [self.redrive_one, self.start_run, self.end_run]
         for _ in range(MOVES_BEFORE):
             self.random.choice(moves)()
+        self.overtake()
         self.success_rate = 0
         for _ in range(MOVES_DURING):
             self.random.choice(moves)()
