@@ -295,8 +295,8 @@ create table rdq.attempt (
   lane_id uuid,
   -- Set if recovery has added it, as a 'probe' or in a 'run', and it did not succeed. It then counts for no budget.
   extra text collate "C",
-  -- Whether a worker's failure is PERMANENT only because of a 401, 403 or 404; false for one that is AMBIGUOUS by its class or status.
-  -- Null where that is open, as for a 405, a redirect or an unclassified error.
+  -- Whether a failure is PERMANENT only because of a 401, 403 or 404; false for one that is AMBIGUOUS by its class or status.
+  -- Null where that is open, as for a 400, a 405, a redirect or an unclassified error.
   is_refusal boolean,
   -- The end of the wait that the failure has asked for.
   asked_until timestamptz,
@@ -950,7 +950,7 @@ create table rdq.recovery_task (
   last_try_at timestamptz not null,
   -- Its delay, in multiples of "every".
   backoff integer not null,
-  -- How often it may still go early, and still fail of an unclassified error.
+  -- How often it may still go early, and still fail of an error that may be its own.
   news_left integer not null,
   tries_left integer not null,
   -- Draws among those that were never tried, so that the letters of one partner do not take all probes.
@@ -962,7 +962,7 @@ create index recovery_task_by_age on rdq.recovery_task (queue, since);
 -- The tasks of an incident in the order in which they are tried.
 create index recovery_task_by_turn on rdq.recovery_task (incident_id, due_at, lot);
 
--- The incidents that take turns with their probes: see recovery/stream.sql.
+-- The incidents that take turns with their probes: see recovery/stream.sql. recovery/doubtful.sql keeps its reminders here.
 create table rdq.probe_stream (
   stream_id uuid not null,
   queue text collate "C" not null,

@@ -30,6 +30,7 @@ HEAVY = (
     "examples",
     "proof/test_chaos.py",
     "proof/test_model.py",
+    "proof/test_outages.py",
     "runner/callbacks/test_grpc.py",
     "runner/cli/doctor/test_command.py::*behind_a_pooler",
     "runner/database/test_pgbouncer.py",

@@ -43,8 +43,8 @@ rollback to empty;
 select pg_temp.down(422), pg_temp.lose('a');
 select throws_ok('select rdq.cancel(task_id) from rdq.dead', 'RD004', null, 'a letter that recovery never takes is refused');
 select is(c.left_out, '{"dead": 1}', 'or left out') from rdq.start_run('cancel', task_ids => array(select task_id from rdq.dead)) c;
-select pg_temp.down(401), pg_temp.lose('b');
-select is_empty('select from rdq.recovering_tasks', 'one refusal is not tried');
+select pg_temp.up(), pg_temp.lose('c'), pg_temp.down(404), pg_temp.lose('b');
+select is_empty('select from rdq.recovering_tasks', 'one 404 is not tried');
 select is(p.matched, 1::bigint, 'the state dead selects no more') from rdq.preview_run('cancel', '{"queue": "q", "states": ["dead"]}') p;
 select is(pg_temp.cancel('{"states": ["dead"]}'), 1::bigint, 'but it may yet be, so a cancel takes it');
 

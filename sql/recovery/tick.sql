@@ -7,8 +7,9 @@
 --   PROVEN    it has succeeded                                                             deliver.sql
 --   SENDING   a run with slow start sends the others. When that ends, the incident rests   deliver.sql
 --
--- follow.sql finds its tasks, and their delays. What is sent gets one extra attempt (engine/extra.sql), and actions/recover.sql says
--- what is never sent. News is a successful probe, a success where all had failed, or a new code version.
+-- follow.sql finds its tasks, and delay.sql says when each may go. What is sent gets one extra attempt (engine/extra.sql).
+-- actions/recover.sql says what is never sent, and doubtful.sql which 404s and redirects count. "News" is a reason to go early: a
+-- successful probe, a success where all had failed, or a new code version.
 
 create or replace function rdq._recover(max_tasks integer, queues text[]) returns interval
 language plpgsql

@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/standing.psql
-select plan(12);
+select plan(13);
 
 select pg_temp.stumble(12, lane => 'a'), pg_temp.die(6, lane => 'a'), pg_temp.die(5, lane => 'b'), pg_temp.hear();
 select pg_temp.succeed('a');
@@ -31,7 +31,10 @@ select pg_temp.die(5, 'F'), pg_temp.die(5, 'F', lane => 'x; rm *'), pg_temp.hear
 select pg_temp.succeed('x; rm *');
 select alike(pg_temp.hear('1 hour'), '%Dead: 5 tasks. To send them: % --lane LANE''', 'a name is never part of a command unless it is plain');
 select pg_temp.succeed();
-select alike(pg_temp.hear('1 hour'), '%in queue ''q''. ''F'' Dead: 5 tasks. To send them: %--cause ________________''', 'tasks without a lane');
+select alike(
+  pg_temp.hear('1 hour'), '%in queue ''q''. ''F'' Dead: 5 tasks. To send them: %--cause ________________'' Still dead in other lanes: 5 tasks.',
+  'tasks without a lane; an end that names no lane counts the letters of the others');
+select is(array_agg(e.body -> 'dead_elsewhere'), array['5'::jsonb], 'also for programs') from event e where e.body ? 'dead_elsewhere';
 
 select pg_temp.die(1, 'Bad', lane => 'c'), pg_temp.succeed('c') from generate_series(1, 6);
 select pg_temp.hear();

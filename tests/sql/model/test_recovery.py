@@ -58,8 +58,8 @@ class Task:
     life: int = 0
     ends: list[str] = field(default_factory=list)
     failed_at: float = 0
-    is_refused_in_a_row: bool = False
-    was_refused_while_down: bool = False
+    is_refused: bool = False
+    """Its last answer may be the fault of its lane."""
     newer: set[UUID] = field(default_factory=set)
     """The tasks of its dedupe key that were submitted while it was dead."""
     is_ruled_out: bool = False
@@ -71,9 +71,10 @@ class World:
     def __init__(self, db, seed):
         self.db, self.random, self.now = db, Random(seed), 0.0
         self.tasks, self.seen = {}, Counter()
-        self.weather, self.streaks = {}, defaultdict(list)
+        self.weather, self.first_ends = {}, {}
         self.paused, self.finished, self.expired = set(), defaultdict(list), set()
-        self.down, self.cancelled, self.keys = set(), set(), defaultdict(list)
+        # heard has the lanes in which a call has ended otherwise than in a redirect.
+        self.heard, self.cancelled, self.keys = set(), set(), defaultdict(list)
         for queue, more in QUEUES.items():
             settings = {"max_attempts": 2, "ladder": ["40 minutes"], "vanish_limit": 1}
             settings |= {"recover": {"within": WITHIN}, "jitter": 0} | more
@@ -186,11 +187,8 @@ class World:
         assert task.queue != "off"
         assert task.queue != "skip" or task.dead_at is None
         assert task.newer <= self.cancelled | self.expired
-        assert (
-            last in TAKEN
-            or task.was_refused_while_down
-            or (last == "401" and task.is_refused_in_a_row)
-        )
+        assert last in TAKEN or task.is_refused
+        assert last != "302" or (task.queue, task.lane) in self.heard
         assert task.queue != "payments" or not {"502", "302", "bug", "crash"} & set(task.ends)
         # A probe that was sent in time may wait for its worker.
         assert task.dead_at is None or self.now <= task.dead_at + WITHIN + self.unworked
@@ -220,21 +218,17 @@ class World:
         )
         if is_extra and status == "PENDING" and end != "wait":
             assert abs(self.now + float(due) - task.due_at) < 15
-        task.was_refused_while_down = end in ("401", "302", "405") and lane in self.down
+        first = self.first_ends.setdefault(task_id, end) if end != "crash" else None
+        task.is_refused = (
+            end in ("302", "401", "405")
+            or (end == "400" and first in (*TAKEN, "401", "302", "405"))
+        )
         task.due_at = self.now + float(due) if status == "PENDING" else None
         task.dead_at = self.now + float(finished) if status == "DEAD" else None
         if end == "success":
-            self.streaks[lane].clear()
-            self.down.discard(lane)
             self.finished[lane].append(task_id)
-        elif end in ("503", "502", "wait"):
-            self.down.add(lane)
-        elif end == "401":
-            self.streaks[lane].append(task)
-            if len(set(map(id, self.streaks[lane]))) >= 5:
-                self.down.add(lane)
-                for each in self.streaks[lane]:
-                    each.is_refused_in_a_row = True
+        if end != "302":
+            self.heard.add(lane)
 
     def play(self, steps):
         moves = [self.submit, self.change_the_weather, self.interfere] * 2

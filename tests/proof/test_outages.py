@@ -1,0 +1,98 @@
+"""The five properties of recovery hold in a sample of generated outages, and can fail."""
+
+from contextlib import closing, contextmanager
+
+import pytest
+
+from proof.outages import report
+from proof.outages.databases import Databases
+from proof.outages.judge import judge, judge_steady
+from proof.outages.life import live
+from proof.outages.world import draw, steady
+
+SAMPLE = range(1, 25)
+BUSY = {"tasks": 1500, "hours": 5, "batch": 10}
+
+
+@pytest.fixture(scope="module")
+def databases(server_dsn):
+    with closing(Databases(server_dsn)) as databases:
+        yield databases
+
+
+def assert_holds(world, databases):
+    verdict = judge(live(world, databases))
+    again = f"python -m proof.outages --seeds {world.seed} --trace"
+    assert not verdict.faults, f"{report.finding(world, verdict)}\nTo see each call: {again}"
+
+
+@pytest.mark.parametrize("seed", SAMPLE)
+def test_an_outage_that_ends_needs_nobody(databases, seed):
+    assert_holds(draw(seed), databases)
+
+
+@pytest.mark.thorough(reason="repeats: 300 worlds take twenty minutes")
+@pytest.mark.parametrize("seed", range(SAMPLE.stop, 301))
+def test_that_holds_in_many_more_worlds(databases, seed):
+    assert_holds(draw(seed), databases)
+
+
+def test_the_sample_has_every_complication():
+    worlds = [draw(seed) for seed in SAMPLE]
+    for trait in ("is_guarded", "is_ragged", "is_strict", "upgrade_at", "redrive_at", "pause"):
+        assert any(getattr(world, trait) for world in worlds), trait
+    assert any(job.stumbles for world in worlds for job in world.jobs)
+
+
+@pytest.mark.parametrize("lanes", [0, 1, 40, "each"])
+def test_true_404s_in_a_busy_queue_cost_nothing(databases, lanes):
+    life = live(steady(0, lanes, **BUSY), databases)
+
+    assert sum(life.delivered_at(job) is None for job in life.world.jobs) == 15
+    assert judge_steady(life) == []
+
+
+@contextmanager
+def with_fault(databases, function, right, wrong):
+    with databases.empty() as db:
+        [(sound,)] = db.execute("select pg_get_functiondef(%s::regproc)", [function])
+        assert right in sound
+        db.execute(sound.replace(right, wrong).encode(), prepare=False)
+        try:
+            yield
+        finally:
+            db.execute(sound.encode(), prepare=False)
+
+
+@pytest.mark.parametrize(
+    ("function", "right", "wrong", "seed", "broken"),
+    [
+        pytest.param(
+            "rdq._may_be_refusal",
+            "rdq._failed_otherwise_first(attempt)",
+            "false",
+            56,
+            "delivered",
+            id="a 400 ends any task",
+        ),
+        pytest.param(
+            "rdq._send_probe",
+            "not is_strict and (select min(d.due_at)",
+            "(select min(d.due_at)",
+            108,
+            "delivered",
+            id="a breaker keeps a strict head from its probe",
+        ),
+        pytest.param(
+            "rdq._notify_state",
+            "e.letters > 0",
+            "false",
+            75,
+            "true",
+            id="an all-clear ignores other lanes",
+        ),
+    ],
+)
+def test_a_fault_that_is_put_back_is_found(databases, function, right, wrong, seed, broken):
+    with with_fault(databases, function, right, wrong):
+        assert broken in judge(live(draw(seed), databases)).faults
