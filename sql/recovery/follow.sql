@@ -88,7 +88,9 @@ begin
   end if;
   if task.since = since then
     if blames and task.failed_at is not null then
-      had_worked := (rdq._last_success(settings.queue, lane_id, handler, since, task.failed_at, 'infinity', most_attempts)).at is not null;
+      had_worked := (rdq._last_success(settings.queue, lane_id, handler, since, task.failed_at, 'infinity', most_attempts)).at is not null
+        -- Retention may have deleted the success for which the task was suspected.
+        or (task.tries_left < rdq._most_tries() and since < failure.finished_at - settings.keep_succeeded) is true;
       has_worked :=
         (rdq._last_success(settings.queue, lane_id, handler, task.failed_at, failure.finished_at, 'infinity', most_attempts)).at is not null;
     end if;

@@ -65,13 +65,13 @@ def with_fault(databases, function, right, wrong):
 
 
 @pytest.mark.parametrize(
-    ("function", "right", "wrong", "seed", "broken"),
+    ("function", "right", "wrong", "world", "broken"),
     [
         pytest.param(
             "rdq._may_be_refusal",
             "rdq._failed_otherwise_first(attempt)",
             "false",
-            56,
+            draw(56),
             "delivered",
             id="a 400 ends any task",
         ),
@@ -79,7 +79,7 @@ def with_fault(databases, function, right, wrong):
             "rdq._send_probe",
             "not is_strict and (select min(d.due_at)",
             "(select min(d.due_at)",
-            108,
+            draw(108, is_plain=True),
             "delivered",
             id="a breaker keeps a strict head from its probe",
         ),
@@ -87,12 +87,12 @@ def with_fault(databases, function, right, wrong):
             "rdq._notify_state",
             "e.letters > 0",
             "false",
-            75,
+            draw(75),
             "true",
             id="an all-clear ignores other lanes",
         ),
     ],
 )
-def test_a_fault_that_is_put_back_is_found(databases, function, right, wrong, seed, broken):
+def test_a_fault_that_is_put_back_is_found(databases, function, right, wrong, world, broken):
     with with_fault(databases, function, right, wrong):
-        assert broken in judge(live(draw(seed), databases)).faults
+        assert broken in judge(live(world, databases)).faults
