@@ -805,7 +805,7 @@ create table rdq.incident_lock (
   primary key (queue)
 ) with (fillfactor = 50);
 
--- An incident: what is known of a fingerprint at a destination, which is a lane or else a handler. incidents/observe.sql writes it.
+-- An incident: what is known of a fingerprint at a destination, which is a lane or else a handler. incidents/record.sql writes it.
 create table rdq.incident_record (
   incident_id uuid not null,
   queue text collate "C" not null,

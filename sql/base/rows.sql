@@ -76,7 +76,7 @@ begin
   end if;
 
   if to_regtype('rdq._fact') is null then
-    -- What an attempt says about an incident: its task has "failed" of it, is "healed" of it, or has "changed" to another error.
+    -- An observation: what an attempt says about an incident. incidents/observe.sql lists the values of outcome.
     create type rdq._fact as (
       incident_id uuid, destination uuid, fingerprint text collate "C", handler text collate "C", lane text collate "C", task_id uuid,
       is_event boolean, kind text collate "C", outcome text collate "C",

@@ -1,4 +1,4 @@
--- Outcomes: the engine leaves a note of what has ended, and a tick reads it once (incidents/facts.sql). Notes are only added, so
+-- Outcomes: the engine leaves a note of what has ended, and a tick reads it once (incidents/observations.sql). Notes are only added, so
 -- nobody waits for anybody. A first attempt that succeeds leaves none.
 --
 --   kind            its tasks                                       errors         ticket_at

@@ -1,4 +1,4 @@
--- Evidence: what the record knows of a cause in each of its lanes, with the notes that no tick has read. standing.sql judges it.
+-- Evidence: what the record knows of a cause in each of its lanes, with the outcomes that no tick has read. standing.sql judges it.
 
 create or replace function rdq._evidence_by_lane(filter jsonb, queue text, fingerprints text[], most integer)
 returns table (lane text, known rdq._evidence, at_least boolean, lanes bigint)
@@ -78,8 +78,8 @@ begin
     -- The record has not heard of what was imported or regrouped, and may have left out some of a flood.
     fresh as materialized (
       select i as incident
-      from rdq._observed(name, array(
-        select f from unnest(rdq._facts(name, unread || (
+      from rdq._incidents_after(name, array(
+        select f from unnest(rdq._observations(name, unread || (
           select jsonb_populate_record(null::rdq.outcome, jsonb_build_object(
             'kind', 'SEEN', 'at', clock_timestamp(), 'task_ids', array_agg(n.task_id), 'errors', array_agg(n.fingerprint)
           ))

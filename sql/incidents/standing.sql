@@ -87,41 +87,45 @@ It finds the 500 lanes that have failed last, and those of the latest 10,000 dea
 Errors: RD001, RD002, RD003, RD007.';
 
 create or replace function rdq._finding(known rdq._evidence, moment timestamptz) returns text
-language sql stable
+language plpgsql stable
 as $$
-  select case
-    -- A redrive in which some tasks fail and others succeed has not repaired the cause, whichever came last.
-    when known.fix_failed_at is not null
-      and (known.new_at > known.fix_failed_at and known.new_version <> known.fix_version) is not true
-      and (known.healed_at > known.fix_failed_at and (
-        known.fix_was_probed or known.healed_under <> known.fix_version or known.healed_at > known.fix_failed_at + interval '1 minute'
-      )) is not true
-      then 'fix_failed'
-    when known.old_runners > 0 and (t.has_healed or t.works or t.is_new)
-      and (t.has_healed is not true or known.healed_under <> all (known.failed_versions))
-      and (t.works is not true or known.worked_under <> all (known.failed_versions))
-      then 'old_code_runs'
-    when t.has_healed then 'task_succeeded'
-    when t.works then 'lane_works'
-    when t.is_new and t.has_tasks then case
+declare
+  -- A cause whose tasks are all dead counts as going on for this long after its last failure. Later, silence says nothing.
+  recent constant interval := '1 hour';
+  -- Of this cause, or of any other in a task that had this one.
+  last_failure_at constant timestamptz := greatest(known.failed_at, known.failed_again_at);
+  has_tasks constant boolean := known.dead_letters + known.retrying > 0;
+
+  -- The three kinds of evidence, in the order of the top of this file.
+  task_succeeded constant boolean := (known.healed_at > known.failed_at) is true;
+  lane_works constant boolean := (known.was_down and known.worked_at > last_failure_at) is true;
+  has_new_version constant boolean := (known.new_at > last_failure_at) is true;
+
+  -- Only a success under a version that had the cause shows that runners with old code do no harm.
+  old_code_works constant boolean := task_succeeded and (known.healed_under <> all (known.failed_versions)) is not true
+    or lane_works and (known.worked_under <> all (known.failed_versions)) is not true;
+  has_next_fix constant boolean := (known.new_at > known.fix_failed_at and known.new_version <> known.fix_version) is true;
+  fix_has_failed constant boolean := known.fix_failed_at is not null and not has_next_fix
+    and not rdq._outweighs_failed_fix(known.healed_at, known.healed_under, known.fix_failed_at, known.fix_version, known.fix_was_probed);
+begin
+  return case
+    when fix_has_failed then 'fix_failed'
+    when known.old_runners > 0 and (task_succeeded or lane_works or has_new_version) and not old_code_works then 'old_code_runs'
+    when task_succeeded then 'task_succeeded'
+    when lane_works then 'lane_works'
+    when has_new_version and has_tasks then case
       when known.new_attempts = 0 then 'version_untried'
       when known.new_successes = 0 then 'version_fails'
       when known.worked_under is distinct from known.new_version then 'version_unproven'
       else 'version_works'
     end
-    when known.failed_again_at is not null and not coalesce(t.is_new, false) then 'task_failed'
-    when not t.has_tasks then 'gone'
-    when known.retrying > 0 or known.failed_at > moment - interval '1 hour' then 'still_failing'
+    when known.failed_again_at is not null and not has_new_version then 'task_failed'
+    when not has_tasks then 'gone'
+    when known.retrying > 0 or known.failed_at > moment - recent then 'still_failing'
     when known.worked_at > known.failed_at then 'others_succeed'
     else 'silent'
-  end
-  from (
-    select
-      known.healed_at > known.failed_at as has_healed,
-      known.was_down and known.worked_at > greatest(known.failed_at, known.failed_again_at) as works,
-      known.new_at > greatest(known.failed_at, known.failed_again_at) as is_new,
-      known.dead_letters + known.retrying > 0 as has_tasks
-  ) t
+  end;
+end
 $$;
 
 comment on function rdq._finding(rdq._evidence, timestamptz) is 'Decides how a cause stands in a lane. cause_standing() lists the codes.';

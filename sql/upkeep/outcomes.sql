@@ -39,8 +39,8 @@ begin
     continue when not rdq._lock_incidents(next.queue);
     taken := rdq._take_notes(next.queue, next.every, portion);
     if taken.notes is not null then
-      facts := rdq._facts(next.queue, taken.notes, next.every, portion);
-      perform rdq._observe(next.queue, facts, next.announces or next.every is not null);
+      facts := rdq._observations(next.queue, taken.notes, next.every, portion);
+      perform rdq._record_observations(next.queue, facts, next.announces or next.every is not null);
       if next.every is not null then
         perform rdq._unfollow(array(select unnest(n.task_ids) from unnest(taken.notes) n where n.kind = 'CANCELLED'));
         perform rdq._follow_tasks(next.queue, facts, next.every, next.within);

@@ -1,4 +1,5 @@
--- Facts: what the engine's notes say about causes. An attempt is a fact for its own cause, and for each that its task had before.
+-- Observations: what the rows of rdq.outcome, the engine's notes of what has ended, say about causes. A task's last attempt gives one
+-- observation for its own cause, and one for each cause that the task had before. observe.sql adds them to the incidents.
 --
 -- A fingerprint costs as much as a report, so a flood is thinned: of the tasks that are alike in outcome, lane and error, the first
 -- and the last are read. Some are needed whatever the flood, and then the tick lags: one death of each cause and lane, one success in
@@ -82,7 +83,7 @@ $$;
 comment on function rdq._take_notes(text, interval, integer) is
 'Deletes and returns the oldest notes of a queue, which have about `most` tasks that are needed.';
 
-create or replace function rdq._facts(queue text, notes rdq.outcome[], every interval, sample integer) returns rdq._fact[]
+create or replace function rdq._observations(queue text, outcomes rdq.outcome[], every interval, sample integer) returns rdq._fact[]
 language plpgsql stable
 set enable_seqscan = off
 set enable_nestloop = on
@@ -91,10 +92,19 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   settings constant rdq.queue := rdq._queue(queue);
+  -- As much of a message as the chat shows.
+  message_length constant integer := 200;
+  seen record;
+  -- The task's last attempt, and its last failure of the cause. Both are null for a task that has died without an attempt.
+  latest rdq.attempt;
+  failure rdq.attempt;
+  observation rdq._fact;
+  observations rdq._fact[] := '{}';
 begin
-  return array(
+  for seen in
     with drawn as (
-      select t.*, row_number() over (order by t.rank, t.at desc) as place from rdq._noted_tasks(notes, every) t where t.kind <> 'CANCELLED'
+      select t.*, row_number() over (order by t.rank, t.at desc) as place from rdq._noted_tasks(outcomes, every) t
+      where t.kind <> 'CANCELLED'
     ),
     task as materialized (
       select distinct on (d.task_id, (z.last).attempt_no)
@@ -141,29 +151,54 @@ begin
       from printed p
       group by p.place, p.fingerprint
     )
-    select row(
-      rdq._incident_id(w.destination, c.fingerprint), w.destination, c.fingerprint, k.handler, k.lane, k.task_id, k.is_event, k.kind,
-      case when w.is_last then 'failed' when (k.last).outcome = 'SUCCEEDED' then 'healed' else 'changed' end,
-      coalesce((k.last).started_at, (k.last).finished_at, k.at), coalesce((k.last).finished_at, k.at), (k.last).code_version,
-      coalesce((k.last).life, 0), (k.last).extra is not null, case when w.is_last then k.died_at end,
-      coalesce((c.failure).started_at, (c.failure).finished_at, k.at), c.versions, (c.failure).error_class,
-      coalesce((c.failure).error_type, nullif((c.failure).outcome, 'FAILED')), left((c.failure).message, 200),
-      rdq._blames_destination(c.failure, settings), c.own_no, c.failures > 1 or not w.is_last,
-      (c.first_life < (k.last).life) is true,
-      (select a.code_version from rdq.attempt a where a.task_id = k.task_id and a.attempt_no = (k.last).attempt_no - 1)
-    )::rdq._fact
+    select
+      k.task_id, k.handler, k.lane, k.is_event, k.kind, k.at, k.died_at, k.last,
+      c.fingerprint, c.failure, c.failures, c.first_life, c.versions, c.own_no,
+      w.destination, rdq._incident_id(w.destination, c.fingerprint) as incident_id,
+      (c.failure).attempt_no is not distinct from (k.last).attempt_no as is_last,
+      (select a.code_version from rdq.attempt a where a.task_id = k.task_id and a.attempt_no = (k.last).attempt_no - 1) as version_before
     -- Only a hash or a merge can do a full join.
     from task k
     full join cause c on c.place = k.place
-    cross join lateral (
-      select rdq._destination(settings.queue, rdq._lane_id(settings.queue, k.lane), k.handler) as destination,
-        (c.failure).attempt_no is not distinct from (k.last).attempt_no as is_last
-      offset 0
-    ) w
+    cross join lateral (select rdq._destination(settings.queue, rdq._lane_id(settings.queue, k.lane), k.handler) offset 0) w (destination)
     where num_nulls(c.place) = 0
-  );
+  loop
+    latest := seen.last;
+    failure := seen.failure;
+
+    observation.incident_id := seen.incident_id;
+    observation.destination := seen.destination;
+    observation.fingerprint := seen.fingerprint;
+    observation.handler := seen.handler;
+    observation.lane := seen.lane;
+    observation.task_id := seen.task_id;
+    observation.is_event := seen.is_event;
+    observation.kind := seen.kind;
+
+    observation.outcome := case when seen.is_last then 'failed' when latest.outcome = 'SUCCEEDED' then 'healed' else 'changed' end;
+    observation.at := coalesce(latest.started_at, latest.finished_at, seen.at);
+    observation.reported_at := coalesce(latest.finished_at, seen.at);
+    observation.code_version := latest.code_version;
+    observation.life := coalesce(latest.life, 0);
+    observation.is_extra := latest.extra is not null;
+    observation.died_at := case when seen.is_last then seen.died_at end;
+
+    observation.failed_at := coalesce(failure.started_at, failure.finished_at, seen.at);
+    observation.versions := seen.versions;
+    observation.error_class := failure.error_class;
+    observation.error_type := coalesce(failure.error_type, nullif(failure.outcome, 'FAILED'));
+    observation.message := left(failure.message, message_length);
+    observation.blames_destination := rdq._blames_destination(failure, settings);
+    observation.own_no := seen.own_no;
+
+    observation.is_repeat := seen.failures > 1 or not seen.is_last;
+    observation.was_redriven := (seen.first_life < latest.life) is true;
+    observation.version_before := seen.version_before;
+    observations := array_append(observations, observation);
+  end loop;
+  return observations;
 end
 $$;
 
-comment on function rdq._facts(text, rdq.outcome[], interval, integer) is
-'Returns the facts of the tasks that are needed, and of a sample of all.';
+comment on function rdq._observations(text, rdq.outcome[], interval, integer) is
+'Returns the observations of the tasks that are needed, and of a sample of all.';

@@ -1,0 +1,87 @@
+-- Successes: a first attempt that succeeds leaves no row in rdq.outcome, so the end of an incident has to be looked for in the attempts.
+
+create or replace function rdq._success_after(incident rdq.incident_record, looks integer default 200)
+returns table (at timestamptz, code_version text)
+language plpgsql stable rows 1
+-- Runs with the settings of its callers.
+as $$
+declare
+  lane constant uuid := case when incident.lane is not null then incident.destination end;
+  since constant timestamptz := greatest(incident.failed_at, incident.failed_again_at);
+begin
+  -- Reads attempt_by_lane or attempt_by_success from both ends: later successes of other handlers cannot hide the first.
+  return query
+  with in_lane as not materialized (select a.* from rdq.attempt a where a.lane_id = lane and a.finished_at > since),
+  in_queue as not materialized (
+    select a.* from rdq.attempt a where lane is null and a.queue = incident.queue and a.outcome = 'SUCCEEDED' and a.finished_at > since
+  )
+  select s.*
+  from (
+    select a.*
+    from unnest('{true,false}'::boolean[]) e (is_first)
+    cross join lateral (
+      select a.started_at, a.code_version
+      from (
+        (select l.* from in_lane l where e.is_first order by l.finished_at limit looks)
+        union all (select l.* from in_queue l where e.is_first order by l.finished_at limit looks)
+        union all (select l.* from in_lane l where not e.is_first order by l.finished_at desc limit looks)
+        union all (select l.* from in_queue l where not e.is_first order by l.finished_at desc limit looks)
+      ) a
+      where a.outcome = 'SUCCEEDED' and a.started_at > since and a.lane_id is not distinct from lane
+        and incident.handler = (select t.handler from rdq.task t where t.id = a.task_id)
+      limit 1
+    ) a
+    union all
+    select incident.worked_at, incident.worked_under where incident.worked_at > incident.failed_at
+  ) s
+  -- After an outage, a success under the old code says most. Otherwise only one under new code says anything.
+  order by s.started_at > since desc, (s.code_version <> all (incident.versions)) is true = (incident.streak < 5) desc, s.started_at desc
+  limit 1;
+end
+$$;
+
+comment on function rdq._success_after(rdq.incident_record, integer) is
+'Returns a success of the handler at the destination since the last failure.';
+
+create or replace function rdq._working_again(queue text, since timestamptz) returns uuid[]
+language plpgsql stable
+-- Runs with the settings of _read_outcomes().
+as $$
+declare
+  name constant text collate "C" := queue;
+  anywhere constant uuid := rdq._lane_id(name, clock_timestamp()::text);
+begin
+  -- Reads incident_failing: where tasks have succeeded since a time, and around a random place.
+  return array(
+    with failing as not materialized (
+      select i.* from rdq.incident_record i where i.queue = name and (i.worked_at > greatest(i.failed_at, i.failed_again_at)) is not true
+    ),
+    success as materialized (
+      select rdq._destination(name, a.lane_id, t.handler) as destination, t.handler, max(a.started_at) as at
+      from (
+        select a.* from rdq.attempt a
+        where a.queue = name and a.outcome = 'SUCCEEDED' and a.finished_at > since
+          and (select f.destination from failing f order by 1 limit 1) is not null
+        order by a.finished_at desc limit 200
+      ) a
+      cross join lateral (select t.handler from rdq.task t where t.id = a.task_id limit 1) t
+      group by a.lane_id, t.handler
+    ) (
+      select f.incident_id
+      from success s, lateral (select f.* from failing f where f.destination = s.destination limit 200) f
+      where f.handler = s.handler and s.at > greatest(f.failed_at, f.failed_again_at) limit 200
+    )
+    union
+    select i.incident_id
+    from (
+      (select f.* from failing f where f.destination > anywhere order by f.destination limit 10)
+      union all (select f.* from failing f where f.destination <= anywhere order by f.destination desc limit 10)
+    ) i
+    cross join lateral rdq._success_after(i::rdq.incident_record, case when i.lane is null then 3 else 20 end) s
+    where s.at is distinct from i.worked_at
+  );
+end
+$$;
+
+comment on function rdq._working_again(text, timestamptz) is
+'Returns some incidents whose handler has succeeded since they failed, unknown to the record.';
