@@ -1,7 +1,7 @@
 begin;
 \ir ../helpers/common.psql
 set local timezone = 'UTC';
-select plan(34);
+select plan(40);
 
 -- Times are those of one day, and "task 1" is an id.
 create function pg_temp.in_full(short jsonb) returns jsonb
@@ -65,6 +65,18 @@ from (values
     '{"fix_version": "v2", "fix_tried": 1, "fix_failed": 1, "fix_failed_at": "11:00", "fix_was_probed": false}'),
   ('so does a probe', '{}', '{"code_version": "v2", "is_extra": true}', '{"fix_failed_at": "11:00", "fix_was_probed": true}'),
   ('also if it meets another bug', '{}', '{"code_version": "v2", "is_extra": true, "outcome": "changed"}', '{"fix_failed_at": "11:00"}'),
+  ('but not if it meets an outage', '{}', '{"code_version": "v2", "is_extra": true, "outcome": "blocked", "is_repeat": true}',
+    '{"fix_version": null, "failed_again_at": "11:00"}'),
+  ('a probe of an outage tries no fix', '{}',
+    '{"code_version": "v2", "is_extra": true, "blames_destination": true, "error_class": "TRANSIENT"}', '{"fix_version": null}'),
+  ('whatever it meets', '{}',
+    '{"code_version": "v2", "is_extra": true, "blames_destination": true, "outcome": "changed"}', '{"fix_version": null}'),
+  ('nor does a redrive', '{}',
+    '{"code_version": "v2", "was_redriven": true, "blames_destination": true, "error_class": "TRANSIENT"}', '{"fix_version": null}'),
+  ('nor a probe of a refusal', '{}',
+    '{"code_version": "v2", "is_extra": true, "blames_destination": true, "error_class": "PERMANENT"}', '{"fix_version": null}'),
+  ('but its redrive does', '{}',
+    '{"code_version": "v2", "was_redriven": true, "blames_destination": true, "error_class": "PERMANENT"}', '{"fix_failed_at": "11:00"}'),
   ('a task is counted once', '{"fix_version": "v2", "fix_tried": 2, "fix_failed": 2}',
     '{"code_version": "v2", "version_before": "v2", "was_redriven": true}', '{"fix_tried": 2, "fix_failed": 2}'),
   ('the next version is counted anew', '{"fix_version": "v2", "fix_tried": 2, "fix_failed": 2, "fix_failed_at": "10:59"}',

@@ -85,7 +85,7 @@ begin
       -- The task's failures of this cause. own_no numbers the last that was no extra attempt.
       failed_at timestamptz, versions text[] collate "C", error_class text collate "C", error_type text collate "C",
       message text collate "C", blames_destination boolean, own_no integer,
-      -- Whether it had the cause before this attempt, and before a redrive; and the version of the attempt before.
+      -- Whether it had the cause before this attempt, and before a redrive; and, if this one tries a fix, the version before.
       is_repeat boolean, was_redriven boolean, version_before text collate "C"
     );
   end if;

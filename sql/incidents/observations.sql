@@ -155,8 +155,7 @@ begin
       k.task_id, k.handler, k.lane, k.is_event, k.kind, k.at, k.died_at, k.last,
       c.fingerprint, c.failure, c.failures, c.first_life, c.versions, c.own_no,
       w.destination, rdq._incident_id(w.destination, c.fingerprint) as incident_id,
-      (c.failure).attempt_no is not distinct from (k.last).attempt_no as is_last,
-      (select a.code_version from rdq.attempt a where a.task_id = k.task_id and a.attempt_no = (k.last).attempt_no - 1) as version_before
+      (c.failure).attempt_no is not distinct from (k.last).attempt_no as is_last
     -- Only a hash or a merge can do a full join.
     from task k
     full join cause c on c.place = k.place
@@ -175,7 +174,12 @@ begin
     observation.is_event := seen.is_event;
     observation.kind := seen.kind;
 
-    observation.outcome := case when seen.is_last then 'failed' when latest.outcome = 'SUCCEEDED' then 'healed' else 'changed' end;
+    observation.outcome := case
+      when seen.is_last then 'failed'
+      when latest.outcome = 'SUCCEEDED' then 'healed'
+      when rdq._meets_outage(rdq._blames_destination(latest, settings), latest.error_class, latest.extra is not null) then 'blocked'
+      else 'changed'
+    end;
     observation.at := coalesce(latest.started_at, latest.finished_at, seen.at);
     observation.reported_at := coalesce(latest.finished_at, seen.at);
     observation.code_version := latest.code_version;
@@ -193,7 +197,7 @@ begin
 
     observation.is_repeat := seen.failures > 1 or not seen.is_last;
     observation.was_redriven := (seen.first_life < latest.life) is true;
-    observation.version_before := seen.version_before;
+    observation.version_before := case when rdq._tries_fix(observation) then rdq._version_before(latest, settings) end;
     observations := array_append(observations, observation);
   end loop;
   return observations;
@@ -202,3 +206,23 @@ $$;
 
 comment on function rdq._observations(text, rdq.outcome[], interval, integer) is
 'Returns the observations of the tasks that are needed, and of a sample of all.';
+
+create or replace function rdq._version_before(attempt rdq.attempt, settings rdq.queue) returns text
+language plpgsql stable
+-- Runs with the settings of _observations().
+as $$
+declare
+  -- As many as _observations() reads. After a longer outage, a task may be counted twice among those that have tried a fix.
+  most_attempts constant integer := 10;
+begin
+  return (
+    select a.code_version from rdq.attempt a
+    where a.task_id = attempt.task_id and a.attempt_no between attempt.attempt_no - most_attempts and attempt.attempt_no - 1
+      and a.outcome <> 'RELEASED' and not rdq._meets_outage(rdq._blames_destination(a, settings), a.error_class, a.extra is not null)
+    order by a.attempt_no desc limit 1
+  );
+end
+$$;
+
+comment on function rdq._version_before(rdq.attempt, rdq.queue) is
+'Returns the code version of the task''s last attempt before this one that says something about its code.';

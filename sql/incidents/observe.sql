@@ -4,6 +4,7 @@
 --
 --   failed    the attempt has failed of this cause
 --   changed   it has failed of another
+--   blocked   it has failed of another, and that is an outage
 --   healed    it has succeeded
 
 create or replace function rdq._streak_after(streak integer, follows_success boolean, adds_task boolean) returns integer
@@ -24,11 +25,21 @@ $$;
 
 comment on function rdq._streak_after(integer, boolean, boolean) is 'Returns how many tasks have failed in a row, after one more failure.';
 
+create or replace function rdq._meets_outage(blames_destination boolean, error_class text, is_extra boolean) returns boolean
+language sql immutable
+-- Inlined. A refusal may also come from our own address or key. So if a person redrives after a deploy, it does speak of the code.
+return (blames_destination and (error_class <> 'PERMANENT' or is_extra)) is true;
+
+comment on function rdq._meets_outage(boolean, text, boolean) is 'Tells whether an error would have happened under any code version.';
+
 create or replace function rdq._tries_fix(observation rdq._fact) returns boolean
 language sql immutable
 -- Inlined.
 return observation.code_version <> any (observation.versions)
-  and (observation.was_redriven or observation.is_extra or observation.outcome = 'healed');
+  and (observation.was_redriven or observation.is_extra or observation.outcome = 'healed')
+  -- A deploy is no fix for an outage, and an attempt that an outage has stopped says nothing about the fix for a bug.
+  and not rdq._meets_outage(observation.blames_destination, observation.error_class, observation.is_extra)
+  and observation.outcome <> 'blocked';
 
 comment on function rdq._tries_fix(rdq._fact) is
 'Tells whether an attempt tests a fix: its task was sent again or has succeeded, under another version than one that it has failed under.';

@@ -64,7 +64,7 @@ left. `summary` is a sentence for people, made from `finding`, which is the firs
 
 | `finding` | `standing` | `evidence` | meaning |
 | --- | --- | --- | --- |
-| `fix_failed` | `FIX_FAILED` | `task_failed` | a redrive or recovery has sent one of its tasks, which failed of any cause under a new version |
+| `fix_failed` | `FIX_FAILED` | `task_failed` | a redrive or recovery has sent one of its tasks, which failed under a new version, of any cause but an outage |
 | `old_code_runs` | `UNKNOWN` | `new_version` | a new version runs, but so does one that has the cause |
 | `task_succeeded` | `OVER` | `task_succeeded` | one of its tasks has succeeded since its last failure |
 | `lane_works` | `OVER` | `lane_works` | the handler had been failing every task in the lane, and has succeeded there since |
@@ -78,8 +78,9 @@ left. `summary` is a sentence for people, made from `finding`, which is the firs
 | `others_succeed` | `UNKNOWN` | null | other tasks succeed, as they did before |
 | `silent` | `UNKNOWN` | null | nothing has run since |
 
-`OVER` means probably over. `at` and `code_version` are those of the evidence. `failed_versions` are known to have the cause, the
-latest last, and `old_runners` counts the live runners that have one of them. `lanes` counts the lanes that were found.
+An outage has no fix that could fail. `OVER` means probably over. `at` and `code_version` are those of the evidence.
+`failed_versions` are known to have the cause, the latest last, and `old_runners` counts the live runners that have one of them.
+`lanes` counts the lanes that were found.
 
 It finds the 500 lanes that have failed last, and those of the latest 10,000 dead letters and of the sample of `rdq.retry_groups`.
 `at_least` says that the counts may be too low. It judges the largest `max_rows` lanes of a queue, but at least 100 and at most 1,000.

@@ -14,7 +14,7 @@ select pg_temp.rows_are(
   $$ values ('a', 8, 0, false, 3), (null, 7, 0, false, 3), ('b', 8, 0, false, 3) $$,
   'the worst lanes come first');
 
-select pg_temp.succeed(null, 'v2'), pg_temp.again(3, null, 'Other', 'v2', 'TRANSIENT'), pg_temp.succeed(null, 'v2');
+select pg_temp.succeed(null, 'v2'), pg_temp.again(3, null, 'Other', 'v2', null), pg_temp.succeed(null, 'v2');
 select is(s.summary, 'the fix has failed: 3 of 3 tasks that ran again under v2 failed', 'of another cause, while others succeed')
 from standing s where s.lane is null;
 select pg_temp.again(2, 'a', 'E', 'v2'), pg_temp.again(2, 'a', null, 'v2');
@@ -27,7 +27,7 @@ select pg_temp.again(6, 'a', null, 'v3');
 select is(pg_temp.stands('a'), 'OVER task_succeeded', 'a lane that is repaired keeps its row');
 
 insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, code_version, started_at, finished_at, lane_id, extra)
-select d.task_id, 2, 0, 'q', 'FAILED', 'TRANSIENT', 'Other', 'v3', clock_timestamp(), clock_timestamp(), d.lane_id, 'probe'
+select d.task_id, 2, 0, 'q', 'FAILED', 'AMBIGUOUS', 'Other', 'v3', clock_timestamp(), clock_timestamp(), d.lane_id, 'probe'
 from rdq.dead d where d.lane_id = rdq._lane_id('q', 'b') order by d.task_id desc limit 1;
 select is(pg_temp.stands('b'), 'FIX_FAILED fix_failed', 'a probe fails under a new version');
 select pg_temp.again(1, 'b', null, 'v3');
