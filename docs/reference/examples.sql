@@ -340,6 +340,9 @@ select fate, state, count(*) from rdq.run_tasks(:'run_id', max_rows => 1000) gro
 -- rdq.cause_name
 select rdq.cause_name(jsonb_build_object('fingerprint', fingerprint)) from rdq.dlq_groups('{"queue": "payments"}');
 
+-- rdq.cause_kind
+select error_type, rdq.cause_kind(task_id) from rdq.failures limit 1;
+
 -- rdq.cause_standing
 select s.lane, s.standing, s.summary
 from rdq.causes c, rdq.cause_standing(jsonb_build_object('queue', c.queue, 'cause', c.cause)) s;

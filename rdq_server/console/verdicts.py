@@ -1,4 +1,4 @@
-"""Puts the rows of ``rdq.cause_standing`` into words. SQL has judged; nothing is decided here."""
+"""Puts what SQL has judged of a cause into words: how it stands, and what is left to a person."""
 
 from collections import Counter
 from typing import Final, NamedTuple
@@ -16,11 +16,90 @@ class Words(NamedTuple):
 
 
 STANDINGS: Final = {
-    "FIX_FAILED": Words("bad", "the fix has failed", "A redrive would fail again."),
-    "ONGOING": Words("bad", "tasks still fail", "A redrive would probably fail again."),
-    "UNKNOWN": Words("warn", "nothing is known", "A slow start will show whether it is fixed."),
-    "OVER": Words("good", "it is probably over", "A redrive should succeed."),
+    "FIX_FAILED": Words("bad", "the fix has failed", "A redrive now would fail again."),
+    "ONGOING": Words("bad", "tasks still fail", "A redrive now would probably fail again."),
+    "UNKNOWN": Words("warn", "nothing is known", "A slow start will show whether it is over."),
+    "OVER": Words("good", "it is probably over", "It should succeed now."),
 }
+
+# By the result of rdq.cause_kind.
+KINDS: Final = {
+    "OUTAGE": "The error looks like an outage.",
+    "REFUSAL": "The destination refuses these calls.",
+    "OTHER": "The error does not look like an outage.",
+}
+_REMEDIES: Final[dict[str | None, str]] = {
+    "OUTAGE": "Redrive when the outage has ended.",
+    "REFUSAL": "Check the address and the credentials, and then redrive.",
+    "OTHER": "Fix the code or the payloads, and then redrive.",
+    None: "Remove the cause, and then redrive.",
+}
+
+
+class Step(NamedTuple):
+    """What a person has to do about a cause. `tone` is the colour of the whole verdict."""
+
+    tone: str
+    action: str
+    reason: str = ""
+
+
+def next_step(
+    standing: list[Row], recoveries: list[Row], kind: str | None, blames_runner: bool
+) -> Step:
+    """Say whether a person must act.
+
+    :param standing: the rows of ``rdq.cause_standing``, the worst first. There is at least one.
+    :param recoveries: the rows of ``rdq.recoveries``.
+    :param kind: what ``rdq.cause_kind`` says of one of the tasks, if one has failed.
+    :param blames_runner: a runner fails with this cause where others succeed.
+    """
+    worst, best = standing[0], standing[-1]
+    words = STANDINGS[worst["standing"]]
+    dead = sum(row["dead_letters"] for row in standing)
+    if not dead and not any(row["retrying"] for row in standing):
+        return Step("" if worst["finding"] == "gone" else words.tone, "Nothing.")
+    if blames_runner:
+        return Step("bad", "Look at the runner that fails where others succeed.")
+    if working := [row for row in recoveries if row["state"] not in ("STOPPED", "PAUSED")]:
+        is_exact = not any(row["at_least"] for row in working)
+        left_out = dead - sum(row["tasks"] for row in working) if is_exact else 0
+        return _beside_recovery(worst, kind, left_out)
+    if any(row["state"] == "STOPPED" for row in recoveries):
+        return Step("warn", "Resume the recovery, or redrive.")
+    if recoveries:
+        return Step("warn", "Resume or end what recovery waits for.")
+    if not dead and (kind == "OUTAGE" or worst["standing"] == "OVER"):
+        tone = "good" if worst["standing"] == "OVER" else "warn"
+        return Step(tone, "Nothing yet.", "A task that uses up its attempts needs a redrive.")
+    if worst["standing"] == "OVER":
+        return Step(words.tone, "Redrive.", words.advice)
+    if best["standing"] == "OVER":
+        return Step(words.tone, "Redrive the lanes in which it is over.")
+    is_untried = worst["evidence"] == "new_version" and kind != "OUTAGE"
+    action = "Redrive, if the new version has the fix." if is_untried else _REMEDIES[kind]
+    advice = words.advice if worst["standing"] == best["standing"] else ""
+    return Step(words.tone, action, advice)
+
+
+def _beside_recovery(worst: Row, kind: str | None, left_out: int) -> Step:
+    """Recovery sends tasks again, but repairs nothing. `left_out` counts letters that it lacks."""
+    others = (
+        f"Recovery has not taken {plural(left_out, 'dead letter')} so far."
+        " What it leaves needs a redrive."
+        if left_out > 0
+        else ""
+    )
+    if (
+        kind in ("OUTAGE", None)
+        or worst["standing"] == "OVER"
+        or worst["evidence"] == "new_version"
+    ):
+        return Step("accent", "Nothing for now.", others or "You need not redrive.")
+    if kind == "REFUSAL":
+        reason = others or "You need not redrive afterwards."
+        return Step("warn", "Check the address and the credentials.", reason)
+    return Step("bad", "Fix the cause.", others or "After a deploy, rdq tries again by itself.")
 
 
 def headline(rows: list[Row]) -> str:

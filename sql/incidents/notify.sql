@@ -195,7 +195,9 @@ begin
       format(' in queue `%s`', first.queue), rdq._lanes_for_chat(array_remove(lanes, null)), ' (' || nullif(fact.kind, 'FAILED') || ')',
       '.', rdq._error_for_chat(fact.error_type, case when first.cause = first.fingerprint then fact.message else first.message end),
       case
-        when within is null then null
+        when within is null then case when kind = 'new_cause' and fact.blames_destination and not is_open then
+          E'\nSuch tasks stay dead until a redrive. With the queue setting `recover`, rdq sends them again when an outage ends.'
+        end
         when rdq._recovery_is_stopped(first) then E'\nThe recovery of this cause is stopped, so its dead letters stay dead.'
         when kind = 'new_cause' then E'\nrdq keeps trying until ' || (
           select rdq._utc_minute(least(fact.died_at + within, case fact.life when 0 then t.give_up_at end)) || '.'

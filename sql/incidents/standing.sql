@@ -87,6 +87,39 @@ It finds the 500 lanes that have failed last, and those of the latest 10,000 dea
 
 Errors: RD001, RD002, RD003, RD007.';
 
+create or replace function rdq.cause_kind(task_id uuid) returns text
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  patterns constant text[] := rdq._queue_patterns('viewer');
+  died_at constant timestamptz := (select d.dead_at from rdq.dead d where d.task_id = cause_kind.task_id);
+  failure rdq.attempt;
+begin
+  -- Reads attempt_pkey backwards. An extra attempt changes the cause of a task only if the task has died of it.
+  select a.* into failure from rdq.attempt a
+  where a.task_id = cause_kind.task_id and a.outcome in ('FAILED', 'LEASE_EXPIRED') and (a.extra is null or a.finished_at <= died_at)
+  order by a.attempt_no desc limit 1;
+  if not found or not rdq._permitted(failure.queue, patterns) then
+    return null;
+  end if;
+  return case
+    when not rdq._blames_destination(failure, rdq._queue(failure.queue)) then 'OTHER'
+    when failure.error_class = 'PERMANENT' then 'REFUSAL'
+    else 'OUTAGE'
+  end;
+end
+$$;
+
+comment on function rdq.cause_kind(uuid) is
+'Says what the error that a task has failed of looks like. It judges the error alone, and not how many tasks have it.
+
+- `OUTAGE`: its destination is down or busy, as with a 503, a timeout or a lost connection
+- `REFUSAL`: an answer such as 401 or 404, which may be the fault of the destination, of your address or key, or of the task
+- `OTHER`: anything else, such as a bug or a bad payload
+
+It is null for a task that has never failed, does not exist, or that you may not see. Errors: RD007.';
+
 create or replace function rdq._finding(known rdq._evidence, moment timestamptz) returns text
 language plpgsql stable
 as $$

@@ -24,6 +24,12 @@ SHOP = """
       jsonb_build_object('email', case when id not between 351 and 500 then email end))))
     from orders
     """
+OUTAGE = """
+    select rdq.create_queue('webhooks', '{"recover": {"every": "1 hour"}, "max_attempts": 1}');
+    select rdq.submit('webhooks', 'send', 'x', lane => 'globex') from generate_series(1, 12);
+    select rdq.fail(task_id, claim_token, 'http.502', error_class => 'TRANSIENT')
+    from rdq.claim('{webhooks}', 'test', 12)
+    """
 
 handlers = Handlers()
 
@@ -43,7 +49,7 @@ def charge(task):
 def role(db):
     name = f"ada_{uuid4().hex}"
     db.execute(f"create role {name}")
-    db.execute("select rdq.grant_access(%s, 'operator', '{payments}')", [name])
+    db.execute("select rdq.grant_access(%s, 'operator', '{payments,webhooks}')", [name])
     yield name
     db.execute(f"drop owned by {name}; drop role {name}")
 
@@ -63,8 +69,13 @@ def test_the_incident_goes_as_the_page_tells(db, database, role, tmp_path, monke
             if language == "text":
                 assert text in answer
                 continue
-            if "import_tasks" in text:
+            if "rdq.recoveries" in text:
                 assert db.execute("table rdq.causes").fetchall() == []
+                db.execute(OUTAGE)
+                wait_until(
+                    lambda: db.execute("select from rdq.tick(), rdq.recoveries()").fetchall()
+                )
+            if "import_tasks" in text:
                 db.execute("select rdq.grant_access(%s, 'admin', '{payments}')", [role])
             wait_until(lambda: not db.execute(busy).fetchall(), 120)
             lines = psql.paste(text).splitlines()

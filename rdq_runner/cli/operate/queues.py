@@ -84,7 +84,9 @@ def _create(session: CommandSession, output: Output, queue: str, settings: tuple
       rdq-runner queue create payments max_attempts=4 backoff_base='30 seconds'
     """
     session.call("create_queue", queue=queue, settings=read_settings(settings))
-    _confirm(session, output, queue, "is ready", settings)
+    row = _confirm(session, output, queue, "is ready", settings)
+    if output.is_table and row["recover"] is None:
+        click.echo("tasks that die in an outage stay dead; with recover=true, rdq sends them again")
 
 
 @command(queue, "alter", changes=True)
@@ -200,15 +202,19 @@ def show_queue(session: CommandSession, output: Output, queue: str) -> None:
 
 def _confirm(
     session: CommandSession, output: Output, queue: str, state: str, settings: tuple[str, ...]
-) -> None:
-    """Print the settings that were given, as they are stored; programs get the whole queue."""
-    row = _find(session, queue)
+) -> Row:
+    """Print the settings that were given, as they are stored, and return the whole queue.
+
+    Programs are given the whole queue too.
+    """
+    shown = row = _find(session, queue)
     if output.is_table and not output.wide:
         click.echo(f"queue {queue} {state}; to see all settings: rdq-runner queue show {queue}")
         if not settings:
-            return
-        row = {name: row[name] for name, _, _ in (each.partition("=") for each in settings)}
-    output.record(row, session.now)
+            return row
+        shown = {name: row[name] for name, _, _ in (each.partition("=") for each in settings)}
+    output.record(shown, session.now)
+    return row
 
 
 def _find(session: CommandSession, queue: str) -> Row:

@@ -107,6 +107,7 @@ async def cause(page: Page) -> View | Response:
             "folded": folded,
             "chosen": chosen,
             "in_common": await _in_common(page, chosen | members, dead["queues"]),
+            "lacks_recover": await recovery.is_off(page, dead["queues"][0]),
             "to_blame": await _to_blame(page, members, dead["queues"]),
             "counted_at": min(counted.at, dead["counted_at"]),
             "sample": await samples.last_attempt(page, dead["letters"] or retries["tasks"]),

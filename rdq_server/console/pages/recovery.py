@@ -47,6 +47,11 @@ async def outlook(page: Page, filters: Row, since: datetime | None = None) -> Ro
     }
 
 
+async def is_off(page: Page, queue: str) -> bool:
+    """Tell whether a queue lacks the setting ``recover``."""
+    return any(row["recover"] is None for row in await page.rows(queries.queue_settings(queue)))
+
+
 async def of_causes(page: Page, queue: str, causes: list[Row]) -> list[Row]:
     """Return recoveries of rows of ``rdq.causes``: at least one for each cause that has any."""
 

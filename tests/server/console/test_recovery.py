@@ -3,6 +3,7 @@
 import re
 
 import pytest
+from psycopg.types.json import Jsonb
 
 from tests.support.browsers import visitor, words
 from tests.support.incidents import Incident, Outage, link, send
@@ -44,6 +45,48 @@ def test_a_cause_shows_each_lane_while_it_is_down_recovering_and_over(console: A
     assert f"Recovery ended: 30 delivered {outage.queue} globex recovery" in words(audit)
     assert f"Recovery started {outage.queue} acme recovery" in words(audit)
     assert link(audit, outage.fingerprint) == outage.cause
+
+
+@pytest.mark.parametrize(
+    ("failure", "recover", "tone", "action", "names_recover"),
+    [
+        ({"type": "http.502", "class": "TRANSIENT"}, True, "accent", "Nothing for now.", False),
+        ({"type": "http.502", "class": "TRANSIENT"}, None, "bad", "Redrive when the outage", True),
+        ({"type": "http.401", "class": "PERMANENT"}, True, "warn", "Check the address", False),
+        ({"type": "http.401", "class": "PERMANENT"}, None, "bad", "Check the address", True),
+        ({"type": "KeyError"}, True, "bad", "Fix the cause.", False),
+        ({"type": "KeyError"}, None, "bad", "Fix the code or the payloads", False),
+    ],
+)
+def test_a_cause_has_one_verdict_which_says_whether_to_act(
+    console: Api,
+    failure: dict[str, str],
+    recover: bool | None,
+    tone: str,
+    action: str,
+    names_recover: bool,
+) -> None:
+    incident = Incident(console.site, 0, recover=recover, max_attempts=1)
+    incident.value("select rdq.submit(%s, 'deliver', 'x') from generate_series(1, 6)")
+    incident.value(
+        "select rdq.report(array_agg(task_id), array_agg(claim_token), array_agg(failure))"
+        " from rdq.claim(array[%s], 'test', 6), cast(%s as jsonb) failure",
+        Jsonb(failure),
+    )
+    incident.value("select rdq.tick(queues => array[%s])")
+    cause = incident.value("select cause from rdq.causes where queue = %s")
+    page = visitor(console, "viewer").get(f"/causes/{cause}?queue={incident.queue}")
+    assert re.findall(r'class="notice ?(\w*)', page.text) == [tone]
+    assert f"What you do {action}" in words(page)
+    assert ("With the queue setting recover" in words(page)) == names_recover
+
+
+def test_letters_from_before_recovery_was_on_are_left_to_a_person(console: Api) -> None:
+    outage = Outage(console.site, {"globex": 4}, recover=None)
+    outage.value("""select rdq.alter_queue(%s, '{"recover": true}')""")
+    outage.value("select rdq.submit(%s, 'deliver', 'x', lane => 'globex')")
+    outage.until(outage.states)
+    assert "Recovery has not taken 4 dead letters" in shown(console, outage.cause)
 
 
 def test_a_cause_that_has_recovered_names_its_only_lane(console: Api) -> None:

@@ -180,6 +180,7 @@ CALLS = {
         "archived_groups": "(jsonb_build_object('queue', %(q)s::text))",
         "archived_letters": "(jsonb_build_object('queue', %(q)s::text))",
         "recoveries": "()",
+        "cause_kind": "(%(held)s::uuid)",
         "cause_standing": "(jsonb_build_object('queue', %(q)s::text, 'cause', repeat('0', 16)))",
         "fix_evidence": "(jsonb_build_object('queue', %(q)s::text), 'v')",
         "cause_name": """('{"fingerprint": "0123456789abcdef"}')""",

@@ -341,7 +341,8 @@ def client(place: Place, request: pytest.FixtureRequest) -> Client:
 
 def test_whatever_an_operator_can_call_is_tested_here(place: Place) -> None:
     callable_names = place.value("select rdq._capability_names('operator')")
-    assert set(callable_names) == {*LOOKS, *ACTS, *HARMLESS, *BY_IDS, "in_common", "revert_redrive"}
+    tested_apart = ("in_common", "revert_redrive", "cause_kind")
+    assert set(callable_names) == {*LOOKS, *ACTS, *HARMLESS, *BY_IDS, *tested_apart}
     assert set(BULK) <= set(ACTS)
     overloads = "select count(*) from pg_proc where oid::regprocedure::text like 'rdq.redrive(%%'"
     payloads = {query.partition("::")[2][:5] for _, query in ACTS["redrive"]}
@@ -363,6 +364,7 @@ def test_the_ids_of_others_are_unknown(place: Place, client: Client) -> None:
         [row] = client.ask(f"select * from rdq.{name}({ids})", theirs, keep=True)
         assert row["skipped_why"] == {"unknown": 5}
     assert client.ask(f"select * from rdq.in_common({ids})", theirs) == []
+    assert client.ask(f"select from unnest({ids}) id where rdq.cause_kind(id) > ''", theirs) == []
     assert refusal(client, "select rdq.revert_redrive(%(running)s)", theirs)[0] == "RD003"
     assert place.stored_of(place.theirs) == before
 

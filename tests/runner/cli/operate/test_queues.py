@@ -33,7 +33,9 @@ def test_a_queue_can_be_created_altered_paused_resumed_and_dropped(
 
 
 def test_create_and_alter_print_only_what_was_given(rdq: Rdq) -> None:
-    assert len(rdq("queue", "create", "payments").stdout.splitlines()) == 1
+    _, hint = rdq("queue", "create", "payments").stdout.splitlines()
+    assert "with recover=true" in hint
+    assert "stay dead" not in rdq("queue", "create", "hooks", "recover=true").stdout
     _, *settings = rdq("queue", "alter", "payments", "max_attempts=null").stdout.splitlines()
     assert [line.split() for line in settings] == [["max_attempts", "8"]]
     assert "keep_dead" in rdq("queue", "create", "payments", "--wide").stdout
