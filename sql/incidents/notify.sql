@@ -73,7 +73,7 @@ declare
   returned uuid[];
   cause record;
 begin
-  -- A death under a version that is known to lack the fix is no news. Any other reopens a cause that a person has resolved.
+  -- A death under a version that is known to lack the fix is expected. Any other reopens a cause that a person has resolved.
   with death as materialized (
     select f.*, concat_ws('/', name, f.fingerprint, extract(epoch from n.resolved_at)) as key,
       array_position(n.old_versions, f.code_version) is not null as is_expected
@@ -123,7 +123,7 @@ end
 $$;
 
 comment on function rdq._notify_starts(text, rdq._fact[]) is
-'Announces the incidents that these facts have started. A death is news if there is no earlier letter, or the end was announced.';
+'Announces the incidents that these observations have started. A death counts if there is no earlier letter, or the end was announced.';
 
 create or replace function rdq._still_retrying(incident rdq.incident_record) returns bigint
 language plpgsql stable
