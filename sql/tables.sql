@@ -832,7 +832,7 @@ create table rdq.incident_record (
   streak integer not null default 0,
   streak_since timestamptz not null default '-infinity',
   had_worked boolean,
-  -- Its last failure that showed the destination to be down.
+  -- No longer used. It stays for the functions of earlier releases, which run during an upgrade.
   down_at timestamptz,
   -- A success of a task that had it, one of any other task, and the last failure of a task that had it.
   healed_at timestamptz,

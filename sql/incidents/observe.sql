@@ -89,9 +89,6 @@ begin
   incident.streak_since := greatest(incident.streak_since, last_success_at);
   incident.had_worked := had_worked;
   incident.blames_destination := failure.blames_destination;
-  if failure.blames_destination and failure.error_class <> 'PERMANENT' then
-    incident.down_at := greatest(incident.down_at, failure.reported_at);
-  end if;
   incident.reported_at := greatest(incident.reported_at, failure.reported_at);
   incident.died_at := greatest(incident.died_at, failure.died_at);
   -- Events cause no events, so their tasks are not counted.
