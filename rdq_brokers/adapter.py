@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, NamedTuple, Protocol, runtime_checkable
 
-from rdq_brokers.letters import Absent, Letter, Outgoing, Place
+from rdq_brokers.letters import Absent, Letter, Message, Outgoing, Place
 
 TIMEOUT = 10.0  # seconds
 # A batch ends with the letter that reaches either limit.
@@ -67,6 +67,8 @@ class Finding:
     # Reading could lose letters, or cannot work. A bad destination is not fatal: letters are still
     # collected, and `send` refuses them.
     is_fatal: bool = False
+    # It is worth knowing, and nothing is wrong.
+    is_note: bool = False
 
 
 @dataclass(frozen=True)
@@ -148,6 +150,14 @@ class FansOut(Protocol):
 
     def fans_out(self, messages: Sequence[Outgoing]) -> list[bool]:
         """Say of each message whether others would get it now, and no setting allows that."""
+
+
+@runtime_checkable
+class Expires(Protocol):
+    """An adapter whose messages may say until when their sender wants them to run."""
+
+    def expiry(self, message: Message) -> float | None:
+        """Return that time, in seconds since the epoch."""
 
 
 class Adapter(Protocol):

@@ -1,49 +1,80 @@
 """``rdq-runner intake --check``: looks at both ends of a source, and takes no letter."""
 
 from collections import Counter
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
+from typing import Final
+from uuid import UUID
 
 import orjson
 import psycopg
 
 from rdq_brokers import credentials, decoding, originals, parcels, store
-from rdq_brokers.adapter import BATCH_LETTERS, Adapter, Finding, RegistryDown, Source
+from rdq_brokers.adapter import BATCH_LETTERS, Adapter, Finding, RegistryDown, Source, Unsafe
+from rdq_brokers.parcels import Parcel
 from rdq_brokers.sources import adapter_of
 from rdq_runner.database import conninfo
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.version import SchemaError
 
+# What to do about the reasons of `rdq.left_out` that lie in the setup. The others are only noted.
+_ADVICE: Final = {
+    "ambiguous": "call their errors TRANSIENT in error_rules, or redrive them",
+    "may_differ": "let the intake read their topic, or set allow_changed = true",
+    "no_destination": "add their origin there, unless they belong to another consumer",
+    "untraceable": "let the broker dead-letter them, or redrive them",
+}
+_ADVICE_FOR_KAFKA: Final = _ADVICE | {
+    "untraceable": "each must name the topic, partition and offset of a record that the intake may"
+    " read. If --peek shows no record, add these as headers, or name them in fields"
+}
+
 
 def findings(dsn: conninfo.Dsn, source: Source) -> list[Finding]:
-    """Return what is wrong or unsafe, without credentials."""
+    """Return what is wrong or unsafe, and what recovery would leave out, without credentials."""
     of_registry = _of_registry(source)
-    of_broker = _of_broker(source, tries_letters=bool(source.registry) and not of_registry)
-    found = [*of_broker, *of_registry, *_of_database(dsn, source)]
-    return [Finding(credentials.without(source, f.text), f.is_fatal) for f in found]
+    of_database, recovers = _of_database(dsn, source)
+    # A look at NATS would create the intake's consumer.
+    tries_letters = (bool(source.registry) or recovers) and source.broker != "nats"
+    of_broker, parcel = _of_broker(source, tries_letters=tries_letters and not of_registry)
+    found = [*of_broker, *_undecoded(parcel), *of_registry, *of_database]
+    if recovers and parcel and parcel.payloads:
+        found += _of_next_letters(dsn, source, parcel)
+    return [replace(each, text=credentials.without(source, each.text)) for each in found]
 
 
-def _of_broker(source: Source, *, tries_letters: bool) -> list[Finding]:
+def _of_broker(source: Source, *, tries_letters: bool) -> tuple[list[Finding], Parcel | None]:
     try:
         with closing(adapter_of(source.broker)(source)) as adapter:
             found = adapter.check()
-            if tries_letters and not any(finding.is_fatal for finding in found):
-                found += _of_letters(source, adapter)
-            return found
+            if not tries_letters or any(finding.is_fatal for finding in found):
+                return found, None
+            try:
+                return found, _next_letters(source, adapter)
+            except Unsafe:
+                text = "a look at the next letters could lose them, so they were not checked"
+                return [*found, Finding(text, is_note=True)], None
     except RegistryDown as error:
-        return [Finding(str(error), is_fatal=True)]
+        return [Finding(str(error), is_fatal=True)], None
     except Exception as error:
         where = " at ".join(filter(None, [source.broker, credentials.address(source)]))
         text = f"{where}: {type(error).__name__}: {credentials.described(source, error)}"
-        return [Finding(text, is_fatal=True)]
+        return [Finding(text, is_fatal=True)], None
 
 
-def _of_letters(source: Source, adapter: Adapter) -> list[Finding]:
-    """Decode the next letters, since what is once stored as bytes stays so."""
-    records, read = decoding.records_of(source), originals.reader_of(adapter)
-    assert records is not None
-    with closing(records.registry):
-        parcel = parcels.packed(source, adapter.peek(BATCH_LETTERS), records, read)
-    reasons = Counter(each["summary"].get("undecoded") for each in orjson.loads(parcel.letters))
+def _next_letters(source: Source, adapter: Adapter) -> Parcel:
+    with ExitStack() as stack:
+        if records := decoding.records_of(source):
+            stack.enter_context(closing(records.registry))
+        letters = adapter.peek(BATCH_LETTERS)
+        return parcels.packed(source, letters, records, originals.reader_of(adapter))
+
+
+def _undecoded(parcel: Parcel | None) -> list[Finding]:
+    """Name the letters that no schema decodes, since what is once stored as bytes stays so."""
+    letters = orjson.loads(parcel.letters) if parcel else []
+    reasons = Counter(each["summary"].get("undecoded") for each in letters)
     del reasons[None]
     return [
         Finding(f"{count} of the next letters would be stored as bytes: {why}")
@@ -66,12 +97,58 @@ def _of_registry(source: Source) -> list[Finding]:
     return []
 
 
-def _of_database(dsn: conninfo.Dsn, source: Source) -> list[Finding]:
+def _of_database(dsn: conninfo.Dsn, source: Source) -> tuple[list[Finding], bool]:
+    """Also say whether the queue recovers."""
     try:
-        with conninfo.connect(dsn) as connection, connection.transaction(force_rollback=True):
-            store.begin(rdq := Functions(connection), source)
+        with _trial(dsn, source) as rdq:
             if warning := store.unapplied(rdq, source):
-                return [Finding(warning)]
+                return [Finding(warning)], False
+            found = _left_out(rdq, source, None)
+            return found or [], found is not None
+    except (psycopg.Error, SchemaError) as error:
+        return [Finding(f"PostgreSQL: {store.reason(error)}", is_fatal=True)], False
+
+
+def _of_next_letters(dsn: conninfo.Dsn, source: Source, parcel: Parcel) -> list[Finding]:
+    """Take the letters in on trial, so that the rules which judge them are the real ones."""
+    query = "select task_id from rdq.take_in(%s, %b::text::jsonb, %b::bytea[], %b::bytea[])"
+    try:
+        with _trial(dsn, source) as rdq:
+            rows = rdq.connection.execute(query, [source.name, *parcel])
+            return _left_out(rdq, source, [task_id for (task_id,) in rows]) or []
     except (psycopg.Error, SchemaError) as error:
         return [Finding(f"PostgreSQL: {store.reason(error)}", is_fatal=True)]
-    return []
+
+
+@contextmanager
+def _trial(dsn: conninfo.Dsn, source: Source) -> Iterator[Functions]:
+    """Announce the source in a transaction that is rolled back."""
+    with conninfo.connect(dsn) as connection, connection.transaction(force_rollback=True):
+        store.begin(rdq := Functions(connection), source)
+        yield rdq
+
+
+def _left_out(rdq: Functions, source: Source, task_ids: list[UUID] | None) -> list[Finding] | None:
+    """Say why recovery leaves out these letters, or else the newest; None without recovery."""
+    query = "select reason, words, letters from rdq.left_out(%s, %s::uuid[])"
+    try:
+        with rdq.connection.transaction():
+            rows = rdq.connection.execute(query, [source.name, task_ids]).fetchall()
+    except psycopg.errors.InsufficientPrivilege:  # a role with direct grants
+        return None
+    if not rows:
+        return None
+    advice = _ADVICE_FOR_KAFKA if source.broker == "kafka" else _ADVICE
+    if task_ids is None:
+        verb, among = "leaves", f"the newest {sum(count for *_, count in rows)} dead letters"
+    else:
+        verb, among = "would leave", f"the next {len(task_ids)} letters"
+    return [
+        Finding(
+            f"recovery {verb} out letters {words} ({count} of {among})"
+            + (f": {advice[reason]}" if reason in advice else ""),
+            is_note=reason not in advice,
+        )
+        for reason, words, count in rows
+        if reason
+    ]

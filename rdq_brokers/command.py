@@ -102,10 +102,12 @@ def _check(dsn: str, given: Sequence[Source]) -> Exit:
     status = Exit.DONE
     for source in given:
         found = findings(dsn, source)
-        lines = [f"{'error' if f.is_fatal else 'warning'}: {f.text}" for f in found]
-        for line in lines or ["ok"]:
+        lines = [
+            f"{'error' if f.is_fatal else 'warning'}: {f.text}" for f in found if not f.is_note
+        ]
+        status = Exit.FOUND if lines else status
+        for line in [*(lines or ["ok"]), *(f"note: {f.text}" for f in found if f.is_note)]:
             click.echo(visible(f"{source.name}: {line}"))
-        status = Exit.FOUND if found else status
     return status
 
 

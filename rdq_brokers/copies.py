@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from rdq_brokers import formats, originals, parcels
 from rdq_brokers.adapter import NotSent, Rejected, Source, Unroutable
-from rdq_brokers.letters import Absent, Letter, Message, Outgoing, Place
+from rdq_brokers.letters import Absent, LeftOut, Letter, Message, Outgoing, Place
 from rdq_brokers.originals import Copy, has_fields, may_lack_fields
 from rdq_runner.database.rows import Claim
 
@@ -20,12 +20,12 @@ _ALLOW: Final = "to send it as it is, set allow_changed = true"
 
 
 def verdicts(
-    source: Source, trips: Sequence[tuple[Claim, Outgoing]], read: originals.Read
+    source: Source, trips: Sequence[tuple[Claim | LeftOut, Outgoing]], read: originals.Read
 ) -> list[Message | NotSent | None]:
     """Return for each what to send instead, or why to send nothing; None to send it as it is."""
     doubtful = [(c, o) for c, o in trips if o.summary.get(originals.HEADER) != originals.READ]
     # Only the letter in the source has its time, and the value from before an edit.
-    positions = {c.task_id: _place(o.summary.get("position")) for c, o in doubtful if _named(o)}
+    positions = {c.task_id: position_of(o) for c, o in doubtful if _named(o)}
     letters = read([*filter(None, positions.values())])
     copies, unanswered = [], set()
     for claim, outgoing in doubtful:
@@ -81,6 +81,11 @@ def verdict(
     elif record is Absent.GONE and may_lack_fields(letter, outgoing.summary):
         doubt = f"the record is gone, and the consumer's copy may lack fields: {_ALLOW}"
     return Unroutable(doubt) if doubt and not options["allow_changed"] else None
+
+
+def position_of(outgoing: Outgoing) -> Place | None:
+    """Return where the letter of a message is, or was, in its source."""
+    return _place(outgoing.summary.get("position"))
 
 
 def _named(outgoing: Outgoing) -> Place | None:

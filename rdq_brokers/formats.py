@@ -29,6 +29,8 @@ MANGLED: Final = (
     "the letter looks like binary data that was converted to text, which has destroyed some bytes:"
     " if it is meant so, set allow_changed = true"
 )
+# The name under which a redrive returns the `expires` of a Celery task, which then ignores it.
+LIFTED_EXPIRY: Final = "rdq-expires"
 # Longer lists of names are not remembered, so that hostile headers cannot fill the memory.
 _CACHED_CHARACTERS: Final = 4000
 
@@ -66,6 +68,13 @@ def _time(value: object, pattern: str | None = None) -> float | None:
     except (ValueError, OverflowError):
         return None
     return float(value) if isinstance(value, int) else None
+
+
+def celery_expiry(headers: Headers) -> float | None:
+    """Read the `expires` of a Celery task. Like Celery, it takes a time without a zone for UTC."""
+    if not headers.keys() >= {"task", "id"}:
+        return None
+    return _time(text(headers.get("expires") or headers.get(LIFTED_EXPIRY)))
 
 
 def _spring_kafka(prefix: str, headers: Headers) -> Failure:

@@ -2,8 +2,10 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import datetime
 from enum import StrEnum
 from typing import Any, NamedTuple
+from uuid import UUID
 
 # The header of a returned message whose value is "<task id>/<attempt number>".
 MARKER = "rdq-attempt"
@@ -102,6 +104,8 @@ class Letter:
     keeps_marker: bool = False
     # The queue in which it has expired had only delayed it, whatever its name says.
     was_delayed: bool = False
+    # When its sender no longer wants it to run, in seconds since the epoch.
+    expires_at: float | None = None
     # Given a destination and the group that failed: whether others would get it again, unallowed.
     fans_out: Callable[[str, str | None], bool] | None = None
 
@@ -130,3 +134,17 @@ class Outgoing:
     origin: str | None = None
     # Whether an operator has changed the body, which then need not be what the consumer had got.
     is_edited: bool = False
+    # As in a letter. It is None where a person has asked for the message, however late it is.
+    expires_at: float | None = None
+
+
+class LeftOut(NamedTuple):
+    """A dead letter that recovery leaves out for now. It is read like a claim, and never sent."""
+
+    task_id: UUID
+    dead_at: datetime
+    headers: dict[str, str]
+    payload: bytes
+    origin: bytes | None
+    is_edited: bool
+    attempt_no: int = 0

@@ -16,9 +16,11 @@ from contextlib import suppress
 from typing import Any, Final, TypeVar
 from uuid import UUID
 
-from rdq_brokers import copies, credentials, decoding, originals, parcels
+from rdq_brokers import copies, credentials, decoding, originals, parcels, review
 from rdq_brokers.adapter import (
     Adapter,
+    DoesNotFit,
+    Expires,
     FansOut,
     NotSent,
     Progress,
@@ -31,7 +33,7 @@ from rdq_brokers.adapter import (
 from rdq_brokers.letters import Letter, Outgoing
 from rdq_brokers.metrics import SourceMetrics
 from rdq_brokers.silence import Readers, Silence
-from rdq_brokers.store import UNREAD_TASKS, Abandoned, Store
+from rdq_brokers.store import UNREAD_TASKS, Abandoned, Cursor, Obstacle, Store
 from rdq_runner.database.rows import Claim
 from rdq_runner.text.logs import Rarely, say
 
@@ -48,6 +50,8 @@ FRESH_SECONDS: Final = 2.0
 # The check is repeated so often, unless that would take more than this share of the time.
 CHECK_SECONDS: Final = 15.0
 CHECK_SHARE: Final = 0.02
+# The letters that recovery leaves out are reviewed so often, within the same share of the time.
+REVIEW_SECONDS: Final = 30.0
 FIRST_PAUSE_SECONDS: Final = 0.2
 LONGEST_PAUSE_SECONDS: Final = 5.0
 
@@ -79,6 +83,8 @@ class SourceLoop:
         self._skipped: dict[str, int] = {}
         self._broken: Exception | None = None
         self._told: Future[object] | None = None
+        self._review_at, self._review_seconds = 0.0, 0.0
+        self._reviewed_until: Cursor | None = None
         metrics.up.labels(source.name).set_function(lambda: self.is_up)
         metrics.lag.labels(source.name).set(math.nan)
         metrics.errors.labels(source.name)
@@ -138,6 +144,8 @@ class SourceLoop:
             if time.monotonic() >= self._check_at:
                 self._check()
             may_send = bool(source.return_to) and not self._stopping.is_set()
+            if may_send and time.monotonic() >= self._review_at:
+                self._review()
             has_sent = (may_send and self._send_back()) or has_more
 
     def _check(self) -> None:
@@ -151,6 +159,17 @@ class SourceLoop:
             say(logging.WARNING, "source is unsafe", queue=self.source.name, reason=text)
         self._warned = texts
         self._result(self._store.warns(sorted(texts)))
+
+    def _review(self) -> None:
+        """Describe a page of the letters that recovery leaves out, as they are now."""
+        began = time.monotonic()
+        letters, self._reviewed_until = self._result(self._store.to_review(self._reviewed_until))
+        if described := review.described(self.source, letters, self._records, self._read):
+            self._result(self._store.review(described))
+        self._review_seconds += time.monotonic() - began
+        if self._reviewed_until is None:
+            self._review_at = began + max(REVIEW_SECONDS, self._review_seconds / CHECK_SHARE)
+            self._review_seconds = 0.0
 
     def _take_in(self, seconds: float) -> bool:
         """Store letters for a turn; return whether there were any.
@@ -256,6 +275,7 @@ class SourceLoop:
         except RegistryDown:
             self._answer(store.release(claims, "the schema registry is down"))
             raise
+        trips = self._without_expired(trips)
         if trips:
             held = self._answer(store.expect(trips, self._fans_out(claims, trips)))
             trips = [(claim, message) for claim, message in trips if claim.task_id in held]
@@ -264,9 +284,27 @@ class SourceLoop:
             trips = []
         results = list(zip(trips, self._publish(claims, trips) if trips else [], strict=True))
         confirmed = [trip for trip, error in results if error is None]
-        failures += [(claim, error) for (claim, _), error in results if error]
-        self._record(confirmed, failures)
+        refused = [(claim, error, Obstacle.UNSENDABLE) for claim, error in failures]
+        refused += [(claim, error, Obstacle.DESTINATION) for (claim, _), error in results if error]
+        self._record(confirmed, refused)
         return bool(claims)
+
+    def _without_expired(self, trips: list[tuple[Claim, Outgoing]]) -> list[tuple[Claim, Outgoing]]:
+        """Withhold the messages that are past their expiry, and tell the others of theirs."""
+        if not isinstance(self._adapter, Expires):
+            return trips
+        expired = []
+        for claim, outgoing in trips:
+            if (expiry := self._adapter.expiry(outgoing.message)) is None:
+                continue
+            # After a redrive, only recovery gives a task the expiry as its deadline.
+            deadline = claim.give_up_at.timestamp() if claim.give_up_at else math.inf
+            if not claim.redrive_count or deadline <= expiry:
+                outgoing.expires_at = expiry
+            if expiry <= time.time():
+                expired.append((claim, Obstacle.EXPIRED, "the message is past its expiry"))
+        withheld = self._answer(self._store.withhold(expired)) if expired else set()
+        return [(claim, outgoing) for claim, outgoing in trips if claim.task_id not in withheld]
 
     def _prepare(
         self, claims: Sequence[Claim], origins: Mapping[UUID, tuple[bytes | None, bool]]
@@ -307,13 +345,22 @@ class SourceLoop:
             return [Unconfirmed(str(error) or repr(error))] * len(trips)
 
     def _record(
-        self, confirmed: list[tuple[Claim, Outgoing]], failures: list[tuple[Claim, NotSent]]
+        self,
+        confirmed: list[tuple[Claim, Outgoing]],
+        failures: list[tuple[Claim, NotSent, Obstacle]],
     ) -> None:
         source, store = self.source, self._store
         last: Future[Any] = store.sent(confirmed) if confirmed else store.seen()
-        worded = [(claim, error, credentials.described(source, error)) for claim, error in failures]
-        if worded:
-            last = store.fail(worded)
+        worded = [(claim, e, credentials.described(source, e)) for claim, e, _ in failures]
+        # An edit that does not fit must fail, since that undoes it.
+        refusals = [
+            (claim, obstacle, text)
+            for (claim, error, obstacle), (*_, text) in zip(failures, worded, strict=True)
+            if isinstance(error, Unroutable) and not isinstance(error, DoesNotFit)
+        ]
+        withheld = self._answer(store.withhold(refusals)) if refusals else set()
+        if failed := [failure for failure in worded if failure[0].task_id not in withheld]:
+            last = store.fail(failed)
         for _, error, text in worded:
             kind = type(error).__name__
             self._metrics.sends.labels(source.name, kind.lower()).inc()

@@ -16,7 +16,7 @@ import orjson
 
 from rdq_brokers import decoding, formats, handwritten, originals
 from rdq_brokers.adapter import Source, Unroutable
-from rdq_brokers.letters import MARKER, Absent, Failure, Letter, Message, Outgoing
+from rdq_brokers.letters import MARKER, Absent, Failure, LeftOut, Letter, Message, Outgoing
 from rdq_brokers.originals import Copy
 from rdq_brokers.schemas import wire
 from rdq_runner.database.rows import Claim
@@ -158,6 +158,8 @@ def _described(
     }
     if letter.is_redelivered is not None:
         description["redelivered"] = letter.is_redelivered
+    if letter.expires_at is not None:
+        description["expires_at"] = letter.expires_at
     if is_gone and letter.locator:
         description["locator"] = letter.locator
     if formats.keeps_marker(source.broker, letter, headers):
@@ -269,7 +271,7 @@ def _content_type(body: bytes | None) -> str:
 
 def outgoing(
     source: Source,
-    claim: Claim,
+    claim: Claim | LeftOut,
     stored: bytes | None,
     is_edited: bool,
     records: "Records | None" = None,

@@ -8,29 +8,32 @@ import logging
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from datetime import timedelta
-from typing import Final, TypeVar
+from datetime import datetime, timedelta
+from enum import StrEnum
+from typing import Any, Final, TypeVar
 from uuid import UUID
 
 import psycopg
 from psycopg.types.json import Jsonb
 
 from rdq_brokers.adapter import BATCH_BYTES, BATCH_LETTERS, NotSent, Sighting, Source, Unread
-from rdq_brokers.letters import Outgoing
+from rdq_brokers.letters import LeftOut, Outgoing
 from rdq_brokers.parcels import Parcel
 from rdq_runner.database.functions import Functions
 from rdq_runner.database.mistakes import needs
 from rdq_runner.database.rows import Claim
 from rdq_runner.database.sessions import Database, Session, is_outage
 from rdq_runner.database.version import SchemaError, check_schema
+from rdq_runner.text import storable
 from rdq_runner.text.logs import Rarely, say
 from rdq_runner.text.storable import Json
 
 T = TypeVar("T")
 Trip = tuple[UUID, int]  # a task and the number of its attempt
+Cursor = tuple[datetime, UUID]  # when a dead letter died, and its task
 
 SEEN_SECONDS: Final = 5.0
 REFUSED_SECONDS: Final = 1.0
@@ -38,6 +41,14 @@ RENEW_SECONDS: Final = 1.0
 SETTLE_TASKS: Final = 1000
 UNREAD_TASKS: Final = 5000
 _NO_QUEUE: Final = "RD001"
+
+
+class Obstacle(StrEnum):
+    """Why a message cannot be sent. sql/brokers/withhold.sql says what follows."""
+
+    DESTINATION = "destination"
+    UNSENDABLE = "unsendable"
+    EXPIRED = "expired"
 
 
 class Abandoned(Exception):
@@ -228,6 +239,31 @@ class Store:
         """Hand back tasks that were not sent."""
         return self._start(lambda rdq: rdq.release(*_keys(claims), why, timedelta()))
 
+    def withhold(self, refusals: Sequence[tuple[Claim, Obstacle, str]]) -> Future[set[UUID]]:
+        """Put back those of these tasks that nobody has asked for, and return their ids."""
+        query = "select * from rdq.withhold(%b::uuid[], %b::uuid[], %s::text[], %s::text[])"
+        claims, obstacles, messages = zip(*refusals, strict=True)
+        arguments = [*_keys(claims), [*map(str, obstacles)], [*map(storable.text, messages)]]
+        return self._start(lambda rdq: {row[0] for row in _if_granted(rdq, query, arguments)})
+
+    def to_review(self, after: Cursor | None) -> Future[tuple[list[LeftOut], Cursor | None]]:
+        """Return a page of the letters to review, and where the next begins if there is one."""
+
+        def call(rdq: Functions) -> tuple[list[LeftOut], Cursor | None]:
+            query = "select * from rdq.letters_to_review(%s, %s, %s)"
+            arguments = [self._source.name, *(after or (None, None))]
+            rows = [LeftOut(*row) for row in _if_granted(rdq, query, arguments)]
+            letters = [row for row in rows if row.origin is not None]
+            return letters, (rows[-1].dead_at, rows[-1].task_id) if rows else None
+
+        return self._start(call)
+
+    def review(self, descriptions: Mapping[UUID, Mapping[str, object]]) -> Future[object]:
+        """Have letters judged anew."""
+        query = "select rdq.review_letters(%s, %b::uuid[], %b::jsonb[])"
+        arguments = [self._source.name, [*descriptions], [*map(Jsonb, descriptions.values())]]
+        return self._start(lambda rdq: _if_granted(rdq, query, arguments))
+
     def sent(self, pairs: Sequence[tuple[Claim, Outgoing]]) -> Future[object]:
         """Record the broker's confirms."""
         claims, locators = [claim for claim, _ in pairs], [Jsonb(o.locator) for _, o in pairs]
@@ -330,6 +366,13 @@ class Store:
 def clock_ahead(rdq: Functions) -> float:
     """Return by how much the database's clock is at least ahead of `time.monotonic`."""
     return rdq.clock() - time.monotonic()
+
+
+def _if_granted(rdq: Functions, query: str, arguments: Sequence[object]) -> list[tuple[Any, ...]]:
+    """Call a function that a role with direct grants may lack. Its intake then works without it."""
+    with suppress(psycopg.errors.InsufficientPrivilege):
+        return rdq.connection.execute(query, arguments).fetchall()
+    return []
 
 
 def _keys(claims: Sequence[Claim]) -> tuple[list[UUID], list[UUID]]:

@@ -617,6 +617,9 @@ select task_id, claim_token from rdq.claim('{billing}', 'intake 1') \gset
 select task_id, convert_from(origin, 'UTF8') as origin, edited
 from rdq.origins(array[:'task_id']::uuid[], array[:'claim_token']::uuid[]);
 
+-- rdq.withhold
+select rdq.withhold(array[:'task_id']::uuid[], array[:'claim_token']::uuid[], '{destination}', '{orders is compacted}');
+
 -- rdq.sent
 select rdq.sent(array[:'task_id']::uuid[], array[:'claim_token']::uuid[], '{orders}');
 
@@ -640,6 +643,15 @@ select rdq.settle_read('billing', 'orders', read_before => now() - interval '5 m
 
 -- rdq.hold_back
 select rdq.hold_back('billing');
+
+-- rdq.letters_to_review
+select task_id, dead_at, headers from rdq.letters_to_review('billing');
+
+-- rdq.review_letters
+select rdq.review_letters('billing', array[:'task_id']::uuid[], array['{"destination": "orders", "keeps_marker": true}']::jsonb[]);
+
+-- rdq.left_out
+select * from rdq.left_out('billing');
 
 -- rdq.source_problem
 select rdq.source_problem('billing', 'the schema registry has not answered within 10 seconds');

@@ -1,7 +1,7 @@
 begin;
 \ir ../helpers/common.psql
 \ir ../helpers/consumer.psql
-select plan(27);
+select plan(29);
 
 -- Returns how many messages were sent, and what the cause says.
 create function pg_temp.fate(more jsonb) returns text
@@ -27,8 +27,10 @@ from (
     ('{"keeps_marker": false}', '0 that rdq might not recognise if they failed again'),
     ('{"marker": "of another"}', '0 that may be copies of a message that rdq sent'),
     ('{"may_differ": true}', '0 that may lack fields of a record that rdq could not read'),
-    ('{"destination": null}', '0 that had no destination in return_to'),
-    ('{"fans_out": true}', '0 that other consumer groups may get again'),
+    ('{"destination": null}', '0 that have no destination in return_to'),
+    ('{"fans_out": true}', '1'),
+    ('{"expires_at": 1}', '0 that are past their expiry'),
+    ('{"expires_at": 1e30}', '1'),
     ('{"error": {"class": "PERMANENT"}}', '0 whose error is PERMANENT'),
     ('{"error": {"type": "expired"}}', '0 that expired or were terminated'),
     ('{"error": {"type": "terminated"}}', '0 that expired or were terminated')
@@ -65,7 +67,7 @@ select pg_temp.lose('m', 3), pg_temp.lose('retried', 1, '{"error": {"type": "Tim
 select is(pg_temp.live(30, fans_out => true), 0, 'neither recovery nor a rule sends to a group that has joined since');
 select rdq.redrive(pg_temp.id('m1'));
 select is(pg_temp.live(20, fails => '.', fans_out => true), 1, 'a redrive does, once');
-select is(pg_temp.live(30), 3, 'the others heal when the group has gone');
+select is(pg_temp.live(30), 4, 'all heal when the group has gone');
 rollback to empty;
 
 select pg_temp.out('first', 'a common start');

@@ -55,7 +55,11 @@ begin
       g.id, t.handler, rdq._lane_id(t.queue, t.lane) as lane_id, l.life, t.seq, x.letter, d.due_at, f.failure, o.own, x.is_out, t.noted,
       t.has_key and (settings.lane_order <> 'strict' or t.lane is null) and (x.letter).task_id is not null as may_be_stale,
       coalesce((x.letter).dead_at, (o.own).finished_at) as since,
-      case when d.life is not null then d.give_up_at else rdq._deadline(l.life, t.give_up_at, f.failure) end as give_up_at
+      case when d.life is not null then d.give_up_at else least(rdq._deadline(l.life, t.give_up_at, f.failure), (
+        -- The first attempt has the expiry that its sender gave the work. It binds recovery also after a redrive has failed.
+        select a.life_deadline from rdq.attempt a
+        where (x.letter).life > 0 and a.task_id = g.id and a.attempt_no = 1 and (a.life = 0 and a.extra is null) is true
+      )) end as give_up_at
     from unnest(task_ids) g (id)
     left join lateral (
       select t.queue, t.handler, t.lane, t.seq, t.give_up_at, t.dedupe_key is not null as has_key, t.headers ->> 'rdq_recovery' as noted

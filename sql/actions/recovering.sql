@@ -85,6 +85,42 @@ $$;
 comment on function rdq._recovery_warnings(rdq.run, jsonb, uuid[]) is
 'Says how many letters of a redrive recovery would send anyway, and how many it holds to be stale.';
 
+create or replace function rdq.left_out(queue text, task_ids uuid[] default null) returns table (reason text, words text, letters bigint)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  name constant text collate "C" := queue;
+  examined rdq.dead[];
+begin
+  perform rdq._require('worker', name), rdq._queue(name);
+  if not exists (select from rdq.source s, rdq._recover_setting(s.queue) where s.queue = name) then
+    return;
+  end if;
+  examined := case when task_ids is null
+    then array(select d from rdq._newest_dead(jsonb_build_object('queue', name), null, 100) d)
+    else array(select d from rdq.dead d where d.task_id = any (task_ids) and (d.queue = name) is true)
+  end;
+  return query
+  with counted as materialized (select r.* from rdq._reasons_left_out(name, examined) r)
+  select c.reason, c.words, c.letters from counted c
+  union all
+  select null, null, cardinality(examined) - coalesce(sum(c.letters), 0)::bigint from counted c
+  order by 3 desc, 1;
+end
+$$;
+
+comment on function rdq.left_out(text, uuid[]) is
+'Counts the dead letters of a source by why recovery leaves them out: those given, or else the newest 100. `reason` is a code, and `words`
+completes "recovery leaves out letters". The row without a reason counts the others. There is no row unless the queue is a source and
+has `recover`.
+
+Errors: RD001, RD007.';
+
 create or replace function rdq._left_out_in_words(queue text, filter jsonb) returns text
 language plpgsql stable
 set enable_seqscan = off
@@ -93,38 +129,55 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
-  if not exists (select from rdq._recover_setting(queue)) then
+  if not exists (select from rdq.source s, rdq._recover_setting(s.queue) where s.queue = _left_out_in_words.queue collate "C") then
     return null;
   end if;
   return (
-    select 'recovery leaves out letters ' || string_agg(distinct w.words collate "C", ', and those ')
-    from rdq.source s
-    join rdq.recovery_queue q on q.queue = s.queue
-    cross join lateral rdq._recover_setting(s.queue) r
-    cross join lateral rdq._newest_dead(filter || jsonb_build_object('queue', s.queue), null, 100) d
-    cross join lateral rdq._last_failure(d.task_id, d.life) a
-    join (
-      values
-        ('old', 'that failed before it was on, or too long ago'),
-        ('permanent', 'whose error is PERMANENT'),
-        ('ambiguous', 'that may have had an effect, as ambiguous_attempts is 1'),
-        ('ended', 'that expired or were terminated'),
-        ('unaccounted', 'whose last trip rdq could not follow'),
-        ('no_destination', 'that had no destination in return_to'),
-        ('fans_out', 'that other consumer groups may get again'),
-        ('may_differ', 'that may lack fields of a record that rdq could not read'),
-        ('untraceable', 'that rdq might not recognise if they failed again'),
-        ('may_loop', 'that may be in a loop: twenty times in a row, a new letter followed one that was sent back'),
-        ('copy', 'that may be copies of a message that rdq sent')
-    ) w (code, words) on w.code = coalesce(
-      rdq._left_out(s.returns, (select t.headers ->> 'rdq_recovery' from rdq.task t where t.id = d.task_id), d, a),
-      case when d.dead_at < greatest(date_trunc('second', q.since), statement_timestamp() - r.within) then 'old' end,
-      case when a.error_class = 'AMBIGUOUS' and (rdq._queue(s.queue)).ambiguous_attempts = 1 then 'ambiguous' end
-    )
-    where s.queue = _left_out_in_words.queue collate "C"
+    select 'recovery leaves out letters ' || string_agg(r.words, ', and those ' order by r.words collate "C")
+    from rdq._reasons_left_out(queue, array(select d from rdq._newest_dead(filter || jsonb_build_object('queue', queue), null, 100) d)) r
   );
 end
 $$;
 
 comment on function rdq._left_out_in_words(text, jsonb) is
 'Says why a source that recovers leaves out some of the newest 100 dead letters of a filter, or returns null.';
+
+create or replace function rdq._reasons_left_out(queue text, examined rdq.dead[]) returns table (reason text, words text, letters bigint)
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return query
+  select w.code, w.words, count(*)
+  from rdq.source s
+  join rdq.recovery_queue q on q.queue = s.queue
+  cross join lateral rdq._recover_setting(s.queue) r
+  cross join unnest(examined) d
+  cross join lateral rdq._last_failure(d.task_id, d.life) a
+  join (
+    values
+      ('old', 'that failed before it was on, or too long ago'),
+      ('permanent', 'whose error is PERMANENT'),
+      ('ambiguous', 'that may have had an effect, as ambiguous_attempts is 1'),
+      ('ended', 'that expired or were terminated'),
+      ('expired', 'that are past their expiry'),
+      ('unaccounted', 'whose last trip rdq could not follow'),
+      ('no_destination', 'that have no destination in return_to'),
+      ('fans_out', 'that other consumer groups may get again'),
+      ('may_differ', 'that may lack fields of a record that rdq could not read'),
+      ('unsendable', 'that the intake refuses to send as they are'),
+      ('untraceable', 'that rdq might not recognise if they failed again'),
+      ('may_loop', 'that may be in a loop: twenty times in a row, a new letter followed one that was sent back'),
+      ('copy', 'that may be copies of a message that rdq sent')
+  ) w (code, words) on w.code = coalesce(
+    rdq._left_out(s.returns, (select t.headers ->> 'rdq_recovery' from rdq.task t where t.id = d.task_id), d, a),
+    case when d.dead_at < greatest(date_trunc('second', q.since), statement_timestamp() - r.within) then 'old' end,
+    case when a.error_class = 'AMBIGUOUS' and (rdq._queue(s.queue)).ambiguous_attempts = 1 then 'ambiguous' end,
+    (select 'expired' from rdq.attempt f where f.task_id = d.task_id and f.attempt_no = 1 and (f.life_deadline <= statement_timestamp()) is true)
+  )
+  where s.queue = _reasons_left_out.queue collate "C"
+  group by w.code, w.words;
+end
+$$;
+
+comment on function rdq._reasons_left_out(text, rdq.dead[]) is 'Counts those of a source''s dead letters that recovery leaves out, by reason.';

@@ -197,6 +197,7 @@ declare
   ));
   returned rdq._arrival[];
   endings rdq._ending[];
+  failures jsonb[];
 begin
   select array_agg(letters[m.ordinality]), array_agg(rdq._end_of(l, 'FAILED', greatest(m.failed_at, l.claimed_at), m.ordinality))
   into returned, endings
@@ -205,15 +206,21 @@ begin
   if returned is null then
     return '{}';
   end if;
+  failures := array(select rdq._failure_of(l.letter) from unnest(letters) l);
+  for place in 1 .. cardinality(endings) loop
+    failures[endings[place].failure_no] := rdq._failure_of_trip(failures[endings[place].failure_no], endings[place]);
+  end loop;
   return array(
     select rdq._with_trip(m, m.trip_of, m.attempt_no, 'returned', c.status)
     from (
-      -- Whoever has redriven a message has agreed to repeat it for other consumers once, and not at each retry.
-      select array_agg(e.ending) as endings, case when rdq._fans_out(returned[e.place].letter) then 'DEAD_LETTERED' end as dead_reason
+      -- Whoever has redriven a message has agreed to repeat it for other consumers once, and not at each retry. An extra attempt has no retry.
+      select array_agg(e.ending) as endings, case
+        when rdq._fans_out(returned[e.place].letter) and not rdq._is_extra((e.ending).task_id, (e.ending).life) then 'DEAD_LETTERED'
+      end as dead_reason
       from (select s.place, endings[s.place] as ending from generate_subscripts(endings, 1) s (place)) e
       group by 2
     ) g
-    cross join lateral rdq._conclude(g.endings, array(select rdq._failure_of(l.letter) from unnest(letters) l), g.dead_reason) c
+    cross join lateral rdq._conclude(g.endings, failures, g.dead_reason) c
     join unnest(returned) m on m.trip_of = c.task_id
   );
 end
@@ -221,6 +228,25 @@ $$;
 
 comment on function rdq._fail_trips(rdq._arrival[]) is
 'Fails the attempts of those letters whose trips are still open, whether sent or not, and returns these letters.';
+
+create or replace function rdq._failure_of_trip(failure jsonb, ending rdq._ending) returns jsonb
+language plpgsql stable
+as $$
+begin
+  if (failure ->> 'type' in ('expired', 'maxlen', 'Dropped') and not failure ? 'class') is not true then
+    return failure;
+  elsif not rdq._is_extra(ending.task_id, ending.life) then
+    return failure;
+  end if;
+  -- A consumer may have begun on it before the broker took it away, so only a rule calls it TRANSIENT.
+  return failure || jsonb_build_object('class', case rdq._classify(null, failure ->> 'type', (rdq._queue(ending.queue)).error_rules)
+    when 'TRANSIENT' then 'TRANSIENT' else 'AMBIGUOUS'
+  end);
+end
+$$;
+
+comment on function rdq._failure_of_trip(jsonb, rdq._ending) is
+'Gives a class to an extra attempt that the broker has ended, and no consumer. So it counts as an outage, and uses up no try of its letter.';
 
 create or replace function rdq._note_comebacks(source rdq.source, letters rdq._arrival[]) returns rdq._arrival[]
 language plpgsql

@@ -157,9 +157,11 @@ language plpgsql
 as $$
 begin
   perform rdq._conclude(
-    array_agg(rdq._end_of(l, 'FAILED', clock_timestamp())), array[jsonb_build_object('type', error_type, 'message', message)], dead_reason
+    array_agg(e.ending order by p.place),
+    array_agg(rdq._failure_of_trip(jsonb_build_object('type', error_type, 'message', message), e.ending) order by p.place), dead_reason
   )
-  from unnest(leases) l;
+  from generate_subscripts(leases, 1) p (place)
+  cross join lateral (select rdq._end_of(leases[p.place], 'FAILED', clock_timestamp(), p.place) offset 0) e (ending);
 end
 $$;
 

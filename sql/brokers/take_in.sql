@@ -85,8 +85,11 @@ repeated. `letters` is an array of objects, and the other two arrays have an ele
 - `keeps_marker`: true if whoever wrote the letter copies headers. Then one without a marker casts no doubt on a redrive.
 - `locator`: if the marker may be lost, a part of what `rdq.sent_to` would have got for the message. It casts no doubt on other trips.
   Recovery sends back only letters with `keeps_marker`, or with a `locator` and a `summary` whose `record` is `read` or `unavailable`.
-- `fans_out`: true if other consumers would get the message too. Then it is sent only by a redrive, and only once by each.
-- `may_differ`: true if the payload is only the consumer''s copy, which may lack fields. Recovery does not send it back.
+- `fans_out`: true if other consumers would get the message too. Then no rule retries it, and a redrive sends it only once.
+  Recovery goes by what `rdq.origins` is told.
+- `may_differ`: true if the payload is only the consumer''s copy, which may lack fields. Recovery leaves it out, until `rdq.review_letters`
+  is told otherwise.
+- `expires_at`: in seconds since 1970. Recovery does not send it later than that; a redrive does.
 - `failed_at`: in seconds since 1970; now if it is missing or in the future
 - `error`: `{"type", "message", "stack", "detail", "cause"}`. With `"class": "PERMANENT"`, it is never retried unasked.
 - `destination`: where it would be sent
@@ -183,6 +186,15 @@ end;
 
 comment on function rdq._time_of_letter(jsonb, timestamptz) is 'Returns when a letter says that it failed, at most the given moment, or null.';
 
+create or replace function rdq._expiry_of_letter(letter jsonb) returns timestamptz
+language sql immutable
+-- No content is refused, so a time outside the years 1970 to 9999 counts as the nearest one within them.
+return case when jsonb_typeof(letter -> 'expires_at') = 'number' then
+  to_timestamp(round(least(greatest((letter -> 'expires_at')::numeric, 0), 253402300799), 6))
+end;
+
+comment on function rdq._expiry_of_letter(jsonb) is 'Returns the time after which the sender of a letter no longer wants it to run, or null.';
+
 create or replace function rdq._uuid_or_null(content text) returns uuid
 language sql immutable
 return case when translate(lower(content collate "C"), '123456789abcdef', '000000000000000') = '00000000-0000-0000-0000-000000000000'
@@ -242,15 +254,10 @@ begin
       case
         when oldest is null then null
         when coalesce(b.created_at, l.failed_at) < oldest then 'old'
-        when l.letter ->> 'destination' is null then 'no_destination'
-        when rdq._fans_out(l.letter) then 'fans_out'
-        when l.letter @> '{"may_differ": true}' then 'may_differ'
-        -- Only its record, which the intake must be able to read, tells a comeback from a copy.
-        when not l.letter @> '{"keeps_marker": true}'
-          and (l.letter ? 'locator' and l.letter #>> '{summary,record}' in ('read', 'unavailable')) is not true then 'untraceable'
-        when b.is_same then 'allowed'
-        when l.marker is not null or l.outcome is not null or rdq._may_loop(source, letters[l.ordinality], null) then 'copy'
-        else 'allowed'
+        -- The reasons that last come first, so that none is hidden behind one that passes.
+        when b.is_same is not true
+          and (l.marker is not null or l.outcome is not null or rdq._may_loop(source, letters[l.ordinality], null)) then 'copy'
+        else coalesce(rdq._obstacle(l.letter, rdq._is_traceable(l.letter)), 'allowed')
       end as finding,
       c.class = 'TRANSIENT' and l.marker is null and l.outcome is null and l.failed_at > moment - source.retry_within
         and (not source.returns or l.letter ->> 'destination' is not null) and not rdq._fans_out(l.letter)
@@ -291,7 +298,9 @@ begin
       end,
       nullif(coalesce(rdq._letter_headers(j.letter, case j.outcome when 'late' then j.trip_of end), '{}') || jsonb_strip_nulls(
         jsonb_build_object('copy_of', case j.outcome when 'new' then j.trip_of end, 'rdq_recovery', j.recovery, 'rdq_tries', j.tries::text)
-          || jsonb_build_object('rdq_round', j.round::text)
+          || jsonb_build_object('rdq_round', j.round::text, 'rdq_traceable', case
+            when j.recovery in ('no_destination', 'may_differ') and rdq._is_traceable(j.letter) then 'true'
+          end)
       ), '{}'),
       j.give_up_at + j.nudge, j.created_at + j.nudge, j.lane, rdq._last_seq(source.queue, j.lane, settings.lane_order, moment) + j.place
     from judged j
@@ -303,8 +312,10 @@ begin
     on conflict do nothing
   ),
   recorded as (
-    insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at)
-    select j.id, 1, 0, source.queue, 'FAILED', j.class, a.error_type, a.message, rdq._store_stack(source.queue, a.stack, a.message), a.detail, j.failed_at
+    insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at, life_deadline)
+    select
+      j.id, 1, 0, source.queue, 'FAILED', j.class, a.error_type, a.message, rdq._store_stack(source.queue, a.stack, a.message), a.detail, j.failed_at,
+      rdq._expiry_of_letter(j.letter)
     from judged j
     cross join lateral rdq._read_failure(j.failure, source.queue) a
     where not j.is_retried
@@ -388,7 +399,7 @@ begin
       from (select s.* from jsonb_each_text(given) s where s.value is not null and not starts_with(s.key, 'rdq.') limit 12) s
     );
   end if;
-  return nullif(given - '{consumer,destination,late_failure_of,rdq_recovery,rdq_round,rdq_tries}'::text[] || own, '{}');
+  return nullif(given - '{consumer,destination,late_failure_of,rdq_recovery,rdq_round,rdq_traceable,rdq_tries}'::text[] || own, '{}');
 end
 $$;
 

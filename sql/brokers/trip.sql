@@ -2,6 +2,7 @@
 --
 --   rdq.claim     the intake takes the task, with an ordinary lease
 --   rdq.origins   notes what is about to be sent, so that a comeback is recognised even if the next call never comes
+--   rdq.withhold  it cannot be sent now, and nobody has asked for it                       withhold.sql
 --   rdq.sent      the broker has confirmed. That is no success: the consumer has not seen the message yet.
 --   rdq.sighted   the consumer has read it, or the broker has dropped it                                   follow.sql
 --   rdq.take_in   the message has failed again, and so has the attempt                                     comeback.sql

@@ -3,10 +3,12 @@
 -- Some of that shows only when a letter arrives. So in a queue that recovers, take_in() notes it in the task's headers:
 --
 --   rdq_recovery   "allowed", or else a code of _left_out()
+--   rdq_traceable  in a letter that is left out for now: nothing but that reason keeps it out
 --   rdq_tries      in a letter that came back after its window: how often its message was sent unasked
 --   rdq_round      how many messages in a row were sent back and then followed by a new letter, up to this one
 --
--- Who else reads the destination shows only when the letter is sent.
+-- A verdict lasts only as long as its reason. The destination is judged when the letter is sent (withhold.sql), and what depends on the
+-- intake's settings or rights is judged again from time to time (actions/review.sql).
 --
 -- Rounds end a loop that no letter shows: a consumer can publish a message anew before it gives up, and its letter then looks new.
 -- So where nothing is seen to come back, each new letter counts as the successor of one trip, and the twentieth in a row stays dead.
@@ -18,16 +20,35 @@ return case
   -- A worker has run it, so it is a task like any other.
   when not returns and letter.reason is distinct from 'DEAD_LETTERED' then null
   when failure.error_class = 'PERMANENT' and (returns or failure.extra is null) then 'permanent'
-  when failure.error_type in ('expired', 'terminated') and failure.error_class <> 'TRANSIENT' then 'ended'
+  -- A probe that has expired in a queue says nothing of its letter.
+  when (failure.error_type = 'terminated' or failure.error_type = 'expired' and failure.extra is null)
+    and failure.error_class <> 'TRANSIENT' then 'ended'
   when failure.error_type in ('Unaccounted', 'NotHandled') then 'unaccounted'
   when not returns then case noted when 'old' then noted end
-  -- Nothing else gives this reason to a message that rdq has sent.
-  when letter.reason = 'DEAD_LETTERED' and failure.attempt_no > 1 and failure.finished_at <= letter.dead_at then 'fans_out'
   else nullif(noted, 'allowed')
 end;
 
 comment on function rdq._left_out(boolean, text, rdq.dead, rdq.attempt) is
 'Returns why recovery leaves out a broker''s letter, as a code, or null. noted is its header rdq_recovery.';
+
+create or replace function rdq._is_traceable(letter jsonb) returns boolean
+language sql immutable
+-- Without the marker only its record, which the intake must be able to read, tells a comeback from a copy.
+return (letter @> '{"keeps_marker": true}' or letter ? 'locator' and letter #>> '{summary,record}' in ('read', 'unavailable')) is true;
+
+comment on function rdq._is_traceable(jsonb) is 'Tells whether rdq would recognise the message of a letter if it failed again.';
+
+create or replace function rdq._obstacle(letter jsonb, is_traceable boolean) returns text
+language sql immutable
+return case
+  when letter ->> 'destination' is null then 'no_destination'
+  when not is_traceable then 'untraceable'
+  when letter @> '{"may_differ": true}' then 'may_differ'
+  when letter @> '{"unsendable": true}' then 'unsendable'
+end;
+
+comment on function rdq._obstacle(jsonb, boolean) is
+'Returns what in the description of a letter keeps it out of recovery, as a code of _left_out(), or null.';
 
 create or replace function rdq._earlier_tries(headers jsonb) returns integer
 language sql immutable
@@ -98,31 +119,3 @@ $$;
 
 comment on function rdq._take_rounds(text, text, bigint[]) is
 'Makes new letters the successors of the last trips to their destination, one of each, and returns their rounds, from 1 to 20.';
-
-create or replace function rdq._withhold_fan_outs(task_ids uuid[], claim_tokens uuid[], letters jsonb[]) returns void
-language plpgsql
--- Runs with the settings of origins().
-as $$
-declare
-  leases rdq.lease[];
-begin
-  -- All in the order of their ids, because origins() goes on to lock the others.
-  perform from rdq.lease l where l.task_id = any (task_ids) and l.claim_token = any (claim_tokens) order by l.task_id for update;
-  select rdq._take_leases(array_agg(l.task_id), array_agg(l.claim_token)) into leases
-  from unnest(task_ids, claim_tokens, letters) g (task_id, claim_token, letter)
-  join rdq.lease l on l.task_id = g.task_id and l.claim_token = g.claim_token
-  -- A redrive agrees to one repeat.
-  where rdq._fans_out(g.letter) and (l.life = 0 or rdq._is_extra(l.task_id, l.life) or exists (
-    select from rdq._last_failure(l.task_id, l.life) a join rdq.trip p using (task_id, attempt_no) where p.letter_id is not null
-  ));
-  perform rdq._conclude(
-    array_agg(rdq._end_of(l, 'RELEASED', clock_timestamp())),
-    array['{"message": "other consumer groups may get it again; see allow_fan_out"}'::jsonb], r.reason
-  )
-  from unnest(leases) l, lateral (select case when not rdq._is_extra(l.task_id, l.life) then 'DEAD_LETTERED' end) r (reason)
-  group by r.reason;
-end
-$$;
-
-comment on function rdq._withhold_fan_outs(uuid[], uuid[], jsonb[]) is
-'Releases the claims that nobody has asked for, and that other consumers would get too. An extra attempt is put back, and a retry dies.';

@@ -613,6 +613,77 @@ def test_recovery_repeats_nothing_for_a_group_that_joins_in_the_outage(driver, i
     assert len(driver.wait_for_records(topic, 5, ledger)) == 5
 
 
+def test_recovery_waits_for_a_compacted_topic_and_an_abandoned_group(driver, intake, letters):
+    topic, old = driver.create(f"{driver.destination}-kept", cleanup_policy="compact"), "old"
+    letters.alter(recover={"every": "1 second"})
+    driver.destination = topic
+    driver.dead_letter([driver.message(b"%d" % n) for n in range(3)])
+    said = "select from rdq.recoveries() where summary ~ %s and probes > %s"
+    process = intake(return_to=[topic])
+    wait_until(lambda: letters.db.execute(said, ["not sent: .* is compacted", 1]).rowcount)
+    assert process.stop() == 0
+
+    driver.commit(old, {0: 0})
+    driver.dead_letter([driver.message(b"3")])
+    process = intake(return_to=[topic], allow_compacted=True)
+    wait_until(lambda: letters.count() == 4)
+    wait_until(lambda: letters.db.execute(said, ["not sent: other consumer groups", 0]).rowcount)
+    assert process.stop() == 0  # a running intake would find the group gone only at its next check
+    causes = letters.db.execute("select distinct error_type from rdq.attempt where extra is null")
+    assert causes.fetchall() == [("java.lang.IllegalStateException",)]
+    assert letters.db.execute("select max(attempt_no) from rdq.attempt").fetchone() == (2,)
+    driver.admin.delete_consumer_groups([old])[old].result()
+    intake(return_to=[topic], window="300ms", allow_compacted=True)
+    undone = "select from rdq.tasks where status <> 'SUCCEEDED'"
+    wait_until(lambda: not driver.consume(fails=False) and not letters.db.execute(undone).rowcount)
+
+
+def test_a_group_that_was_deleted_is_no_longer_awaited(driver, adapter):
+    broker, old = adapter(), f"old-of-{driver.destination}"
+    for group in (driver.group, old):
+        driver.commit(group, {0: 0})
+    broker.check()
+    broker.consumer(driver.destination)
+    driver.admin.delete_consumer_groups([old])[old].result()
+    broker.check()
+    assert broker.send([trip := Outgoing(Message(b"x"), driver.destination, "task/2", 0)]) == [None]
+    assert not trip.locator["may_be_skipped"]
+
+
+def test_a_letter_recovers_once_the_settings_allow_it(driver, intake, letters):
+    letters.alter(recover={"every": "1 second"})
+    driver.publish(driver.destination, [Message(b'{"id": 7, "zip": 1}', b"key")])
+    [record] = driver.wait_for_records(driver.destination, 1)
+    driver.drop()
+    driver.dead_letter_of(record, b'{"id": 7}')
+    noted = "select headers ->> 'rdq_recovery' from rdq.task"
+    for settings, reason in [({"return_to": ["other"]}, "no_destination"), ({}, "may_differ")]:
+        process = intake(**settings)
+        wait_until(lambda: letters.db.execute(noted).fetchall() == [(reason,)])  # noqa: B023
+        assert process.stop() == 0
+        # As 0.5.0 has stored it.
+        letters.db.execute("update rdq.task set headers = headers - 'rdq_traceable'")
+    assert letters.db.execute("select count(*) from rdq.attempt").fetchone() == (1,)
+    intake(allow_changed=True)
+    assert [r.value() for r in driver.wait_for_records(driver.destination, 1)] == [b'{"id": 7}']
+
+
+def test_a_check_says_that_letters_which_name_no_record_cannot_recover(driver, intake, letters):
+    """Karafka writes only the payload. Its paid edition adds these headers, and no error."""
+    topic = driver.destination
+    letters.alter(recover=True)
+    driver.publish(topic, [Message(b"{}", b"key")])
+    [record] = driver.wait_for_records(topic, 1)
+    place = {"topic": topic, "partition": record.partition(), "offset": record.offset()}
+    said = [(f"source_{name}", str(value)) for name, value in place.items()]
+    driver.publish(driver.source, [Message(b"{}"), Message(b"{}", b"key", said)])
+    for fields, count in [(None, 2), ({"origin": "source_topic"}, 1)]:
+        check = intake("--check", fields=fields)
+        assert check.process.wait(PATIENCE) == 8
+        assert f"failed again ({count} of the next 2 letters): each must name" in check.output
+    assert letters.count() == 0
+
+
 def test_a_hand_written_letter_recovers_through_a_retry_topic(driver, intake, letters):
     topic, retry = driver.destination, driver.create(f"{driver.destination}-retry")
     whole = b'{"id": 7, "zip": 1}'
@@ -678,7 +749,7 @@ def test_a_late_rewritten_letter_recovers_only_if_its_record_is_read(driver, int
     assert {*letters.db.execute(noted)} == {
         ("allowed", None),
         ("allowed", "1"),
-        ("untraceable", "2"),
+        ("copy", "2"),
     }
 
 

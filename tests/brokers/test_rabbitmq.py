@@ -3,6 +3,7 @@
 import time
 from contextlib import ExitStack, closing
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from uuid import uuid4
 
 import pika
@@ -429,9 +430,7 @@ def test_recovery_stops_and_keeps_a_message_that_its_consumer_publishes_anew(
         driver.publish(encoded(), body + b"!")
         driver.take(fails=True)
 
-    letters.alter(recover={"every": "1 second"})
-    # RabbitMQ dates a letter in whole seconds.
-    letters.db.execute("update rdq.recovery_queue set since = since - interval '1 minute'")
+    recovering(letters)
     driver.dead_letter([driver.message(b"order")])
     intake(window="300ms")
     for successes in range(1, 5):
@@ -478,6 +477,71 @@ def test_a_task_of_celery_returns_without_the_time_after_which_it_is_discarded(d
     driver.take(fails=True)
     send_back(adapter(), driver)
     assert {*decoded(driver.take()[0][1]).headers} == {"task", "id", "rdq-expires", MARKER}
+
+
+def recovering(letters):
+    letters.alter(recover={"every": "1 second"})
+    # RabbitMQ dates a letter in whole seconds.
+    letters.db.execute("update rdq.recovery_queue set since = since - interval '1 minute'")
+
+
+@pytest.mark.parametrize("is_of_earlier_release", [False, True])
+def test_only_a_person_sends_a_task_of_celery_that_has_expired(
+    is_of_earlier_release, driver, intake, letters
+):
+    recovering(letters)
+    letters.db.execute("select rdq.pause_queue('q')")
+    for name, hours in {"past": -1, "soon": 1, "distant": 1_000_000}.items():
+        expires = (datetime.now(UTC) + timedelta(hours=hours)).isoformat()
+        headers = {"task": "pay", "id": name, "expires": expires}
+        driver.publish(encoded(headers=headers), name.encode())
+    driver.take(3, fails=True)
+    intake(window="300ms")
+    letters.wait_for_dead(3)
+    if is_of_earlier_release:
+        letters.db.execute("update rdq.attempt set life_deadline = null")
+    letters.db.execute("select rdq.resume_queue('q')")
+    got = {body: decoded(raw) for _ in range(2) for _, raw, body in driver.take()}
+    assert {body for body in got if "expires" in got[body].headers} == {b"soon", b"distant"}
+    assert 0 < int(got[b"soon"].expiration) < 3_600_000
+    left_out = "select reason, letters from rdq.left_out('q') where reason is not null"
+    wait_until(lambda: letters.db.execute(left_out).fetchall() == [("expired", 1)], PATIENCE)
+    letters.send_back()
+    [(_, raw, body)] = driver.take()
+    assert (body, "expires" in decoded(raw).headers) == (b"past", False)
+
+
+def test_a_letter_outlives_probes_that_expire_while_its_consumer_is_away(driver, intake, letters):
+    recovering(letters)
+    arguments = {"x-dead-letter-exchange": driver.dlx, "x-message-ttl": 0}
+    driver.dead_letter([driver.message(b"order")])
+    wait_until(lambda: driver.waiting(driver.dlq), PATIENCE)
+    driver.drop()
+    driver.declare(driver.destination, arguments, driver.exchange)
+    intake()
+    expired = "select from rdq.attempt where error_type = 'expired' and extra = 'probe'"
+    wait_until(lambda: letters.db.execute(expired).rowcount >= 2, PATIENCE)
+    assert ([body for _, _, body in driver.take()], letters.count()) == ([b"order"], 1)
+
+
+def test_a_check_says_that_republished_letters_cannot_recover(driver, intake, letters):
+    """Symfony's failure transport publishes a message anew, with its stamps as headers."""
+    stamp = r"X-Message-Stamp-Symfony\Component\Messenger\Stamp\SentToFailureTransportStamp"
+    recovering(letters)
+    driver.dead_letter([driver.message(b"rejected")])
+    driver.park(driver.message(b"{}"), **{stamp: '[{"originalReceiverName":"async"}]'})
+    wait_until(lambda: driver.waiting(driver.dlq) == 2, PATIENCE)
+    check = intake("--check")
+    assert check.process.wait(PATIENCE) == 8
+    assert "if they failed again (1 of the next 2 letters): let the broker" in check.output
+    assert letters.count() == 0
+
+    letters.db.execute("select rdq.pause_queue('q')")
+    intake()
+    letters.wait_for_dead(2)
+    check = intake("--check")
+    assert check.process.wait(PATIENCE) == 8
+    assert "if they failed again (1 of the newest 2 dead letters)" in check.output
 
 
 def test_no_delivery_is_spent_while_no_letter_can_be_stored(driver, intake, letters, database):

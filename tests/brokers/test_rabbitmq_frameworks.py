@@ -232,6 +232,10 @@ def test_what_celery_gave_up_in_an_outage_is_delivered_with_its_workers_setup(
     letters, db, database, tmp_path
 ):
     letters.alter(recover={"every": "1 second"})
+    [limit] = blocks("docs/guides/celery.md", "sh")
+    for line in limit.replace(" celery ", " q ").replace("shop.charge", "shop.ship").splitlines():
+        command = [sys.executable, "-m", "rdq_runner", *line.split()[1:], "--dsn", database]
+        subprocess.run(command, check=True, cwd=ROOT)
     with (
         Redis() as redis,
         closing(Shop(tmp_path, database, redis.url, "orders", BASE=BASE)) as shop,
@@ -258,6 +262,13 @@ def test_what_celery_gave_up_in_an_outage_is_delivered_with_its_workers_setup(
         wait_until(lambda: {name for (name,) in db.execute(undone)} == left, PATIENCE)
         shipped = [f"shipped {order}" for order in range(3)]
         wait_until(lambda: sorted(x for x in shop.journal if "shipped" in x) == shipped, PATIENCE)
+        shortest_gap = """
+            select min(gap) from (
+              select started_at - lag(started_at) over (order by started_at) as gap
+              from rdq.attempt a join rdq.task t on t.id = a.task_id where t.handler = 'shop.ship'
+            ) a
+        """
+        assert db.execute(shortest_gap).fetchone()[0].total_seconds() > 0.49
 
 
 @pytest.mark.parametrize(

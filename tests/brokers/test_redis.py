@@ -222,6 +222,20 @@ def test_a_stream_that_another_group_reads_gets_nothing_unless_that_is_allowed(
     assert len(consumed(driver, 1)) == 1
 
 
+def test_recovery_keeps_its_letter_until_another_group_is_gone(driver, intake, letters):
+    letters.alter(recover={"every": "1 second"})
+    letters.db.execute("update rdq.recovery_queue set since = since - interval '2 days'")
+    driver.call("XGROUP", "CREATE", driver.stream, "shipping", "$")
+    driver.dead_letter(numbered(driver, range(1)))
+    intake()
+    said = "select from rdq.recoveries() where summary ~ 'not sent: .*shipping' and probes > 1"
+    wait_until(lambda: letters.db.execute(said).rowcount, PATIENCE)
+    [(task_id,)] = letters.db.execute("select id from rdq.task")
+    assert letters.outcomes(task_id) == ["FAILED", "RELEASED"]
+    driver.call("XGROUP", "DESTROY", driver.stream, "shipping")
+    assert len(consumed(driver, 1)) == 1
+
+
 def test_an_entry_that_its_consumer_deletes_is_told_from_a_trimmed_one(driver, adapter):
     def sent():
         adapter.send([trip := Outgoing(driver.message(b"x"), driver.stream, "task/2")])

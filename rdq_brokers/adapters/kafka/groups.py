@@ -56,9 +56,11 @@ class Groups:
         listed = self._cluster.groups()
         commits = self._cluster.commits({*listed, *self._named})
         self._unlisted = {group for group in self._named if commits[group]} - {*listed}
-        self._readers = {topic: readers(topic, commits) for topic in self._source.destinations}
-        if self._shows_all != (shows_all := self._cluster.shows_all_groups()):
-            self._shows_all, self._found = shows_all, {}
+        present = {topic: readers(topic, commits) for topic in self._source.destinations}
+        shows_all = self._cluster.shows_all_groups()
+        # A group that was deleted must not be awaited, or its record would count as skipped.
+        if (self._readers, self._shows_all) != (present, shows_all):
+            self._readers, self._shows_all, self._found = present, shows_all, {}
         for group in self._named:
             if not commits[group]:
                 yield Finding(

@@ -28,7 +28,7 @@ from rdq_brokers.adapters.rabbitmq.publisher import (
     expiration,
     is_unavailable,
 )
-from rdq_brokers.formats import MANGLED, death_of, is_mangled, text
+from rdq_brokers.formats import MANGLED, celery_expiry, death_of, is_mangled, text
 from rdq_brokers.letters import Failure, Letter, Message, Outgoing
 
 # Half of the deliveries after which a quorum queue drops a message by default.
@@ -141,6 +141,9 @@ class Broker:
         mangled = {each.marker for each in messages if self._is_mangled(each)}
         results = iter(self._publisher.send([m for m in messages if m.marker not in mangled]))
         return [Unroutable(MANGLED) if m.marker in mangled else next(results) for m in messages]
+
+    def expiry(self, message: Message) -> float | None:
+        return celery_expiry({name: properties.decoded(value) for name, value in message.headers})
 
     def _is_mangled(self, outgoing: Outgoing) -> bool:
         is_trusted = outgoing.is_edited or "dead_letter_exchange_of" in outgoing.summary
@@ -294,6 +297,7 @@ class Broker:
             is_redelivered=method.redelivered if position else None,
             summary=_summary(death),
             was_delayed=self._has_only_delayed(death),
+            expires_at=celery_expiry(readable),
         )
 
     def _has_only_delayed(self, death: Mapping[str, Any]) -> bool:

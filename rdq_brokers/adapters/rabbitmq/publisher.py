@@ -1,5 +1,6 @@
 """Returns messages to one queue each, with a whole batch in flight at once."""
 
+import time
 from collections.abc import Sequence
 from typing import Any
 
@@ -9,8 +10,8 @@ from pika.exceptions import ChannelClosedByBroker
 from rdq_brokers.adapter import TIMEOUT, NotSent, Rejected, Unconfirmed, Unroutable
 from rdq_brokers.adapters.rabbitmq import properties
 from rdq_brokers.adapters.rabbitmq.connection import Connection, Session
-from rdq_brokers.formats import decimal
-from rdq_brokers.letters import MARKER, Outgoing
+from rdq_brokers.formats import LIFTED_EXPIRY, decimal
+from rdq_brokers.letters import MARKER, Header, Outgoing
 
 EXCHANGE_PREFIX = "rdq.return."
 _LONGEST_EXPIRATION = 315_360_000_000  # beyond it, the broker closes the channel
@@ -69,11 +70,7 @@ class Publisher:
     def _publish(self, outgoing: Outgoing) -> Unroutable | None:
         message = outgoing.message
         marker = (MARKER, properties.string(outgoing.marker.encode()))
-        headers, named = message.headers, dict(message.headers)
-        # Celery acknowledges and discards a task that is past `expires`, which looks like success.
-        if named.keys() >= {"task", "id", "expires"} and named["expires"] != b"V":
-            headers = [("rdq-expires" if name == "expires" else name, v) for name, v in headers]
-        raw = properties.join(message.properties, [*headers, marker])
+        raw = properties.join(message.properties, [*_headers(outgoing), marker])
         if (milliseconds := expiration(outgoing)) is not None:
             raw = properties.expiring(raw, milliseconds)
         if len(raw) > self.connection.largest_properties:
@@ -116,14 +113,34 @@ class Publisher:
         return Unconfirmed(f"no confirm: {error!r}" if error else f"no confirm in {TIMEOUT:g} s")
 
 
+def _headers(outgoing: Outgoing) -> Sequence[Header]:
+    """Keep the `expires` of a Celery task, unless a person has asked for it to run.
+
+    Celery acknowledges and discards a task that is past that time, which looks like a success.
+    """
+    headers, named = outgoing.message.headers, dict(outgoing.message.headers)
+    has_expires = named.get("expires", b"V") != b"V"
+    if outgoing.expires_at is not None and not has_expires:
+        old, new = LIFTED_EXPIRY, "expires"
+    elif outgoing.expires_at is None and has_expires and named.keys() >= {"task", "id"}:
+        old, new = "expires", LIFTED_EXPIRY
+    else:
+        return headers
+    return [(new if name == old else name, value) for name, value in headers if name != new]
+
+
 def expiration(outgoing: Outgoing) -> int | None:
     """Return the expiration that the message had in its destination, if that dead-letters.
 
-    It may be all that ends the retries of a consumer that requeues.
+    It may be all that ends the retries of a consumer that requeues. It ends with the message's own
+    expiry at the latest, so that the broker dead-letters what the consumer would discard unseen.
     """
     if outgoing.summary.get("dead_letter_exchange_of") != outgoing.destination:
         return None
     milliseconds = decimal(outgoing.summary.get("expiration"))
+    if outgoing.expires_at is not None:
+        left = max(int(1000 * (outgoing.expires_at - time.time())), 0)
+        milliseconds = left if milliseconds is None else min(left, milliseconds)
     return None if milliseconds is None or milliseconds > _LONGEST_EXPIRATION else milliseconds
 
 
