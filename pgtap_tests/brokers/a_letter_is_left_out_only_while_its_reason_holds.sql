@@ -99,12 +99,15 @@ select results_eq(
 rollback to empty;
 
 -- As 0.5.0 has left them.
-select pg_temp.lose('m', 3), pg_temp.pass('1 minute'), rdq.tick();
+select pg_temp.lose('probed', 1), pg_temp.refuse(20, 'ttl');
+select pg_temp.lose('m', 3), pg_temp.pass('1 minute');
+select rdq.tick();
+select rdq._recall(array(select d.task_id from rdq.due d));
 delete from rdq.recovery_task;
 update rdq.task set headers = headers || '{"rdq_recovery": "fans_out"}' where id in (pg_temp.id('m1'), pg_temp.id('m2'));
 update rdq.task set headers = headers || jsonb_build_object('copy_of', rdq.uuid_v7()) where id = pg_temp.id('m2');
-select is(pg_temp.review('{"destination": "orders", "keeps_marker": true}'), 2::bigint, 'a verdict of an earlier release is reviewed too');
-select is(pg_temp.live(20), 2, 'but for the copy that it has hidden');
+select is(pg_temp.review('{"destination": "orders", "keeps_marker": true}'), 2::bigint, 'its verdicts are reviewed, and its expired probes');
+select is(pg_temp.live(30), 2, 'but no copy that a verdict has hidden goes, nor a letter that recovery never had');
 select is(pg_temp.review(), 0::bigint, 'once');
 
 select throws_ok($$ select rdq.withhold(array[rdq.uuid_v7()], array[rdq.uuid_v7()], '{other}', '{why}') $$, 'RD002', null, 'a reason is one of three');

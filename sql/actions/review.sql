@@ -36,12 +36,15 @@ begin
     order by d.dead_at, d.task_id
     limit most_examined
   );
-  -- Recovery has dropped these under an earlier rule, or a shorter "within". While notes are unread, it may not have met them yet.
+  -- Up to 0.5.0, recovery dropped a letter whose probe had expired, or that died of a fan-out. No header says so.
   forgotten := array(
     select c.task_id
     from rdq._candidates(name, array(
-      select g.id from unnest(page) g (id)
-      where (select min(o.at) from rdq.outcome o where o.queue = name) is null
+      select g.id
+      from unnest(page) g (id)
+      cross join lateral (select d.life, d.reason, d.dead_at from rdq.dead d where d.task_id = g.id limit 1) d
+      cross join lateral rdq._last_failure(g.id, d.life) a
+      where (a.error_type = 'expired' and a.extra is not null or d.reason = 'DEAD_LETTERED' and a.attempt_no > 1 and a.finished_at <= d.dead_at)
         and (select true from rdq.recovery_task m where m.task_id = g.id) is null
     )) c
     where c.verdict = 'now' and (c.letter).reason <> 'BEHIND'

@@ -392,6 +392,18 @@ def test_repeated_headers_are_kept_although_nats_py_reads_only_the_last(driver, 
     assert received(adapter(), 1)[0].message.headers == [("a", b"1"), ("a", b"2")]
 
 
+def test_recovery_keeps_its_letter_until_another_consumer_is_gone(driver, intake, letters):
+    letters.alter(recover={"every": "1 second"})
+    driver.add_consumer("audit", deliver_policy="new")
+    driver.dead_letter([driver.message(b"order")], *TestContract.RUNS_OUT)
+    wait_until(lambda: driver.pull() or driver.advisories())  # NATS gives up at the next pull
+    intake()
+    said = "select from rdq.recoveries() where summary ~ 'not sent: .*audit' and probes > 1"
+    wait_until(lambda: letters.db.execute(said).rowcount, PATIENCE)
+    driver.wire.api(f"CONSUMER.DELETE.{driver.destination}.audit")
+    assert len(driver.pulled(1)) == 1
+
+
 def test_a_message_is_not_sent_to_other_consumers_unless_that_is_allowed(driver, adapter):
     message = driver.message(b"order")
     driver.add_consumer("shipping", filter_subject=f"{driver.destination}.paid")

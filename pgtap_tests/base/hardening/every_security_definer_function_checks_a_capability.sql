@@ -34,7 +34,7 @@ insert into argument values
   ('fingerprints', array[rdq.fingerprint('hidden', 'hidden', null)]), ('filter', '{"queue": "hidden"}'), ('_shown_filter.filter', '{}'),
   ('tasks', '[{"handler": "h", "payload": 1}]'), ('envelopes', jsonb_build_array(rdq.envelope(:'task_id'))),
   ('after', null), ('sessions', null), ('verb', 'redrive'), ('status', 'DEAD'), ('group_by', 'handler'), ('capability', 'viewer'),
-  ('_retry_fingerprint.task_id', (select task_id from rdq.due limit 1));
+  ('withhold.reasons', '{destination}'), ('_retry_fingerprint.task_id', (select task_id from rdq.due limit 1));
 
 create temporary table call as
 select p.oid::regprocedure as function, format('select jsonb_agg(to_jsonb(r)) from rdq.%I(%s) r', p.proname, (
