@@ -396,12 +396,14 @@ def test_recovery_keeps_its_letter_until_another_consumer_is_gone(driver, intake
     letters.alter(recover={"every": "1 second"})
     driver.add_consumer("audit", deliver_policy="new")
     driver.dead_letter([driver.message(b"order")], *TestContract.RUNS_OUT)
-    wait_until(lambda: driver.pull() or driver.advisories())  # NATS gives up at the next pull
     intake()
+    wait_until(lambda: driver.serve(lambda _: True) or letters.count(), PATIENCE)
     said = "select from rdq.recoveries() where summary ~ 'not sent: .*audit' and probes > 1"
     wait_until(lambda: letters.db.execute(said).rowcount, PATIENCE)
     driver.wire.api(f"CONSUMER.DELETE.{driver.destination}.audit")
-    assert len(driver.pulled(1)) == 1
+    handled = []
+    wait_until(lambda: driver.serve(handled.append) or handled, PATIENCE)
+    assert handled == [b"order"]
 
 
 def test_a_message_is_not_sent_to_other_consumers_unless_that_is_allowed(driver, adapter):
