@@ -36,7 +36,7 @@ __all__ = ["Task", "handlers"]
 PAUSE_SECONDS = 1.0
 # What describes one delivery, or repeats the arguments.
 _NOT_KEPT = {"argsrepr", "kwargsrepr", "hostname", "properties", "x-death", celery_arguments.HEADER}
-_FOR_RECOVERY = ("type", "class", "chains")
+_FOR_RECOVERY = ("type", "class", "chains", "hints")
 
 
 class Request(request.Request):  # type: ignore[misc]

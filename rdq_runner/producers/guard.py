@@ -25,7 +25,7 @@ from rdq_runner.producers.guarded_work import GuardedWork, check_route
 from rdq_runner.producers.handed import Handed, in_place_of_result
 from rdq_runner.producers.submit import NewCall, Payload, TaskOptions, check_names
 from rdq_runner.tasks.http_errors import with_responses
-from rdq_runner.tasks.outcomes import ErrorClass, Failure, describe, strictest
+from rdq_runner.tasks.outcomes import UNSENT, ErrorClass, Failure, describe, strictest
 from rdq_runner.text.logs import say
 
 P = ParamSpec("P")
@@ -263,11 +263,13 @@ class _Retries:
     def weighed(self, failure: Failure) -> Failure:
         """Return the failure of a call, as AMBIGUOUS if an earlier call may have had its effect."""
         own = failure.error_class
-        if failure.is_answer and isinstance(failure.chains, list):
-            failure.chains += [[{"class": kind or "AMBIGUOUS"}] for kind in self._earlier]
+        chains = failure.chains if isinstance(failure.chains, list) else []
+        unsent = [isinstance(chain, list) and UNSENT in chain for chain in chains]
+        if failure.is_answer or any(unsent):
+            chains += [[{"class": kind or "AMBIGUOUS"}] for kind in self._earlier]
         elif strictest([own, *self._earlier]) != own:
             failure.error_class = "AMBIGUOUS"
-        self._earlier.add(own)
+        self._earlier.add("TRANSIENT" if unsent and all(unsent) else own)
         return failure
 
     def pause_after(self, failure: Failure) -> float | None:

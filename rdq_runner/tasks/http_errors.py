@@ -98,7 +98,11 @@ def with_responses(
                 links = [answer | {"class": statuses.get(response.status)}]
             chains[repr(links)] = links
         if seen:
-            return replace(failure, error_class=None, chains=[*chains.values()], is_answer=True)
+            # A lone answer says all that its hint would.
+            hints = failure.hints if len(chains) > 1 else None
+            return replace(
+                failure, error_class=None, chains=[*chains.values()], hints=hints, is_answer=True
+            )
     return failure
 
 

@@ -20,7 +20,7 @@ from types import MappingProxyType
 from typing import Any, Final, Literal, TypeVar, TypeVarTuple, cast
 from urllib.error import URLError
 
-from rdq_runner.tasks import refusals
+from rdq_runner.tasks import hints, refusals
 from rdq_runner.text import storable, tracebacks
 from rdq_runner.text.storable import Json
 
@@ -29,6 +29,8 @@ Ts = TypeVarTuple("Ts")
 ErrorClass = Literal["TRANSIENT", "PERMANENT", "AMBIGUOUS"]
 
 TIMED_OUT: Final = "rdq_runner.TimedOut"
+UNSENT: Final[Json] = {"unsent": True}
+"""The last link of a chain whose request was never sent."""
 
 _TYPE_BYTES: Final = 255
 _MOST_CAUSES: Final = 100
@@ -46,8 +48,9 @@ class HandlerError(Exception):
     3. The handler lists it, or a base class, in ``errors``.
     4. A connection that was never made is ``TRANSIENT``: it was refused, found no host or route, or
        timed out while connecting. A connection that broke is ``AMBIGUOUS``.
-    5. The queue's ``error_rules`` decide, and default to ``AMBIGUOUS``. That includes
-       ``TimeoutError``, ``SystemExit`` and ``MemoryError``.
+    5. One of the queue's ``error_rules`` matches it.
+    6. A certificate that the client has rejected is ``TRANSIENT``. Anything else is ``AMBIGUOUS``,
+       including ``TimeoutError``, ``SystemExit`` and ``MemoryError``.
 
     Failed connects and HTTP statuses are also recognized inside a library's exceptions and behind
     ``raise … from``. A failed connect after a redirect, or in a client's own retry, is left to the
@@ -190,6 +193,7 @@ class Failure:
 
     :param still_running: the handler has not ended, and keeps its place in its lane.
     :param chains: the facts from which the database decides the class and the wait.
+    :param hints: what the exceptions of libraries carry; see `hints`.
     :param is_answer: the chains have an HTTP response.
     :param error: the exception itself, if a hook of `Handlers.after` waits for it. Never stored.
     """
@@ -204,6 +208,7 @@ class Failure:
     cause: str | None = None
     still_running: bool = False
     chains: Json = None
+    hints: Json = None
     is_answer: bool = False
     error: BaseException | None = field(default=None, repr=False, compare=False)
 
@@ -216,6 +221,7 @@ class Failure:
             "detail": self.detail,
             "class": self.error_class,
             "chains": self.chains,
+            "hints": self.hints,
             "retry_after": self.retry_after,
             "hold_lane": self.hold_lane or None,
             "cause": self.cause,
@@ -256,6 +262,7 @@ def describe(error: BaseException, errors: Classes = MappingProxyType({})) -> Fa
     )
     if failure.error_class is None:
         failure.chains = _or(None, _chains, error, errors)
+    failure.hints = _or(None, _hints, error)
     if issubclass(type(error), (HandlerError, BaseExceptionGroup)):
         raised = [cast(HandlerError, e) for e in leaves(error) if issubclass(type(e), HandlerError)]
         failure.detail = next(_each(_detail, raised), None)
@@ -268,7 +275,7 @@ def describe(error: BaseException, errors: Classes = MappingProxyType({})) -> Fa
 def _chains(error: BaseException, errors: Classes) -> Json:
     """Return the key ``chains`` of a failure, or None if its type says all."""
     members = leaves(error)
-    if members[0] is error and error.__cause__ is None:
+    if members[0] is error and error.__cause__ is None and not _is_unsent(error):
         return None
     chains = (chain(error, member, errors) for member in members)
     return [*{repr(links): links for links in chains}.values()]
@@ -281,7 +288,37 @@ def chain(error: BaseException, member: BaseException, errors: Classes) -> list[
     links = [error] if member is error else [error, member]
     while (cause := links[-1].__cause__) is not None and len(links) < _MOST_CAUSES:
         links.append(cause)
-    return [{"type": type_name(type(link))} for link in links]
+    unsent: list[Json] = [UNSENT] if _is_unsent(member) else []
+    return [*({"type": type_name(type(link))} for link in links), *unsent]
+
+
+def _is_unsent(error: BaseException) -> bool:
+    # The database makes this TRANSIENT, and not `classify`, so that the queue's rules come first.
+    return _or(False, refusals.is_rejected_certificate, error)
+
+
+def _hints(error: BaseException) -> Json:
+    """Return the key ``hints`` of a failure, from all exceptions that have led to it, or None.
+
+    An exception that was only being handled counts too: without it, this one would not have come.
+    One of rdq's own says all, so nothing behind it counts.
+    """
+    found: list[Json] = []
+    related = [error]
+    for each in related:
+        if issubclass(type(each), HandlerError):
+            continue
+        names = () if each is error else (type_name(type(each)),)
+        if (hint := hints.of(each, *names)) and hint not in found:
+            found.append(hint)
+        for inner in (each.__cause__, each.__context__, *leaves(each)[:_MOST_CAUSES]):
+            if (
+                inner is not None
+                and len(related) < _MOST_CAUSES
+                and id(inner) not in map(id, related)
+            ):
+                related.append(inner)
+    return found or None
 
 
 def leaves(error: BaseException) -> list[BaseException]:

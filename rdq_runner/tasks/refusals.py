@@ -2,13 +2,14 @@
 
 Only that proves that no request was sent. So an exception counts if everything that it wraps is
 such a failure, and if it did not arise after a redirect or a retry of a request, or while another
-failure of one was being handled.
+failure of one was being handled. A certificate that the client has rejected proves the same.
 """
 
 import asyncio
 import errno
 import re
 import socket
+import ssl
 from collections.abc import Callable, Iterator, Mapping
 from traceback import walk_tb
 from types import FrameType
@@ -42,6 +43,9 @@ _OF_LIBPQ: Final = re.compile(
     r"(failed|could not connect to server): Connection refused"
     r"|^(failed to resolve host|could not translate host name)"
 )
+_CERTIFICATE_OF_LIBPQ: Final = re.compile(
+    r"certificate verify failed|server certificate for .* does not match host name"
+)
 _OF_ASYNCIO: Final = re.compile(
     r"Multiple exceptions: .*\[Errno "
     rf"({errno.ECONNREFUSED}|{errno.ENETUNREACH}|{errno.EHOSTUNREACH})\]"
@@ -72,6 +76,25 @@ def links(error: BaseException, connecting: bool = False) -> list[BaseException]
     if all(parts) and (parts or connecting):
         return [error, *(link for part in parts for link in part)]
     return []
+
+
+def is_rejected_certificate(error: BaseException) -> bool:
+    """Whether an exception comes only from a certificate that the client did not accept.
+
+    :raises RecursionError: the exception wraps itself.
+    """
+    wrapped = _wrapped(error)
+    # botocore keeps what it wraps among the keyword arguments of its exception.
+    if isinstance(arguments := vars(error).get("kwargs"), dict):
+        wrapped += [inner for inner in arguments.values() if isinstance(inner, BaseException)]
+    is_rejection = isinstance(error, ssl.SSLCertVerificationError) or (
+        _is_of_libpq(error) and bool(_CERTIFICATE_OF_LIBPQ.search(str(error)))
+    )
+    if not (is_rejection or (wrapped and all(map(is_rejected_certificate, wrapped)))):
+        return False
+    earlier = error.__context__
+    is_first = id(earlier) in map(id, wrapped) or _is_harmless(earlier)
+    return is_first and not _follows_a_request(error)
 
 
 def lacks_ipv6(error: OSError) -> bool:
@@ -105,11 +128,20 @@ def _wrapped(error: BaseException) -> list[BaseException]:
     return [*wrapped.values()]
 
 
+def _is_of_libpq(error: BaseException) -> bool:
+    """Whether an exception is an error of PostgreSQL's client library, and not of its server."""
+    kind = type(error)
+    return (
+        kind.__module__ in ("psycopg", "psycopg2")
+        and kind.__name__ == "OperationalError"
+        and not (getattr(error, "sqlstate", None) or getattr(error, "pgcode", None))
+    )
+
+
 def _is_failed_connect(error: BaseException) -> bool:
     kind = type(error)
-    if kind.__module__ in ("psycopg", "psycopg2") and kind.__name__ == "OperationalError":
-        from_server = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
-        return not from_server and bool(_OF_LIBPQ.search(str(error)))
+    if _is_of_libpq(error):
+        return bool(_OF_LIBPQ.search(str(error)))
     return (
         issubclass(kind, (ConnectionRefusedError, socket.gaierror))
         or f"{kind.__module__}.{kind.__name__}" in _CONNECT_TIMEOUTS
@@ -139,8 +171,13 @@ def _urllib3_has_sent(names: Mapping[str, Any]) -> bool:
     # It derives every failure to connect from this class. A try that was answered has no error.
     return any(
         "ConnectTimeoutError" not in [base.__name__ for base in type(each.error).__mro__]
+        and not any(isinstance(inner, ssl.SSLCertVerificationError) for inner in _args(each.error))
         for each in getattr(names.get("retries"), "history", ())
     )
+
+
+def _args(error: BaseException | None) -> tuple[object, ...]:
+    return () if error is None else error.args
 
 
 def _aiohttp_has_sent(names: Mapping[str, Any]) -> bool:

@@ -6,7 +6,7 @@ not logged, is not part of an event, and does not count for the fingerprint.
 
 import codecs
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from rdq_runner.text import storable
@@ -16,10 +16,11 @@ BODY_BYTES: Final = 4096
 _FIELD_BYTES: Final = 256
 
 # Those that ``rdq._answer_headers`` keeps. Any other may be a secret, and stays in this process.
-_KEPT_FIELDS: Final = re.compile(
-    "content-type|date|location|server|(x-ms-)?retry-after(-ms)?|ratelimit"
+_WAIT_FIELDS: Final = re.compile(
+    "date|(x-ms-)?retry-after(-ms)?|ratelimit"
     "|(x-)?rate-?limit-(remaining|reset)(-after|-requests|-tokens)?"
 )
+_KEPT_FIELDS: Final = re.compile(f"content-type|location|server|{_WAIT_FIELDS.pattern}")
 _CONTROLS: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 # A stranger names the charset, and some of Python's codecs are not for text. Any other is UTF-8.
 _CHARSET: Final = re.compile(
@@ -49,6 +50,15 @@ def detail(
         start = decoder.decode(body[:BODY_BYTES], final=ended)
         kept["body"] = text(start if ended else start + storable.CUT)
     return kept
+
+
+def wait_fields(fields: Iterable[tuple[str, object]]) -> dict[str, Json]:
+    """Return the headers from which the database reads a wait, by name in lower case."""
+    return {
+        name.lower(): text(str(value), _FIELD_BYTES)
+        for name, value in fields
+        if _WAIT_FIELDS.fullmatch(name.lower())
+    }
 
 
 def text(value: str, limit: int = BODY_BYTES) -> str:

@@ -54,13 +54,18 @@ var waitHeaders = regexp.MustCompile(
 	`^(date|(x-ms-)?retry-after(-ms)?|ratelimit|(x-)?rate-?limit-(remaining|reset)(-after|-requests|-tokens)?)$`)
 
 func answered(status int, header map[string][]string, body []byte) *marked {
-	kept := &answer{Headers: map[string]string{}, Body: storable(string(body[:min(len(body), mostBodyBytes)]))}
+	kept := &answer{Headers: waitsOf(header), Body: storable(string(body[:min(len(body), mostBodyBytes)]))}
+	return &marked{error: fmt.Errorf("the service has answered %d", status), status: status, answer: kept}
+}
+
+func waitsOf(header map[string][]string) map[string]string {
+	kept := map[string]string{}
 	for name, values := range header {
 		if name, value := strings.ToLower(name), strings.Join(values, ", "); waitHeaders.MatchString(name) && value != "" {
-			kept.Headers[name] = storable(value)
+			kept[name] = storable(value)
 		}
 	}
-	return &marked{error: fmt.Errorf("the service has answered %d", status), status: status, answer: kept}
+	return kept
 }
 
 // A FailureOption adds to what [Transient], [Permanent] or [Ambiguous] says.

@@ -1,6 +1,7 @@
 package rdq
 
 import (
+	"crypto/tls"
 	"net"
 	"slices"
 	"strings"
@@ -14,7 +15,7 @@ type link struct {
 	Type   string `json:"type,omitzero"`
 	Class  Class  `json:"class,omitzero"`
 	Status int    `json:"status,omitzero"`
-	Unsent bool   `json:"unsent,omitzero"` // no connection was made
+	Unsent bool   `json:"unsent,omitzero"` // no connection was made, or its certificate was rejected
 	*answer
 }
 
@@ -28,6 +29,7 @@ type answer struct {
 type facts struct {
 	chains [][]link
 	marks  []*marked
+	hints  []hint
 	visits int
 }
 
@@ -41,6 +43,7 @@ func (f *facts) walk(err error, above []link) {
 		f.add([]link{{Class: m.says.Class, Status: m.status, answer: told}})
 		return
 	}
+	f.hints = addHint(f.hints, err)
 	inner := wrapped(err)
 	if nameOf(err) == "fmt.wrapErrors" && !isText(err) {
 		// In fmt.Errorf("%w: %w", ErrBank, err), the first is a label, and no failure of its own.
@@ -50,9 +53,7 @@ func (f *facts) walk(err error, above []link) {
 		})
 	}
 	if name := typeOf(err); name != plainType || len(inner)+len(above) == 0 {
-		op, _ := err.(*net.OpError)
-		unsent := op != nil && op.Op == "dial" || is[*net.DNSError](err) || err == syscall.ECONNREFUSED
-		above = append(slices.Clip(above), link{Type: storable(name), Unsent: unsent})
+		above = append(slices.Clip(above), link{Type: storable(name), Unsent: isUnsent(err)})
 	}
 	if f.visits++; len(inner) == 0 || len(above) >= mostLinks || f.visits >= mostVisits {
 		f.add(above)
@@ -67,6 +68,12 @@ func (f *facts) add(chain []link) {
 	if !slices.ContainsFunc(f.chains, func(other []link) bool { return slices.Equal(chain, other) }) {
 		f.chains = append(f.chains, chain)
 	}
+}
+
+func isUnsent(err error) bool {
+	op, _ := err.(*net.OpError)
+	return op != nil && op.Op == "dial" || is[*net.DNSError](err) || err == syscall.ECONNREFUSED ||
+		is[*tls.CertificateVerificationError](err)
 }
 
 // isText tells whether an error has neither a telling type nor a mark.

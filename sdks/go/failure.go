@@ -62,6 +62,7 @@ func Describe(err error) Failure { return describe(err).Failure }
 type described struct {
 	Failure
 	Chains        [][]link `json:"chains,omitzero"`
+	Hints         []hint   `json:"hints,omitzero"`
 	Seconds       float64  `json:"retry_after,omitzero"`
 	StillRunning  bool     `json:"still_running"`
 	UnlessRunning bool     `json:"unless_running,omitzero"`
@@ -80,7 +81,7 @@ func describe(err error) (failure described) {
 	stack := []string{err.Error()}
 	var found facts
 	found.walk(err, nil)
-	failure.Chains = found.chains
+	failure.Chains, failure.Hints = found.chains, found.hints
 	for i, m := range found.marks {
 		if i == 0 && m.says.Class != "" {
 			failure.Class = m.says.Class

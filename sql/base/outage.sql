@@ -1,10 +1,97 @@
 -- Outage: which errors speak of their destination, and not of their task.
+--
+-- A worker reports what a library's exception carries as the failure's "hints", each {"status", "codes", "headers"}. A hint
+-- never changes the class, because the handler may have charged a card before it met that error. It tells recovery that
+-- the error is no bug, and its headers say how long to wait (see policy.sql). A hint that is malformed says nothing.
+
+create or replace function rdq._hints_at_outage(hints jsonb) returns boolean
+language plpgsql immutable
+as $$
+declare
+  hint jsonb;
+begin
+  for place in 0 .. rdq._length_of(hints) - 1 loop
+    hint := hints -> place;
+    -- Beside a status, a code is a vendor's own word, such as "invalid_timeout" with a 400.
+    if jsonb_typeof(hint -> 'status') = 'number' then
+      if rdq._is_outage_status((hint -> 'status')::numeric) then
+        return true;
+      end if;
+    else
+      for number in 0 .. rdq._length_of(hint -> 'codes') - 1 loop
+        if rdq._is_outage_name(hint -> 'codes' ->> number) then
+          return true;
+        end if;
+      end loop;
+    end if;
+  end loop;
+  return false;
+end
+$$;
+
+comment on function rdq._hints_at_outage(jsonb) is 'Tells whether any hint of a failure has the status, or else a code, of an outage.';
 
 create or replace function rdq._is_classified(failure jsonb) returns boolean
 language sql immutable
-return failure @? '$ ? (@.class != null || @.chains[*][*].class != null || @.chains[*][*].status != null)';
+return failure @? '$ ? (@.class != null || @.chains[*][*].class != null || @.chains[*][*].status != null)'
+  or failure ? 'hints' and rdq._hints_at_outage(failure -> 'hints');
 
-comment on function rdq._is_classified(jsonb) is 'Tells whether a worker has reported a failure with a class or an HTTP status.';
+comment on function rdq._is_classified(jsonb) is
+'Tells whether a worker has said enough of a failure to tell it from a bug: a class, an HTTP answer, or the hint of an outage.';
+
+create or replace function rdq._length_of(list jsonb) returns integer
+language sql immutable parallel safe
+return case when jsonb_typeof(list) = 'array' then jsonb_array_length(list) else 0 end;
+
+comment on function rdq._length_of(jsonb) is 'Returns the length of an array, and 0 for anything else.';
+
+create or replace function rdq._is_outage_status(status numeric) returns boolean
+language sql immutable parallel safe
+-- Libraries keep the statuses of HTTP and the replies of SMTP in the same places, so one list serves both.
+return status in (401, 403) -- our own key is wrong
+  or status in (408, 425, 429) -- HTTP asks to come again
+  or status in (421, 432, 450, 451, 452, 454, 455) -- SMTP does
+  -- The server is at fault, or SMTP refuses our login. With 501, and from 550, SMTP refuses one address or message.
+  or status between 500 and 549 and status <> 501;
+
+comment on function rdq._is_outage_status(numeric) is 'Tells whether a status of HTTP, or a reply of SMTP, speaks of the service.';
+
+create or replace function rdq._is_outage_sqlstate(code text) returns boolean
+language sql immutable parallel safe
+return code like '08___' -- no connection
+  or code in ('57P01', '57P02', '57P03') -- the server shuts down, has crashed, or is starting
+  or code in ('53000', '53100', '53200', '53300', '58030') -- it lacks disk, memory or connections, or its disk fails
+  or code = '25006' -- it is read-only, as after a failover
+  or code in ('28000', '28P01') -- our own login is wrong
+  or code = '57014'; -- a statement has timed out
+
+comment on function rdq._is_outage_sqlstate(text) is 'Tells whether a SQLSTATE speaks of the database, and not of the statement.';
+
+create or replace function rdq._is_outage_name(name text) returns boolean
+language plpgsql immutable parallel safe
+as $$
+declare
+  -- The name of a package does not count.
+  own constant text := split_part(name, '.', -1);
+begin
+  return name ~ '^(http|grpc)[.][0-9A-Z_]+$' or rdq._is_outage_sqlstate(own)
+    -- A timeout or a lost connection. psycopg has a subclass for each error that the server has sent.
+    or own ~ '[Tt]imed?[Oo]ut|[Dd]eadlineExceeded|Connect(?!or)|Disconnected|Socket|BrokenPipe|RemoteProtocol|Client(OS|Payload)|Chunked'
+    or name in (
+      'httpx.ReadError', 'httpx.WriteError', 'io.EOF', 'io.ErrUnexpectedEOF', 'java.io.EOFException', 'psycopg.OperationalError',
+      'psycopg2.OperationalError'
+    )
+    -- The system's names for those, and for a disk that is full or read-only.
+    or own ~ '^E(CONN[A-Z]+|PIPE|TIMEDOUT|SOCKET|HOSTUNREACH|NETUNREACH|NOSPC|ROFS)$'
+    -- TLS has failed, where a request may have been sent.
+    or name ~ '[.]SSL[A-Za-z]*(Error|Exception)$|^(tls|x509)[.]|^ERR_(SSL|TLS)_'
+    -- The codes of gRPC, and of databases that have no SQLSTATE, such as SQLITE_FULL.
+    or own in ('UNAVAILABLE', 'DEADLINE_EXCEEDED', 'RESOURCE_EXHAUSTED', 'UNAUTHENTICATED', 'PERMISSION_DENIED')
+    or own ~ '^(SQLITE|ER)_([A-Z]+_)*(FULL|READ_?ONLY|SHUTDOWN)';
+end
+$$;
+
+comment on function rdq._is_outage_name(text) is 'Tells whether the type or the code of an error is a common name for an outage.';
 
 create or replace function rdq._blames_destination(attempt rdq.attempt, settings rdq.queue) returns boolean
 language plpgsql stable
@@ -13,12 +100,8 @@ begin
   return case attempt.error_class
     when 'TRANSIENT' then true
     when 'PERMANENT' then rdq._may_be_refusal(attempt, settings)
-    when 'AMBIGUOUS' then attempt.is_refusal is not null
-      -- How common libraries name a timeout or a lost connection. The name of a package does not count.
-      or attempt.error_type ~ '^(http|grpc)[.][0-9A-Z_]+$|^httpx[.](Read|Write)Error$|(^|[.])(ECONN[A-Z]+|EPIPE|ETIMEDOUT)$'
-      or attempt.error_type in ('io.EOF', 'io.ErrUnexpectedEOF', 'java.io.EOFException')
-      or split_part(attempt.error_type, '.', -1)
-        ~ '[Tt]imed?[Oo]ut|[Dd]eadlineExceeded|Connect(?!or)|Disconnected|Socket|BrokenPipe|RemoteProtocol|Client(OS|Payload)|Chunked'
+    when 'AMBIGUOUS' then attempt.is_refusal is not null -- where an attempt keeps _is_classified()
+      or rdq._is_outage_name(attempt.error_type)
       or rdq._classify(null, attempt.error_type, settings.error_rules || '{"match": "*"}') is not null
   end is true;
 end

@@ -141,7 +141,8 @@ comment on function rdq._parse_retry_after(jsonb) is
 create or replace function rdq._may_wait(failure jsonb) returns boolean
 language sql immutable
 return failure ? 'retry_after'
-  or failure @? '$.chains[*][*].headers.keyvalue() ? (@.key like_regex "retry-after|rate-?limit" flag "i")';
+  or failure @? '$.chains[*][*].headers.keyvalue() ? (@.key like_regex "retry-after|rate-?limit" flag "i")'
+  or failure @? '$.hints[*].headers.keyvalue() ? (@.key like_regex "retry-after|rate-?limit" flag "i")';
 
 comment on function rdq._may_wait(jsonb) is 'Tells quickly whether _failure_waits() may find anything in a failure.';
 
@@ -155,10 +156,14 @@ as $$
   union all
   select w.asked, w.inferred, a.answer -> 'status' in ('403', '429', '503')
   from rdq._answers(failure -> 'chains') a (answer), rdq._answer_waits(a.answer, statement_timestamp()) w
+  union all
+  -- A hint may come from any service that the handler calls, and not from that of the lane.
+  select w.asked, w.inferred, false
+  from jsonb_path_query(failure, '$.hints[*] ? (exists(@.headers))') h (hint), rdq._answer_waits(h.hint, statement_timestamp()) w
 $$;
 
 comment on function rdq._failure_waits(jsonb) is
-'Returns the waits of a failure, by its retry_after and by _answer_waits(), and whether each is for the whole lane.';
+'Returns the waits of a failure, by its retry_after and by the headers of its answers and hints, and whether each is for the whole lane.';
 
 create or replace function rdq._capped_wait(asked interval, inferred interval, backoff_cap interval) returns interval
 language sql immutable parallel safe

@@ -111,15 +111,16 @@ begin
     select jsonb_object_agg(f.key, case f.key
       when 'detail' then rdq._clip_detail(failure -> 'detail')
       when 'chains' then failure -> 'chains'
+      when 'hints' then failure -> 'hints'
       when 'gave_up' then failure -> 'gave_up'
       else to_jsonb(f.clipped)
     end)
     from (
       select k.key, rdq._clip_stack(c.content) as clipped
       from unnest(
-        '{type,message,stack,cause,class,at,retry_after,hold_lane,still_running,unless_running,detail,chains,gave_up}'::text[]
+        '{type,message,stack,cause,class,at,retry_after,hold_lane,still_running,unless_running,detail,chains,hints,gave_up}'::text[]
       ) k (key)
-      cross join lateral (select case when k.key not in ('detail', 'chains') then failure ->> k.key end as content offset 0) c
+      cross join lateral (select case when k.key not in ('detail', 'chains', 'hints') then failure ->> k.key end as content offset 0) c
       where failure ? k.key
     ) f
   );

@@ -113,6 +113,9 @@ error and its causes, outermost first, each as `{"type", "class", "status", "uns
 answer''s `headers`, as an object of texts, and its `body`. rdq reads from them how long to wait, with or without a `class`, and
 keeps them as the `detail`, unless you give one.
 
+`hints` is an array of what the exceptions of libraries carry, each as `{"status", "headers"}` or `{"codes"}`. They change no
+class and are not stored. They decide how long to wait, and whether recovery takes the failure for an outage.
+
 In the result, `stale` is true if the caller had lost the claim: nothing changed, and `status` is the task''s
 current state. `error_class` is the class that the failure was given, by the worker or by the queue''s rules.
 

@@ -100,15 +100,20 @@ export class HttpError extends Error {
     this.status = status;
     this.retryAfterMs = wait.endsWith("GMT") ? Date.parse(wait) - Date.now() : Number(wait || NaN) * 1000;
     const all = typeof headers === "string" ? { "retry-after": wait } : (headers ?? {});
-    const kept = new Map<string, string>();
-    for (const [name, value] of Symbol.iterator in all ? all : Object.entries(all)) {
-      const key = name.toLowerCase();
-      if (WAIT_HEADERS.test(key)) kept.set(key, [kept.get(key) ?? [], value ?? []].flat().map(String).join(", "));
-    }
     Object.defineProperty(this, ANSWER, {
-      value: { headers: kept, body: textOf(body)?.slice(0, MOST_BODY_CHARACTERS) },
+      value: { headers: waitHeaders(all), body: textOf(body)?.slice(0, MOST_BODY_CHARACTERS) },
     });
   }
+}
+
+/** Returns the headers from which the database reads a wait, by name in lower case. */
+export function waitHeaders(all: HttpHeaders): Map<string, string> {
+  const kept = new Map<string, string>();
+  for (const [name, value] of Symbol.iterator in all ? all : Object.entries(all)) {
+    const key = name.toLowerCase();
+    if (WAIT_HEADERS.test(key)) kept.set(key, [kept.get(key) ?? [], value ?? []].flat().map(String).join(", "));
+  }
+  return kept;
 }
 
 function textOf(body: unknown): string | undefined {

@@ -2,6 +2,7 @@
 
 import { inspect } from "node:util";
 import { ANSWER, type ErrorClass, HttpError, TaskError } from "./errors.js";
+import { type Hint, hintOf } from "./hints.js";
 
 export interface Failure {
   type: string;
@@ -9,6 +10,7 @@ export interface Failure {
   stack?: string | undefined;
   class?: ErrorClass | undefined;
   chains?: Link[][] | undefined;
+  hints?: Hint[] | undefined;
   cause?: string | undefined;
   retry_after?: number | undefined;
   hold_lane?: boolean | undefined;
@@ -37,6 +39,20 @@ const MOST_CAUSES = 100;
 const MOST_SIBLINGS = 10;
 const MOST_LINKS = 10_000;
 const LONGEST_WAIT_SECONDS = 1e9;
+/** The codes with which Node rejects the certificate of a server. */
+const REJECTIONS: unknown[] = [
+  "CERT_HAS_EXPIRED",
+  "CERT_NOT_YET_VALID",
+  "CERT_REVOKED",
+  "CERT_SIGNATURE_FAILURE",
+  "CERT_UNTRUSTED",
+  "DEPTH_ZERO_SELF_SIGNED_CERT",
+  "ERR_TLS_CERT_ALTNAME_INVALID",
+  "SELF_SIGNED_CERT_IN_CHAIN",
+  "UNABLE_TO_GET_ISSUER_CERT",
+  "UNABLE_TO_GET_ISSUER_CERT_LOCALLY",
+  "UNABLE_TO_VERIFY_LEAF_SIGNATURE",
+];
 
 /** Returns the type and message of the root cause, all stacks, and the facts for its class. It never throws. */
 export function describeFailure(thrown: unknown): Failure {
@@ -47,7 +63,7 @@ export function describeFailure(thrown: unknown): Failure {
       const message = typeof thrown === "string" ? thrown : inspect(thrown, { depth: 0, breakLength: Infinity });
       return { type: "NonError", message: storable(message) };
     }
-    const { chains, marks } = factsOf(thrown);
+    const { chains, marks, hints } = factsOf(thrown);
     const waiting = marks.filter(({ retryAfterMs = 0 }) => retryAfterMs > 0);
     const wait = Math.max(...waiting.map(({ retryAfterMs = 0 }) => retryAfterMs / 1000));
     const group = marks.map((mark) => mark instanceof TaskError && mark.groupAs).find(Boolean);
@@ -61,6 +77,7 @@ export function describeFailure(thrown: unknown): Failure {
       stack: storable(stacks.join("\nCaused by: ")),
       class: stated,
       chains: stated ? undefined : chains,
+      hints: hints.length ? hints : undefined,
       cause: group ? storable(group) : undefined,
       retry_after: wait > 0 ? Math.min(wait, LONGEST_WAIT_SECONDS) : undefined,
       hold_lane: waiting.some((mark) => (mark instanceof TaskError ? mark.holdLane : [429, 503].includes(mark.status))),
@@ -97,9 +114,10 @@ function members(error: ErrorLike): unknown[] {
 }
 
 /** Returns each different way from an error to a root cause. One of our own errors stands for its whole way. */
-function factsOf(thrown: unknown): { chains: Link[][]; marks: (TaskError | HttpError)[] } {
+function factsOf(thrown: unknown): { chains: Link[][]; marks: (TaskError | HttpError)[]; hints: Hint[] } {
   const chains = new Map<string, Link[]>();
   const marks: (TaskError | HttpError)[] = [];
+  const hints = new Map<string, Hint>();
   const add = (...chain: Link[]) => chains.set(JSON.stringify(chain), chain);
   let left = MOST_LINKS;
   const walk = (error: unknown, above: Link[]): void => {
@@ -109,6 +127,8 @@ function factsOf(thrown: unknown): { chains: Link[][]; marks: (TaskError | HttpE
       add(error instanceof TaskError ? { class: error.errorClass } : answerOf(error, marks));
       marks.push(error);
     } else {
+      const hint = hintOf(error, storable);
+      if (hint && hints.size < MOST_CAUSES) hints.set(JSON.stringify(hint), hint);
       const inner = members(error).length ? members(error) : [error.cause].filter(isErrorLike);
       // fetch wraps every fault of the network in a TypeError, which a rule for bugs must not match.
       const isFetch = inner.length > 0 && /^(fetch failed|terminated)$/.test(error.message);
@@ -118,7 +138,7 @@ function factsOf(thrown: unknown): { chains: Link[][]; marks: (TaskError | HttpE
     }
   };
   walk(thrown, []);
-  return { chains: [...chains.values()], marks };
+  return { chains: [...chains.values()], marks, hints: [...hints.values()] };
 }
 
 /** Of several answers with one status, only the first body can be kept. An older copy of this package has no `ANSWER`. */
@@ -133,10 +153,13 @@ function answerOf(error: HttpError, earlier: (TaskError | HttpError)[]): Link {
   };
 }
 
-/** Whether no connection was made. A timeout or a missing route says so only if it comes from connecting. */
+/**
+ * Whether no connection was made, or its certificate was rejected. A timeout or a missing route says so only if it
+ * comes from connecting.
+ */
 function isUnsent({ syscall, code }: ErrorLike): boolean {
   const codes: unknown[] = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT"];
-  return syscall === "connect" || syscall === "getaddrinfo" || codes.includes(code);
+  return syscall === "connect" || syscall === "getaddrinfo" || codes.includes(code) || REJECTIONS.includes(code);
 }
 
 /** Most subclasses inherit the name `Error`, and Node's system errors differ only in their `code`. */

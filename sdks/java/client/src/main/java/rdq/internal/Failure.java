@@ -7,15 +7,19 @@ import java.net.ConnectException;
 import java.net.NoRouteToHostException;
 import java.net.SocketTimeoutException;
 import java.net.UnknownHostException;
+import java.security.cert.CertificateException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.function.Supplier;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
+import javax.net.ssl.SSLHandshakeException;
+import javax.net.ssl.SSLPeerUnverifiedException;
 import rdq.HttpStatusException;
 import rdq.TaskException;
 
@@ -42,6 +46,12 @@ public final class Failure {
     suppressed(chain).filter(other -> other.stream().anyMatch(Failure::isMark))
         .forEach(other -> chains.add(facts(other, failure)));
     failure.put("chains", chains);
+    // A mark says all, so nothing behind it counts.
+    var hints = chain.stream().takeWhile(link -> !isMark(link)).map(link -> orNull(() -> Hints.of(link)))
+        .filter(Objects::nonNull).distinct().toList();
+    if (!hints.isEmpty()) {
+      failure.put("hints", hints);
+    }
     if (chains.contains(List.of(Map.of("class", "PERMANENT")))) {
       // A schema that knows no chains must not retry this either.
       failure.put("class", "PERMANENT");
@@ -88,9 +98,11 @@ public final class Failure {
     return link instanceof TaskException || link instanceof HttpStatusException;
   }
 
-  /** Tells whether no connection was made. Each HTTP client has its own class for a timeout of that. */
+  /** Tells whether no connection was made, or its certificate rejected. Each client has its own class for a timeout of that. */
   private static boolean isUnsent(Throwable link) {
     return link instanceof ConnectException || link instanceof UnknownHostException || link instanceof NoRouteToHostException
+        || link instanceof SSLHandshakeException && orNull(link::getCause) instanceof CertificateException
+        || link instanceof SSLPeerUnverifiedException
         || typeOf(link).endsWith("ConnectTimeoutException")
         || link instanceof SocketTimeoutException && "connect timed out".equalsIgnoreCase(orNull(link::getMessage));
   }
@@ -137,7 +149,7 @@ public final class Failure {
   private static <T> T orNull(Supplier<T> source) {
     try {
       return source.get();
-    } catch (RuntimeException | StackOverflowError | OutOfMemoryError e) {
+    } catch (RuntimeException | LinkageError | StackOverflowError | OutOfMemoryError e) {
       return null;
     }
   }

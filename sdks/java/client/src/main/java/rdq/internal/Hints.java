@@ -1,0 +1,114 @@
+package rdq.internal;
+
+import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
+import rdq.HttpStatusException;
+
+/**
+ * Reads what the exceptions of libraries carry: a status, codes, and a request to wait. No library is known here, only the
+ * getters that they commonly have. The database judges what is found, and it changes no class.
+ */
+final class Hints {
+  private static final List<List<String>> STATUSES = paths("statusCode", "getStatusCode", "getStatusCode.value", "status",
+      "getStatus", "getResponse.getStatusCode", "getResponse.getStatus", "getResponseCode", "getReturnCode", "code", "getCode");
+  private static final List<List<String>> HEADERS = paths("getResponseHeaders", "responseHeaders", "headers", "getHeaders",
+      "getResponse.getHeaders", "awsErrorDetails.sdkHttpResponse.headers");
+  private static final List<List<String>> CODES = paths("getSQLState", "getSqlState", "getStatus.getCode", "getResultCode");
+  /** How headers that are no map give one of their values. */
+  private static final List<String> LOOKUPS = List.of("getFirst", "values", "getValue", "get");
+  /** Anything longer, or with a space, is a message, which may quote the payload. */
+  private static final Pattern CODE = Pattern.compile("[\\w.]{1,100}");
+
+  /** The getters of each class, by name. Asking for a method that is missing would cost an exception each time. */
+  private static final ClassValue<Map<String, Method>> GETTERS = new ClassValue<>() {
+    @Override
+    protected Map<String, Method> computeValue(Class<?> type) {
+      var getters = new HashMap<String, Method>();
+      for (Method method : type.getMethods()) {
+        if (method.getParameterCount() == 0 && method.getReturnType() != void.class
+            && !Modifier.isStatic(method.getModifiers())) {
+          getters.put(method.getName(), method);
+        }
+      }
+      return getters;
+    }
+  };
+
+  private Hints() {}
+
+  /** Returns one element of a failure's {@code hints}, or null if the exception carries nothing. */
+  static Map<String, ?> of(Throwable error) {
+    for (List<String> path : STATUSES) {
+      if (read(error, path) instanceof Integer status && status >= 400 && status < 600) {
+        return Map.of("status", status, "headers", waits(status, error));
+      }
+    }
+    var codes = new ArrayList<String>();
+    for (List<String> path : CODES) {
+      Object found = read(error, path);
+      if ((found instanceof Enum<?> constant ? constant.name() : found) instanceof String code && CODE.matcher(code).matches()) {
+        codes.add(code);
+      }
+    }
+    return codes.isEmpty() ? null : Map.of("codes", codes);
+  }
+
+  /** Returns the headers that tell of waits, as an answer keeps them. Any other may be a secret. */
+  private static Map<String, String> waits(int status, Throwable error) {
+    var all = new HashMap<String, List<String>>();
+    for (List<String> path : HEADERS) {
+      Object headers = read(error, path);
+      if (headers instanceof Map<?, ?> map) {
+        map.forEach((name, values) -> all.put(String.valueOf(name), texts(values)));
+      } else if (headers != null) {
+        all.put("retry-after", texts(lookUp(headers, "Retry-After")));
+      }
+    }
+    all.values().removeIf(List::isEmpty);
+    return new HttpStatusException(status, all, null).headers();
+  }
+
+  private static List<String> texts(Object values) {
+    Stream<?> each = values instanceof Collection<?> many ? many.stream() : Stream.ofNullable(values);
+    return each.filter(String.class::isInstance).map(value -> Json.storable((String) value)).toList();
+  }
+
+  private static Object lookUp(Object headers, String name) {
+    for (Method method : headers.getClass().getMethods()) {
+      if (LOOKUPS.contains(method.getName()) && List.of(method.getParameterTypes()).equals(List.of(String.class))) {
+        return call(method, headers, name);
+      }
+    }
+    return null;
+  }
+
+  /** Follows a path of getters, and returns null where one is missing or fails. */
+  private static Object read(Object value, List<String> path) {
+    for (String name : path) {
+      Method getter = value == null ? null : GETTERS.get(value.getClass()).get(name);
+      value = getter == null ? null : call(getter, value);
+    }
+    return value;
+  }
+
+  private static Object call(Method method, Object target, Object... arguments) {
+    try {
+      // The method is public, but its class may not be.
+      method.trySetAccessible();
+      return method.invoke(target, arguments);
+    } catch (ReflectiveOperationException e) {
+      return null;
+    }
+  }
+
+  private static List<List<String>> paths(String... paths) {
+    return Stream.of(paths).map(path -> List.of(path.split("\\."))).toList();
+  }
+}

@@ -1,0 +1,49 @@
+// Reads what the errors of libraries carry: a status, codes, and a request to wait. No library is known here, only the
+// places where they commonly keep these. The database judges them, and they change no class.
+
+import { type HttpHeaders, waitHeaders } from "./errors.js";
+
+/** One element of a failure's `hints`. */
+export type Hint = { status: number; headers: Record<string, string> } | { codes: string[] };
+
+const places = (...paths: string[]) => paths.map((path) => path.split("."));
+
+const STATUSES = places(
+  "status",
+  "statusCode",
+  "response.status",
+  "response.statusCode",
+  "$metadata.httpStatusCode",
+  "responseCode",
+  "code",
+);
+const HEADERS = places("response.headers", "$response.headers", "responseHeaders", "headers");
+/** A request that its signal has ended has a timeout only as that signal's reason. */
+const CODES = places("code", "sqlState", "original.code", "meta.code", "config.signal.reason.name");
+/** Anything longer, or with a space, is a message, which may quote the payload. */
+const CODE = /^[\w.]{1,100}$/;
+/** The `code` of gRPC is a small number, whose name only the message has. */
+const GRPC_MESSAGE = /^\d\d? ([A-Z_]+): /;
+
+/** Returns the hint of one error, if it carries anything. `storable` makes a text fit for the database. */
+export function hintOf(error: { message: string }, storable: (text: string) => string): Hint | undefined {
+  try {
+    const status = read(error, STATUSES).find((value) => typeof value === "number" && value >= 400 && value < 600);
+    if (typeof status === "number") {
+      const all = read(error, HEADERS).find((value) => typeof value === "object" && value !== null) ?? {};
+      const kept = [...waitHeaders(all as HttpHeaders)].map(([name, value]) => [name, storable(value)] as const);
+      return { status, headers: Object.fromEntries(kept) };
+    }
+    const found = [...read(error, CODES), GRPC_MESSAGE.exec(error.message)?.[1]];
+    const codes = found.filter((code): code is string => typeof code === "string" && CODE.test(code));
+    return codes.length ? { codes } : undefined;
+  } catch {
+    // A getter that throws costs only the hint.
+    return undefined;
+  }
+}
+
+function read(error: object, paths: string[][]): unknown[] {
+  const step = (value: unknown, name: string) => (value as Record<string, unknown> | null | undefined)?.[name];
+  return paths.map((path) => path.reduce(step, error));
+}
