@@ -8,6 +8,7 @@ import errno
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from typing import Any, Final
 
 from rdq_runner.text import responses
@@ -32,10 +33,24 @@ _HEADERS: Final[Sequence[Place]] = (
     ("resp",),
 )
 _CODES: Final[Sequence[Place]] = (("sqlstate",), ("pgcode",), ("sqlite_errorname",), ("code",))
+_ATTRIBUTES: Final = frozenset(
+    {"recipients", "errno"} | {first for first, *_ in (*_STATUSES, *_CODES)}
+)
 
 _ERROR_STATUSES: Final = range(400, 600)
 # Anything longer, or with a space, is a message, which may quote the payload.
 _CODE: Final = re.compile(r"[\w.]{1,100}", re.ASCII)
+
+
+def may_be_in(error: BaseException) -> bool:
+    """Tell quickly whether `of` can find anything in an exception. In most, it cannot."""
+    kind: type = type(error)
+    return _class_has_any(kind) or not _ATTRIBUTES.isdisjoint(vars(error))
+
+
+@lru_cache(maxsize=256)
+def _class_has_any(kind: type) -> bool:
+    return hasattr(kind, "__getattr__") or not _ATTRIBUTES.isdisjoint(dir(kind))
 
 
 def of(error: BaseException, *names: str) -> dict[str, Json]:

@@ -303,6 +303,9 @@ def _hints(error: BaseException) -> Json:
     An exception that was only being handled counts too: without it, this one would not have come.
     One of rdq's own says all, so nothing behind it counts.
     """
+    is_alone = error.__cause__ is None and error.__context__ is None and leaves(error)[0] is error
+    if is_alone and not hints.may_be_in(error):
+        return None
     found: list[Json] = []
     related = [error]
     for each in related:

@@ -157,9 +157,11 @@ function answerOf(error: HttpError, earlier: (TaskError | HttpError)[]): Link {
  * Whether no connection was made, or its certificate was rejected. A timeout or a missing route says so only if it
  * comes from connecting.
  */
-function isUnsent({ syscall, code }: ErrorLike): boolean {
+function isUnsent({ syscall, code, detail }: ErrorLike): boolean {
   const codes: unknown[] = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT"];
-  return syscall === "connect" || syscall === "getaddrinfo" || codes.includes(code) || REJECTIONS.includes(code);
+  // Some SDKs have no `cause`, and keep the error of the connection as their `detail`.
+  const isRejected = REJECTIONS.includes(isErrorLike(detail) ? detail.code : code);
+  return syscall === "connect" || syscall === "getaddrinfo" || codes.includes(code) || isRejected;
 }
 
 /** Most subclasses inherit the name `Error`, and Node's system errors differ only in their `code`. */
