@@ -7,7 +7,7 @@ using System.Text.Json.Nodes;
 using Npgsql;
 
 // Your handlers. Each fails by throwing. Its token is cancelled if the task is lost.
-var http = new HttpClient();
+var http = new HttpClient(new HttpClientHandler { AllowAutoRedirect = false });
 var worker = new Worker(new()
 {
     ["charge"] = (payload, _) => Console.Out.WriteLineAsync($"charged order {JsonNode.Parse(payload)!["order"]}"),

@@ -3,7 +3,17 @@
 import json
 import os
 from urllib.error import HTTPError
-from urllib.request import Request, urlopen
+from urllib.request import HTTPRedirectHandler, Request, build_opener
+
+
+class NoRedirects(HTTPRedirectHandler):
+    """Makes a redirect an error. urllib would follow it, and turn a POST into a GET."""
+
+    def redirect_request(self, *_: object) -> None:
+        return None
+
+
+opener = build_opener(NoRedirects)
 
 
 def call(path, body=None):
@@ -12,7 +22,7 @@ def call(path, body=None):
     request = Request(os.environ["RDQ_URL"] + path, data, {"Content-Type": "application/json"})
     request.add_unredirected_header("Authorization", f"Bearer {os.environ['RDQ_TOKEN']}")
     try:
-        with urlopen(request, timeout=40) as response:
+        with opener.open(request, timeout=40) as response:
             return json.load(response)
     except HTTPError as error:
         raise SystemExit(f"{error.code}: {error.read().decode()}") from None

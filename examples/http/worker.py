@@ -18,7 +18,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from datetime import datetime
 from http.client import HTTPException
 from urllib.error import HTTPError
-from urllib.request import Request, urlopen
+from urllib.request import HTTPRedirectHandler, Request, build_opener
 from uuid import uuid4
 
 URL = os.environ["RDQ_URL"]
@@ -29,8 +29,18 @@ WAIT_SECONDS = 5  # an idle worker needs up to this long to stop
 stopping = threading.Event()
 
 
+class NoRedirects(HTTPRedirectHandler):
+    """Makes a redirect an error. urllib would follow it, and turn a POST into a GET."""
+
+    def redirect_request(self, *_: object) -> None:
+        return None
+
+
+opener = build_opener(NoRedirects)
+
+
 def fetch(payload: bytes) -> None:
-    with urlopen(payload.decode()) as response:
+    with opener.open(payload.decode()) as response:
         body = response.read().decode(errors="replace")
     if body != "ok":
         raise RuntimeError(body)
@@ -43,7 +53,7 @@ def post(path, body, timeout=WAIT_SECONDS + 15):
     """Return the answer. If the request has to be repeated, pause and return None."""
     request = Request(f"{URL}/v1{path}", json.dumps(body).encode(), HEADERS)
     try:
-        with urlopen(request, timeout=timeout) as response:
+        with opener.open(request, timeout=timeout) as response:
             return json.load(response)
     except (OSError, HTTPException, ValueError) as error:
         if isinstance(error, HTTPError) and path.startswith("/tasks") and error.code in (404, 409):

@@ -8,7 +8,8 @@ $handlers = [
         printf("charged order %d\n", json_decode($payload, flags: JSON_THROW_ON_ERROR)->order);
     },
     'fetch' => function (string $payload): void { // for rdq-runner certify-worker
-        $body = str_starts_with($payload, 'http://') ? file_get_contents($payload) : false;
+        $noRedirects = stream_context_create(['http' => ['follow_location' => 0]]);
+        $body = str_starts_with($payload, 'http://') ? file_get_contents($payload, false, $noRedirects) : false;
         if ($body !== 'ok') {
             throw new RuntimeException((string) $body);
         }

@@ -14,7 +14,7 @@ import socket
 import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
-from urllib.request import urlopen
+from urllib.request import HTTPRedirectHandler, build_opener
 
 import psycopg
 from psycopg.rows import namedtuple_row
@@ -29,8 +29,18 @@ SLOTS = 4
 TIMEOUTS = {"connect_timeout": 10, "keepalives_idle": 10, "tcp_user_timeout": 30_000}
 
 
+class NoRedirects(HTTPRedirectHandler):
+    """Makes a redirect an error. urllib would follow it, and turn a POST into a GET."""
+
+    def redirect_request(self, *_: object) -> None:
+        return None
+
+
+opener = build_opener(NoRedirects)
+
+
 def fetch(payload: bytes) -> None:
-    with urlopen(payload.decode()) as response:
+    with opener.open(payload.decode()) as response:
         body = response.read().decode(errors="replace")
     if body != "ok":
         raise RuntimeError(body)

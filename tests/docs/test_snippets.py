@@ -64,9 +64,9 @@ def test_the_command_lines_of_a_page_are_valid(
 
 
 def test_the_guide_to_handlers_runs(database: str, db: Connection) -> None:
-    # The function and the hook are run in tests/runner.
+    # The call without redirects, the function and the hook are run in tests/runner.
     shown = blocks("docs/guides/handlers.md", "python")
-    module, typed, _, transactional, poll, _, embedded, lifespan = shown
+    module, _, typed, _, transactional, poll, _, embedded, lifespan = shown
     db.execute("select rdq.create_queue('payments'), rdq.create_queue('mails')")
     db.execute("create table ledger (id integer)")
     for handler in ("charge", "book", "poll"):

@@ -8,7 +8,7 @@ import os
 import signal
 from collections.abc import Mapping
 from typing import Any, Final
-from urllib.request import ProxyHandler, Request, build_opener
+from urllib.request import HTTPRedirectHandler, ProxyHandler, Request, build_opener
 
 from rdq_runner import Handlers, Task
 
@@ -21,8 +21,16 @@ RATES_2: Final = {**RATES_1, "EUR": 1.08, "CHF": 1.12, "SEK": 0.09}
 MEMORY_MEGAPIXELS: Final = 100
 TILE_MEGAPIXELS: Final = 10
 
+
+class NoRedirects(HTTPRedirectHandler):
+    """Makes a redirect an error. urllib would follow it, and turn a POST into a GET."""
+
+    def redirect_request(self, *_: object) -> None:
+        return None
+
+
 # A proxy that the machine may be set up for knows nothing of our loopback.
-_direct = build_opener(ProxyHandler({}))
+_direct = build_opener(ProxyHandler({}), NoRedirects)
 
 
 @release_1.handler("send_receipt")

@@ -6,6 +6,7 @@ import type { paths } from "./rdq.js";
 // Some routes can also answer in NDJSON. The second type says that this client never asks for it.
 const rdq = createClient<paths, `application/${"json" | "problem+json"}`>({
   baseUrl: process.env.RDQ_URL,
+  redirect: "manual",
   headers: { Authorization: `Bearer ${process.env.RDQ_TOKEN}` },
 });
 

@@ -82,6 +82,7 @@ const MOST_BODY_CHARACTERS = 8192;
  * The history keeps the beginning of the body, and the headers that tell of waits.
  *
  * @example
+ * const response = await fetch(url, { method: "POST", body, redirect: "manual" });
  * if (!response.ok) throw new HttpError(response.status, response.headers, await response.text());
  */
 export class HttpError extends Error {

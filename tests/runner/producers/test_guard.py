@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import re
+import ssl
 import traceback
 from collections.abc import Callable
 from contextlib import AbstractContextManager
@@ -380,6 +381,29 @@ def test_a_refusal_does_not_hide_that_an_earlier_call_may_have_had_its_effect(
     opener: Opener, tasks: Tasks, first: Exception, error_class: str
 ) -> None:
     errors = [first, ConnectionRefusedError()]
+
+    @guarded(opener, "payments", "charge", task=lambda: {"payload": "x"}, delay=0)
+    def charge() -> None:
+        raise errors.pop(0)
+
+    [attempt] = tasks.history(charge().task_id)
+    assert attempt.error_class == error_class
+
+
+@pytest.mark.parametrize(
+    ("first", "error_class"),
+    [
+        (TimeoutError(), "AMBIGUOUS"),
+        (Ambiguous(), "AMBIGUOUS"),
+        (ConnectionRefusedError(), "TRANSIENT"),
+        (ssl.SSLCertVerificationError(), "TRANSIENT"),
+    ],
+    ids=repr,
+)
+def test_a_rejected_certificate_is_transient_only_if_no_earlier_call_was_sent(
+    opener: Opener, tasks: Tasks, first: Exception, error_class: str
+) -> None:
+    errors = [first, ssl.SSLCertVerificationError()]
 
     @guarded(opener, "payments", "charge", task=lambda: {"payload": "x"}, delay=0)
     def charge() -> None:
