@@ -190,12 +190,17 @@ class GoSdk:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
 
-    def program(self, source: str) -> list[str]:
-        """Build a package main with the race detector, and return the command that runs it."""
+    def program(self, source: str, *modules: str) -> list[str]:
+        """Build a package main with the race detector, and return the command that runs it.
+
+        :param modules: what else it needs, each as ``path@version``.
+        """
         project = Path(tempfile.mkdtemp(prefix="go-", dir=self.folder))
         (project / "main.go").write_text(source, encoding="utf-8")
         env = {"RDQ": str(ROOT), "GOFLAGS": run("go", "env", "GOFLAGS").strip() + " -race"}
-        run("sh", "-euc", blocks(self.PAGE, "sh")[0], cwd=project, env=env)
+        start, *steps = blocks(self.PAGE, "sh")[0].splitlines()
+        pins = [f"go mod edit -require {module}" for module in modules]
+        run("sh", "-euc", "\n".join([start, *pins, *steps]), cwd=project, env=env)
         return [str(project / "shop")]
 
 

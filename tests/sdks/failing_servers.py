@@ -1,0 +1,143 @@
+"""Servers on loopback that fail every call, each in one way. Each function yields a port."""
+
+import os
+import signal
+import socket
+import ssl
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from datetime import UTC, datetime, timedelta
+from http.server import BaseHTTPRequestHandler
+from socketserver import BaseRequestHandler, StreamRequestHandler, ThreadingTCPServer
+
+import grpc
+import psycopg
+import trustme
+
+from rdq_runner.testing.private_server import Server
+from tests.support.waiting import wait_until
+from tools.testbed import chosen_binaries
+
+LOOPBACK = "127.0.0.1"
+AUTHORITY = trustme.CA()
+
+
+@contextmanager
+def _serving(handler: type[BaseRequestHandler]) -> Iterator[int]:
+    class Server(ThreadingTCPServer):
+        daemon_threads = True
+        request_queue_size = 128
+
+    with Server((LOOPBACK, 0), handler) as server:
+        threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
+        try:
+            yield server.server_address[1]
+        finally:
+            server.shutdown()
+
+
+@contextmanager
+def _raw(serve: Callable[[socket.socket], object]) -> Iterator[int]:
+    class Handler(BaseRequestHandler):
+        def handle(self) -> None:
+            with suppress(OSError):
+                serve(self.request)
+
+    with _serving(Handler) as port:
+        yield port
+
+
+@contextmanager
+def http(status: int, retry_after: int | None = None) -> Iterator[int]:
+    """Answer with a status, and a body that the SDK of each vendor can read."""
+    body = b'{"error": {"type": "api_error", "code": "invalid_timeout", "message": "no"}}'
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            self.rfile.read(int(self.headers["Content-Length"] or 0))
+            self.send_response_only(status)
+            if retry_after:
+                self.send_header("Retry-After", str(retry_after))
+            self.send_header("Content-Type", "application/json")
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+    with _serving(Handler) as port:
+        yield port
+
+
+@contextmanager
+def refusing() -> Iterator[int]:
+    with socket.socket() as bound:
+        bound.bind((LOOPBACK, 0))
+        yield bound.getsockname()[1]
+
+
+@contextmanager
+def silent() -> Iterator[int]:
+    """Take each request, and never answer."""
+    with _raw(lambda client: [*iter(lambda: client.recv(4096), b"")]) as port:
+        yield port
+
+
+@contextmanager
+def hanging_up() -> Iterator[int]:
+    """Close the connection once a request has begun to arrive."""
+    with _raw(lambda client: client.recv(4096)) as port:
+        yield port
+
+
+@contextmanager
+def expired() -> Iterator[int]:
+    """Show a certificate of `AUTHORITY` that was valid until yesterday."""
+    end = datetime.now(UTC) - timedelta(days=1)
+    certificate = AUTHORITY.issue_cert(LOOPBACK, not_before=end - timedelta(days=90), not_after=end)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    certificate.configure_cert(context)
+    with _raw(lambda client: context.wrap_socket(client, server_side=True).close()) as port:
+        yield port
+
+
+@contextmanager
+def smtp(command: str, code: int) -> Iterator[int]:
+    """Refuse one command with a code, and accept the others."""
+
+    class Handler(StreamRequestHandler):
+        def handle(self) -> None:
+            with suppress(OSError):
+                self.wfile.write(b"220 ready\r\n")
+                for line in self.rfile:
+                    given = line[:4].decode().upper()
+                    self.wfile.write(b"%d so\r\n" % {command: code, "QUIT": 221}.get(given, 250))
+
+    with _serving(Handler) as port:
+        yield port
+
+
+@contextmanager
+def grpc_status(name: str) -> Iterator[int]:
+    """End each call of ``/shop.Bank/Charge`` with a status."""
+    method = grpc.unary_unary_rpc_method_handler(
+        lambda _, context: context.abort(grpc.StatusCode[name], "no")
+    )
+    service = grpc.method_handlers_generic_handler("shop.Bank", {"Charge": method})
+    server = grpc.server(ThreadPoolExecutor(1), [service])
+    port = server.add_insecure_port(f"{LOOPBACK}:0")
+    server.start()
+    try:
+        yield port
+    finally:
+        server.stop(None)
+
+
+@contextmanager
+def database_shutting_down() -> Iterator[int]:
+    """Run a PostgreSQL that waits for its last session to end, and takes no new one."""
+    with Server(chosen_binaries()) as server, psycopg.connect(server.dsn()):
+        os.kill(int((server.data / "postmaster.pid").read_text().split()[0]), signal.SIGTERM)
+        wait_until(lambda: "smart shutdown" in server.log.read_text())
+        assert server.port
+        yield server.port
