@@ -181,5 +181,5 @@ def test_the_failure_of_the_worker_protocol_is_transient(db: Connection) -> None
         from rdq.claim('{q}', 'w') c,
           rdq.report(array[c.task_id], array[c.claim_token], array[%s::jsonb]) r
         """
-    failure = blocks("docs/reference/workers.md", "json")
+    failure = blocks("docs/reference/workers.md", "json", "The fate of a failure")
     assert db.execute(report, failure).fetchall() == [("TRANSIENT",)]

@@ -16,7 +16,7 @@ from tests.support.queues import Queue
 from tests.support.waiting import wait_until
 
 # The text with which the handler ``fetch`` begins.
-BEGINNINGS: Final = {"php": "$body = ", "python": "with urlopen", "ruby": "body = Net"}
+BEGINNINGS: Final = {"php": "$body = ", "python": "with opener.open(payload", "ruby": "body = Net"}
 # What a worker meets after a failover, until it connects again.
 READ_ONLY: Final = (
     "[o.execute('set default_transaction_read_only = on')"

@@ -138,7 +138,9 @@ def test_a_request_to_wait_is_obeyed_and_a_throttle_holds_the_lane(partner, fail
     }.items():
         found = failure(get, f"{partner}/{path}", http_errors=True)
         assert (found.error_class, found.waits, found.holds_lane) == expected
-    assert not failure(get, f"{partner}/429?Retry-After=7200").waits
+    # Without http_errors the status is only a hint, which delays its own task.
+    found = failure(get, f"{partner}/429?Retry-After=7200")
+    assert (found.error_class, found.waits, found.holds_lane) == ("AMBIGUOUS", True, False)
 
 
 def test_a_guard_hands_over_an_answer_at_once(partner, rdq):
