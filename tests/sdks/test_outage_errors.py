@@ -237,7 +237,7 @@ def test_each_error_has_its_class_and_is_taken_for_an_outage_or_not(
         select t.dedupe_key, a.error_class,
           case when rdq._blames_destination(a, q) then %s else %s end,
           (round(extract(epoch from a.asked_until - a.finished_at), -2) = %s) is true,
-          a.error_type || ': ' || a.message
+          concat(a.error_type, ': ', a.message)
         from rdq.attempt a join rdq.task t on t.id = a.task_id join rdq.queue q on q.queue = a.queue
         """,
         [OUTAGE, BUG, WAIT_SECONDS],
