@@ -115,6 +115,9 @@ class CauseEvent(Event):
     tasks: int | None = None
     delivered: int | None = None
     given_up: int | None = None
+    dead_elsewhere: int | None = None
+    """For a ``cause_over`` without a `lane`: the letters of the cause in lanes that it leaves out.
+    At most about a thousand are counted."""
 
 
 @dataclass(frozen=True, kw_only=True)
