@@ -219,9 +219,8 @@ class World:
         if is_extra and status == "PENDING" and end != "wait":
             assert abs(self.now + float(due) - task.due_at) < 15
         first = self.first_ends.setdefault(task_id, end) if end != "crash" else None
-        task.is_refused = (
-            end in ("302", "401", "405")
-            or (end == "400" and first in (*TAKEN, "401", "302", "405"))
+        task.is_refused = end in ("302", "401", "405") or (
+            end == "400" and first in (*TAKEN, "401", "302", "405")
         )
         task.due_at = self.now + float(due) if status == "PENDING" else None
         task.dead_at = self.now + float(finished) if status == "DEAD" else None
