@@ -288,8 +288,8 @@ def chain(error: BaseException, member: BaseException, errors: Classes) -> list[
     links = [error] if member is error else [error, member]
     while (cause := links[-1].__cause__) is not None and len(links) < _MOST_CAUSES:
         links.append(cause)
-    unsent: list[Json] = [UNSENT] if _is_unsent(member) else []
-    return [*({"type": type_name(type(link))} for link in links), *unsent]
+    types: list[Json] = [{"type": type_name(type(link))} for link in links]
+    return [*types, UNSENT] if _is_unsent(member) else types
 
 
 def _is_unsent(error: BaseException) -> bool:
