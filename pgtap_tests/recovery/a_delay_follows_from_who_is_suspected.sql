@@ -1,5 +1,5 @@
 begin;
-select plan(39);
+select plan(40);
 
 create function pg_temp.minute(number numeric) returns timestamptz
 language sql
@@ -68,6 +68,7 @@ from (
     ('destination', 'AMBIGUOUS', 32, 260, 'due at 420, backoff 32, 12 tries, 3 early', 'a longer one stays'),
     ('destination', 'AMBIGUOUS', 4, 101, 'due at 121, backoff 4, 12 tries, 3 early', 'an early try is free'),
     ('destination', 'TRANSIENT', 4, 120, 'due at 122, backoff 4, 12 tries, 3 early', 'a request to wait is obeyed'),
+    ('destination', 'AMBIGUOUS', 4, 120, 'due at 160, backoff 8, 12 tries, 3 early', 'a short wait does not hurry what may have happened'),
     ('destination', 'AMBIGUOUS', 8, 140, 'due at 140, backoff 1, 12 tries, 3 early', 'a strict head has no delay'),
     ('either', 'AMBIGUOUS', 12, 160, 'due at 280, backoff 24, 12 tries, 3 early', 'it doubles beyond an hour'),
     ('either', 'TRANSIENT', 12, 160, 'due at 220, backoff 12, 12 tries, 3 early', 'unless the error is TRANSIENT'),

@@ -1,6 +1,6 @@
 begin;
 \ir ../helpers/recovery.psql
-select plan(19);
+select plan(20);
 
 -- Plays calls, and returns how many letters recovery has then. A call is a lane and a status, as in a:404, and any other word is a
 -- time that passes.
@@ -59,6 +59,11 @@ select is(pg_temp.recovering(), '', 'the successes of the same report count, als
 rollback to empty;
 select rdq.alter_queue('q', '{"keep_succeeded": 0}'), pg_temp.down(404), pg_temp.lose('a', 9, 1), pg_temp.live('6 minutes');
 select is(pg_temp.recovering(), '', 'where successes are not kept, rdq cannot know');
+
+rollback to empty;
+select pg_temp.down(503), pg_temp.lose('a'), pg_temp.down(302), pg_temp.pass('2 days'), pg_temp.lose('a'), pg_temp.live('25 hours');
+select pg_temp.lose('a');
+select is(pg_temp.recovering(), 'a RESTING 1', 'once that other error is given up, redirects alone take no more letters');
 
 select * from finish();
 rollback;

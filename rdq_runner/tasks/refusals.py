@@ -84,9 +84,6 @@ def is_rejected_certificate(error: BaseException) -> bool:
     :raises RecursionError: the exception wraps itself.
     """
     wrapped = _wrapped(error)
-    # botocore keeps what it wraps among the keyword arguments of its exception.
-    if isinstance(arguments := vars(error).get("kwargs"), dict):
-        wrapped += [inner for inner in arguments.values() if isinstance(inner, BaseException)]
     is_rejection = isinstance(error, ssl.SSLCertVerificationError) or (
         _is_of_libpq(error) and bool(_CERTIFICATE_OF_LIBPQ.search(str(error)))
     )

@@ -226,7 +226,8 @@ begin
   from unnest(s.causes[:10]) c (cause)
   where kind <> 'cause_ongoing';
   -- An end that names no single lane reads as that of the whole cause.
-  select e.* into elsewhere from rdq._dead_elsewhere(incidents) e where kind = 'cause_over' and lane is null and e.letters > 0;
+  select e.* into elsewhere from rdq._dead_elsewhere(incidents) e
+  where kind = 'cause_over' and lane is null and (e.letters > 0 or e.at_least and s.dead = 0);
   perform rdq._notify_about(
     first, kind,
     concat(
@@ -258,8 +259,10 @@ begin
         case when elsewhere.letters is null then 'No task is left.' else 'No task is left there.' end
       end),
       ' To send them: `' || command || '`',
-      E'\nStill dead in other lanes: ' || case when elsewhere.at_least then 'at least ' else '' end
-        || rdq._with_noun(elsewhere.letters, 'task', 'tasks') || '.'
+      case elsewhere.letters when 0 then E'\nMore may be dead in other lanes.' else
+        E'\nStill dead in other lanes: ' || case when elsewhere.at_least then 'at least ' else '' end
+          || rdq._with_noun(elsewhere.letters, 'task', 'tasks') || '.'
+      end
     ),
     jsonb_build_object(
       'cause', first.cause, 'message', rdq._without_paths(first.message), 'lane', lane, 'lanes', s.lanes[:100], 'dead_letters', s.dead,

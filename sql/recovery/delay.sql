@@ -65,13 +65,14 @@ begin
     task.news_left := task.news_left - 1;
   end if;
 
-  if asks_to_wait and suspect <> 'task' then
+  -- Any other call may have had its effect, so a short Retry-After must not get it repeated more often.
+  if asks_to_wait and failure.error_class = 'TRANSIENT' then
     task.due_at := failure.asked_until;
     return task;
   elsif is_strict and suspect = 'destination' then
     -- The whole lane waits for it, so it goes whenever the lane may be probed.
     task.backoff := 1;
-    task.due_at := failure.finished_at;
+    task.due_at := greatest(failure.finished_at, failure.asked_until);
     return task;
   end if;
 
@@ -88,7 +89,7 @@ begin
       else longest_backoff
     end
   );
-  task.due_at := failure.finished_at + task.backoff * every;
+  task.due_at := greatest(failure.finished_at + task.backoff * every, failure.asked_until);
   return task;
 end
 $$;

@@ -191,7 +191,9 @@ language plpgsql stable
 as $$
 begin
   return exists (
-    select from rdq._incidents_at(incident.destination, 200) i where i.state is not null or i.blames_destination and i.retrying <> '{}'
+    select from rdq._incidents_at(incident.destination, 200) i
+    -- Where nothing has worked, redirects must not vouch for each other, or one timeout would start a recovery that never ends.
+    where (i.state is not null or i.blames_destination and i.retrying <> '{}') and (i.cause <> incident.cause or incident.had_worked)
   )
   -- had_worked is true also where the record could not know, so a success has to be found.
   or incident.had_worked is true and (rdq._last_success(

@@ -116,6 +116,7 @@ CLIENTS: Final = {
 # These clients hide that nothing was sent.
 AMBIGUOUS_INSTEAD: Final = {
     ("python", "boto3", "refused"),
+    ("python", "boto3", "expired certificate"),
     ("typescript", "stripe", "refused"),
 }
 # The errors of these have no headers.
