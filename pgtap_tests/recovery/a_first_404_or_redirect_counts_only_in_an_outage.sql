@@ -1,6 +1,6 @@
 begin;
 \ir ../helpers/recovery.psql
-select plan(20);
+select plan(22);
 
 -- Plays calls, and returns how many letters recovery has then. A call is a lane and a status, as in a:404, and any other word is a
 -- time that passes.
@@ -64,6 +64,12 @@ rollback to empty;
 select pg_temp.down(503), pg_temp.lose('a'), pg_temp.down(302), pg_temp.pass('2 days'), pg_temp.lose('a'), pg_temp.live('25 hours');
 select pg_temp.lose('a');
 select is(pg_temp.recovering(), 'a RESTING 1', 'once that other error is given up, redirects alone take no more letters');
+
+rollback to empty;
+select pg_temp.lose('a'), pg_temp.pass('6 minutes'), pg_temp.down(302), pg_temp.lose('a b');
+select alike(pg_temp.hear('0'), '%rdq keeps trying until % UTC, but has not taken all of them.', 'the chat is not promised too much');
+select pg_temp.up(), pg_temp.live('6 minutes');
+select alike(pg_temp.hear('0'), '''a'' is back: 1 of 1 delivered.% Still dead in other lanes: 1 task.', 'and hears what is left');
 
 select * from finish();
 rollback;

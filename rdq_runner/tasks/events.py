@@ -116,7 +116,7 @@ class CauseEvent(Event):
     delivered: int | None = None
     given_up: int | None = None
     dead_elsewhere: int | None = None
-    """For a ``cause_over`` without a `lane`: the letters of the cause in lanes that it leaves out.
+    """For ``cause_over``: the dead letters that the cause has in other lanes.
     At most about a thousand are counted."""
 
 

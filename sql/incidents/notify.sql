@@ -200,7 +200,12 @@ begin
         end
         when rdq._recovery_is_stopped(first) then E'\nThe recovery of this cause is stopped, so its dead letters stay dead.'
         when kind = 'new_cause' then E'\nrdq keeps trying until ' || (
-          select rdq._utc_minute(least(fact.died_at + within, case fact.life when 0 then t.give_up_at end)) || '.'
+          select rdq._utc_minute(least(fact.died_at + within, case fact.life when 0 then t.give_up_at end)) || case
+            when exists (
+              select from unnest(facts) f where (select m.due_at from rdq.recovery_task m where m.task_id = f.task_id) is null
+            ) then ', but has not taken all of them.'
+            else '.'
+          end
           from rdq.task t
           where t.id = fact.task_id and (select m.due_at from rdq.recovery_task m where m.task_id = t.id) is not null
         )

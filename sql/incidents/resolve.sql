@@ -225,9 +225,9 @@ begin
   into command
   from unnest(s.causes[:10]) c (cause)
   where kind <> 'cause_ongoing';
-  -- An end that names no single lane reads as that of the whole cause.
+  -- An end reads as that of the whole cause, whichever lanes it names.
   select e.* into elsewhere from rdq._dead_elsewhere(incidents) e
-  where kind = 'cause_over' and lane is null and (e.letters > 0 or e.at_least and s.dead = 0);
+  where kind = 'cause_over' and (e.letters > 0 or e.at_least and s.dead = 0);
   perform rdq._notify_about(
     first, kind,
     concat(
