@@ -82,7 +82,7 @@ end
 $$;
 
 comment on function rdq.letters_to_review(text, timestamptz, uuid) is
-'Returns a page of the dead letters that recovery leaves out of a source for a reason that can pass, for `rdq.review_letters`.
+'Returns a page of the dead letters that recovery leaves out for now. Their reason can pass, so describe them to `rdq.review_letters`.
 `origin` and `edited` are as in `rdq.origins`. For the next page, give the `dead_at` and `task_id` of the last row, until there is no row.
 A row without a payload only says how far the call has looked.
 
@@ -129,7 +129,7 @@ end
 $$;
 
 comment on function rdq.review_letters(text, uuid[], jsonb[]) is
-'Judges letters from `rdq.letters_to_review` anew, and returns how many of them recovery now takes. `letters` has an object for each,
+'Judges letters from `rdq.letters_to_review` anew. It returns how many of them recovery now takes. `letters` has an object for each,
 with what `rdq.take_in` would be told today of `destination`, `marker`, `keeps_marker` and `may_differ`. Add `"unsendable": true` if you
 would still refuse to send it.
 
