@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/standing.psql
-select plan(13);
+select plan(12);
 
 select pg_temp.stumble(12, lane => 'a'), pg_temp.die(6, lane => 'a'), pg_temp.die(5, lane => 'b'), pg_temp.hear();
 select pg_temp.succeed('a');
@@ -8,12 +8,13 @@ select is(pg_temp.hear(), '', 'not within a minute of the last failure');
 select is(
   pg_temp.hear('1 minute'),
   format($$A cause is probably over: 'h' works again in queue 'q', lane 'a'. 'E' Dead: 6 tasks, waiting for a retry: 12 tasks. $$
-    || $$To send them: 'rdq-runner dlq redrive --queue q --cause %s --lane a --state dead --state retrying'$$, pg_temp.cause()),
+    || $$To send them: 'rdq-runner dlq redrive --queue q --cause %s --lane a --state dead --state retrying' $$
+    || 'Still dead in other lanes: 5 tasks.', pg_temp.cause()),
   'then it says what is left, and how to send it');
 select is(
   e.body - '{at,text,fingerprint,cause,command}'::text[],
   '{"kind": "cause_over", "queue": "q", "url": null, "handler": "h", "lane": "a", "lanes": ["a"], "error_type": "E", "message": null,
-    "dead_letters": 6, "retrying": 12, "at_least": false}',
+    "dead_letters": 6, "dead_elsewhere": 5, "retrying": 12, "at_least": false}',
   'the keys')
 from event e where e.body ->> 'kind' = 'cause_over';
 select is(pg_temp.hear() || pg_temp.hear('3 hours'), '', 'neither its end nor the tasks that still wait are told again');
@@ -29,12 +30,11 @@ select alike(pg_temp.hear('1 hour'), '% works again in queue ''q'', lanes ''a'',
 
 select pg_temp.die(5, 'F'), pg_temp.die(5, 'F', lane => 'x; rm *'), pg_temp.hear('1 hour');
 select pg_temp.succeed('x; rm *');
-select alike(pg_temp.hear('1 hour'), '%Dead: 5 tasks. To send them: % --lane LANE''', 'a name is never part of a command unless it is plain');
+select alike(pg_temp.hear('1 hour'), '%Dead: 5 tasks. To send them: % --lane LANE'' Still%', 'a name is never part of a command unless it is plain');
 select pg_temp.succeed();
 select alike(
   pg_temp.hear('1 hour'), '%in queue ''q''. ''F'' Dead: 5 tasks. To send them: %--cause ________________'' Still dead in other lanes: 5 tasks.',
-  'tasks without a lane; an end that names no lane counts the letters of the others');
-select is(array_agg(e.body -> 'dead_elsewhere'), array['5'::jsonb], 'also for programs') from event e where e.body ? 'dead_elsewhere';
+  'tasks without a lane');
 
 select pg_temp.die(1, 'Bad', lane => 'c'), pg_temp.succeed('c') from generate_series(1, 6);
 select pg_temp.hear();
