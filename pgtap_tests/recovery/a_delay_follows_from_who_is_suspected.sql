@@ -1,5 +1,5 @@
 begin;
-select plan(40);
+select plan(42);
 
 create function pg_temp.minute(number numeric) returns timestamptz
 language sql
@@ -87,8 +87,8 @@ from (
   values
     (pg_temp.letter(1, null), true, true, 'due at -infinity, backoff 1, 12 tries, 3 early', 'what was never tried goes first'),
     (pg_temp.letter(8, 100), true, false, 'due at 110, backoff 1, 12 tries, 3 early', 'an outage''s error begins anew'),
-    (pg_temp.letter(8, 100, 11), false, false, 'due at 140, backoff 8, 11 tries, 3 early', 'the retry of a bug changes nothing'),
-    (pg_temp.letter(8, 100, 11), false, true, 'due at 120, backoff 2, 11 tries, 3 early', 'its death stands for a try')
+    (pg_temp.letter(8, 100, 11), false, false, 'due at 190, backoff 8, 11 tries, 3 early', 'the retry of a bug stands for a try'),
+    (pg_temp.letter(8, 100, 11), false, true, 'due at 120, backoff 2, 11 tries, 3 early', 'so does its death, from which the delay begins anew')
 ) c (letter, blames, is_dead, expected, what);
 
 select is(pg_temp.shown(rdq._with_last_try(c.letter, pg_temp.minute(c.ends_at), '5 minutes')), c.expected, c.what)
@@ -98,7 +98,9 @@ from (
     (pg_temp.letter(512, 2550), 4320, 'due at 4310, backoff 512, 12 tries, 3 early', 'a later one comes ten minutes before the end'),
     (pg_temp.letter(4, 1), 20, 'due at 15, backoff 4, 12 tries, 3 early', 'or a quarter of a short span before it'),
     (pg_temp.letter(8, 100, 2), 4320, 'due at 4310, backoff 8, 2 tries, 3 early', 'one try is kept for a deploy'),
-    (pg_temp.letter(8, 100, 2, 2), 4320, 'due at 140, backoff 8, 2 tries, 2 early', 'unless the letter has had an early one')
+    (pg_temp.letter(8, 100, 2, 2), 4320, 'due at 140, backoff 8, 2 tries, 2 early', 'unless the letter has had an early one'),
+    (pg_temp.letter(8, 100, 8, 1), 4320, 'due at 140, backoff 8, 8 tries, 1 early', 'it may go early again while it has a try to spare'),
+    (pg_temp.letter(8, 100, 7, 1), 4320, 'due at 140, backoff 8, 7 tries, 0 early', 'but not if its delays need them all')
 ) c (letter, ends_at, expected, what);
 
 select * from finish();

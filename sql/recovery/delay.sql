@@ -115,6 +115,9 @@ begin
     -- It has few tries, and has spent one while it was retrying. So its last own attempt stands for the first after its death.
     task.backoff := 2;
     task.due_at := failed_at + task.backoff * every;
+  else
+    -- Likewise, this attempt stands for the one that was due next.
+    task.due_at := failed_at + 2 * task.backoff * every;
   end if;
   return task;
 end
@@ -134,16 +137,25 @@ create or replace function rdq._with_last_try(task rdq.recovery_task, ends_at ti
 language plpgsql stable
 as $$
 declare
-  -- One try is kept for the end, and one for a deploy unless the task has had an early one.
-  reserved constant integer := case when task.news_left = rdq._most_early_tries() then 2 else 1 end;
+  has_gone_early constant boolean := task.news_left < rdq._most_early_tries();
+  -- One try is kept for the end, and one for the first deploy.
+  reserved constant integer := case when has_gone_early then 1 else 2 end;
+  delays_left numeric;
 begin
   task.last_try_at := ends_at - rdq._last_try_margin(ends_at - task.since, every);
   if task.failed_at < task.last_try_at and task.due_at is not null and (task.due_at > task.last_try_at or task.tries_left <= reserved) then
     task.due_at := task.last_try_at;
+  end if;
+  -- If delays that double need each of its tries to reach the last, one more early try would leave a gap of days.
+  if has_gone_early and task.tries_left < rdq._most_tries() and task.failed_at < task.last_try_at then
+    delays_left := extract(epoch from task.last_try_at - task.failed_at) / extract(epoch from task.backoff * every);
+    if task.tries_left = ceil(log(2, delays_left + 1)) then
+      task.news_left := 0;
+    end if;
   end if;
   return task;
 end
 $$;
 
 comment on function rdq._with_last_try(rdq.recovery_task, timestamptz, interval) is
-'Makes sure that a task is tried once more shortly before recovery gives it up.';
+'Makes sure that the tries of a task last, and that the last comes shortly before recovery gives it up.';

@@ -11,6 +11,8 @@ from proof.outages.life import live
 from proof.outages.world import draw, steady
 
 SAMPLE = range(1, 25)
+# Retention deletes the success that a bad task is judged by; deploys use up a letter's tries.
+CORNERS = (85, 5055)
 BUSY = {"tasks": 1500, "hours": 5, "batch": 10}
 
 
@@ -26,7 +28,7 @@ def assert_holds(world, databases):
     assert not verdict.faults, f"{report.finding(world, verdict)}\nTo see each call: {again}"
 
 
-@pytest.mark.parametrize("seed", SAMPLE)
+@pytest.mark.parametrize("seed", [*SAMPLE, *CORNERS])
 def test_an_outage_that_ends_needs_nobody(databases, seed):
     assert_holds(draw(seed), databases)
 
