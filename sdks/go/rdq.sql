@@ -28,7 +28,7 @@ begin
   end if;
   -- 1.0.dev1 is compared as 1.0.-1.1.0, which comes before 1.0.0.
   if string_to_array(replace(installed, 'dev', '-1.') || '.0', '.')::integer[]
-    < string_to_array(replace('0.2.16', 'dev', '-1.') || '.0', '.')::integer[]
+    < string_to_array(replace('0.2.17', 'dev', '-1.') || '.0', '.')::integer[]
   then
     set local rdq.upgrade_tables = '{}';
     set local rdq.upgrade_functions = on;
@@ -1690,7 +1690,7 @@ begin
   end if;
 
   if to_regtype('rdq._fact') is null then
-    -- What an attempt says about an incident: its task has "failed" of it, is "healed" of it, or has "changed" to another error.
+    -- An observation: what an attempt says about an incident. incidents/observe.sql lists the values of outcome.
     create type rdq._fact as (
       incident_id uuid, destination uuid, fingerprint text collate "C", handler text collate "C", lane text collate "C", task_id uuid,
       is_event boolean, kind text collate "C", outcome text collate "C",
@@ -1699,7 +1699,7 @@ begin
       -- The task's failures of this cause. own_no numbers the last that was no extra attempt.
       failed_at timestamptz, versions text[] collate "C", error_class text collate "C", error_type text collate "C",
       message text collate "C", blames_destination boolean, own_no integer,
-      -- Whether it had the cause before this attempt, and before a redrive; and the version of the attempt before.
+      -- Whether it had the cause before this attempt, and before a redrive; and, if this one tries a fix, the version before.
       is_repeat boolean, was_redriven boolean, version_before text collate "C"
     );
   end if;
@@ -1900,15 +1900,16 @@ begin
     select jsonb_object_agg(f.key, case f.key
       when 'detail' then rdq._clip_detail(failure -> 'detail')
       when 'chains' then failure -> 'chains'
+      when 'hints' then failure -> 'hints'
       when 'gave_up' then failure -> 'gave_up'
       else to_jsonb(f.clipped)
     end)
     from (
       select k.key, rdq._clip_stack(c.content) as clipped
       from unnest(
-        '{type,message,stack,cause,class,at,retry_after,hold_lane,still_running,unless_running,detail,chains,gave_up}'::text[]
+        '{type,message,stack,cause,class,at,retry_after,hold_lane,still_running,unless_running,detail,chains,hints,gave_up}'::text[]
       ) k (key)
-      cross join lateral (select case when k.key not in ('detail', 'chains') then failure ->> k.key end as content offset 0) c
+      cross join lateral (select case when k.key not in ('detail', 'chains', 'hints') then failure ->> k.key end as content offset 0) c
       where failure ? k.key
     ) f
   );
@@ -2127,7 +2128,7 @@ comment on function rdq._doctor_citus() is 'Finds a Citus cluster in which rdq c
 
 create or replace function rdq.version() returns text
 language sql immutable
-return '0.2.16';
+return '0.2.17';
 
 comment on function rdq.version() is
 'Returns `0.2.` and the revision of this schema. It is kept for programs that compare it: the runners of 0.2.0 accept no
@@ -3439,13 +3440,27 @@ $$;
 
 comment on function rdq._printable(text, integer) is 'Returns a text of an answer, cut and without control characters.';
 
+-- Refusal: a PERMANENT answer that may be the fault of the destination, or of our key for it, and not of the task.
+--
+--   401, 403, 405        are refusals
+--   404, redirects       are refusals, but are often the task's own. recovery/doubtful.sql judges those that a task gets first
+--   400                  is a refusal only if the task had first failed of something else, as behind a proxy that is coming up
+--
+-- An attempt stores what only its report shows: whether the status alone has made it PERMANENT. The rest is decided when it is read.
+
+create or replace function rdq._is_redirect(status text) returns boolean
+language sql immutable
+-- Not 303, which says that the work was done.
+return status in ('301', '302', '307', '308');
+
+comment on function rdq._is_redirect(text) is 'Tells whether an HTTP status may point to a maintenance page.';
+
 create or replace function rdq._refuses(status text) returns boolean
 language sql immutable
--- A 303 says that the work was done.
-return case when status in ('301', '302', '307', '308', '405') then null else (status in ('401', '403', '404')) is true end;
+return case when status in ('400', '405') or rdq._is_redirect(status) then null else (status in ('401', '403', '404')) is true end;
 
 comment on function rdq._refuses(text) is
-'Tells whether an HTTP status is a refusal. Null for those of a maintenance page, which are refusals only during an outage.';
+'Tells whether an HTTP status is a refusal that can open a circuit breaker. Null for those that _may_be_refusal() decides.';
 
 create or replace function rdq._reports_refusal(failure jsonb) returns boolean
 language plpgsql stable
@@ -3484,28 +3499,148 @@ language sql immutable parallel safe
 return attempt.is_refusal is true;
 
 comment on function rdq._is_refusal(rdq.attempt) is
-'Tells whether an attempt has failed for good because of a 401, 403 or 404. That may be the fault of the destination, and not
-of the task. It is false for a failure that was submitted or imported.';
+'Tells whether an attempt has failed for good because of a 401, 403 or 404. It is false for a failure that was imported.';
+
+create or replace function rdq._status_of(attempt rdq.attempt) returns text
+language sql immutable
+return coalesce(attempt.detail ->> 'status', substr(attempt.error_type, length('http.') + 1));
+
+comment on function rdq._status_of(rdq.attempt) is
+'Returns the HTTP status of a refusal. It is some other text if the handler has given a detail of its own.';
 
 create or replace function rdq._may_be_refusal(attempt rdq.attempt, settings rdq.queue) returns boolean
-language plpgsql immutable
+language plpgsql stable
 as $$
 declare
-  status constant text := coalesce(attempt.detail ->> 'status', substr(attempt.error_type, 6));
+  status constant text := rdq._status_of(attempt);
 begin
-  -- Some receivers redirect after they have acted.
-  return coalesce(attempt.is_refusal, attempt.error_class = 'PERMANENT' and attempt.started_at is not null and rdq._refuses(status) is null
-    and (status = '405' or settings.ambiguous_attempts is distinct from 1), false);
+  return case
+    when attempt.error_class is distinct from 'PERMANENT' or not attempt.is_refusal then false
+    when status = '405' then true
+    -- A producer has submitted it. Its successes are not seen, so nothing could show that a 404 or a redirect is an outage.
+    when attempt.started_at is null then attempt.is_refusal and status in ('401', '403')
+    -- Some receivers redirect after they have acted.
+    when rdq._is_redirect(status) then settings.ambiguous_attempts is distinct from 1
+    when status = '400' and attempt.attempt_no > 1 then rdq._failed_otherwise_first(attempt)
+    else attempt.is_refusal
+  end is true;
 end
 $$;
 
-comment on function rdq._may_be_refusal(rdq.attempt, rdq.queue) is 'Tells whether an attempt is a refusal if its destination is down.';
+comment on function rdq._may_be_refusal(rdq.attempt, rdq.queue) is 'Tells whether an attempt has failed of a refusal.';
+
+create or replace function rdq._failed_otherwise_first(attempt rdq.attempt) returns boolean
+language plpgsql stable
+-- Runs with the settings of its callers. Reads attempt_pkey.
+as $$
+begin
+  return (
+    select a.error_class <> 'PERMANENT' or a.is_refusal is not false and rdq._status_of(a) not in ('400', rdq._status_of(attempt))
+    from rdq.attempt a
+    where a.task_id = attempt.task_id and a.attempt_no < attempt.attempt_no and (a.outcome = 'FAILED') is true
+    order by a.attempt_no
+    limit 1
+  ) is true;
+end
+$$;
+
+comment on function rdq._failed_otherwise_first(rdq.attempt) is
+'Tells whether the first failure of a task was an error that may pass, and not the answer of this attempt.';
+
+-- Outage: which errors speak of their destination, and not of their task.
+--
+-- A worker reports what a library's exception carries as the failure's "hints", each {"status", "codes", "headers"}. A hint
+-- never changes the class, because the handler may have charged a card before it met that error. It tells recovery that
+-- the error is no bug, and its headers say how long to wait (see policy.sql). A hint that is malformed says nothing.
+
+create or replace function rdq._hints_at_outage(hints jsonb) returns boolean
+language plpgsql immutable
+as $$
+declare
+  hint jsonb;
+begin
+  for place in 0 .. rdq._length_of(hints) - 1 loop
+    hint := hints -> place;
+    -- Beside a status, a code is a vendor's own word, such as "invalid_timeout" with a 400.
+    if jsonb_typeof(hint -> 'status') = 'number' then
+      if rdq._is_outage_status((hint -> 'status')::numeric) then
+        return true;
+      end if;
+    else
+      for number in 0 .. rdq._length_of(hint -> 'codes') - 1 loop
+        if rdq._is_outage_name(hint -> 'codes' ->> number) then
+          return true;
+        end if;
+      end loop;
+    end if;
+  end loop;
+  return false;
+end
+$$;
+
+comment on function rdq._hints_at_outage(jsonb) is 'Tells whether any hint of a failure has the status, or else a code, of an outage.';
 
 create or replace function rdq._is_classified(failure jsonb) returns boolean
 language sql immutable
-return failure @? '$ ? (@.class != null || @.chains[*][*].class != null || @.chains[*][*].status != null)';
+return failure @? '$ ? (@.class != null || @.chains[*][*].class != null || @.chains[*][*].status != null)'
+  or failure ? 'hints' and rdq._hints_at_outage(failure -> 'hints');
 
-comment on function rdq._is_classified(jsonb) is 'Tells whether a worker has reported a failure with a class or an HTTP status.';
+comment on function rdq._is_classified(jsonb) is
+'Tells whether a worker has said enough of a failure to tell it from a bug: a class, an HTTP answer, or the hint of an outage.';
+
+create or replace function rdq._length_of(list jsonb) returns integer
+language sql immutable parallel safe
+return case when jsonb_typeof(list) = 'array' then jsonb_array_length(list) else 0 end;
+
+comment on function rdq._length_of(jsonb) is 'Returns the length of an array, and 0 for anything else.';
+
+create or replace function rdq._is_outage_status(status numeric) returns boolean
+language sql immutable parallel safe
+-- Libraries keep the statuses of HTTP and the replies of SMTP in the same places, so one list serves both.
+return status in (401, 403) -- our own key is wrong
+  or status in (408, 425, 429) -- HTTP asks to come again
+  or status in (421, 432, 450, 451, 452, 454, 455) -- SMTP does
+  -- The server is at fault, or SMTP refuses our login. With 501, and from 550, SMTP refuses one address or message.
+  or status between 500 and 549 and status <> 501;
+
+comment on function rdq._is_outage_status(numeric) is 'Tells whether a status of HTTP, or a reply of SMTP, speaks of the service.';
+
+create or replace function rdq._is_outage_sqlstate(code text) returns boolean
+language sql immutable parallel safe
+return code like '08___' -- no connection
+  or code in ('57P01', '57P02', '57P03') -- the server shuts down, has crashed, or is starting
+  or code in ('53000', '53100', '53200', '53300', '58030') -- it lacks disk, memory or connections, or its disk fails
+  or code = '25006' -- it is read-only, as after a failover
+  or code in ('28000', '28P01') -- our own login is wrong
+  or code = '57014'; -- a statement has timed out
+
+comment on function rdq._is_outage_sqlstate(text) is 'Tells whether a SQLSTATE speaks of the database, and not of the statement.';
+
+create or replace function rdq._is_outage_name(name text) returns boolean
+language plpgsql immutable parallel safe
+as $$
+declare
+  -- The name of a package does not count.
+  own constant text := split_part(name, '.', -1);
+begin
+  return name ~ '^(http|grpc)[.][0-9A-Z_]+$' or rdq._is_outage_sqlstate(own)
+    -- A timeout or a lost connection. psycopg has a subclass for each error that the server has sent.
+    or own ~ '[Tt]imed?[Oo]ut|[Dd]eadlineExceeded|Connect(?!or)|Disconnected|Socket|BrokenPipe|RemoteProtocol|Client(OS|Payload)|Chunked'
+    or name in (
+      'httpx.ReadError', 'httpx.WriteError', 'io.EOF', 'io.ErrUnexpectedEOF', 'java.io.EOFException', 'psycopg.OperationalError',
+      'psycopg2.OperationalError'
+    )
+    -- The system's names for those, and for a disk that is full or read-only.
+    or own ~ '^E(CONN[A-Z]+|PIPE|TIMEDOUT|SOCKET|HOSTUNREACH|NETUNREACH|NOSPC|ROFS)$'
+    -- TLS has failed, where a request may have been sent.
+    or name ~ '[.]SSL[A-Za-z]*(Error|Exception)$|^(tls|x509)[.]|^ERR_(SSL|TLS)_'
+    -- The codes of gRPC, and of databases that have no SQLSTATE, such as SQLITE_FULL.
+    or own in ('UNAVAILABLE', 'DEADLINE_EXCEEDED', 'RESOURCE_EXHAUSTED', 'UNAUTHENTICATED', 'PERMISSION_DENIED')
+    or own ~ '^(SQLITE|ER)_([A-Z]+_)*(FULL|READ_?ONLY|SHUTDOWN)';
+end
+$$;
+
+comment on function rdq._is_outage_name(text) is 'Tells whether the type or the code of an error is a common name for an outage.';
 
 create or replace function rdq._blames_destination(attempt rdq.attempt, settings rdq.queue) returns boolean
 language plpgsql stable
@@ -3514,12 +3649,8 @@ begin
   return case attempt.error_class
     when 'TRANSIENT' then true
     when 'PERMANENT' then rdq._may_be_refusal(attempt, settings)
-    when 'AMBIGUOUS' then attempt.is_refusal is not null
-      -- How common libraries name a timeout or a lost connection. The name of a package does not count.
-      or attempt.error_type ~ '^(http|grpc)[.][0-9A-Z_]+$|^httpx[.](Read|Write)Error$|(^|[.])(ECONN[A-Z]+|EPIPE|ETIMEDOUT)$'
-      or attempt.error_type in ('io.EOF', 'io.ErrUnexpectedEOF', 'java.io.EOFException')
-      or split_part(attempt.error_type, '.', -1)
-        ~ '[Tt]imed?[Oo]ut|[Dd]eadlineExceeded|Connect(?!or)|Disconnected|Socket|BrokenPipe|RemoteProtocol|Client(OS|Payload)|Chunked'
+    when 'AMBIGUOUS' then attempt.is_refusal is not null -- where an attempt keeps _is_classified()
+      or rdq._is_outage_name(attempt.error_type)
       or rdq._classify(null, attempt.error_type, settings.error_rules || '{"match": "*"}') is not null
   end is true;
 end
@@ -3671,7 +3802,8 @@ comment on function rdq._parse_retry_after(jsonb) is
 create or replace function rdq._may_wait(failure jsonb) returns boolean
 language sql immutable
 return failure ? 'retry_after'
-  or failure @? '$.chains[*][*].headers.keyvalue() ? (@.key like_regex "retry-after|rate-?limit" flag "i")';
+  or failure @? '$.chains[*][*].headers.keyvalue() ? (@.key like_regex "retry-after|rate-?limit" flag "i")'
+  or failure @? '$.hints[*].headers.keyvalue() ? (@.key like_regex "retry-after|rate-?limit" flag "i")';
 
 comment on function rdq._may_wait(jsonb) is 'Tells quickly whether _failure_waits() may find anything in a failure.';
 
@@ -3685,10 +3817,14 @@ as $$
   union all
   select w.asked, w.inferred, a.answer -> 'status' in ('403', '429', '503')
   from rdq._answers(failure -> 'chains') a (answer), rdq._answer_waits(a.answer, statement_timestamp()) w
+  union all
+  -- A hint may come from any service that the handler calls, and not from that of the lane.
+  select w.asked, w.inferred, false
+  from jsonb_path_query(failure, '$.hints[*] ? (exists(@.headers))') h (hint), rdq._answer_waits(h.hint, statement_timestamp()) w
 $$;
 
 comment on function rdq._failure_waits(jsonb) is
-'Returns the waits of a failure, by its retry_after and by _answer_waits(), and whether each is for the whole lane.';
+'Returns the waits of a failure, by its retry_after and by the headers of its answers and hints, and whether each is for the whole lane.';
 
 create or replace function rdq._capped_wait(asked interval, inferred interval, backoff_cap interval) returns interval
 language sql immutable parallel safe
@@ -6047,7 +6183,7 @@ comment on function rdq._check_conserved(uuid[], bigint) is
 'Raises an error if a transition would lose a ticket. A ticket whose task does not exist is dropped, with a row in
 the audit.';
 
--- Outcomes: the engine leaves a note of what has ended, and a tick reads it once (incidents/facts.sql). Notes are only added, so
+-- Outcomes: the engine leaves a note of what has ended, and a tick reads it once (incidents/observations.sql). Notes are only added, so
 -- nobody waits for anybody. A first attempt that succeeds leaves none.
 --
 --   kind            its tasks                                       errors         ticket_at
@@ -6602,7 +6738,7 @@ begin
   left join lateral (select q.notify from rdq.queue q where q.queue = k.queue limit 1) q on true;
   perform rdq._check_conserved(array(select d.task_id from unnest(deaths) d), buried);
   if keyed is not null then
-    perform rdq._free_keys(array(select d.task_id from unnest(deaths) d where d.reason = 'CANCELLED')), rdq._end_keys(keyed);
+    perform rdq._free_keys(array(select d.task_id from unnest(deaths) d where not rdq._may_supersede(d.reason))), rdq._end_keys(keyed);
   end if;
   perform rdq._end_redriven(
     array_agg(d.task_id), array_agg(d.life), array_agg(case d.reason when 'CANCELLED' then 'CANCELLED' else 'DEAD' end)
@@ -6709,7 +6845,6 @@ language plpgsql stable
 as $$
 declare
   in_a_row integer;
-  success record;
 begin
   if rdq._forbids_repeat(attempt.error_class, settings.ambiguous_attempts) then
     return 'AMBIGUOUS';
@@ -6723,12 +6858,6 @@ begin
     return case when not exists (
       select from rdq.attempt a where a.task_id = attempt.task_id and a.attempt_no > attempt.attempt_no - in_a_row and a.outcome <> 'LEASE_EXPIRED'
     ) then 'VANISHED' end;
-  elsif attempt.is_refusal and letter.fingerprint <> rdq._cause_of(letter.handler, attempt, null) then
-    -- A proxy refuses everything while its service comes up. Only where something has succeeded may the task be at fault.
-    success := rdq._last_success(letter.queue, letter.lane_id, letter.handler,
-      (select a.finished_at from rdq.attempt a where a.task_id = attempt.task_id and a.attempt_no = attempt.attempt_no - 1),
-      'infinity', 'infinity');
-    return case when success.at is not null then 'PERMANENT' end;
   end if;
   return null;
 end
@@ -6906,6 +7035,9 @@ comment on function rdq._is_out(uuid) is 'Tells whether a task is a dead letter 
 --   nothing    a submit under "live", or at serializable (join.sql)
 --   16 bytes   what was redriven or imported, or has passed over a holder under "live"
 --   32 bytes   a submit under "waiting", for which 0.4.0 wrote 20 or none
+--
+-- A join leaves no trace, so a task may have been given new work at any time until it died. Its letter is therefore superseded
+-- only by a newer task that started after that death. The newest task of a key is never superseded.
 
 create or replace function rdq._key_hash(dedupe_key text) returns bytea
 language sql stable
@@ -6977,15 +7109,39 @@ begin
   select array_agg(f.holder) into ended from freed f where (select true from rdq._recover_setting(f.queue));
   if ended is not null then
     insert into rdq.key_end (queue, at, key_hash, created_at)
-    select e.queue, clock_timestamp(), substr(e.key_hash, 1, 8), t.created_at
+    select e.queue, s.at, substr(e.key_hash, 1, 8), t.created_at
     from unnest(ended) e
-    cross join lateral (select t.created_at from rdq.task t where t.id = e.task_id limit 1) t;
+    cross join lateral (select t.created_at from rdq.task t where t.id = e.task_id limit 1) t
+    cross join lateral rdq._last_start(e.task_id, t.created_at) s (at);
   end if;
 end
 $$;
 
 comment on function rdq._end_keys(uuid[]) is
-'Releases the keys of tasks that have succeeded or died. A queue that recovers notes them, because the tasks may soon be deleted.';
+'Releases the keys of tasks that have succeeded or died. A queue that recovers records when they last started, because the tasks may
+soon be deleted.';
+
+create or replace function rdq._last_start(task_id uuid, created_at timestamptz) returns setof timestamptz
+language sql stable
+-- Inlined. Reads attempt_pkey backwards.
+as $$
+  select coalesce(a.started_at, _last_start.created_at)
+  from rdq.attempt a
+  where a.task_id = _last_start.task_id and a.outcome <> 'RELEASED'
+  order by a.attempt_no desc
+  limit 1
+$$;
+
+comment on function rdq._last_start(uuid, timestamptz) is
+'Returns when a task last started, or no row if it never has. An attempt that its producer made counts as of the submit.';
+
+create or replace function rdq._may_supersede(dead_reason text) returns boolean
+language sql immutable
+return dead_reason not in ('CANCELLED', 'DEADLINE', 'UNROUTABLE', 'BEHIND');
+
+comment on function rdq._may_supersede(text) is
+'Tells whether a task that dies for this reason takes the place of older letters of its key. It does if its own attempt has ended it:
+recovery then sends it instead, or it was rejected or may have had its effect, which an older payload must not undo.';
 
 create or replace function rdq._is_superseded(task_id uuid) returns boolean
 language plpgsql stable
@@ -6994,14 +7150,31 @@ as $$
 begin
   return exists (
     select
-    from (select t.queue, t.dedupe_key, t.created_at from rdq.task t where t.id = task_id limit 1) t
+    from (select t.id, t.queue, t.dedupe_key, t.created_at from rdq.task t where t.id = task_id limit 1) t
     join rdq.key_end e on e.key_hash = substr(rdq._key_hash(t.dedupe_key), 1, 8) and e.created_at > t.created_at
-    where (e.queue = t.queue) is true
+    where (e.queue = t.queue and e.at > rdq._died_at(t.id)) is true
   );
 end
 $$;
 
-comment on function rdq._is_superseded(uuid) is 'Tells whether a newer task of the same key has ended, in a queue that recovers.';
+comment on function rdq._is_superseded(uuid) is
+'Tells whether a newer task of the same key has started after the death of a letter, and has ended, in a queue that recovers.';
+
+create or replace function rdq._died_at(letter_id uuid) returns timestamptz
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return coalesce(
+    (select d.dead_at from rdq.dead d where d.task_id = letter_id),
+    (select r.was_at from rdq.redriven r
+      where r.task_id = letter_id and (r.recovery_id is not null and r.outcome is null and (r.letter).task_id is not null) is true limit 1),
+    (select a.dead_at from rdq.archived a where a.task_id = letter_id)
+  );
+end
+$$;
+
+comment on function rdq._died_at(uuid) is 'Returns when a letter died, also if it is archived or out for an extra attempt; null for any other task.';
 
 create or replace function rdq._duplicates(task_ids uuid[], to_queue text default null) returns uuid[]
 language plpgsql
@@ -7197,19 +7370,23 @@ declare
 begin
   for holder in
     -- One joiner after another would keep a task from ever starting. Nobody has locked a row whose xmax is 0.
-    select h.id, case
+    select h.id, d.life, case
       when d.xmax <> '0' and d.due_at < clock_timestamp() - interval '10 seconds'
         -- Under "live", the submit would not get a task of its own, so it could not run before those who hold this one have ended.
         then not (rdq._is_next(d.ticket) or only_waiting and rdq._is_behind_locked(d.ticket))
       else d.due_at is not null
     end as may_be_held
     from unnest(holders) h (id)
-    left join lateral (select d as ticket, d.due_at, d.seq, d.give_up_at, d.xmax from rdq.due d where d.task_id = h.id limit 1) d on true
+    left join lateral (select d as ticket, d.due_at, d.seq, d.give_up_at, d.life, d.xmax from rdq.due d where d.task_id = h.id limit 1) d on true
     where (d.give_up_at <= clock_timestamp()) is not true
     -- The one that starts first; but of several that are due, the last, so that the others can start.
     order by d.due_at is null, case when not only_waiting then d.seq end, greatest(d.due_at, (select clock_timestamp())), d.due_at desc
   loop
     continue when not rdq._takes_work(holder.id);
+    -- A task in its first life was never a letter.
+    if holder.life is distinct from 0 then
+      continue when rdq._refuses_joins(holder.id, only_waiting);
+    end if;
     if holder.may_be_held and rdq._hold_back(holder.id, by_ticket => true, in_savepoint => in_savepoint) then
       return holder.id;
     elsif holder.may_be_held or not only_waiting then
@@ -7227,6 +7404,26 @@ end
 $$;
 
 comment on function rdq._join_one(uuid[], boolean) is 'Joins one of the holders of a key, and returns its id; null if none will do.';
+
+create or replace function rdq._refuses_joins(holder uuid, only_waiting boolean) returns boolean
+language plpgsql stable
+-- Runs with the settings of _join().
+as $$
+begin
+  -- A strict lane waits for its letter again after a revert, so a new task would get no further than work that has joined.
+  if not exists (
+    select from rdq.redriven r
+    where r.task_id = holder and (r.outcome is null and (r.letter).task_id is not null and (r.letter).blocks is not true) is true
+  ) then
+    return false;
+  end if;
+  return only_waiting or exists (select from rdq.dedupe k, rdq._recover_setting(k.queue) where k.task_id = holder);
+end
+$$;
+
+comment on function rdq._refuses_joins(uuid, boolean) is
+'Tells whether a submit passes over a letter that a run has sent, because a revert would take the new work back with it. It does so
+where one more call is harmless: under "waiting", and in a queue that recovers.';
 
 create or replace function rdq._hold_back(holder uuid, by_ticket boolean, in_savepoint boolean) returns boolean
 language plpgsql
@@ -7630,7 +7827,10 @@ begin
       life_deadline
     )
     select t.task_id, 1, 0, t.queue, 'FAILED', t.error_class, t.error_type, t.message, t.stack, t.detail, least(t.failed_at, moment),
-      t.not_before, case when rdq._is_classified(coalesce(t.gave_up, errors[t.number])) then false end,
+      t.not_before, case
+        when t.error_class = 'PERMANENT' then rdq._reports_refusal(errors[t.number])
+        when rdq._is_classified(coalesce(t.gave_up, errors[t.number])) then false
+      end,
       rdq._zoned_time('error.gave_up.expires', t.gave_up ->> 'expires')
     from failed t
   )
@@ -10472,6 +10672,9 @@ Without a `class`, `chains` may give the facts that decide it. It has an array f
 error and its causes, outermost first, each as `{"type", "class", "status", "unsent"}`. Beside an HTTP `status`, give the
 answer''s `headers`, as an object of texts, and its `body`. rdq reads from them how long to wait, with or without a `class`, and
 keeps them as the `detail`, unless you give one.
+
+`hints` is an array of what the exceptions of libraries carry, each as `{"status", "headers"}` or `{"codes"}`. They change no
+class and are not stored. They decide how long to wait, and whether recovery takes the failure for an outage.
 
 In the result, `stale` is true if the caller had lost the claim: nothing changed, and `status` is the task''s
 current state. `error_class` is the class that the failure was given, by the worker or by the queue''s rules.
@@ -19499,7 +19702,8 @@ return hits >= 3 and hits >= 0.1 * size and 2 * usual_hits * size <= hits * usua
 comment on function rdq._stands_out(text, boolean, bigint, bigint, integer, bigint, integer) is
 'Tells whether a value, type or absence is a finding. present counts the tasks that have the field at all.';
 
--- Facts: what the engine's notes say about causes. An attempt is a fact for its own cause, and for each that its task had before.
+-- Observations: what the rows of rdq.outcome, the engine's notes of what has ended, say about causes. A task's last attempt gives one
+-- observation for its own cause, and one for each cause that the task had before. observe.sql adds them to the incidents.
 --
 -- A fingerprint costs as much as a report, so a flood is thinned: of the tasks that are alike in outcome, lane and error, the first
 -- and the last are read. Some are needed whatever the flood, and then the tick lags: one death of each cause and lane, one success in
@@ -19583,7 +19787,7 @@ $$;
 comment on function rdq._take_notes(text, interval, integer) is
 'Deletes and returns the oldest notes of a queue, which have about `most` tasks that are needed.';
 
-create or replace function rdq._facts(queue text, notes rdq.outcome[], every interval, sample integer) returns rdq._fact[]
+create or replace function rdq._observations(queue text, outcomes rdq.outcome[], every interval, sample integer) returns rdq._fact[]
 language plpgsql stable
 set enable_seqscan = off
 set enable_nestloop = on
@@ -19592,10 +19796,19 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   settings constant rdq.queue := rdq._queue(queue);
+  -- As much of a message as the chat shows.
+  message_length constant integer := 200;
+  seen record;
+  -- The task's last attempt, and its last failure of the cause. Both are null for a task that has died without an attempt.
+  latest rdq.attempt;
+  failure rdq.attempt;
+  observation rdq._fact;
+  observations rdq._fact[] := '{}';
 begin
-  return array(
+  for seen in
     with drawn as (
-      select t.*, row_number() over (order by t.rank, t.at desc) as place from rdq._noted_tasks(notes, every) t where t.kind <> 'CANCELLED'
+      select t.*, row_number() over (order by t.rank, t.at desc) as place from rdq._noted_tasks(outcomes, every) t
+      where t.kind <> 'CANCELLED'
     ),
     task as materialized (
       select distinct on (d.task_id, (z.last).attempt_no)
@@ -19642,37 +19855,287 @@ begin
       from printed p
       group by p.place, p.fingerprint
     )
-    select row(
-      rdq._incident_id(w.destination, c.fingerprint), w.destination, c.fingerprint, k.handler, k.lane, k.task_id, k.is_event, k.kind,
-      case when w.is_last then 'failed' when (k.last).outcome = 'SUCCEEDED' then 'healed' else 'changed' end,
-      coalesce((k.last).started_at, (k.last).finished_at, k.at), coalesce((k.last).finished_at, k.at), (k.last).code_version,
-      coalesce((k.last).life, 0), (k.last).extra is not null, case when w.is_last then k.died_at end,
-      coalesce((c.failure).started_at, (c.failure).finished_at, k.at), c.versions, (c.failure).error_class,
-      coalesce((c.failure).error_type, nullif((c.failure).outcome, 'FAILED')), left((c.failure).message, 200),
-      rdq._blames_destination(c.failure, settings), c.own_no, c.failures > 1 or not w.is_last,
-      (c.first_life < (k.last).life) is true,
-      (select a.code_version from rdq.attempt a where a.task_id = k.task_id and a.attempt_no = (k.last).attempt_no - 1)
-    )::rdq._fact
+    select
+      k.task_id, k.handler, k.lane, k.is_event, k.kind, k.at, k.died_at, k.last,
+      c.fingerprint, c.failure, c.failures, c.first_life, c.versions, c.own_no,
+      w.destination, rdq._incident_id(w.destination, c.fingerprint) as incident_id,
+      (c.failure).attempt_no is not distinct from (k.last).attempt_no as is_last
     -- Only a hash or a merge can do a full join.
     from task k
     full join cause c on c.place = k.place
-    cross join lateral (
-      select rdq._destination(settings.queue, rdq._lane_id(settings.queue, k.lane), k.handler) as destination,
-        (c.failure).attempt_no is not distinct from (k.last).attempt_no as is_last
-      offset 0
-    ) w
+    cross join lateral (select rdq._destination(settings.queue, rdq._lane_id(settings.queue, k.lane), k.handler) offset 0) w (destination)
     where num_nulls(c.place) = 0
+  loop
+    latest := seen.last;
+    failure := seen.failure;
+
+    observation.incident_id := seen.incident_id;
+    observation.destination := seen.destination;
+    observation.fingerprint := seen.fingerprint;
+    observation.handler := seen.handler;
+    observation.lane := seen.lane;
+    observation.task_id := seen.task_id;
+    observation.is_event := seen.is_event;
+    observation.kind := seen.kind;
+
+    observation.outcome := case
+      when seen.is_last then 'failed'
+      when latest.outcome = 'SUCCEEDED' then 'healed'
+      when rdq._meets_outage(rdq._blames_destination(latest, settings), latest.error_class, latest.extra is not null) then 'blocked'
+      else 'changed'
+    end;
+    observation.at := coalesce(latest.started_at, latest.finished_at, seen.at);
+    observation.reported_at := coalesce(latest.finished_at, seen.at);
+    observation.code_version := latest.code_version;
+    observation.life := coalesce(latest.life, 0);
+    observation.is_extra := latest.extra is not null;
+    observation.died_at := case when seen.is_last then seen.died_at end;
+
+    observation.failed_at := coalesce(failure.started_at, failure.finished_at, seen.at);
+    observation.versions := seen.versions;
+    observation.error_class := failure.error_class;
+    observation.error_type := coalesce(failure.error_type, nullif(failure.outcome, 'FAILED'));
+    observation.message := left(failure.message, message_length);
+    observation.blames_destination := rdq._blames_destination(failure, settings);
+    observation.own_no := seen.own_no;
+
+    observation.is_repeat := seen.failures > 1 or not seen.is_last;
+    observation.was_redriven := (seen.first_life < latest.life) is true;
+    observation.version_before := case when rdq._tries_fix(observation) then rdq._version_before(latest, settings) end;
+    observations := array_append(observations, observation);
+  end loop;
+  return observations;
+end
+$$;
+
+comment on function rdq._observations(text, rdq.outcome[], interval, integer) is
+'Returns the observations of the tasks that are needed, and of a sample of all.';
+
+create or replace function rdq._version_before(attempt rdq.attempt, settings rdq.queue) returns text
+language plpgsql stable
+-- Runs with the settings of _observations().
+as $$
+declare
+  -- As many as _observations() reads. After a longer outage, a task may be counted twice among those that have tried a fix.
+  most_attempts constant integer := 10;
+begin
+  return (
+    select a.code_version from rdq.attempt a
+    where a.task_id = attempt.task_id and a.attempt_no between attempt.attempt_no - most_attempts and attempt.attempt_no - 1
+      and a.outcome <> 'RELEASED' and not rdq._meets_outage(rdq._blames_destination(a, settings), a.error_class, a.extra is not null)
+    order by a.attempt_no desc limit 1
   );
 end
 $$;
 
-comment on function rdq._facts(text, rdq.outcome[], interval, integer) is
-'Returns the facts of the tasks that are needed, and of a sample of all.';
+comment on function rdq._version_before(rdq.attempt, rdq.queue) is
+'Returns the code version of the task''s last attempt before this one that says something about its code.';
 
--- Observe: an incident is what is known of a fingerprint at a destination. Standing, events and recovery all read this one row.
+-- Observe: how one observation changes an incident. These functions read no table.
 --
--- Only a tick that has the queue's row in rdq.incident_lock writes it, and no tick waits for that row. _observed() writes nothing, so a
--- reader can add the notes that no tick has read yet. An ordinary success leaves no note, and has to be looked for.
+-- An observation (the type rdq._fact) is the last attempt of a task, seen from one of the causes that the task has had. Its outcome is
+--
+--   failed    the attempt has failed of this cause
+--   changed   it has failed of another
+--   blocked   it has failed of another, and that is an outage
+--   healed    it has succeeded
+
+create or replace function rdq._streak_after(streak integer, follows_success boolean, adds_task boolean) returns integer
+language plpgsql immutable
+as $$
+declare
+  -- An outage may end raggedly, so a success does not end a long streak. It takes off as many tasks as make an outage.
+  lost_by_success constant integer := 5;
+  -- So ten successes between failures end any streak.
+  longest constant integer := 50;
+begin
+  if follows_success then
+    streak := greatest(streak - lost_by_success, 0);
+  end if;
+  return least(streak + adds_task::integer, longest);
+end
+$$;
+
+comment on function rdq._streak_after(integer, boolean, boolean) is 'Returns how many tasks have failed in a row, after one more failure.';
+
+create or replace function rdq._meets_outage(blames_destination boolean, error_class text, is_extra boolean) returns boolean
+language sql immutable
+-- Inlined. A refusal may also come from our own address or key. So if a person redrives after a deploy, it does speak of the code.
+return (blames_destination and (error_class <> 'PERMANENT' or is_extra)) is true;
+
+comment on function rdq._meets_outage(boolean, text, boolean) is 'Tells whether an error would have happened under any code version.';
+
+create or replace function rdq._tries_fix(observation rdq._fact) returns boolean
+language sql immutable
+-- Inlined.
+return observation.code_version <> any (observation.versions)
+  and (observation.was_redriven or observation.is_extra or observation.outcome = 'healed')
+  -- A deploy is no fix for an outage, and an attempt that an outage has stopped says nothing about the fix for a bug.
+  and not rdq._meets_outage(observation.blames_destination, observation.error_class, observation.is_extra)
+  and observation.outcome <> 'blocked';
+
+comment on function rdq._tries_fix(rdq._fact) is
+'Tells whether an attempt tests a fix: its task was sent again or has succeeded, under another version than one that it has failed under.';
+
+create or replace function rdq._outweighs_failed_fix(
+  succeeded_at timestamptz, succeeded_under text, fix_failed_at timestamptz, fix_version text, fix_was_probed boolean
+) returns boolean
+language plpgsql immutable
+as $$
+declare
+  -- A redrive in which some tasks fail and others succeed has not repaired the cause, whichever came last. Attempts that are
+  -- this close count as one redrive. A probe goes alone, so any success after it is a new try.
+  same_redrive constant interval := '1 minute';
+begin
+  return (
+    succeeded_at > fix_failed_at
+    and (fix_was_probed or succeeded_under <> fix_version collate "C" or succeeded_at > fix_failed_at + same_redrive)
+  ) is true;
+end
+$$;
+
+comment on function rdq._outweighs_failed_fix(timestamptz, text, timestamptz, text, boolean) is
+'Tells whether the success of one of a cause''s tasks takes back the verdict that its fix has failed.';
+
+create or replace function rdq._with_failure(
+  incident rdq.incident_record, failure rdq._fact, last_success_at timestamptz, had_worked boolean
+) returns rdq.incident_record
+language plpgsql immutable
+as $$
+declare
+  -- Enough to see the ten tasks that cause_failing needs, also when some have left.
+  most_retrying constant integer := 30;
+  -- Twice the default backoff_cap. What fails after so long is hardly a retry of the tasks that the chat has heard of.
+  quiet_spell constant interval := '2 hours';
+  follows_success constant boolean := last_success_at >= incident.reported_at;
+  -- A task counts once. These kinds stand for attempts that the record has never seen.
+  is_new_task constant boolean := not failure.is_repeat or failure.kind in ('SEEN', 'MOVED', 'ADOPTED');
+begin
+  if follows_success and incident.announced_at is null and incident.state is null then
+    -- Neither the chat nor recovery is waiting for the end of the earlier failures, so the incident begins anew.
+    incident.began_at := failure.at;
+    incident.outage_id := null;
+  elsif follows_success and failure.at > incident.failed_at + quiet_spell then
+    incident.announced := array_remove(incident.announced, 'cause_failing');
+  end if;
+  incident.streak := rdq._streak_after(incident.streak, follows_success, adds_task => is_new_task and failure.reported_at > last_success_at);
+  incident.streak_since := greatest(incident.streak_since, last_success_at);
+  incident.had_worked := had_worked;
+  incident.blames_destination := failure.blames_destination;
+  incident.reported_at := greatest(incident.reported_at, failure.reported_at);
+  incident.died_at := greatest(incident.died_at, failure.died_at);
+  -- Events cause no events, so their tasks are not counted.
+  if failure.kind = 'FAILED' and failure.is_event is not true then
+    incident.retrying := failure.task_id || incident.retrying[:most_retrying - 1];
+  end if;
+  incident.is_resolving := false;
+  return incident;
+end
+$$;
+
+comment on function rdq._with_failure(rdq.incident_record, rdq._fact, timestamptz, boolean) is
+'Adds an attempt that has failed of the incident''s own cause.';
+
+create or replace function rdq._with_tried_fix(incident rdq.incident_record, observation rdq._fact) returns rdq.incident_record
+language plpgsql immutable
+as $$
+declare
+  -- The counts are of tasks, so only a task's first attempt under the version adds to them.
+  is_first_try constant boolean := observation.code_version is distinct from observation.version_before;
+begin
+  if incident.fix_version is distinct from observation.code_version then
+    incident.fix_version := observation.code_version;
+    incident.fix_tried := 0;
+    incident.fix_failed := 0;
+    incident.fix_failed_at := null;
+  end if;
+  -- At least one, because the first attempt may have been left out of a flood.
+  incident.fix_tried := greatest(incident.fix_tried + is_first_try::integer, 1);
+  if observation.outcome <> 'healed' then
+    incident.fix_failed := greatest(incident.fix_failed + is_first_try::integer, 1);
+    incident.fix_failed_at := observation.at;
+    incident.fix_was_probed := observation.is_extra;
+  elsif not is_first_try then
+    -- The task was counted as failed, and has now succeeded.
+    incident.fix_failed := incident.fix_failed - 1;
+  end if;
+  return incident;
+end
+$$;
+
+comment on function rdq._with_tried_fix(rdq.incident_record, rdq._fact) is 'Counts an attempt that tests a fix.';
+
+create or replace function rdq._with_success(incident rdq.incident_record, success rdq._fact) returns rdq.incident_record
+language plpgsql immutable
+as $$
+declare
+  has_later_success constant boolean := incident.healed_at > success.at;
+  -- A success under a version that had the cause shows that it is over for all runners. One under a new version does not.
+  has_stronger_success constant boolean := incident.healed_at > incident.failed_at
+    and (incident.healed_under <> all (incident.versions)) is not true and success.code_version <> all (incident.versions);
+begin
+  if incident.fix_failed <= 0
+    or rdq._outweighs_failed_fix(success.at, success.code_version, incident.fix_failed_at, incident.fix_version, incident.fix_was_probed)
+  then
+    incident.fix_failed_at := null;
+  end if;
+  if (has_later_success or has_stronger_success) is not true then
+    incident.healed_at := success.at;
+    incident.healed_under := success.code_version;
+  end if;
+  return incident;
+end
+$$;
+
+comment on function rdq._with_success(rdq.incident_record, rdq._fact) is 'Adds the success of a task that had the incident''s cause.';
+
+create or replace function rdq._with_observation(
+  incident rdq.incident_record, observation rdq._fact, last_success_at timestamptz, had_worked boolean
+) returns rdq.incident_record
+language plpgsql immutable
+as $$
+declare
+  -- Bounds the row of a cause that outlives many deploys. The oldest versions go, since no runner has them any more.
+  most_versions constant integer := 20;
+  version text collate "C";
+begin
+  foreach version in array observation.versions loop
+    continue when version = any (incident.versions);
+    incident.versions := incident.versions || version;
+    incident.versions := incident.versions[cardinality(incident.versions) - most_versions + 1:];
+  end loop;
+  -- The task's wait is over, unless this was an extra attempt, which leaves a task as it was.
+  if not observation.is_extra then
+    incident.retrying := array_remove(incident.retrying, observation.task_id);
+  end if;
+  if observation.outcome = 'failed' then
+    incident := rdq._with_failure(incident, observation, last_success_at, had_worked);
+  end if;
+  -- Whatever its outcome, an observation may be the first to tell of the task's earlier failure.
+  if observation.failed_at >= incident.failed_at then
+    incident.failed_at := observation.failed_at;
+    incident.task_id := observation.task_id;
+  end if;
+  if rdq._tries_fix(observation) then
+    incident := rdq._with_tried_fix(incident, observation);
+  end if;
+  if observation.outcome = 'healed' then
+    incident := rdq._with_success(incident, observation);
+  elsif observation.is_repeat then
+    incident.failed_again_at := greatest(incident.failed_again_at, observation.at);
+  end if;
+  return incident;
+end
+$$;
+
+comment on function rdq._with_observation(rdq.incident_record, rdq._fact, timestamptz, boolean) is
+'Returns an incident after an observation. last_success_at is the last success of its handler at its destination before that, and
+had_worked says whether there ever was one.';
+
+-- Record: an incident is what is known of a fingerprint at a destination. Standing, events and recovery all read this one row.
+--
+-- Only a tick that has the queue's row in rdq.incident_lock writes it, and no tick waits for that row. _incidents_after() writes
+-- nothing, so a reader can add the outcomes that no tick has read yet.
 
 create or replace function rdq._lock_incidents(queue text, waits boolean default false) returns boolean
 language plpgsql
@@ -19725,151 +20188,108 @@ $$;
 
 comment on function rdq._incidents_of(text, text, integer) is 'Returns the incidents of a cause that have failed last.';
 
-create or replace function rdq._observed(queue text, facts rdq._fact[]) returns setof rdq.incident_record
+create or replace function rdq._incidents_after(queue text, observations rdq._fact[]) returns setof rdq.incident_record
 language plpgsql stable
 -- Runs with the settings of its callers.
 as $$
 declare
   -- Before that, retention may have deleted the successes.
   kept_since constant timestamptz := coalesce(clock_timestamp() - (rdq._queue(queue)).keep_succeeded, '-infinity');
+  -- How many attempts the search for a success may read. In a lane that has failed before, it reads only that lane's attempts since
+  -- then, so it can afford the most. A task that is only SEEN keeps a reader waiting, and gets the least.
+  reads_in_known_lane constant integer := 20000;
+  reads_for_reader constant integer := 200;
+  reads_otherwise constant integer := 2000;
   next record;
   incident rdq.incident_record;
 begin
   for next in
     -- Looks for a success between each failure and the one before it. Where rdq cannot know, there was one.
     select
-      f.fact, bool_or(f.had_worked or s.at is not null or s.is_unknown) over so_far as had_worked, max(greatest(
-        '-infinity', f.streak_since, s.at, case when s.is_unknown then (f.fact).reported_at - interval '1 microsecond' end,
-        case when f.since < kept_since then kept_since end
-      )) over so_far as streak_since
+      o.observation, bool_or(o.had_worked or s.at is not null or s.is_unknown) over so_far as had_worked, max(greatest(
+        '-infinity', o.streak_since, s.at, case when s.is_unknown then (o.observation).reported_at - interval '1 microsecond' end,
+        case when o.since < kept_since then kept_since end
+      )) over so_far as last_success_at
     from (
-      select f::rdq._fact as fact, i.had_worked, i.streak_since, greatest('-infinity', i.reported_at, lag(f.reported_at) over (
-        partition by f.destination, f.handler, f.outcome order by f.reported_at
+      select o::rdq._fact as observation, i.had_worked, i.streak_since, greatest('-infinity', i.reported_at, lag(o.reported_at) over (
+        partition by o.destination, o.handler, o.outcome order by o.reported_at
       )) as since
-      from unnest(facts) f
-      left join lateral (select i.* from rdq._incidents_at(f.destination, 50) i where i.handler = f.handler limit 1) i on true
-    ) f
+      from unnest(observations) o
+      left join lateral (select i.* from rdq._incidents_at(o.destination, 50) i where i.handler = o.handler limit 1) i on true
+    ) o
     left join lateral (
       select s.* from rdq._last_success(
-        _observed.queue, case when (f.fact).lane is not null then (f.fact).destination end, (f.fact).handler, f.since,
-        (f.fact).reported_at, 'infinity',
-        case when (f.fact).lane is not null and f.since > '-infinity' then 20000 when (f.fact).kind = 'SEEN' then 200 else 2000 end
+        _incidents_after.queue, case when (o.observation).lane is not null then (o.observation).destination end, (o.observation).handler,
+        o.since, (o.observation).reported_at, 'infinity',
+        case
+          when (o.observation).lane is not null and o.since > '-infinity' then reads_in_known_lane
+          when (o.observation).kind = 'SEEN' then reads_for_reader
+          else reads_otherwise
+        end
       ) s
-      where (f.fact).outcome = 'failed' and f.since < (f.fact).reported_at
+      where (o.observation).outcome = 'failed' and o.since < (o.observation).reported_at
       offset 0
     ) s on true
-    window so_far as (partition by (f.fact).destination, (f.fact).handler order by (f.fact).reported_at)
-    order by (f.fact).incident_id, (f.fact).reported_at, (f.fact).outcome desc, (f.fact).died_at nulls first
+    window so_far as (partition by (o.observation).destination, (o.observation).handler order by (o.observation).reported_at)
+    order by (o.observation).incident_id, (o.observation).reported_at, (o.observation).outcome desc, (o.observation).died_at nulls first
   loop
-    if incident.incident_id is distinct from (next.fact).incident_id then
+    if incident.incident_id is distinct from (next.observation).incident_id then
       return query select incident.* where incident.queue is not null;
-      select i.* into incident from rdq.incident_record i where i.incident_id = (next.fact).incident_id;
-      incident := case when found then incident else rdq._new_incident(queue, next.fact) end;
+      select i.* into incident from rdq.incident_record i where i.incident_id = (next.observation).incident_id;
+      incident := case when found then incident else rdq._empty_incident(queue, next.observation) end;
     end if;
-    incident := rdq._with_fact(incident, next.fact, next.streak_since, next.had_worked);
+    incident := rdq._with_observation(incident, next.observation, next.last_success_at, next.had_worked);
   end loop;
   return query select incident.* where incident.queue is not null;
 end
 $$;
 
-comment on function rdq._observed(text, rdq._fact[]) is 'Returns the incidents that some facts concern, as they are after these.';
+comment on function rdq._incidents_after(text, rdq._fact[]) is
+'Returns the incidents that some observations concern, as they are after these. It writes nothing.';
 
-create or replace function rdq._new_incident(queue text, fact rdq._fact) returns rdq.incident_record
+create or replace function rdq._empty_incident(queue text, observation rdq._fact) returns rdq.incident_record
 language plpgsql stable
--- Runs with the settings of _observed().
-as $$
-begin
-  return jsonb_populate_record(null::rdq.incident_record, to_jsonb(fact) || jsonb_build_object(
-    'queue', queue, 'began_at', fact.failed_at, 'reported_at', fact.failed_at, 'expires_at', clock_timestamp() + interval '24 hours',
-    'cause', coalesce((
-      select i.cause from rdq.incident_record i
-      where i.fingerprint = fact.fingerprint and i.queue = _new_incident.queue collate "C" order by i.reported_at desc limit 1
-    ), fact.fingerprint)
-  ) || '{"retrying": [], "versions": [], "streak": 0, "streak_since": "-infinity", "announced": [], "is_resolving": false,
-    "relapses": 0, "probes": 0, "delivered": 0, "given_up": 0, "lost": 0, "unparked": 0}');
-end
-$$;
-
-comment on function rdq._new_incident(text, rdq._fact) is 'Returns an incident as it is before its first fact.';
-
-create or replace function rdq._with_fact(i rdq.incident_record, fact rdq._fact, streak_since timestamptz, had_worked boolean)
-returns rdq.incident_record
-language plpgsql immutable
+-- Runs with the settings of _incidents_after().
 as $$
 declare
-  is_first_run constant boolean := fact.code_version is distinct from fact.version_before;
-  version text collate "C";
+  -- Then _expire_incidents() first asks whether it is still needed.
+  kept_at_least constant interval := '24 hours';
+  incident rdq.incident_record;
 begin
-  foreach version in array fact.versions loop
-    i.versions := case when version = any (i.versions) then i.versions else i.versions[cardinality(i.versions) - 18:] || version end;
-  end loop;
-  i.retrying := array_remove(i.retrying, case when not fact.is_extra then fact.task_id end);
-  if fact.outcome = 'failed' then
-    if streak_since >= i.reported_at and i.announced_at is null and i.state is null then
-      i.began_at := fact.at;
-      i.outage_id := null;
-    elsif streak_since >= i.reported_at and fact.at > i.failed_at + interval '2 hours' then
-      i.announced := array_remove(i.announced, 'cause_failing');
-    end if;
-    -- An outage may end raggedly, so a failure after a success only shortens a long streak.
-    i.streak := least(50, greatest(0, i.streak - 5 * (streak_since >= i.reported_at)::integer)
-      + (fact.reported_at > streak_since and (not fact.is_repeat or fact.kind in ('SEEN', 'MOVED', 'ADOPTED')))::integer);
-    i.streak_since := greatest(i.streak_since, streak_since);
-    i.had_worked := had_worked;
-    i.blames_destination := fact.blames_destination;
-    i.down_at := greatest(i.down_at, case when fact.blames_destination and fact.error_class <> 'PERMANENT' then fact.reported_at end);
-    i.reported_at := greatest(i.reported_at, fact.reported_at);
-    i.died_at := greatest(i.died_at, fact.died_at);
-    i.retrying := case when fact.kind = 'FAILED' and fact.is_event is not true then fact.task_id || i.retrying[:29] else i.retrying end;
-    i.is_resolving := false;
-  end if;
-  i.task_id := case when fact.failed_at >= i.failed_at then fact.task_id else i.task_id end;
-  i.failed_at := greatest(i.failed_at, fact.failed_at);
-
-  -- A task tries a fix if it was sent again, and runs under another version than one that it has failed under.
-  if fact.code_version <> any (fact.versions) and (fact.was_redriven or fact.is_extra or fact.outcome = 'healed') then
-    if i.fix_version is distinct from fact.code_version then
-      select fact.code_version, 0, 0, null into i.fix_version, i.fix_tried, i.fix_failed, i.fix_failed_at;
-    end if;
-    i.fix_tried := greatest(i.fix_tried + is_first_run::integer, 1);
-    if fact.outcome <> 'healed' then
-      i.fix_failed := greatest(i.fix_failed + is_first_run::integer, 1);
-      i.fix_failed_at := fact.at;
-      i.fix_was_probed := fact.is_extra;
-    elsif not is_first_run then
-      i.fix_failed := i.fix_failed - 1;
-    end if;
-  end if;
-  if fact.outcome <> 'healed' then
-    i.failed_again_at := greatest(i.failed_again_at, case when fact.is_repeat then fact.at end);
-    return i;
-  end if;
-  -- A redrive in which some tasks fail and others succeed has not repaired the cause, whichever came last.
-  if i.fix_failed <= 0 or fact.at > i.fix_failed_at + interval '1 minute'
-    or fact.at > i.fix_failed_at and (i.fix_was_probed or fact.code_version <> i.fix_version)
-  then
-    i.fix_failed_at := null;
-  end if;
-  -- A success under a version that had the cause says more than one under a new version.
-  if (i.healed_at > fact.at or i.healed_at > i.failed_at and (i.healed_under <> all (i.versions)) is not true
-    and fact.code_version <> all (i.versions)) is not true
-  then
-    select fact.at, fact.code_version into i.healed_at, i.healed_under;
-  end if;
-  return i;
+  incident.incident_id := observation.incident_id;
+  incident.queue := queue;
+  incident.fingerprint := observation.fingerprint;
+  incident.destination := observation.destination;
+  incident.lane := observation.lane;
+  incident.handler := observation.handler;
+  incident.error_type := observation.error_type;
+  incident.message := observation.message;
+  incident.blames_destination := observation.blames_destination;
+  -- Another lane may know the folded cause already.
+  incident.cause := coalesce((
+    select i.cause from rdq.incident_record i
+    where i.fingerprint = observation.fingerprint and i.queue = _empty_incident.queue collate "C" order by i.reported_at desc limit 1
+  ), observation.fingerprint);
+  incident.task_id := observation.task_id;
+  incident.began_at := observation.failed_at;
+  incident.failed_at := observation.failed_at;
+  incident.reported_at := observation.failed_at;
+  incident.died_at := observation.died_at;
+  incident.expires_at := clock_timestamp() + kept_at_least;
+  return jsonb_populate_record(incident, '{"retrying": [], "versions": [], "streak": 0, "streak_since": "-infinity", "announced": [],
+    "is_resolving": false, "relapses": 0, "probes": 0, "delivered": 0, "given_up": 0, "lost": 0, "unparked": 0}');
 end
 $$;
 
-comment on function rdq._with_fact(rdq.incident_record, rdq._fact, timestamptz, boolean) is
-'Adds a fact to an incident. streak_since is the last success of its handler at its destination before that.';
+comment on function rdq._empty_incident(text, rdq._fact) is 'Returns an incident as it is before its first observation.';
 
-create or replace function rdq._observe(queue text, facts rdq._fact[], is_watched boolean) returns void
+create or replace function rdq._record_observations(queue text, observations rdq._fact[], is_watched boolean) returns void
 language plpgsql
 -- Runs with the settings of _read_outcomes().
 as $$
 declare
   name constant text collate "C" := queue;
-  changed constant rdq.incident_record[] := array(select i from rdq._observed(name, facts) i);
+  changed constant rdq.incident_record[] := array(select i from rdq._incidents_after(name, observations) i);
   ids uuid[] := array(select c.incident_id from unnest(changed) c where c.outage_id is null);
 begin
   delete from rdq.incident_record i where i.incident_id = any (array(select c.incident_id from unnest(changed) c));
@@ -19916,8 +20336,34 @@ begin
 end
 $$;
 
-comment on function rdq._observe(text, rdq._fact[], boolean) is
-'Writes facts into the record. In a queue that announces or recovers, it also finds the cause and the outage of each new incident.';
+comment on function rdq._record_observations(text, rdq._fact[], boolean) is
+'Writes observations into the record. In a queue that announces or recovers, it also finds the cause and outage of each new incident.';
+
+create or replace function rdq._expire_incidents(queue text, most integer) returns void
+language plpgsql
+-- Runs with the settings of _read_outcomes().
+as $$
+declare
+  due constant uuid[] := array(
+    select i.incident_id from rdq.incident_record i
+    where i.queue = _expire_incidents.queue collate "C" and i.expires_at < statement_timestamp() order by i.expires_at limit most
+  );
+begin
+  update rdq.incident_record i set announced = '{}', announced_at = null, is_resolving = false
+  where i.incident_id = any (due) and i.state is null and i.announced_at < statement_timestamp() - interval '7 days'
+    and i.reported_at < statement_timestamp() - interval '7 days';
+  delete from rdq.incident_record i
+  where i.incident_id = any (due) and i.state is null and i.announced_at is null
+    and greatest(i.reported_at, i.healed_at) < statement_timestamp() - interval '24 hours'
+    and (select true from rdq.due d where d.task_id = i.task_id) is null and not exists (select from rdq._incident_letters(i, 1));
+  update rdq.incident_record i set expires_at = clock_timestamp() + interval '12 hours' where i.incident_id = any (due);
+end
+$$;
+
+comment on function rdq._expire_incidents(text, integer) is
+'Forgets incidents that have no task left, a day after their last attempt. The chat waits a week for an end.';
+
+-- Successes: a first attempt that succeeds leaves no row in rdq.outcome, so the end of an incident has to be looked for in the attempts.
 
 create or replace function rdq._success_after(incident rdq.incident_record, looks integer default 200)
 returns table (at timestamptz, code_version text)
@@ -19953,7 +20399,7 @@ begin
     union all
     select incident.worked_at, incident.worked_under where incident.worked_at > incident.failed_at
   ) s
-  -- After an outage, a success under the old code says most. Otherwise only new code is news.
+  -- After an outage, a success under the old code says most. Otherwise only one under new code says anything.
   order by s.started_at > since desc, (s.code_version <> all (incident.versions)) is true = (incident.streak < 5) desc, s.started_at desc
   limit 1;
 end
@@ -20005,31 +20451,7 @@ $$;
 comment on function rdq._working_again(text, timestamptz) is
 'Returns some incidents whose handler has succeeded since they failed, unknown to the record.';
 
-create or replace function rdq._expire_incidents(queue text, most integer) returns void
-language plpgsql
--- Runs with the settings of _read_outcomes().
-as $$
-declare
-  due constant uuid[] := array(
-    select i.incident_id from rdq.incident_record i
-    where i.queue = _expire_incidents.queue collate "C" and i.expires_at < statement_timestamp() order by i.expires_at limit most
-  );
-begin
-  update rdq.incident_record i set announced = '{}', announced_at = null, is_resolving = false
-  where i.incident_id = any (due) and i.state is null and i.announced_at < statement_timestamp() - interval '7 days'
-    and i.reported_at < statement_timestamp() - interval '7 days';
-  delete from rdq.incident_record i
-  where i.incident_id = any (due) and i.state is null and i.announced_at is null
-    and greatest(i.reported_at, i.healed_at) < statement_timestamp() - interval '24 hours'
-    and (select true from rdq.due d where d.task_id = i.task_id) is null and not exists (select from rdq._incident_letters(i, 1));
-  update rdq.incident_record i set expires_at = clock_timestamp() + interval '12 hours' where i.incident_id = any (due);
-end
-$$;
-
-comment on function rdq._expire_incidents(text, integer) is
-'Forgets incidents that have no task left, a day after their last fact. The chat waits a week for an end.';
-
--- Evidence: what the record knows of a cause in each of its lanes, with the notes that no tick has read. standing.sql judges it.
+-- Evidence: what the record knows of a cause in each of its lanes, with the outcomes that no tick has read. standing.sql judges it.
 
 create or replace function rdq._evidence_by_lane(filter jsonb, queue text, fingerprints text[], most integer)
 returns table (lane text, known rdq._evidence, at_least boolean, lanes bigint)
@@ -20109,8 +20531,8 @@ begin
     -- The record has not heard of what was imported or regrouped, and may have left out some of a flood.
     fresh as materialized (
       select i as incident
-      from rdq._observed(name, array(
-        select f from unnest(rdq._facts(name, unread || (
+      from rdq._incidents_after(name, array(
+        select f from unnest(rdq._observations(name, unread || (
           select jsonb_populate_record(null::rdq.outcome, jsonb_build_object(
             'kind', 'SEEN', 'at', clock_timestamp(), 'task_ids', array_agg(n.task_id), 'errors', array_agg(n.fingerprint)
           ))
@@ -20367,7 +20789,7 @@ left. `summary` is a sentence for people, made from `finding`, which is the firs
 
 | `finding` | `standing` | `evidence` | meaning |
 | --- | --- | --- | --- |
-| `fix_failed` | `FIX_FAILED` | `task_failed` | a redrive or recovery has sent one of its tasks, which failed of any cause under a new version |
+| `fix_failed` | `FIX_FAILED` | `task_failed` | a redrive or recovery has sent one of its tasks, which failed under a new version, of any cause but an outage |
 | `old_code_runs` | `UNKNOWN` | `new_version` | a new version runs, but so does one that has the cause |
 | `task_succeeded` | `OVER` | `task_succeeded` | one of its tasks has succeeded since its last failure |
 | `lane_works` | `OVER` | `lane_works` | the handler had been failing every task in the lane, and has succeeded there since |
@@ -20381,50 +20803,88 @@ left. `summary` is a sentence for people, made from `finding`, which is the firs
 | `others_succeed` | `UNKNOWN` | null | other tasks succeed, as they did before |
 | `silent` | `UNKNOWN` | null | nothing has run since |
 
-`OVER` means probably over. `at` and `code_version` are those of the evidence. `failed_versions` are known to have the cause, the
-latest last, and `old_runners` counts the live runners that have one of them. `lanes` counts the lanes that were found.
+An outage has no fix that could fail. `OVER` means probably over. `at` and `code_version` are those of the evidence.
+`failed_versions` are known to have the cause, the latest last, and `old_runners` counts the live runners that have one of them.
+`lanes` counts the lanes that were found.
 
 It finds the 500 lanes that have failed last, and those of the latest 10,000 dead letters and of the sample of `rdq.retry_groups`.
 `at_least` says that the counts may be too low. It judges the largest `max_rows` lanes of a queue, but at least 100 and at most 1,000.
 
 Errors: RD001, RD002, RD003, RD007.';
 
-create or replace function rdq._finding(known rdq._evidence, moment timestamptz) returns text
-language sql stable
+create or replace function rdq.cause_kind(task_id uuid) returns text
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
 as $$
-  select case
-    -- A redrive in which some tasks fail and others succeed has not repaired the cause, whichever came last.
-    when known.fix_failed_at is not null
-      and (known.new_at > known.fix_failed_at and known.new_version <> known.fix_version) is not true
-      and (known.healed_at > known.fix_failed_at and (
-        known.fix_was_probed or known.healed_under <> known.fix_version or known.healed_at > known.fix_failed_at + interval '1 minute'
-      )) is not true
-      then 'fix_failed'
-    when known.old_runners > 0 and (t.has_healed or t.works or t.is_new)
-      and (t.has_healed is not true or known.healed_under <> all (known.failed_versions))
-      and (t.works is not true or known.worked_under <> all (known.failed_versions))
-      then 'old_code_runs'
-    when t.has_healed then 'task_succeeded'
-    when t.works then 'lane_works'
-    when t.is_new and t.has_tasks then case
+declare
+  patterns constant text[] := rdq._queue_patterns('viewer');
+  died_at constant timestamptz := (select d.dead_at from rdq.dead d where d.task_id = cause_kind.task_id);
+  failure rdq.attempt;
+begin
+  -- Reads attempt_pkey backwards. An extra attempt changes the cause of a task only if the task has died of it.
+  select a.* into failure from rdq.attempt a
+  where a.task_id = cause_kind.task_id and a.outcome in ('FAILED', 'LEASE_EXPIRED') and (a.extra is null or a.finished_at <= died_at)
+  order by a.attempt_no desc limit 1;
+  if not found or not rdq._permitted(failure.queue, patterns) then
+    return null;
+  end if;
+  return case
+    when not rdq._blames_destination(failure, rdq._queue(failure.queue)) then 'OTHER'
+    when failure.error_class = 'PERMANENT' then 'REFUSAL'
+    else 'OUTAGE'
+  end;
+end
+$$;
+
+comment on function rdq.cause_kind(uuid) is
+'Says what the error that a task has failed of looks like. It judges the error alone, and not how many tasks have it.
+
+- `OUTAGE`: its destination is down or busy, as with a 503, a timeout or a lost connection
+- `REFUSAL`: an answer such as 401 or 404, which may be the fault of the destination, of your address or key, or of the task
+- `OTHER`: anything else, such as a bug or a bad payload
+
+It is null for a task that has never failed, does not exist, or that you may not see. Errors: RD007.';
+
+create or replace function rdq._finding(known rdq._evidence, moment timestamptz) returns text
+language plpgsql stable
+as $$
+declare
+  -- A cause whose tasks are all dead counts as going on for this long after its last failure. Later, silence says nothing.
+  recent constant interval := '1 hour';
+  -- Of this cause, or of any other in a task that had this one.
+  last_failure_at constant timestamptz := greatest(known.failed_at, known.failed_again_at);
+  has_tasks constant boolean := known.dead_letters + known.retrying > 0;
+
+  -- The three kinds of evidence, in the order of the top of this file.
+  task_succeeded constant boolean := (known.healed_at > known.failed_at) is true;
+  lane_works constant boolean := (known.was_down and known.worked_at > last_failure_at) is true;
+  has_new_version constant boolean := (known.new_at > last_failure_at) is true;
+
+  -- Only a success under a version that had the cause shows that runners with old code do no harm.
+  old_code_works constant boolean := task_succeeded and (known.healed_under <> all (known.failed_versions)) is not true
+    or lane_works and (known.worked_under <> all (known.failed_versions)) is not true;
+  has_next_fix constant boolean := (known.new_at > known.fix_failed_at and known.new_version <> known.fix_version) is true;
+  fix_has_failed constant boolean := known.fix_failed_at is not null and not has_next_fix
+    and not rdq._outweighs_failed_fix(known.healed_at, known.healed_under, known.fix_failed_at, known.fix_version, known.fix_was_probed);
+begin
+  return case
+    when fix_has_failed then 'fix_failed'
+    when known.old_runners > 0 and (task_succeeded or lane_works or has_new_version) and not old_code_works then 'old_code_runs'
+    when task_succeeded then 'task_succeeded'
+    when lane_works then 'lane_works'
+    when has_new_version and has_tasks then case
       when known.new_attempts = 0 then 'version_untried'
       when known.new_successes = 0 then 'version_fails'
       when known.worked_under is distinct from known.new_version then 'version_unproven'
       else 'version_works'
     end
-    when known.failed_again_at is not null and not coalesce(t.is_new, false) then 'task_failed'
-    when not t.has_tasks then 'gone'
-    when known.retrying > 0 or known.failed_at > moment - interval '1 hour' then 'still_failing'
+    when known.failed_again_at is not null and not has_new_version then 'task_failed'
+    when not has_tasks then 'gone'
+    when known.retrying > 0 or known.failed_at > moment - recent then 'still_failing'
     when known.worked_at > known.failed_at then 'others_succeed'
     else 'silent'
-  end
-  from (
-    select
-      known.healed_at > known.failed_at as has_healed,
-      known.was_down and known.worked_at > greatest(known.failed_at, known.failed_again_at) as works,
-      known.new_at > greatest(known.failed_at, known.failed_again_at) as is_new,
-      known.dead_letters + known.retrying > 0 as has_tasks
-  ) t
+  end;
+end
 $$;
 
 comment on function rdq._finding(rdq._evidence, timestamptz) is 'Decides how a cause stands in a lane. cause_standing() lists the codes.';
@@ -20543,7 +21003,7 @@ declare
   returned uuid[];
   cause record;
 begin
-  -- A death under a version that is known to lack the fix is no news. Any other reopens a cause that a person has resolved.
+  -- A death under a version that is known to lack the fix is expected. Any other reopens a cause that a person has resolved.
   with death as materialized (
     select f.*, concat_ws('/', name, f.fingerprint, extract(epoch from n.resolved_at)) as key,
       array_position(n.old_versions, f.code_version) is not null as is_expected
@@ -20593,7 +21053,7 @@ end
 $$;
 
 comment on function rdq._notify_starts(text, rdq._fact[]) is
-'Announces the incidents that these facts have started. A death is news if there is no earlier letter, or the end was announced.';
+'Announces the incidents that these observations have started. A death counts if there is no earlier letter, or the end was announced.';
 
 create or replace function rdq._still_retrying(incident rdq.incident_record) returns bigint
 language plpgsql stable
@@ -20665,10 +21125,17 @@ begin
       format(' in queue `%s`', first.queue), rdq._lanes_for_chat(array_remove(lanes, null)), ' (' || nullif(fact.kind, 'FAILED') || ')',
       '.', rdq._error_for_chat(fact.error_type, case when first.cause = first.fingerprint then fact.message else first.message end),
       case
-        when within is null then null
+        when within is null then case when kind = 'new_cause' and fact.blames_destination and not is_open then
+          E'\nSuch tasks stay dead until a redrive. With the queue setting `recover`, rdq sends them again when an outage ends.'
+        end
         when rdq._recovery_is_stopped(first) then E'\nThe recovery of this cause is stopped, so its dead letters stay dead.'
         when kind = 'new_cause' then E'\nrdq keeps trying until ' || (
-          select rdq._utc_minute(least(fact.died_at + within, case fact.life when 0 then t.give_up_at end)) || '.'
+          select rdq._utc_minute(least(fact.died_at + within, case fact.life when 0 then t.give_up_at end)) || case
+            when exists (
+              select from unnest(facts) f where (select m.due_at from rdq.recovery_task m where m.task_id = f.task_id) is null
+            ) then ', but has not taken all of them.'
+            else '.'
+          end
           from rdq.task t
           where t.id = fact.task_id and (select m.due_at from rdq.recovery_task m where m.task_id = t.id) is not null
         )
@@ -20936,6 +21403,7 @@ declare
   place text;
   lane text collate "C";
   command text;
+  elsewhere record;
 begin
   with incident as materialized (
     select i.*, rdq._still_retrying(i) as waiting, l.most,
@@ -20967,6 +21435,9 @@ begin
   into command
   from unnest(s.causes[:10]) c (cause)
   where kind <> 'cause_ongoing';
+  -- An end reads as that of the whole cause, whichever lanes it names.
+  select e.* into elsewhere from rdq._dead_elsewhere(incidents) e
+  where kind = 'cause_over' and (e.letters > 0 or e.at_least and s.dead = 0);
   perform rdq._notify_about(
     first, kind,
     concat(
@@ -20994,14 +21465,21 @@ begin
           || rdq._with_noun(nullif(s.dead, 0), 'task', 'tasks'),
         case when s.dead > 0 then 'waiting' else 'Waiting' end || ' for a retry: ' || case when s.at_least then 'at least ' else '' end
           || rdq._with_noun(nullif(s.waiting, 0), 'task', 'tasks')
-      ), '') || '.', case when kind = 'cause_over' and s.tasks = 0 then 'No task is left.' end),
-      ' To send them: `' || command || '`'
+      ), '') || '.', case when kind = 'cause_over' and s.tasks = 0 then
+        case when elsewhere.letters is null then 'No task is left.' else 'No task is left there.' end
+      end),
+      ' To send them: `' || command || '`',
+      case elsewhere.letters when 0 then E'\nMore may be dead in other lanes.' else
+        E'\nStill dead in other lanes: ' || case when elsewhere.at_least then 'at least ' else '' end
+          || rdq._with_noun(elsewhere.letters, 'task', 'tasks') || '.'
+      end
     ),
     jsonb_build_object(
       'cause', first.cause, 'message', rdq._without_paths(first.message), 'lane', lane, 'lanes', s.lanes[:100], 'dead_letters', s.dead,
       'retrying', s.waiting, 'at_least', s.at_least
     ) || case kind when 'cause_ongoing' then jsonb_build_object('since', s.since) else jsonb_build_object('command', command) end
       || case when s.tasks > 0 then jsonb_build_object('delivered', s.delivered, 'given_up', s.given_up, 'tasks', s.tasks) else '{}' end
+      || jsonb_strip_nulls(jsonb_build_object('dead_elsewhere', elsewhere.letters))
   );
 end
 $$;
@@ -21009,10 +21487,40 @@ $$;
 comment on function rdq._notify_state(text, rdq.incident_record[], boolean) is
 'Announces what some incidents have delivered, and what is left. is_whole says that their cause is open in no other lane.';
 
+create or replace function rdq._dead_elsewhere(incidents rdq.incident_record[]) returns table (letters bigint, at_least boolean)
+language plpgsql stable
+-- Runs with the settings of _watch_incidents().
+as $$
+declare
+  name constant text collate "C" := incidents[1].queue;
+  most constant integer := 1001;
+  prints constant text[] := array(
+    select i.fingerprint from unnest(incidents) i
+    union select o.fingerprint from (select distinct i.cause from unnest(incidents) i) i, rdq._incidents_of(name, i.cause, 50) o
+  );
+  share constant integer := greatest(most / cardinality(prints), 20);
+begin
+  return query
+  select coalesce(sum(p.letters), 0)::bigint, bool_or(p.is_cut)
+  from unnest(prints) f (print)
+  cross join lateral (
+    select count(*) >= share as is_cut, count(*) filter (
+      where d.reason <> 'CANCELLED' and rdq._destination(name, d.lane_id, d.handler) not in (select i.destination from unnest(incidents) i)
+        and (d.blocks or not rdq._is_superseded(d.task_id))
+    ) as letters
+    from rdq._cause_letters(name, f.print, null, share) d
+  ) p;
+end
+$$;
+
+comment on function rdq._dead_elsewhere(rdq.incident_record[]) is
+'Counts the dead letters that the causes of some incidents have at other destinations, up to about a thousand.';
+
 -- Trips: an attempt that sends a message back to its broker. The task stays IN_FLIGHT until the trip has an outcome.
 --
 --   rdq.claim     the intake takes the task, with an ordinary lease
 --   rdq.origins   notes what is about to be sent, so that a comeback is recognised even if the next call never comes
+--   rdq.withhold  it cannot be sent now, and nobody has asked for it                       withhold.sql
 --   rdq.sent      the broker has confirmed. That is no success: the consumer has not seen the message yet.
 --   rdq.sighted   the consumer has read it, or the broker has dropped it                                   follow.sql
 --   rdq.take_in   the message has failed again, and so has the attempt                                     comeback.sql
@@ -21668,6 +22176,7 @@ declare
   ));
   returned rdq._arrival[];
   endings rdq._ending[];
+  failures jsonb[];
 begin
   select array_agg(letters[m.ordinality]), array_agg(rdq._end_of(l, 'FAILED', greatest(m.failed_at, l.claimed_at), m.ordinality))
   into returned, endings
@@ -21676,15 +22185,21 @@ begin
   if returned is null then
     return '{}';
   end if;
+  failures := array(select rdq._failure_of(l.letter) from unnest(letters) l);
+  for place in 1 .. cardinality(endings) loop
+    failures[endings[place].failure_no] := rdq._failure_of_trip(failures[endings[place].failure_no], endings[place]);
+  end loop;
   return array(
     select rdq._with_trip(m, m.trip_of, m.attempt_no, 'returned', c.status)
     from (
-      -- Whoever has redriven a message has agreed to repeat it for other consumers once, and not at each retry.
-      select array_agg(e.ending) as endings, case when rdq._fans_out(returned[e.place].letter) then 'DEAD_LETTERED' end as dead_reason
+      -- Whoever has redriven a message has agreed to repeat it for other consumers once, and not at each retry. An extra attempt has no retry.
+      select array_agg(e.ending) as endings, case
+        when rdq._fans_out(returned[e.place].letter) and not rdq._is_extra((e.ending).task_id, (e.ending).life) then 'DEAD_LETTERED'
+      end as dead_reason
       from (select s.place, endings[s.place] as ending from generate_subscripts(endings, 1) s (place)) e
       group by 2
     ) g
-    cross join lateral rdq._conclude(g.endings, array(select rdq._failure_of(l.letter) from unnest(letters) l), g.dead_reason) c
+    cross join lateral rdq._conclude(g.endings, failures, g.dead_reason) c
     join unnest(returned) m on m.trip_of = c.task_id
   );
 end
@@ -21692,6 +22207,25 @@ $$;
 
 comment on function rdq._fail_trips(rdq._arrival[]) is
 'Fails the attempts of those letters whose trips are still open, whether sent or not, and returns these letters.';
+
+create or replace function rdq._failure_of_trip(failure jsonb, ending rdq._ending) returns jsonb
+language plpgsql stable
+as $$
+begin
+  if (failure ->> 'type' in ('expired', 'maxlen', 'Dropped') and not failure ? 'class') is not true then
+    return failure;
+  elsif not rdq._is_extra(ending.task_id, ending.life) then
+    return failure;
+  end if;
+  -- A consumer may have begun on it before the broker took it away, so only a rule calls it TRANSIENT.
+  return failure || jsonb_build_object('class', case rdq._classify(null, failure ->> 'type', (rdq._queue(ending.queue)).error_rules)
+    when 'TRANSIENT' then 'TRANSIENT' else 'AMBIGUOUS'
+  end);
+end
+$$;
+
+comment on function rdq._failure_of_trip(jsonb, rdq._ending) is
+'Gives a class to an extra attempt that the broker has ended, and no consumer. So it counts as an outage, and uses up no try of its letter.';
 
 create or replace function rdq._note_comebacks(source rdq.source, letters rdq._arrival[]) returns rdq._arrival[]
 language plpgsql
@@ -21973,10 +22507,12 @@ comment on function rdq._stage_of(jsonb) is 'Returns a hash of the consumer of a
 -- Some of that shows only when a letter arrives. So in a queue that recovers, take_in() notes it in the task's headers:
 --
 --   rdq_recovery   "allowed", or else a code of _left_out()
+--   rdq_traceable  in a letter that is left out for now: nothing but that reason keeps it out
 --   rdq_tries      in a letter that came back after its window: how often its message was sent unasked
 --   rdq_round      how many messages in a row were sent back and then followed by a new letter, up to this one
 --
--- Who else reads the destination shows only when the letter is sent.
+-- A verdict lasts only as long as its reason. The destination is judged when the letter is sent (withhold.sql), and what depends on the
+-- intake's settings or rights is judged again from time to time (actions/review.sql).
 --
 -- Rounds end a loop that no letter shows: a consumer can publish a message anew before it gives up, and its letter then looks new.
 -- So where nothing is seen to come back, each new letter counts as the successor of one trip, and the twentieth in a row stays dead.
@@ -21988,16 +22524,35 @@ return case
   -- A worker has run it, so it is a task like any other.
   when not returns and letter.reason is distinct from 'DEAD_LETTERED' then null
   when failure.error_class = 'PERMANENT' and (returns or failure.extra is null) then 'permanent'
-  when failure.error_type in ('expired', 'terminated') and failure.error_class <> 'TRANSIENT' then 'ended'
+  -- A probe that has expired in a queue says nothing of its letter.
+  when (failure.error_type = 'terminated' or failure.error_type = 'expired' and failure.extra is null)
+    and failure.error_class <> 'TRANSIENT' then 'ended'
   when failure.error_type in ('Unaccounted', 'NotHandled') then 'unaccounted'
   when not returns then case noted when 'old' then noted end
-  -- Nothing else gives this reason to a message that rdq has sent.
-  when letter.reason = 'DEAD_LETTERED' and failure.attempt_no > 1 and failure.finished_at <= letter.dead_at then 'fans_out'
   else nullif(noted, 'allowed')
 end;
 
 comment on function rdq._left_out(boolean, text, rdq.dead, rdq.attempt) is
 'Returns why recovery leaves out a broker''s letter, as a code, or null. noted is its header rdq_recovery.';
+
+create or replace function rdq._is_traceable(letter jsonb) returns boolean
+language sql immutable
+-- Without the marker only its record, which the intake must be able to read, tells a comeback from a copy.
+return (letter @> '{"keeps_marker": true}' or letter ? 'locator' and letter #>> '{summary,record}' in ('read', 'unavailable')) is true;
+
+comment on function rdq._is_traceable(jsonb) is 'Tells whether rdq would recognise the message of a letter if it failed again.';
+
+create or replace function rdq._obstacle(letter jsonb, is_traceable boolean) returns text
+language sql immutable
+return case
+  when letter ->> 'destination' is null then 'no_destination'
+  when not is_traceable then 'untraceable'
+  when letter @> '{"may_differ": true}' then 'may_differ'
+  when letter @> '{"unsendable": true}' then 'unsendable'
+end;
+
+comment on function rdq._obstacle(jsonb, boolean) is
+'Returns what in the description of a letter keeps it out of recovery, as a code of _left_out(), or null.';
 
 create or replace function rdq._earlier_tries(headers jsonb) returns integer
 language sql immutable
@@ -22069,6 +22624,65 @@ $$;
 comment on function rdq._take_rounds(text, text, bigint[]) is
 'Makes new letters the successors of the last trips to their destination, one of each, and returns their rounds, from 1 to 20.';
 
+-- Withhold: a message that nobody has asked for is judged when it is sent. If it must not go now, its letter stays as it was.
+--
+--   reason        for example                                  recovery
+--   destination   another group reads it, or it is compacted   keeps the letter, and asks again with the next probe
+--   unsendable    the letter's record is gone                  leaves it out until a review finds it fit (actions/review.sql)
+--   expired       a Celery task is past its "expires"          leaves it out
+--
+-- A letter that is itself the obstacle leaves recovery, because a thousand of them would take the turns of those that can go.
+
+create or replace function rdq.withhold(task_ids uuid[], claim_tokens uuid[], reasons text[], messages text[]) returns setof uuid
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  patterns constant text[] := rdq._queue_patterns('worker');
+  leases rdq.lease[];
+begin
+  perform rdq._check_claims(task_ids, claim_tokens);
+  if (cardinality(task_ids) = all (array[cardinality(reasons), cardinality(messages)])) is not true
+    or exists (select from unnest(reasons) r (reason) where (r.reason in ('destination', 'unsendable', 'expired')) is not true)
+  then
+    raise sqlstate 'RD002' using
+      message = 'reasons and messages do not have an element for each task, or a reason is unknown',
+      hint = 'The reasons are destination, unsendable and expired.';
+  end if;
+  select rdq._take_leases(array_agg(l.task_id), array_agg(l.claim_token)) into leases
+  from unnest(task_ids, claim_tokens, reasons) g (task_id, claim_token, reason)
+  join rdq.lease l on l.task_id = g.task_id and l.claim_token = g.claim_token
+  where rdq._permitted(l.queue, patterns) and rdq._returns(l.queue) and rdq._sent_at(l.expires_at) is null and (
+    rdq._is_extra(l.task_id, l.life)
+    -- A rule's retry. Without recovery nothing would send it later, so it had better die of what is wrong.
+    or l.life = 0 and (g.reason = 'expired' or exists (select from rdq._recover_setting(l.queue)))
+  );
+  update rdq.task t
+  set headers = t.headers || jsonb_build_object('rdq_recovery', reasons[array_position(task_ids, t.id)], 'rdq_traceable', 'true')
+  where t.id = any (array(select l.task_id from unnest(leases) l where reasons[array_position(task_ids, l.task_id)] <> 'destination'))
+    and t.headers ->> 'rdq_recovery' = 'allowed';
+  perform rdq._release_unsent(leases, array(select messages[array_position(task_ids, l.task_id)] from unnest(leases) l));
+  return query select l.task_id from unnest(leases) l;
+end
+$$;
+
+comment on function rdq.withhold(uuid[], uuid[], text[], text[]) is
+'Says that these claimed messages cannot be sent now. Those that nobody has asked for are dead letters again, with the cause that they
+had. It returns their ids. You still hold the others: report them as failed, or send them if they have only expired.
+
+Each has a message for its history, and a reason, which decides what recovery does:
+
+- `destination`: it is missing, forbidden or unsafe. Recovery goes on probing.
+- `unsendable`: something is wrong with this letter. Recovery leaves it out until `rdq.review_letters` finds it fit.
+- `expired`: its sender no longer wants it to run. Recovery leaves it out.
+
+Errors: RD002, 55P03.';
+
 create or replace function rdq._withhold_fan_outs(task_ids uuid[], claim_tokens uuid[], letters jsonb[]) returns void
 language plpgsql
 -- Runs with the settings of origins().
@@ -22085,17 +22699,56 @@ begin
   where rdq._fans_out(g.letter) and (l.life = 0 or rdq._is_extra(l.task_id, l.life) or exists (
     select from rdq._last_failure(l.task_id, l.life) a join rdq.trip p using (task_id, attempt_no) where p.letter_id is not null
   ));
-  perform rdq._conclude(
-    array_agg(rdq._end_of(l, 'RELEASED', clock_timestamp())),
-    array['{"message": "other consumer groups may get it again; see allow_fan_out"}'::jsonb], r.reason
-  )
-  from unnest(leases) l, lateral (select case when not rdq._is_extra(l.task_id, l.life) then 'DEAD_LETTERED' end) r (reason)
-  group by r.reason;
+  perform rdq._release_unsent(leases, array(select 'other consumer groups may get it again; see allow_fan_out' from unnest(leases)));
 end
 $$;
 
 comment on function rdq._withhold_fan_outs(uuid[], uuid[], jsonb[]) is
-'Releases the claims that nobody has asked for, and that other consumers would get too. An extra attempt is put back, and a retry dies.';
+'Releases the claims that nobody has asked for, and that other consumers would get too.';
+
+create or replace function rdq._release_unsent(leases rdq.lease[], messages text[]) returns void
+language plpgsql
+-- Runs with the settings of its callers.
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  repeated rdq.redriven[];
+begin
+  -- A probe can be withheld every few minutes for days. So releases in a row share one attempt, and the next claim has this number again.
+  with renewed as (
+    update rdq.attempt a
+    set (message, runner, started_at, finished_at) = (rdq._clip_message(messages[r.place]), r.runner, r.claimed_at, moment)
+    from (
+      select l.ordinality as place, l.runner, l.claimed_at, x::rdq.redriven as sent, (
+        select a.ctid from rdq.attempt a
+        where a.task_id = l.task_id and a.attempt_no = l.attempt_no - 1 and (a.outcome = 'RELEASED' and a.extra is not null) is true
+      ) as row
+      from unnest(leases) with ordinality l
+      cross join lateral rdq._extra(l.task_id, l.life) x
+      offset 0
+    ) r
+    where a.ctid = r.row
+    returning r.sent
+  )
+  select array_agg(r.sent) into repeated from renewed r;
+  delete from rdq.trip p
+  where p.ctid = any (array(
+    select (select p.ctid from rdq.trip p where p.task_id = l.task_id and p.attempt_no = l.attempt_no) from unnest(leases) l
+  ));
+  perform rdq._return(repeated, 'CANCELLED') where repeated is not null;
+  perform rdq._conclude(
+    array_agg(rdq._end_of(leases[p.place], 'RELEASED', moment, p.place)),
+    array(select jsonb_build_object('message', m.message) from unnest(messages) m (message)), r.reason
+  )
+  from generate_subscripts(leases, 1) p (place)
+  cross join lateral (select case when not rdq._is_extra((leases[p.place]).task_id, (leases[p.place]).life) then 'DEAD_LETTERED' end) r (reason)
+  where (leases[p.place]).task_id not in (select s.task_id from unnest(repeated) s)
+  group by r.reason;
+end
+$$;
+
+comment on function rdq._release_unsent(rdq.lease[], text[]) is
+'Ends claims whose messages were not sent. An extra attempt is put back, and a retry dies. The caller has taken the leases.';
 
 -- Take in: the dead letters of a broker become tasks, or end the attempts that sent them back.
 --
@@ -22184,8 +22837,11 @@ repeated. `letters` is an array of objects, and the other two arrays have an ele
 - `keeps_marker`: true if whoever wrote the letter copies headers. Then one without a marker casts no doubt on a redrive.
 - `locator`: if the marker may be lost, a part of what `rdq.sent_to` would have got for the message. It casts no doubt on other trips.
   Recovery sends back only letters with `keeps_marker`, or with a `locator` and a `summary` whose `record` is `read` or `unavailable`.
-- `fans_out`: true if other consumers would get the message too. Then it is sent only by a redrive, and only once by each.
-- `may_differ`: true if the payload is only the consumer''s copy, which may lack fields. Recovery does not send it back.
+- `fans_out`: true if other consumers would get the message too. Then no rule retries it, and a redrive sends it only once.
+  Recovery goes by what `rdq.origins` is told.
+- `may_differ`: true if the payload is only the consumer''s copy, which may lack fields. Recovery leaves it out, until `rdq.review_letters`
+  is told otherwise.
+- `expires_at`: in seconds since 1970. Recovery does not send it later than that; a redrive does.
 - `failed_at`: in seconds since 1970; now if it is missing or in the future
 - `error`: `{"type", "message", "stack", "detail", "cause"}`. With `"class": "PERMANENT"`, it is never retried unasked.
 - `destination`: where it would be sent
@@ -22282,6 +22938,15 @@ end;
 
 comment on function rdq._time_of_letter(jsonb, timestamptz) is 'Returns when a letter says that it failed, at most the given moment, or null.';
 
+create or replace function rdq._expiry_of_letter(letter jsonb) returns timestamptz
+language sql immutable
+-- No content is refused, so a time outside the years 1970 to 9999 counts as the nearest one within them.
+return case when jsonb_typeof(letter -> 'expires_at') = 'number' then
+  to_timestamp(round(least(greatest((letter -> 'expires_at')::numeric, 0), 253402300799), 6))
+end;
+
+comment on function rdq._expiry_of_letter(jsonb) is 'Returns the time after which the sender of a letter no longer wants it to run, or null.';
+
 create or replace function rdq._uuid_or_null(content text) returns uuid
 language sql immutable
 return case when translate(lower(content collate "C"), '123456789abcdef', '000000000000000') = '00000000-0000-0000-0000-000000000000'
@@ -22341,15 +23006,10 @@ begin
       case
         when oldest is null then null
         when coalesce(b.created_at, l.failed_at) < oldest then 'old'
-        when l.letter ->> 'destination' is null then 'no_destination'
-        when rdq._fans_out(l.letter) then 'fans_out'
-        when l.letter @> '{"may_differ": true}' then 'may_differ'
-        -- Only its record, which the intake must be able to read, tells a comeback from a copy.
-        when not l.letter @> '{"keeps_marker": true}'
-          and (l.letter ? 'locator' and l.letter #>> '{summary,record}' in ('read', 'unavailable')) is not true then 'untraceable'
-        when b.is_same then 'allowed'
-        when l.marker is not null or l.outcome is not null or rdq._may_loop(source, letters[l.ordinality], null) then 'copy'
-        else 'allowed'
+        -- The reasons that last come first, so that none is hidden behind one that passes.
+        when b.is_same is not true
+          and (l.marker is not null or l.outcome is not null or rdq._may_loop(source, letters[l.ordinality], null)) then 'copy'
+        else coalesce(rdq._obstacle(l.letter, rdq._is_traceable(l.letter)), 'allowed')
       end as finding,
       c.class = 'TRANSIENT' and l.marker is null and l.outcome is null and l.failed_at > moment - source.retry_within
         and (not source.returns or l.letter ->> 'destination' is not null) and not rdq._fans_out(l.letter)
@@ -22390,7 +23050,9 @@ begin
       end,
       nullif(coalesce(rdq._letter_headers(j.letter, case j.outcome when 'late' then j.trip_of end), '{}') || jsonb_strip_nulls(
         jsonb_build_object('copy_of', case j.outcome when 'new' then j.trip_of end, 'rdq_recovery', j.recovery, 'rdq_tries', j.tries::text)
-          || jsonb_build_object('rdq_round', j.round::text)
+          || jsonb_build_object('rdq_round', j.round::text, 'rdq_traceable', case
+            when j.recovery in ('no_destination', 'may_differ') and rdq._is_traceable(j.letter) then 'true'
+          end)
       ), '{}'),
       j.give_up_at + j.nudge, j.created_at + j.nudge, j.lane, rdq._last_seq(source.queue, j.lane, settings.lane_order, moment) + j.place
     from judged j
@@ -22402,8 +23064,10 @@ begin
     on conflict do nothing
   ),
   recorded as (
-    insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at)
-    select j.id, 1, 0, source.queue, 'FAILED', j.class, a.error_type, a.message, rdq._store_stack(source.queue, a.stack, a.message), a.detail, j.failed_at
+    insert into rdq.attempt (task_id, attempt_no, life, queue, outcome, error_class, error_type, message, stack, detail, finished_at, life_deadline)
+    select
+      j.id, 1, 0, source.queue, 'FAILED', j.class, a.error_type, a.message, rdq._store_stack(source.queue, a.stack, a.message), a.detail, j.failed_at,
+      rdq._expiry_of_letter(j.letter)
     from judged j
     cross join lateral rdq._read_failure(j.failure, source.queue) a
     where not j.is_retried
@@ -22487,7 +23151,7 @@ begin
       from (select s.* from jsonb_each_text(given) s where s.value is not null and not starts_with(s.key, 'rdq.') limit 12) s
     );
   end if;
-  return nullif(given - '{consumer,destination,late_failure_of,rdq_recovery,rdq_round,rdq_tries}'::text[] || own, '{}');
+  return nullif(given - '{consumer,destination,late_failure_of,rdq_recovery,rdq_round,rdq_traceable,rdq_tries}'::text[] || own, '{}');
 end
 $$;
 
@@ -22652,9 +23316,11 @@ language plpgsql
 as $$
 begin
   perform rdq._conclude(
-    array_agg(rdq._end_of(l, 'FAILED', clock_timestamp())), array[jsonb_build_object('type', error_type, 'message', message)], dead_reason
+    array_agg(e.ending order by p.place),
+    array_agg(rdq._failure_of_trip(jsonb_build_object('type', error_type, 'message', message), e.ending) order by p.place), dead_reason
   )
-  from unnest(leases) l;
+  from generate_subscripts(leases, 1) p (place)
+  cross join lateral (select rdq._end_of(leases[p.place], 'FAILED', clock_timestamp(), p.place) offset 0) e (ending);
 end
 $$;
 
@@ -24805,7 +25471,7 @@ comment on function rdq._merge_patch(json, jsonb) is
 create or replace function rdq._recovers(
   settings rdq.queue, letter rdq.dead, failure rdq.attempt, is_recent boolean, is_late boolean, may_have_happened boolean
 ) returns boolean
-language sql immutable
+language sql stable
 return (
   is_recent and is_late is not true and not (settings.ambiguous_attempts = 1 and may_have_happened)
   -- Its strict lane has gone on without it.
@@ -24825,8 +25491,8 @@ return (
 ) is true;
 
 comment on function rdq._recovers(rdq.queue, rdq.dead, rdq.attempt, boolean, boolean, boolean) is
-'Decides whether recovery may send a task, by its last failure. letter is null for a retrying one. A refusal must also be part of a
-streak (recovery/follow.sql), and a parked letter must follow a recovered head (recovery/deliver.sql).';
+'Decides whether recovery may send a task, by its last failure. letter is null for a retrying one. A doubtful refusal must also
+count (recovery/doubtful.sql), and a parked letter must follow a recovered head (recovery/deliver.sql).';
 
 create or replace function rdq._candidates(queue text, task_ids uuid[])
 returns table (
@@ -24855,7 +25521,11 @@ begin
       g.id, t.handler, rdq._lane_id(t.queue, t.lane) as lane_id, l.life, t.seq, x.letter, d.due_at, f.failure, o.own, x.is_out, t.noted,
       t.has_key and (settings.lane_order <> 'strict' or t.lane is null) and (x.letter).task_id is not null as may_be_stale,
       coalesce((x.letter).dead_at, (o.own).finished_at) as since,
-      case when d.life is not null then d.give_up_at else rdq._deadline(l.life, t.give_up_at, f.failure) end as give_up_at
+      case when d.life is not null then d.give_up_at else least(rdq._deadline(l.life, t.give_up_at, f.failure), (
+        -- The first attempt has the expiry that its sender gave the work. It binds recovery also after a redrive has failed.
+        select a.life_deadline from rdq.attempt a
+        where (x.letter).life > 0 and a.task_id = g.id and a.attempt_no = 1 and (a.life = 0 and a.extra is null) is true
+      )) end as give_up_at
     from unnest(task_ids) g (id)
     left join lateral (
       select t.queue, t.handler, t.lane, t.seq, t.give_up_at, t.dedupe_key is not null as has_key, t.headers ->> 'rdq_recovery' as noted
@@ -25163,6 +25833,42 @@ $$;
 comment on function rdq._recovery_warnings(rdq.run, jsonb, uuid[]) is
 'Says how many letters of a redrive recovery would send anyway, and how many it holds to be stale.';
 
+create or replace function rdq.left_out(queue text, task_ids uuid[] default null) returns table (reason text, words text, letters bigint)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  name constant text collate "C" := queue;
+  examined rdq.dead[];
+begin
+  perform rdq._require('worker', name), rdq._queue(name);
+  if not exists (select from rdq.source s, rdq._recover_setting(s.queue) where s.queue = name) then
+    return;
+  end if;
+  examined := case when task_ids is null
+    then array(select d from rdq._newest_dead(jsonb_build_object('queue', name), null, 100) d)
+    else array(select d from rdq.dead d where d.task_id = any (task_ids) and (d.queue = name) is true)
+  end;
+  return query
+  with counted as materialized (select r.* from rdq._reasons_left_out(name, examined) r)
+  select c.reason, c.words, c.letters from counted c
+  union all
+  select null, null, cardinality(examined) - coalesce(sum(c.letters), 0)::bigint from counted c
+  order by 3 desc, 1;
+end
+$$;
+
+comment on function rdq.left_out(text, uuid[]) is
+'Counts the dead letters of a source by why recovery leaves them out: those given, or else the newest 100. `reason` is a code, and `words`
+completes "recovery leaves out letters". The row without a reason counts the others. There is no row unless the queue is a source and
+has `recover`.
+
+Errors: RD001, RD007.';
+
 create or replace function rdq._left_out_in_words(queue text, filter jsonb) returns text
 language plpgsql stable
 set enable_seqscan = off
@@ -25171,41 +25877,231 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
-  if not exists (select from rdq._recover_setting(queue)) then
+  if not exists (select from rdq.source s, rdq._recover_setting(s.queue) where s.queue = _left_out_in_words.queue collate "C") then
     return null;
   end if;
   return (
-    select 'recovery leaves out letters ' || string_agg(distinct w.words collate "C", ', and those ')
-    from rdq.source s
-    join rdq.recovery_queue q on q.queue = s.queue
-    cross join lateral rdq._recover_setting(s.queue) r
-    cross join lateral rdq._newest_dead(filter || jsonb_build_object('queue', s.queue), null, 100) d
-    cross join lateral rdq._last_failure(d.task_id, d.life) a
-    join (
-      values
-        ('old', 'that failed before it was on, or too long ago'),
-        ('permanent', 'whose error is PERMANENT'),
-        ('ambiguous', 'that may have had an effect, as ambiguous_attempts is 1'),
-        ('ended', 'that expired or were terminated'),
-        ('unaccounted', 'whose last trip rdq could not follow'),
-        ('no_destination', 'that had no destination in return_to'),
-        ('fans_out', 'that other consumer groups may get again'),
-        ('may_differ', 'that may lack fields of a record that rdq could not read'),
-        ('untraceable', 'that rdq might not recognise if they failed again'),
-        ('may_loop', 'that may be in a loop: twenty times in a row, a new letter followed one that was sent back'),
-        ('copy', 'that may be copies of a message that rdq sent')
-    ) w (code, words) on w.code = coalesce(
-      rdq._left_out(s.returns, (select t.headers ->> 'rdq_recovery' from rdq.task t where t.id = d.task_id), d, a),
-      case when d.dead_at < greatest(date_trunc('second', q.since), statement_timestamp() - r.within) then 'old' end,
-      case when a.error_class = 'AMBIGUOUS' and (rdq._queue(s.queue)).ambiguous_attempts = 1 then 'ambiguous' end
-    )
-    where s.queue = _left_out_in_words.queue collate "C"
+    select 'recovery leaves out letters ' || string_agg(r.words, ', and those ' order by r.words collate "C")
+    from rdq._reasons_left_out(queue, array(select d from rdq._newest_dead(filter || jsonb_build_object('queue', queue), null, 100) d)) r
   );
 end
 $$;
 
 comment on function rdq._left_out_in_words(text, jsonb) is
 'Says why a source that recovers leaves out some of the newest 100 dead letters of a filter, or returns null.';
+
+create or replace function rdq._reasons_left_out(queue text, examined rdq.dead[]) returns table (reason text, words text, letters bigint)
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return query
+  select w.code, w.words, count(*)
+  from rdq.source s
+  join rdq.recovery_queue q on q.queue = s.queue
+  cross join lateral rdq._recover_setting(s.queue) r
+  cross join unnest(examined) d
+  cross join lateral rdq._last_failure(d.task_id, d.life) a
+  join (
+    values
+      ('old', 'that failed before it was on, or too long ago'),
+      ('permanent', 'whose error is PERMANENT'),
+      ('ambiguous', 'that may have had an effect, as ambiguous_attempts is 1'),
+      ('ended', 'that expired or were terminated'),
+      ('expired', 'that are past their expiry'),
+      ('unaccounted', 'whose last trip rdq could not follow'),
+      ('no_destination', 'that have no destination in return_to'),
+      ('fans_out', 'that other consumer groups may get again'),
+      ('may_differ', 'that may lack fields of a record that rdq could not read'),
+      ('unsendable', 'that the intake refuses to send as they are'),
+      ('untraceable', 'that rdq might not recognise if they failed again'),
+      ('may_loop', 'that may be in a loop: twenty times in a row, a new letter followed one that was sent back'),
+      ('copy', 'that may be copies of a message that rdq sent')
+  ) w (code, words) on w.code = coalesce(
+    rdq._left_out(s.returns, (select t.headers ->> 'rdq_recovery' from rdq.task t where t.id = d.task_id), d, a),
+    case when d.dead_at < greatest(date_trunc('second', q.since), statement_timestamp() - r.within) then 'old' end,
+    case when a.error_class = 'AMBIGUOUS' and (rdq._queue(s.queue)).ambiguous_attempts = 1 then 'ambiguous' end,
+    (select 'expired' from rdq.attempt f where f.task_id = d.task_id and f.attempt_no = 1 and (f.life_deadline <= statement_timestamp()) is true)
+  )
+  where s.queue = _reasons_left_out.queue collate "C"
+  group by w.code, w.words;
+end
+$$;
+
+comment on function rdq._reasons_left_out(text, rdq.dead[]) is 'Counts those of a source''s dead letters that recovery leaves out, by reason.';
+
+-- Review: a broker's letter is left out of recovery only while the reason holds.
+--
+-- Only the intake knows its settings and its rights at the broker. So it pages through the letters whose reason can pass, and describes
+-- each as it would now. A letter that has become fit is noted for the tick, and recovery then follows it like a new one.
+
+create or replace function rdq.letters_to_review(queue text, after_at timestamptz default null, after_id uuid default null)
+returns table (task_id uuid, dead_at timestamptz, headers jsonb, payload bytea, origin bytea, edited boolean)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  most_examined constant integer := 1000;
+  most_returned constant integer := 100;
+  most_bytes constant integer := 8000000;
+  name constant text collate "C" := queue;
+  oldest timestamptz;
+  page uuid[];
+  forgotten uuid[];
+begin
+  perform rdq._require('worker', name), rdq._queue(name);
+  select greatest(date_trunc('second', r.since), statement_timestamp() - s.within) into oldest
+  from rdq.recovery_queue r, rdq._recover_setting(r.queue) s
+  where r.queue = name and rdq._returns(name);
+  if oldest is null then
+    return;
+  end if;
+  -- Reads dead_by_queue.
+  page := array(
+    select d.task_id from rdq.dead d
+    where d.queue = name and (d.dead_at, d.task_id) > (greatest(after_at, oldest), coalesce(after_id, '00000000-0000-0000-0000-000000000000'))
+    order by d.dead_at, d.task_id
+    limit most_examined
+  );
+  -- Up to 0.5.0, recovery dropped a letter whose probe had expired, or that died of a fan-out. No header says so.
+  forgotten := array(
+    select c.task_id
+    from rdq._candidates(name, array(
+      select g.id
+      from unnest(page) g (id)
+      cross join lateral (select d.life, d.reason, d.dead_at from rdq.dead d where d.task_id = g.id limit 1) d
+      cross join lateral rdq._last_failure(g.id, d.life) a
+      where (a.error_type = 'expired' and a.extra is not null or d.reason = 'DEAD_LETTERED' and a.attempt_no > 1 and a.finished_at <= d.dead_at)
+        and (select true from rdq.recovery_task m where m.task_id = g.id) is null
+    )) c
+    where c.verdict = 'now' and (c.letter).reason <> 'BEHIND'
+  );
+  return query
+  with chosen as materialized (
+    select g.id, g.place, d.dead_at, w.is_wanted,
+      coalesce(sum(t.bytes) filter (where w.is_wanted) over (order by g.place rows unbounded preceding exclude current row), 0) as bytes_before
+    from unnest(page) with ordinality g (id, place)
+    cross join lateral (select d::rdq.dead as letter, d.dead_at, d.life from rdq.dead d where d.task_id = g.id limit 1) d
+    left join lateral (select t.headers, octet_length(t.payload) as bytes from rdq.task t where t.id = g.id limit 1) t on true
+    cross join lateral (
+      select g.id = any (forgotten) or rdq._may_pass(t.headers) and exists (
+        select from rdq._last_failure(g.id, d.life) a where rdq._left_out(true, 'allowed', d.letter, a) is null
+      ) as is_wanted
+      offset 0
+    ) w
+  )
+  select c.id, c.dead_at, t.headers, t.payload, t.origin, t.edited
+  from (
+    select c.* from chosen c
+    where (c.is_wanted or c.place = cardinality(page)) and c.bytes_before < most_bytes
+    order by c.place
+    limit most_returned
+  ) c
+  left join lateral (
+    select t.headers, t.payload, (select o.content from rdq.origin o where o.task_id = t.id) as origin,
+      exists (select from rdq.edited e where e.task_id = t.id) as edited
+    from rdq.task t
+    where t.id = c.id and c.is_wanted
+    limit 1
+  ) t on true
+  order by c.place;
+end
+$$;
+
+comment on function rdq.letters_to_review(text, timestamptz, uuid) is
+'Returns a page of the dead letters that recovery leaves out for now. Their reason can pass, so describe them to `rdq.review_letters`.
+`origin` and `edited` are as in `rdq.origins`. For the next page, give the `dead_at` and `task_id` of the last row, until there is no row.
+A row without a payload only says how far the call has looked.
+
+Errors: RD001, RD007.';
+
+create or replace function rdq.review_letters(queue text, task_ids uuid[], letters jsonb[]) returns bigint
+language plpgsql security definer
+set search_path = pg_catalog, pg_temp
+set lock_timeout = '5s'
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  name constant text collate "C" := queue;
+  admitted uuid[];
+begin
+  perform rdq._require('worker', name), rdq._hold_queue(name), rdq._queue(name);
+  if (cardinality(task_ids) = cardinality(letters)) is not true then
+    raise sqlstate 'RD002' using message = 'letters does not have an element for each task', hint = 'Give a JSON object for each.';
+  end if;
+  -- It waits for no lock: what it skips is left to the next review.
+  with judged as materialized (
+    select g.id, t.headers, rdq._reviewed_headers(t.task, g.letter) as reviewed
+    from unnest(task_ids, letters) g (id, letter)
+    cross join lateral (select t as task, t.headers from rdq.task t where t.id = g.id and (t.queue = name) is true limit 1) t
+    where rdq._may_pass(t.headers) or t.headers ->> 'rdq_recovery' = 'allowed'
+  ),
+  locked as materialized (
+    select j.*
+    from judged j
+    cross join lateral (select from rdq.dead d where d.task_id = j.id for update skip locked) d
+    where j.reviewed <> j.headers or j.reviewed ->> 'rdq_recovery' = 'allowed'
+  ),
+  written as (
+    -- A redrive may have changed the headers since they were read.
+    update rdq.task t set headers = l.reviewed from locked l where t.id = l.id and t.headers = l.headers and l.reviewed <> l.headers
+  )
+  select array_agg(l.id) into admitted from locked l where l.reviewed ->> 'rdq_recovery' = 'allowed';
+  perform rdq._note_again(name, 'MOVED', admitted) where admitted is not null;
+  return coalesce(cardinality(admitted), 0);
+end
+$$;
+
+comment on function rdq.review_letters(text, uuid[], jsonb[]) is
+'Judges letters from `rdq.letters_to_review` anew. It returns how many of them recovery now takes. `letters` has an object for each,
+with what `rdq.take_in` would be told today of `destination`, `marker`, `keeps_marker` and `may_differ`. Add `"unsendable": true` if you
+would still refuse to send it.
+
+Errors: RD001, RD002, RD007, RD010.';
+
+create or replace function rdq._may_pass(headers jsonb) returns boolean
+language sql immutable
+return case headers ->> 'rdq_recovery'
+  when 'untraceable' then headers ->> 'record' in ('forbidden', 'unavailable')
+  -- Only 0.5.0 and earlier releases have noted "fans_out".
+  else headers ->> 'rdq_recovery' in ('no_destination', 'may_differ', 'unsendable', 'fans_out')
+end is true;
+
+comment on function rdq._may_pass(jsonb) is 'Tells whether a setting or a right can end the reason for which a letter is left out.';
+
+create or replace function rdq._reviewed_headers(task rdq.task, letter jsonb) returns jsonb
+language plpgsql stable
+-- Runs with the settings of review_letters().
+as $$
+declare
+  is_cleared constant boolean := task.headers ? 'rdq_traceable' or task.headers ->> 'rdq_recovery' = 'allowed';
+  -- Earlier releases noted only the first reason, which may have hidden this one.
+  may_be_copy constant boolean := not is_cleared and (
+    task.headers ? 'copy_of' or case
+      when task.headers ? 'late_failure_of' then not exists (
+        select from rdq.task t where t.id = rdq._uuid_or_null(task.headers ->> 'late_failure_of') and t.payload = task.payload
+      )
+      else letter ->> 'marker' is not null and not task.headers ? 'rdq_stages'
+    end
+  );
+begin
+  return task.headers || jsonb_strip_nulls(jsonb_build_object(
+    'destination', left(letter ->> 'destination', 255),
+    'rdq_traceable', case when task.headers ->> 'rdq_recovery' = 'allowed' and rdq._obstacle(letter, true) is not null then 'true' end,
+    'rdq_recovery', case when may_be_copy then 'copy' else coalesce(rdq._obstacle(letter, is_cleared or rdq._is_traceable(letter)), 'allowed') end
+  ));
+end
+$$;
+
+comment on function rdq._reviewed_headers(rdq.task, jsonb) is 'Returns the headers of a letter, with the verdict on its new description.';
 
 -- Request: reads the verb, filter and options of a run, and refuses what cannot be done before anything is changed.
 --
@@ -27907,6 +28803,11 @@ begin
       and (select rdq._waits_for_dead(q) from rdq.queue q where q.queue = (o.letter).queue)
   )) d;
   perform rdq._free_keys(task_ids);
+  -- Recovery may have stopped following them while they were live.
+  perform rdq._note_again((o.letter).queue, 'MOVED', array_agg(o.task_id))
+  from unnest(sent) o
+  where exists (select from rdq._recover_setting((o.letter).queue))
+  group by (o.letter).queue;
   perform rdq._archive(array(
     select unnest(b.task_ids) from rdq.batch b where b.run_id = run.run_id and b.state = 'archived' intersect select unnest(task_ids)
   ), 'infinity')
@@ -28539,7 +29440,376 @@ $$;
 
 comment on function rdq._refuse_newer_stop(rdq.audit) is 'Refuses (RD004) an action because of this pause or halt.';
 
--- Follow: which tasks recovery has, and when each may go. A row of rdq.recovery_task says only that a task is worth a look: whoever
+-- Delay: when a task may go again. These functions depend only on their arguments, so pgTAP tests them with tables of cases.
+--
+-- A delay begins at "every", and doubles with each extra attempt that fails. Who is suspected of that failure decides the rest:
+--
+--   destination   the error is an outage's, and nothing succeeds there      the delay stops at an hour
+--   either        the error is an outage's, but other tasks succeed         it keeps doubling, unless the error is TRANSIENT
+--   task          the error may be a bug, or a refusal of this task alone   it keeps doubling, and there are twelve tries at most
+--
+-- In rdq.recovery_task, backoff is the delay in multiples of "every", and news_left counts the early tries that remain.
+
+create or replace function rdq._hourly_backoff() returns integer
+language sql immutable
+return 12;
+
+comment on function rdq._hourly_backoff() is 'Returns the multiple of "every" at which a delay stops in an outage: by default an hour.';
+
+create or replace function rdq._most_tries() returns integer
+language sql immutable
+return 12;
+
+comment on function rdq._most_tries() is
+'Returns how many extra attempts a suspected task gets. By default, delays that double take ten to span three days.';
+
+create or replace function rdq._most_early_tries() returns integer
+language sql immutable
+return 3;
+
+comment on function rdq._most_early_tries() is
+'Returns how often a deploy, or the success of another task, may cut a delay short in vain. Each time may repeat a side effect.';
+
+create or replace function rdq._suspect(
+  failure rdq.attempt, blames boolean, is_strict boolean, had_worked boolean, has_worked boolean, is_alone boolean
+) returns text
+language sql immutable
+return case
+  when not blames then 'task'
+  when failure.error_class <> 'PERMANENT' then case when has_worked then 'either' else 'destination' end
+  when had_worked or has_worked or is_alone then 'task'
+  -- Nothing passes the head of a strict lane, so no success could ever show that it is a bad task.
+  when is_strict and rdq._status_of(failure) in ('400', '404') then 'task'
+  else 'destination'
+end;
+
+comment on function rdq._suspect(rdq.attempt, boolean, boolean, boolean, boolean, boolean) is
+'Decides who is suspected of an extra attempt that has failed. blames says that the error is an outage''s or a refusal. had_worked says
+that another task had succeeded at the destination between this one''s death and its previous attempt, and has_worked that one has
+since. is_alone says that nothing else has failed there since the last success.';
+
+create or replace function rdq._after_extra_attempt(
+  task rdq.recovery_task, failure rdq.attempt, every interval, is_strict boolean, is_first_success boolean, suspect text
+) returns rdq.recovery_task
+language plpgsql stable
+as $$
+declare
+  -- Keeps the multiple within an integer. The last try comes long before.
+  longest_backoff constant integer := 100000;
+  was_early constant boolean := (failure.started_at < task.due_at) is true;
+  asks_to_wait constant boolean := (failure.asked_until > failure.finished_at) is true;
+  waited constant numeric := floor(extract(epoch from failure.finished_at - task.failed_at) / extract(epoch from every));
+begin
+  if suspect = 'task' and not is_strict then
+    task.tries_left := task.tries_left - 1;
+  end if;
+  if was_early and suspect <> 'destination' and not asks_to_wait then
+    task.news_left := task.news_left - 1;
+  end if;
+
+  -- Any other call may have had its effect, so a short Retry-After must not get it repeated more often.
+  if asks_to_wait and failure.error_class = 'TRANSIENT' then
+    task.due_at := failure.asked_until;
+    return task;
+  elsif is_strict and suspect = 'destination' then
+    -- The whole lane waits for it, so it goes whenever the lane may be probed.
+    task.backoff := 1;
+    task.due_at := greatest(failure.finished_at, failure.asked_until);
+    return task;
+  end if;
+
+  -- A service often returns raggedly. Whoever is unlucky then should not wait for another hour or two.
+  if is_first_success then
+    task.backoff := 1;
+  end if;
+  task.backoff := least(
+    -- After an early try it grows only by the time that has passed, so no delay is much longer than the outage so far.
+    task.backoff + case when was_early then least(task.backoff, waited) else task.backoff end,
+    case
+      when is_strict or failure.error_class = 'TRANSIENT' then rdq._hourly_backoff()
+      when suspect = 'destination' then greatest(task.backoff, rdq._hourly_backoff())
+      else longest_backoff
+    end
+  );
+  task.due_at := greatest(failure.finished_at + task.backoff * every, failure.asked_until);
+  return task;
+end
+$$;
+
+comment on function rdq._after_extra_attempt(rdq.recovery_task, rdq.attempt, interval, boolean, boolean, text) is
+'Decides the delay and the remaining tries of a task whose extra attempt has failed. is_first_success says that another task has just
+succeeded at the destination, for the first time since this one died.';
+
+create or replace function rdq._after_own_attempt(
+  task rdq.recovery_task, failed_at timestamptz, every interval, blames boolean, is_dead boolean
+) returns rdq.recovery_task
+language plpgsql stable
+as $$
+begin
+  if (task.due_at > '-infinity') is not true then
+    -- Those that were never tried go first.
+    task.backoff := 1;
+    task.due_at := '-infinity';
+  elsif blames then
+    task.backoff := 1;
+    task.due_at := failed_at;
+  elsif is_dead then
+    -- It has few tries, and has spent one while it was retrying. So its last own attempt stands for the first after its death.
+    task.backoff := 2;
+    task.due_at := failed_at + task.backoff * every;
+  else
+    -- Likewise, this attempt stands for the one that was due next.
+    task.due_at := failed_at + 2 * task.backoff * every;
+  end if;
+  return task;
+end
+$$;
+
+comment on function rdq._after_own_attempt(rdq.recovery_task, timestamptz, interval, boolean, boolean) is
+'Decides the delay of a task that has failed an attempt of its own budget.';
+
+create or replace function rdq._last_try_margin(span interval, every interval) returns interval
+language sql immutable
+-- Time for two probes, and for a worker that is busy; but a short span keeps three quarters for the other tries.
+return least(greatest(2 * every, '10 minutes'), span / 4);
+
+comment on function rdq._last_try_margin(interval, interval) is 'Returns how long before the end of its span a task has its last try.';
+
+create or replace function rdq._with_last_try(task rdq.recovery_task, ends_at timestamptz, every interval) returns rdq.recovery_task
+language plpgsql stable
+as $$
+declare
+  has_gone_early constant boolean := task.news_left < rdq._most_early_tries();
+  -- One try is kept for the end, and one for the first deploy.
+  reserved constant integer := case when has_gone_early then 1 else 2 end;
+  delays_left numeric;
+begin
+  task.last_try_at := ends_at - rdq._last_try_margin(ends_at - task.since, every);
+  if task.failed_at < task.last_try_at and task.due_at is not null and (task.due_at > task.last_try_at or task.tries_left <= reserved) then
+    task.due_at := task.last_try_at;
+  end if;
+  -- If delays that double need each of its tries to reach the last, one more early try would leave a gap of days.
+  if has_gone_early and task.tries_left < rdq._most_tries() and task.failed_at < task.last_try_at then
+    delays_left := extract(epoch from task.last_try_at - task.failed_at) / extract(epoch from task.backoff * every);
+    if task.tries_left = ceil(log(2, delays_left + 1)) then
+      task.news_left := 0;
+    end if;
+  end if;
+  return task;
+end
+$$;
+
+comment on function rdq._with_last_try(rdq.recovery_task, timestamptz, interval) is
+'Makes sure that the tries of a task last, and that the last comes shortly before recovery gives it up.';
+
+-- Doubtful refusals: a 404 or a redirect that is the first answer to its task. Most are the task's own: its order is gone, or its
+-- receiver redirects after it has acted. So such a letter waits in rdq.recovery_task without a due time, and counts only if the
+-- calls around it show an outage:
+--
+--   five tasks have failed at its destination, with no success between
+--   two have, and nothing has succeeded there in the minute before or after it (a fifth of "every")
+--   it is alone, and nothing has succeeded for "every" before or after it; for a 404, its handler has not in any lane
+--
+-- A redirect counts only where the handler has worked, or in an outage that has other errors too.
+--
+-- It is judged whenever a task fails at its destination, and once more after "every". For that, rdq.probe_stream has a row with the
+-- id of the destination and no incident.
+
+create or replace function rdq._is_doubtful(refusal rdq.attempt) returns boolean
+language sql stable
+return (rdq._status_of(refusal) in ('400', '401', '403', '405')) is not true and not rdq._failed_otherwise_first(refusal);
+
+comment on function rdq._is_doubtful(rdq.attempt) is 'Tells whether a refusal needs the evidence of other calls. One of unknown status does.';
+
+create or replace function rdq._doubtful_at(destination uuid) returns setof rdq.recovery_task
+language sql stable
+-- Inlined. Reads recovery_task_by_turn.
+as $$
+  select m.*
+  from rdq._incidents_at(destination, 200) i
+  cross join lateral (select m.* from rdq.recovery_task m where m.incident_id = i.incident_id and m.due_at is null offset 0) m
+$$;
+
+comment on function rdq._doubtful_at(uuid) is 'Returns the letters of a destination that do not count yet.';
+
+create or replace function rdq._judge_doubtful(destination uuid, every interval) returns void
+language plpgsql
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  moment constant timestamptz := clock_timestamp();
+  doubtful constant rdq.recovery_task[] := array(select m from rdq._doubtful_at(destination) m);
+  -- Before that, retention may have deleted the successes.
+  kept_since constant timestamptz :=
+    coalesce(moment - (select q.keep_succeeded from rdq.queue q where q.queue = doubtful[1].queue), '-infinity');
+  oldest constant timestamptz := (select min(d.failed_at) from unnest(doubtful) d);
+  letter record;
+  lane uuid;
+  worked_at timestamptz;
+  in_a_row uuid[];
+  counted uuid[] := '{}';
+  dismissed uuid[] := '{}';
+  counted_since timestamptz := 'infinity';
+  again_at timestamptz;
+begin
+  -- The newest comes first, because it takes along those before it that no success separates from it.
+  for letter in
+    select d.failed_at, d.task_ids, i.incident, rdq._is_redirect(rdq._status_of(a.refusal)) is true as is_redirect
+    from (select d.failed_at, d.incident_id, array_agg(d.task_id) as task_ids from unnest(doubtful) d group by 1, 2) d
+    cross join lateral (select i as incident from rdq.incident_record i where i.incident_id = d.incident_id limit 1) i
+    left join lateral (select a as refusal from rdq.attempt a where a.task_id = d.task_ids[1] order by a.attempt_no desc limit 1) a on true
+    order by d.failed_at desc
+  loop
+    continue when letter.failed_at > counted_since;
+    lane := case when (letter.incident).lane is not null then destination end;
+    worked_at := greatest(kept_since, rdq._success_before(letter.incident, oldest, letter.failed_at));
+    in_a_row := array(select d.task_id from unnest(doubtful) d where d.failed_at > worked_at and d.failed_at <= letter.failed_at);
+    if in_a_row = '{}' or letter.is_redirect and not rdq._may_be_maintenance(letter.incident) then
+      dismissed := dismissed || letter.task_ids;
+    elsif rdq._shows_outage(
+      letter.incident, letter.failed_at, letter.is_redirect, every, kept_since,
+      failures => greatest(cardinality(in_a_row), rdq._failures_in_a_row((letter.incident).incident_id, worked_at, letter.failed_at))
+    ) then
+      counted := counted || in_a_row;
+      counted_since := worked_at;
+    elsif (rdq._last_success(
+      (letter.incident).queue, lane, (letter.incident).handler, letter.failed_at, 'infinity', 'infinity'
+    )).at is not null then
+      dismissed := dismissed || letter.task_ids;
+    elsif letter.failed_at + every > moment then
+      again_at := letter.failed_at + every;
+    end if;
+  end loop;
+
+  delete from rdq.recovery_task m where m.task_id = any (dismissed);
+  update rdq.recovery_task m set due_at = '-infinity' where m.task_id = any (counted);
+  perform rdq._begin_recovery(d.incident_id, every, '-infinity', null)
+  from (select distinct d.incident_id from unnest(doubtful) d where d.task_id in (select unnest(counted) except select unnest(dismissed))) d;
+  insert into rdq.probe_stream (stream_id, queue, paused_until, probe_at)
+  select destination, doubtful[1].queue, again_at, again_at where again_at is not null
+  on conflict on constraint probe_stream_pkey do nothing;
+end
+$$;
+
+comment on function rdq._judge_doubtful(uuid, interval) is
+'Lets the doubtful letters of a destination count, forgets them, or leaves them until more is known.';
+
+create or replace function rdq._shows_outage(
+  incident rdq.incident_record, refused_at timestamptz, is_redirect boolean, every interval, kept_since timestamptz, failures bigint
+) returns boolean
+language plpgsql
+-- Runs with the settings of _judge_doubtful().
+as $$
+declare
+  -- If one task in a hundred is refused by chance, five in a row come once in ten billion.
+  enough_failures constant integer := 5;
+  -- Two in a row come once in ten thousand, so these need a short silence too.
+  span constant interval := case when failures > 1 then every / 5 else every end;
+  -- A lane that has one task shows nothing by itself. But a receiver's habit of redirecting is its own, whatever others do.
+  lane constant uuid := case when incident.lane is not null and (failures > 1 or is_redirect) then incident.destination end;
+begin
+  return failures >= enough_failures
+    or refused_at - span >= kept_since and rdq._is_silent(incident.queue, lane, incident.handler, refused_at - span, refused_at)
+    or refused_at + span <= clock_timestamp() and rdq._is_silent(incident.queue, lane, incident.handler, refused_at, refused_at + span);
+end
+$$;
+
+comment on function rdq._shows_outage(rdq.incident_record, timestamptz, boolean, interval, timestamptz, bigint) is
+'Decides whether a doubtful refusal counts. failures are those of its destination with no success between, itself included.';
+
+create or replace function rdq._is_silent(queue text, lane_id uuid, handler text, since timestamptz, until timestamptz) returns boolean
+language plpgsql stable
+set enable_seqscan = off
+set enable_bitmapscan = off
+set enable_sort = off
+set jit = off
+set plan_cache_mode = force_generic_plan
+as $$
+declare
+  -- After so many successes of other handlers, rdq does not know.
+  most constant integer := 2000;
+begin
+  if lane_id is not null then
+    return (rdq._last_success(queue, lane_id, null, since, until, 'infinity')).at is null;
+  end if;
+  -- Reads attempt_by_success backwards.
+  return not exists (
+    select
+    from (
+      select a.task_id, row_number() over (order by a.finished_at desc rows current row) as place
+      from rdq.attempt a
+      where a.queue = _is_silent.queue collate "C" and a.outcome = 'SUCCEEDED' and a.finished_at between since and until
+    ) a
+    where a.place > most or _is_silent.handler collate "C" = (select t.handler from rdq.task t where t.id = a.task_id)
+  );
+end
+$$;
+
+comment on function rdq._is_silent(text, uuid, text, timestamptz, timestamptz) is
+'Tells whether nothing has succeeded in a lane between two times. Without a lane, it looks for the handler in all lanes.';
+
+create or replace function rdq._success_before(incident rdq.incident_record, since timestamptz, refused_at timestamptz)
+returns timestamptz
+language sql stable
+as $$
+  select greatest(
+    '-infinity', s.at, case when incident.streak_since <= refused_at then incident.streak_since end,
+    -- Where rdq cannot know, there has just been one.
+    case when s.is_unknown then refused_at - interval '1 microsecond' end
+  )
+  from rdq._last_success(
+    incident.queue, case when incident.lane is not null then incident.destination end,
+    case when incident.lane is null then incident.handler end, since, refused_at, 'infinity'
+  ) s
+$$;
+
+comment on function rdq._success_before(rdq.incident_record, timestamptz, timestamptz) is
+'Returns the last success at a destination before a refusal. It looks back to `since`, and beyond that asks the incident.';
+
+create or replace function rdq._failures_in_a_row(incident_id uuid, worked_at timestamptz default null, failed_at timestamptz default 'infinity')
+returns bigint
+language plpgsql stable
+-- Runs with the settings of its callers.
+as $$
+begin
+  return (
+    select coalesce(sum(o.streak), 0)
+    from rdq.incident_record i, rdq._incidents_at(i.destination, 50) o
+    where i.incident_id = _failures_in_a_row.incident_id and (o.handler = i.handler or o.blames_destination)
+      and o.reported_at > coalesce(_failures_in_a_row.worked_at, i.streak_since) and o.streak_since < _failures_in_a_row.failed_at
+  );
+end
+$$;
+
+comment on function rdq._failures_in_a_row(uuid, timestamptz, timestamptz) is
+'Counts the failures at the destination of an incident, between the success at worked_at and the first after failed_at; by default, since
+the last success. A task counts once for each cause that it has failed of.';
+
+create or replace function rdq._may_be_maintenance(incident rdq.incident_record) returns boolean
+language plpgsql stable
+-- Runs with the settings of _judge_doubtful().
+as $$
+begin
+  return exists (
+    select from rdq._incidents_at(incident.destination, 200) i
+    -- Where nothing has worked, redirects must not vouch for each other, or one timeout would start a recovery that never ends.
+    where (i.state is not null or i.blames_destination and i.retrying <> '{}') and (i.cause <> incident.cause or incident.had_worked)
+  )
+  -- had_worked is true also where the record could not know, so a success has to be found.
+  or incident.had_worked is true and (rdq._last_success(
+    incident.queue, case when incident.lane is not null then incident.destination end, incident.handler, '-infinity', 'infinity', 'infinity'
+  )).at is not null;
+end
+$$;
+
+comment on function rdq._may_be_maintenance(rdq.incident_record) is
+'Tells whether a redirect may be an outage. Where no call has ever ended otherwise, it may be how the receiver says yes.';
+
+-- Follow: which tasks recovery has; delay.sql says when each may go. A row of rdq.recovery_task says only that a task is worth a look: whoever
 -- redrives, cancels or purges it leaves the row, and recovery drops that when it gets there.
 
 create or replace function rdq._follow_tasks(queue text, facts rdq._fact[], every interval, within interval) returns void
@@ -28559,7 +29829,8 @@ begin
     group by f.task_id
   )
   select
-    array_agg(t.task) filter (where t.is_wanted), array_agg(c.task_id) filter (where c.verdict = 'never' and m.task_id is not null)
+    array_agg(t.task) filter (where t.task is distinct from null),
+    array_agg(c.task_id) filter (where c.verdict = 'never' and m.task_id is not null)
   into tasks, dropped
   from rdq._candidates(settings.queue, array(select n.task_id from noted n)) c
   full join noted n on n.task_id = c.task_id
@@ -28571,177 +29842,133 @@ begin
     )) as id
     offset 0
   ) i
-  cross join lateral (
-    select
+  left join lateral (
+    select rdq._followed(
+      known => m::rdq.recovery_task, incident_id => i.id, failure => c.failure, dead_reason => (c.letter).reason, since => c.since,
+      ends_at => least(c.since + within, c.give_up_at), lane_id => c.lane_id, handler => c.handler, is_adopted => n.is_adopted,
+      settings => settings, every => every
+    ) as task
+    where c.verdict in ('now', 'later') and i.id is not null and (c.letter).reason is distinct from 'BEHIND'
       -- A task that retries within "every" asks by itself.
-      c.verdict in ('now', 'later') and i.id is not null and (c.letter).reason is distinct from 'BEHIND'
-        and (m.task_id is not null or (c.letter).task_id is not null or c.due_at > c.since + every or n.is_adopted) as is_wanted,
-      rdq._after_failure(
-        case when m.life = c.life then m::rdq.recovery_task end, i.id, c.since, least(c.since + within, c.give_up_at), c.failure, every,
-        is_adopted => n.is_adopted, dead_reason => (c.letter).reason,
-        is_strict => settings.lane_order = 'strict' and c.lane_id is not null, blames => rdq._blames_destination(c.failure, settings),
-        has_worked => case when (c.failure).extra is not null then
-          (rdq._last_success(settings.queue, c.lane_id, c.handler, m.failed_at, (c.failure).finished_at, 'infinity', 200)).at is not null
-        end
-      ) as task
+      and (m.task_id is not null or (c.letter).task_id is not null or c.due_at > c.since + every or n.is_adopted)
     offset 0
-  ) t;
+  ) t on true;
   perform rdq._unfollow(dropped) where dropped is not null;
-  if tasks is null then
-    return;
+  if tasks is not null then
+    with replaced as (
+      delete from rdq.recovery_task m where m.task_id = any (array(select t.task_id from unnest(tasks) t)) returning m.incident_id
+    )
+    select array_agg(distinct r.incident_id) into former from replaced r;
+    insert into rdq.recovery_task select t.* from unnest(tasks) t;
+    perform rdq._begin_recovery(t.incident_id, every, min(t.due_at), max(a.asked_until))
+    from unnest(tasks) t
+    left join lateral (select a.asked_until from rdq.attempt a where a.task_id = t.task_id order by a.attempt_no desc limit 1) a on true
+    where t.due_at is not null
+    group by t.incident_id;
   end if;
-  with replaced as (
-    delete from rdq.recovery_task m where m.task_id = any (array(select t.task_id from unnest(tasks) t)) returning m.incident_id
-  )
-  select array_agg(distinct r.incident_id) into former from replaced r;
-  insert into rdq.recovery_task select t.* from unnest(tasks) t;
-  perform rdq._begin_recovery(t.incident_id, every, min(t.due_at), max(a.asked_until))
-  from (
-    select t.incident_id, t.task_id, t.due_at from unnest(tasks) t where t.due_at is not null
-    union all
-    select p.id, null, '-infinity'
-    from (select distinct t.failed_at, t.incident_id from unnest(tasks) t where t.due_at is null order by 1) t
-    cross join lateral rdq._count_refusals(t.incident_id, t.failed_at, every) p (id)
-  ) t
-  left join lateral (select a.asked_until from rdq.attempt a where a.task_id = t.task_id order by a.attempt_no desc limit 1) a on true
-  group by t.incident_id;
-  perform rdq._end_recoveries(former);
+  -- Any failure at a destination may settle the doubt about an earlier one.
+  perform rdq._judge_doubtful(f.destination, every)
+  from (select distinct f.destination from unnest(facts) f where f.outcome = 'failed' offset 0) f
+  where (select true from rdq._doubtful_at(f.destination) limit 1);
+  perform rdq._end_recoveries(former) where former is not null;
 end
 $$;
 
 comment on function rdq._follow_tasks(text, rdq._fact[], interval, interval) is 'Follows the tasks of some facts that recovery may send.';
 
-create or replace function rdq._after_failure(
-  task rdq.recovery_task, incident_id uuid, since timestamptz, ends_at timestamptz, failure rdq.attempt, every interval,
-  is_adopted boolean, dead_reason text, is_strict boolean, blames boolean, has_worked boolean
+create or replace function rdq._followed(
+  known rdq.recovery_task, incident_id uuid, failure rdq.attempt, dead_reason text, since timestamptz, ends_at timestamptz,
+  lane_id uuid, handler text, is_adopted boolean, settings rdq.queue, every interval
 ) returns rdq.recovery_task
-language plpgsql
-as $$
-declare
-  is_down constant boolean := blames and has_worked is not true;
-  is_asked constant boolean := (failure.asked_until > failure.finished_at) is true;
-  is_early constant boolean := (failure.started_at < task.due_at) is true;
-  tries integer;
-begin
-  if (task.since, task.failed_at) = (since, failure.finished_at) then
-    return task;
-  elsif task.task_id is null then
-    select 1, 3, 12 - count(*) into task.backoff, task.news_left, task.tries_left
-    from rdq.attempt a
-    where a.task_id = failure.task_id and a.life = failure.life and a.attempt_no < failure.attempt_no and a.extra is not null
-      and a.outcome <> 'RELEASED' and not (is_adopted or is_strict or blames or rdq._blames_destination(a, rdq._queue(a.queue)));
-    if dead_reason = 'DEAD_LETTERED' then
-      select rdq._earlier_tries(t.headers) into tries from rdq.task t where t.id = failure.task_id;
-    end if;
-    -- A broker's letter that came back late is a new task, but goes on as after an extra attempt that has failed.
-    if tries > 0 then
-      select since, 2 ^ least(tries - 1, case when blames then 3 else 12 end), task.tries_left - case when blames then 0 else tries end
-      into task.since, task.backoff, task.tries_left;
-    end if;
-  end if;
-  task.last_try_at := ends_at - least(greatest(2 * every, '10 minutes'), (ends_at - since) / 4);
-  task.tries_left := task.tries_left - (failure.extra is not null and not blames and not is_strict)::integer;
-  if task.since = since then
-    -- An extra attempt has failed.
-    task.news_left := task.news_left - (is_early and not is_down and not is_asked)::integer;
-    if blames and (is_asked or is_early) then
-      null;
-    elsif is_strict then
-      task.backoff := case when is_down then 1 else least(2 * task.backoff, 12) end;
-    else
-      task.backoff := least(2 * task.backoff, case
-        when failure.error_class = 'TRANSIENT' then 12 when is_down then greatest(task.backoff, 12) else 100000
-      end);
-    end if;
-    task.due_at := case
-      when is_asked and blames then failure.asked_until
-      when is_strict and is_down then failure.finished_at
-      else failure.finished_at + least(task.backoff, extract(epoch from ends_at - since) / extract(epoch from every)) * every
-    end;
-  elsif dead_reason = 'PERMANENT' and not is_adopted then
-    task.due_at := null;
-  elsif dead_reason is not null or blames or task.due_at is null then
-    -- Those that were never tried go first.
-    task.due_at := case when task.due_at > '-infinity' then since else '-infinity' end;
-    task.backoff := 1;
-  end if;
-  -- Of the twelve tries, one is kept for news, and one for the end.
-  if failure.finished_at < task.last_try_at and task.due_at is not null
-    and (task.due_at > task.last_try_at or task.tries_left <= 1 + least(task.news_left, 1))
-  then
-    task.due_at := task.last_try_at;
-  end if;
-  select failure.task_id, incident_id, failure.queue, since, failure.life, failure.finished_at, floor(random() * 2147483647)
-  into task.task_id, task.incident_id, task.queue, task.since, task.life, task.failed_at, task.lot;
-  return task;
-end
-$$;
-
-comment on function rdq._after_failure(
-  rdq.recovery_task, uuid, timestamptz, timestamptz, rdq.attempt, interval, boolean, text, boolean, boolean, boolean
-) is
-'Decides when a task may go next. task is null for a new one. blames says that the error speaks of the destination, and has_worked
-that something has succeeded there since the task''s last failure.';
-
-create or replace function rdq._count_refusals(incident_id uuid, refused_at timestamptz, every interval) returns setof uuid
 language plpgsql
 -- Runs with the settings of _follow_tasks().
 as $$
 declare
-  here constant rdq.incident_record := (select i from rdq.incident_record i where i.incident_id = _count_refusals.incident_id);
-  -- Before that, retention may have deleted the successes.
-  kept_since constant timestamptz := coalesce(clock_timestamp() - (rdq._queue(here.queue)).keep_succeeded, '-infinity');
-  waiting rdq.recovery_task[];
-  down record;
-  started_at timestamptz;
-  worked_at timestamptz;
-  counted uuid[];
+  -- The search for a success gives up after so many attempts, which is as good as finding none.
+  most_attempts constant integer := 200;
+  is_strict constant boolean := settings.lane_order = 'strict' and lane_id is not null;
+  blames constant boolean := rdq._blames_destination(failure, settings);
+  task rdq.recovery_task := case when known.life = failure.life then known end;
+  had_worked boolean := false;
+  has_worked boolean := false;
 begin
-  waiting := array(
-    select m.task
-    from rdq._incidents_at(here.destination, 200) i
-    cross join lateral (
-      select m as task from rdq.recovery_task m
-      where m.incident_id = i.incident_id and m.due_at is null and m.failed_at <= refused_at offset 0
-    ) m
-  );
-  if waiting = '{}' then
-    return;
+  if (task.since, task.failed_at) = (since, failure.finished_at) then
+    return task;
+  elsif task.task_id is null then
+    task := rdq._first_delay(failure, dead_reason, since, blames, counts_tries => not (is_adopted or is_strict or blames));
   end if;
-  -- A few failures in a busy lane are no outage, unless nothing has succeeded for a while.
-  select max(i.down_at) as at, max(least(i.down_at, refused_at - case when i.streak < 5 then every / 5 else '0' end)) as since into down
-  from rdq._incidents_at(here.destination, 200) i
-  where i.down_at is not null and i.began_at <= refused_at and (i.down_at <= refused_at or i.streak_since < refused_at);
-  select min(a.started_at) into started_at from unnest(waiting) w, rdq._last_failure(w.task_id, w.life) a where w.failed_at = refused_at;
-  -- A request that had left before a success did may have met the old key.
-  select greatest(kept_since, s.at, case when s.is_unknown then refused_at - interval '1 microsecond' end) into worked_at
-  from rdq._last_success(
-    here.queue, case when here.lane is not null then here.destination end, case when here.lane is null then here.handler end,
-    (select least(min(w.failed_at), down.since) from unnest(waiting) w), refused_at, started_at
-  ) s;
-  delete from rdq.recovery_task m where m.task_id = any (array(select w.task_id from unnest(waiting) w where w.failed_at <= worked_at));
-  if (down.since > worked_at or 5 <= (
-    select count(*) from unnest(waiting) w, rdq._last_failure(w.task_id, w.life) a where w.failed_at > worked_at and a.is_refusal
-  )) is not true then
-    -- A 405 or a redirect starts no streak.
-    delete from rdq.recovery_task m
-    where m.task_id = any (array(select w.task_id from unnest(waiting) w, rdq._last_failure(w.task_id, w.life) a
-      where a.is_refusal is null));
-    return;
+  if task.since = since then
+    if blames and task.failed_at is not null then
+      had_worked := (rdq._last_success(settings.queue, lane_id, handler, since, task.failed_at, 'infinity', most_attempts)).at is not null
+        -- Retention may have deleted the success for which the task was suspected.
+        or (task.tries_left < rdq._most_tries() and since < failure.finished_at - settings.keep_succeeded) is true;
+      has_worked :=
+        (rdq._last_success(settings.queue, lane_id, handler, task.failed_at, failure.finished_at, 'infinity', most_attempts)).at is not null;
+    end if;
+    task := rdq._after_extra_attempt(task, failure, every, is_strict, is_first_success => has_worked and not had_worked, suspect => rdq._suspect(
+      failure, blames, is_strict, had_worked, has_worked,
+      is_alone => case when failure.error_class = 'PERMANENT' then rdq._failures_in_a_row(incident_id) < 2 end
+    ));
+  elsif dead_reason = 'PERMANENT' and known.due_at is null and not is_adopted and rdq._is_doubtful(failure) then
+    task.due_at := null;
+  else
+    task := rdq._after_own_attempt(task, since, every, blames, is_dead => dead_reason is not null);
   end if;
-  with task as (
-    update rdq.recovery_task m set due_at = '-infinity' where m.task_id = any (array(select w.task_id from unnest(waiting) w))
-    returning m.incident_id
-  )
-  select array_agg(distinct t.incident_id) into counted from task t;
-  update rdq.incident_record i set down_at = greatest(i.down_at, refused_at) where i.incident_id = any (counted);
-  return query select unnest(counted);
+  task.task_id := failure.task_id;
+  task.incident_id := incident_id;
+  task.queue := failure.queue;
+  task.since := since;
+  task.life := failure.life;
+  task.failed_at := failure.finished_at;
+  task.lot := floor(random() * 2147483647);
+  return rdq._with_last_try(task, ends_at, every);
 end
 $$;
 
-comment on function rdq._count_refusals(uuid, timestamptz, interval) is
-'One refusal is the fault of its task. Five with no success between, or any at a destination that is down, are that of the destination.
-Lets those up to a time count if so, and returns their incidents.';
+comment on function rdq._followed(
+  rdq.recovery_task, uuid, rdq.attempt, text, timestamptz, timestamptz, uuid, text, boolean, rdq.queue, interval
+) is
+'Returns the row of a task after a failure: looks up what delay.sql must know, and lets that decide. known is its row so far, or null.
+since is when it died or last failed an attempt of its own, and ends_at when recovery gives it up.';
+
+create or replace function rdq._first_delay(failure rdq.attempt, dead_reason text, since timestamptz, blames boolean, counts_tries boolean)
+returns rdq.recovery_task
+language plpgsql stable
+-- Runs with the settings of _follow_tasks().
+as $$
+declare
+  task rdq.recovery_task;
+  earlier_tries integer;
+begin
+  task.backoff := 1;
+  task.news_left := rdq._most_early_tries();
+  task.tries_left := rdq._most_tries();
+  if counts_tries then
+    -- Recovery may have followed it before, and dropped it while it was retrying.
+    select task.tries_left - count(*) into task.tries_left
+    from rdq.attempt a
+    where a.task_id = failure.task_id and a.life = failure.life and a.attempt_no <= failure.attempt_no and a.extra is not null
+      and a.outcome <> 'RELEASED' and not rdq._blames_destination(a, rdq._queue(a.queue));
+  end if;
+  if dead_reason = 'DEAD_LETTERED' then
+    select rdq._earlier_tries(t.headers) into earlier_tries from rdq.task t where t.id = failure.task_id;
+  end if;
+  -- A broker's letter that came back late is a new task. It goes on as it was before the extra attempt that has now failed.
+  if earlier_tries > 0 then
+    task.since := since;
+    task.backoff := 2 ^ least(earlier_tries - 1, rdq._most_tries());
+    if blames then
+      task.backoff := least(task.backoff, rdq._hourly_backoff());
+    else
+      task.tries_left := task.tries_left - earlier_tries + 1;
+    end if;
+  end if;
+  return task;
+end
+$$;
+
+comment on function rdq._first_delay(rdq.attempt, text, timestamptz, boolean, boolean) is
+'Returns the delay and the tries of a task that recovery begins to follow.';
 
 create or replace function rdq._unfollow(task_ids uuid[], have_succeeded boolean default false) returns void
 language plpgsql
@@ -28997,6 +30224,8 @@ begin
         where s.stream_id = stream.stream_id;
         delete from rdq.probe_stream s
         where s.stream_id = stream.stream_id and not exists (select from rdq.incident_record i where i.stream_id = stream.stream_id);
+        -- A stream without an incident may be the reminder to judge a destination's doubtful letters again.
+        perform rdq._judge_doubtful(stream.stream_id, every) where found;
         continue;
       end if;
     end if;
@@ -29026,9 +30255,9 @@ declare
   gate constant rdq.gate := (select g from rdq.gate g where g.lane_id = incident.destination);
   held_until constant timestamptz := rdq._later(greatest(incident.not_before, gate.open_until), moment);
   may_send constant boolean := held_until is null and not rdq._recovery_is_paused(incident) and not rdq._recovery_is_stopped(incident)
-    -- The breaker has a task to probe with.
+    -- The breaker has a task to probe with. In a strict lane it has none, because all wait behind the head.
     and (rdq._is_tripped(gate) and (
-      (select min(d.due_at) from rdq.due d where d.lane_id = gate.lane_id) <= moment
+      not is_strict and (select min(d.due_at) from rdq.due d where d.lane_id = gate.lane_id) <= moment
       or (select min(l.seq) from rdq.lease l where l.lane_id = gate.lane_id) is not null
     )) is not true;
   size integer;
@@ -29331,8 +30560,9 @@ was one that follows, now or later.';
 --   PROVEN    it has succeeded                                                             deliver.sql
 --   SENDING   a run with slow start sends the others. When that ends, the incident rests   deliver.sql
 --
--- follow.sql finds its tasks, and their delays. What is sent gets one extra attempt (engine/extra.sql), and actions/recover.sql says
--- what is never sent. News is a successful probe, a success where all had failed, or a new code version.
+-- follow.sql finds its tasks, and delay.sql says when each may go. What is sent gets one extra attempt (engine/extra.sql).
+-- actions/recover.sql says what is never sent, and doubtful.sql which 404s and redirects count. "News" is a reason to go early: a
+-- successful probe, a success where all had failed, or a new code version.
 
 create or replace function rdq._recover(max_tasks integer, queues text[]) returns interval
 language plpgsql
@@ -29754,8 +30984,8 @@ begin
     continue when not rdq._lock_incidents(next.queue);
     taken := rdq._take_notes(next.queue, next.every, portion);
     if taken.notes is not null then
-      facts := rdq._facts(next.queue, taken.notes, next.every, portion);
-      perform rdq._observe(next.queue, facts, next.announces or next.every is not null);
+      facts := rdq._observations(next.queue, taken.notes, next.every, portion);
+      perform rdq._record_observations(next.queue, facts, next.announces or next.every is not null);
       if next.every is not null then
         perform rdq._unfollow(array(select unnest(n.task_ids) from unnest(taken.notes) n where n.kind = 'CANCELLED'));
         perform rdq._follow_tasks(next.queue, facts, next.every, next.within);
@@ -30696,10 +31926,12 @@ begin
     from rdq.incident i join rdq.task t on t.id = i.task_id where i.queue = name
     on conflict do nothing;
     insert into rdq.key_end (queue, at, key_hash, created_at)
-    select name, clock_timestamp(), substr(rdq._key_hash(t.dedupe_key), 1, 8), max(t.created_at)
+    -- The newest of each key that has several.
+    select name, (array_agg(s.at order by t.created_at desc))[1], substr(rdq._key_hash(t.dedupe_key), 1, 8), max(t.created_at)
     from rdq.task t
+    cross join lateral rdq._last_start(t.id, t.created_at) s (at)
     where t.queue = name and t.dedupe_key is not null and not exists (select from rdq.dedupe k where k.task_id = t.id)
-      and not exists (select from rdq.dead d where d.task_id = t.id and d.reason = 'CANCELLED')
+      and not exists (select from rdq.dead d where d.task_id = t.id and not rdq._may_supersede(d.reason))
       and exists (select from rdq.recoverable m where m.queue = name and (select k.dedupe_key > '' from rdq.task k where k.id = m.task_id))
     group by t.dedupe_key
     having count(*) > 1;
@@ -31506,7 +32738,7 @@ left join lateral (
       (8, 'installation', 'doctor|help|version|revision|access|grants|token|audit|runners'),
       (9, 'workers', 'claim|runner|worker|callbacks|exchange|heartbeat|is_edited|complete|fail|report|release|hand_back|tick|upkeep'),
       (9, 'workers', 'next_due|idle|unless|refused|policies|redelivery'),
-      (10, 'brokers', '^(source|take_in|origin|sent|settle|unread|sighted|hold_back|awaited)'),
+      (10, 'brokers', '^(source|take_in|origin|sent|settle|unread|sighted|hold_back|awaited|withhold|left_out)|review'),
       (11, 'servers', 'authenticate|session|known')
   ) t (place, topic, names)
   where o.name ~ t.names
@@ -36977,14 +38209,15 @@ as $$
       '{version, revision, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         upkeep, is_idle, wake_workers, unless_locked, is_edited, refused_queues, hand_back,
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
-        sent_to, source_findings, source_problem, hold_back, unread, unread_behind, sighted, settle_read}'),
+        sent_to, source_findings, source_problem, hold_back, unread, unread_behind, sighted, settle_read,
+        withhold, letters_to_review, review_letters, left_out}'),
     ('viewer', '{viewer}',
       '{version, revision, my_access, tasks, queues, queue_settings, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes, redrive_progress, redrive_outlook, redrive_slow_start, cause_name, fix_evidence, cause_standing,
         dlq_list, dlq_groups, dlq_recent, dlq_totals, dlq_timeline, archived_groups, archived_letters,
         retry_groups, retry_list, attempt_limit, queue_overview, queue_health, running_tasks, failing_runners,
         dead_letter_timeline, history, envelope, dlq_export, fingerprint, redrive_status, redrives, purges, audit_log, audit_verb,
-        recoveries, runs, run_status, run_tasks, run_parameters, endpoints, runners, doctor,
+        cause_kind, recoveries, runs, run_status, run_tasks, run_parameters, endpoints, runners, doctor,
         lanes, lane_status, lane_health, lane_stats, why_waiting, dead_letter_totals, full_id, search, retention_summary, grants,
         _lane_names, _lane_states, _held_up_by, _doctor, _queue_patterns, _spent, _may_see_redrive, _payload_fields, _visible_activity,
         causes, failures, find_cause, _causes, _cause_names, _retry_fingerprint, _shown_filter, lane_tasks, recovering_tasks,
