@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from uuid import uuid4
 
 from psycopg import errors, sql
@@ -15,10 +15,7 @@ from rdq_runner.text.extras import install_command
 
 _DROP_TRIES = 3
 # Autovacuum has no role.
-_END_SESSIONS = """
-    select pg_terminate_backend(pid) from pg_stat_activity
-    where datname = %s and usesysid is not null
-"""
+_SESSIONS = "select pid from pg_stat_activity where datname = %s and usesysid is not null"
 
 
 @contextmanager
@@ -48,13 +45,16 @@ def drop_database(server_dsn: str, name: str) -> None:
     """End the sessions in a database, and drop it.
 
     ``with (force)`` would refuse a role that is no superuser whenever autovacuum is in the
-    database. A plain drop ends autovacuum itself, and waits for the sessions that are ending.
+    database. A plain drop ends autovacuum itself, and waits for the sessions that are ending. So it
+    does for those that this role may not end, such as a superuser's or a monitor's.
     """
     database = sql.Identifier(name)
     with conninfo.connect(server_dsn) as server:
         server.execute(sql.SQL("alter database {} allow_connections false").format(database))
         for tries_left in reversed(range(_DROP_TRIES)):
-            server.execute(_END_SESSIONS, [name])
+            for (pid,) in server.execute(_SESSIONS, [name]).fetchall():
+                with suppress(errors.InsufficientPrivilege):
+                    server.execute("select pg_terminate_backend(%s)", [pid])
             try:
                 server.execute(sql.SQL("drop database {}").format(database))
                 return

@@ -1,5 +1,7 @@
 """Temporary databases go away for a role that may create databases and is no superuser."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import psycopg
 import pytest
 
@@ -14,6 +16,7 @@ SLOW_TO_VACUUM = """
     as select generate_series(1, 200000)
 """
 VACUUMING = "select 1 from pg_stat_activity where datname = %s and query like 'autovacuum%%slow'"
+DROPPING = "select 1 from pg_stat_activity where query like 'drop database%'"
 
 
 @pytest.fixture(scope="module")
@@ -40,5 +43,24 @@ def test_a_database_is_dropped_although_a_session_and_autovacuum_are_in_it(
             forgotten.execute("select pg_stat_force_next_flush()")
             wait_until(lambda: superuser.execute(VACUUMING, [name]).fetchone())
         forgotten.close()
+        left = superuser.execute("select datname from pg_database where datname = %s", [name])
+        assert left.fetchall() == []
+
+
+def test_the_drop_waits_for_a_session_that_the_role_may_not_end(eager, monkeypatch):
+    monkeypatch.setenv("RDQ_TEST_DSN", eager.dsn(user="developer"))
+
+    def leave_during_the_drop(visitor):
+        with visitor:
+            wait_until(lambda: visitor.execute(DROPPING).fetchone())
+
+    with ThreadPoolExecutor() as pool, temporary_database() as temporary:
+        forgotten = psycopg.connect(temporary)
+        name = forgotten.info.dbname
+        visitor = psycopg.connect(temporary, user="postgres", autocommit=True)
+        leaving = pool.submit(leave_during_the_drop, visitor)
+    leaving.result()
+    forgotten.close()
+    with psycopg.connect(eager.dsn()) as superuser:
         left = superuser.execute("select datname from pg_database where datname = %s", [name])
         assert left.fetchall() == []
