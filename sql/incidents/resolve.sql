@@ -194,6 +194,7 @@ declare
   lane text collate "C";
   command text;
   elsewhere record;
+  beside bigint := 0;
 begin
   with incident as materialized (
     select i.*, rdq._still_retrying(i) as waiting, l.most,
@@ -228,6 +229,10 @@ begin
   -- An end reads as that of the whole cause, whichever lanes it names.
   select e.* into elsewhere from rdq._dead_elsewhere(incidents) e
   where kind = 'cause_over' and (e.letters > 0 or e.at_least and s.dead = 0);
+  -- It also reads as the end of all that went wrong in these lanes, though an outage may have changed its error.
+  if kind = 'cause_over' then
+    beside := rdq._dead_beside(incidents);
+  end if;
   perform rdq._notify_about(
     first, kind,
     concat(
@@ -255,18 +260,19 @@ begin
           || rdq._with_noun(nullif(s.dead, 0), 'task', 'tasks'),
         case when s.dead > 0 then 'waiting' else 'Waiting' end || ' for a retry: ' || case when s.at_least then 'at least ' else '' end
           || rdq._with_noun(nullif(s.waiting, 0), 'task', 'tasks')
-      ), '') || '.', case when kind = 'cause_over' and s.tasks = 0 then
+      ), '') || '.', case when kind = 'cause_over' and s.tasks = 0 and beside = 0 then
         case when elsewhere.letters is null then 'No task is left.' else 'No task is left there.' end
       end),
       ' To send them: `' || command || '`',
+      E'\nStill dead there of another cause, which is recovering: ' || rdq._with_noun(nullif(beside, 0), 'task', 'tasks') || '.',
       case elsewhere.letters when 0 then E'\nMore may be dead in other lanes.' else
         E'\nStill dead in other lanes: ' || case when elsewhere.at_least then 'at least ' else '' end
           || rdq._with_noun(elsewhere.letters, 'task', 'tasks') || '.'
       end
     ),
     jsonb_build_object(
-      'cause', first.cause, 'message', rdq._without_paths(first.message), 'lane', lane, 'lanes', s.lanes[:100], 'dead_letters', s.dead,
-      'retrying', s.waiting, 'at_least', s.at_least
+      'cause', first.cause, 'message', rdq._without_paths(first.message), 'lane', lane, 'lanes', s.lanes[:100],
+      'dead_letters', s.dead + beside, 'retrying', s.waiting, 'at_least', s.at_least
     ) || case kind when 'cause_ongoing' then jsonb_build_object('since', s.since) else jsonb_build_object('command', command) end
       || case when s.tasks > 0 then jsonb_build_object('delivered', s.delivered, 'given_up', s.given_up, 'tasks', s.tasks) else '{}' end
       || jsonb_strip_nulls(jsonb_build_object('dead_elsewhere', elsewhere.letters))
@@ -305,3 +311,29 @@ $$;
 
 comment on function rdq._dead_elsewhere(rdq.incident_record[]) is
 'Counts the dead letters that the causes of some incidents have at other destinations, up to about a thousand.';
+
+create or replace function rdq._dead_beside(incidents rdq.incident_record[]) returns bigint
+language plpgsql stable
+-- Runs with the settings of _watch_incidents().
+as $$
+declare
+  most_causes constant integer := 50;
+  share constant integer := 1001 / cardinality(incidents);
+begin
+  return (
+    select count(*)
+    from (
+      select distinct on (o.incident_id) o as incident
+      from unnest(incidents) i, rdq._incidents_at(i.destination, most_causes) o
+      where o.state is not null and not rdq._recovery_is_stopped(o) and o.incident_id not in (select e.incident_id from unnest(incidents) e)
+        and o.failed_at > i.streak_since and i.failed_at > o.streak_since
+    ) o
+    cross join lateral rdq._incident_letters(o.incident, share) d
+    where d.blocks or not rdq._is_superseded(d.task_id)
+  );
+end
+$$;
+
+comment on function rdq._dead_beside(rdq.incident_record[]) is
+'Counts the dead letters of other causes that are recovering at the destinations of some incidents, and have failed along with these:
+nothing succeeded there between their last failures.';

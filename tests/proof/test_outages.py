@@ -22,15 +22,19 @@ def databases(server_dsn):
         yield databases
 
 
-def assert_holds(world, databases):
+def assert_holds(world, databases, options=""):
     verdict = judge(live(world, databases))
-    again = f"python -m proof.outages --seeds {world.seed} --trace"
+    again = f"python -m proof.outages --seeds {world.seed} --trace {options}"
     assert not verdict.faults, f"{report.finding(world, verdict)}\nTo see each call: {again}"
 
 
 @pytest.mark.parametrize("seed", [*SAMPLE, *CORNERS])
 def test_an_outage_that_ends_needs_nobody(databases, seed):
     assert_holds(draw(seed), databases)
+
+
+def test_the_end_of_one_error_counts_the_letters_of_the_error_before_it(databases):
+    assert_holds(draw(75, is_plain=True), databases, "--plain")
 
 
 @pytest.mark.thorough(reason="repeats: 300 worlds take twenty minutes")
