@@ -40,8 +40,9 @@ _REPORT: Final = "select count(*) from rdq.report(%s::uuid[], %s::uuid[], %s::js
 _LISTEN: Final = """
     select payload, rdq.complete(task_id, claim_token)
     from (select * from rdq.claim('{chat}', 'chat', 100) order by task_id) c"""
-_HISTORY: Final = """
-    select task_id, attempt_no, life, extra is not null from rdq.attempt where queue = 'q'"""
+_LAST_ATTEMPTS: Final = """
+    select distinct on (task_id) task_id, life, extra is not null
+    from rdq.attempt where task_id = any (%s) order by task_id, attempt_no desc"""
 # A runner would tick 50,000 times in three days. So this looks at private tables, for the times at
 # which a tick may do something.
 _OUTLOOK: Final = """
@@ -141,10 +142,6 @@ class _Session:
             if not self._world.phases and db.execute("select from rdq.recoveries()").rowcount:
                 self._life.recovering += next_at - clock.now
             clock.skip_to(next_at)
-        for task_id, number, life, is_extra in db.execute(_HISTORY):
-            # A cancel of a waiting task writes no attempt, so calls and attempts are in step.
-            call = self._life.calls[self._life.tasks[task_id]][number - 1]
-            call.life, call.is_extra = life, is_extra
         return self._life
 
     def _round(self) -> float:
@@ -238,6 +235,10 @@ class _Session:
         if any(call.failure is None for call in calls):
             self._worked_at = self._clock.now
         self._db.execute(_REPORT, [ids, tokens, [c.failure and Jsonb(c.failure) for c in calls]])
+        # Now, because retention deletes the history of a task a day after its success.
+        for task_id, life, is_extra in self._db.execute(_LAST_ATTEMPTS, [ids]):
+            call = calls[ids.index(task_id)]
+            call.life, call.is_extra = life, is_extra
         return jobs
 
     def _listen(self) -> None:
