@@ -44,7 +44,7 @@ end;
 comment on function rdq._suspect(rdq.attempt, boolean, boolean, boolean, boolean, boolean) is
 'Decides who is suspected of an extra attempt that has failed. blames says that the error is an outage''s or a refusal. had_worked says
 that another task had succeeded at the destination between this one''s death and its previous attempt, and has_worked that one has
-since. is_alone says that nothing else has failed there since the last success.';
+since. is_alone says that no other task has failed there since the last success.';
 
 create or replace function rdq._after_extra_attempt(
   task rdq.recovery_task, failure rdq.attempt, every interval, is_strict boolean, is_first_success boolean, suspect text

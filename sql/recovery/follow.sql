@@ -96,7 +96,7 @@ begin
     end if;
     task := rdq._after_extra_attempt(task, failure, every, is_strict, is_first_success => has_worked and not had_worked, suspect => rdq._suspect(
       failure, blames, is_strict, had_worked, has_worked,
-      is_alone => case when failure.error_class = 'PERMANENT' then rdq._failures_in_a_row(incident_id) < 2 end
+      is_alone => case when failure.error_class = 'PERMANENT' then rdq._fails_alone(incident_id, failure.task_id, is_strict) end
     ));
   elsif dead_reason = 'PERMANENT' and known.due_at is null and not is_adopted and rdq._is_doubtful(failure) then
     task.due_at := null;
@@ -119,6 +119,26 @@ comment on function rdq._followed(
 ) is
 'Returns the row of a task after a failure: looks up what delay.sql must know, and lets that decide. known is its row so far, or null.
 since is when it died or last failed an attempt of its own, and ends_at when recovery gives it up.';
+
+create or replace function rdq._fails_alone(incident_id uuid, task_id uuid, is_strict boolean) returns boolean
+language plpgsql stable
+-- Runs with the settings of _follow_tasks().
+as $$
+declare
+  most_causes constant integer := 50;
+begin
+  return not exists (
+    select
+    from rdq.incident_record i, rdq._incidents_at(i.destination, most_causes) o
+    where i.incident_id = _fails_alone.incident_id and (o.handler = i.handler or o.blames_destination) and o.reported_at > i.streak_since
+      and (o.streak > 1 or o.streak = 1 and (o.task_id <> _fails_alone.task_id or is_strict and o.incident_id <> i.incident_id))
+  );
+end
+$$;
+
+comment on function rdq._fails_alone(uuid, uuid, boolean) is
+'Tells whether no other task has failed at the destination of an incident since the last success. In a strict lane no other can, so
+there another error of the same task counts.';
 
 create or replace function rdq._first_delay(failure rdq.attempt, dead_reason text, since timestamptz, blames boolean, counts_tries boolean)
 returns rdq.recovery_task

@@ -6,7 +6,7 @@ import pytest
 
 from proof.outages import report
 from proof.outages.databases import Databases
-from proof.outages.judge import judge, judge_steady
+from proof.outages.judge import MOST_TRIES, judge, judge_steady
 from proof.outages.life import live
 from proof.outages.world import draw, steady
 
@@ -35,6 +35,14 @@ def test_an_outage_that_ends_needs_nobody(databases, seed):
 
 def test_the_end_of_one_error_counts_the_letters_of_the_error_before_it(databases):
     assert_holds(draw(75, is_plain=True), databases, "--plain")
+
+
+def test_a_task_whose_refusal_changes_is_still_alone(databases):
+    life = live(draw(8102), databases)
+
+    [gone] = (job for job in life.world.jobs if job.fault)
+    assert {call.error for call in life.calls[gone]} == {403, 404, 405}
+    assert sum(call.is_extra for call in life.calls[gone]) <= MOST_TRIES
 
 
 @pytest.mark.thorough(reason="repeats: 300 worlds take twenty minutes")
