@@ -22,6 +22,7 @@ LAYERS: Final = (
     ("actions/",),
     ("recovery/",),
     ("upkeep/", "upgrade/adopt"),
+    ("handlers/",),
     ("admin/",),
     ("watch/",),
     ("erasure/",),

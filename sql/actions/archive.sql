@@ -75,7 +75,7 @@ as $$
   insert into rdq.archived
   select a.*
   from taken t
-  cross join jsonb_populate_record(null::rdq.archived, to_jsonb(t) || jsonb_build_object('archived_at', statement_timestamp())) a
+  cross join jsonb_populate_record(null::rdq.archived, to_jsonb(t) || jsonb_build_object('archived_at', rdq._now())) a
   returning *
 $$;
 

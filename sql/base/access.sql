@@ -88,7 +88,7 @@ begin
       hint = 'To see what was granted: select * from rdq.grants;';
   end if;
   -- Other capabilities may need the same functions. So revoke everything, and grant again what is left.
-  execute format('revoke all on all functions in schema rdq from %s', was.role);
+  execute format('revoke all on all routines in schema rdq from %s', was.role);
   execute format('revoke all on all tables in schema rdq from %s', was.role);
   execute format('revoke all on schema rdq from %s', was.role);
   perform rdq._grant(revoke_access.role, a.capability) from rdq.access a where a.role = was.role;
@@ -137,19 +137,29 @@ comment on function rdq.my_access() is
 other roles count, and so do those that another capability includes. The owner of the schema has all, in `{*}`.
 Every capability may call it.';
 
+create or replace function rdq._handler_functions() returns text[]
+language sql immutable
+return '{_check_handlers, _find_handler, _arguments_of, _plan_call, _misfit, _as_jsonb, _as_text, _call_handler, _pass_on_cancel,
+  _payload_failure, _sql_failure, _sql_stack}'::text[];
+
+comment on function rdq._handler_functions() is
+'Returns the private functions that call a handler in SQL. They have only the rights of their caller, who must be able to execute them.';
+
 create or replace function rdq._capabilities()
 returns table (capability text, includes text[], names text[])
 language sql immutable
 as $$
   values
     ('producer', '{producer}'::text[],
-      '{version, revision, my_access, uuid_v7, submit, submit_many, submit_row, hand_over, hand_over_many, max_payload_bytes}'::text[]),
+      '{version, revision, my_access, uuid_v7, submit, submit_many, submit_row, hand_over, hand_over_many, max_payload_bytes,
+        guard, _check_name, _is_name}'::text[] || rdq._handler_functions()),
     ('worker', '{worker, upkeep}',
       '{version, revision, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         upkeep, is_idle, wake_workers, unless_locked, is_edited, refused_queues, hand_back,
         policies, callbacks, callbacks_by_protocol, runner_seen, runner_gone, abandon_claim, redelivery, source_seen, take_in, origins, sent, settle,
         sent_to, source_findings, source_problem, hold_back, unread, unread_behind, sighted, settle_read,
-        withhold, letters_to_review, review_letters, left_out}'),
+        withhold, letters_to_review, review_letters, left_out,
+        work, _sql_runner, _check_work, _upkeep_and_warn, _session_settings, _restore_settings, _statement_timeout}' || rdq._handler_functions()),
     ('viewer', '{viewer}',
       '{version, revision, my_access, tasks, queues, queue_settings, queue_stats, recent_queue_stats, refresh_queue_stats, dead_letters, dead_letter_groups,
         dead_letter_trends, code_versions, cause_notes, redrive_progress, redrive_outlook, redrive_slow_start, cause_name, fix_evidence, cause_standing,
@@ -163,7 +173,8 @@ as $$
         _recover_until, help,
         sources, awaited, origin_of, _sent_at, _sent_from, _sent_span, _word_characters}'),
     ('inspector', '{inspector, viewer}',
-      '{payload, payload_text, payloads, in_common, dlq_in_common, _hidden_by_queue, _shown_payload, _as_jsonb, _as_text}'),
+      '{payload, payload_text, payloads, in_common, dlq_in_common, _hidden_by_queue, _shown_payload, _as_jsonb, _as_text,
+        rehearse, _check_rehearsal, _call_and_undo, _task_to_rehearse, _rows_written, _rows_between, _is_built_in}' || rdq._handler_functions()),
     ('operator', '{operator, inspector, viewer, upkeep}',
       '{preview_run, start_run, advance_run, pause_run, resume_run, cancel_run, alter_run, revert_run, stop_recovery, resume_recovery,
         redrive, redrive_where, pause_redrive, resume_redrive, cancel_redrive, cancel, cancel_where, purge, purge_where,
@@ -208,7 +219,7 @@ begin
   execute format('grant usage on schema rdq to %I', role);
   -- Only what is missing: an upgrade does this for every role while it holds its locks.
   for privilege in
-    select 'execute on function ' || p.oid::regprocedure
+    select 'execute on routine ' || p.oid::regprocedure
     from pg_proc p
     where p.pronamespace = 'rdq'::regnamespace and p.proname = any (names)
       and not coalesce(p.proacl @> makeaclitem(grantee, p.proowner, 'execute', false), false)
@@ -251,7 +262,7 @@ comment on function rdq._forget_lost_roles() is 'Deletes the grants and tokens o
 create or replace function rdq._open_to_public() returns setof text
 language sql stable
 as $$
-  select 'function ' || p.oid::regprocedure
+  select 'routine ' || p.oid::regprocedure
   from pg_proc p
   where p.pronamespace = 'rdq'::regnamespace and has_function_privilege('public', p.oid, 'execute')
   union all

@@ -115,9 +115,9 @@ begin
   if citus_is_coordinator() and to_regclass('rdq.task') is not null and exists (
     select from pg_dist_object o where (pg_identify_object(o.classid, o.objid, o.objsubid)).schema = 'rdq'
   ) then
-    revoke all on all functions in schema rdq from public;
+    revoke all on all routines in schema rdq from public;
     -- The first one has also copied the new functions that the old ones call.
-    revoke all on all functions in schema rdq from public;
+    revoke all on all routines in schema rdq from public;
     -- Older versions of Citus can only forget what has been dropped.
     if to_regprocedure('citus_unmark_object_distributed(oid, oid, integer, boolean)') is not null then
       perform citus_unmark_object_distributed(o.classid, o.objid, o.objsubid, false)

@@ -57,7 +57,7 @@ return (
     select
     from rdq.incident_log l
     where l.queue = _logged.queue collate "C" and l.action = _logged.action collate "C"
-      and l.at between statement_timestamp() - span and statement_timestamp() + span
+      and l.at between rdq._now() - span and rdq._now() + span
     limit 5
   ) l
 );

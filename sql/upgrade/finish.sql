@@ -5,7 +5,7 @@ table rdq.causes;
 select * from rdq.in_common(array(select task_id from rdq.failures where queue = ''...'' and cause = ''...''));
 select * from rdq.start_run(''redrive'', ''{"queue": "...", "cause": "..."}'');';
 
-revoke all on all functions in schema rdq from public;
+revoke all on all routines in schema rdq from public;
 revoke all on all tables in schema rdq from public;
 
 do $$

@@ -1,0 +1,112 @@
+-- Call: runs one handler in a subtransaction, for rdq.work, rdq.guard and rdq.rehearse alike. If it fails, its work is undone, and
+-- its error becomes a failure as any worker reports it.
+--
+-- A handler has exactly the rights and the search_path of the caller. So nothing on the way to it is security definer, or has a
+-- search_path of its own.
+
+create or replace function rdq._call_handler(
+  handlers text, handler text, payload bytea, task_id uuid, is_event boolean, is_edited boolean, checks_deferred boolean,
+  out outcome text, out failure jsonb
+)
+language plpgsql
+as $$
+declare
+  plan constant record := rdq._plan_call(handlers, handler, payload, is_event);
+  outer_task_id constant text := coalesce(pg_catalog.current_setting('rdq.task_id', true), '');
+  misfit text;
+  context text;
+  relation text;
+  violated text;
+begin
+  if plan.finding is not null then
+    -- A newer worker may know the handler or the argument. But an argument that a person has edited in may be misspelt.
+    outcome := case when plan.finding = 'no_handler' or plan.finding = 'no_argument' and not is_edited then 'UNROUTABLE' else 'FAILS' end;
+    failure := rdq._payload_failure(plan.problem);
+    return;
+  end if;
+  begin
+    perform pg_catalog.set_config('rdq.task_id', task_id::text, true);
+    execute plan.statement using plan.arguments;
+    if checks_deferred then
+      -- No block can catch an error of the commit.
+      set constraints all immediate;
+    end if;
+    perform pg_catalog.set_config('rdq.task_id', outer_task_id, true);
+    outcome := 'SUCCEEDS';
+  exception when others or assert_failure or query_canceled then
+    -- Not the detail, which quotes whole rows.
+    get stacked diagnostics context = pg_exception_context, relation = table_name, violated = constraint_name;
+    outcome := 'FAILS';
+    -- The error of a conversion quotes its value, and may as well be the handler's own. Only a conversion by itself can tell.
+    if sqlstate ~ '^(22|23|P0)' then
+      misfit := rdq._misfit(plan.function_id, plan.arguments);
+    end if;
+    failure := coalesce(rdq._payload_failure(misfit), rdq._sql_failure(sqlstate, sqlerrm, context, relation, violated));
+  end;
+end
+$$;
+
+comment on function rdq._call_handler(text, text, bytea, uuid, boolean, boolean, boolean) is
+'Calls the function of a handler. The outcome is SUCCEEDS, FAILS, or UNROUTABLE if nothing was called and the task is for a newer worker.
+It also catches a cancel and a timeout, so the caller must pass the failure to _pass_on_cancel().';
+
+create or replace function rdq._pass_on_cancel(failure jsonb) returns void
+language plpgsql
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  if failure ->> 'type' = 'sql.57014' then
+    raise query_canceled using message = failure ->> 'message';
+  end if;
+end
+$$;
+
+comment on function rdq._pass_on_cancel(jsonb) is
+'Raises a cancel or a timeout that has ended a handler. Both mean the whole statement, and a timeout fires only once.';
+
+create or replace function rdq._payload_failure(problem text) returns jsonb
+language sql immutable strict
+return jsonb_build_object('type', 'sql.22023', 'message', problem, 'class', 'PERMANENT');
+
+comment on function rdq._payload_failure(text) is 'Returns the failure of a payload that does not fit its function; null for null.';
+
+create or replace function rdq._sql_failure(code text, message text, context text, relation text, violated text) returns jsonb
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  error_type constant text := 'sql.' || code;
+  -- A conflict, a lock, a lack of resources, or no connection to a foreign server. The work was undone, and may well succeed later.
+  may_pass constant boolean := code collate "C" like any ('{40000,40001,40P01,55P03,55006,53___,08001,08004}');
+begin
+  return jsonb_strip_nulls(jsonb_build_object(
+    'type', error_type, 'message', message, 'stack', rdq._sql_stack(context),
+    'detail', nullif(jsonb_strip_nulls(jsonb_build_object('table', nullif(relation, ''), 'constraint', nullif(violated, ''))), '{}'),
+    -- Not as a class, so that the queue's error_rules come first.
+    'chains', jsonb_build_array(jsonb_build_array(jsonb_build_object('type', error_type, 'unsent', may_pass)))
+  ));
+end
+$$;
+
+comment on function rdq._sql_failure(text, text, text, text, text) is 'Returns the failure of an error of PostgreSQL, whose code is a SQLSTATE.';
+
+create or replace function rdq._sql_stack(context text) returns text
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  line text collate "C";
+  frames text[];
+begin
+  foreach line in array string_to_array(context collate "C", E'\n') loop
+    -- Other lines quote statements and JSON, with the values in them. In every language of messages, a frame names PL/pgSQL early.
+    continue when line !~ '^(.{0,12} )?PL/pgSQL|^SQL function ' or line like 'SQL statement %';
+    -- From here on it is rdq and its caller, so a guard and a worker get the same stack.
+    exit when line ~ E'\\m_call_handler\\(';
+    frames := frames || line;
+  end loop;
+  return array_to_string(frames, E'\n');
+end
+$$;
+
+comment on function rdq._sql_stack(text) is 'Returns the functions and lines in the context of a handler''s error, the innermost first.';

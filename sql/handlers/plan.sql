@@ -1,0 +1,149 @@
+-- Plan: which function a handler names, and whether a payload fits it. It runs nothing of the application.
+--
+-- Any producer of a queue chooses the handler and the payload. So a handler is only ever compared with the names in one schema, and the
+-- statement is made of what the catalogue says. The payload reaches it as a parameter.
+--
+-- Viewers read failures, but may not read payloads. So a message names arguments and types, and never a value.
+
+create or replace function rdq._check_handlers(handlers text) returns void
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  name constant text collate "C" := handlers;
+  namespace constant oid := (select n.oid from pg_namespace n where n.nspname = name);
+begin
+  if name is null or name in ('public', 'information_schema', 'rdq', 'rdq_citus') or starts_with(name, 'pg_') then
+    raise sqlstate 'RD002' using
+      message = format('handlers must name a schema that is only for handlers, and not %s', coalesce('"' || left(name, 63) || '"', 'null')),
+      hint = 'Every producer of the queue can call every function in it that returns void. So: create schema jobs;';
+  elsif namespace is null then
+    raise sqlstate 'RD003' using
+      message = format('schema "%s" does not exist', left(name, 63)),
+      hint = 'Give the name of the schema that has the functions of the handlers, without double quotes.';
+  elsif not has_schema_privilege(namespace, 'usage') then
+    raise sqlstate 'RD007' using
+      message = format('role "%s" is not permitted to use schema "%s"', current_user, name),
+      hint = format('Its owner can permit it: grant usage on schema %I to %I;', name, current_user);
+  end if;
+end
+$$;
+
+comment on function rdq._check_handlers(text) is 'Refuses (RD002, RD003, RD007) a schema whose functions the caller must not run as handlers.';
+
+create or replace function rdq._find_handler(handlers text, handler text, out function_id oid, out problem text)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+  -- Not by a cast to regproc, which would shorten a long name and read its dots and quotes.
+  select p.oid, case
+    when count(*) over () > 1 then 'is overloaded'
+    when p.prokind <> 'f' then 'is not a plain function'
+    when p.prorettype <> 'void'::regtype or p.proretset then 'does not return void'
+    -- A null argument would skip its body, and the task would succeed.
+    when p.proisstrict and p.pronargs > 0 then 'is strict'
+    when p.pronargs > cardinality(array_remove(coalesce(p.proargnames, '{}'), '')) then 'has an argument without a name'
+    when p.provariadic <> 0 or exists (select from pg_type t where t.oid = any (p.proargtypes) and t.typtype = 'p')
+      then 'has a variadic or polymorphic argument'
+    when not has_function_privilege(p.oid, 'execute') then format('may not be executed by role "%s"', current_user)
+  end
+  into function_id, problem
+  from pg_proc p
+  where p.proname = handler collate "C" and p.pronamespace = (select n.oid from pg_namespace n where n.nspname = handlers collate "C");
+  if not found then
+    problem := 'does not exist';
+  end if;
+  problem := format('function %I.%I ', handlers, left(handler, 240)) || problem;
+end
+$$;
+
+comment on function rdq._find_handler(text, text) is 'Returns the function of a handler, or says why the schema has none that the caller can run.';
+
+create or replace function rdq._arguments_of(function_id oid) returns table (name text, type_name text, is_required boolean)
+language sql stable
+-- Inlined, and so runs with the search_path of its callers, under which the application's types have qualified names.
+as $$
+  -- With a null modifier, bpchar and bit would be named as types of length 1.
+  select a.name, pg_catalog.format_type(a.type_id, -1), a.place <= p.pronargs - p.pronargdefaults
+  from pg_catalog.pg_proc p
+  cross join unnest(p.proargnames, p.proargtypes::oid[]) with ordinality a (name, type_id, place)
+  where p.oid = function_id
+$$;
+
+comment on function rdq._arguments_of(oid) is 'Returns the arguments of a handler''s function, in their order.';
+
+create or replace function rdq._plan_call(
+  handlers text, handler text, payload bytea, is_event boolean,
+  out function_id oid, out arguments jsonb, out statement text, out finding text, out problem text
+)
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  keys_of_a_row constant text[] := '{operation,schema,table,new,old}';
+  most_names constant integer := 5;
+  declared record;
+  unknown text[];
+begin
+  select h.function_id, h.problem into function_id, problem from rdq._find_handler(handlers, handler) h;
+  if problem is not null then
+    finding := 'no_handler';
+    return;
+  end if;
+
+  arguments := case payload when '' then '{}' else rdq._as_jsonb(payload) end;
+  if jsonb_typeof(arguments) is distinct from 'object' then
+    finding := 'misfit';
+    problem := 'the payload is not a JSON object that jsonb can hold';
+    return;
+  end if;
+
+  select
+    coalesce(array_agg(a.name), '{}') as names,
+    string_agg(format('"%s"', a.name), ', ') filter (where a.is_required and not arguments ? a.name) as lacking,
+    string_agg(format('%1$I => a.%1$I', a.name), ', ') filter (where arguments ? a.name) as passed,
+    string_agg(format('%I %s', a.name, a.type_name), ', ') filter (where arguments ? a.name) as columns
+  into declared
+  from rdq._arguments_of(function_id) a;
+  unknown := array(select format('"%s"', left(k.key, 63)) from jsonb_object_keys(arguments - declared.names) k (key) limit most_names);
+
+  -- rdq has chosen the keys of an event and of a row, and may add more. Any other key is one that a producer wants to be read.
+  if unknown <> '{}' and not (is_event or arguments ?& keys_of_a_row and arguments - keys_of_a_row = '{}') then
+    finding := 'no_argument';
+    problem := format('function %I.%I has no argument %s', handlers, handler, array_to_string(unknown, ', '));
+  elsif declared.lacking is not null then
+    finding := 'misfit';
+    problem := format('the payload lacks argument %s', declared.lacking);
+  else
+    statement := format('select %I.%I(%s)', handlers, handler, declared.passed)
+      || coalesce(' from pg_catalog.jsonb_to_record($1) a (' || declared.columns || ')', '');
+  end if;
+end
+$$;
+
+comment on function rdq._plan_call(text, text, bytea, boolean) is
+'Returns the statement that calls a handler, with the arguments as its parameter. Otherwise the finding is no_handler, no_argument or
+misfit, and problem says it in words.';
+
+create or replace function rdq._misfit(function_id oid, arguments jsonb) returns text
+language plpgsql
+-- Not with its own search_path: the check of a domain must find what it found in the call.
+as $$
+declare
+  argument record;
+begin
+  for argument in select a.* from rdq._arguments_of(function_id) a where arguments ? a.name loop
+    begin
+      execute pg_catalog.format('select from pg_catalog.jsonb_to_record($1) a (%I %s)', argument.name, argument.type_name) using arguments;
+    exception when data_exception or integrity_constraint_violation or plpgsql_error then
+      return pg_catalog.format('argument "%s" is not a valid %s', argument.name, argument.type_name);
+    when others then
+      null;  -- then it is not the value's fault
+    end;
+  end loop;
+  return null;
+end
+$$;
+
+comment on function rdq._misfit(oid, jsonb) is 'Says which of the arguments cannot be converted to its type; null if all can.';

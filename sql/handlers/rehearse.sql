@@ -1,0 +1,164 @@
+-- Rehearse: runs tasks against the functions and the data that this transaction sees, and undoes each at once.
+--
+-- The handler runs with the caller's rights. Only the task is read with the owner's, and handed over only if the caller may see all of it.
+
+create or replace function rdq.rehearse(handlers text, task_ids uuid[], patch jsonb default null)
+returns table (task_id uuid, outcome text, writes jsonb, error_type text, message text, stack text)
+language plpgsql
+-- Far below deadlock_timeout, so that in a deadlock the rehearsal gives way, and not real work.
+set lock_timeout = '100ms'
+as $$
+declare
+  ids uuid[];
+  attempt record;
+  before jsonb;
+  after jsonb;
+begin
+  ids := rdq._check_rehearsal(task_ids, nullif(patch, '{}'));
+  perform rdq._check_handlers(handlers);
+  after := rdq._rows_written();
+  foreach task_id in array ids loop
+    attempt := rdq._call_and_undo(handlers, task_id, nullif(patch, '{}'));
+    perform rdq._pass_on_cancel(attempt.failure);
+    before := after;
+    after := rdq._rows_written();
+    error_type := attempt.failure ->> 'type';
+    message := attempt.failure ->> 'message';
+    stack := attempt.failure ->> 'stack';
+    outcome := case when error_type = 'sql.55P03' then 'BLOCKED' else attempt.outcome end;
+    writes := case when outcome = 'SUCCEEDS' then rdq._rows_between(before, after) end;
+    return next;
+  end loop;
+  -- Frees the locks on the tables that were only read. The rows that were returned stay.
+  raise sqlstate 'RDUND';
+exception when sqlstate 'RDUND' then
+  null;
+end
+$$;
+
+comment on function rdq.rehearse(text, uuid[], jsonb) is
+'Runs tasks with the functions of a schema, and undoes each. So it shows what a redrive would do, also with a fix that this transaction
+has not committed. It takes up to 10,000 tasks, runs them one by one with the caller''s rights, and records nothing. `handlers` is as
+for `rdq.work`, and `patch` as for a redrive. The `outcome` of a task is one of these:
+
+- `SUCCEEDS`: `writes` counts the rows that it would write, as `{"insert public.ledger": 1}`, and the tasks that it would `submit`
+- `FAILS`: with the `error_type`, `message` and `stack` that the history would have
+- `UNROUTABLE`: a worker would release it, because the function or one of the arguments is unknown
+- `BLOCKED`: it has waited for a lock for 100 ms, so its outcome is unknown
+- `REDACTED`: it was not run, because a part of its payload is hidden from the caller
+
+Sequences advance, and what a handler does outside the transaction is not undone.
+
+Errors: RD002, RD003, RD007.';
+
+create or replace function rdq._check_rehearsal(task_ids uuid[], patch jsonb) returns uuid[]
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  redrive rdq.run;
+begin
+  perform rdq._require_anywhere('inspector');
+  if task_ids is null or cardinality(task_ids) > 0 and not rdq._is_count(cardinality(task_ids)) then
+    raise sqlstate 'RD002' using
+      message = coalesce('task_ids has ' || cardinality(task_ids) || ' elements', 'task_ids is null'),
+      hint = 'Give up to 10000 ids, as with array(select task_id from rdq.failures where ... limit 10000).';
+  end if;
+  perform rdq._require_for_task('inspector', (select t.queue from rdq.task t where t.id = g.id), g.id) from unnest(task_ids) g (id);
+  if patch is not null then
+    redrive := jsonb_populate_record(rdq._new_run('redrive', null, '{}'), '{"states": ["dead", "archived"], "edit": "patch"}');
+    redrive.patch := patch;
+    perform rdq._check_editable(redrive, task_ids, null);
+  end if;
+  return array(select g.id from unnest(task_ids) with ordinality g (id, place) group by g.id order by min(g.place));
+end
+$$;
+
+comment on function rdq._check_rehearsal(uuid[], jsonb) is
+'Returns the ids, each once. Refuses (RD002, RD003, RD007) tasks that the caller may not read, and a patch that a redrive would refuse.';
+
+create or replace function rdq._call_and_undo(handlers text, task_id uuid, patch jsonb, out outcome text, out failure jsonb)
+language plpgsql
+as $$
+declare
+  task constant record := rdq._task_to_rehearse(task_id, patch);
+begin
+  if task.payload is null then
+    outcome := 'REDACTED';
+    return;
+  end if;
+  select a.outcome, a.failure into outcome, failure
+  from rdq._call_handler(handlers, task.handler, task.payload, task_id, task.is_event, task.is_edited, checks_deferred => true) a;
+  -- Undoes the handler's work and settings, and frees its locks. Variables keep their values.
+  raise sqlstate 'RDUND';
+exception when sqlstate 'RDUND' then
+  null;
+end
+$$;
+
+comment on function rdq._call_and_undo(text, uuid, jsonb) is 'Rehearses one task. Returns what _call_handler() does, or REDACTED.';
+
+create or replace function rdq._task_to_rehearse(
+  task_id uuid, patch jsonb, out handler text, out payload bytea, out is_event boolean, out is_edited boolean
+)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  task constant rdq.task := rdq._task(task_id, 'inspector');
+  patched bytea;
+begin
+  if rdq._redacted(task.payload, rdq._hidden_paths(task.queue)) is not null then
+    return;
+  end if;
+  patched := rdq._patched(task, patch);
+  handler := task.handler;
+  payload := case when not rdq._is_same_json(patched, task.payload) then patched else task.payload end;
+  is_event := (task.headers ? 'rdq.event') is true;
+  is_edited := coalesce(task.first_payload_hash, sha256(task.payload)) <> sha256(payload);
+end
+$$;
+
+comment on function rdq._task_to_rehearse(uuid, jsonb) is
+'Returns a task as a worker would get it after a redrive with this patch; nulls if a part of its payload is hidden from the caller.';
+
+create or replace function rdq._rows_written() returns jsonb
+language plpgsql
+set search_path = pg_catalog, pg_temp
+set jit = off
+as $$
+begin
+  -- These counters include what was undone. pg_stat_xact_user_tables has them too, but takes many times as long.
+  return (
+    select coalesce(jsonb_object_agg(w.what, w.rows), '{}')
+    from (
+      select
+        case when c.oid = 'rdq.task'::regclass then 'submit' else w.verb || ' ' || coalesce(pg_partition_root(c.oid), c.oid::regclass) end as what,
+        sum(w.rows) as rows
+      from pg_class c
+      cross join lateral (
+        values
+          ('insert', pg_stat_get_xact_tuples_inserted(c.oid)), ('update', pg_stat_get_xact_tuples_updated(c.oid)),
+          ('delete', pg_stat_get_xact_tuples_deleted(c.oid))
+      ) w (verb, rows)
+      where c.relkind = 'r' and not rdq._is_built_in(c.oid) and w.rows > 0
+        and (c.relnamespace <> 'rdq'::regnamespace or c.relname = 'task') and (c.oid <> 'rdq.task'::regclass or w.verb = 'insert')
+      group by 1
+    ) w
+    having current_setting('track_counts')::boolean
+  );
+end
+$$;
+
+comment on function rdq._rows_written() is
+'Counts the rows that this transaction has written, by verb and table. Returns null if the server does not count them.';
+
+create or replace function rdq._rows_between(before jsonb, after jsonb) returns jsonb
+language sql immutable strict
+return (
+  select coalesce(jsonb_object_agg(a.key, n.rows), '{}')
+  from jsonb_each_text(after) a, lateral (select a.value::bigint - coalesce((before ->> a.key)::bigint, 0)) n (rows)
+  where n.rows > 0
+);
+
+comment on function rdq._rows_between(jsonb, jsonb) is 'Returns what was written between two results of _rows_written().';

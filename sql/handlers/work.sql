@@ -1,0 +1,190 @@
+-- Work: a worker inside the database, whose handlers are the functions of one schema. It uses only the public protocol.
+--
+-- Each task has two transactions. The first commits its claim, so a crash counts as an attempt. The second locks the lease, calls the
+-- handler and reports, so the work commits exactly if its success does. No heartbeat is needed meanwhile, because a reclaim skips a
+-- locked lease. If the session dies, the lock and the work are gone, and the lease expires as any other.
+--
+-- A procedure with "security definer" or a "set" clause cannot commit, so this one runs with the search_path of its caller.
+
+create or replace procedure rdq.work(queues text[], handlers text, span interval default '0', code_version text default null)
+language plpgsql
+as $$
+declare
+  -- A procedure gets no notifications.
+  poll_seconds constant double precision := 0.2;
+  runner constant text := rdq._sql_runner(pg_catalog.pg_backend_pid(), pg_catalog.clock_timestamp());
+  settings constant jsonb := rdq._session_settings();
+  -- The timeout counts for the whole call and cannot be restarted. So each handler gets at least half of it.
+  half_timeout_at constant timestamptz := pg_catalog.statement_timestamp() + rdq._statement_timeout() / 2;
+  until timestamptz;
+  upkeep_at timestamptz := '-infinity';
+  task record;
+  attempt record;
+  failure jsonb;
+  empty_claims integer := 0;
+  warned text[] := '{}';
+begin
+  begin
+    -- In a block like this a commit always fails, but in other words if it would outside too. Where messages are translated, the
+    -- commit below raises PostgreSQL's own error.
+    commit;
+  exception when invalid_transaction_termination then
+    if sqlerrm = 'invalid transaction termination' then
+      raise invalid_transaction_termination using
+        message = 'rdq.work commits each task, so it cannot run inside a transaction or a function; nothing was claimed',
+        hint = 'Send "call rdq.work(...)" as a statement of its own, and turn on autocommit in your driver.';
+    end if;
+  end;
+  commit;
+  perform rdq.policies(queues), rdq._check_handlers(handlers), rdq._check_work(span), rdq._restore_settings(settings);
+  until := pg_catalog.clock_timestamp() + nullif(span, '0');
+
+  while (pg_catalog.clock_timestamp() >= until) is not true loop
+    if pg_catalog.clock_timestamp() >= half_timeout_at then
+      raise warning 'rdq: work ends after half of statement_timeout, although tasks may be due';
+      exit;
+    end if;
+    if pg_catalog.clock_timestamp() >= upkeep_at then
+      perform rdq.runner_seen(runner, 'PostgreSQL', rdq.version(), code_version, queues, concurrency => 1);
+      commit;
+      upkeep_at := rdq._upkeep_and_warn(queues);
+      commit;
+    end if;
+
+    select c.* into task from rdq.claim(queues, runner, code_version => code_version) c;
+    commit;
+    if task.task_id is null then
+      exit when (span > '0') is not true and rdq.is_idle(queues);
+      commit;
+      -- Not at first, because is_idle() may just have sent more tasks of a redrive.
+      perform pg_catalog.pg_sleep(poll_seconds) where empty_claims > 0;
+      empty_claims := empty_claims + 1;
+      continue;
+    end if;
+    empty_claims := 0;
+
+    -- This locks the lease until the commit.
+    if not exists (select from rdq.heartbeat(array[task.task_id], array[task.claim_token])) then
+      perform rdq.release(array[task.task_id], array[task.claim_token]);
+      commit;
+      continue;
+    end if;
+    attempt := rdq._call_handler(
+      handlers, task.handler, task.payload, task.task_id,
+      is_event => task.headers ? 'rdq.event', is_edited => rdq.is_edited(task.task_id, task.claim_token), checks_deferred => true
+    );
+    failure := attempt.failure;
+    -- First the role, because the one that a handler has set may have no access to rdq.
+    perform pg_catalog.set_config('session_authorization', settings ->> 'session_authorization', false)
+    where session_user <> settings ->> 'session_authorization';
+    perform pg_catalog.set_config('role', settings ->> 'role', false);
+    perform rdq._restore_settings(settings);
+
+    if attempt.outcome = 'UNROUTABLE' then
+      perform rdq.release(array[task.task_id], array[task.claim_token], failure ->> 'message', delay => '1 minute');
+      if task.handler <> all (warned) then
+        raise warning 'rdq: tasks of handler "%" are released for a minute: %', task.handler, failure ->> 'message';
+        warned := warned || task.handler;
+      end if;
+    elsif (select r.stale from rdq.report(array[task.task_id], array[task.claim_token], array[failure]) r) then
+      -- Somebody had locked the lease first, to end it. The release frees the task's place in its lane.
+      rollback;
+      perform rdq.release(array[task.task_id], array[task.claim_token]);
+    end if;
+    commit;
+    exit when failure ->> 'type' = 'sql.57014';
+  end loop;
+
+  perform rdq.runner_gone(runner);
+  commit;
+  perform rdq._pass_on_cancel(failure);
+end
+$$;
+
+comment on procedure rdq.work(text[], text, interval, text) is
+'Runs due tasks with the functions of a schema. It runs one at a time, with the rights of the caller. The work of a handler commits
+with its success, so it happens exactly once. Call it as a statement of its own, outside a transaction.
+
+- `queues`: null means every queue in which the caller may work
+- `handlers`: the schema. A function has the name of its handler, returns `void`, and takes the keys of a JSON payload as its arguments.
+- `span`: for how long it takes tasks, at most an hour. By default it ends when `rdq.is_idle` says so.
+- `code_version`: the version of the functions, which the history shows
+
+`handler_timeout` does not apply. `statement_timeout` counts for the whole call, which takes no task after half of it.
+
+Errors: RD001, RD002, RD003, RD004, RD007, 2D000.';
+
+create or replace function rdq._sql_runner(pid integer, began_at timestamptz) returns text
+language sql stable
+return format('rdq.work-%s-%s', pid, floor(extract(epoch from began_at)));
+
+comment on function rdq._sql_runner(integer, timestamptz) is 'Returns the name under which a call of rdq.work claims.';
+
+create or replace function rdq._check_work(span interval) returns void
+language plpgsql
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  -- A session reports its writes to autovacuum only between statements.
+  longest_span constant interval := '1 hour';
+begin
+  if span not between '0' and longest_span then
+    raise sqlstate 'RD002' using
+      message = format('span is %s', span),
+      hint = 'Give up to an hour, or 0 to work until nothing is due. To work for ever, repeat the call, as with pg_cron or in a loop.';
+  -- Otherwise the commit could fail for a conflict in rdq's own tables, and that would count as a crash of the task.
+  elsif current_setting('default_transaction_isolation') <> 'read committed' then
+    raise sqlstate 'RD004' using
+      message = format('rdq.work runs handlers at read committed, but the default of this session is %s; nothing was claimed',
+        current_setting('default_transaction_isolation')),
+      hint = format('If they are correct at that level: alter role %I set default_transaction_isolation = ''read committed'';', session_user);
+  end if;
+end
+$$;
+
+comment on function rdq._check_work(interval) is 'Refuses (RD002, RD004) a span or an isolation level with which rdq.work cannot run.';
+
+create or replace function rdq._upkeep_and_warn(queues text[]) returns timestamptz
+language plpgsql
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  done constant record := rdq.upkeep(queues);
+begin
+  if done.problems is not null then
+    raise warning 'rdq: upkeep fails: %', array_to_string(done.problems, '; ');
+  end if;
+  return clock_timestamp() + done.again_in;
+end
+$$;
+
+comment on function rdq._upkeep_and_warn(text[]) is 'Does the periodic work, and returns when it is due again.';
+
+create or replace function rdq._session_settings() returns jsonb
+language sql stable
+return (
+  select jsonb_object_agg(s.name, current_setting(s.name, true))
+  from (
+    select s.name from pg_settings s
+    where s.source = 'session' and 'NO_RESET_ALL' <> all (pg_settings_get_flags(s.name))
+      and (s.context = 'user' or has_parameter_privilege(s.name, 'set'))
+    -- pg_settings lacks these, and every setting that the application has invented.
+    union all values ('session_authorization'), ('role'), ('rdq.actor')
+  ) s (name)
+);
+
+comment on function rdq._session_settings() is 'Returns what this session has set and could set again, as far as PostgreSQL lists that.';
+
+create or replace function rdq._restore_settings(settings jsonb) returns void
+language plpgsql
+as $$
+begin
+  -- Nothing else undoes a setting whose name is unknown, such as the tenant of a policy.
+  reset all;
+  perform pg_catalog.set_config(s.key, s.value, false)
+  from pg_catalog.jsonb_each_text(settings) s
+  where s.value is not null and s.key not in ('session_authorization', 'role');
+end
+$$;
+
+comment on function rdq._restore_settings(jsonb) is 'Undoes every "set" of this session but for the role, and sets the _session_settings() again.';
