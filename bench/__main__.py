@@ -14,6 +14,7 @@ from bench import document, figures, plot, tables
 from bench.case import RIVAL, RIVAL_ROUNDS, ROUNDS, Case, Cases, Miscounted, Options
 from bench.contender import Contender
 from bench.contenders.bare_sql import BareSql
+from bench.contenders.ledger import InPython, InSql
 from bench.contenders.pgmq import Pgmq
 from bench.contenders.rdq import Rdq
 from bench.contenders.same_writes import SameWrites
@@ -38,16 +39,18 @@ from bench.workloads import (
     memory,
     outage,
     redrive,
+    sql_handlers,
     storm,
     submit,
     wakeup,
 )
 
-CONTENDERS: Sequence[Contender] = (BareSql(), SameWrites(), Rdq(), Pgmq(), *PEERS)
+CONTENDERS: Sequence[Contender] = (BareSql(), SameWrites(), Rdq(), Pgmq(), InSql(), InPython(), *PEERS)
 WORKLOADS: Mapping[str, Cases] = {
     "drain-sql": drain_sql.cases,
     "drain-runner": drain_runner.cases,
     "drain-sdks": drain_sdks.cases,
+    "sql-handlers": sql_handlers.cases,
     "submit": submit.cases,
     "storm": storm.cases,
     "failures": failures.cases,
