@@ -88,10 +88,3 @@ $$;
 comment on function rdq.known_redrive(text, text) is
 'Tells whether a role has started a run with this `request_id`. It serves the same purpose as `rdq.known_tasks`.
 Errors: RD007.';
-
-create or replace function rdq._now() returns timestamptz
-language sql stable
--- A procedure such as rdq.work is one statement of many transactions.
-return greatest(statement_timestamp(), transaction_timestamp());
-
-comment on function rdq._now() is 'Returns a recent time that does not change during a query, so that an index can search for it.';
