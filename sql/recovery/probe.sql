@@ -175,12 +175,13 @@ begin
     state.spare_probes := 0;
     failures := 1 + coalesce((select s.failures from rdq.probe_stream s where s.stream_id = incident.stream_id), 0);
     incident.stream_id := rdq._stream_of(incident);
-    -- No pause goes beyond a last try.
+    -- No pause goes beyond a last try. Nor may the long delay of a bad task hold up the letters of an outage that has its error.
     select least(
-      extract(epoch from every) * probe.backoff / count(*), extract(epoch from min(rdq._later(m.last_try_at, moment)) - moment), 86400
+      extract(epoch from every) * least(probe.backoff, greatest(min(m.backoff), rdq._hourly_backoff())) / count(*),
+      extract(epoch from min(rdq._later(m.last_try_at, moment)) - moment), 86400
     ) * interval '1 second' into pause
     from (
-      select m.last_try_at
+      select m.last_try_at, m.backoff
       from rdq.incident_record i
       cross join lateral (select m.* from rdq.recovery_task m where m.incident_id = i.incident_id and m.due_at is not null offset 0) m
       where i.stream_id = incident.stream_id and failures >= 4

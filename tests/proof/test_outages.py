@@ -1,12 +1,13 @@
 """The five properties of recovery hold in a sample of generated outages, and can fail."""
 
 from contextlib import closing, contextmanager
+from itertools import pairwise
 
 import pytest
 
 from proof.outages import report
 from proof.outages.databases import Databases
-from proof.outages.judge import MOST_TRIES, judge, judge_steady
+from proof.outages.judge import MOST_TRIES, PATIENCE, judge, judge_steady
 from proof.outages.life import live
 from proof.outages.world import draw, steady
 
@@ -43,6 +44,15 @@ def test_a_task_whose_refusal_changes_is_still_alone(databases):
     [gone] = (job for job in life.world.jobs if job.fault)
     assert {call.error for call in life.calls[gone]} == {403, 404, 405}
     assert sum(call.is_extra for call in life.calls[gone]) <= MOST_TRIES
+
+
+def test_the_delay_of_a_bad_task_does_not_hold_up_the_letters_with_its_error(databases):
+    life = live(draw(8305), databases)
+
+    good = [job for job in life.world.jobs if not job.fault]
+    tries = sorted(c.second for job in good for c in life.calls[job] if c.error == 404)
+    assert len(tries) > 20
+    assert max(later - earlier for earlier, later in pairwise(tries)) < PATIENCE
 
 
 @pytest.mark.thorough(reason="repeats: 300 worlds take twenty minutes")
