@@ -4,7 +4,7 @@
 -- handler and reports, so the work commits exactly if its success does. No heartbeat is needed meanwhile, because a reclaim skips a
 -- locked lease. If the session dies, the lock and the work are gone, and the lease expires as any other.
 --
--- A procedure with "security definer" or a "set" clause cannot commit, so this one runs with the search_path of its caller.
+-- A procedure with "security definer" or a "set" clause cannot commit, so these run with the search_path of their caller.
 
 create or replace procedure rdq.work(queues text[], handlers text, span interval default '0', code_version text default null)
 language plpgsql
@@ -18,8 +18,8 @@ declare
   half_timeout_at constant timestamptz := pg_catalog.statement_timestamp() + rdq._statement_timeout() / 2;
   until timestamptz;
   upkeep_at timestamptz := '-infinity';
-  task record;
-  attempt record;
+  handler text;
+  outcome text;
   failure jsonb;
   empty_claims integer := 0;
   warned text[] := '{}';
@@ -51,9 +51,8 @@ begin
       commit;
     end if;
 
-    select c.* into task from rdq.claim(queues, runner, code_version => code_version) c;
-    commit;
-    if task.task_id is null then
+    call rdq._work_on_one(queues, handlers, runner, code_version, settings, handler, outcome, failure);
+    if outcome is null then
       exit when (span > '0') is not true and rdq.is_idle(queues);
       commit;
       -- Not at first, because is_idle() may just have sent more tasks of a redrive.
@@ -62,36 +61,10 @@ begin
       continue;
     end if;
     empty_claims := 0;
-
-    -- This locks the lease until the commit.
-    if not exists (select from rdq.heartbeat(array[task.task_id], array[task.claim_token])) then
-      perform rdq.release(array[task.task_id], array[task.claim_token]);
-      commit;
-      continue;
+    if outcome = 'UNROUTABLE' and handler <> all (warned) then
+      raise warning 'rdq: tasks of handler "%" are released for a minute: %', handler, failure ->> 'message';
+      warned := warned || handler;
     end if;
-    attempt := rdq._call_handler(
-      handlers, task.handler, task.payload, task.task_id,
-      is_event => task.headers ? 'rdq.event', is_edited => rdq.is_edited(task.task_id, task.claim_token), checks_deferred => true
-    );
-    failure := attempt.failure;
-    -- First the role, because the one that a handler has set may have no access to rdq.
-    perform pg_catalog.set_config('session_authorization', settings ->> 'session_authorization', false)
-    where session_user <> settings ->> 'session_authorization';
-    perform pg_catalog.set_config('role', settings ->> 'role', false);
-    perform rdq._restore_settings(settings);
-
-    if attempt.outcome = 'UNROUTABLE' then
-      perform rdq.release(array[task.task_id], array[task.claim_token], failure ->> 'message', delay => '1 minute');
-      if task.handler <> all (warned) then
-        raise warning 'rdq: tasks of handler "%" are released for a minute: %', task.handler, failure ->> 'message';
-        warned := warned || task.handler;
-      end if;
-    elsif (select r.stale from rdq.report(array[task.task_id], array[task.claim_token], array[failure]) r) then
-      -- Somebody had locked the lease first, to end it. The release frees the task's place in its lane.
-      rollback;
-      perform rdq.release(array[task.task_id], array[task.claim_token]);
-    end if;
-    commit;
     exit when failure ->> 'type' = 'sql.57014';
   end loop;
 
@@ -113,6 +86,69 @@ with its success, so it happens exactly once. Call it as a statement of its own,
 `handler_timeout` does not apply. `statement_timeout` counts for the whole call, which takes no task after half of it.
 
 Errors: RD001, RD002, RD003, RD004, RD007, 2D000.';
+
+create or replace procedure rdq._work_on_one(
+  queues text[], handlers text, runner text, code_version text, settings jsonb, out handler text, out outcome text, out failure jsonb
+)
+language plpgsql
+-- A procedure of its own, because PostgreSQL keeps a few bytes for each commit until the procedure that made it returns.
+as $$
+declare
+  task record;
+  attempt record;
+  is_stale boolean;
+begin
+  select c.* into task from rdq.claim(queues, runner, code_version => code_version) c;
+  commit;
+  if task.task_id is null then
+    return;
+  end if;
+  handler := task.handler;
+
+  -- This locks the lease until the commit, unless somebody is ending it. Then the report waits, and learns how that went.
+  if not exists (select from rdq.heartbeat(array[task.task_id], array[task.claim_token])) then
+    perform rdq.release(array[task.task_id], array[task.claim_token]);
+    commit;
+    outcome := 'LOST';
+    return;
+  end if;
+  attempt := rdq._call_handler(
+    handlers, handler, task.payload, task.task_id, is_event => task.headers ? 'rdq.event', is_edited => false, checks_deferred => true
+  );
+  -- An edit matters only here, so no other task pays for the question.
+  if attempt.outcome = 'UNROUTABLE' and rdq.is_edited(task.task_id, task.claim_token) then
+    attempt := rdq._call_handler(
+      handlers, handler, task.payload, task.task_id, is_event => task.headers ? 'rdq.event', is_edited => true, checks_deferred => true
+    );
+  end if;
+  outcome := attempt.outcome;
+  failure := attempt.failure;
+  -- First the role, because the one that a handler has set may have no access to rdq.
+  if session_user <> settings ->> 'session_authorization' then
+    perform pg_catalog.set_config('session_authorization', settings ->> 'session_authorization', false);
+  end if;
+  perform pg_catalog.set_config('role', settings ->> 'role', false);
+  perform rdq._restore_settings(settings);
+
+  if outcome = 'SUCCEEDS' then
+    is_stale := not rdq.complete(task.task_id, task.claim_token);
+  elsif outcome = 'FAILS' then
+    is_stale := (select r.stale from rdq.report(array[task.task_id], array[task.claim_token], array[failure]) r);
+  else
+    perform rdq.release(array[task.task_id], array[task.claim_token], failure ->> 'message', delay => '1 minute');
+  end if;
+  if is_stale then
+    -- Somebody had locked the lease first, to end it. The release frees the task's place in its lane.
+    rollback;
+    perform rdq.release(array[task.task_id], array[task.claim_token]);
+  end if;
+  commit;
+end
+$$;
+
+comment on procedure rdq._work_on_one(text[], text, text, text, jsonb) is
+'Claims a task, calls its handler and reports. The outcome is that of _call_handler(), LOST if the claim was lost before the call, or
+null if no task was due.';
 
 create or replace function rdq._sql_runner(pid integer, began_at timestamptz) returns text
 language sql stable

@@ -209,7 +209,7 @@ def test_recovery_probes_during_an_outage_and_sends_the_letters_after_it(db, que
     queue.alter(max_attempts=1, recover={"every": "1 second"})
     db.execute("insert into outage values (null)")
     tasks = [submit(db, number) for number in range(30)]
-    probes = "select count(*) from rdq.attempt where detail ? 'rdq_recovery'"
+    probes = "select count(*) from rdq.task t, rdq.history(t.id) h where h.detail ? 'rdq_recovery'"
     with workers():
         wait_until(lambda: value(db, probes))
         db.execute("delete from outage")
