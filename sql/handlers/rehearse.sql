@@ -87,6 +87,8 @@ begin
     outcome := 'REDACTED';
     return;
   end if;
+  -- This changes nothing. But a rollback restores which constraints are deferred only if its own block has said "set constraints".
+  set constraints rdq.task_pkey immediate;
   select a.outcome, a.failure into outcome, failure
   from rdq._call_handler(handlers, task.handler, task.payload, task_id, task.is_event, task.is_edited, checks_deferred => true) a;
   -- Undoes the handler's work and settings, and frees its locks. Variables keep their values.
