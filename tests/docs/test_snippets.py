@@ -28,6 +28,7 @@ from tests.support.waiting import wait_until
 PAGES = [str(page.relative_to(ROOT)) for page in (ROOT / "docs").rglob("*.md")]
 STORIES = {
     "docs/guides/lanes.md",
+    "docs/guides/sql.md",
     "docs/operate/dead-letters.md",
     "docs/operate/psql.md",
     "docs/recipes/payments.md",
