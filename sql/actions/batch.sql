@@ -143,7 +143,7 @@ declare
   old constant uuid := (
     select r.run_id
     from rdq.run r
-    where r.settled_at < statement_timestamp() - interval '30 days' and r.settled_at is not null and r.forgotten_at is null
+    where r.settled_at < rdq._now() - interval '30 days' and r.settled_at is not null and r.forgotten_at is null
     order by r.settled_at
     limit 1
     for update skip locked

@@ -155,11 +155,11 @@ as $$
     rdq._is_set(failure ->> 'hold_lane') or failure ->> 'type' in ('http.403', 'http.429', 'http.503')
   union all
   select w.asked, w.inferred, a.answer -> 'status' in ('403', '429', '503')
-  from rdq._answers(failure -> 'chains') a (answer), rdq._answer_waits(a.answer, statement_timestamp()) w
+  from rdq._answers(failure -> 'chains') a (answer), rdq._answer_waits(a.answer, rdq._now()) w
   union all
   -- A hint may come from any service that the handler calls, and not from that of the lane.
   select w.asked, w.inferred, false
-  from jsonb_path_query(failure, '$.hints[*] ? (exists(@.headers))') h (hint), rdq._answer_waits(h.hint, statement_timestamp()) w
+  from jsonb_path_query(failure, '$.hints[*] ? (exists(@.headers))') h (hint), rdq._answer_waits(h.hint, rdq._now()) w
 $$;
 
 comment on function rdq._failure_waits(jsonb) is

@@ -173,6 +173,6 @@ comment on function rdq._counts_of_cause(text, text, timestamptz) is
 
 create or replace function rdq._deaths_kept_since() returns timestamptz
 language sql stable
-return statement_timestamp() - interval '90 days';
+return rdq._now() - interval '90 days';
 
 comment on function rdq._deaths_kept_since() is 'Returns the time before which counts of deaths are deleted.';

@@ -141,13 +141,6 @@ comment on function rdq._not_past(timestamptz) is
 'Returns the due time to store in a new ticket: never more than a second ago, because the low water depends on
 that. Call it only after the transaction has written something.';
 
-create or replace function rdq._now() returns timestamptz
-language sql stable
--- A procedure such as rdq.work is one statement of many transactions.
-return greatest(statement_timestamp(), transaction_timestamp());
-
-comment on function rdq._now() is 'Returns a recent time that does not change during a query, so that an index can search for it.';
-
 create or replace function rdq._statement_timeout() returns interval
 language sql stable
 return nullif(pg_catalog.current_setting('statement_timeout')::interval, '0');

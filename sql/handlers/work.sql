@@ -115,10 +115,11 @@ begin
   attempt := rdq._call_handler(
     handlers, handler, task.payload, task.task_id, is_event => task.headers ? 'rdq.event', is_edited => false, checks_deferred => true
   );
-  -- An edit matters only here, so no other task pays for the question.
-  if attempt.outcome = 'UNROUTABLE' and rdq.is_edited(task.task_id, task.claim_token) then
+  -- Nothing was called then. Only now does an edit matter, so no other task pays for the question.
+  if attempt.outcome = 'UNROUTABLE' then
     attempt := rdq._call_handler(
-      handlers, handler, task.payload, task.task_id, is_event => task.headers ? 'rdq.event', is_edited => true, checks_deferred => true
+      handlers, handler, task.payload, task.task_id,
+      is_event => task.headers ? 'rdq.event', is_edited => rdq.is_edited(task.task_id, task.claim_token), checks_deferred => true
     );
   end if;
   outcome := attempt.outcome;

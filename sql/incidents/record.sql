@@ -212,15 +212,15 @@ as $$
 declare
   due constant uuid[] := array(
     select i.incident_id from rdq.incident_record i
-    where i.queue = _expire_incidents.queue collate "C" and i.expires_at < statement_timestamp() order by i.expires_at limit most
+    where i.queue = _expire_incidents.queue collate "C" and i.expires_at < rdq._now() order by i.expires_at limit most
   );
 begin
   update rdq.incident_record i set announced = '{}', announced_at = null, is_resolving = false
-  where i.incident_id = any (due) and i.state is null and i.announced_at < statement_timestamp() - interval '7 days'
-    and i.reported_at < statement_timestamp() - interval '7 days';
+  where i.incident_id = any (due) and i.state is null and i.announced_at < rdq._now() - interval '7 days'
+    and i.reported_at < rdq._now() - interval '7 days';
   delete from rdq.incident_record i
   where i.incident_id = any (due) and i.state is null and i.announced_at is null
-    and greatest(i.reported_at, i.healed_at) < statement_timestamp() - interval '24 hours'
+    and greatest(i.reported_at, i.healed_at) < rdq._now() - interval '24 hours'
     and (select true from rdq.due d where d.task_id = i.task_id) is null and not exists (select from rdq._incident_letters(i, 1));
   update rdq.incident_record i set expires_at = clock_timestamp() + interval '12 hours' where i.incident_id = any (due);
 end

@@ -31,7 +31,10 @@ comment on function rdq._faults_in(text[]) is 'Returns the faults of these queue
 create or replace function rdq._fault(part text, subject text, began_at timestamptz, code text, message text) returns rdq.upkeep_fault
 language sql
 as $$
-  select part, subject, statement_timestamp(), clock_timestamp() - began_at, code, rdq._clip(message, 1024), true
+  -- _faults_in() knows a timeout by the time of its statement.
+  select
+    part, subject, case code when '57014' then statement_timestamp() else rdq._now() end, clock_timestamp() - began_at, code,
+    rdq._clip(message, 1024), true
 $$;
 
 comment on function rdq._fault(text, text, timestamptz, text, text) is 'Returns a fault that has just happened.';

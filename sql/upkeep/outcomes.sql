@@ -20,7 +20,7 @@ begin
   for next in
     select q.queue, s.every, s.within,
       exists (select from rdq.event_target e where e.queue = q.queue and e.setting = 'on_event' and e.target is not null) as announces,
-      o.at is not null or i.expires_at < statement_timestamp() as has_work, coalesce(l.looked_at, '-infinity') as looked_at, (
+      o.at is not null or i.expires_at < rdq._now() as has_work, coalesce(l.looked_at, '-infinity') as looked_at, (
         select max(a.finished_at) from rdq.attempt a where a.queue = q.queue and a.outcome = 'SUCCEEDED'
       ) as succeeded_at
     from unnest(queues collate "C") q (queue)

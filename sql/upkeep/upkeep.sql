@@ -17,7 +17,7 @@ begin
       else least(t.redrive_in, t.other_in, rdq._jittered('5 seconds', 0.2))
     end,
     -- Faults that follow each other leave most of the time to claims.
-    (select least(2 * sum(f.took), '10 s') from rdq.upkeep_fault f where f.at = statement_timestamp() having sum(f.took) > '100 ms')
+    (select least(2 * sum(f.took), '10 s') from rdq.upkeep_fault f where f.at = rdq._now() having sum(f.took) > '100 ms')
   );
 end
 $$;

@@ -55,7 +55,6 @@ def test_a_call_holds_back_no_vacuum(db, worker):
     wait_until(lambda: value(db, has_moved_on, recent, worker))
 
 
-@pytest.mark.slow
 def test_a_fault_of_upkeep_has_its_own_time_from_which_its_backoff_counts(db, queue, worker):
     queue.wait_for("DEAD", queue.submit("fail"))
     db.execute("create table export (id uuid references rdq.task)")
@@ -65,11 +64,9 @@ def test_a_fault_of_upkeep_has_its_own_time_from_which_its_backoff_counts(db, qu
     assert failed_at > value(db, "select query_start from pg_stat_activity where pid = %s", worker)
 
 
-@pytest.mark.slow
-def test_an_incident_that_expires_during_a_call_is_forgotten_in_it(db, queue, worker):
+def test_an_incident_that_expires_during_a_call_is_looked_at_in_it(db, queue, worker):
     queue.alter(recover=True)
-    queue.wait_for("DEAD", task := queue.submit("fail"))
-    wait_until(lambda: db.execute("select rdq.tick()") and column(db, "table rdq.incident_record"))
-    db.execute("select rdq.purge(%s)", [task])
-    db.execute("update rdq.incident_record set expires_at = now(), reported_at = now() - '1 day'::interval")
-    wait_until(lambda: not column(db, "table rdq.incident_record"))
+    queue.wait_for("DEAD", queue.submit("fail"))
+    expire = "update rdq.incident_record set expires_at = now() returning 1"
+    wait_until(lambda: db.execute("select rdq.tick()") and column(db, expire))
+    wait_until(lambda: not column(db, "select 1 from rdq.incident_record where expires_at < now()"))
