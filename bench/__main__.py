@@ -45,7 +45,15 @@ from bench.workloads import (
     wakeup,
 )
 
-CONTENDERS: Sequence[Contender] = (BareSql(), SameWrites(), Rdq(), Pgmq(), InSql(), InPython(), *PEERS)
+CONTENDERS: Sequence[Contender] = (
+    BareSql(),
+    SameWrites(),
+    Rdq(),
+    Pgmq(),
+    InSql(),
+    InPython(),
+    *PEERS,
+)
 WORKLOADS: Mapping[str, Cases] = {
     "drain-sql": drain_sql.cases,
     "drain-runner": drain_runner.cases,

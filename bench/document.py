@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Final
 
 from bench import tables
+from bench.contenders.ledger import InPython, InSql
 from bench.contenders.pgmq import Pgmq
 from bench.figures import Sample, Spread, by_case
 from bench.peers import PEERS
@@ -92,6 +93,7 @@ def _contenders(samples: Sequence[Sample]) -> Iterable[str]:
     known[OWN_FLOOR] = ("same_writes.py", "what rdq keeps of a task that succeeds")
     known[tables.OURS] = ("rdq.py", "every attempt, with the message and the stack of each failure")
     known[Pgmq.name] = ("pgmq.py", "how often a message was read; one that is done is deleted")
+    known[InSql.name] = known[InPython.name] = ("ledger.py", "the same as rdq, and a row a task")
     for name, version in versions.items():
         source, keeps = known[name]
         yield f"| {name} | {version} | `{source}` | {keeps} |"

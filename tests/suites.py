@@ -49,12 +49,13 @@ HEAVY = (
     "server/signin/test_browser.py",
     "surface/test_surface.py::test_other_tools_*",
     "test_revision.py",
-    # They need plpgsql_check, ICU, XML, IPv6 or Linux.
+    # They need plpgsql_check, pg_cron, ICU, XML, IPv6 or Linux.
     "runner/cli/output/test_streams.py::test_a_full_disk_*",
     "runner/execution/test_children.py::test_nothing_outlives_a_runner_that_is_killed",
     "runner/monitoring/test_health.py::*ipv6*",
     "runner/schema/test_copies.py",
     "server/test_kills.py",
+    "sql/handlers/test_cron.py",
     "sql/races/test_collations.py",
     "sql/test_bodies.py",
     # They take long.
@@ -129,7 +130,10 @@ HEAVY = (
     "../pgtap_tests/engine/history/two_hundred_attempts_*",
     "../pgtap_tests/engine/maintain/no_crowd_*",
     "../pgtap_tests/engine/transition/a_call_reads_little_*",
+    "sql/handlers/test_crashes.py",
+    "sql/handlers/test_long_calls.py",
     "sql/handlers/test_rehearse.py",
+    "sql/handlers/test_rules.py",
     "sql/model/test_inputs.py",
     "sql/model/test_recovery.py",
     "sql/model/test_texts.py",

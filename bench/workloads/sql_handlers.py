@@ -12,7 +12,7 @@ from bench.contenders.rdq import QUEUE
 from bench.figures import Figures
 from bench.stage import Stage
 
-TASKS: Final = 3_000
+TASKS: Final = 2_000
 AT_ONCE: Final = (1, 2, 8)
 ROWS: Final = "(select n as id, repeat('x', 175) as note from generate_series(1, %(count)s) n) r"
 """As JSON, each has about 200 bytes."""
@@ -31,8 +31,10 @@ def cases(options: Options) -> Sequence[Case]:
 
         return Case("SQL handlers", f"{at_once} at once", (Bookkeeper,), run)
 
-    guards = Case("SQL handlers", "guards", (InSql,), lambda _, stage: _guard(stage, count))
-    return [*map(drain, AT_ONCE), guards]
+    def guard(_: InSql, stage: Stage) -> Figures:
+        return _guard(stage, count)
+
+    return [*map(drain, AT_ONCE), Case("SQL handlers", "guards, 1 at once", (InSql,), guard)]
 
 
 def _drain(contender: Bookkeeper, stage: Stage, at_once: int, count: int) -> Figures:

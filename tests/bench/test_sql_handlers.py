@@ -12,14 +12,14 @@ from bench.contenders.ledger import Bookkeeper
 @pytest.mark.slow
 def test_a_small_run_compares_both_within_a_round(tmp_path, monkeypatch):
     results = tmp_path / "results.jsonl"
-    arguments = f"--only sql-handlers --repeats 1 --tasks 50 --results {results}"
+    arguments = f"--only sql-handlers --repeats 1 --tasks 50 --variant 1 --results {results}"
     monkeypatch.setattr(sys, "argv", ["bench", *arguments.split(), f"--document={tmp_path}/r.md"])
     monkeypatch.setattr(plot, "write", lambda *_: None)  # matplotlib is slow to import
 
     assert main() == 0
 
-    *drains, (_, _, guards) = figures.by_case(figures.read(results)[1])
-    assert [len(figures.ratios(*both.values())) for _, _, both in drains] == [1, 1, 1]
+    (_, _, both), (_, _, guards) = figures.by_case(figures.read(results)[1])
+    assert len(figures.ratios(both["rdq-work"], both["transactional handler"])) == 1
     assert len(guards["rdq-work"][0].figures.extra) == 3
 
 

@@ -18,7 +18,8 @@ from tests.support.documents import blocks
 
 PAGE = (ROOT / "docs/about/benchmarks.md").read_text(encoding="utf-8")
 LINES = "".join(blocks("docs/about/benchmarks.md", "sh")).splitlines()
-SMALL = "--repeats 1 --seconds 4 --rows 1000 --contender rdq --contender rdq-go"
+OURS = "--contender rdq --contender rdq-go --contender rdq-work"
+SMALL = f"--repeats 1 --seconds 4 --rows 1000 {OURS}"
 
 
 def arguments_of(line: str) -> str:

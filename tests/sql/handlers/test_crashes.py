@@ -6,7 +6,6 @@ import signal
 from collections import Counter
 
 import psycopg
-import pytest
 from psycopg.types.json import Jsonb
 
 from rdq_runner.schema.migrate import migrate
@@ -87,7 +86,6 @@ def assert_done_once(db, failures, notices):
     return interrupted
 
 
-@pytest.mark.slow
 def test_three_workers_that_are_killed_at_random_do_ten_thousand_tasks_once(database, db, queue):
     db.execute(JOBS)
     queue.alter(**PATIENT)
@@ -119,7 +117,6 @@ def test_a_handler_that_kills_its_session_ends_as_a_dead_letter(database, db, qu
     assert column(db, "select id from ledger order by id") == [*range(20)]
 
 
-@pytest.mark.slow
 def test_crashes_of_the_server_lose_and_repeat_nothing():
     # Without fsync, since the kernel and its cache survive.
     with Server(chosen_binaries(), {"fsync": "off"}) as server:

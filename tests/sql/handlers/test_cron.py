@@ -54,7 +54,9 @@ def test_pg_cron_alone_runs_retries_and_buries_tasks(binaries, background_worker
         server.restart()
 
         with psycopg.connect(server.dsn(), autocommit=True) as db:
-            ended = "select status, return_message from cron.job_run_details where end_time <= now()"
+            ended = (
+                "select status, return_message from cron.job_run_details where end_time <= now()"
+            )
             assert wait_until(lambda: db.execute(ended).fetchall()) == [("succeeded", "CALL")]
             assert column(db, "select id from ledger order by id") == [*range(1, 20)]
             assert column(db, "select distinct booked_by from ledger") == ["bookkeeper"]

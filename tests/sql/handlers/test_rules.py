@@ -204,7 +204,6 @@ def test_one_call_until_idle_carries_a_redrive_to_its_end(database, db, queue):
     assert sorted(booked(db)) == [*range(200)]
 
 
-@pytest.mark.slow
 def test_recovery_probes_during_an_outage_and_sends_the_letters_after_it(db, queue, workers):
     queue.alter(max_attempts=1, recover={"every": "1 second"})
     db.execute("insert into outage values (null)")
