@@ -137,14 +137,16 @@ begin
       select
         case when c.oid = 'rdq.task'::regclass then 'submit' else w.verb || ' ' || coalesce(pg_partition_root(c.oid), c.oid::regclass) end as what,
         sum(w.rows) as rows
-      from pg_class c
-      cross join lateral (
-        values
-          ('insert', pg_stat_get_xact_tuples_inserted(c.oid)), ('update', pg_stat_get_xact_tuples_updated(c.oid)),
-          ('delete', pg_stat_get_xact_tuples_deleted(c.oid))
-      ) w (verb, rows)
-      where c.relkind = 'r' and not rdq._is_built_in(c.oid) and w.rows > 0
-        and (c.relnamespace <> 'rdq'::regnamespace or c.relname = 'task') and (c.oid <> 'rdq.task'::regclass or w.verb = 'insert')
+      from (
+        select c.oid, c.relnamespace, pg_stat_get_xact_tuples_inserted(c.oid) as inserted,
+          pg_stat_get_xact_tuples_updated(c.oid) as updated, pg_stat_get_xact_tuples_deleted(c.oid) as deleted
+        from pg_class c
+        where c.relkind = 'r' and not rdq._is_built_in(c.oid)
+      ) c
+      cross join lateral (values ('insert', c.inserted), ('update', c.updated), ('delete', c.deleted)) w (verb, rows)
+      -- The first condition drops most tables before they are taken apart.
+      where c.inserted + c.updated + c.deleted > 0 and w.rows > 0
+        and (c.relnamespace <> 'rdq'::regnamespace or c.oid = 'rdq.task'::regclass and w.verb = 'insert')
       group by 1
     ) w
     having current_setting('track_counts')::boolean
