@@ -19,14 +19,16 @@ groups:
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#metrics-are-missing
           console_url: '{{ $externalLabels.rdq_console }}/runners'
 
+      # A worker that is started once a minute is rarely seen, but lets no task wait for two.
       - alert: RdqQueueWithoutRunner
         expr: >-
           max by (queue) (rdq_queue_due) > 0
           and on (queue) max by (queue) (rdq_queue_demand) > 0
           and on (queue) max by (queue) (rdq_queue_runners) == 0
+          and on (queue) max by (queue) (rdq_queue_oldest_due_age_seconds) > 120
           unless on (queue) max by (queue) (rdq_queue_sent_back)
           unless on (queue) max by (queue) (rdq_queue_paused) == 1
-        for: 5m
+        for: 3m
         labels: {severity: critical}
         annotations:
           summary: 'Queue {{ $labels.queue }}: {{ $value }} tasks are due, but no runner works on this queue.'
@@ -52,7 +54,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Queue {{ $labels.queue }}: {{ $value }} attempts have run far longer than their handlers usually need.'
-          action: rdq-runner doctor names the handler, a task and its runner. Restart that runner, and set the queue's handler_timeout.
+          action: rdq-runner doctor names the handler, a task and its runner. Restart that runner, and set the queue's handler_timeout. For a handler in SQL, the doctor names the session to cancel.
           runbook_url: https://docs.example.com/rdq/operate/runbook.html#attempts-hang
           console_url: '{{ $externalLabels.rdq_console }}/queues/{{ $labels.queue | urlquery }}?status=IN_FLIGHT'
 

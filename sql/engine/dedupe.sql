@@ -199,7 +199,11 @@ begin
     (select true from rdq.redriven r
       where r.task_id = holder and (r.recovery_id is not null and r.outcome is null and (r.letter).task_id is not null) is true limit 1),
     (select rdq._is_unfit(d, moment) from rdq.due d where d.task_id = holder),
-    (select l.expires_at <= moment and l.give_up_at <= moment from rdq.lease l where l.task_id = holder)
+    (
+      select case when l.expires_at <= moment and l.give_up_at <= moment then rdq._sql_session(holder) is null end
+      from rdq.lease l
+      where l.task_id = holder
+    )
   ) is not true;
 end
 $$;

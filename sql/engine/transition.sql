@@ -30,6 +30,7 @@ as $$
 declare
   query constant text := format('select true from %s t where t.ctid = $1 and t.task_id = $2 for update', place);
   locked boolean;
+  pid integer;
 begin
   execute query || ' skip locked' into locked using ticket, task_id;
   if locked is null and ticket is not null then
@@ -38,7 +39,11 @@ begin
     begin
       execute query into locked using ticket, task_id;
     exception when lock_not_available then
-      perform rdq._refuse_busy(format('task %s', task_id));
+      pid := rdq._sql_session(task_id);
+      perform rdq._refuse_busy(format('task %s', task_id)) where pid is null;
+      raise sqlstate 'RD010' using
+        message = format('task %s is running in rdq.work, which locks it until its handler ends; nothing was changed', task_id),
+        hint = format('Try again when it has ended. To end the attempt now, and undo its work: select pg_cancel_backend(%s);', pid);
     end;
   end if;
   return coalesce(locked, false);

@@ -11,7 +11,7 @@ as $$
       case a.attempts when 1 then 'seems' else 'seem' end, a.task_id, rdq._in_words(a.age), rdq._one_line(a.runner),
       coalesce('while recent successes took at most ' || rdq._in_words(a.usual + interval '1 second'),
         'and too few have succeeded to say what is usual')),
-    rdq._advice_if_hung(q.queue)
+    rdq._advice_on_attempt(q.queue, a.task_id)
   from rdq.queue q
   cross join lateral (
     select distinct on (attempts, a.handler) a.*, count(*) over (partition by a.handler) as attempts
@@ -26,7 +26,7 @@ as $$
   select
     -- It may have been replaced.
     case when f.last_failed_at > statement_timestamp() - interval '5 minutes'
-      or (select r.alive from rdq._runner r where r.runner = f.runner collate "C")
+      or (select r.alive from rdq._shown_runner r where r.runner = f.runner collate "C")
       then 'warning' else 'info'
     end,
     q.queue, f.summary,
@@ -48,12 +48,16 @@ $$;
 
 comment on function rdq._doctor_attempts(text[]) is 'Finds attempts that hang, runners that fail them, and schedules that end early.';
 
-create or replace function rdq._advice_if_hung(queue text) returns text
+create or replace function rdq._advice_on_attempt(queue text, task_id uuid) returns text
 language sql stable
-return format('select * from rdq.running_tasks where queue = %L order by claimed_at;'
-  '  -- if they hang, restart their runners, which hands the tasks back, and give the queue a handler_timeout', queue);
+return coalesce(
+  'select pg_cancel_backend(' || rdq._sql_session(task_id) || ');'
+    '  -- if it hangs; this fails the attempt and undoes its work. Give the role of rdq.work a statement_timeout',
+  format('select * from rdq.running_tasks where queue = %L order by claimed_at;'
+    '  -- if they hang, restart their runners, which hands the tasks back, and give the queue a handler_timeout', queue)
+);
 
-comment on function rdq._advice_if_hung(text) is 'Says what to do about the long attempts of a queue.';
+comment on function rdq._advice_on_attempt(text, uuid) is 'Says what to do about the long attempts of a queue, of which this task has one.';
 
 create or replace function rdq._held_slots(queues text[], patterns text[]) returns table (queue text, finding text, advice text)
 language plpgsql stable
@@ -80,10 +84,10 @@ begin
   select
     w.queue, format('; %s of %s running attempts %s, such as task %s of handler %s%s', a.long, r.attempts,
       case when a.is_hung then 'seem to hang' else 'have run for over an hour' end, a.task_id, a.handler, ' in queue ' || nullif(a.queue, w.queue)),
-    rdq._advice_if_hung(a.queue)
+    rdq._advice_on_attempt(a.queue, a.task_id)
   from (select unnest(queues) collate "C") w (queue)
   -- A runner shares its slots between its queues, so what hangs in one holds up the others.
-  cross join lateral (select array(select r.runner from rdq._runner r where r.alive and (r.queues is null or w.queue = any (r.queues))) offset 0) s (runners)
+  cross join lateral (select array(select r.runner from rdq._shown_runner r where r.alive and (r.queues is null or w.queue = any (r.queues))) offset 0) s (runners)
   cross join lateral (
     select a.*, count(*) over () as long
     from attempt a

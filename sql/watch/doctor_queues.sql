@@ -51,7 +51,7 @@ as $$
   where q.blocked_by is null and ready.span > interval '1 minute'
     -- _doctor_sources() reports those that wait for an intake.
     and not rdq._returns(q.queue)
-    and (ready.span > interval '5 minutes' or not (w.alive > 0 or w.held))
+    and (ready.span > interval '5 minutes' or not (w.alive > 0 or w.held or rdq._is_between_calls(q.queue)))
   union all
   select
     'info', q.queue,
@@ -79,12 +79,20 @@ as $$
   union all
   select
     'warning', q.queue,
-    format('%s expired without being reclaimed, the first %s ago', rdq._with_noun((
-      select count(*) from (select from rdq.lease l where l.queue = q.queue and l.expires_at <= statement_timestamp() limit 1001) l
-    ), 'lease has', 'leases have'), rdq._in_words(q.expired_for)),
+    format('%s expired without being reclaimed, the first %s ago', rdq._with_noun(e.leases, 'lease has', 'leases have'), rdq._in_words(e.span)),
     format('select * from rdq.reclaim(queues => array[%L]);  -- every claim does this, so no worker seems to be alive', q.queue)
   from queue q
-  where q.expired_for > interval '30 seconds'
+  cross join lateral (
+    select count(*) as leases, statement_timestamp() - min(l.expires_at) as span
+    from (
+      select l.expires_at
+      from rdq.lease l
+      where l.queue = q.queue and l.expires_at <= statement_timestamp() and rdq._sql_session(l.task_id) is null
+      order by l.expires_at
+      limit 1001
+    ) l
+  ) e
+  where q.expired_for > interval '30 seconds' and e.span > interval '30 seconds'
 $$;
 
 comment on function rdq._doctor_waiting(text[]) is
@@ -111,7 +119,7 @@ as $$
     select
       count(*) filter (where r.alive) as alive,
       max(r.seen_at) as last_seen_at, (array_agg(r.runner order by r.seen_at desc))[1] as last_runner
-    from rdq._runner r
+    from rdq._shown_runner r
     where r.queues is null or _workers_of.queue = any (r.queues)
   ) r
   cross join (
@@ -124,6 +132,17 @@ $$;
 comment on function rdq._workers_of(text) is
 'Returns whether anybody works on a queue: how many runners were seen, and whether a worker holds a lease. finding
 says the same in words.';
+
+create or replace function rdq._is_between_calls(queue text) returns boolean
+language sql stable
+-- Each call of rdq.work removes its entry when it ends, so only its successes show that one was there a moment ago.
+return exists (
+  select
+  from rdq._successes_around(queue, statement_timestamp(), 1, 0) s
+  where starts_with(s.runner collate "C", 'rdq.work-') and s.finished_at > statement_timestamp() - interval '1 minute'
+);
+
+comment on function rdq._is_between_calls(text) is 'Tells whether the latest success of a queue was in rdq.work, less than a minute ago.';
 
 create or replace function rdq._due_tasks(queue text, with_lanes boolean) returns text
 language sql stable
@@ -376,10 +395,10 @@ as $$
       case
         when r.state = 'HALTED' then 'halted'
         when r.state = 'PAUSED' then 'paused'
-        when r.state = 'RUNNING' and r.next_due_at < statement_timestamp() - interval '5 minutes'
+        when r.state = 'RUNNING' and greatest(r.next_due_at, r.stepped_at) < statement_timestamp() - interval '5 minutes'
           and not exists (
             select
-            from rdq._runner x
+            from rdq._shown_runner x
             where x.alive
               and (x.queues is null or r.filter ->> 'queue' is null or r.filter ->> 'queue' = any (x.queues))
           )

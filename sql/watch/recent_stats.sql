@@ -49,7 +49,11 @@ begin
   recount := coalesce(stored.counted_at + 100 * stored.took < moment, clock_timestamp() - began_at >= rdq._slow_count());
   return query
   select
-    m.queue, m.paused_at is not null, c.due, c.scheduled, l.in_flight + coalesce(c.sent, 0), l.expired, c.dead,
+    m.queue, m.paused_at is not null, c.due, c.scheduled, l.in_flight + coalesce(c.sent, 0),
+    l.expired - (
+      select count(*) from rdq._sql_attempts s where l.expired > 0 and s.queue = c.queue and s.expires_at between m.expires_from and moment
+    ),
+    c.dead,
     moment - least(d.due_at, laned.due_at), moment - c.oldest_dead_at, c.counted_at, recount,
     l.in_flight + case
       -- A lane that is full or stopped has no turn.

@@ -22,9 +22,17 @@ as $$
   select l.*
   from rdq.lease l
   where l.queue = _renewed_leases.queue and l.expires_at > statement_timestamp() and l.expires_at < rdq._sent_from()
+  union all
+  select l.*
+  from rdq._low_water_marks(array[_renewed_leases.queue]) w
+  cross join lateral (
+    select a.task_id from rdq._sql_attempts a where a.queue = w.queue and a.expires_at between w.expires_from and statement_timestamp() offset 0
+  ) a
+  cross join lateral (select l.* from rdq.lease l where l.task_id = a.task_id limit 1) l
 $$;
 
-comment on function rdq._renewed_leases(text) is 'Returns the leases of a queue that have neither expired nor been sent to a broker.';
+comment on function rdq._renewed_leases(text) is
+'Returns the leases of a queue that have neither expired nor been sent to a broker, and those that rdq.work holds beyond their end.';
 
 create or replace function rdq._long_attempts(settings rdq.queue)
 returns table (task_id uuid, handler text, runner text, age interval, usual interval, is_hung boolean)

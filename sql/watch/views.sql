@@ -134,7 +134,9 @@ select
   c.due,
   c.scheduled,
   l.in_flight,
-  l.expired,
+  l.expired - (
+    select count(*) from rdq._sql_attempts s where l.expired > 0 and s.queue = q.queue and s.expires_at <= statement_timestamp()
+  ) as expired,
   c.dead,
   statement_timestamp() - d.oldest_due_at as oldest_due_age,
   statement_timestamp() - c.oldest_dead_at as oldest_dead_age,
@@ -163,7 +165,7 @@ where (select rdq._queue_patterns('viewer')) is null
 comment on view rdq.queue_stats is
 'For each queue, how many tasks are due, scheduled, in flight and dead. `oldest_due_age` is the age of the oldest due
 task, and `oldest_dead_age` that of the oldest dead letter. `expired` counts the tasks in flight whose lease has ended
-and that no worker has reclaimed yet.
+and that no worker has reclaimed yet, except those whose handler is still running in `rdq.work`.
 
 - `retrying`: the due and scheduled tasks that have failed; `rdq.retry_groups` says why
 - `in_backoff`: those of them that are not due yet. The other `scheduled` tasks have not failed.
@@ -180,6 +182,16 @@ where (select rdq._queue_patterns('viewer')) is null
 comment on view rdq.endpoints is
 'The handlers that are HTTP callbacks. The header fields that are sent along are not shown.';
 
+create or replace view rdq._shown_runner as
+select
+  r.alive or starts_with(r.runner, 'rdq.work-') and r.runner in (
+    select a.runner from rdq._sql_attempts a where a.queue = any (array(select q.queue from rdq.queue q))
+  ) as alive,
+  r.runner, r.host, r.version, r.code_version, r.queues, r.concurrency, r.in_flight, r.unreported, r.started_at, r.seen_at
+from rdq._runner r;
+
+comment on view rdq._shown_runner is 'Every runner, and whether it is alive: seen lately, or too busy with a handler in SQL to say so.';
+
 create or replace view rdq.runners with (security_barrier) as
 select
   r.runner, r.host, r.version, r.code_version,
@@ -188,7 +200,7 @@ select
   ) end as queues,
   r.concurrency, r.in_flight, r.unreported, r.started_at,
   r.seen_at, r.alive
-from rdq._runner r
+from rdq._shown_runner r
 -- Read once, not for each runner and each of its queues.
 cross join (select rdq._queue_patterns('viewer') offset 0) as p (patterns)
 where p.patterns is null or r.queues is null or exists (
@@ -198,7 +210,7 @@ where p.patterns is null or r.queues is null or exists (
 comment on view rdq.runners is
 'The runners that were seen in the last day: their queues, how many handlers they run, and how many results they
 have not reported yet. Null `queues` means all queues. `alive` is true if a runner was seen in the last 30
-seconds.';
+seconds, or is a call of `rdq.work` whose handler is running.';
 
 create or replace view rdq.audit_log with (security_barrier) as
 select

@@ -9,6 +9,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+import pytest
 import yaml
 from psycopg.conninfo import make_conninfo
 
@@ -80,7 +81,8 @@ def test_the_gauges_are_those_of_rdq_and_fire_its_alerts(
             select rdq.fail(task_id, claim_token, 'http.429', retry_after => '1 hour')
             from rdq.claim('{q}', 'w');
             select rdq.submit('q', 'h', 'x', error => '{"class": "PERMANENT"}');
-            select rdq.submit('q', 'h', 'x'), rdq.pause_lane('q', 'hooli')""")
+            select rdq.submit('q', 'h', 'x'), rdq.pause_lane('q', 'hooli');
+            update rdq.due set due_at = due_at - interval '3 minutes' where lane_id is null""")
         queue.db.execute("delete from rdq.queue_count")  # on a busy machine, the first was stored
         troubled = site.scrape()
     alerts = {"RdqQueueWithoutRunner", "RdqBreakerOpen", "RdqDeadLettersGrow"}
@@ -96,6 +98,17 @@ def test_the_gauges_are_those_of_rdq_and_fire_its_alerts(
     for rule in group["rules"]:
         used = set(re.findall(r"rdq_(?:queue|lanes)_\w+", rule["expr"])) - {"rdq_queue_sent_back"}
         assert used <= names or re.match("Rdq(Source|Sent)", rule["alert"]), rule["alert"]
+
+
+@pytest.mark.parametrize(("age", "alerts"), [(65, set()), (180, {"RdqQueueWithoutRunner"})])
+def test_a_worker_that_comes_once_a_minute_is_not_missed_until_a_task_has_waited_longer(
+    queue: Queue, role: Role, tmp_path: Path, age: int, alerts: set[str]
+) -> None:
+    queue.submit("ok")
+    with exporting(role("viewer")) as site:
+        between_calls = site.scrape()
+    between_calls["rdq_queue_oldest_due_age_seconds", (("queue", "q"),)] = age
+    fire(between_calls, between_calls, alerts, tmp_path)
 
 
 def test_a_role_that_is_no_viewer_fires_the_alert_for_missing_metrics(
