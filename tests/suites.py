@@ -100,6 +100,7 @@ HEAVY = (
     "runner/producers/stacks/test_django.py",
     "runner/producers/stacks/test_guides.py",
     "runner/schema/test_install.py",
+    "runner/schema/test_procedure.py",
     "runner/schema/test_releases.py",
     "runner/schema/test_under_load.py",
     "runner/schema/test_uninstall.py",

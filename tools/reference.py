@@ -139,18 +139,21 @@ def _described(name: str, overloads: list[tuple[Any, ...]]) -> Iterator[str]:
         ]
         # An overload is shown by what is different in it.
         shown = [a for a in arguments if a not in first] + ["…"] if first else arguments
-        yield f"```sql\n{_signature(name, shown, _short(result))}\n```\n\n{comment}\n"
+        yield f"```sql\n{_signature(name, shown, result)}\n```\n\n{comment}\n"
         first = first or arguments
 
 
-def _signature(name: str, arguments: list[str], result: str) -> str:
-    one_line = f"rdq.{name}({', '.join(arguments)}) returns {result}"
+def _signature(name: str, arguments: list[str], result: str | None) -> str:
+    """Declare a function, or show the call of a procedure, which has no result."""
+    start = f"rdq.{name}(" if result else f"call rdq.{name}("
+    end = f") returns {_short(result)}" if result else ")"
+    one_line = f"{start}{', '.join(arguments)}{end}"
     if len(one_line) <= 100:
         return one_line
     if not arguments:
         return _wrapped(one_line)
     listed = ",\n  ".join(arguments)
-    return f"rdq.{name}(\n  {listed}\n{_wrapped(f') returns {result}')}"
+    return f"{start}\n  {listed}\n{_wrapped(end)}"
 
 
 def _wrapped(declared: str) -> str:

@@ -1,6 +1,6 @@
 begin;
 \ir ../helpers/common.psql
-select plan(4);
+select plan(5);
 
 select results_eq(
   $$select topic, summary collate "default" from rdq.help where name = 'submit()'$$,
@@ -10,6 +10,9 @@ select is_empty($$select name from rdq.help where topic is null or (length(summa
   'each has a topic and a short summary');
 select is_empty($$select name from rdq.help where name in ('redrive_where()', 'purges', '_bury()')$$, 'older and private ones are left out');
 select is((select count(*) from rdq.help where name in ('causes', 'causes()')), 2::bigint, 'a view and a function may share a name');
+select is(
+  array(select name collate "default" from rdq.help where name like 'call %'), '{call work()}', 'a procedure is shown as it is called'
+);
 
 select * from finish();
 rollback;

@@ -48,6 +48,10 @@ select
   case
     when p.proname = any (rdq._capability_names('producer')) and strpos(d.text, 'rdq._') = 0
       then replace(d.text, 'SECURITY DEFINER', '')
+    when p.prokind = 'p' then format(
+      'create or replace procedure rdq.%I(%s) language sql as $$ select rdq._refuse_front() $$',
+      p.proname, s.arguments
+    )
     else format(
       'create or replace function rdq.%I(%s) returns %s language sql'
         ' as $$ select rdq._refuse_front(); select %s $$',
@@ -64,7 +68,7 @@ cross join lateral (
   values (pg_get_function_arguments(p.oid), pg_get_function_result(p.oid))
 ) s (arguments, result)
 where p.pronamespace = 'rdq'::regnamespace and left(p.proname, 1) <> '_'
-  and strpos(s.arguments || s.result, 'rdq.') = 0 and p.prorettype <> 'trigger'::regtype
+  and strpos(concat(s.arguments, s.result), 'rdq.') = 0 and p.prorettype <> 'trigger'::regtype
 """
 
 _WRITTEN: Final = """
@@ -243,7 +247,7 @@ def _load_front(db: Connection, node: Node) -> None:
             db.execute(statement.encode())
     db.execute(
         "grant usage on schema rdq to public; grant select on rdq.spread to public;"
-        "grant execute on all functions in schema rdq to public;"
+        "grant execute on all routines in schema rdq to public;"
         "revoke execute on function rdq._set_up_citus() from public;"
         "select rdq._set_up_citus(); set local citus.enable_ddl_propagation = on"
     )

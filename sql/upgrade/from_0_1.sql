@@ -19,7 +19,7 @@ begin
     join (
       select c.relname, 'select', 'table ' || c.oid::regclass from pg_class c where c.relnamespace = 'rdq'::regnamespace
       union all
-      select p.proname, 'execute', 'function ' || p.oid::regprocedure from pg_proc p where p.pronamespace = 'rdq'::regnamespace
+      select p.proname, 'execute', 'routine ' || p.oid::regprocedure from pg_proc p where p.pronamespace = 'rdq'::regnamespace
     ) o (name, privilege, object) using (name, privilege)
     where g.grantee in (select r.oid from pg_roles r where r.rolname <> current_user)
   loop

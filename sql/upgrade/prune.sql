@@ -28,13 +28,13 @@ begin
     if from_0_1 or to_timestamp(stale.retired_at) < now() - interval '1 hour' then
       gone := gone || stale.signature::text;
     elsif stale.retired_at is null then
-      execute format('comment on function %s is %L', stale.signature,
+      execute format('comment on routine %s is %L', stale.signature,
         format('Retired at %s (Unix time); a later upgrade drops it.', extract(epoch from now())::bigint));
     end if;
   end loop;
   -- All in one statement, because they may depend on each other.
   if gone is not null then
-    execute 'drop function ' || array_to_string(gone, ', ');
+    execute 'drop routine ' || array_to_string(gone, ', ');
   end if;
 end
 $$;

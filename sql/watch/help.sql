@@ -1,15 +1,15 @@
 -- Help: today's public functions and views, for somebody in psql. \df would also list the private and the superseded ones.
 
 create or replace view rdq.help with (security_barrier) as
-select t.topic, o.name || o.mark as name, s.clause as summary
+select t.topic, o.verb || o.name || o.mark as name, s.clause as summary
 from (
   (
-    select distinct on (1) p.proname::text, '()', obj_description(p.oid, 'pg_proc')
+    select distinct on (1) p.proname::text, case p.prokind when 'p' then 'call ' else '' end, '()', obj_description(p.oid, 'pg_proc')
     from pg_proc p where p.pronamespace = to_regnamespace('rdq') order by 1, length(obj_description(p.oid, 'pg_proc')) desc
   )
   union all
-  select c.relname, '', obj_description(c.oid, 'pg_class') from pg_class c where c.relnamespace = to_regnamespace('rdq') and c.relkind = 'v'
-) o (name, mark, comment)
+  select c.relname, '', '', obj_description(c.oid, 'pg_class') from pg_class c where c.relnamespace = to_regnamespace('rdq') and c.relkind = 'v'
+) o (name, verb, mark, comment)
 cross join translate(substring(o.comment from E'^(.*?)[.:;](?:\\s|$)'), E'\n`', ' ') s (clause)
 left join lateral (
   select t.place, t.topic
@@ -34,4 +34,5 @@ left join lateral (
 where o.name !~ '^_' and o.comment !~ 'Superseded by '
 order by t.place, o.name, o.mark;
 
-comment on view rdq.help is 'Today''s functions and views by topic, a line each. The name of a function ends with `()`.';
+comment on view rdq.help is 'Today''s functions and views by topic, a line each. The name of a function ends with `()`.
+That of a procedure also begins with `call`.';

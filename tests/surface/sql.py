@@ -15,7 +15,9 @@ FUNCTIONS = """
       p.proargtypes::regtype[]::text[] as types, coalesce(p.proargnames, '{}') as names,
       array(select pg_get_function_arg_default(p.oid, n) from generate_series(1, p.pronargs) n)
         as defaults,
-      repeat('setof ', p.proretset::int) || p.prorettype::regtype as result, t.typrelid as relation,
+      repeat('setof ', p.proretset::int) || p.prorettype::regtype
+        || case p.prokind when 'p' then ', as a procedure' else '' end as result,
+      t.typrelid as relation,
       array(
         select a.name || ' ' || a.type::regtype
         from unnest(p.proargnames, p.proallargtypes, p.proargmodes) a (name, type, mode)
@@ -129,7 +131,8 @@ def _reaches(db, function, arguments):
             before = db.execute(query, [function.oid]).rowcount
             db.execute(f"create temporary view caller as select from {call}")
             return db.execute(query, [function.oid]).rowcount > before
-    except psycopg.errors.AmbiguousFunction:
+    # No view can call a procedure, so any overload of one counts as a break.
+    except (psycopg.errors.AmbiguousFunction, psycopg.errors.WrongObjectType):
         return False
 
 

@@ -43,6 +43,23 @@ def test_sql_may_gain_what_no_old_statement_notices_and_nothing_else(database, d
     ]
 
 
+def test_a_function_and_a_procedure_cannot_take_each_others_place(database, db):
+    def create(kinds):
+        for name, kind in kinds.items():
+            result = "returns void" if kind == "function" else ""
+            db.execute(f"create {kind} rdq.{name}() {result} language sql as ''")
+
+    create({"called": "procedure", "selected": "function"})
+    before = set(sql.facts(database))
+    db.execute("drop routine rdq.called, rdq.selected")
+    create({"called": "function", "selected": "procedure"})
+
+    assert breaks(before, set(sql.facts(database))) == [
+        "rdq.called(): was 'returns void, as a procedure', now 'returns void'",
+        "rdq.selected(): was 'returns void', now 'returns void, as a procedure'",
+    ]
+
+
 def test_a_private_function_may_go_but_not_change_under_its_name(database, db):
     db.execute("""
         create function rdq._gone() returns int return 1;

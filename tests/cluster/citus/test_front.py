@@ -96,8 +96,8 @@ def test_the_front_has_every_function_of_a_producer_with_its_signature(front):
         and prosrc not like '%%_refuse_front%%'
       order by 1, 2"""
     names = value(front.node_dsns[0], "select rdq._capability_names('producer')")
-    names.remove("my_access")
-    names.remove("submit_row")
+    only_on_nodes = ("my_access", "submit_row", "guard")
+    names = [name for name in names if name not in only_on_nodes and not name.startswith("_")]
     assert ask(front.dsn, signatures, names) == ask(front.node_dsns[0], signatures, names)
 
 
@@ -406,8 +406,11 @@ def test_every_function_that_the_front_cannot_answer_says_so(front):
         select string_agg('null::' || t::regtype, ', ') from unnest(proargtypes) t
       ))
       from pg_proc
-      where pronamespace = 'rdq'::regnamespace and prosrc like '%rdq._refuse_front()%'"""
+      where pronamespace = 'rdq'::regnamespace and prosrc like '%rdq._refuse_front()%'
+        and prokind = 'f'"""
     found = {call: refusal(front.dsn, call)[0] for (call,) in ask(front.dsn, calls)}
+    with pytest.raises(psycopg.Error, match="this is the front of a cluster"):
+        ask(front.dsn, "call rdq.work(null, 'jobs')")
     assert len(found) > 90
     assert [call for call, code in found.items() if code != "RD004"] == []
 

@@ -231,15 +231,17 @@ def test_psql_says_what_to_do_about_a_lock(installed):
             with_psql(make_conninfo(installed, options="-c lock_timeout=200"))
 
 
-def test_a_private_function_outlives_its_version_by_an_hour(installed):
-    for name in ("_old", "users_own"):
-        execute(installed, f"create function rdq.{name}() returns integer return 1")
+@pytest.mark.parametrize(
+    "old", ["function rdq._old() returns integer return 1", "procedure rdq._old() begin atomic end"]
+)
+def test_a_private_routine_outlives_its_version_by_an_hour(installed, old):
+    execute(installed, f"create {old}; create function rdq.users_own() returns integer return 1")
     for _ in range(2):
         migrate(installed, reload=True)
-        assert execute(installed, "select rdq._old()") == [(1,)]
+        assert execute(installed, "select to_regproc('rdq._old')") == [("rdq._old",)]
     [(comment,)] = execute(installed, "select obj_description('rdq._old()'::regprocedure)")
     earlier = re.sub(r"\d+", lambda time: str(int(time[0]) - 3601), comment)
-    execute(installed, f"comment on function rdq._old() is '{earlier}'")
+    execute(installed, f"comment on routine rdq._old() is '{earlier}'")
     migrate(installed, reload=True)
     left = "select to_regproc('rdq._old'), rdq.users_own()"
     assert execute(installed, left) == [(None, 1)]

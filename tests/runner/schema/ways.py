@@ -70,7 +70,7 @@ def without_retired(dsn):
         " where obj_description(oid, 'pg_proc') like 'Retired at %'",
     )
     if retired:
-        execute(dsn, "drop function " + ", ".join(name for (name,) in retired))
+        execute(dsn, "drop routine " + ", ".join(name for (name,) in retired))
     return dsn
 
 

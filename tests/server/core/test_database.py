@@ -149,7 +149,7 @@ async def test_a_lost_connection_leaves_the_others_to_a_server_that_is_full(site
 @on_a_loop
 async def test_a_missing_capability_or_schema_is_named(site: Site, server_dsn: str) -> None:
     privileged = site.role("worker")
-    site.db.execute(f"grant execute on all functions in schema rdq to {privileged}")
+    site.db.execute(f"grant execute on all routines in schema rdq to {privileged}")
     for dsn, words in (
         (make_conninfo(site.login_dsn, user=privileged), "capability server"),
         (make_conninfo(site.login_dsn, user=site.role()), "capability server"),
