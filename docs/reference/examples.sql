@@ -678,6 +678,27 @@ select * from rdq.erase_many(array[:'task_id']::uuid[], '{kim@shop.example}', 't
 select rdq.purge_audit('1 year', 'our policy');
 
 -- not shown
+select rdq.create_queue('import', '{"max_attempts": 1}');
+
+-- rdq.guard
+create schema jobs;
+create table ledger (id integer primary key, amount numeric check (amount > 0));
+create function jobs.book(id integer, amount numeric) returns void
+language sql as 'insert into ledger values (id, amount)';
+select line.id, rdq.guard('import', 'jobs', 'book', to_jsonb(line)) as task_id
+from (values (1, 9.90), (2, -5)) line (id, amount);
+
+-- rdq.rehearse
+select outcome, writes
+from rdq.rehearse('jobs', array(select task_id from rdq.failures where queue = 'import'),
+  patch => '{"amount": 5}');
+
+-- rdq.work
+select rdq.submit('import', 'book', '{"id": 3, "amount": 20}'::json);
+call rdq.work('{import}', 'jobs');
+select * from ledger;
+
+-- not shown
 select rdq.create_queue('refunds');
 select count(rdq.submit('refunds', 'refund', jsonb_build_object('order', n, 'currency', 'NOR'), lane => 'oslo',
   error => '{"type": "Refused", "class": "PERMANENT"}'))

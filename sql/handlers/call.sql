@@ -38,7 +38,7 @@ begin
     get stacked diagnostics context = pg_exception_context, relation = table_name, violated = constraint_name;
     outcome := 'FAILS';
     -- The error of a conversion quotes its value, and may as well be the handler's own. Only a conversion by itself can tell.
-    if sqlstate ~ '^(22|23|P0)' then
+    if sqlstate collate "C" ~ '^(22|23|P0)' then
       misfit := rdq._misfit(plan.function_id, plan.arguments);
     end if;
     failure := coalesce(rdq._payload_failure(misfit), rdq._sql_failure(sqlstate, sqlerrm, context, relation, violated));

@@ -125,7 +125,9 @@ comment on function rdq._task_to_rehearse(uuid, jsonb) is
 create or replace function rdq._rows_written() returns jsonb
 language plpgsql
 set search_path = pg_catalog, pg_temp
+set enable_nestloop = on
 set jit = off
+set plan_cache_mode = force_custom_plan
 as $$
 begin
   -- These counters include what was undone. pg_stat_xact_user_tables has them too, but takes many times as long.

@@ -149,8 +149,9 @@ language plpgsql
 set search_path = pg_catalog, pg_temp
 as $$
 declare
-  done constant record := rdq.upkeep(queues);
+  done record;
 begin
+  select u.* into done from rdq.upkeep(queues) u;
   if done.problems is not null then
     raise warning 'rdq: upkeep fails: %', array_to_string(done.problems, '; ');
   end if;

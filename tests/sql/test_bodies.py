@@ -16,6 +16,7 @@ from tools.postgres import Server, system_versions
 
 AVAILABLE = "select 1 from pg_available_extensions where name = 'plpgsql_check'"
 # 2F005, the end without a return, is no error: after a refusal there is nothing to return.
+# Nor is 2D000 in rdq.work, which tries a commit that must fail, to learn where it was called.
 COMPLAINTS = """
     select p.oid::regprocedure::text, c.lineno, c.message
     from pg_proc p
@@ -30,6 +31,7 @@ COMPLAINTS = """
     ) c
     where p.pronamespace = 'rdq'::regnamespace and l.lanname = 'plpgsql'
       and c.level = 'error' and c.sqlstate <> '2F005'
+      and (p.proname, c.sqlstate) <> ('work', '2D000')
 """
 IN_SQL = """
     select pg_get_functiondef(p.oid)

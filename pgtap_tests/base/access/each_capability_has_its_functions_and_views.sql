@@ -47,9 +47,9 @@ return is(
   capability);
 
 select pg_temp.can('producer',
-  '{version,revision,my_access,uuid_v7,submit,submit_many,submit_row,hand_over,hand_over_many,max_payload_bytes}');
+  '{version,revision,my_access,uuid_v7,submit,submit_many,submit_row,hand_over,hand_over_many,max_payload_bytes,guard}');
 select pg_temp.can('worker', '{version,revision,my_access,exchange,claim,heartbeat,complete,fail,report,release,reclaim,next_due_at,tick,
-  upkeep,is_idle,wake_workers,unless_locked,is_edited,refused_queues,hand_back,
+  work,upkeep,is_idle,wake_workers,unless_locked,is_edited,refused_queues,hand_back,
   policies,callbacks,callbacks_by_protocol,runner_seen,runner_gone,abandon_claim,redelivery,source_seen,take_in,origins,sent,settle,
   sent_to,source_findings,source_problem,hold_back,unread,unread_behind,sighted,settle_read,
   withhold,letters_to_review,review_letters,left_out}');
@@ -59,7 +59,7 @@ select pg_temp.can('viewer', '{version,revision,my_access,tasks,queues,queue_set
   lanes,lane_status,lane_health,lane_stats,why_waiting,dead_letter_totals,dlq_list,dlq_groups,dlq_recent,dlq_totals,dlq_timeline,full_id,search,retention_summary,grants,sources,awaited,origin_of,archived_groups,archived_letters}');
 select pg_temp.can('operator', '{version,revision,my_access,tasks,queues,queue_settings,queue_stats,recent_queue_stats,refresh_queue_stats,dead_letters,dead_letter_groups,
   dead_letter_timeline,dead_letter_trends,code_versions,cause_notes,redrive_progress,redrive_outlook,cause_name,fix_evidence,cause_kind,cause_standing,history,envelope,dlq_export,fingerprint,redrive_status,redrives,purges,audit_log,audit_verb,recoveries,runs,run_status,run_tasks,run_parameters,endpoints,runners,doctor,redrive,redrive_where,pause_redrive,resume_redrive,cancel_redrive,purge,
-  payloads,in_common,dlq_in_common,redrive_many,archive_many,restore_many,purge_many,cancel_many,revert_redrive,
+  rehearse,payloads,in_common,dlq_in_common,redrive_many,archive_many,restore_many,purge_many,cancel_many,revert_redrive,
   preview_run,start_run,advance_run,pause_run,resume_run,cancel_run,alter_run,revert_run,stop_recovery,resume_recovery,
   dlq_redrive,dlq_purge,dlq_purge_batch,resume_redrive_as_seen,resume_queue_as_seen,resume_lane_as_seen,pause_lane_as_seen,
   alter_redrive,start_purge,cancel_purge,purge_where,cancel,cancel_where,retry_now,retry_now_batch,correct_times,pause_queue,resume_queue,reclaim,tick,upkeep,
@@ -82,9 +82,13 @@ select is(
    from pg_proc p
    cross join unnest('{producer,worker,viewer,operator,admin}'::text[]) c (name)
    where p.pronamespace = 'rdq'::regnamespace and p.proname like E'\\_%'
+     -- These are on the way to a handler in SQL, and have only the rights of their caller.
+     and (p.prosecdef or p.proname <> all ('{_arguments_of,_call_and_undo,_call_handler,_check_handlers,_check_name,_check_work,_find_handler,
+       _is_built_in,_is_name,_misfit,_pass_on_cancel,_payload_failure,_plan_call,_restore_settings,_rows_between,_rows_written,
+       _session_settings,_sql_failure,_sql_runner,_sql_stack,_statement_timeout,_upkeep_and_warn}'))
      and has_function_privilege('rdq_test_' || c.name, p.oid, 'execute')),
-  '{_as_jsonb,_as_text,_cause_names,_causes,_doctor,_held_up_by,_hidden_by_queue,_lane_names,_lane_states,_may_see_redrive,_payload_fields,_queue_patterns,_recover_until,_retry_fingerprint,_sent_at,_sent_from,_sent_span,_shown_filter,_shown_payload,_spent,_visible_activity,_word_characters}',
-  'of the private functions only those that views call, or the fingerprint() of 0.2.0');
+  '{_as_jsonb,_as_text,_cause_names,_causes,_check_rehearsal,_doctor,_held_up_by,_hidden_by_queue,_lane_names,_lane_states,_may_see_redrive,_payload_fields,_queue_patterns,_recover_until,_retry_fingerprint,_sent_at,_sent_from,_sent_span,_shown_filter,_shown_payload,_spent,_task_to_rehearse,_visible_activity,_word_characters}',
+  'of the private functions only those that views or a rehearsal call, or the fingerprint() of 0.2.0');
 
 select * from finish();
 rollback;

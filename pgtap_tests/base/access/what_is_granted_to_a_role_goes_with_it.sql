@@ -46,7 +46,7 @@ select is(count(*), 2::bigint, 'and then forgotten') from rdq.access;
 select is(a.reason, 'the role was dropped', 'which the audit says') from rdq.audit_log a where a.action = 'revoke_access';
 
 -- Open to everybody, as a restore without privileges leaves it.
-grant execute on all functions in schema rdq to public;
+grant execute on all routines in schema rdq to public;
 select matches(d.finding, 'PUBLIC may use', 'the doctor says so') from rdq.doctor() d where d.subject = 'schema rdq';
 select rdq.grant_access('rdq_test_new', 'viewer', '{q}');
 select is_empty($$ select * from rdq.doctor() d where d.subject = 'schema rdq' $$, 'any grant takes it away');

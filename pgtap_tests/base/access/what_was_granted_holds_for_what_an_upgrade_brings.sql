@@ -19,7 +19,7 @@ create view rdq.queue_stats as select q.queue from rdq.queue q;
 select is(
   pg_temp.as_role('Odd Role', 'select count(*) from rdq.queue_stats'), '42501', 'what is new is not granted yet');
 
-revoke all on all functions in schema rdq from public;
+revoke all on all routines in schema rdq from public;
 do $$
 begin
   perform rdq._grant(r.rolname, a.capability) from rdq.access a join pg_roles r on r.oid = a.role;

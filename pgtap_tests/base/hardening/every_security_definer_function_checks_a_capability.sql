@@ -6,7 +6,7 @@ begin isolation level read committed;  -- as rdq.drop_queue asks for
 
 create role rdq_test_api;
 grant usage on schema rdq to rdq_test_api;
-grant execute on all functions in schema rdq to rdq_test_api;
+grant execute on all routines in schema rdq to rdq_test_api;
 
 select rdq.create_queue('hidden');
 select rdq.source_seen('hidden', 'kafka', false, '1 minute', '1 hour');

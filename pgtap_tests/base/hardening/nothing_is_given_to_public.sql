@@ -7,7 +7,7 @@ select is_empty(
     from pg_proc p
     where p.pronamespace = 'rdq'::regnamespace and has_function_privilege('public', p.oid, 'execute')
   $$,
-  'no function');
+  'no function or procedure');
 select is_empty(
   $$
     select c.oid::regclass, p.privilege

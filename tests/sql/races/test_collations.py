@@ -87,6 +87,32 @@ def test_names_and_causes_are_equal_in_databases_of_every_collation(
     assert seen == [seen[0]] * len(seen)
 
 
+def test_the_collations_of_its_arguments_do_not_change_what_rdq_work_runs(
+    db: psycopg.Connection[Any], has: dict[str, bool]
+) -> None:
+    caseless = "(provider = icu, locale = 'und-u-ks-level1', deterministic = false)"
+    definition = caseless if has["icu"] else 'from "POSIX"'
+    db.execute(f"""
+        create collation public.other {definition};
+        create table public.ran (handler text);
+        create schema "JOBS";
+        create function "JOBS".h() returns void as $$ insert into public.ran values ('JOBS.h') $$
+        language sql;
+        create schema jobs;
+        create function jobs."H"() returns void as $$ insert into public.ran values ('jobs.H') $$
+        language sql;
+        create function jobs.h() returns void as $$ insert into public.ran values ('jobs.h') $$
+        language sql;
+        select rdq.create_queue('q'), rdq.submit('q', 'h', '{{}}')""")
+    db.execute("""
+        call rdq.work(
+          array['q' collate public.other], 'jobs' collate public.other,
+          code_version => 'v' collate public.other
+        )""")
+    assert db.execute("table public.ran").fetchall() == [("jobs.h",)]
+    assert db.execute("select status from rdq.tasks").fetchall() == [("SUCCEEDED",)]
+
+
 def test_no_work_is_hidden_when_texts_sort_anew(
     create: Callable[[str], str], has: dict[str, bool]
 ) -> None:

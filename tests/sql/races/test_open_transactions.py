@@ -111,6 +111,7 @@ CALLS = {
         "submit": "(%(q)s, 'h', 'x'::text)",
         "hand_over": "(%(q)s, 'h', 'x')",
         "hand_over_many": "(%(q)s, '{h}', '{x}')",
+        "guard": "(%(q)s, 'jobs', 'h', '{}')",
         "max_payload_bytes": "(%(q)s)",
         "submit_many": """(%(q)s, '[{"handler": "h", "payload": 1}]'::text)""",
     },
@@ -233,6 +234,7 @@ CALLS = {
         "payload": "(%(dead)s)",
         "payload_text": "(%(dead)s)",
         "payloads": "",
+        "rehearse": "('jobs', array[%(dead)s])",
         "in_common": "(array[%(dead)s])",
         "dlq_in_common": "(jsonb_build_object('queue', %(q)s::text))",
     },
@@ -355,6 +357,10 @@ def queues(db: psycopg.Connection[Any], roles: Roles) -> dict[str, Ids]:
         $$
         """.replace("BOUND", BOUND).encode()
     )
+    db.execute("create schema jobs; grant usage on schema jobs to public")
+    db.execute(
+        "create function jobs.h() returns void language plpgsql as 'begin assert false; end'"
+    )
     cursor = psycopg.ClientCursor(db, row_factory=psycopg.rows.dict_row)
     found: dict[str, Ids] = {}
     for q in ("q", "other"):
@@ -374,7 +380,8 @@ def test_every_public_function_is_called(db: psycopg.Connection[Any]) -> None:
         r" where n.name not like '\_%'"
     ).fetchall()
     # No statement can call the trigger, which takes the locks of hand_over_many.
-    assert {name for (name,) in names} - {"submit_row"} == STATEMENTS.keys()
+    # No transaction can call rdq.work; tests/sql/handlers/test_on_call.py keeps its handler open.
+    assert {name for (name,) in names} - {"submit_row", "work"} == STATEMENTS.keys()
 
 
 @pytest.mark.timeout(900)  # every call beside every other

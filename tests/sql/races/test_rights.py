@@ -83,6 +83,10 @@ ACTS: Mapping[str, tuple[tuple[str, str], ...]] = {
     "envelope": (("RD003", "select rdq.envelope(%(dead)s)"),),
     "payload": (("RD003", "select rdq.payload(%(dead)s)"),),
     "payload_text": (("RD003", "select rdq.payload_text(%(dead)s)"),),
+    "rehearse": (("RD003", "select rdq.rehearse('jobs', array[%(dead)s])"),),
+    "_check_rehearsal": (("RD003", "select rdq._check_rehearsal(array[%(dead)s], null)"),),
+    "_call_and_undo": (("RD003", "select rdq._call_and_undo('jobs', %(dead)s, null)"),),
+    "_task_to_rehearse": (("RD003", "select rdq._task_to_rehearse(%(dead)s, null)"),),
     "full_id": (
         ("RD003", "select rdq.full_id(%(dead)s::text)"),
         ("RD003", "select rdq.full_id(%(running)s::text, 'redrive')"),
@@ -276,6 +280,19 @@ HARMLESS: Mapping[str, str] = {
     "_as_text": "select rdq._as_text('')",
     "_shown_payload": "select rdq._shown_payload('', '[]')",
     "_shown_filter": "select rdq._shown_filter('{}')",
+    "_check_handlers": "select rdq._check_handlers('jobs')",
+    "_find_handler": "select rdq._find_handler('jobs', 'h')",
+    "_arguments_of": "select rdq._arguments_of(0)",
+    "_plan_call": "select rdq._plan_call('jobs', 'h', '', false)",
+    "_misfit": "select rdq._misfit(0, '{}')",
+    "_call_handler": "select rdq._call_handler('jobs', 'h', '', null, false, false, false)",
+    "_pass_on_cancel": "select rdq._pass_on_cancel('{}')",
+    "_payload_failure": "select rdq._payload_failure('m')",
+    "_sql_failure": "select rdq._sql_failure('P0001', 'm', '', '', '')",
+    "_sql_stack": "select rdq._sql_stack('')",
+    "_rows_written": "select rdq._rows_written()",
+    "_rows_between": "select rdq._rows_between('{}', '{}')",
+    "_is_built_in": "select rdq._is_built_in(0)",
     "_spent": "select rdq._spent(1, 1, 1)",
     "_may_see_redrive": "select rdq._may_see_redrive('{}', '{}', '{}')",
 }
@@ -330,6 +347,7 @@ class Place:
 def place(database: str) -> Iterator[Place]:
     with ExitStack() as stack:
         roles = Roles(database, stack)
+        roles.owner.execute("create schema jobs; grant usage on schema jobs to public")
         yield Place(roles, furnish(roles.owner, "payments.eu"), furnish(roles.owner, "mails"))
 
 
