@@ -15,7 +15,7 @@ select is_empty($$ select * from rdq.doctor() $$, 'grants of a role that is gone
 
 grant execute on function rdq.claim, rdq.version() to public;
 select matches(
-  pg_temp.found('schema rdq'), '^error: PUBLIC may use 2 functions and tables in it, such as function rdq.claim',
+  pg_temp.found('schema rdq'), '^error: PUBLIC may use 2 functions and tables in it, such as routine rdq.claim',
   'what everybody may execute');
 select d.advice as for_all from rdq.doctor() d where d.subject = 'schema rdq' \gset
 :for_all
