@@ -3,8 +3,6 @@
 -- rdq.work cannot renew a lease or its runner's entry while a handler runs. Its transaction locks the lease instead, and no reclaim takes
 -- a locked one. So that lease is in use, whatever its end, as long as the session in the runner's name has the lock. Anybody else's lock
 -- proves nothing: it may be that of a forgotten transaction.
---
--- This is a view that calls nothing of rdq, so the released views that use it need no further privilege.
 
 create or replace view rdq._sql_attempts as
 select l.task_id, l.queue, l.runner, l.expires_at, s.pid

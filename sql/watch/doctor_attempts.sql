@@ -3,6 +3,9 @@
 create or replace function rdq._doctor_attempts(patterns text[])
 returns table (severity text, subject text, finding text, advice text)
 language sql stable
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_custom_plan
 as $$
   -- Handlers whose attempts hang: the three with the most in each queue.
   select

@@ -20,15 +20,14 @@ language sql stable
 -- Inlined into its callers. Reads lease_by_expiry.
 as $$
   select l.*
-  from rdq.lease l
-  where l.queue = _renewed_leases.queue and l.expires_at > statement_timestamp() and l.expires_at < rdq._sent_from()
-  union all
-  select l.*
   from rdq._low_water_marks(array[_renewed_leases.queue]) w
   cross join lateral (
-    select a.task_id from rdq._sql_attempts a where a.queue = w.queue and a.expires_at between w.expires_from and statement_timestamp() offset 0
-  ) a
-  cross join lateral (select l.* from rdq.lease l where l.task_id = a.task_id limit 1) l
+    select l.*
+    from rdq.lease l
+    where l.queue = w.queue and l.expires_at >= w.expires_from and l.expires_at < rdq._sent_from()
+      and (l.expires_at > statement_timestamp() or starts_with(l.runner, 'rdq.work-') and rdq._sql_session(l.task_id) is not null)
+    offset 0
+  ) l
 $$;
 
 comment on function rdq._renewed_leases(text) is

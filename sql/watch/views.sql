@@ -182,11 +182,33 @@ where (select rdq._queue_patterns('viewer')) is null
 comment on view rdq.endpoints is
 'The handlers that are HTTP callbacks. The header fields that are sent along are not shown.';
 
+create or replace function rdq._busy_runners() returns text[]
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off
+set enable_nestloop = on
+set jit = off
+set plan_cache_mode = force_generic_plan
+-- In the view itself, this search would make a query that asks for each queue seem dear enough to be compiled.
+as $$
+declare
+  patterns constant text[] := rdq._queue_patterns('viewer');
+begin
+  return array(
+    select r.runner
+    from rdq._sql_attempts a
+    join rdq.runner r on r.runner = a.runner
+    where a.queue = any (array(select q.queue from rdq.queue q))
+      and exists (select from rdq.queue q where (r.queues is null or q.queue = any (r.queues)) and rdq._permitted(q.queue, patterns))
+  );
+end
+$$;
+
+comment on function rdq._busy_runners() is 'Returns the calls of rdq.work that are in a handler, if the caller may see one of their queues.';
+
 create or replace view rdq._shown_runner as
 select
-  r.alive or starts_with(r.runner, 'rdq.work-') and r.runner in (
-    select a.runner from rdq._sql_attempts a where a.queue = any (array(select q.queue from rdq.queue q))
-  ) as alive,
+  r.alive or starts_with(r.runner, 'rdq.work-') and r.runner = any ((select rdq._busy_runners())::text[]) as alive,
   r.runner, r.host, r.version, r.code_version, r.queues, r.concurrency, r.in_flight, r.unreported, r.started_at, r.seen_at
 from rdq._runner r;
 

@@ -165,12 +165,15 @@ def test_a_handler_that_hangs_is_found_and_the_advice_ends_it(shift):
     assert shift.owner.outcomes(task) == ["FAILED"]
 
 
-def test_views_that_were_granted_by_hand_need_no_further_function(shift):
+def test_a_viewer_learns_of_a_busy_worker_only_if_it_serves_one_of_its_queues(shift):
     shift.submit("slow")
     shift.hold()
-    viewer = shift.viewer.info.user
-    shift.owner.execute(f"revoke execute on all routines in schema rdq from {viewer}")
-    shift.owner.execute(f"grant execute on function rdq._queue_patterns to {viewer}")
+    shift.owner.execute("select rdq.create_queue('r')")
+    shift.owner.execute("select rdq.grant_access(%s, 'viewer', '{r}')", shift.viewer.info.user)
+    query = "select cardinality(rdq._busy_runners()) as busy"
+    assert shift.viewer.execute(query).fetchall() == [{"busy": 0}]
+
+    shift.owner.execute("update rdq.runner set queues = '{q,r}'")
     assert shift.viewer.execute("select alive from rdq.runners").fetchall() == [{"alive": True}]
 
 

@@ -293,6 +293,7 @@ HARMLESS: Mapping[str, str] = {
     "_rows_written": "select rdq._rows_written()",
     "_rows_between": "select rdq._rows_between('{}', '{}')",
     "_is_built_in": "select rdq._is_built_in(0)",
+    "_busy_runners": "select rdq._busy_runners()",
     "_spent": "select rdq._spent(1, 1, 1)",
     "_may_see_redrive": "select rdq._may_see_redrive('{}', '{}', '{}')",
 }
