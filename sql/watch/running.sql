@@ -20,11 +20,18 @@ language sql stable
 -- Inlined into its callers. Reads lease_by_expiry.
 as $$
   select l.*
-  from rdq.lease l
-  where l.queue = _renewed_leases.queue and l.expires_at > statement_timestamp() and l.expires_at < rdq._sent_from()
+  from rdq._low_water_marks(array[_renewed_leases.queue]) w
+  cross join lateral (
+    select l.*
+    from rdq.lease l
+    where l.queue = w.queue and l.expires_at >= w.expires_from and l.expires_at < rdq._sent_from()
+      and (l.expires_at > statement_timestamp() or starts_with(l.runner, 'rdq.work-') and rdq._sql_session(l.task_id) is not null)
+    offset 0
+  ) l
 $$;
 
-comment on function rdq._renewed_leases(text) is 'Returns the leases of a queue that have neither expired nor been sent to a broker.';
+comment on function rdq._renewed_leases(text) is
+'Returns the leases of a queue that have neither expired nor been sent to a broker, and those that rdq.work holds beyond their end.';
 
 create or replace function rdq._long_attempts(settings rdq.queue)
 returns table (task_id uuid, handler text, runner text, age interval, usual interval, is_hung boolean)
