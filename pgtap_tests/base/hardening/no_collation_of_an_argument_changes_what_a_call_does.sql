@@ -45,8 +45,8 @@ select is_empty(
       and p.proname not in ('_may_see_redrive')
       -- These have only the rights of their caller, and get their texts from rdq.guard.
       and p.proname <> all (rdq._handler_functions() || '{_check_name,_is_name}')
-      -- It cannot run in a transaction; tests/sql/races/test_collations.py calls it.
-      and p.proname <> 'work'
+      -- These cannot run in a transaction; tests/sql/races/test_collations.py calls them.
+      and p.proname not in ('work', '_work_on_one')
       and not exists (select from call k where k.name = p.proname)
   $$,
   'every public function that takes a text is called here');
