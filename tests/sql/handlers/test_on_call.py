@@ -246,6 +246,18 @@ def test_a_cancel_of_many_takes_the_others_and_leaves_a_task_that_succeeds_meanw
     assert shift.owner.rows("select state, done, skipped from rdq.runs") == [("DONE", 1, 1)]
 
 
+def test_a_cancel_of_many_takes_a_task_whose_handler_fails_meanwhile(shift):
+    task = shift.submit("slow")
+    shift.hold()
+    assert shift.owner.start_run("cancel") == 0
+    shift.owner.execute("select pg_cancel_backend(%s)", shift.worker.pid)
+    with pytest.raises(psycopg.errors.QueryCanceled):
+        shift.call.result()
+
+    shift.owner.tick()
+    assert shift.owner.rows("select task_id, reason from rdq.dead") == [(task, "CANCELLED")]
+
+
 @pytest.mark.parametrize(
     "limit", [{"max_running": 1}, {"lane_max_running": 1}, {"lane_order": "strict"}], ids=str
 )
