@@ -52,7 +52,7 @@ update rdq.due set due_at = now() + interval '1 hour';
 select is(pg_temp.taken_up(), '{0,1}', 'is of that one');
 
 -- Who knows whether somebody will carry it on.
-update rdq.run set filter = '{"queue": "b"}';
+update rdq.run set filter = '{"queue": "b"}', stepped_at = now() - interval '1 hour';
 select rdq.runner_seen('r', 'h', rdq.version(), queues => '{a}');
 select matches(
   (select d.finding from rdq.doctor() d where d.subject like 'redrive%'), 'no runner was seen', 'a runner of another queue does not');
