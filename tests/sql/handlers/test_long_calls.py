@@ -13,7 +13,7 @@ create function jobs.fail() returns void language sql as 'select 1 / 0';
 -- The variables of PL/pgSQL are here. Other contexts are caches, whose sizes come and go.
 create function jobs.measure(id int) returns void language sql as $$
   insert into sizes
-  select id, sum(used_bytes) from pg_backend_memory_contexts where name like 'SPI %'
+  select id, sum(used_bytes) from pg_backend_memory_contexts where name = 'SPI Proc'
 $$;
 """
 

@@ -160,7 +160,7 @@ def test_a_submit_joins_a_running_task_only_while_keys_are_held_by_live_tasks(
     assert [number for number in booked(db) if number] == expected
 
 
-def test_no_attempt_starts_after_the_deadline_but_one_may_end_after_it(db, connect, queue, workers):
+def test_a_task_whose_deadline_passes_while_it_waits_never_runs(db, connect, queue, workers):
     hurried = "select rdq.submit('q', 'book', %s::json, give_up_at => now() + '1 hour')"
     with workers():
         with closed_gate(connect):
