@@ -113,15 +113,9 @@ begin
     return;
   end if;
   attempt := rdq._call_handler(
-    handlers, handler, task.payload, task.task_id, is_event => task.headers ? 'rdq.event', is_edited => false, checks_deferred => true
+    handlers, handler, task.payload, task.task_id,
+    is_event => task.headers ? 'rdq.event', is_edited => rdq.is_edited(task.task_id, task.claim_token), checks_deferred => true
   );
-  -- Nothing was called then. Only now does an edit matter, so no other task pays for the question.
-  if attempt.outcome = 'UNROUTABLE' then
-    attempt := rdq._call_handler(
-      handlers, handler, task.payload, task.task_id,
-      is_event => task.headers ? 'rdq.event', is_edited => rdq.is_edited(task.task_id, task.claim_token), checks_deferred => true
-    );
-  end if;
   outcome := attempt.outcome;
   failure := attempt.failure;
   -- First the role, because the one that a handler has set may have no access to rdq.
