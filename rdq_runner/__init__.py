@@ -24,6 +24,7 @@ from rdq_runner.producers.submit import (
     submit_many,
     submit_many_async,
 )
+from rdq_runner.producers.withdraw import Withdrawal, withdraw, withdraw_async
 from rdq_runner.tasks.attempts import ChildDied, TimedOut, VersionMismatch
 from rdq_runner.tasks.events import (
     BreakerEvent,
@@ -72,6 +73,7 @@ __all__ = [
     "TooManyOverdue",
     "Transient",
     "VersionMismatch",
+    "Withdrawal",
     "call_id",
     "guard",
     "guard_async",
@@ -82,6 +84,8 @@ __all__ = [
     "submit_async",
     "submit_many",
     "submit_many_async",
+    "withdraw",
+    "withdraw_async",
 ]
 
 # The history records an error type by module and name. It should be the name that users import.

@@ -977,7 +977,7 @@ create table rdq.probe_stream (
 create index probe_stream_by_time on rdq.probe_stream (queue, probe_at);
 
 -- A task with a dedupe key that has ended in a queue that recovers. It supersedes older letters that had died before it started,
--- and is kept for "within".
+-- and is kept for "within". A withdrawal of the key writes a row too, with its own time.
 create table rdq.key_end (
   queue text collate "C" not null,
   -- When its last attempt started. 0.5.0 wrote when it ended. That nearly always gives the same answer, because two tasks of a key

@@ -52,6 +52,10 @@ create temporary table orders (id bigint, customer text, total numeric);
 create trigger charge after insert on orders
 for each row execute function rdq.submit_row('payments', 'charge', 'lane=customer', 'columns=id,total');
 
+-- rdq.withdraw
+select rdq.submit('payments', 'remind', '{"order": 42}'::json, run_at => now() + '3 days', dedupe_key => 'remind 42');
+select * from rdq.withdraw('payments', 'remind 42');
+
 -- rdq.max_payload_bytes
 select rdq.max_payload_bytes('payments');
 

@@ -74,6 +74,7 @@ _OWN_ACTIONS: Final = (
     "skip_redrive",
     "start_recovery",
     "stop_recovery",
+    "withdraw",
 )
 _RUN_ACTIONS: Final = {
     f"{event}_{verb}"

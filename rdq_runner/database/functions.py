@@ -51,6 +51,10 @@ SUBMIT_MANY: Final = """
     select uuid_send(rdq.submit_many(queue => %(queue)s, tasks => %(tasks)s::text))
     """
 
+WITHDRAW: Final = """
+    select withdrawn, running from rdq.withdraw(queue => %(queue)s, dedupe_key => %(dedupe_key)s)
+    """
+
 COMPLETE: Final = "select rdq.complete(task_id => %s, claim_token => %s)"
 """Sent at the end of a transactional handler, in its transaction."""
 

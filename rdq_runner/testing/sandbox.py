@@ -20,7 +20,8 @@ from rdq_runner.database.rows import ReportResult
 from rdq_runner.database.sessions import Database
 from rdq_runner.database.version import check_schema
 from rdq_runner.execution.functions import FunctionExecutor
-from rdq_runner.producers.submit import Payload, TaskOptions, encoded, submit
+from rdq_runner.producers.withdraw import Withdrawal, withdraw
+from rdq_runner.producers.submit import Name, Payload, TaskOptions, encoded, submit
 from rdq_runner.tasks.deploys import fail_if_edited
 from rdq_runner.tasks.handlers import Handlers, after_hooks
 from rdq_runner.tasks.leases import Lease, Leases, ids_and_tokens
@@ -97,6 +98,10 @@ class Sandbox:
     ) -> UUID:
         """Submit a task as `rdq_runner.submit` does, commit it, and return its id."""
         return submit(self.connection, queue, handler, payload, **options)
+
+    def withdraw(self, queue: str, dedupe_key: Name) -> Withdrawal:
+        """Take tasks back as `rdq_runner.withdraw` does, and commit that."""
+        return withdraw(self.connection, queue, dedupe_key)
 
     def submitted(self, *queues: str) -> list[Task]:
         """Return the tasks of these queues, or of all, oldest first and whatever their status."""

@@ -1,4 +1,4 @@
--- Purge: deletes a task that has ended. Retention does that too; nothing else does.
+-- Purge: deletes a task that has ended. Retention does that too, and a withdrawal deletes a task that has no history.
 --
 -- Every deletion is counted in the audit, under its queue. A purge first locks what represents the task, which is its
 -- dead letter or its SUCCEEDED attempt, and then deletes. So if two purges, or a purge and a redrive, meet, one of them
@@ -123,4 +123,4 @@ $$;
 
 comment on function rdq._purge(uuid[], timestamptz, timestamptz) is
 'Deletes those of the tasks that have ended, or only those that died until died_until, and returns them. Stops at
-the time until, and skips tasks that another transaction has locked. Every task is deleted here.';
+the time until, and skips tasks that another transaction has locked. Every task with a history is deleted here.';

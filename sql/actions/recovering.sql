@@ -77,7 +77,7 @@ as $$
   ) s (tried, stale, until)
   cross join lateral (
     values (s.tried, 'without a redrive, rdq keeps trying %1$s%2$s of them, until %1$s%3$s'),
-      (s.stale, 'recovery has left %s%s of them dead, because a newer task had the same dedupe key; a redrive sends the old payload')
+      (s.stale, 'recovery has left %s%s of them dead, because a newer task had the same dedupe key, or it was withdrawn; a redrive sends the old payload')
   ) w (letters, words)
   where w.letters > 0
 $$;

@@ -143,7 +143,7 @@ language sql immutable
 as $$
   values
     ('producer', '{producer}'::text[],
-      '{version, revision, my_access, uuid_v7, submit, submit_many, submit_row, hand_over, hand_over_many, max_payload_bytes}'::text[]),
+      '{version, revision, my_access, uuid_v7, submit, submit_many, submit_row, withdraw, hand_over, hand_over_many, max_payload_bytes}'::text[]),
     ('worker', '{worker, upkeep}',
       '{version, revision, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         upkeep, is_idle, wake_workers, unless_locked, is_edited, refused_queues, hand_back,

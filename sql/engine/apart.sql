@@ -38,11 +38,12 @@ begin
     order by d.queue, k.key_hash, d.due_at
   loop
     if keyed.may_be_stopping or keyed.has_others or keyed.is_sent then
-      -- A letter that recovery has sent gives way to a newer task, by the rule of _duplicates().
+      -- A letter that recovery has sent gives way to a withdrawal, and to a newer task by the rule of _duplicates().
       if rdq._is_unfit(keyed.ticket, moment) or (
-        select rdq._is_key_held(keyed.queue, keyed.key_hash) or rdq._is_superseded(keyed.task_id)
+        select rdq._is_withdrawn(keyed.task_id, keyed.life)
+          or (x.letter).blocks is not true and (rdq._is_key_held(keyed.queue, keyed.key_hash) or rdq._is_superseded(keyed.task_id))
         from rdq._extra(keyed.task_id, keyed.life) x
-        where (x.letter).task_id is not null and (x.letter).blocks is not true
+        where (x.letter).task_id is not null
       ) then
         needless := needless || keyed.task_id;
         continue;

@@ -28,6 +28,7 @@ set plan_cache_mode = force_generic_plan
 as $$
 declare
   moment constant timestamptz := clock_timestamp();
+  is_withdrawal constant boolean := deaths[1].blocks is false;
   buried bigint;
   notices text[];
   lane_queues text[];
@@ -88,7 +89,7 @@ begin
         limit 1
       ) end,
       d.lane_id, d.seq,
-      case when d.lane_id is not null then (select rdq._waits_for_dead(q) from rdq.queue q where q.queue = d.queue) end
+      case when d.lane_id is not null then (select rdq._waits_for_dead(q) and not is_withdrawal from rdq.queue q where q.queue = d.queue) end
     from judged d
     returning dead.*
   ),
@@ -139,7 +140,9 @@ begin
   if lane_ids is not null then
     perform rdq._wake_lanes(lane_queues, lane_ids);
   end if;
-  if has_events then
+  if is_withdrawal then
+    return;
+  elsif has_events then
     perform rdq._tell_deaths(array(select d.task_id from unnest(deaths) d));
   end if;
   perform rdq._notify('rdq_dead', n.notice) from unnest(notices) n (notice);
@@ -150,7 +153,7 @@ comment on function rdq._bury(rdq.dead[]) is
 'Makes tasks dead letters, as of now unless they have a dead_at. The caller has taken their tickets. A death that has
 a fingerprint also has its handler, lane and error, and no dedupe key; for the others, these are looked up. Releases their
 keys, submits their events, and announces the deaths if the queue''s notify is on (NOTIFY rdq_dead, with queue, handler,
-reason, count and one task_id as JSON).';
+reason, count and one task_id as JSON). Deaths whose blocks is false are those of a withdrawal, and nobody is told of them.';
 
 create or replace function rdq._counts_of_cause(queue text, fingerprint text, since_at timestamptz)
 returns setof rdq.death_count

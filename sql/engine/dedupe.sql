@@ -9,7 +9,7 @@
 --   32 bytes   a submit under "waiting", for which 0.4.0 wrote 20 or none
 --
 -- A join leaves no trace, so a task may have been given new work at any time until it died. Its letter is therefore superseded
--- only by a newer task that started after that death. The newest task of a key is never superseded.
+-- only by a newer task that started after that death. The newest task of a key is superseded only by a withdrawal.
 
 create or replace function rdq._key_hash(dedupe_key text) returns bytea
 language sql stable
@@ -130,7 +130,8 @@ end
 $$;
 
 comment on function rdq._is_superseded(uuid) is
-'Tells whether a newer task of the same key has started after the death of a letter, and has ended, in a queue that recovers.';
+'Tells whether a newer task of the same key has started after the death of a letter, and has ended, in a queue that recovers.
+A withdrawal of the key counts as such a task.';
 
 create or replace function rdq._died_at(letter_id uuid) returns timestamptz
 language plpgsql stable

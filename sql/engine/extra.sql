@@ -120,6 +120,7 @@ declare
   letters uuid[];
   lane_queues text[];
   lane_ids uuid[];
+  withdrawn rdq.dead[];
 begin
   with back as (
     insert into rdq.dead
@@ -131,10 +132,12 @@ begin
     where (s.letter).task_id is not null
     returning dead.*
   )
-  select array_agg(b.task_id), array_agg(b.queue) filter (where b.lane_id is not null), array_agg(b.lane_id) filter (where b.lane_id is not null)
-  into letters, lane_queues, lane_ids
+  select array_agg(b.task_id), array_agg(b.queue) filter (where b.lane_id is not null), array_agg(b.lane_id) filter (where b.lane_id is not null),
+    array_agg(b::rdq.dead) filter (where rdq._is_withdrawn(b.task_id, b.life))
+  into letters, lane_queues, lane_ids, withdrawn
   from back b;
   perform rdq._free_keys(letters) where letters is not null;
+  perform rdq._cancel_letters(withdrawn) where withdrawn is not null;
   perform rdq._wake_lanes(lane_queues, lane_ids) where lane_ids is not null;
   perform rdq._schedule(array_agg(rdq._new_ticket(
     s.task_id, t.queue, greatest(s.was_at, a.asked_until), s.life, rdq._deadline(s.life, t.give_up_at, a), rdq._lane_id(t.queue, t.lane), t.seq
@@ -158,7 +161,7 @@ $$;
 
 comment on function rdq._return(rdq.redriven[], text) is
 'Puts tasks back as they were before recovery sent them. The caller has taken their tickets. The outcome is DEAD if the attempt has
-failed, and CANCELLED if it says nothing.';
+failed, and CANCELLED if it says nothing. A letter that was withdrawn in the meantime is cancelled.';
 
 create or replace function rdq._deadline(life integer, submitted timestamptz, last rdq.attempt) returns timestamptz
 language sql immutable

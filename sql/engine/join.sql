@@ -119,7 +119,7 @@ begin
         -- Under "live", the submit would not get a task of its own, so it could not run before those who hold this one have ended.
         then not (rdq._is_next(d.ticket) or only_waiting and rdq._is_behind_locked(d.ticket))
       else d.due_at is not null
-    end as may_be_held
+    end as may_be_held, (select true from rdq._withdrawals(h.id) limit 1) as may_be_withdrawn
     from unnest(holders) h (id)
     left join lateral (select d as ticket, d.due_at, d.seq, d.give_up_at, d.life, d.xmax from rdq.due d where d.task_id = h.id limit 1) d on true
     where (d.give_up_at <= clock_timestamp()) is not true
@@ -127,6 +127,10 @@ begin
     order by d.due_at is null, case when not only_waiting then d.seq end, greatest(d.due_at, (select clock_timestamp())), d.due_at desc
   loop
     continue when not rdq._takes_work(holder.id);
+    -- It was running when it was withdrawn, and would swallow its replacement.
+    if holder.may_be_withdrawn then
+      continue when rdq._is_withdrawn(holder.id, holder.life);
+    end if;
     -- A task in its first life was never a letter.
     if holder.life is distinct from 0 then
       continue when rdq._refuses_joins(holder.id, only_waiting);

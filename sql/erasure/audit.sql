@@ -20,7 +20,7 @@ language sql stable
 -- The keys stay, so that the row is still known as an edit.
 return rdq._masked_record(record, pattern) || (
   select coalesce(jsonb_object_agg(k.key, null) || jsonb_object_agg('erased', true), '{}')
-  from unnest('{payload, headers, lane}'::text[]) k (key)
+  from unnest('{payload, headers, lane, dedupe_key}'::text[]) k (key)
   where record -> k.key <> 'null' and (is_traced or k.key = 'payload' and rdq._readable(decode(record ->> 'payload', 'base64')) collate "C" ~ pattern)
 );
 

@@ -15,7 +15,7 @@ left join lateral (
   select t.place, t.topic
   from (
     values
-      (1, 'submit', '^(submit|hand_over|max_payload|uuid)'),
+      (1, 'submit', '^(submit|withdraw|hand_over|max_payload|uuid)'),
       (2, 'causes', 'cause|^fail(ures|ing)|fingerprint|in_common|regroup|code_versions|recover'),
       (3, 'runs', '(^|_)runs?($|_)'),
       (4, 'dead letters', '^(dlq|dead|archive|import)|^(redrive|restore|purge|skip)$'),

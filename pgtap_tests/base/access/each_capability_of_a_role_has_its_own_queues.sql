@@ -16,6 +16,7 @@ insert into sample values
   ('rdq.hand_over(%1$L, ''h'', ''x'')', 'produced'),
   ('rdq.hand_over_many(%1$L, ''{h}'', ''{x}'')', 'produced'),
   ('rdq.hand_over_many(%1$L, ''{h}'', ''{x}'', null, ''{null}'')', 'produced'),
+  ('rdq.withdraw(%1$L, ''k'')', 'produced'),
   ('rdq.max_payload_bytes(%1$L)', 'produced'),
   ('rdq.submit_many(%1$L, ''[{"handler": "h", "payload": "x"}]'')', 'produced'),
   ('rdq.claim(array[%1$L], ''r'')', 'worked'),

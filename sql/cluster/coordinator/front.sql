@@ -224,6 +224,60 @@ begin atomic
   select * from rdq.submit_many(queue, tasks::text);
 end;
 
+create or replace function rdq._key_on_each_node(queue text) returns setof text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  groups constant bigint := (
+    select count(distinct p.groupid) from pg_dist_shard s join pg_dist_placement p using (shardid)
+    where s.logicalrelid = 'rdq_citus.route'::regclass
+  );
+  -- The place of a key is its group, so all callers visit the nodes in the same order.
+  keys text[];
+  key text;
+  lane integer := 0;
+begin
+  -- Citus routes only by a key, so this tries the names of lanes until it has one for each node.
+  while (select count(k) from unnest(keys) k) < groups loop
+    lane := lane + 1;
+    key := concat(queue, '/', lane);
+    keys[rdq_citus.group_of(key)] := key;
+  end loop;
+  return query select k from unnest(keys) k where k is not null;
+end
+$$;
+
+comment on function rdq._key_on_each_node(text) is 'Returns a routing key for each node that may have tasks of a spread queue.';
+
+create or replace function rdq._send_withdrawal(is_spread boolean, queue text, dedupe_key text, out withdrawn integer, out running integer)
+language plpgsql
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+  key text;
+  answer jsonb;
+begin
+  withdrawn := 0;
+  running := 0;
+  for key in select rdq._key(queue, null, null) where not is_spread union all select rdq._key_on_each_node(queue) where is_spread loop
+    answer := rdq._send(key, 'withdraw', queue, options => array[jsonb_build_object('dedupe_key', dedupe_key)]);
+    withdrawn := withdrawn + (answer ->> 'withdrawn')::integer;
+    running := running + (answer ->> 'running')::integer;
+  end loop;
+end
+$$;
+
+comment on function rdq._send_withdrawal(boolean, text, text) is
+'Withdraws a dedupe key on the node of its queue. In a spread queue it asks every node, because the key does not tell the lane.';
+
+create or replace function rdq.withdraw(queue text, dedupe_key text, out withdrawn integer, out running integer)
+language sql
+set search_path = pg_catalog, pg_temp
+begin atomic
+  select w.withdrawn, w.running from rdq._send_withdrawal(rdq._is_spread(queue), queue, dedupe_key) w;
+end;
+
 create or replace function rdq.max_payload_bytes(queue text) returns integer
 language sql
 set search_path = pg_catalog, pg_temp

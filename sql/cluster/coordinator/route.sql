@@ -68,6 +68,8 @@ begin
       select jsonb_agg(h) into answer from rdq.hand_over_many(queue, handlers, payloads, content_types, options) h;
     when 'json' then
       select jsonb_agg(h) into answer from rdq.submit_many(queue, tasks) s (id) cross join lateral (select s.id as task_id) h;
+    when 'withdraw' then
+      select to_jsonb(w) into answer from rdq.withdraw(queue, options[1] ->> 'dedupe_key') w;
     when 'limit' then
       answer := to_jsonb(rdq.max_payload_bytes(queue));
   end case;

@@ -111,6 +111,7 @@ CALLS = {
         "submit": "(%(q)s, 'h', 'x'::text)",
         "hand_over": "(%(q)s, 'h', 'x')",
         "hand_over_many": "(%(q)s, '{h}', '{x}')",
+        "withdraw": "(%(q)s, 'k')",
         "max_payload_bytes": "(%(q)s)",
         "submit_many": """(%(q)s, '[{"handler": "h", "payload": 1}]'::text)""",
     },

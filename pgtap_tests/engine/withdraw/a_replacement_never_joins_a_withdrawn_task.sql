@@ -1,0 +1,37 @@
+begin;
+\ir ../../helpers/withdraw.psql
+select plan(13);
+
+select rdq.alter_queue('q', '{"recover": false, "max_attempts": 5}');
+select pg_temp.remind('old') as id \gset
+select pg_temp.start();
+savepoint running;
+
+select is(pg_temp.remind('joins'), :'id', 'under "live", a submit joins a running task');
+select is(pg_temp.withdraw(), '(0,1)', 'a withdrawal is too late for it');
+select is(pg_temp.withdraw(), '(0,1)', 'and a repeat says so again');
+select is((select array_agg(affected) from rdq.audit where action = 'withdraw'), '{0}', 'the audit has that once');
+select isnt(pg_temp.remind('new'), :'id', 'the replacement is a task of its own');
+select is(pg_temp.remind('newer'), pg_temp.id('new'), 'which later submits join');
+select is(pg_temp.start(), '', 'it does not start beside the old one');
+select pg_temp.report('old');
+select is(pg_temp.started(), 'new', 'but afterwards');
+
+rollback to running;
+select pg_temp.withdraw(), pg_temp.fail('old');
+savepoint failed;
+select is(pg_temp.status_of(:'id'), 'PENDING', 'a task that was running is retried if it fails');
+select isnt(pg_temp.remind('new'), :'id', 'but takes no new work');
+select is(pg_temp.withdraw(), '(2,0)', 'and another withdrawal takes it');
+rollback to failed;
+select rdq.alter_queue('q', '{"dedupe_while": "waiting"}');
+select isnt(pg_temp.remind('new'), :'id', 'nor does it under "waiting"');
+
+rollback to running;
+select pg_temp.withdraw(), pg_temp.fail('old', 'PERMANENT');
+select rdq.redrive(:'id');
+select pg_temp.start();
+select is(pg_temp.remind('new'), :'id', 'after a redrive it runs as any other task');
+
+select * from finish();
+rollback;

@@ -1,0 +1,51 @@
+"""Takes tasks back by their dedupe key, in the application's own transaction."""
+
+from dataclasses import dataclass
+
+from rdq_runner.database.functions import WITHDRAW
+from rdq_runner.producers.connections import Rows, Statement, send, send_async
+from rdq_runner.producers.submit import Name, as_text
+
+
+@dataclass(frozen=True)
+class Withdrawal:
+    """What `withdraw` has found. Both numbers are 0 if no task has the key, as after a success."""
+
+    withdrawn: int
+    """How many tasks it has taken back. None of them starts afterwards."""
+    running: int
+    """For how many it came too late. Such a task is retried if it fails, but no submit joins it."""
+
+
+def withdraw(connection: object, queue: str, dedupe_key: Name) -> Withdrawal:
+    """Take back the tasks that wait under a dedupe key, in the connection's transaction.
+
+    A task that has never run is deleted, and one with a history is cancelled. Recovery no longer
+    sends the dead letters of the key. To move or replace a task, withdraw it and `submit` another
+    in the same transaction.
+
+    Like an ``update``, it waits for other transactions that have locked these tasks.
+
+    :param connection: anything that `submit` takes. With a connection string, a pool or an engine,
+        the withdrawal commits at once.
+    :raises TypeError: if the connection or the key is of another kind.
+    :raises Exception: an error of the connection's library, as in `submit`.
+    """
+    return _withdrawal(send(connection, _statement(queue, dedupe_key)))
+
+
+async def withdraw_async(connection: object, queue: str, dedupe_key: Name) -> Withdrawal:
+    """Take tasks back like `withdraw`, on anything that `submit_async` takes."""
+    return _withdrawal(await send_async(connection, _statement(queue, dedupe_key)))
+
+
+def _statement(queue: str, dedupe_key: Name) -> Statement:
+    return Statement(
+        WITHDRAW,
+        {"queue": as_text("queue", queue), "dedupe_key": as_text("dedupe_key", dedupe_key)},
+    )
+
+
+def _withdrawal(rows: Rows) -> Withdrawal:
+    [(withdrawn, running)] = rows
+    return Withdrawal(int(withdrawn), int(running))
