@@ -34,7 +34,7 @@ SECTIONS = {
     " Cancelled TimedOut ChildDied VersionMismatch",
     "Events": "Event DeadEvent FailingEvent CauseEvent MoreCausesEvent RedriveEvent BreakerEvent",
     "Producers": "submit submit_async submit_many submit_many_async producers.submit.TaskOptions"
-    " NewTask NewCall",
+    " NewTask NewCall withdraw withdraw_async Withdrawal",
     "Failed calls": "guard guard_async guarded guarded_async Handed call_id",
     "Running handlers": "Runner HandlersError SchemaError TooManyOverdue",
     "Testing": "testing.make_task testing.temporary_database testing.Sandbox testing.Attempt",

@@ -137,7 +137,10 @@ begin
   into letters, lane_queues, lane_ids, withdrawn
   from back b;
   perform rdq._free_keys(letters) where letters is not null;
-  perform rdq._cancel_letters(withdrawn) where withdrawn is not null;
+  if withdrawn is not null then
+    -- No worker waits for a producer. A letter that stays is sent again, and the claim returns it here.
+    perform rdq._cancel_letters(array(select x from unnest(withdrawn) x where rdq._lock_parked(x.lane_id)));
+  end if;
   perform rdq._wake_lanes(lane_queues, lane_ids) where lane_ids is not null;
   perform rdq._schedule(array_agg(rdq._new_ticket(
     s.task_id, t.queue, greatest(s.was_at, a.asked_until), s.life, rdq._deadline(s.life, t.give_up_at, a), rdq._lane_id(t.queue, t.lane), t.seq

@@ -182,7 +182,14 @@ begin
     delete from rdq.task t where t.id = any (unrun);
   end if;
   perform rdq._cancel_letters(letters) where letters <> '{}';
-  perform rdq._bury_waiting(deaths) where deaths is not null;
+  if deaths is not null then
+    perform rdq._bury_waiting(deaths);
+    -- A letter that had waited for an extra attempt is back as it was if _return() would have had to wait.
+    perform rdq._cancel_letters(array_agg(x))
+    from rdq.dead x
+    where x.task_id = any (array(select d.task_id from unnest(deaths) d)) and (x.reason <> 'CANCELLED') is true
+    having count(*) > 0;
+  end if;
   perform rdq._go_on_without(d.queue, d.lane_id, min(d.seq)) from unnest(tickets) d where d.lane_id is not null group by d.queue, d.lane_id;
 end
 $$;
@@ -231,7 +238,8 @@ begin
         where p.lane_id = head.lane_id and p.blocks and p.seq <= coalesce((
           select o.seq - 1 from rdq.dead o where o.lane_id = head.lane_id and o.blocks and o.reason <> 'BEHIND' order by o.seq limit 1
         ), p.seq)
-        for update skip locked
+        order by p.seq
+        for update
       ))
       returning x.*
     )
@@ -248,6 +256,20 @@ $$;
 
 comment on function rdq._go_on_without(text, uuid, bigint) is
 'Lets a lane go on after its task at seq was withdrawn. seq is null if that task was parked itself, and so held up no other.';
+
+create or replace function rdq._lock_parked(lane_id uuid) returns boolean
+language plpgsql
+-- Runs with the settings of its callers. Reads dead_blocking.
+as $$
+declare
+  parked constant uuid[] := array(select x.task_id from rdq.dead x where x.lane_id = _lock_parked.lane_id and x.blocks and x.reason = 'BEHIND');
+begin
+  return cardinality(parked) = cardinality(array(select x.task_id from rdq.dead x where x.task_id = any (parked) for update skip locked));
+end
+$$;
+
+comment on function rdq._lock_parked(uuid) is
+'Locks the parked letters of a lane without waiting, and tells whether it has got all. If so, _go_on_without() will not wait either.';
 
 create or replace function rdq._audit_withdrawal(task_id uuid, life integer, status text, new_status text) returns void
 language plpgsql

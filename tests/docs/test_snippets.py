@@ -89,7 +89,8 @@ def test_the_guide_to_handlers_runs(database: str, db: Connection) -> None:
 
 
 def test_the_guide_to_producers_runs(database: str, db: Connection) -> None:
-    db.execute("select rdq.create_queue('payments')")
+    db.execute("select rdq.create_queue('payments'), rdq.create_queue('mails')")
+    submit(db, "mails", "remind", "too early", dedupe_key="remind 42")
     db.execute("create table orders (id integer); create table accounts (id integer, balance int)")
 
     def charge(_: object) -> None:
@@ -110,10 +111,12 @@ def test_the_guide_to_producers_runs(database: str, db: Connection) -> None:
                 exec(snippet, names.copy())
     submitted = """
         select t.payload, (select error_type from rdq.history(t.id)) from rdq.task t
-        order by t.payload
+        where t.queue = 'payments' order by t.payload
         """
     assert db.execute(submitted).fetchall() == [(b'{"order": 42}', None), (b"{}", "ValueError")]
     assert db.execute("select id from orders").fetchall() == [(42,)]
+    reminders = "select payload from rdq.task where queue = 'mails'"
+    assert db.execute(reminders).fetchall() == [(b'{"order": 42}',)]
 
 
 def test_the_idempotent_handler_of_the_concepts_runs() -> None:

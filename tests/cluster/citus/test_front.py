@@ -75,6 +75,10 @@ REFUSED = [
     """submit_many(%(q)s, '[{"handler": "a", "payload": 1}, 7]')""",
     r"""submit_many(%(q)s, '[{"handler": "a", "payload": 1}, {"payload": "\u0000"}]')""",
     "max_payload_bytes('absent')",
+    "withdraw('absent', 'k')",
+    "withdraw('forbidden', 'k')",
+    "withdraw(null, 'k')",
+    "withdraw(%(q)s, null)",
 ]
 
 
@@ -172,6 +176,37 @@ def test_a_rollback_takes_the_task_back_also_to_a_savepoint(front):
             rdq.submit(db, queue, "No Name", "")
         db.execute("rollback to here")
     assert on_nodes(front, "select payload from rdq.task") == [[(b"kept",)], []]
+
+
+def test_a_withdrawal_commits_in_two_phases_on_the_node_of_its_queue(front):
+    queue, key = queue_on(front, front.workers[1]), "it's \\ é"
+    with psycopg.connect(front.dsn) as db:
+        rdq.submit(db, queue, "h", "old", dedupe_key=key)
+        db.commit()
+        assert rdq.withdraw(db, queue, key) == rdq.Withdrawal(1, 0)
+        db.rollback()
+        said = []
+        db.add_notice_handler(lambda notice: said.append(notice.message_primary))
+        db.execute("set citus.log_remote_commands = on")
+        assert rdq.withdraw(db, queue, key) == rdq.Withdrawal(1, 0)
+        db.commit()
+    assert any("PREPARE TRANSACTION" in line for line in said)
+    assert tasks_by_node(front) == [0, 0]
+
+
+def test_a_withdrawal_finds_the_tasks_of_a_spread_queue_on_every_node(front):
+    queue = queue_on(front, front.workers[0])
+    spread(front.dsn, queue, by_lane=True)
+    with psycopg.connect(front.dsn) as db:
+        for lane in range(20):
+            rdq.submit(db, queue, "h", "old", dedupe_key="k", lane=lane)
+        db.commit()
+        assert tasks_by_node(front) == [1, 1]
+        ask(front.node_dsns[1], "select rdq.claim(array[%s], 'worker')", queue)
+        assert rdq.withdraw(db, queue, "k") == rdq.Withdrawal(1, 1)
+        rdq.submit(db, queue, "h", "new", dedupe_key="k", lane=0)
+    stored = on_nodes(front, "select payload from rdq.task")
+    assert sorted(stored[0] + stored[1]) == [(b"new",), (b"old",)]
 
 
 def test_a_submit_from_any_kind_of_statement_commits_in_two_phases_on_its_node(front):
@@ -428,13 +463,16 @@ def test_install_refuses_where_a_front_cannot_work_and_changes_no_node(citus):
 
 def test_objects_of_the_application_that_use_the_front_do_not_harm_the_nodes(front):
     role, queue = open_shop(front), queue_on(front, front.workers[0])
-    functions = "select pg_get_functiondef(oid) from pg_proc where proname ~ 'submit|hand_over'"
+    functions = (
+        "select pg_get_functiondef(oid) from pg_proc where proname ~ 'submit|hand_|draw'"
+    )
     before = on_nodes(front, f"{functions} order by 1")
     ask(
         front.dsn,
         f"""
         alter table orders add column key uuid default rdq.uuid_v7();
         create view one as select rdq.submit_many('{queue}', '[]'::jsonb);
+        create view three as select * from rdq.withdraw('{queue}', 'k');
         create view two as select * from rdq.hand_over_many('{queue}', '{{}}', '{{}}')""",
     )
     assert on_nodes(front, f"{functions} order by 1") == before
@@ -444,6 +482,6 @@ def test_objects_of_the_application_that_use_the_front_do_not_harm_the_nodes(fro
         migrate(dsn, reload=True)
     install(front.dsn)
     ask(front.dsn, "select rdq.submit(%s, 'h', '')", queue)
-    ask(front.dsn, "drop view one, two; drop table orders")
+    ask(front.dsn, "drop view one, two, three; drop table orders")
     uninstall(front.dsn)
     assert tasks_by_node(front) == [1, 0]

@@ -57,6 +57,13 @@ def test_a_made_task_has_the_payload_of_a_submitted_one(rdq: Sandbox) -> None:
     ]
 
 
+def test_a_withdrawn_task_is_not_among_the_submitted(rdq: Sandbox) -> None:
+    rdq.create_queue("q")
+    _, kept = (rdq.submit("q", "parse", "", dedupe_key=key) for key in (1, 2))
+    assert rdq.withdraw("q", 1).withdrawn == 1
+    assert [task.id for task in rdq.submitted()] == [kept]
+
+
 def test_the_queue_decides_class_delay_and_timeout(rdq: Sandbox) -> None:
     rules = [{"match": "Key*", "class": "TRANSIENT"}]
     rdq.create_queue("q", error_rules=rules, ladder=["7 minutes"], jitter=0)

@@ -143,6 +143,8 @@ class Task:
     lane: str | None = None
     passed: bool = False
     """Whether it is a dead letter that its lane will never wait for again."""
+    withdrawn_in: int | None = None
+    """The life in which it was withdrawn. No submit joins it then."""
     status: str = "PENDING"
     life: int = 0
     attempts: list[Attempt] = field(default_factory=list)
@@ -314,6 +316,32 @@ class Model:
             if task.expires.low > now.high:
                 self.places[task.token] = Place(task.queue, task.lane, task.expires, task.id)
         task.bury("CANCELLED", now)
+
+    def withdraw(self, queue: str, key: str, now: Window) -> tuple[int, int]:
+        """Return how many tasks are taken, and how many may be running."""
+        keyed = [t for t in self.tasks.values() if (t.queue, t.key) == (queue, key)]
+        stopping = {place.task_id for place in self.places.values() if place.queue == queue}
+        running = [t for t in keyed if t.status == "IN_FLIGHT" or t.id in stopping]
+        taken = [t for t in keyed if t.status == "PENDING" or self.blocks(t)]
+        ahead = [t for t in taken if t.lane and t.dead_reason != "BEHIND"]
+        order = list(self.tasks)
+        for task in keyed:
+            if task.status == "IN_FLIGHT":
+                task.withdrawn_in = task.life
+        for task in taken:
+            task.bury("CANCELLED", now)
+            task.passed = True
+            if not task.attempts and task.life == 0:
+                del self.tasks[task.id]
+        for task in ahead:
+            for parked in self.in_lane(queue, task.lane):
+                is_behind = order.index(parked.id) > order.index(task.id)
+                if not parked.live and not self.blocks(parked):
+                    continue
+                if parked.dead_reason != "BEHIND" or not is_behind:
+                    break
+                parked.wait(now)
+        return len(taken), len(running)
 
     def stopping(self, queue: str, lane: str | None) -> int:
         return sum((place.queue, place.lane) == (queue, lane) for place in self.places.values())

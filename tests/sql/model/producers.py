@@ -49,6 +49,14 @@ class Producers(World):
         else:
             self.submit_a_known_id(self.a_task(again, "DEAD"))
 
+    @rule(order=ORDERS, replaces=st.booleans())
+    def withdraw(self, order: dict[str, Any], replaces: bool) -> None:
+        queue, key = order["queue"], order["key"] or "a"
+        [answer], now = self.database.timed("select * from rdq.withdraw(%s, %s)", queue, key)
+        assert answer == self.model.withdraw(queue, key, now)
+        if replaces:
+            self.submit(**{**order, "key": key})
+
     def submit(
         self,
         queue: str,
@@ -80,7 +88,8 @@ class Producers(World):
         settings = self.model.queues[queue]
         error_class = None if error is None else error.get("class", "AMBIGUOUS")
         may_join = (error_class, settings.ambiguous_attempts) != ("AMBIGUOUS", 1)
-        if may_join and (holders := self.model.holders(queue, key, now)):
+        holders = [t for t in self.model.holders(queue, key, now) if t.withdrawn_in != t.life]
+        if may_join and holders:
             assert task_id in [holder.id for holder in holders]
             return
         assert task_id == new_id

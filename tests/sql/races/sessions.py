@@ -164,6 +164,11 @@ class Session:
         items = [{"handler": "h", "payload": "x", **task} for task in tasks]
         return [row[0] for row in self.rows("select rdq.submit_many('q', %s)", Jsonb(items))]
 
+    def withdraw(self, key: str) -> tuple[int, int]:
+        """Return how many tasks it has taken, and how many were running."""
+        [(withdrawn, running)] = self.rows("select * from rdq.withdraw('q', %s)", key)
+        return withdrawn, running
+
     # Workers
 
     def claim(self, max_tasks: int = 1, lease: str | None = None) -> list[Claim]:

@@ -67,7 +67,8 @@ def test_everything_at_once_neither_deadlocks_nor_fails_nor_loses_a_ticket(
     assert crowd.has_met(), crowd.done
     submitted = len(set(crowd.task_ids))
     purged = first.value("""
-        select coalesce(sum(affected), 0) from rdq.audit where action in ('purge', 'purge_where')
+        select coalesce(sum(affected), 0) from rdq.audit
+        where action in ('purge', 'purge_where') or action = 'withdraw' and after is null
         """)
     assert first.value("select count(*) from rdq.task") == submitted - purged
     assert first.value("select count(*) from rdq.tasks where status is null") == 0
@@ -97,6 +98,13 @@ def submit(session: Session, crowd: Crowd, random: Random) -> None:
     numbers = random.sample(range(TASKS), 40)
     crowd.task_ids += session.submit_many([keyed(number) for number in numbers])
     crowd.task_ids.append(session.submit(f"key {numbers[0]}"))
+
+
+def withdraw(session: Session, crowd: Crowd, random: Random) -> None:
+    key = f"key {random.randrange(TASKS)}"
+    with session.transaction():
+        session.withdraw(key)
+        crowd.task_ids.append(session.submit(key))
 
 
 def work(session: Session, crowd: Crowd, random: Random) -> None:
@@ -156,6 +164,7 @@ def purge_audit(session: Session, crowd: Crowd, random: Random) -> None:
 
 ACTORS = {
     submit: 2,
+    withdraw: 2,
     work: 6,
     beat: 1,
     sweep: 2,

@@ -4,12 +4,23 @@ from datetime import UTC, datetime
 from typing import Any, Final
 from uuid import UUID, uuid4
 
-from rdq_runner import guard, guard_async, submit, submit_async, submit_many, submit_many_async
+from rdq_runner import (
+    Withdrawal,
+    guard,
+    guard_async,
+    submit,
+    submit_async,
+    submit_many,
+    submit_many_async,
+    withdraw,
+    withdraw_async,
+)
 from tests.conftest import Connection
 
 TEXT: Final = "it's 100%s %(queue)s :lane $1 \\ é"
 TASK: Final[Any] = {"handler": "h", "payload": b"\0\xff" + TEXT.encode()}
 KEY: Final = UUID("5d2f8a0e-7c1b-4e39-9a64-0b8c3f1d2e47")
+KEYS: Final = (TEXT, 7)
 IDS: Final[Any] = {"lane": 7, "dedupe_key": KEY, "handler_version": 2, "headers": {"order": 42}}
 OPTIONS: Final[Any] = {
     "headers": {"text": TEXT},
@@ -20,7 +31,10 @@ OPTIONS: Final[Any] = {
 
 
 def produce(connection: object) -> list[UUID]:
-    """Submit six tasks to the queue ``q``."""
+    """Submit six tasks to the queue ``q``, after two that are withdrawn."""
+    for key in KEYS:
+        submit(connection, "q", **TASK, dedupe_key=key)
+        assert withdraw(connection, "q", key) == Withdrawal(withdrawn=1, running=0)
     with guard(connection, "q", **TASK) as state:
         raise ValueError(TEXT)
     assert state.handed
@@ -37,6 +51,9 @@ def produce(connection: object) -> list[UUID]:
 
 async def produce_async(connection: object) -> list[UUID]:
     """Submit the same tasks asynchronously."""
+    for key in KEYS:
+        await submit_async(connection, "q", **TASK, dedupe_key=key)
+        assert await withdraw_async(connection, "q", key) == Withdrawal(withdrawn=1, running=0)
     async with guard_async(connection, "q", **TASK) as state:
         raise ValueError(TEXT)
     assert state.handed
