@@ -104,7 +104,8 @@ as $$
   union all
   select x.task_id, false, true, null
   from rdq.dead x
-  where x.blocks and x.lane_id between rpad(rdq._lane_prefix(queue), 32, '0')::uuid and rpad(rdq._lane_prefix(queue), 32, 'f')::uuid
+  where x.blocks
+    and x.lane_id between rpad(rdq._lane_prefix(_tasks_of_key.queue), 32, '0')::uuid and rpad(rdq._lane_prefix(_tasks_of_key.queue), 32, 'f')::uuid
     and (select (t.queue, t.dedupe_key) = (_tasks_of_key.queue, _tasks_of_key.dedupe_key) from rdq.task t where t.id = x.task_id)
 $$;
 
