@@ -45,9 +45,9 @@ end
 $$;
 
 comment on function rdq.withdraw(text, text) is
-'Takes back the tasks that wait under a `dedupe_key`, in the caller''s transaction. A task that has never run is deleted. One with
-a history becomes a dead letter with the reason `CANCELLED`, for which there is no event. Recovery no longer sends the dead letters of
-the key, and their strict lanes go on. To move or replace a task, withdraw it and submit another in the same transaction.
+'Takes back the tasks that wait under a `dedupe_key`. It works in the caller''s transaction. A task that has never run is deleted. One
+with a history becomes a dead letter with the reason `CANCELLED`, for which there is no event. Recovery no longer sends the dead letters
+of the key, and their strict lanes go on. To move or replace a task, withdraw it and submit another in the same transaction.
 
 - `withdrawn`: how many tasks it has taken. None of them starts afterwards, unless an operator redrives it.
 - `running`: for how many it came too late, because their handlers may be running. Such a task is retried if it fails, but no

@@ -463,9 +463,7 @@ def test_install_refuses_where_a_front_cannot_work_and_changes_no_node(citus):
 
 def test_objects_of_the_application_that_use_the_front_do_not_harm_the_nodes(front):
     role, queue = open_shop(front), queue_on(front, front.workers[0])
-    functions = (
-        "select pg_get_functiondef(oid) from pg_proc where proname ~ 'submit|hand_|draw'"
-    )
+    functions = "select pg_get_functiondef(oid) from pg_proc where proname ~ 'submit|hand_|draw'"
     before = on_nodes(front, f"{functions} order by 1")
     ask(
         front.dsn,
