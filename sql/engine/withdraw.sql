@@ -314,11 +314,12 @@ begin
     select
     from rdq._withdrawals(task_id) w
     -- A redrive overrules a withdrawal, and the id of a deleted task may be used again.
-    where w.before -> 'redrive_count' = to_jsonb(coalesce(life, (select l.life from rdq.lease l where l.task_id = w.task_id)))
+    where (w.before -> 'redrive_count' = to_jsonb(coalesce(life, (select l.life from rdq.lease l where l.task_id = w.task_id)))) is not false
       and (select t.created_at < w.at from rdq.task t where t.id = w.task_id)
   );
 end
 $$;
 
 comment on function rdq._is_withdrawn(uuid, integer) is
-'Tells whether a task was withdrawn in this life; a null life is that of its lease. It may be live still, if it was running then.';
+'Tells whether a task was withdrawn in this life. It may be live still, if it was running then. A null life is that of its lease; if
+that has just ended, any life counts, because a task too many is better than a lost replacement.';

@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/withdraw.psql
-select plan(13);
+select plan(14);
 
 select rdq.alter_queue('q', '{"recover": false, "max_attempts": 5}');
 select pg_temp.remind('old') as id \gset
@@ -21,7 +21,8 @@ rollback to running;
 select pg_temp.withdraw(), pg_temp.fail('old');
 savepoint failed;
 select is(pg_temp.status_of(:'id'), 'PENDING', 'a task that was running is retried if it fails');
-select isnt(pg_temp.remind('new'), :'id', 'but takes no new work');
+select ok(rdq._is_withdrawn(:'id', null), 'it stays withdrawn for a submit that has just seen it running');
+select isnt(pg_temp.remind('new'), :'id', 'and takes no new work');
 select is(pg_temp.withdraw(), '(2,0)', 'and another withdrawal takes it');
 rollback to failed;
 select rdq.alter_queue('q', '{"dedupe_while": "waiting"}');
