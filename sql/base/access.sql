@@ -152,7 +152,7 @@ as $$
   values
     ('producer', '{producer}'::text[],
       '{version, revision, my_access, uuid_v7, submit, submit_many, submit_row, hand_over, hand_over_many, max_payload_bytes,
-        guard, _check_name, _is_name}'::text[] || rdq._handler_functions()),
+        withdraw, guard, _check_name, _is_name}'::text[] || rdq._handler_functions()),
     ('worker', '{worker, upkeep}',
       '{version, revision, my_access, exchange, claim, heartbeat, complete, fail, report, release, reclaim, next_due_at, tick,
         upkeep, is_idle, wake_workers, unless_locked, is_edited, refused_queues, hand_back,

@@ -112,6 +112,7 @@ CALLS = {
         "hand_over": "(%(q)s, 'h', 'x')",
         "hand_over_many": "(%(q)s, '{h}', '{x}')",
         "guard": "(%(q)s, 'jobs', 'h', '{}')",
+        "withdraw": "(%(q)s, 'k')",
         "max_payload_bytes": "(%(q)s)",
         "submit_many": """(%(q)s, '[{"handler": "h", "payload": 1}]'::text)""",
     },
