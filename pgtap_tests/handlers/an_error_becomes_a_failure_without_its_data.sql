@@ -30,7 +30,7 @@ select is(
 from failure f;
 select is(f.detail, '{"table": "ledger", "constraint": "ledger_amount_check"}', 'the detail names the constraint') from failure f;
 select unalike(f::text, '%4711%', 'the row is left out') from failure f;
-select unalike(f::text, '%secret%', 'so is a statement') from pg_temp.failure_of('dynamic', '{"word": "secret"}') f;
+select unalike(f::text, '%secret%', 'so is a statement') from pg_temp.failure_of('dynamic', jsonb_build_object('word', E'secret\nPL/pgSQL is secret')) f;
 select unalike(f::text, '%secret%', 'and JSON') from pg_temp.failure_of('read', '{"word": "secret"}') f;
 
 select * from finish();

@@ -7,7 +7,8 @@ create table jobs.seen (arguments jsonb);
 create function jobs.take(
   a_text text default null, a_char char(3) default null, a_bit bit(3) default null, a_number numeric default null,
   a_float double precision default null, a_time timestamptz default null, a_span interval default null, a_bytea bytea default null,
-  a_list integer[] default null, an_item jobs.item default null, a_json jsonb default null, a_domain jobs.positive default null
+  a_list integer[] default null, an_item jobs.item default null, a_json jsonb default null, a_domain jobs.positive default null,
+  a_query tsquery default null, a_table regclass default null
 ) returns void
 language plpgsql
 as $$
@@ -38,10 +39,12 @@ insert into misfit values
   ('take', '{"a_list": ["secret"]}', 'argument "a_list" is not a valid integer[]'),
   ('take', '{"an_item": {"count": "secret"}}', 'argument "an_item" is not a valid jobs.item'),
   ('take', '{"a_domain": -1}', 'argument "a_domain" is not a valid jobs.positive'),
+  ('take', '{"a_query": "top secret"}', 'argument "a_query" is not a valid tsquery'),
+  ('take', '{"a_table": "secret"}', 'argument "a_table" is not a valid regclass'),
   ('take', '["secret"]', 'the payload is not a JSON object that jsonb can hold'),
   ('take', 'null', 'the payload is not a JSON object that jsonb can hold');
 
-select plan(7 + (select count(*) from fitting)::integer + (select count(*) from misfit)::integer);
+select plan(8 + (select count(*) from fitting)::integer + (select count(*) from misfit)::integer);
 
 select is(count(rdq.guard('q', 'jobs', 'take', f.payload)), 0::bigint, 'all that fit succeed') from fitting f;
 select ok(exists (select from jobs.seen s where s.arguments::text = f.payload::text), 'it arrives unchanged: ' || f.payload::text) from fitting f;
@@ -60,6 +63,10 @@ select is(
 select alike(
   pg_temp.guarded('changed', '{"operation": "INSERT", "schema": "s", "table": "t", "new": {}, "old": null, "more": 1}'),
   'RD002 function jobs.changed has no argument %', 'but no other payload passes for a row');
+
+create function jobs.remind(day date) returns void language sql as '';
+create temporary table date (hides_the_type boolean);
+select is(pg_temp.guarded('remind', '{"day": "2026-01-02"}'), 'done', 'a temporary table does not hide the type of an argument');
 
 select * from finish();
 rollback;

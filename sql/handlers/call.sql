@@ -38,7 +38,7 @@ begin
     get stacked diagnostics context = pg_exception_context, relation = table_name, violated = constraint_name;
     outcome := 'FAILS';
     -- The error of a conversion quotes its value, and may as well be the handler's own. Only a conversion by itself can tell.
-    if sqlstate collate "C" ~ '^(22|23|P0)' then
+    if sqlstate collate "C" <> '57014' then
       misfit := rdq._misfit(plan.function_id, plan.arguments);
     end if;
     failure := coalesce(rdq._payload_failure(misfit), rdq._sql_failure(sqlstate, sqlerrm, context, relation, violated));
@@ -99,8 +99,9 @@ declare
   frames text[];
 begin
   foreach line in array string_to_array(context collate "C", E'\n') loop
-    -- Other lines quote statements and JSON, with the values in them. In every language of messages, a frame names PL/pgSQL early.
-    continue when line !~ '^(.{0,12} )?PL/pgSQL|^SQL function ' or line like 'SQL statement %';
+    -- Other lines quote statements and JSON, with the values in them. In every language, a frame has "PL/pgSQL" and a signature.
+    continue when line like 'SQL statement %'
+      or not (line like 'SQL function %' or line like '%PL/pgSQL%' and line ~ E'[\\w"]\\([^'']*\\)|inline_code_block');
     -- From here on it is rdq and its caller, so a guard and a worker get the same stack.
     exit when line ~ E'\\m_call_handler\\(';
     frames := frames || line;

@@ -60,18 +60,21 @@ $$;
 
 comment on function rdq._find_handler(text, text) is 'Returns the function of a handler, or says why the schema has none that the caller can run.';
 
-create or replace function rdq._arguments_of(function_id oid) returns table (name text, type_name text, is_required boolean)
+create or replace function rdq._arguments_of(function_id oid) returns table (name text, type_id oid, definition text, is_required boolean)
 language sql stable
--- Inlined, and so runs with the search_path of its callers, under which the application's types have qualified names.
+-- Inlined.
 as $$
-  -- With a null modifier, bpchar and bit would be named as types of length 1.
-  select a.name, pg_catalog.format_type(a.type_id, -1), a.place <= p.pronargs - p.pronargdefaults
+  -- Not the usual name of the type: "character" has a length of 1, and a temporary table can hide "date".
+  select
+    a.name, a.type_id, pg_catalog.format('%I %s.%I', a.name, t.typnamespace::pg_catalog.regnamespace, t.typname),
+    a.place <= p.pronargs - p.pronargdefaults
   from pg_catalog.pg_proc p
   cross join unnest(p.proargnames, p.proargtypes::oid[]) with ordinality a (name, type_id, place)
+  cross join lateral (select t.typnamespace, t.typname from pg_catalog.pg_type t where t.oid = a.type_id limit 1) t
   where p.oid = function_id
 $$;
 
-comment on function rdq._arguments_of(oid) is 'Returns the arguments of a handler''s function, in their order.';
+comment on function rdq._arguments_of(oid) is 'Returns the arguments of a handler''s function in their order, each also as the definition of a column.';
 
 create or replace function rdq._plan_call(
   handlers text, handler text, payload bytea, is_event boolean,
@@ -103,7 +106,7 @@ begin
     coalesce(array_agg(a.name), '{}') as names,
     string_agg(format('"%s"', a.name), ', ') filter (where a.is_required and not arguments ? a.name) as lacking,
     string_agg(format('%1$I => a.%1$I', a.name), ', ') filter (where arguments ? a.name) as passed,
-    string_agg(format('%I %s', a.name, a.type_name), ', ') filter (where arguments ? a.name) as columns
+    string_agg(a.definition, ', ') filter (where arguments ? a.name) as columns
   into declared
   from rdq._arguments_of(function_id) a;
   unknown := array(select format('"%s"', left(k.key, 63)) from jsonb_object_keys(arguments - declared.names) k (key) limit most_names);
@@ -135,11 +138,11 @@ declare
 begin
   for argument in select a.* from rdq._arguments_of(function_id) a where arguments ? a.name loop
     begin
-      execute pg_catalog.format('select from pg_catalog.jsonb_to_record($1) a (%I %s)', argument.name, argument.type_name) using arguments;
-    exception when data_exception or integrity_constraint_violation or plpgsql_error then
-      return pg_catalog.format('argument "%s" is not a valid %s', argument.name, argument.type_name);
+      execute pg_catalog.format('select from pg_catalog.jsonb_to_record($1) a (%s)', argument.definition) using arguments;
+    exception when insufficient_privilege or insufficient_resources or transaction_rollback or object_not_in_prerequisite_state then
+      null;  -- these are no fault of the value
     when others then
-      null;  -- then it is not the value's fault
+      return pg_catalog.format('argument "%s" is not a valid %s', argument.name, argument.type_id::pg_catalog.regtype);
     end;
   end loop;
   return null;

@@ -13,7 +13,7 @@ declare
   -- A procedure gets no notifications.
   poll_seconds constant double precision := 0.2;
   runner constant text := rdq._sql_runner(pg_catalog.pg_backend_pid(), pg_catalog.clock_timestamp());
-  settings constant jsonb := rdq._session_settings();
+  settings jsonb;
   -- The timeout counts for the whole call and cannot be restarted. So each handler gets at least half of it.
   half_timeout_at constant timestamptz := pg_catalog.statement_timestamp() + rdq._statement_timeout() / 2;
   until timestamptz;
@@ -36,7 +36,11 @@ begin
     end if;
   end;
   commit;
-  perform rdq.policies(queues), rdq._check_handlers(handlers), rdq._check_work(span), rdq._restore_settings(settings);
+  perform rdq.policies(queues), rdq._check_handlers(handlers), rdq._check_work(span);
+  settings := rdq._session_settings();
+  -- So the first task gets what all others get.
+  perform rdq._restore_settings(settings);
+  commit;
   until := pg_catalog.clock_timestamp() + nullif(span, '0');
 
   while (pg_catalog.clock_timestamp() >= until) is not true loop
@@ -133,9 +137,9 @@ begin
     perform rdq.release(array[task.task_id], array[task.claim_token], failure ->> 'message', delay => '1 minute');
   end if;
   if is_stale then
-    -- Somebody had locked the lease first, to end it. The release frees the task's place in its lane.
+    -- Somebody had locked the lease first, to end it; then the release only frees the task's place in its lane. Or the handler has.
     rollback;
-    perform rdq.release(array[task.task_id], array[task.claim_token]);
+    perform rdq.release(array[task.task_id], array[task.claim_token], 'the handler has ended its own task, so its work was undone', '1 minute');
   end if;
   commit;
 end
@@ -191,32 +195,3 @@ end
 $$;
 
 comment on function rdq._upkeep_and_warn(text[]) is 'Does the periodic work, and returns when it is due again.';
-
-create or replace function rdq._session_settings() returns jsonb
-language sql stable
-return (
-  select jsonb_object_agg(s.name, current_setting(s.name, true))
-  from (
-    select s.name from pg_settings s
-    where s.source = 'session' and 'NO_RESET_ALL' <> all (pg_settings_get_flags(s.name))
-      and (s.context = 'user' or has_parameter_privilege(s.name, 'set'))
-    -- pg_settings lacks these, and every setting that the application has invented.
-    union all values ('session_authorization'), ('role'), ('rdq.actor')
-  ) s (name)
-);
-
-comment on function rdq._session_settings() is 'Returns what this session has set and could set again, as far as PostgreSQL lists that.';
-
-create or replace function rdq._restore_settings(settings jsonb) returns void
-language plpgsql
-as $$
-begin
-  -- Nothing else undoes a setting whose name is unknown, such as the tenant of a policy.
-  reset all;
-  perform pg_catalog.set_config(s.key, s.value, false)
-  from pg_catalog.jsonb_each_text(settings) s
-  where s.value is not null and s.key not in ('session_authorization', 'role');
-end
-$$;
-
-comment on function rdq._restore_settings(jsonb) is 'Undoes every "set" of this session but for the role, and sets the _session_settings() again.';

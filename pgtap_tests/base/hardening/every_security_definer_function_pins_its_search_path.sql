@@ -21,7 +21,8 @@ select is_empty(
     from pg_proc p
     cross join regexp_matches(regexp_replace(p.prosrc, E'--[^\n]*|''[^'']*''', '', 'g'), '(?<![.a-z0-9_])([a-z0-9_]+)[(]', 'g') m (found)
     where p.pronamespace = 'rdq'::regnamespace
-      and p.proname in ('work', '_work_on_one', 'guard', 'rehearse', '_call_handler', '_call_and_undo', '_misfit', '_restore_settings')
+      and p.proname in ('work', '_work_on_one', 'guard', 'rehearse', '_call_handler', '_call_and_undo', '_misfit', '_restore_settings',
+        '_session_settings')
       and m.found[1] not in ('coalesce', 'nullif', 'greatest', 'least')
   $$,
   'what runs with the path of the caller names the schema of each function that it calls');

@@ -199,6 +199,53 @@ def test_a_setting_of_the_role_reaches_every_handler(db, queue, roles):
     assert ledger(db) == [(1, "acme"), (2, "acme")]
 
 
+@pytest.mark.parametrize(
+    "tenant", ["current_setting('app.tenant', true)", "jobs.tenant()"], ids=["policy", "function"]
+)
+def test_the_tenant_of_the_caller_reaches_every_handler(db, queue, roles, tenant):
+    role = roles.grant(roles.create("worker"), "worker", "q")
+    if "jobs" in tenant:
+        db.execute(
+            "create function jobs.tenant() returns text return current_setting('app.tenant')"
+        )
+    db.execute(f"""
+        insert into jobs.ledger values (0, 'acme'), (100, 'other');
+        alter table jobs.ledger enable row level security;
+        create policy own on jobs.ledger using (note = {tenant});
+        grant usage on schema jobs to {role}; grant all on jobs.ledger to {role}""")
+    for _ in range(3):
+        queue.submit("run", statement="update jobs.ledger set id = id + 1; set app.tenant = other")
+    worker = roles.connect(role)
+    worker.execute("set app.tenant = acme")
+
+    worker.execute(WORK)
+
+    assert ledger(db) == [(3, "acme"), (100, "other")]
+
+
+def test_a_setting_that_the_role_may_not_repeat_does_not_stop_it(db, connect, queue, roles):
+    role = roles.grant(roles.create("worker"), "worker", "q")
+    db.execute(f"grant usage on schema jobs to {role}; grant insert on jobs.ledger to {role}")
+    worker = connect()
+    worker.execute(f"set log_min_duration_statement = '1h'; set role {role}")
+    task = queue.submit("book", id=1)
+
+    worker.execute(WORK)
+
+    assert queue.status(task) == "SUCCEEDED"
+
+
+def test_a_handler_that_cancels_its_own_task_is_undone_and_the_history_says_so(db, queue):
+    cancel = "select jobs.book(1), rdq.cancel(current_setting('rdq.task_id')::uuid)"
+    task = queue.submit("run", statement=cancel)
+
+    db.execute(WORK)
+
+    [attempt] = queue.history(task)
+    assert (attempt.outcome, ledger(db)) == ("RELEASED", [])
+    assert "has ended its own task" in attempt.message
+
+
 def test_a_timeout_fails_the_attempt_and_ends_the_call(db, connect, queue):
     task = queue.submit("run", statement=HANG)
     queue.alter(backoff_base="1 hour", backoff_cap="1 hour")

@@ -1,0 +1,60 @@
+-- Session: what a handler of rdq.work sets must not reach the next task, and what the caller has set must reach all.
+--
+-- Only "reset all" undoes a setting whose name is unknown. So the caller's settings are noted before the first task, and set again after
+-- each. The functions that do so have no "set" clause, which would hide the caller's value of that setting.
+
+create or replace function rdq._session_settings() returns jsonb
+language plpgsql
+as $$
+declare
+  name text;
+  settings jsonb := pg_catalog.jsonb_build_object('session_authorization', session_user, 'role', pg_catalog.current_setting('role'));
+begin
+  foreach name in array rdq._setting_names() loop
+    begin
+      continue when pg_catalog.current_setting(name, true) is null;
+      settings := settings || pg_catalog.jsonb_build_object(name, pg_catalog.set_config(name, pg_catalog.current_setting(name), false));
+    exception when insufficient_privilege or cant_change_runtime_param then
+      null;  -- this role could not set it again
+    end;
+  end loop;
+  return settings;
+end
+$$;
+
+comment on function rdq._session_settings() is 'Returns the role of this session, and what it has set and could set again.';
+
+create or replace function rdq._setting_names() returns text[]
+language sql stable
+return array(
+  select s.name collate "C" from pg_settings s where s.source = 'session' and 'NO_RESET_ALL' <> all (pg_settings_get_flags(s.name))
+  union
+  select 'rdq.actor'
+  union
+  -- PostgreSQL does not list the settings that an application has invented. Without its tenant, an update under a policy would
+  -- change no row, and succeed.
+  select m.found[1]
+  from (
+    select coalesce(pg_get_function_sqlbody(p.oid), p.prosrc) from pg_proc p
+    where not rdq._is_built_in(p.oid) and p.pronamespace <> to_regnamespace('rdq')
+    union all
+    select concat(pg_get_expr(p.polqual, p.polrelid), pg_get_expr(p.polwithcheck, p.polrelid)) from pg_policy p
+  ) c (code)
+  cross join regexp_matches(c.code collate "C", E'current_setting\\s*\\(\\s*''(\\w+\\.[\\w.]+)''', 'gi') m (found)
+);
+
+comment on function rdq._setting_names() is
+'Returns the settings that this session may have set: those that PostgreSQL lists, and those that a function or a policy reads.';
+
+create or replace function rdq._restore_settings(settings jsonb) returns void
+language plpgsql
+as $$
+begin
+  reset all;
+  perform pg_catalog.set_config(s.key, s.value, false)
+  from pg_catalog.jsonb_each_text(settings) s
+  where s.key not in ('session_authorization', 'role');
+end
+$$;
+
+comment on function rdq._restore_settings(jsonb) is 'Undoes every "set" of this session but for the role, and sets the _session_settings() again.';
