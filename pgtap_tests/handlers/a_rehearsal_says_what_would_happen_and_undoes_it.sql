@@ -36,7 +36,7 @@ select is(
 select is(
   pg_temp.rehearsed(:'bad'), 'FAILS sql.23514 new row for relation "ledger" violates check constraint "ledger_amount_check"', 'why one fails');
 select alike(pg_temp.rehearsed(:'orphan'), 'FAILS sql.23503 %', 'also at its commit');
-select is(pg_temp.rehearsed(:'garbled'), 'FAILS sql.22023 the payload is not a JSON object that jsonb can hold', 'or before it runs');
+select is(pg_temp.rehearsed(:'garbled'), 'FAILS sql.22023 the payload is not JSON that jsonb can hold', 'or before it runs');
 select is(
   array[pg_temp.rehearsed(:'gone'), pg_temp.rehearsed(:'newer')],
   array['UNROUTABLE sql.22023 function jobs.gone does not exist', 'UNROUTABLE sql.22023 function jobs.book has no argument "new"'],

@@ -16,7 +16,7 @@ select format('create function jobs.%I() returns void language sql as %L', repea
 
 create temporary table handler (name text, problem text);
 insert into handler values
-  ('twice', 'jobs.twice is overloaded'), ('procedure', 'jobs.procedure is not a plain function'),
+  ('twice', 'jobs.twice is overloaded'), ('procedure', 'jobs.procedure is a procedure or an aggregate'),
   ('helper', 'jobs.helper does not return void'), ('many', 'jobs.many does not return void'), ('skipped', 'jobs.skipped is strict'),
   ('nameless', 'jobs.nameless has an argument without a name'), ('any_number', 'jobs.any_number has a variadic or polymorphic argument'),
   ('any_type', 'jobs.any_type has a variadic or polymorphic argument'), ('pg_sleep', 'jobs.pg_sleep does not exist'),

@@ -41,8 +41,8 @@ insert into misfit values
   ('take', '{"a_domain": -1}', 'argument "a_domain" is not a valid jobs.positive'),
   ('take', '{"a_query": "top secret"}', 'argument "a_query" is not a valid tsquery'),
   ('take', '{"a_table": "secret"}', 'argument "a_table" is not a valid regclass'),
-  ('take', '["secret"]', 'the payload is not a JSON object that jsonb can hold'),
-  ('take', 'null', 'the payload is not a JSON object that jsonb can hold');
+  ('take', '["secret"]', 'the payload is not a JSON object'),
+  ('take', 'null', 'the payload is not a JSON object');
 
 select plan(8 + (select count(*) from fitting)::integer + (select count(*) from misfit)::integer);
 

@@ -39,7 +39,7 @@ begin
   -- Not by a cast to regproc, which would shorten a long name and read its dots and quotes.
   select p.oid, case
     when count(*) over () > 1 then 'is overloaded'
-    when p.prokind <> 'f' then 'is not a plain function'
+    when p.prokind <> 'f' then 'is a procedure or an aggregate'
     when p.prorettype <> 'void'::regtype or p.proretset then 'does not return void'
     -- A null argument would skip its body, and the task would succeed.
     when p.proisstrict and p.pronargs > 0 then 'is strict'
@@ -98,7 +98,7 @@ begin
   arguments := case payload when '' then '{}' else rdq._as_jsonb(payload) end;
   if jsonb_typeof(arguments) is distinct from 'object' then
     finding := 'misfit';
-    problem := 'the payload is not a JSON object that jsonb can hold';
+    problem := case when arguments is null then 'the payload is not JSON that jsonb can hold' else 'the payload is not a JSON object' end;
     return;
   end if;
 

@@ -32,7 +32,7 @@ begin
     if sqlerrm = 'invalid transaction termination' then
       raise invalid_transaction_termination using
         message = 'rdq.work commits each task, so it cannot run inside a transaction or a function; nothing was claimed',
-        hint = 'Send "call rdq.work(...)" as a statement of its own, and turn on autocommit in your driver.';
+        hint = 'Send "call rdq.work(...)" as a statement of its own: turn on autocommit in your driver, or give psql a -c for each.';
     end if;
   end;
   commit;
@@ -45,7 +45,8 @@ begin
 
   while (pg_catalog.clock_timestamp() >= until) is not true loop
     if pg_catalog.clock_timestamp() >= half_timeout_at then
-      raise warning 'rdq: work ends after half of statement_timeout, although tasks may be due';
+      raise warning 'rdq: work ends after half of statement_timeout, although tasks may be due'
+        using hint = 'Give the role a statement_timeout of at least twice the span.';
       exit;
     end if;
     if pg_catalog.clock_timestamp() >= upkeep_at then

@@ -1,14 +1,19 @@
 """pg_cron calls rdq.work as a worker's role, and no process of ours runs."""
 
+import re
+
 import psycopg
 import pytest
 
 from rdq_runner.schema.migrate import migrate
 from tests.sql.handlers.workers import column, value
+from tests.support.commands import ROOT
+from tests.support.documents import blocks, paste
 from tests.support.queues import Queue
 from tests.support.waiting import wait_until
 from tools.postgres import Server, system_versions
 
+GUIDE = "docs/guides/sql.md"
 SHOP = """
 create extension pg_cron;
 create role bookkeeper login;
@@ -63,3 +68,22 @@ def test_pg_cron_alone_runs_retries_and_buries_tasks(binaries, background_worker
             assert Queue(db).outcomes(bad) == ["FAILED"] * 2
             assert column(db, "select task_id from rdq.dead_letters") == [bad]
             assert value(db, "select count(*) from rdq.runners where alive") == 0
+
+
+def test_the_worker_of_the_guide_is_scheduled_and_has_the_rights_that_it_needs(
+    binaries, monkeypatch
+):
+    monkeypatch.chdir(ROOT)
+    [schedule] = blocks(GUIDE, "sql", "Keep a worker running")
+    [submit] = re.findall(r"`(rdq\.submit\(.*\))`", (ROOT / GUIDE).read_text(encoding="utf-8"))
+    settings = {"fsync": "off", "shared_preload_libraries": "pg_cron", "cron.host": "127.0.0.1"}
+    with Server(binaries, settings) as server:
+        story = blocks(GUIDE, "sql", "From a failing import to its fix")
+        paste(server.dsn(), f"{story[0]}{schedule} select {submit};")
+
+        with psycopg.connect(server.dsn(user="importer"), autocommit=True) as worker:
+            assert value(worker, "show statement_timeout") == "2min"
+            # The job's own command, without the wait for the next minute.
+            worker.execute(value(worker, "select command from cron.job").replace("59 seconds", "0"))
+        with psycopg.connect(server.dsn(), autocommit=True) as db:
+            assert wait_until(lambda: column(db, "select payment from ledger")) == [1001]
