@@ -252,13 +252,11 @@ def test_a_timeout_fails_the_attempt_and_ends_the_call(db, connect, queue):
     worker = connect()
     worker.execute("set statement_timeout = '5s'")
 
-    def has_tried():
-        # On a machine that stalls, the call may end before it has claimed.
-        with pytest.raises(errors.QueryCanceled, match="statement timeout"):
-            worker.execute(WORK)
-        return queue.history(task)
+    with pytest.raises(errors.QueryCanceled, match="statement timeout"):
+        # On a machine that stalls, a call may end before it has claimed.
+        wait_until(lambda: worker.execute(WORK) and queue.history(task))
 
-    [attempt] = wait_until(has_tried)
+    [attempt] = queue.history(task)
     assert (attempt.outcome, attempt.error_type) == ("FAILED", "sql.57014")
     assert db.execute("table rdq.runners").fetchall() == []
 
@@ -267,9 +265,11 @@ def test_no_task_is_taken_after_half_of_the_timeout(connect, queue):
     task = queue.submit("book", id=1)
     worker = connect()
     warnings = warnings_of(worker)
-    worker.execute("set statement_timeout = '6s'")
+    worker.execute("set statement_timeout = '10min'")
 
-    worker.execute(f"do $$ begin perform pg_sleep(3); {WORK}; end $$")
+    # The timer keeps its ten minutes, so no stall can end the statement.
+    late = "set statement_timeout = '2ms'; perform pg_sleep(0.01)"
+    worker.execute(f"do $$ begin {late}; {WORK}; end $$")
 
     assert warnings == ["rdq: work ends after half of statement_timeout, although tasks may be due"]
     assert queue.history(task) == []
