@@ -182,7 +182,10 @@ set enable_seqscan = off
 set plan_cache_mode = force_generic_plan
 as $$
 begin
-  return exists (select from rdq._holders(queue, key_hash) h where rdq._takes_work(h.task_id));
+  return exists (
+    select from rdq._holders(queue, key_hash) h
+    where rdq._takes_work(h.task_id) and not rdq._is_withdrawn(h.task_id, (select d.life from rdq.due d where d.task_id = h.task_id))
+  );
 end
 $$;
 

@@ -4,7 +4,7 @@
 --   waits                                    dedupe, due       is deleted if it has no history, and otherwise cancelled
 --   is a letter that its strict lane awaits  dead_blocking     the same, and the lane goes on
 --   is any other letter                      no index          a row of rdq.key_end supersedes it, so recovery leaves it
---   runs                                     dedupe, lease     goes on, but takes no new work, and recovery never runs it again
+--   runs                                     dedupe, lease     goes on, but takes no new work; once dead, it blocks and recovers no more
 --
 -- No worker waits for a producer. So nothing of a running task is locked: its row in the audit is what marks it as withdrawn.
 
@@ -31,6 +31,10 @@ begin
   perform rdq._audit_withdrawal(l.task_id, l.life, 'IN_FLIGHT', null)
   from unnest(tasks.leases) l
   where not rdq._is_withdrawn(l.task_id, l.life);
+  -- If one of them dies before our commit, a claim must look at its lane again afterwards.
+  perform rdq._wake_lanes(array_agg(l.queue), array_agg(l.lane_id)) from unnest(tasks.leases) l
+  where l.lane_id is not null and rdq._waits_for_dead(settings)
+  having count(*) > 0;
   perform rdq._withdraw(tasks.tickets, tasks.letters) where withdrawn > 0;
   if exists (select from rdq._recover_setting(name)) then
     -- As if a newer task of the key had just run. The letters that this supersedes cannot be counted, so the audit has the call.
@@ -216,6 +220,35 @@ $$;
 comment on function rdq._cancel_letters(rdq.dead[]) is
 'Makes withdrawn dead letters CANCELLED, unless they were deleted, and lets their lanes go on. The caller has locked them.';
 
+create or replace function rdq._cancel_withdrawn_heads(queue text, lane_ids uuid[]) returns boolean
+language plpgsql
+-- Runs with the settings of claim(). Reads dead_blocking.
+as $$
+declare
+  head rdq.dead;
+  has_cancelled boolean := false;
+begin
+  for head in
+    select h.*
+    from unnest(lane_ids) l (id)
+    cross join lateral (select x.* from rdq.dead x where x.lane_id = l.id and x.blocks order by x.seq limit 1) h
+    where case when exists (select from rdq._withdrawals(h.task_id)) then rdq._is_withdrawn(h.task_id, h.life) end
+  loop
+    perform from rdq.dead x where x.task_id = head.task_id and (x.blocks and x.life = head.life) is true for update skip locked;
+    if found and rdq._lock_parked(head.lane_id) then
+      perform rdq._cancel_letters(array[head]);
+      has_cancelled := true;
+    else
+      perform rdq._give_turns(array[queue], array[head.lane_id], array[clock_timestamp() + rdq._locked_delay()]);
+    end if;
+  end loop;
+  return has_cancelled;
+end
+$$;
+
+comment on function rdq._cancel_withdrawn_heads(text, uuid[]) is
+'Lets those lanes go on whose dead head was withdrawn while it ran, and tells whether there was one. It waits for no lock.';
+
 create or replace function rdq._go_on_without(queue text, lane_id uuid, seq bigint) returns void
 language plpgsql
 set enable_seqscan = off
@@ -224,8 +257,12 @@ set jit = off
 set plan_cache_mode = force_generic_plan
 as $$
 declare
-  head_id constant uuid := (select h.task_id from rdq._head_of(rdq._queue(queue), lane_id) h);
-  head constant rdq.dead := (select x from rdq.dead x where x.task_id = head_id);
+  -- The first letter at which the lane will stop. Live tasks may come before it.
+  head constant rdq.dead := (
+    select x from rdq.dead x
+    where x.lane_id = _go_on_without.lane_id and x.blocks and rdq._waits_for_dead(rdq._queue(_go_on_without.queue))
+    order by x.seq limit 1
+  );
   parked rdq._ticket[];
 begin
   -- Parked letters wait for their head to be sent, which will never happen now. So they wait again with the budgets that they had, up to

@@ -1,6 +1,6 @@
 begin;
 \ir ../../helpers/withdraw.psql
-select plan(17);
+select plan(21);
 
 select rdq.alter_queue('q', '{"recover": false, "max_attempts": 5, "lane_order": "strict"}');
 select pg_temp.remind('a' || n, 'k' || n, 'a') from generate_series(1, 4) n;
@@ -12,6 +12,23 @@ select is(pg_temp.drain(), 'a2, a4, again', 'a replacement goes to the end of it
 rollback to waiting;
 select pg_temp.start(), pg_temp.fail('a1'), pg_temp.start(), pg_temp.withdraw('k1');
 select is(pg_temp.drain(), 'a2, a3, a4', 'a lane does not wait for a retry that was withdrawn');
+
+rollback to waiting;
+select pg_temp.start(), pg_temp.withdraw('k1'), pg_temp.remind('again', 'k1', 'a');
+savepoint running;
+select pg_temp.fail('a1', 'PERMANENT');
+select is(pg_temp.drain(), 'a2, a3, a4, again', 'nor for a task that was withdrawn while it ran, and has then died');
+select is(pg_temp.dead(), 'a1 CANCELLED', 'which is cancelled');
+rollback to running;
+select rdq.alter_queue('q', '{"lane_on_dead": "park"}'), pg_temp.fail('a1', 'PERMANENT');
+select is(pg_temp.drain(), 'a2, a3, a4, again', 'and parks nothing');
+
+rollback to waiting;
+select rdq.cancel(pg_temp.id('a2')), rdq.alter_queue('q', '{"lane_on_dead": "park"}');
+select pg_temp.start(), pg_temp.fail('a1', 'PERMANENT'), pg_temp.start();
+select rdq.redrive(pg_temp.id('a1'));
+select pg_temp.withdraw('k2');
+select is(pg_temp.started(), 'a1 a3 a4', 'what is parked behind a withdrawn letter waits again, also if a live task comes first');
 
 rollback to waiting;
 select pg_temp.start(), pg_temp.fail('a1', 'PERMANENT'), pg_temp.start();

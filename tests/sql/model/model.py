@@ -293,7 +293,8 @@ class Model:
     def holders(self, queue: str, key: str | None, now: Window) -> list[Task]:
         """Return the tasks that a submit with a dedupe key may join."""
         keyed = (t for t in self.tasks.values() if key and (t.queue, t.key) == (queue, key))
-        return [task for task in keyed if task.takes_work(self.queues[queue], now)]
+        wanted = (task for task in keyed if task.withdrawn_in != task.life)
+        return [task for task in wanted if task.takes_work(self.queues[queue], now)]
 
     def is_awaited(self, letter: Task, target: str) -> bool:
         return target == letter.queue and self.blocks(letter)
@@ -323,25 +324,26 @@ class Model:
         stopping = {place.task_id for place in self.places.values() if place.queue == queue}
         running = [t for t in keyed if t.status == "IN_FLIGHT" or t.id in stopping]
         taken = [t for t in keyed if t.status == "PENDING" or self.blocks(t)]
-        ahead = [t for t in taken if t.lane and t.dead_reason != "BEHIND"]
-        order = list(self.tasks)
         for task in keyed:
             if task.status == "IN_FLIGHT":
                 task.withdrawn_in = task.life
+        self.take_back(taken, now)
+        return len(taken), len(running)
+
+    def take_back(self, taken: list[Task], now: Window) -> None:
+        """Delete or cancel withdrawn tasks, and let what is parked behind them wait again."""
+        ahead = [t for t in taken if t.lane and t.dead_reason != "BEHIND"]
+        order = list(self.tasks)
         for task in taken:
             task.bury("CANCELLED", now)
             task.passed = True
             if not task.attempts and task.life == 0:
                 del self.tasks[task.id]
         for task in ahead:
-            for parked in self.in_lane(queue, task.lane):
-                is_behind = order.index(parked.id) > order.index(task.id)
-                if not parked.live and not self.blocks(parked):
-                    continue
-                if parked.dead_reason != "BEHIND" or not is_behind:
+            for parked in filter(self.blocks, self.in_lane(task.queue, task.lane)):
+                if parked.dead_reason != "BEHIND" or order.index(parked.id) < order.index(task.id):
                     break
                 parked.wait(now)
-        return len(taken), len(running)
 
     def stopping(self, queue: str, lane: str | None) -> int:
         return sum((place.queue, place.lane) == (queue, lane) for place in self.places.values())

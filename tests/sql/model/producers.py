@@ -88,8 +88,7 @@ class Producers(World):
         settings = self.model.queues[queue]
         error_class = None if error is None else error.get("class", "AMBIGUOUS")
         may_join = (error_class, settings.ambiguous_attempts) != ("AMBIGUOUS", 1)
-        holders = [t for t in self.model.holders(queue, key, now) if t.withdrawn_in != t.life]
-        if may_join and holders:
+        if may_join and (holders := self.model.holders(queue, key, now)):
             assert task_id in [holder.id for holder in holders]
             return
         assert task_id == new_id

@@ -147,6 +147,33 @@ def test_a_letter_whose_probe_fails_during_its_withdrawal_never_starts_again(fir
     assert (first.status(task), second.claim_one().task_id) == ("DEAD", behind)
 
 
+@pytest.mark.parametrize("lane_on_dead", ["block", "park"])
+def test_a_head_that_dies_during_its_withdrawal_blocks_its_lane_only_until_the_commit(
+    first, second, lane_on_dead
+):
+    first.alter(max_attempts=1, lane_order="strict", lane_on_dead=lane_on_dead)
+    _, behind = first.submit("key", lane="a"), first.submit(lane="a")
+    claim = second.claim_one()
+    with first.transaction():
+        assert first.withdraw("key") == (0, 1)
+        second.fail(claim)
+        assert second.claim() == []
+    assert second.claim_one().task_id == behind
+
+
+def test_a_withdrawn_task_that_retries_does_not_keep_its_replacement_from_a_redrive(first):
+    first.alter(backoff_base="1 hour")
+    first.submit("key")
+    claim = first.claim_one()
+    _, new = replace(first)
+    first.fail(claim)
+    first.bury(new)
+
+    first.redrive(new)
+
+    assert first.claim_one().task_id == new
+
+
 @pytest.fixture
 def parked(first):
     """The two tasks behind a dead head. Each of the three has its name as its key."""
