@@ -81,6 +81,8 @@ declare
     and (rdq._is_tripped(gate) and (
       not is_strict and (select min(d.due_at) from rdq.due d where d.lane_id = gate.lane_id) <= moment
       or (select min(l.seq) from rdq.lease l where l.lane_id = gate.lane_id) is not null
+      -- An open breaker lets few probes through, and a bug would use them up without saying whether the destination is back.
+      or not is_strict and incident.blames_destination is not true and rdq._awaits_probe(incident.destination)
     )) is not true;
   size integer;
   next record;
@@ -128,6 +130,24 @@ $$;
 
 comment on function rdq._send_probe(rdq.incident_record, interval, boolean) is
 'Sends the task of an incident that has been due longest, or lets it wait again. Drops those on the way that it will never send.';
+
+create or replace function rdq._awaits_probe(destination uuid) returns boolean
+language plpgsql
+-- Runs with the settings of _send_probes(). Reads recovery_task_by_turn.
+as $$
+declare
+  most_causes constant integer := 50;
+  moment constant timestamptz := clock_timestamp();
+begin
+  return exists (
+    select from rdq._incidents_at(destination, most_causes) i
+    where i.blames_destination and i.state = 'RESTING' and not rdq._recovery_is_stopped(i)
+      and (select min(m.due_at) from rdq.recovery_task m where m.incident_id = i.incident_id) <= moment
+  );
+end
+$$;
+
+comment on function rdq._awaits_probe(uuid) is 'Tells whether a task that has failed of an outage at a destination is due for a probe.';
 
 create or replace function rdq._recovery_is_paused(incident rdq.incident_record) returns boolean
 language sql stable
